@@ -1,4 +1,4 @@
-/** Builds the bundle in `nodes/dist`, unless it is up to date. Loading modules is most of what a start costs. */
+/** Builds the bundle in `nodes/dist`, unless it is up to date. Module loading dominates startup time. */
 import { existsSync, renameSync } from "node:fs";
 import { chmod, mkdir, mkdtempDisposable, writeFile } from "node:fs/promises";
 import { join, relative } from "node:path";
@@ -13,7 +13,7 @@ const BUNDLE_DIRECTORY = fileURLToPath(BUNDLE);
 const TEMP_DIRECTORY = join(ROOT, ".cache");
 const ENTRIES = { main: "nodes/main.ts", ...THREAD_SOURCES };
 /** Files that shape the bundle without being part of it. */
-const SETTINGS = ["package.json", "nodes/bundle/build.ts"];
+const BUILD_INPUTS = ["package.json", "nodes/bundle/build.ts"];
 const EXTERNAL = [
   // LevelDB loads its native addon by a path relative to its own files.
   /^(?:classic-)?level$/,
@@ -35,7 +35,7 @@ function recordSources(sources: Map<string, string>): Plugin {
 }
 
 async function buildInto(directory: string): Promise<void> {
-  const sources = new Map(SETTINGS.map((path) => [path, readSource(path)]));
+  const sources = new Map(BUILD_INPUTS.map((path) => [path, readSource(path)]));
   const libraries = lockHash();
   const modules: string[] = [];
   // One build each: code that tests `import.meta.main` must not move into a chunk that entries share.
@@ -50,7 +50,7 @@ async function buildInto(directory: string): Promise<void> {
       checks: { bundlerTimings: false, ineffectiveDynamicImport: false },
       output: {
         dir: directory,
-        // Stable names, so that a running node still finds the chunks that it loads late after a rebuild.
+        // Stable names, so that a running node still finds its lazily loaded chunks after a rebuild.
         chunkFileNames: `${name}.[name].js`,
         minifyInternalExports: false,
         keepNames: true,
@@ -66,7 +66,7 @@ async function buildInto(directory: string): Promise<void> {
   await writeFile(join(directory, FINGERPRINT_FILE), JSON.stringify(fingerprint));
 }
 
-/** Running nodes load threads and chunks late, so the old bundle stays until the new one is complete. */
+/** Running nodes load workers and chunks lazily, so the old bundle stays until the new one is complete. */
 async function replaceBundle(): Promise<void> {
   await mkdir(TEMP_DIRECTORY, { recursive: true });
   await using draft = await mkdtempDisposable(join(TEMP_DIRECTORY, "bundle-"));

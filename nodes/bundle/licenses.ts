@@ -6,7 +6,7 @@ import { ROOT } from "./fingerprint.mjs";
 const LIBRARY = /^(?:.*\/)?node_modules\/(?:@[^/]+\/)?[^/]+/;
 const LICENSE_FILE = /^(?:licen[cs]e|notice|copying)/i;
 
-/** `modules` are the paths of the bundled files. For a library without a licence file, its package.json names one. */
+/** Concatenates the licences of the bundled `modules`. Falls back to package.json if a library has no licence file. */
 export function licensesOf(modules: readonly string[]): string {
   const files = modules.filter((id) => !id.startsWith("\0"));
   const directories = new Set(files.flatMap((file) => LIBRARY.exec(relative(ROOT, file))?.[0] ?? []));

@@ -1,6 +1,6 @@
 /**
  * Lists every command, with its line in `meridian --help`. A command's module is loaded only when the command runs:
- * `meridian version` must not pay for gRPC.
+ * `meridian version` should not have to load gRPC.
  */
 
 import type { CliCommand } from "./options.ts";

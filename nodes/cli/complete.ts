@@ -1,10 +1,10 @@
-/** Shell completion, computed from the definitions of the commands so that it never falls behind them. */
+/** Shell completion, derived from the command definitions so that it stays in sync with them. */
 import type { Command } from "commander";
 
 /** The hidden command that the scripts of `meridian completion` call, followed by the words typed so far. */
 export const COMPLETE_COMMAND = "__complete";
 
-/** Returns what the last of `words`, which may be empty, can be completed to. */
+/** Returns the completions for the last of `words`, which may be empty. */
 export function completions(program: Command, words: readonly string[]): readonly string[] {
   const prefix = words.at(-1) ?? "";
   let command = program;

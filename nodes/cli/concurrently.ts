@@ -2,7 +2,7 @@ import { forEachConcurrently } from "../../shared/collections/for-each-concurren
 
 const CONCURRENCY = 4;
 
-/** Works on a few items at a time, in order. The first failure aborts the others, and is the one that is thrown. */
+/** Runs `work` with bounded concurrency. The first failure aborts the other tasks and is rethrown. */
 export async function forEachAbortable<Item>(
   items: readonly Item[],
   signal: AbortSignal,

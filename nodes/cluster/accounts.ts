@@ -65,13 +65,13 @@ export class Accounts {
   readonly admission: Admission;
   readonly personLogins: PersonLogins;
   readonly loginReplication: LoginReplication;
-  /** Stored as the password of `admin` together with the cluster's first signing key, so it never undoes a change. */
+  /** Initial `admin` password hash. Stored only with the first signing key, so it never overwrites a later password. */
   initialAdminHash: string | undefined;
   readonly #inspector: Inspector;
   readonly #joinDomain: JoinDomain;
   readonly #deps: AccountsDeps;
   readonly #catchUp: FirstCatchUp;
-  #problem: string | undefined;
+  #failure: string | undefined;
 
   private constructor(deps: AccountsDeps, directory: AccountDirectory) {
     this.#deps = deps;
@@ -172,7 +172,7 @@ export class Accounts {
     if (waiting !== undefined) return `this node is not admitted: ${waiting}`;
     const awaited = this.#catchUp.awaitedAddresses();
     const reason =
-      awaited.length > 0 ? `it waits for ${awaited.join(", ")}` : (this.#problem ?? "it has to catch up with a member");
+      awaited.length > 0 ? `it waits for ${awaited.join(", ")}` : (this.#failure ?? "it has to catch up with a member");
     return `this node does not know the cluster's accounts yet: ${reason}`;
   }
 
@@ -188,10 +188,10 @@ export class Accounts {
         if (!isHandshakeUpdated) directory.updateHandshake(ownInfo());
         isHandshakeUpdated = true;
         await this.#step(signal).catch((cause: unknown) => {
-          this.#problem = messageOf(cause);
+          this.#failure = messageOf(cause);
           throw cause;
         });
-        this.#problem = undefined;
+        this.#failure = undefined;
         return "idle";
       },
       waitForWork: async (signal) => await untrustedNodes.changed.nextWithin(timers, pollMs(), signal),

@@ -1,7 +1,7 @@
 /**
  * A directory of backups of one node. Snapshots share the blobs, so each blob is copied once:
  *
- *   snapshots/NAME.json       describes a snapshot; written last, so a snapshot exists whole or not at all
+ *   snapshots/NAME.json       the snapshot's description; written last, which commits the snapshot atomically
  *   snapshots/NAME.metadata   its metadata (`storage/backup/metadata-dump.ts`)
  *   blobs/sha256/ab/ab12…     blobs, as in a data directory
  */
@@ -45,7 +45,7 @@ const SnapshotSchema = Type.Object({
   all: Type.Optional(Type.Boolean()),
   /** Nodes whose latest changes may be missing from the snapshot, despite `--all`. */
   behind: Type.Optional(Type.Array(Type.String())),
-  /** Earlier snapshots with changes that the node has since lost, as by a wipe; the last one before each loss. */
+  /** The last snapshot before each time that the node lost changes, e.g. after a disk wipe. */
   forgotten: Type.Optional(Type.Array(Type.String())),
 });
 type Snapshot = Static<typeof SnapshotSchema>;
@@ -199,7 +199,7 @@ export async function sizeOf(path: string): Promise<number | undefined> {
   return (await unlessMissing(stat(path)))?.size;
 }
 
-/** Says what is wrong with a file that should have `digest`, if anything. */
+/** Verifies a file against `digest`. Returns the problem, or `undefined` if the file is intact. */
 export async function faultOf(path: string, digest: Digest): Promise<string | undefined> {
   if ((await sizeOf(path)) === undefined) return "is missing";
   try {

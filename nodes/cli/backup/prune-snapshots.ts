@@ -37,7 +37,7 @@ export async function pruneSnapshots(directory: BackupDirectory, keep: number, s
     } else if (kept.length < keep) {
       kept.push(name);
     } else {
-      const loss = await lossWithout(directory, snapshot, kept);
+      const loss = await lossIfRemoved(directory, snapshot, kept);
       (loss === undefined ? removed : kept).push(name);
       if (loss !== undefined) retained.push({ snapshot: name, ...loss });
     }
@@ -48,7 +48,7 @@ export async function pruneSnapshots(directory: BackupDirectory, keep: number, s
 }
 
 /** Returns `undefined` if one of `kept` supersedes `earlier`; otherwise what `earlier` has and the first one lacks. */
-async function lossWithout(
+async function lossIfRemoved(
   directory: BackupDirectory,
   earlier: OpenSnapshot,
   kept: readonly string[],
@@ -70,7 +70,7 @@ async function lossBetween(earlier: OpenSnapshot, later: OpenSnapshot): Promise<
 
 /** Finds an image that still exists in `later`, but is missing a part there that `earlier` has. */
 async function imageNeeding(earlier: OpenSnapshot, later: OpenSnapshot): Promise<IncompleteImage | undefined> {
-  // A plain backup drops the blobs that its node has evicted. Otherwise the backup of a cache would grow for ever.
+  // Without `--all`, blobs that the node has evicted are dropped. Otherwise a cache's backup would grow forever.
   const followsEvictions =
     earlier.all === false && later.all === false && (await earlier.images.origin()) === (await later.images.origin());
   const missing = new Set(later.missing);

@@ -1,6 +1,6 @@
 /**
- * Builds a data directory from a snapshot, and hashes everything on the way. Until the end a marker keeps nodes from
- * starting on the directory; after a failure it is emptied again.
+ * Builds a data directory from a snapshot, verifying all digests. A marker file prevents nodes from starting on the
+ * directory until the restore completes. After a failure, the directory is emptied.
  */
 import { randomUUID } from "node:crypto";
 import { rm, writeFile } from "node:fs/promises";
@@ -65,8 +65,8 @@ export async function restoreBackup(run: RestoreRun, chosen: string | undefined)
   const hadBlobsDirectory = (await listIfExists(join(data, "blobs"))) !== undefined;
   await markTarget(data);
   const sizes = await restoreContents(run, name, snapshot).catch(async (cause: unknown) => {
-    const made = [...(await contentsOf(data)), ...(hadBlobsDirectory ? [] : ["blobs"])];
-    for (const entry of made) {
+    const created = [...(await contentsOf(data)), ...(hadBlobsDirectory ? [] : ["blobs"])];
+    for (const entry of created) {
       if (entry !== RESTORE_MARKER) await rm(join(data, entry), { recursive: true, force: true });
     }
     await rm(join(data, RESTORE_MARKER));
@@ -141,7 +141,7 @@ async function restoreContents(
       sizes.set(digest, await restoreBlob(run, disk, store.blobStore, digest));
     } catch (cause) {
       run.signal.throwIfAborted();
-      // The file is read again, so that a failure of the target is never taken for damage to the backup.
+      // Re-hash the backup's file, so that a write error at the target is not mistaken for a corrupt backup.
       if (!run.isPartial || (await faultOf(directory.blobPath(digest), digest)) === undefined) throw cause;
     }
   });

@@ -20,7 +20,7 @@ export type Gaps = {
   readonly excluded: readonly RepositoryName[];
 };
 
-/** Returns a test for the policy's `never`. An unknown region or an unreadable policy bars nothing. */
+/** Returns a predicate for repositories that are `never` in `region`. False if the region or policy is unknown. */
 export async function barredIn(
   images: DumpedImages,
   region: string | undefined,

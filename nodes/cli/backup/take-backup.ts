@@ -15,7 +15,7 @@ import { type Pruned, pruneSnapshots } from "./prune-snapshots.ts";
 import { absentBlobs, type Gaps, gapsOf } from "./snapshot-gaps.ts";
 
 const RENEW_EVERY_MS = BACKUP_LEASE_MS / 5;
-const END_WITHIN_MS = 2_000;
+const RELEASE_TIMEOUT_MS = 2_000;
 
 export type BackupChoices = { readonly all?: true; readonly verify?: boolean; readonly keep?: number };
 type BackupRun = BackupChoices & {
@@ -36,7 +36,7 @@ type WrittenSnapshot = Gaps & {
   readonly missing: readonly Digest[];
   /** Nodes whose latest changes may be missing. `undefined` without `--all`, or if the node is too old to say. */
   readonly behind: readonly string[] | undefined;
-  /** Earlier snapshots with changes that the node has since lost, as by a wipe. */
+  /** Earlier snapshots with changes that the node has since lost, e.g. after a disk wipe. */
   readonly forgotten: readonly string[];
 };
 export type BackupResult = WrittenSnapshot & Pruned;
@@ -44,7 +44,7 @@ export type BackupResult = WrittenSnapshot & Pruned;
 export async function takeBackup(run: BackupRun): Promise<BackupResult> {
   const { directory, keep, signal } = run;
   await using cleanup = new AsyncDisposableStack();
-  // Safe at any node: the lease of a backup that was started at the wrong one expires.
+  // `isHarmless`: if the request reaches the wrong node, the lease that it creates there simply expires.
   const source = await (await clientForSourceNode(run)).request(BACKUPS_API.begin, { isHarmless: true }, signal);
   const client = run.client.at(source.node);
   cleanup.use(holdLease(client, source.id, signal));
@@ -63,9 +63,9 @@ async function writeSnapshot(run: BackupRun, source: BackupJson): Promise<Writte
   const caughtUp = all ? await catchUp(run, source.id) : undefined;
   const name = await directory.nextName(Date.now());
   const first = await copyState(run, source.id, name);
-  // A layer just fetched from an upstream is readable only with its `SENT_BLOBS` marker, which the first dump predates.
-  const isMarkMissing = all && !absentBlobs(first.gaps.incomplete).isDisjointFrom(first.files);
-  const second = isMarkMissing ? await copyState(run, source.id, name) : undefined;
+  // A layer just fetched from an upstream is served only with its verification record, which the first dump predates.
+  const needsSecondDump = all && !absentBlobs(first.gaps.incomplete).isDisjointFrom(first.files);
+  const second = needsSecondDump ? await copyState(run, source.id, name) : undefined;
   const { region, metadata, images, elsewhere, fetched, missing, files, gaps } = second ?? first;
 
   const forgotten = await snapshotsWithLostChanges(directory, images);
@@ -169,7 +169,7 @@ async function copyBlob(
   }
 }
 
-/** Failures are ignored here: a lease that was not renewed fails the next download, and one that was not ended expires. */
+/** Renews the lease until disposed. Ignores errors: a lost lease fails the next download, and a leaked one expires. */
 function holdLease(client: ManagementClient, id: string, signal: AbortSignal): AsyncDisposable {
   const send = async (action: "renew" | "end", until: AbortSignal): Promise<void> => {
     await client.request(BACKUPS_API[action], { params: { id }, isHarmless: true }, until).catch(() => undefined);
@@ -178,7 +178,7 @@ function holdLease(client: ManagementClient, id: string, signal: AbortSignal): A
   return {
     [Symbol.asyncDispose]: async () => {
       clearInterval(renewal);
-      await send("end", AbortSignal.timeout(END_WITHIN_MS));
+      await send("end", AbortSignal.timeout(RELEASE_TIMEOUT_MS));
     },
   };
 }
@@ -199,9 +199,9 @@ async function clientForSourceNode({ client, directory, signal }: BackupRun): Pr
   const before = client.node === undefined ? await lastSource(directory) : undefined;
   if (before === undefined) return client;
   const { cluster, members } = await client.cluster(signal);
-  const isOneNode = members.filter(({ registry = "" }) => URL.parse(registry)?.host === client.host).length === 1;
+  const isNodeAddress = members.filter(({ registry = "" }) => URL.parse(registry)?.host === client.host).length === 1;
   const isMember = cluster === before.cluster && members.some(({ node }) => node === before.node);
-  return isMember && !isOneNode ? client.at(before.node) : client;
+  return isMember && !isNodeAddress ? client.at(before.node) : client;
 }
 
 async function lastSource(directory: BackupDirectory): Promise<BackupJson | undefined> {

@@ -1,7 +1,7 @@
 import { type Alert, alertSentence } from "../../../shared/status/alert.ts";
 import { safeText } from "../terminal/table.ts";
 
-type SomeImages = { readonly count: number; readonly images: readonly string[] };
+type TruncatedList = { readonly count: number; readonly images: readonly string[] };
 
 /** Returns a paragraph for each alert, which begins with `!` and names at most `listedMax` images. */
 export function alertsText(alerts: Iterable<Alert>, listedMax = Number.POSITIVE_INFINITY): string {
@@ -14,8 +14,8 @@ export function alertsText(alerts: Iterable<Alert>, listedMax = Number.POSITIVE_
   }).join("");
 }
 
-/** Returns an indented line for each image that is named, and one for the rest. */
-export function imageLines({ count, images }: SomeImages): string {
+/** Returns an indented line per image, then "and N more" if the list is truncated. */
+export function imageLines({ count, images }: TruncatedList): string {
   const rest = count > images.length ? [`and ${count - images.length} more`] : [];
   return [...images, ...rest].map((line) => `    ${safeText(line)}\n`).join("");
 }

@@ -10,7 +10,7 @@ import { sharedNameWarning } from "../../platform/tls/shared-name.ts";
 
 export async function certificateWarnings(config: NodeConfig): Promise<readonly string[]> {
   const warnings = new Set<string>();
-  const held: HeldCertificate[] = [];
+  const certificates: HeldCertificate[] = [];
   const configured: readonly (TlsFiles | undefined)[] = [config.tls, config.peers?.tls];
   for (const files of configured.filter((one) => one !== undefined)) {
     const { certFile, caFile } = files;
@@ -18,12 +18,12 @@ export async function certificateWarnings(config: NodeConfig): Promise<readonly 
       const pem = await readPemFile(certFile);
       const ca = caFile === undefined ? undefined : await readPemFile(caFile);
       const dates = checkChain(leafFirst(parseCertificates(pem, certFile)), files, ca);
-      held.push(...dates.map((one) => ({ ...certificateAt(one, Date.now()), holder: certFile })));
+      certificates.push(...dates.map((one) => ({ ...certificateAt(one, Date.now()), holder: certFile })));
       const missingName = files === config.tls ? sharedNameWarning(config, pem) : undefined;
       if (missingName !== undefined) warnings.add(missingName);
     } catch (cause) {
       warnings.add(`cannot tell whether ${certFile} is valid: ${messageOf(cause)}`);
     }
   }
-  return [...warnings, ...Array.from(certificateAlerts(held), alertSentence)];
+  return [...warnings, ...Array.from(certificateAlerts(certificates), alertSentence)];
 }

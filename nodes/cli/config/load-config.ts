@@ -1,6 +1,6 @@
 /**
- * Loads a node's configuration from a YAML file and the environment. `shared/config/config.ts` checks it and reports problems
- * by key; here each gets the line of the file, or the variable, that it comes from.
+ * Loads a node's configuration from a YAML file and the environment, and maps each validation error to the line or
+ * environment variable that caused it.
  */
 import { homedir } from "node:os";
 
@@ -26,13 +26,13 @@ export type LoadedConfig = {
 /** A command-line option that overrides the environment variable of a configuration key. */
 type Flag = { readonly name: string; readonly variable: string; readonly value: string | undefined };
 
-/** Reads the file `named`, else that of `MERIDIAN_CONFIG`, else none. @throws {CliError} with all the problems. */
+/** Loads `explicitPath`, else `MERIDIAN_CONFIG`, else no file. @throws {CliError} listing all problems. */
 export async function loadConfig(
-  named: string | undefined,
+  explicitPath: string | undefined,
   environment: Session["environment"],
   flags: readonly Flag[] = [],
 ): Promise<LoadedConfig> {
-  const path = named ?? getEnv(environment, "MERIDIAN_CONFIG");
+  const path = explicitPath ?? getEnv(environment, "MERIDIAN_CONFIG");
   const file = path === undefined ? undefined : await readConfigFile(path);
   const given = flags.filter(({ value }) => value !== undefined);
   const overrides = Object.fromEntries(given.map((flag) => [flag.variable, flag.value]));
@@ -42,10 +42,10 @@ export async function loadConfig(
   if (parsed.kind === "invalid") {
     const sources = new Map(applied.variables.entries().map(([key, name]) => [key, sourceOf(name)]));
     const lines = parsed.problems.map((problem) => problemLine(problem, file, sources));
-    throw invalid(lines);
+    throw invalidConfigError(lines);
   }
   const warnings = applied.ignored
-    .filter(({ variable: name }) => !OUR_VARIABLES.has(name))
+    .filter(({ variable: name }) => !CLI_VARIABLES.has(name))
     .map(
       ({ variable: name, nearest }) =>
         `${name} matches no key${nearest === undefined ? "" : `; did you mean ${nearest}?`}`,
@@ -54,7 +54,7 @@ export async function loadConfig(
 }
 
 /** Variables that the command line reads, and that set no key of a node's configuration. */
-const OUR_VARIABLES: ReadonlySet<string> = new Set([
+const CLI_VARIABLES: ReadonlySet<string> = new Set([
   "MERIDIAN_CONFIG",
   "MERIDIAN_CA_FILE",
   "MERIDIAN_CONSOLE_DIR",
@@ -67,7 +67,7 @@ const OUR_VARIABLES: ReadonlySet<string> = new Set([
 async function readConfigFile(path: string): Promise<ConfigFile> {
   const document = parseYaml(await readYamlSource(path));
   if (document.kind === "valid") return { ...document, path };
-  throw invalid(document.mistakes.map((mistake) => formatMistake(path, mistake)));
+  throw invalidConfigError(document.mistakes.map((mistake) => formatMistake(path, mistake)));
 }
 
 function problemLine(problem: Problem, file: ConfigFile | undefined, variables: ReadonlyMap<string, string>): string {
@@ -76,7 +76,7 @@ function problemLine(problem: Problem, file: ConfigFile | undefined, variables: 
   return file === undefined ? describeProblem(problem) : formatMistake(file.path, file.locate(problem));
 }
 
-function invalid(lines: readonly string[]): CliError {
+function invalidConfigError(lines: readonly string[]): CliError {
   const count = lines.length === 1 ? "a mistake" : `${lines.length} mistakes`;
   return new CliError({
     exitCode: EXIT.failed,

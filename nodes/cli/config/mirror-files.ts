@@ -1,4 +1,4 @@
-/** The files in which container runtimes list the mirrors of a registry. All of them try mirrors in the order written. */
+/** Generates registry mirror configuration for container runtimes. All of them try mirrors in the listed order. */
 import { stringify } from "yaml";
 import { DOCKER_HUB, isDockerHub } from "../../../shared/oci/docker-hub.ts";
 
@@ -10,7 +10,7 @@ export type Mirrors = {
   readonly registry: string;
   /** Nearest first. */
   readonly endpoints: readonly URL[];
-  /** Origins of the endpoints that take no pushes. */
+  /** URL origins of the read-only endpoints. */
   readonly readOnly?: readonly string[];
   /** At an edge: the hub's URL, a fallback for the hub's own images but not for the edge's upstreams. */
   readonly hub?: URL | undefined;

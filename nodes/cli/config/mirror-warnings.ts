@@ -54,7 +54,7 @@ function* servedDespiteNever(
   }
   const refused = rules.filter((rule) => modeInRule(rule, region) === "never").map(({ match }) => match.pattern);
   for (const pattern of new Set(refused)) {
-    // Rules with other globs may bar a fallback too, but comparing globs could only spare a warning.
+    // Overlapping globs are not compared. At worst, that causes a false warning.
     const covering = rules.filter(({ match }) => match.pattern === pattern || match.pattern === "**");
     const serving = fallbacks.filter((other) => covering.every((rule) => modeInRule(rule, other) !== "never"));
     if (serving.length === 0) continue;

@@ -4,8 +4,8 @@ import { dirname, join, resolve } from "node:path";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 
 /**
- * A relative `data` follows the working directory, so a file started from elsewhere would serve an empty registry.
- * @throws {CliError} when a new data directory would be created although one lies beside the configuration file.
+ * `data` is relative to the working directory, so starting from the wrong one would serve an empty registry.
+ * @throws {CliError} if a new data directory would be created while one exists next to the configuration file.
  */
 export function expectNoDataBeside(configFile: string, data: string): void {
   const [used, beside] = [resolve(data), resolve(dirname(configFile), data)];

@@ -7,7 +7,7 @@ import { CliError, EXIT } from "../terminal/cli-error.ts";
 import { warn } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
 
-/** A node at its `advertise.registry`. */
+/** A node and its advertised registry URL. */
 export type NodeAddress = {
   readonly node: string;
   readonly region: string;
@@ -18,7 +18,7 @@ export type NodeAddress = {
 /** The input for ordering regions. Any node gives the same order, as `lag` has the round-trip times of all pairs. */
 export type Distances = { readonly cluster: ClusterJson; readonly lag: LagJson };
 
-/** Nodes that are down or drained are included, because the files outlive an outage. */
+/** Includes nodes that are down or drained, because the generated configuration outlives an outage. */
 export function nodeAddresses({ members }: ClusterJson, session: Session): readonly NodeAddress[] {
   return members
     .filter(({ status }) => status === undefined || isInCluster(status))
@@ -41,7 +41,7 @@ export function parseRegions(text: string): readonly string[] {
   throw new InvalidArgumentError("Write names of regions with commas between them, such as eu,us.");
 }
 
-/** The clients' own region is never left out. @throws {CliError} when no node is in one of `regions`. */
+/** Filters nodes to `regions` and the clients' `own` region. @throws {CliError} for a region without nodes. */
 export function inRegions(
   all: readonly NodeAddress[],
   own: string,

@@ -28,7 +28,7 @@ export function mirroredUpstreams(rules: readonly UpstreamJson[]): readonly Mirr
   });
 }
 
-/** @throws {CliError} where Docker would get other images than Docker Hub's under their names. */
+/** @throws {CliError} if a mirror would resolve Docker Hub names to images that are not from Docker Hub. */
 export function dockerMirrors(
   rules: readonly UpstreamJson[],
   nodes: readonly URL[],

@@ -21,9 +21,9 @@ import { repushNewerTags } from "./renew-newer-tags.ts";
 import { type CopiedTag, isPerImageError, type RepositoryCopy } from "./repository-copy.ts";
 import { type BuiltTag, builtMsOf, oldestFirst } from "./tag-order.ts";
 
-const NAMES_MAX = 10;
+const NAMES_LISTED_MAX = 10;
 
-type ReadTag = BuiltTag & { readonly tag: Tag; readonly image: ImageReader };
+type FetchedTag = BuiltTag & { readonly tag: Tag; readonly image: ImageReader };
 type Failure = { readonly source: string; readonly error: UserError };
 
 export class AllTagsCopy {
@@ -35,7 +35,7 @@ export class AllTagsCopy {
   readonly #referrers = { copied: 0, left: 0 };
   readonly #referrersUnknown: string[] = [];
   /** The tags and repositories that this run skipped because of a rate limit. */
-  readonly #left = { tags: new Set<string>(), repositories: new Set<string>() };
+  readonly #remaining = { tags: new Set<string>(), repositories: new Set<string>() };
   #rateLimit: RateLimitError | undefined;
 
   constructor(options: OutputOptions, session: Session) {
@@ -62,7 +62,7 @@ export class AllTagsCopy {
       if (outcome === "limited") break;
       left.delete(tag);
     }
-    for (const tag of left) this.#left.tags.add(`${name}:${tag}`);
+    for (const tag of left) this.#remaining.tags.add(`${name}:${tag}`);
     await this.#repushTargetTags(
       repository,
       tags.filter((tag) => !left.has(tag)),
@@ -74,18 +74,18 @@ export class AllTagsCopy {
     if (fatal !== undefined) throw fatal;
   }
 
-  /** Returns a failure that ends the run as `fatal`, so that the tags that were read before it can still be copied. */
+  /** Reads manifests and build dates (`dated`). Returns a `fatal` error, so the tags read so far can be copied. */
   async #read(
     repository: RepositoryCopy,
     name: string,
     tags: readonly string[],
   ): Promise<{
-    readonly dated: readonly ReadTag[];
+    readonly dated: readonly FetchedTag[];
     readonly left: Set<string>;
     readonly fatal: UserError | undefined;
   }> {
     const { signal } = this.#session;
-    const read = new Map<string, ReadTag>();
+    const read = new Map<string, FetchedTag>();
     let fatal: UserError | undefined;
     const left = new Set(tags);
     const byName = oldestFirst(tags.map((tag) => ({ tag, builtMs: undefined }))).map(({ tag }) => tag);
@@ -128,7 +128,7 @@ export class AllTagsCopy {
   /** Runs `step`, which lists and copies the repository `name`, unless a rate limit has been reached. */
   async attemptRepository(name: string, step: () => Promise<void>): Promise<void> {
     if (this.#rateLimit !== undefined || (await this.#attempt(name, step)) === "limited") {
-      this.#left.repositories.add(name);
+      this.#remaining.repositories.add(name);
     }
   }
 
@@ -175,7 +175,7 @@ export class AllTagsCopy {
       .map(([outcome, total]) => `${total} ${outcome}`)
       .join(", ");
     const limit = this.#rateLimit;
-    const left = { tags: [...this.#left.tags], repositories: [...this.#left.repositories] };
+    const left = { tags: [...this.#remaining.tags], repositories: [...this.#remaining.repositories] };
     const stopped = limit === undefined ? {} : { left, retryAfterMs: limit.waitMs };
     const unknown = this.#referrersUnknown;
     const referrers = { ...this.#referrers, ...(unknown.length === 0 ? {} : { unknown }) };
@@ -217,8 +217,8 @@ function rateLimitFailure(
 }
 
 function abbreviateList(names: readonly string[]): string {
-  const more = names.length > NAMES_MAX ? ` and ${names.length - NAMES_MAX} more` : "";
-  return `${names.slice(0, NAMES_MAX).join(", ")}${more}`;
+  const more = names.length > NAMES_LISTED_MAX ? ` and ${names.length - NAMES_LISTED_MAX} more` : "";
+  return `${names.slice(0, NAMES_LISTED_MAX).join(", ")}${more}`;
 }
 
 function warnOfOvertaken(session: Session, repo: string, tags: readonly string[]): void {

@@ -1,4 +1,4 @@
-/** Re-pushes newer tags that only the target has, so that `keepLast` does not delete them before the copied ones. */
+/** Re-pushes newer tags that only the target has, so `keepLast` retention does not rank them behind copied tags. */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import type { Repository } from "../../platform/registry-client/referrers.ts";
@@ -21,7 +21,7 @@ export async function repushNewerTags(
   signal: AbortSignal,
 ): Promise<readonly Tag[]> {
   const { client, repo } = target;
-  const notPushed: Tag[] = [];
+  const skipped: Tag[] = [];
   let isNewer = false;
   for (const { tag, digest } of targetTags.toSorted((one, other) => one.pushedMs - other.pushedMs)) {
     const image = await unlessUnreadable(readFromRegistry(imageIn(target, { digest }), signal, "inspect"));
@@ -30,7 +30,7 @@ export async function repushNewerTags(
       isNewer = oldestFirst([newestCopied, { tag, builtMs }])[0] === newestCopied;
     }
     if (image === undefined || !isNewer) {
-      notPushed.push(tag);
+      skipped.push(tag);
       continue;
     }
     // Retention may have removed the tag during the copy. If a client has moved it, it must not be moved back.
@@ -40,7 +40,7 @@ export async function repushNewerTags(
       await client.putManifest(repo, byTag(tag), { ...image.root, condition }, signal);
     }
   }
-  return notPushed;
+  return skipped;
 }
 
 async function unlessUnreadable<Result>(reading: Promise<Result>): Promise<Result | undefined> {

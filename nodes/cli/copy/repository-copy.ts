@@ -24,7 +24,7 @@ export type CopySettings = {
   readonly referrers?: true;
   readonly platform?: string;
   readonly quiet?: true;
-  /** For each blob, a repository of the target registry that has it. Copies that share it send each blob once. */
+  /** Maps each blob to a target repository that has it. Shared between copies, to enable cross-repository mounts. */
   readonly blobLocations?: Map<Digest, RepositoryName>;
 };
 
@@ -45,13 +45,13 @@ export class RepositoryCopy {
   readonly #settings: CopySettings;
   readonly #session: Session;
   readonly #images: SourceImages;
-  readonly #readAhead = new Set<Digest>();
-  /** Images whose attachments have been looked for. */
+  readonly #prefetched = new Set<Digest>();
+  /** Images whose attachments were already processed. */
   readonly #visited = new Set<Digest>();
   readonly #copied = new Set<Digest>();
   readonly #uncopied = new Set<Digest>();
   /** The target's tags before the copy. `#previousMs` is the last handled tag's push time; infinite after a push. */
-  #before: ReadonlyMap<string, TargetTag> | undefined;
+  #initialTags: ReadonlyMap<string, TargetTag> | undefined;
   #previousMs = 0;
   #hasWarnedOfAttachments = false;
 
@@ -81,11 +81,11 @@ export class RepositoryCopy {
     return tags.toSorted((one, other) => rank(one) - rank(other));
   }
 
-  /** The target's other tags, which retention now ranks as older than the copied ones. */
+  /** Returns the target tags that were not copied. Retention now ranks them as older than the copied ones. */
   overtakenBy(copied: readonly string[]): readonly TargetTag[] {
     if (this.#previousMs !== Infinity) return [];
     const written = new Set(copied);
-    return [...(this.#before?.values() ?? [])].filter(({ tag }) => !written.has(tag) && !isCosignTag(tag));
+    return [...(this.#initialTags?.values() ?? [])].filter(({ tag }) => !written.has(tag) && !isCosignTag(tag));
   }
 
   async copyImage(image: ImageReader, name: RegistryImage): Promise<Transferred> {
@@ -113,8 +113,8 @@ export class RepositoryCopy {
   }
 
   async #readParts(image: ImageReader): Promise<void> {
-    if (this.#readAhead.has(image.root.digest)) return;
-    this.#readAhead.add(image.root.digest);
+    if (this.#prefetched.has(image.root.digest)) return;
+    this.#prefetched.add(image.root.digest);
     if (this.#settings.referrers === true) await this.#readAttachments(await this.#images.attachmentsOf(image));
     else await closureOf(image, this.#session.signal);
   }
@@ -126,13 +126,13 @@ export class RepositoryCopy {
     }
   }
 
-  /** Copies a tag unless the target has it, and new attachments in either case. Call it oldest tag first. */
+  /** Copies a tag if the target lacks it, and any new attachments. Must be called for the oldest tag first. */
   async copyTag(tag: Tag, original: ImageReader): Promise<CopiedTag> {
     const { signal } = this.#session;
     const { digest } = original.root;
     const manifest = manifestIn(original.root);
     if (await isReferrersList(tag, original, signal)) {
-      // The target keeps its own list, which may have other entries too.
+      // Copy the referrers but not their index: the target maintains its own, which may have other entries.
       const before = this.#copied.size;
       for (const child of [...manifest.children, ...manifest.others]) {
         await this.#copyAttachment({ digest: child.digest });
@@ -151,9 +151,9 @@ export class RepositoryCopy {
     const isSkipped = existing === digest || (existing !== undefined && (await this.#wouldLoseSignatures(image, tag)));
     const name = imageIn(this.target, { tag, digest });
     const isOrdered = tag !== undefined && !isCosignTag(tag);
-    // Read the target's tags before a push lets retention delete some. A push does not need them, so it ignores errors.
+    // Snapshot the target's tags before a push triggers retention. Errors are ignored when a push follows.
     if (isOrdered) {
-      this.#before ??= (await unlessFailing(isSkipped ? [] : Object.values(EXIT), this.#readPushes())) ?? new Map();
+      this.#initialTags ??= (await unlessFailing(isSkipped ? [] : Object.values(EXIT), this.#readTags())) ?? new Map();
     }
     const external = isSkipped ? 0 : (await this.#transfer(image, name)).external;
     // An earlier run may have failed between storing a referrer and listing it.
@@ -173,7 +173,7 @@ export class RepositoryCopy {
   }
 
   /** Reads the target's push times. Empty if a proxy forwards only /v2/; then only this run's pushes are ordered. */
-  async #readPushes(): Promise<ReadonlyMap<string, TargetTag>> {
+  async #readTags(): Promise<ReadonlyMap<string, TargetTag>> {
     if (!this.target.client.isMeridian) return new Map();
     const states = await unlessFailing([EXIT.notFound, EXIT.denied], readTagStates(this.target, this.#session.signal));
     return new Map(
@@ -189,7 +189,7 @@ export class RepositoryCopy {
     const { client, repo } = this.target;
     const { signal } = this.#session;
     if (!client.isMeridian) return;
-    const atMs = this.#before?.get(tag)?.pushedMs ?? 0;
+    const atMs = this.#initialTags?.get(tag)?.pushedMs ?? 0;
     const isInOrder = atMs >= this.#previousMs;
     if (!isInOrder) await client.putManifest(repo, byTag(tag), root, signal);
     this.#previousMs = isInOrder ? atMs : Infinity;
@@ -251,11 +251,11 @@ export class RepositoryCopy {
 
   async #digestAtTarget(
     { digest, tag }: AttachmentRef,
-    why?: { readonly beforePush: Digest },
+    purpose?: { readonly beforePush: Digest },
   ): Promise<Digest | "withheld" | undefined> {
     const { client, repo } = this.target;
     const reference = tag === undefined ? byDigest(digest) : byTag(tag);
-    return await client.findAtTarget(repo, reference, this.#session.signal, why);
+    return await client.findAtTarget(repo, reference, this.#session.signal, purpose);
   }
 
   async #transfer(image: ImageReader, name: RegistryImage): Promise<Transferred> {

@@ -31,7 +31,7 @@ export class SourceImages {
 
   async byTag(tag: Tag): Promise<ImageReader> {
     const { client, repo } = this.#source;
-    // Skip the HEAD without a rate limit. If it is denied, the GET gives a better error, because it has a body.
+    // Skip the HEAD if the source has no rate limit. If HEAD is denied, fall through: the GET's error has a body.
     const found = this.#isSourceUnmetered
       ? undefined
       : await unlessFailing([EXIT.denied], client.find(repo, byTag(tag), this.#signal, "read"));
@@ -87,7 +87,7 @@ export class SourceImages {
     const { client, repo } = this.#target;
     const found = await unlessFailing(UNREADABLE, client.find(repo, byDigest(digest), this.#signal)).catch(
       (cause: unknown) => {
-        // A node that knows the manifest but cannot reach its bytes gets them from this copy.
+        // The target lists the manifest but cannot fetch its content. Read it from the source, which also repairs it.
         if (client.isMeridian && hasExitCode(cause, EXIT.unreachable)) return undefined;
         throw cause;
       },

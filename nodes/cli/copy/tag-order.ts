@@ -1,5 +1,5 @@
 /**
- * Orders tags by age, because `keepLast` at the target uses the push order. The distribution API has no push times, so
+ * Orders tags by age, because the target's `keepLast` retention uses push order. The OCI API has no push times, so
  * this uses the build date, or else the version number in the tag.
  */
 import { buffer } from "node:stream/consumers";
@@ -11,14 +11,14 @@ import { isImageConfigMediaType } from "../../../shared/oci/media-types.ts";
 import type { ImageReader } from "../images/image.ts";
 import { manifestIn } from "../images/transfer.ts";
 
-/** Reproducible builds give a fixed date from long before there were images, such as 1970 or 1980. */
+/** Earlier build dates are placeholders: reproducible builds use a fixed date such as 1970 or 1980. */
 const BUILT_MS_MIN = Date.UTC(2010, 0);
 const PRERELEASE = /(?<=\d)[-._]?(?:alpha|beta|rc|pre|preview|dev|snapshot)(?![a-z]).*/i;
 const NUMERIC = new Intl.Collator("en", { numeric: true });
 
 export type BuiltTag = { readonly tag: string; readonly builtMs: number | undefined };
 
-/** Sorts by version, then reorders the dated tags by date among their own positions. */
+/** Sorts by version. Tags with a build date are then sorted by that date, while the others keep their positions. */
 export function oldestFirst<Dated extends BuiltTag>(tags: readonly Dated[]): readonly Dated[] {
   const byVersion = tags.toSorted((left, right) => compareVersions(left.tag, right.tag));
   const byDate = byVersion

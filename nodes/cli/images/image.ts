@@ -1,6 +1,6 @@
 /**
- * What the command line needs to move an image: a reader (for a registry, an OCI layout, a Docker archive or memory)
- * and a writer. Every command that moves one calls `transferImage` with such a pair.
+ * The source and destination interfaces of `transferImage`. They are implemented for registries, OCI layouts,
+ * Docker archives and generated images.
  */
 import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
 import type { BlobArrival, BlobOffer, ManifestContent } from "../../platform/registry-client/content.ts";
@@ -24,9 +24,9 @@ export type ImageReader = {
 
 export type ImageWriter = {
   readonly putBlob: (offer: BlobOffer, signal: AbortSignal) => Promise<BlobArrival>;
-  /** Puts a manifest that the image names. Everything that this manifest names has been put before. */
+  /** Writes a child manifest. Everything that it references has already been written. */
   readonly putManifest: (content: ManifestContent, signal: AbortSignal) => Promise<void>;
-  /** Puts the image's own manifest and publishes it under its name. The last call. */
+  /** Writes the root manifest and publishes it under the image's name. Called last. */
   readonly name: (root: ManifestContent, signal: AbortSignal) => Promise<void>;
   /** Called instead of `name` after a failure. Leaves nothing half-written. */
   readonly discard: () => Promise<void>;

@@ -21,7 +21,7 @@ export function ownPlatform(): string {
 /**
  * Returns a reader of the image that fits `platform` (`[os/]arch[/variant]`) best. Without a platform, and for an
  * artifact that has none, it is `reader` itself.
- * @throws {CliError} not found, when no image runs there.
+ * @throws {CliError} `EXIT.notFound` if no image supports the platform.
  */
 export async function forPlatform(
   reader: ImageReader,

@@ -16,7 +16,7 @@ const CHUNK_BYTES = 256 * 1024;
 const NAME_BYTES = 100;
 const PREFIX_BYTES = 155;
 const ENTRIES_MAX = 100_000;
-/** Long names and pax headers: metadata, never content. */
+/** Size limit for GNU long names and pax headers. */
 const EXTENSION_BYTES_MAX = 1024 * 1024;
 
 /** The archive is corrupt or truncated, or has an unsafe entry. */
@@ -31,7 +31,7 @@ export type TarEntry = { readonly start: number; readonly size: number };
 export async function readTarIndex(file: FileHandle): Promise<ReadonlyMap<string, TarEntry>> {
   const archiveBytes = (await file.stat()).size;
   const index: Index = { file, entries: new Map(), links: new Map() };
-  let extended: Extended = {};
+  let extended: HeaderOverrides = {};
   let at = 0;
   for (let seen = 0; seen < ENTRIES_MAX; seen += 1) {
     const block = await readBlock(file, at, archiveBytes);
@@ -63,7 +63,7 @@ export async function* readTarEntry(file: FileHandle, entry: TarEntry): AsyncGen
   }
 }
 
-type Extended = { path?: string; link?: string; size?: number };
+type HeaderOverrides = { path?: string; link?: string; size?: number };
 type Index = {
   readonly file: FileHandle;
   readonly entries: Map<string, TarEntry>;
@@ -137,7 +137,7 @@ function checkedExtensionSize(size: number): number {
   return size;
 }
 
-function readExtension(type: string, bytes: Buffer, extended: Extended): void {
+function readExtension(type: string, bytes: Buffer, extended: HeaderOverrides): void {
   if (type === "L") extended.path = bytes.toString("utf8").replace(/\0.*$/s, "");
   if (type === "K") extended.link = textAt(bytes, 0, bytes.length);
   if (type !== "x") return;

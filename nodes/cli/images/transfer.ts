@@ -94,19 +94,19 @@ async function collect(content: ManifestContent, traversal: Traversal, depth: nu
   const manifest = manifestIn(content);
   for (const child of manifest.children) await collect(await reader.manifest(child, signal), traversal, depth + 1);
   for (const blob of manifest.blobs) closure.blobs.set(blob.digest, blob);
-  // An entry of an unknown type is a manifest if it was pushed as one, else a blob, such as a layer of a build cache.
+  // `others` are entries of unknown media type: manifests if pushed as such, else blobs (e.g. build cache layers).
   const isManifest = async (part: SupportedDescriptor): Promise<boolean> =>
     manifest.kind !== "image" && (await reader.holdsAsManifest?.(part, signal)) === true;
   for (const part of manifest.others) {
     if (await isManifest(part)) await collect(await reader.manifest(part, signal), traversal, depth + 1);
     else closure.blobs.set(part.digest, part);
   }
-  // A foreign layer need not be at the source, but one that is there may be nowhere else.
+  // Foreign layers are optional, but copy those that the source has, because it may have the only copy.
   for (const part of manifest.external) {
-    const isHeld = isSupported(part) && (await reader.has?.(part, signal)) === true;
-    if (isSupported(part) && (isManifestMediaType(part.mediaType) ? isHeld : await isManifest(part))) {
+    const isAtSource = isSupported(part) && (await reader.has?.(part, signal)) === true;
+    if (isSupported(part) && (isManifestMediaType(part.mediaType) ? isAtSource : await isManifest(part))) {
       await collect(await reader.manifest(part, signal), traversal, depth + 1);
-    } else if (isHeld) closure.blobs.set(part.digest, part);
+    } else if (isAtSource) closure.blobs.set(part.digest, part);
     else closure.external.add(part.digest);
   }
   closure.manifests.push(content);

@@ -1,4 +1,4 @@
-/** Texts that the lab shows to the user who started it. */
+/** The lab's startup banner and help text. `fronts` are the per-region load balancers. */
 import { dirname, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { FrontStatus } from "../../../cluster-sim/lab/front/front.ts";
@@ -20,7 +20,7 @@ export type Banner = {
   readonly latency: "wan" | "none";
   /** host:port of the lab's control API. */
   readonly control: string;
-  /** How far the ports were moved from the usual ones. */
+  /** Offset added to the default ports when one of them is in use. */
   readonly portOffset: number;
 };
 
@@ -53,7 +53,7 @@ export function bannerText({
   ].join("\n");
 }
 
-/** Returns the text for a lab that goes on after the command has returned. */
+/** Returns the banner for `lab up --detach`. */
 export function detachedText({
   nodes,
   fronts = [],

@@ -15,7 +15,7 @@ const TIMEOUT_MS = 60_000;
 const RESPONSE_BYTES_MAX = 1024 * 1024;
 const DOWN_MS_MAX = 60_000;
 const POLL_MS = 50;
-const GONE_POLLS_MAX = 20;
+const EXIT_POLLS_MAX = 20;
 
 export async function findLab(session: Session): Promise<LabControl | undefined> {
   const state = await readLabState(session.environment);
@@ -54,7 +54,7 @@ export class LabControl {
     throw badResponseError(this.#url("requests"));
   }
 
-  /** Sends load through the load balancers of exactly these regions, too. Starts the load balancers if needed. */
+  /** Sets the regions whose load balancers also receive generated load, and starts those balancers if needed. */
   async setClients(regions: readonly string[], signal: AbortSignal): Promise<void> {
     await this.#post("clients", { regions }, signal);
   }
@@ -67,7 +67,7 @@ export class LabControl {
     throw badResponseError(this.#url("command"));
   }
 
-  /** Resolves when the lab's process is gone. */
+  /** Stops the lab, and waits for its process to exit. */
   async down(signal: AbortSignal): Promise<void> {
     await this.#post("down", {}, signal);
     const endMs = performance.now() + DOWN_MS_MAX;
@@ -76,7 +76,7 @@ export class LabControl {
       await sleep(POLL_MS, undefined, { signal });
     }
     // The lab has released everything by now; only its process may still be about to end.
-    for (let polls = 0; polls < GONE_POLLS_MAX && isAlive(this.pid); polls += 1) {
+    for (let polls = 0; polls < EXIT_POLLS_MAX && isAlive(this.pid); polls += 1) {
       await sleep(POLL_MS, undefined, { signal });
     }
   }

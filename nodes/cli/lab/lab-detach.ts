@@ -1,4 +1,4 @@
-/** Starts a lab in a process of its own, and returns when that process says that the lab is ready. */
+/** Starts a lab in a detached process, and waits until it reports ready. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
 
@@ -15,12 +15,12 @@ const MAIN = fileURLToPath(START_FILE);
 
 export async function startDetachedLab(options: UpOptions, session: Session): Promise<void> {
   const { regions, latency, portBase, keep } = options;
-  const words = ["--regions", regions, "--latency", latency, "--port-base", portBase];
-  if (keep !== undefined) words.push("--keep", keep);
-  if (options.secure === true) words.push("--secure");
-  if (options.front === true) words.push("--front");
-  if (options.scan === true) words.push("--scan");
-  const child = spawn(process.execPath, [MAIN, "lab", "up", "--background", ...words], {
+  const args = ["--regions", regions, "--latency", latency, "--port-base", portBase];
+  if (keep !== undefined) args.push("--keep", keep);
+  if (options.secure === true) args.push("--secure");
+  if (options.front === true) args.push("--front");
+  if (options.scan === true) args.push("--scan");
+  const child = spawn(process.execPath, [MAIN, "lab", "up", "--background", ...args], {
     detached: true,
     stdio: ["ignore", "ignore", "ignore", "ipc"],
   });

@@ -1,6 +1,6 @@
 /**
- * `lab up`: the process that runs a lab. It ends with its prompt, on a signal, or on `lab down`. Then no process, port
- * or file of the lab is left, even if a second signal ends it at once.
+ * `lab up`: runs a lab until its prompt exits, a signal arrives, or `lab down` is called. All its processes, ports
+ * and files are released, even if a second signal forces an immediate exit.
  */
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
@@ -30,12 +30,12 @@ const LOAD_REPORT_MS = 2_000;
 const CATCH_UP_MS_MAX = 20_000;
 const QUERY_TIMEOUT_MS = 5_000;
 
-/** Resolves when the lab has ended. Reports a failure to the parent process, too, if that waits for the lab. */
+/** Resolves when the lab has stopped. With `--detach`, also reports a failure to the parent process. */
 export async function labUp(options: UpOptions, session: Session): Promise<void> {
   const isDetached = options.background === true;
   try {
     const wanted = labOptions(options);
-    await claim(session);
+    await acquireLabLock(session);
     note(session, isDetached || options.quiet, "starting the nodes");
     const lab = await startLab(wanted);
     if (new LabAccess(lab.dataDirectory).isSecure) await untilCaughtUp(lab.nodes, CATCH_UP_MS_MAX);
@@ -72,7 +72,7 @@ async function runLab(lab: Lab, options: UpOptions, session: Session): Promise<v
 async function untilDown(ended: AbortSignal): Promise<void> {
   process.send?.({ ready: true });
   process.disconnect?.();
-  // From here on only what the lab itself holds open keeps this process alive.
+  // With IPC closed, only the lab's own handles keep the event loop alive.
   if (!ended.aborted) await once(ended, "abort");
 }
 
@@ -150,7 +150,7 @@ async function queryAnyNode(
   return await query(client.management(node.registry), AbortSignal.timeout(QUERY_TIMEOUT_MS));
 }
 
-async function claim(session: Session): Promise<void> {
+async function acquireLabLock(session: Session): Promise<void> {
   try {
     await claimLab(session.environment);
   } catch (cause) {
@@ -179,16 +179,16 @@ function labOptions({
   const base = Number(portBase);
   const [first] = parseTopology(names) ?? [];
   if (first === undefined) {
-    throw usage(
+    throw invalidOption(
       `--regions ${regions}`,
       `write different names, separated by commas, such as eu,us,ap or eu:3,us; at most ${LAB_NODES_MAX} nodes`,
     );
   }
   if (!Number.isSafeInteger(base) || base < 0 || base > PORT_BASE_MAX) {
-    throw usage(`--port-base ${portBase}`, `write a number up to ${PORT_BASE_MAX}, or 0 for any free ports`);
+    throw invalidOption(`--port-base ${portBase}`, `write a number up to ${PORT_BASE_MAX}, or 0 for any free ports`);
   }
   if (scan === true && spawnSync("trivy", ["--version"]).error !== undefined) {
-    throw usage("--scan without trivy on PATH", "install Trivy: https://trivy.dev");
+    throw invalidOption("--scan without trivy on PATH", "install Trivy: https://trivy.dev");
   }
   return {
     regions: names,
@@ -207,6 +207,6 @@ function labOptions({
   };
 }
 
-function usage(what: string, hint: string): CliError {
+function invalidOption(what: string, hint: string): CliError {
   return usageError(`${what} cannot be used`, hint);
 }

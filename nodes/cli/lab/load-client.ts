@@ -20,7 +20,7 @@ import type { LabAccess } from "./lab-access.ts";
 
 const IDLE_MS = 10_000;
 
-/** Reads each blob to its end, so that `transferImage` verifies its digest, and stores nothing. */
+/** Drains each blob, so that `transferImage` verifies its digest, and stores nothing. */
 const DISCARDING_WRITER: ImageWriter = {
   putBlob: async ({ open }) => {
     await buffer(open());

@@ -18,15 +18,15 @@ export async function awaitArrival(
   const endMs = performance.now() + waitMs;
   while (true) {
     const { regions, unheard } = await client.request(REPLICATION_API.status, { query: { image } }, signal);
-    const lacking = [
+    const pendingRegions = [
       ...regions.filter((one) => !hasArrived(one)).map(({ region, level, why }) => `${region} (${why ?? level})`),
       ...unheard.map((address) => `the region of ${address} (it has never answered)`),
     ];
-    if (lacking.length === 0) return regions.map(summaryOf).toSorted().join(", ");
+    if (pendingRegions.length === 0) return regions.map(summaryOf).toSorted().join(", ");
     if (performance.now() >= endMs) {
       throw new CliError({
         exitCode: EXIT.partial,
-        what: `after ${formatDuration(waitMs)} the image has not arrived in ${lacking.join(", ")}`,
+        what: `after ${formatDuration(waitMs)} the image has not arrived in ${pendingRegions.join(", ")}`,
         where: image,
         hint: "meridian status and meridian lag show the nodes and their links; --wait gives it longer",
       });

@@ -22,11 +22,11 @@ export async function cleanUp(image: ProbeImage, http: HttpSender, signal: Abort
   return [...stored, { what: `${pluralize(image.openUploads.size, "open upload")}, to expire`, cause }];
 }
 
-/** The blobs are left to garbage collection: a node that was away may bring the manifest back, which then needs them. */
+/** Leaves the blobs to GC, because a node that was offline may restore the manifest, which would need them. */
 async function removeImage(image: ProbeImage, http: HttpSender, signal: AbortSignal): Promise<readonly Leftover[]> {
   const { target, tag, manifest } = image;
   const name = `${addressOf(target.base)}/${target.repo}`;
-  const exact = `${name}@${manifest.digest}`;
+  const pinned = `${name}@${manifest.digest}`;
   // Unlike a DELETE by digest, this fails if the image has other tags, and first catches up with other nodes.
   const call = { params: { name: target.repo, digest: manifest.digest }, json: { tags: [tag] } };
   const cause = await errorOf(new ManagementClient(target.base, http).request(TAGS_API.deleteImage, call, signal));
@@ -36,9 +36,9 @@ async function removeImage(image: ProbeImage, http: HttpSender, signal: AbortSig
   const tagError = wouldFailAgain
     ? cause
     : await errorOf(remove(image, http, { path: `manifests/${tag}`, ifMatch: manifest.digest }, signal));
-  if (tagError !== undefined) return [{ what: `${name}:${tag}`, cause: tagError, command: `meridian rm ${exact}` }];
-  const isThere = !hasExitCode(cause, EXIT.notFound) || !cause.message.includes("MANIFEST_UNKNOWN");
-  return isThere ? [{ what: `${exact}, without the probe's tag`, cause, command: `meridian rm ${exact}` }] : [];
+  if (tagError !== undefined) return [{ what: `${name}:${tag}`, cause: tagError, command: `meridian rm ${pinned}` }];
+  const stillExists = !hasExitCode(cause, EXIT.notFound) || !cause.message.includes("MANIFEST_UNKNOWN");
+  return stillExists ? [{ what: `${pinned}, without the probe's tag`, cause, command: `meridian rm ${pinned}` }] : [];
 }
 
 async function removeBlobs(image: ProbeImage, http: HttpSender, signal: AbortSignal): Promise<readonly Leftover[]> {

@@ -30,17 +30,17 @@ type Diagnosis = { readonly what: string; readonly hint: string; readonly kind?:
 
 /** @throws {RemoteError} unless the response came from a node, or from the blob store that a node redirected to. */
 export async function expectFromNode(request: HttpRequest, response: HttpResponse): Promise<void> {
-  const isElsewhere = response.url.origin !== request.url.origin;
+  const isCrossOrigin = response.url.origin !== request.url.origin;
   const isBlobRead = request.method === "GET" && /\/blobs\/[^/]+[:%][^/]+$/.test(request.url.pathname);
-  if (isElsewhere ? isBlobRead : isFromMeridian(response)) return;
+  if (isCrossOrigin ? isBlobRead : isFromMeridian(response)) return;
   const described = await describeResponse(response);
-  const diagnosis = isElsewhere
+  const diagnosis = isCrossOrigin
     ? diagnoseRedirect(request, response)
     : diagnoseProxyResponse(request, response, described);
   throw errorOf(diagnosis, request, response);
 }
 
-/** @throws {RemoteError} when a node's 401 shows that the proxy has changed it, or the request. */
+/** @throws {RemoteError} if a node's 401 shows that a proxy altered the request or the challenge. */
 export function checkChallenge(request: HttpRequest, response: HttpResponse, hasCredentials: boolean): void {
   if (response.status !== 401 || !isFromMeridian(response)) return;
   const diagnosis = diagnoseChallenge(request, response, hasCredentials);

@@ -23,11 +23,11 @@ import { ContentMismatchError, verifyStream } from "../images/verify-stream.ts";
 import { expectOwnLocation } from "./diagnose.ts";
 
 const RANGE = { first: 500, last: 599 };
-const UNCHANGED_HINT = "let the proxy neither cache nor change answers";
+const PASSTHROUGH_HINT = "let the proxy neither cache nor change answers";
 
 export type ProbeTarget = { readonly base: URL; readonly repo: RepositoryName };
 type Parts = Readonly<Record<"config" | "smallLayer" | "largeLayer", SupportedDescriptor>>;
-type Finish = { readonly session: URL; readonly blob: SupportedDescriptor; readonly isSent?: boolean };
+type Upload = { readonly session: URL; readonly blob: SupportedDescriptor; readonly isSent?: boolean };
 
 export class ProbeImage {
   readonly target: ProbeTarget;
@@ -90,14 +90,14 @@ export class ProbeImage {
     response.discard();
     // If the proxy has changed `Location`, the upload is cancelled by its identifier.
     const byId = new URL(`./${response.header("docker-upload-uuid")}`, request.url);
-    const named = URL.parse(response.header("location") ?? byId, request.url);
-    const session = named?.origin === byId.origin ? named : byId;
+    const location = URL.parse(response.header("location") ?? byId, request.url);
+    const session = location?.origin === byId.origin ? location : byId;
     this.openUploads.add(session);
     expectOwnLocation(request, response);
     return session;
   }
 
-  async finishUpload(http: HttpSender, { session, blob, isSent = false }: Finish, signal: AbortSignal): Promise<void> {
+  async finishUpload(http: HttpSender, { session, blob, isSent = false }: Upload, signal: AbortSignal): Promise<void> {
     const url = new URL(session);
     url.searchParams.append("digest", blob.digest);
     const request = { method: "PUT", url, headers: { "content-type": OCTET_STREAM } } as const;
@@ -171,6 +171,6 @@ export class ProbeImage {
   }
 }
 
-function alteredError(url: URL, what: string, hint = UNCHANGED_HINT): RemoteError {
+function alteredError(url: URL, what: string, hint = PASSTHROUGH_HINT): RemoteError {
   return new RemoteError({ kind: "failed", what, where: `GET ${displayUrl(url)}`, hint });
 }

@@ -80,7 +80,7 @@ async function probe(text: string, options: ProbeOptions, session: Session): Pro
   const observed = new ObservedCertificates();
   const access = await accessTo(host, { ...options, onCertificate: observed.onCertificate }, session);
   const image = await ProbeImage.create({ base: client.base, repo }, options.size, session.signal);
-  // People read the lines as they come; a program gets one document at the end.
+  // Stream progress lines. With JSON or YAML they go to stderr, because stdout gets one document at the end.
   const show = (lines: string): void =>
     options.format === "table" ? session.out.write(lines) : note(session, options.quiet, lines.trimEnd());
   const steps = new Steps({

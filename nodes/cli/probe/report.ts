@@ -1,4 +1,4 @@
-/** The results of a probe, as `--format json` has them, and as lines for people. */
+/** Result types of a probe, as printed by `--format json`, and their text form. */
 import { formatDuration } from "../../../shared/format.ts";
 import { formatLines } from "../terminal/table.ts";
 

@@ -54,9 +54,9 @@ export class Steps {
     this.#client = new ProbeClient(deps.access, ({ node }) => this.#nodes.add(node));
   }
 
-  /** Runs all steps but the clean-up. After an abort the remaining ones are not examined. */
+  /** Runs all steps except cleanup. After an abort, the remaining steps are reported as skipped. */
   async examine(signal: AbortSignal): Promise<void> {
-    const plan: readonly (readonly [step: StepName, needs: readonly StepName[], examine: RunStep])[] = [
+    const plan: readonly (readonly [step: StepName, needs: readonly StepName[], runStep: RunStep])[] = [
       ["tls", [], this.#tls],
       ["node", ["tls"], this.#node],
       ["login", ["node"], this.#login],
@@ -70,10 +70,10 @@ export class Steps {
       ["pull", ["manifest"], this.#pull],
       ["health", ["node"], this.#health],
     ];
-    for (const [step, needs, examine] of plan) {
+    for (const [step, needs, runStep] of plan) {
       const unmet = needs.find((need) => !this.hasSucceeded(need));
-      const unexamined = async () => await Promise.resolve(notExamined(`needs the step ${unmet}`));
-      await this.#run(step, unmet === undefined ? examine : unexamined, signal);
+      const skip = async () => await Promise.resolve(notExamined(`needs the step ${unmet}`));
+      await this.#run(step, unmet === undefined ? runStep : skip, signal);
     }
   }
 
@@ -86,19 +86,19 @@ export class Steps {
     return this.done.some(({ step, result }) => step === name && (result === "passed" || result === "not used"));
   }
 
-  async #run(name: StepName, examine: RunStep, signal: AbortSignal): Promise<void> {
+  async #run(name: StepName, runStep: RunStep, signal: AbortSignal): Promise<void> {
     this.#nodes.clear();
     const startedMs = performance.now();
-    const outcome = await this.#outcomeOf(examine, signal);
+    const outcome = await this.#outcomeOf(runStep, signal);
     const step = { step: name, ...outcome, nodes: [...this.#nodes], tookMs: Math.round(performance.now() - startedMs) };
     this.done.push(step);
     this.#deps.onStep(step);
   }
 
-  async #outcomeOf(examine: RunStep, signal: AbortSignal): Promise<Outcome & Pick<Step, "where">> {
+  async #outcomeOf(runStep: RunStep, signal: AbortSignal): Promise<Outcome & Pick<Step, "where">> {
     try {
       signal.throwIfAborted();
-      const outcome = await examine(signal);
+      const outcome = await runStep(signal);
       return typeof outcome === "string" ? { result: "passed", detail: outcome } : outcome;
     } catch (cause) {
       if (signal.aborted) return notExamined("interrupted");
@@ -234,14 +234,14 @@ export class Steps {
     if (image.openUploads.size + image.storedBlobs.size === 0) {
       return { result: "not used", detail: "nothing was stored" };
     }
-    const left = await cleanUp(image, this.#client, signal);
-    if (left.length === 0) return "removed what the probe has stored";
-    const detail = left.map(({ what, cause }) => `${what}: ${cause.message}`).join("; ");
-    // Not a failure: an image that permissions or the policy protect, or blobs and uploads, which expire.
-    const stuck = left.find(
+    const leftovers = await cleanUp(image, this.#client, signal);
+    if (leftovers.length === 0) return "removed what the probe has stored";
+    const detail = leftovers.map(({ what, cause }) => `${what}: ${cause.message}`).join("; ");
+    // Leftovers do not fail the probe if they expire (blobs, uploads), or if permissions or the policy protect them.
+    const stuck = leftovers.find(
       ({ command, cause }) => command !== undefined && !hasExitCode(cause, EXIT.denied, EXIT.conflict),
     );
-    const hint = left.find(({ command }) => command !== undefined)?.command;
+    const hint = leftovers.find(({ command }) => command !== undefined)?.command;
     if (stuck?.command === undefined) return { result: "left", detail, hint };
     const exitCode = exitCodeOf(stuck.cause);
     throw new CliError({ exitCode, what: `left ${detail}`, where: stuck.cause.where, hint: stuck.command });

@@ -28,7 +28,7 @@ export type Failover = {
   readonly to: string;
   /** Time of the first response after the last one from `from`. */
   readonly atMs: number;
-  /** The first sign of trouble. Without one, as after a change of a DNS record, the client cannot time the failover. */
+  /** The first symptom ("red" is a failing health check). Without one, as after a DNS change, `tookMs` is unknown. */
   readonly after: "red check" | "failed request" | undefined;
   readonly tookMs: number | undefined;
 };
@@ -79,11 +79,11 @@ export class Timeline {
   }
 
   /** Records the health check of a node that has just responded. Returns a line if its health has changed. */
-  recordHealth(node: string, isGreen: boolean, atMs: number): readonly string[] {
+  recordHealth(node: string, isHealthy: boolean, atMs: number): readonly string[] {
     const period = this.#current.get(node);
-    if (period === undefined || isGreen === (period.redSinceMs === undefined)) return [];
-    period.redSinceMs = isGreen ? undefined : atMs;
-    return [`the health check of ${node} is ${isGreen ? "green" : "red"}`];
+    if (period === undefined || isHealthy === (period.redSinceMs === undefined)) return [];
+    period.redSinceMs = isHealthy ? undefined : atMs;
+    return [`the health check of ${node} is ${isHealthy ? "green" : "red"}`];
   }
 
   recordAttempt(attempt: ProbeAttempt): void {
@@ -120,27 +120,27 @@ export class Timeline {
 function interruptionsIn(attempts: readonly ProbeAttempt[]): readonly Interruption[] {
   const interruptions: Interruption[] = [];
   let open: { atMs: number; failed: number } | undefined;
-  const served = new Map<Operation, number>();
+  const firstSuccessMs = new Map<Operation, number>();
   for (const { operation, startedMs, endedMs, cause } of attempts.toSorted(
     (left, right) => left.startedMs - right.startedMs,
   )) {
     if (cause === undefined) {
-      served.set(operation, Math.min(endedMs, served.get(operation) ?? Infinity));
+      firstSuccessMs.set(operation, Math.min(endedMs, firstSuccessMs.get(operation) ?? Infinity));
       continue;
     }
-    const servedMs = served.size === 2 ? Math.max(...served.values()) : Infinity;
+    const recoveredMs = firstSuccessMs.size === 2 ? Math.max(...firstSuccessMs.values()) : Infinity;
     // Merge nearby failures: while a dead node is still in rotation, some attempts succeed.
-    if (open !== undefined && startedMs > servedMs + 2 * DETECTION_MS) {
-      interruptions.push({ ...open, tookMs: servedMs - open.atMs });
+    if (open !== undefined && startedMs > recoveredMs + 2 * DETECTION_MS) {
+      interruptions.push({ ...open, tookMs: recoveredMs - open.atMs });
       open = undefined;
     }
     open = { atMs: open?.atMs ?? startedMs, failed: (open?.failed ?? 0) + 1 };
-    served.clear();
+    firstSuccessMs.clear();
   }
   if (open === undefined) return interruptions;
   return [
     ...interruptions,
-    { ...open, tookMs: served.size === 2 ? Math.max(...served.values()) - open.atMs : undefined },
+    { ...open, tookMs: firstSuccessMs.size === 2 ? Math.max(...firstSuccessMs.values()) - open.atMs : undefined },
   ];
 }
 

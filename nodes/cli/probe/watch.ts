@@ -1,7 +1,7 @@
 /**
  * `probe --watch`: pushes and pulls continuously. Attempts start on a schedule and overlap, so a hung one delays no
  * other, and each authenticates again. Every push sends the same layer and manifest, which the node verifies and
- * records again. So a watch of any length leaves one image, even where it may not delete or move a tag.
+ * records again. So a watch of any length creates one image, and needs no permission to delete or overwrite a tag.
  */
 import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -15,7 +15,7 @@ import { type Failover, type Operation, type Summary, Timeline } from "./timelin
 
 const PERIOD_MS = 500;
 /** Minimum interval between two printings of the same error. */
-const REPEAT_MS = 5_000;
+const ERROR_REPEAT_MS = 5_000;
 
 export type WatchDeps = {
   readonly access: Access;
@@ -24,7 +24,7 @@ export type WatchDeps = {
 };
 export type WatchResult = Summary & {
   readonly durationMs: number;
-  /** Attempts that Ctrl-C aborted. They count as neither failed nor successful, but may have been at a hung node. */
+  /** Attempts aborted by Ctrl-C. Counted as neither failed nor successful, though they may have been hanging. */
   readonly brokenOff: { readonly count: number; readonly longestMs: number };
 };
 
@@ -33,15 +33,14 @@ export class Watch {
   readonly #timeline = new Timeline();
   readonly #startedMs = performance.now();
   readonly #printedMs = new Map<string, number>();
-  /** The attempts in flight. */
   readonly #inFlight = new Set<{ readonly startedMs: number }>();
 
   constructor(deps: WatchDeps) {
     this.#deps = deps;
   }
 
-  /** Resolves when the time is over or `interrupt` aborts, and the last attempts have ended. */
-  async run(forMs: number, interrupt: AbortSignal): Promise<WatchResult> {
+  /** Runs for `watchMs` or until `interrupt` aborts, then waits for the attempts in flight. */
+  async run(watchMs: number, interrupt: AbortSignal): Promise<WatchResult> {
     const failed = new AbortController();
     const signal = AbortSignal.any([interrupt, failed.signal]);
     setMaxListeners(0, signal);
@@ -55,9 +54,9 @@ export class Watch {
       running.add(ended);
     };
     do {
-      for (const attempt of [this.#push(signal), this.#pull(signal), this.#check(signal)]) track(attempt);
+      for (const attempt of [this.#push(signal), this.#pull(signal), this.#checkHealth(signal)]) track(attempt);
       await sleep(PERIOD_MS, undefined, { signal }).catch(() => undefined);
-    } while (this.#nowMs() < forMs && !signal.aborted);
+    } while (this.#nowMs() < watchMs && !signal.aborted);
     const durationMs = this.#nowMs();
     await Promise.all(running);
     failed.signal.throwIfAborted();
@@ -86,7 +85,7 @@ export class Watch {
   }
 
   /** Polls the health check, the only sign of a drain. Its errors are ignored, because real clients do not call it. */
-  async #check(signal: AbortSignal): Promise<void> {
+  async #checkHealth(signal: AbortSignal): Promise<void> {
     const poll = async (): Promise<void> => {
       const url = new URL(HEALTH_PATH, this.#deps.image.target.base);
       const response = await this.#client().sendWithoutLogin({ method: "GET", url }, signal);
@@ -99,13 +98,13 @@ export class Watch {
   }
 
   async #attempt(operation: Operation, act: (client: ProbeClient) => Promise<void>): Promise<void> {
-    const begun = { operation, startedMs: this.#nowMs() };
-    this.#inFlight.add(begun);
+    const pending = { operation, startedMs: this.#nowMs() };
+    this.#inFlight.add(pending);
     const cause = (await errorOf(act(this.#client())))?.message;
     const endedMs = this.#nowMs();
-    this.#inFlight.delete(begun);
-    this.#timeline.recordAttempt({ ...begun, endedMs, cause });
-    if (cause === undefined || endedMs < (this.#printedMs.get(cause) ?? -Infinity) + REPEAT_MS) return;
+    this.#inFlight.delete(pending);
+    this.#timeline.recordAttempt({ ...pending, endedMs, cause });
+    if (cause === undefined || endedMs < (this.#printedMs.get(cause) ?? -Infinity) + ERROR_REPEAT_MS) return;
     this.#printedMs.set(cause, endedMs);
     this.#print([`a ${operation} failed: ${cause}`]);
   }

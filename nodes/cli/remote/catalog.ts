@@ -9,7 +9,7 @@ export async function readCatalog(client: RegistryClient, signal: AbortSignal): 
     return await Array.fromAsync(client.catalog(signal));
   } catch (cause) {
     if (!(cause instanceof RemoteError) || cause.kind !== "denied" || client.isMeridian) throw cause;
-    const isAdmitted = await unlessFailing(
+    const isLoggedIn = await unlessFailing(
       [EXIT.denied],
       client.ping(signal).then(() => true),
     );
@@ -17,7 +17,7 @@ export async function readCatalog(client: RegistryClient, signal: AbortSignal): 
       exitCode: EXIT.denied,
       what: `${client.host} does not show you its catalogue: ${cause.message}`,
       where: cause.where,
-      hint: isAdmitted === true ? copyByNameHint(client) : `${loginHint(client.base)}; or ${copyByNameHint(client)}`,
+      hint: isLoggedIn === true ? copyByNameHint(client) : `${loginHint(client.base)}; or ${copyByNameHint(client)}`,
     });
   }
 }

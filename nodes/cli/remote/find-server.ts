@@ -6,7 +6,7 @@ import { type HttpSettings, httpClientFor, resolveServer } from "./connect.ts";
 import { ManagementClient } from "./management-client.ts";
 import { findImage, type RegistryImage } from "./registry-image.ts";
 
-/** Returns the management API of the node to ask when a command names no image. */
+/** Returns a management client for `--server`, or for the default server. */
 export async function findServer(options: ServerOptions & HttpSettings, session: Session): Promise<ManagementClient> {
   const base = await resolveServer(options.server, options, session);
   return new ManagementClient(base, httpClientFor(options, session), options.node);
@@ -26,7 +26,7 @@ export async function printCall<Of extends JsonEndpoint>(
 
 export type ManagedImage = { readonly client: ManagementClient; readonly image: RegistryImage };
 
-/** Finds an image, and the management API of its host. @throws {CliError} usage, when `text` names no image. */
+/** Resolves an image name, with a management client for its host. @throws {CliError} if the name is invalid. */
 export async function findManagedImage(text: string, options: HttpSettings, session: Session): Promise<ManagedImage> {
   const http = httpClientFor(options, session);
   const image = await findImage(text, options, session, http);

@@ -1,4 +1,4 @@
-/** Client of one node's management API. Checks answers against the schemas that the node publishes. */
+/** Client for the management API. Validates responses against the API schemas. */
 
 import { Check } from "typebox/schema";
 import {
@@ -32,7 +32,7 @@ const RESPONSE_BYTES_MAX = 16 * 1024 * 1024;
 const MISDIRECTED = 421;
 const NODES_TRIED_MAX = 10;
 
-type ApiCall<Of extends Endpoint> = InputOf<Of> & CallOptions;
+type ApiCall<E extends Endpoint> = InputOf<E> & CallOptions;
 
 type CallOptions = Pick<HttpRequest, "isAtMostOnce"> & {
   /** Requests progress events for a long call, and shows them here. */
@@ -46,7 +46,7 @@ type CallOptions = Pick<HttpRequest, "isAtMostOnce"> & {
 export class ManagementClient {
   readonly #base: URL;
   readonly #http: HttpSender;
-  /** The member that must answer; by default, whichever `base` leads to. */
+  /** The member that must handle each request. By default, any node behind `base` may. */
   readonly node: string | undefined;
 
   /** `base` is scheme, host and port. */
@@ -56,7 +56,7 @@ export class ManagementClient {
     this.node = node;
   }
 
-  /** Returns a client whose requests `node` answers, whichever member they reach first. */
+  /** Returns a client whose requests are forwarded to `node`. */
   at(node: string): ManagementClient {
     return new ManagementClient(this.#base, this.#http, node);
   }
@@ -66,24 +66,20 @@ export class ManagementClient {
   }
 
   /** Makes a call whose response is JSON. @throws {UserError} */
-  async request<Of extends JsonEndpoint>(
-    endpoint: Of,
-    call: NoInfer<ApiCall<Of>>,
+  async request<E extends JsonEndpoint>(
+    endpoint: E,
+    call: NoInfer<ApiCall<E>>,
     signal: AbortSignal,
-  ): Promise<ResponseOf<Of>> {
-    const schema: Of["response"] = endpoint.response;
-    const response = await this.stream<Of>(endpoint, call, signal);
+  ): Promise<ResponseOf<E>> {
+    const schema: E["response"] = endpoint.response;
+    const response = await this.stream<E>(endpoint, call, signal);
     const value = tryParseJson(await response.bytes(RESPONSE_BYTES_MAX));
     if (Check(schema, value)) return value;
     throw badResponseError(response.url);
   }
 
   /** Makes a call and returns its 2xx response, whose body the caller reads or discards. @throws {UserError} */
-  async stream<Of extends Endpoint>(
-    endpoint: Of,
-    call: NoInfer<ApiCall<Of>>,
-    signal: AbortSignal,
-  ): Promise<HttpResponse> {
+  async stream<E extends Endpoint>(endpoint: E, call: NoInfer<ApiCall<E>>, signal: AbortSignal): Promise<HttpResponse> {
     const { params, query = {}, json, progress, isHarmless, ...retries }: Input & CallOptions = call;
     const url = new URL(pathOf(endpoint, params), this.#base);
     for (const [name, value] of Object.entries(query)) if (value !== undefined) url.searchParams.set(name, value);
@@ -111,21 +107,21 @@ export class ManagementClient {
   /** Retries while a load balancer picks nodes that cannot forward the request, or are too old to. */
   async #send(request: HttpRequest, isHarmless: boolean, signal: AbortSignal): Promise<HttpResponse> {
     // Retry on a new connection, because some load balancers pick a node per connection.
-    const again = { ...request, headers: { ...request.headers, connection: "close" } };
+    const retryRequest = { ...request, headers: { ...request.headers, connection: "close" } };
     for (let attempt = 1; ; attempt += 1) {
-      const response = await this.#http.send(attempt === 1 ? request : again, signal);
+      const response = await this.#http.send(attempt === 1 ? request : retryRequest, signal);
       const { status } = response;
       const responder = response.header(NODE_HEADER) ?? this.node;
       const isFromOther = this.node !== undefined && responder !== this.node && (status < 300 || status === 404);
       if (status !== MISDIRECTED && !isFromOther) return response;
-      const hasActed = status < 300 && !isHarmless;
-      const isLast = hasActed || attempt >= NODES_TRIED_MAX;
+      const wasExecuted = status < 300 && !isHarmless;
+      const isLast = wasExecuted || attempt >= NODES_TRIED_MAX;
       if (isLast && status === MISDIRECTED) return response;
       response.discard();
       if (isLast) {
         throw new CliError({
           exitCode: EXIT.unreachable,
-          what: `${safeText(responder ?? "")} has ${hasActed ? "carried out" : "answered"} the request in place of ${this.node}`,
+          what: `${safeText(responder ?? "")} has ${wasExecuted ? "carried out" : "answered"} the request in place of ${this.node}`,
           where: displayUrl(request.url),
           hint: `upgrade it, so that it passes requests on; or give ${this.node}'s own address as --server`,
         });
@@ -151,8 +147,8 @@ export class ManagementClient {
     options: CallOptions = {},
   ): Promise<MemberChangedJson> {
     // Do not retry a leave: the node has already tried for a minute before it fails.
-    const once = change.action === "leave" ? { attemptsMax: 1 } : {};
-    return await this.request(CLUSTER_API.changeMember, { json: change, ...once, ...options }, signal);
+    const retryOptions = change.action === "leave" ? { attemptsMax: 1 } : {};
+    return await this.request(CLUSTER_API.changeMember, { json: change, ...retryOptions, ...options }, signal);
   }
 }
 

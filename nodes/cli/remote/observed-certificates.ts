@@ -6,7 +6,7 @@ import { type Chain, registryDates } from "../../platform/tls/chain.ts";
 /** A root is its own `issuerCertificate`, and a certificate whose issuer is unknown has none. */
 type LinkedCertificate = PeerCertificate & { readonly issuerCertificate?: LinkedCertificate };
 
-/** Collects the server certificates from a command's TLS handshakes. Only a client can see a proxy's certificate. */
+/** Collects TLS server certificates by host (`holder`). Only a client can see a proxy's certificate. */
 export class ObservedCertificates {
   readonly #chains = new Map<string, { readonly holder: string; readonly chain: Chain }>();
 

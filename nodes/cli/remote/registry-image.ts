@@ -45,8 +45,8 @@ export async function findImage(
   const [, named = text, shortDigest] = SHORT_DIGEST.exec(text) ?? [];
   const parsed = parseName(named);
   const base = await resolveServer(parsed.registry, options, session);
-  const isOfficial = isDockerHub(base.host) && !parsed.repo.includes("/");
-  const repo = isOfficial ? parseRepositoryName(`library/${parsed.repo}`) : parsed.repo;
+  const isOfficialImage = isDockerHub(base.host) && !parsed.repo.includes("/");
+  const repo = isOfficialImage ? parseRepositoryName(`library/${parsed.repo}`) : parsed.repo;
   let { digest } = parsed;
   if (shortDigest !== undefined) {
     const { expandDigest } = await import("./short-digest.ts");
@@ -72,12 +72,12 @@ function registryNameOf({ host, protocol }: URL): string {
   return /[.:]|^localhost$/.test(host) ? host : `${host}:${protocol === "https:" ? 443 : 80}`;
 }
 
-/** Returns `host/repo:tag@digest`, which a push or a copy prints and which always names the same image. */
+/** Returns the digest-pinned name `host/repo:tag@digest`. */
 export function exactName({ name }: RegistryImage, digest: Digest): string {
   return formatImageName({ ...name, digest });
 }
 
-/** Reads the image's manifest at once. @throws {CliError} */
+/** Fetches the root manifest now, and everything else on demand. @throws {CliError} */
 export async function readFromRegistry(
   { client, repo, reference }: RegistryImage,
   signal: AbortSignal,
@@ -110,7 +110,7 @@ export function readerOf(
       isManifestMediaType(mediaType)
         ? (await client.find(repo, byDigest(digest), readSignal, "read")) !== undefined
         : await client.hasBlob(repo, digest, readSignal),
-    // Some registries fail when they are asked for a layer as a manifest.
+    // Check for a blob first, because some registries fail a manifest request for a layer's digest.
     holdsAsManifest: async ({ digest }, readSignal) =>
       (client.isMeridian || !(await client.hasBlob(repo, digest, readSignal))) &&
       (await client.find(repo, byDigest(digest), readSignal, "read")) !== undefined,

@@ -10,13 +10,13 @@ export async function withRetryHint<Value>(
   try {
     return await change;
   } catch (cause) {
-    if (!(cause instanceof RemoteError) || !mayBeChanged(cause)) throw cause;
+    if (!(cause instanceof RemoteError) || !mayHaveApplied(cause)) throw cause;
     const { kind, message: what, where, status, detail } = cause;
     throw new RemoteError({ kind, what, where, hint: typeof hint === "string" ? hint : hint(detail), status, cause });
   }
 }
 
 /** After a 412, an earlier attempt or another client has made a change, which may be the same one. */
-function mayBeChanged({ kind, status = 0, cause }: RemoteError): boolean {
+function mayHaveApplied({ kind, status = 0, cause }: RemoteError): boolean {
   return kind === "timedOut" || status === 412 || status >= 500 || isConnectionReset(cause);
 }

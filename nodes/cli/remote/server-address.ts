@@ -1,4 +1,4 @@
-/** Addresses of servers as people write them. */
+/** Parses server addresses, and finds the default server. */
 import { parseHostPort } from "../../../shared/host-port.ts";
 import { DOCKER_HUB, isDockerHub } from "../../../shared/oci/docker-hub.ts";
 import { baseOf } from "../../platform/registry-client/address.ts";

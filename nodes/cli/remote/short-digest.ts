@@ -15,7 +15,7 @@ type Scope = {
 };
 
 /**
- * Searches the history of `tag`, or of every tag. In a registry without history it searches what the tags name now.
+ * Searches the history of `tag`, or of every tag. Falls back to the tags' current digests if there is no history.
  * @throws {CliError} unless exactly one digest starts with `prefix`.
  */
 export async function expandDigest(

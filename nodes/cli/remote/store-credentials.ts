@@ -36,7 +36,7 @@ export async function eraseCredentials(host: string, session: Session): Promise<
   return isInHelper || isInFile;
 }
 
-/** Rewrites the file, keeping all that is not about `host`, and returns its path. */
+/** Replaces the entry for `host` in Docker's config file, and returns the file's path. */
 async function replaceEntry(host: string, entry: JsonObject | undefined, session: Session): Promise<string> {
   const path = configPath(session);
   if (path === undefined) throw dockerConfigError("HOME", "is not set");

@@ -3,7 +3,7 @@ import { REPOSITORIES_API, type TagsJson } from "../../../shared/api/repositorie
 import type { Repository } from "../../platform/registry-client/referrers.ts";
 import { ManagementClient } from "./management-client.ts";
 
-/** Returns all pages as one. */
+/** Fetches and merges all pages. */
 export async function readTagStates(
   { client, repo }: Repository,
   signal: AbortSignal,

@@ -11,7 +11,7 @@ export const EXIT = {
   partial: 6,
   timedOut: 7,
   unreachable: 8,
-  /** What shells expect of a program that Ctrl-C ended. */
+  /** The shell convention for SIGINT. */
   interrupted: 130,
 } as const;
 

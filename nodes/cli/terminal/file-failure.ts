@@ -14,7 +14,7 @@ const FAILURES: ReadonlyMap<string | undefined, Omit<CliFailure, "where" | "caus
   ["ENOSPC", { exitCode: EXIT.failed, what: "the disk is full", hint: "free some space and try again" }],
 ]);
 
-/** Turns the system's error about `path` into one that a person can act on; returns anything else as it is. */
+/** Converts a known file system error into a `CliError`. Returns other errors unchanged. */
 export function fileFailure(cause: unknown, path: string): unknown {
   const failure = FAILURES.get(codeOf(cause));
   return failure === undefined ? cause : new CliError({ ...failure, where: path, cause });

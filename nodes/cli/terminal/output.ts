@@ -7,9 +7,9 @@ export const FORMATS = ["table", "json", "yaml"] as const;
 export type OutputFormat = (typeof FORMATS)[number];
 
 export type Result = {
-  /** For programs: plain JSON, its keys stable. */
+  /** Machine-readable form: plain JSON with stable keys. */
   readonly value: unknown;
-  /** For people: whole lines. */
+  /** Human-readable form: newline-terminated lines. */
   readonly text: string;
 };
 
@@ -38,7 +38,7 @@ async function formatResult(format: OutputFormat, value: unknown, text: string):
   }
 }
 
-/** Escapes the control characters that a terminal obeys, and that JSON and YAML leave in a quoted string. */
+/** Escapes DEL and the C1 control characters, which terminals interpret and JSON and YAML leave unescaped. */
 function escapeControls(text: string): string {
   return text.replaceAll(/[\u007f-\u009f]/g, (control) => `\\u00${control.charCodeAt(0).toString(16)}`);
 }
@@ -48,7 +48,7 @@ export function note(session: Session, isQuiet: boolean | undefined, line: strin
   if (isQuiet !== true) session.err.write(`${line}\n`);
 }
 
-/** Says that the result may not be what the user expects. `--quiet` does not hide it. */
+/** Writes a warning to standard error, even with `--quiet`. */
 export function warn(session: Session, line: string): void {
   session.err.write(`warning: ${safeText(line)}\n`);
 }

@@ -6,7 +6,7 @@ import { warn } from "./output.ts";
 import { askLine, isInteractive } from "./prompt.ts";
 import type { Session } from "./session.ts";
 
-/** @throws {CliError} when there is none, or it is no text. */
+/** @throws {CliError} if the password is empty or not valid text. */
 export async function readNewPassword(session: Session, isFromStdin: boolean | undefined): Promise<string> {
   const password = decodeSecret(await readInput(session, isFromStdin));
   if (password === undefined) throw usageError(`the password ${NOT_TEXT}`, "save it as UTF-8");

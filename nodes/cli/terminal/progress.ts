@@ -1,5 +1,5 @@
 /**
- * Shows how far a transfer has come: on a terminal a bar that redraws itself, elsewhere one line for each finished
+ * Shows transfer progress: on a terminal a bar that redraws itself, elsewhere one line for each finished
  * item, and nothing with `--quiet`. It goes to standard error, so that standard output has only results.
  */
 import { formatDuration, formatSize } from "../../../shared/format.ts";
@@ -13,10 +13,10 @@ const ERASE_LINE = "\r\u001b[2K";
 
 export type ProgressItem = {
   readonly advance: (bytes: number) => void;
-  /** Starts over: what was sent is sent again. */
+  /** Resets the byte count for a retry. */
   readonly restart: () => void;
-  /** `how` is a word such as "sent", "already there", "mounted". */
-  readonly finish: (how: string) => void;
+  /** `outcome` is a label such as "sent", "already there" or "mounted". */
+  readonly finish: (outcome: string) => void;
 };
 
 export type TransferProgress = {
@@ -49,9 +49,9 @@ export function createCountLine({ err }: Session, isQuiet: boolean | undefined):
   };
 }
 
-function finishedLine(label: string, totalBytes: number, how: string, startedMs: number): string {
+function finishedLine(label: string, totalBytes: number, outcome: string, startedMs: number): string {
   const took = formatDuration(performance.now() - startedMs);
-  return `${safeText(label)}  ${formatSize(totalBytes)}  ${how}  ${took}\n`;
+  return `${safeText(label)}  ${formatSize(totalBytes)}  ${outcome}  ${took}\n`;
 }
 
 class LineProgress implements TransferProgress {
@@ -66,43 +66,43 @@ class LineProgress implements TransferProgress {
     return {
       advance: () => undefined,
       restart: () => undefined,
-      finish: (how) => this.#session.err.write(finishedLine(label, totalBytes, how, startedMs)),
+      finish: (outcome) => this.#session.err.write(finishedLine(label, totalBytes, outcome, startedMs)),
     };
   }
 
   end(): void {}
 }
 
-type Running = { readonly label: string; readonly totalBytes: number; doneBytes: number };
+type ActiveItem = { readonly label: string; readonly totalBytes: number; doneBytes: number };
 
 class BarProgress implements TransferProgress {
   readonly #session: Session;
-  readonly #running = new Set<Running>();
+  readonly #running = new Set<ActiveItem>();
   readonly #startedMs = performance.now();
   #drawnAtMs = 0;
-  #movedBytes = 0;
+  #transferredBytes = 0;
 
   constructor(session: Session) {
     this.#session = session;
   }
 
   start(label: string, totalBytes: number): ProgressItem {
-    const item: Running = { label: safeText(label), totalBytes, doneBytes: 0 };
+    const item: ActiveItem = { label: safeText(label), totalBytes, doneBytes: 0 };
     const startedMs = performance.now();
     this.#running.add(item);
     this.#draw();
     return {
       advance: (bytes) => {
         item.doneBytes += bytes;
-        this.#movedBytes += bytes;
+        this.#transferredBytes += bytes;
         if (performance.now() - this.#drawnAtMs >= DRAW_EVERY_MS) this.#draw();
       },
       restart: () => {
         item.doneBytes = 0;
       },
-      finish: (how) => {
+      finish: (outcome) => {
         this.#running.delete(item);
-        this.#session.err.write(`${ERASE_LINE}${finishedLine(label, totalBytes, how, startedMs)}`);
+        this.#session.err.write(`${ERASE_LINE}${finishedLine(label, totalBytes, outcome, startedMs)}`);
         this.#draw();
       },
     };
@@ -112,7 +112,7 @@ class BarProgress implements TransferProgress {
     this.#session.err.write(ERASE_LINE);
   }
 
-  /** One line, however many items: it never wraps, whatever the terminal's width. */
+  /** Draws all active items as one line, truncated to the terminal width. */
   #draw(): void {
     this.#drawnAtMs = performance.now();
     const items = [...this.#running];
@@ -122,7 +122,7 @@ class BarProgress implements TransferProgress {
     const doneBytes = items.reduce((sum, item) => sum + item.doneBytes, 0);
     const filled = totalBytes === 0 ? BAR_WIDTH : Math.min(BAR_WIDTH, Math.round((doneBytes * BAR_WIDTH) / totalBytes));
     const bar = `${"=".repeat(filled)}${" ".repeat(BAR_WIDTH - filled)}`;
-    const perSecond = this.#movedBytes / Math.max(0.001, (this.#drawnAtMs - this.#startedMs) / 1000);
+    const perSecond = this.#transferredBytes / Math.max(0.001, (this.#drawnAtMs - this.#startedMs) / 1000);
     const label = items.length === 1 ? first.label.slice(0, LABEL_LENGTH_MAX) : `${items.length} parts`;
     const line = `[${bar}] ${label}  ${formatSize(doneBytes)}/${formatSize(totalBytes)}  ${formatSize(perSecond)}/s`;
     this.#session.err.write(`${ERASE_LINE}${line.slice(0, Math.max(20, this.#session.err.columns - 1))}`);

@@ -5,7 +5,7 @@
 export type Sink = {
   readonly write: (data: string | Uint8Array) => void;
   readonly isTerminal: boolean;
-  /** Characters in a line. */
+  /** Terminal width in characters. */
   readonly columns: number;
 };
 
@@ -20,7 +20,7 @@ export type Session = {
   readonly signal: AbortSignal;
 };
 
-/** Returns the value of a variable. An empty one counts as not set: scripts write `NAME=` to take a value away. */
+/** Returns an environment variable. An empty value counts as unset, because scripts clear one with `NAME=`. */
 export function getEnv(environment: Session["environment"], name: string): string | undefined {
   const value = environment[name];
   return value === "" ? undefined : value;

@@ -61,7 +61,7 @@ export type Credential = {
   readonly id: string;
   readonly hash?: string | undefined;
   readonly expiresMs?: number | undefined;
-  /** A robot's token from before a renewal. It expires when the overlap ends. */
+  /** Marks a robot token superseded by a renewal. It expires after the grace period. */
   readonly isReplaced?: true;
   /** The glob of the repositories to which a team's robot is confined. */
   readonly within?: string | undefined;
@@ -127,7 +127,7 @@ export class AccountDirectory {
     };
     for (const view of Object.values(views)) view.onChange(invalidate);
     for (const view of Object.values(views).filter((one) => one !== views.people)) {
-      view.onChange((names) => this.#noteOwnChanges([...names].flatMap((name) => changesIn(view.get(name)))));
+      view.onChange((names) => this.#trackOwnChanges([...names].flatMap((name) => changesIn(view.get(name)))));
     }
     deps.membership.onChanged(invalidate);
     deps.enforcement.onDomainChanged(invalidate);
@@ -191,7 +191,7 @@ export class AccountDirectory {
       : this.#providerCredentials(published).flatMap(({ id }) => (kept.has(id) ? [] : id));
   }
 
-  /** Returns the versions of a user or robot that are in force, the latest first. */
+  /** Returns the versions of a user or robot that no removal has invalidated, newest first. */
   versionsIn(
     document: ClusterDocument<StoredAccount> | undefined,
     removals: ClusterDocument<AccountRemoval> | undefined,
@@ -237,7 +237,7 @@ export class AccountDirectory {
     return isInForce ? { who, right, match } : undefined;
   }
 
-  /** Returns the IDs of htpasswd lines with this name. An account hides such lines, and so must its removal. */
+  /** Returns the IDs of htpasswd lines with this name. A stored account shadows them, even after it is removed. */
   linesToHide(name: string): string[] {
     const lines = this.#providers().flatMap(({ htpasswd }) => htpasswd.filter((line) => line.name === name));
     return [...new Set([...this.#hiddenLines(name), ...lines.map(({ hash }) => hashSecret(hash))])];
@@ -250,7 +250,7 @@ export class AccountDirectory {
       .flatMap(({ value }) => (value?.by === this.#deps.enforcement.domain ? value : []));
   }
 
-  #noteOwnChanges(changes: readonly AccountChange[]): void {
+  #trackOwnChanges(changes: readonly AccountChange[]): void {
     for (const { dot, hlc } of changes.filter((one) => one.dot.origin === this.#deps.metadata.self.origin)) {
       const last = this.#lastOwnChange?.dot;
       if (last?.origin !== dot.origin || last.seq < dot.seq) this.#lastOwnChange = { dot, hlc };

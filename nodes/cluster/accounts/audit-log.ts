@@ -61,7 +61,7 @@ export class AuditLog {
     await transaction.putDocument(AUDIT_LOG, id, entry);
   }
 
-  /** Records a change that has no transaction. Queues the entry if writes are refused: eviction must still work. */
+  /** Records a change in a separate transaction. Queues the entry on failure, so member eviction still works. */
   async record(actor: string, entry: AuditEntry): Promise<void> {
     if (this.#deps.enforcement.phase === "off") return;
     if (!(await this.#tryWrite(actor, entry))) this.#postpone(actor, entry);

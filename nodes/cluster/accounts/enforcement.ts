@@ -123,9 +123,9 @@ export class Enforcement {
   #expectAllowed(key: RegisterKey, actor: string): void {
     const { phase } = this;
     if (phase === "off" || (phase === "ready" && actor !== ANONYMOUS)) return;
-    const isOwn = key.kind === "document" && [SIGNING_KEYS.name, DOMAINS.name].includes(key.collection);
+    const isKeyOrDomain = key.kind === "document" && [SIGNING_KEYS.name, DOMAINS.name].includes(key.collection);
     const isAdmin = key.kind === "document" && key.collection === ACCOUNTS.name && key.name === ADMIN;
-    if ((isOwn || isAdmin) && actor === this.#metadata.self.node) return;
+    if ((isKeyOrDomain || isAdmin) && actor === this.#metadata.self.node) return;
     const message = "this node has met a cluster with accounts since the request began";
     throw new RegistryError("UNAVAILABLE", undefined, { message, retryAfterSeconds: 1 });
   }

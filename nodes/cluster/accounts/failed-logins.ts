@@ -9,10 +9,10 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { AuditLog } from "./audit-log.ts";
 
 const DAY_MS = 86_400_000;
-const WRITE_PAUSE_MS = 60_000;
+const FLUSH_INTERVAL_MS = 60_000;
 const ACCOUNTS_STORED_MAX = 50;
 
-/** Failed logins by account name. The key `undefined` counts all names that no account has. */
+/** Failed logins by account name. Unknown names are counted under `undefined`. */
 type Counts = Map<string | undefined, number>;
 
 type Deps = { readonly clock: Clock; readonly metadata: Metadata; readonly auditLog: Pick<AuditLog, "isWritable"> };
@@ -41,7 +41,7 @@ export class FailedLogins {
     if (this.#unwritten.size === 0 || !auditLog.isWritable) return;
     const counts = this.#unwritten;
     this.#unwritten = new Map();
-    this.#dueMs = clock.monotonicMs() + WRITE_PAUSE_MS;
+    this.#dueMs = clock.monotonicMs() + FLUSH_INTERVAL_MS;
 
     const day = Math.floor(clock.wallMs() / DAY_MS);
     const name = `${metadata.self.node} ${day % FAILED_LOGIN_DAYS}`;

@@ -1,8 +1,7 @@
 /**
- * Works out who is in which group, for `account-directory.ts`. A *local* group is made in the registry. A *provider's*
- * group is a name that an identity provider reports for an account. A local group hides a provider's group of the same
- * name: at many providers anybody can create a group and name it, and must not get the local group's permissions that
- * way.
+ * Resolves group membership. A *local* group is created in the registry; a *provider* group is reported by an identity
+ * provider. A local group shadows a provider group of the same name: many providers let anybody create a group with any
+ * name, which must not grant the local group's permissions.
  */
 import type { Grant, StoredAccount } from "../../../shared/auth/account.ts";
 import { granteeOf, groupIn } from "../../../shared/auth/group.ts";
@@ -65,7 +64,7 @@ export function allGroups(
   return groups;
 }
 
-/** Reads providers' groups on demand: each login makes a new snapshot, and all memberships together may be millions. */
+/** Resolves provider groups lazily: each login rebuilds the snapshot, and there may be millions of memberships. */
 export function groupsByMember(
   local: ReadonlyMap<string, Group>,
   byName: ReadonlyMap<string, Sources["credentials"]>,

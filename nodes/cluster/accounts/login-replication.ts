@@ -1,7 +1,7 @@
 /**
  * Delays a new token until other nodes would accept it, so that a login survives the failure of the node that answered.
  * A token depends on replicated records: the signing key, the account, and for single sign-on the login itself. The
- * node waits until the live members hold its own writes of those records. The wait is bounded and refuses nothing,
+ * node waits until the live members have applied its writes of those records. On timeout the token is issued anyway,
  * because a partitioned node must still log people in. Only a recent write is waited for, and only once, so the
  * usual token costs no call to a peer.
  */
@@ -39,7 +39,7 @@ export class LoginReplication {
 
   /**
    * The caller chooses the signing key before this call, so that a `rotate-key` during the wait invalidates the token.
-   * `record` is the write of a login by single sign-on. Only that login waits for it.
+   * `record` identifies the ops that stored an SSO login. Other logins do not wait for them.
    */
   async wait(record: readonly Dot[] = []): Promise<void> {
     await Promise.all([this.#awaitAccounts(), record.length === 0 || this.#awaitPeers(record)]);
@@ -70,7 +70,7 @@ export class LoginReplication {
   async #awaitPeers(dots: readonly Dot[]): Promise<void> {
     const { directory, membership, timers } = this.#deps;
     const dead = new Set(membership.members().flatMap(({ node, status }) => (status === "dead" ? [node] : [])));
-    const living = otherMembers(directory, membership).filter(({ node }) => !dead.has(node));
-    await Promise.all(living.map(async ({ node }) => await hasReceived(timers, directory.peer(node), dots)));
+    const liveMembers = otherMembers(directory, membership).filter(({ node }) => !dead.has(node));
+    await Promise.all(liveMembers.map(async ({ node }) => await hasReceived(timers, directory.peer(node), dots)));
   }
 }

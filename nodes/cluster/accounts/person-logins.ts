@@ -1,7 +1,7 @@
 /**
  * Records, ends and erases the logins of single sign-on users (each a `Person`). A login is an entry in the person's
- * replicated document, so any node can check or end it without asking the identity provider. A client may reach a node
- * ahead of that entry; the node then waits for the entry, and does not refuse the login.
+ * replicated document, so any node can check or end it without calling the identity provider. In that document,
+ * `after` lists the account removals the writer had seen; the per-user cap evicted logins up to `droppedUpToMs`.
  */
 import {
   confirmationId,
@@ -26,9 +26,9 @@ import type { Transaction } from "../../storage/writer/transaction.ts";
 import type { AccountDirectory } from "./account-directory.ts";
 import type { AuditLog } from "./audit-log.ts";
 
-const ARRIVAL_WAIT_MS = 8_000;
-const ARRIVAL_POLL_MS = 100;
-const EXPIRED_PER_STEP = 100;
+const REPLICATION_WAIT_MS = 8_000;
+const REPLICATION_POLL_MS = 100;
+const ERASE_BATCH_SIZE = 100;
 
 /** The write that recorded a login, as a causal token. Distinguishes an unreplicated login from an ended one. */
 export type LoginWrite = { readonly version: string; readonly atMs: number };
@@ -40,7 +40,7 @@ export type RecordedLogin = {
   readonly write: LoginWrite;
 };
 
-/** `begunMs` is the time of the redirect to the identity provider. `id` is random unless it is given. */
+/** `begunMs`: time of the redirect to the provider, before the session's `startedMs`. `id` defaults to random. */
 type LoginOptions = Pick<SsoLogin, "expiresMs" | "keyId" | "label"> & {
   readonly begunMs: number;
   readonly id?: string;
@@ -113,7 +113,7 @@ export class PersonLogins {
     if (first === undefined) return undefined;
     if (confirmations.some(({ isEnded }) => isEnded === true)) throw codeUsedError();
     const { name, id, startedMs } = first;
-    // The ID is not random, so that two nodes that collect concurrently record the same login.
+    // The ID is deterministic, so that two nodes that redeem the request concurrently record the same login.
     const login = { id: request, startedMs, expiresMs: startedMs + sessionMs, ...options };
     const { token } = await metadata.transact(name, async (transaction) => {
       const { person, after } = await this.#read(transaction, name);
@@ -137,14 +137,14 @@ export class PersonLogins {
     return await this.revoke(name, credentialId);
   }
 
-  /** Ends a login that this node lists, and reports whether there was one. */
+  /** Ends a login. Returns false if it is not active on this node. */
   async revoke(name: string, credentialId: string): Promise<boolean> {
-    if (!this.#isListed({ name, credentialId })) return false;
+    if (!this.#isActive({ name, credentialId })) return false;
     await this.#endWhere(name, ({ id }) => id === credentialId);
     return true;
   }
 
-  /** Ends the logins of somebody who may no longer log in. Writes nothing for a person who has none. */
+  /** Ends all logins of a user who has lost access. Does nothing if there are none. */
   async endAllOf(claims: VerifiedClaims): Promise<void> {
     const personId = ssoUserIdOf(claims);
     for (const [name, { logins }] of this.#deps.directory.current.people) {
@@ -153,13 +153,13 @@ export class PersonLogins {
     }
   }
 
-  /** Waits until the login's record has replicated to this node. @throws {RegistryError} `UNAVAILABLE` */
+  /** Waits for the login to replicate here, as its client may arrive first. @throws {RegistryError} `UNAVAILABLE` */
   async awaitArrival(login: RecordedLogin): Promise<void> {
     const { metadata, timers } = this.#deps;
     const dots = parseCausalToken(login.write.version);
-    for (let waitedMs = 0; waitedMs < ARRIVAL_WAIT_MS; waitedMs += ARRIVAL_POLL_MS) {
-      if (this.#isListed(login) || isSeen(dots, metadata.versionVector())) return;
-      await timers.sleep(ARRIVAL_POLL_MS);
+    for (let waitedMs = 0; waitedMs < REPLICATION_WAIT_MS; waitedMs += REPLICATION_POLL_MS) {
+      if (this.#isActive(login) || isSeen(dots, metadata.versionVector())) return;
+      await timers.sleep(REPLICATION_POLL_MS);
     }
     const hint = "try again, or use the region where you logged in";
     const message = `this login has not reached ${metadata.self.node} yet`;
@@ -173,11 +173,11 @@ export class PersonLogins {
     const due = [...directory.current.people].filter(([, { logins }]) => logins.some(isExpired));
     if (due.length === 0) return false;
     await metadata.transact(metadata.self.node, async (transaction) => {
-      for (const [name] of due.slice(0, EXPIRED_PER_STEP)) {
+      for (const [name] of due.slice(0, ERASE_BATCH_SIZE)) {
         await this.#update(transaction, name, (person) => pruneSsoUser(person, isExpired));
       }
     });
-    return due.length > EXPIRED_PER_STEP;
+    return due.length > ERASE_BATCH_SIZE;
   }
 
   /** Uses `ageClock`, which resists clock jumps: a wrong wall clock may refuse a login, but must not erase it. */
@@ -202,7 +202,7 @@ export class PersonLogins {
     });
   }
 
-  #isListed({ name, credentialId }: Pick<RecordedLogin, "name" | "credentialId">): boolean {
+  #isActive({ name, credentialId }: Pick<RecordedLogin, "name" | "credentialId">): boolean {
     return this.#deps.directory.current.byName.get(name)?.some(({ id }) => id === credentialId) === true;
   }
 

@@ -6,7 +6,7 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import type { AccountSnapshot } from "./account-directory.ts";
 
 /** How long before and after its expiry a robot is listed, as in the alert MeridianRobotExpiring. */
-const NOTICE_MS = 14 * 86_400_000;
+const WARNING_MS = 14 * 86_400_000;
 
 export type RobotExpiry = { readonly name: string; readonly expiresMs: number };
 
@@ -20,10 +20,10 @@ function robotExpiries({ credentials }: AccountSnapshot): readonly RobotExpiry[]
 }
 
 export function expiringRobots(accounts: AccountSnapshot, nowMs: number): readonly RobotExpiry[] {
-  return robotExpiries(accounts).filter(({ expiresMs }) => Math.abs(expiresMs - nowMs) < NOTICE_MS);
+  return robotExpiries(accounts).filter(({ expiresMs }) => Math.abs(expiresMs - nowMs) < WARNING_MS);
 }
 
-/** The metric names no robot, as metrics need no login. It has two series, so an expired robot hides no valid one. */
+/** Omits robot names, as metrics are public. Two series keep an expired robot from masking the next expiry. */
 export function measureRobotExpiry(accounts: AccountSnapshot, nowMs: number, telemetry: Telemetry): void {
   const seconds = robotExpiries(accounts).map(({ expiresMs }) => expiresMs / 1000);
   const next = seconds.find((at) => at > nowMs / 1000);

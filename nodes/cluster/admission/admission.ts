@@ -20,7 +20,7 @@ import type { Inspection, JoinDomain, JoinDomainDeps } from "./join-domain.ts";
 export const UNKNOWN_NODE_HINT =
   "check the name with meridian status; if the node has joined through a member of an earlier release, add --node with that member";
 
-const ASK_TIMEOUT_MS = 1_000;
+const REPORT_TIMEOUT_MS = 1_000;
 const INSPECTION_TIMEOUT_MS = 60_000;
 /** The most changes that a review lists for each action, so that many pushes cannot hide one grant. */
 const LISTED_MAX = 1_000;
@@ -41,7 +41,7 @@ export class Admission {
     const untrusted = untrustedNodes.all().find(({ nodeInfo }) => nodeInfo.node === node);
     if (untrusted !== undefined) return inspector.endpointOf(untrusted);
     const reportOf = async (peer: ReachablePeer) =>
-      await askReport(this.#deps, peer, { timeoutMs: ASK_TIMEOUT_MS, signal }, "brief");
+      await askReport(this.#deps, peer, { timeoutMs: REPORT_TIMEOUT_MS, signal }, "brief");
     const reported = this.unadmitted(await Promise.all(directory.reachable().map(reportOf)));
     const address = reported.find((one) => one.node === node)?.address;
     return address === undefined || !isNodeId(node) ? undefined : inspector.applyRoute({ node, address });
@@ -133,7 +133,7 @@ export class Admission {
         evictions: theirs.domainReport?.evictions ?? {},
       };
       await metadata.transact(actor, async (transaction) => {
-        // The node may bring older audit entries, from which members that upgrade later would derive another ID.
+        // Store the domain ID, or members that upgrade later could derive another from the node's older audit entries.
         await transaction.putDocument(DOMAINS, DOMAIN_NAME, { id: by });
         await transaction.putDocument(ADMISSIONS, hashSecret(JSON.stringify(admitted)), admitted);
         await auditLog.append(transaction, {

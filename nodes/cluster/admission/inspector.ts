@@ -113,7 +113,7 @@ export class Inspector {
   }
 }
 
-/** Whether `left` had accounts first. A total order that both sides agree on; one without audit entries is newest. */
+/** Whether `left` enabled accounts first. Both sides agree on this order; a side without audit entries is newest. */
 export function isOlder(left: Side, right: Side): boolean {
   const rank = ({ domainReport, nodeInfo }: Side): string => `${domainReport?.since ?? "~"} ${nodeInfo.domain ?? ""}`;
   return rank(left) < rank(right);
@@ -126,7 +126,7 @@ export function opsOf({ held, parked }: Side): VersionVector {
   return all;
 }
 
-/** Yields what clients changed at `source`, unless `target` holds it or `admissions` include it. */
+/** Yields the client changes at `source` that `target` does not have and that `admissions` do not cover. */
 export async function* changesMissingFrom(
   source: Side,
   target: Side,

@@ -1,5 +1,5 @@
 /**
- * Inspects untrusted nodes, and moves this node into another trust domain when `protocol/admission.ts` says so.
+ * Inspects untrusted nodes (compares their data with ours), and joins their trust domain per `protocol/admission.ts`.
  *
  * A node joins in two steps. First it stops accepting writes from clients and peers. Only an inspection that began
  * after that shows all the data that it would add to the domain, so only such an inspection lets it join.
@@ -53,8 +53,8 @@ export class JoinDomain {
   /** Must not run concurrently with anything else that changes the phase or the domain. */
   async step(signal: AbortSignal): Promise<void> {
     const { enforcement, untrustedNodes } = this.#deps;
-    const hasMetDomain = untrustedNodes.all().some(({ nodeInfo }) => nodeInfo.domain !== undefined);
-    if (enforcement.domain === NO_DOMAIN && hasMetDomain) await this.#leaveDomain();
+    const peerHasDomain = untrustedNodes.all().some(({ nodeInfo }) => nodeInfo.domain !== undefined);
+    if (enforcement.domain === NO_DOMAIN && peerHasDomain) await this.#leaveDomain();
 
     const { domain } = enforcement;
     const inspected = await Promise.all(

@@ -26,7 +26,7 @@ export class UntrustedNodes {
   readonly changed = new Notifier();
   readonly #deps: Deps;
   readonly #byName = new Map<NodeId, UntrustedNode>();
-  /** Process nonces of older nodes, whose handshake has no domain, that an inspection found to be in this one. */
+  /** Process nonces of legacy nodes (no domain in the handshake) that an inspection placed in this trust domain. */
   readonly #trusted = new Map<NodeId, string>();
 
   constructor(deps: Deps) {
@@ -34,7 +34,7 @@ export class UntrustedNodes {
     deps.enforcement.onDomainChanged(() => this.#trusted.clear());
   }
 
-  /** Returns whether data may flow to and from the peer. Turns accounts on if the peer has them on. */
+  /** Returns whether data may be exchanged with the peer. Enables authentication if the peer has it enabled. */
   checkPeer(peer: NodeInfo, address?: PeerAddress): boolean {
     const { enforcement, clock, ownInfo } = this.#deps;
     // The check of protocol versions refuses a peer that is too old.

@@ -48,9 +48,9 @@ export class AntiEntropy {
   readonly #sumsRequested = new Notifier();
   #nextRoundAtMs: number;
   #computation: Promise<void> | undefined;
-  /** `atMs` is Unix time, `dueAtMs` monotonic. `isResumed`: loaded from disk, so blind to data lost while down. */
+  /** `atMs` is Unix time, `dueAtMs` monotonic. `isResumed`: loaded from disk, so it misses data lost offline. */
   #lastComputation: { readonly atMs: number; readonly dueAtMs: number; readonly isResumed: boolean } | undefined;
-  #areSumsWanted = false;
+  #needsChecksums = false;
   #isLaneBeingRead = false;
 
   private constructor(deps: AntiEntropyDeps) {
@@ -104,12 +104,12 @@ export class AntiEntropy {
     await this.#deps.timers.sleep(ANTI_ENTROPY_SCAN_PAUSE_MS, this.#deps.workers.signal);
   };
 
-  /** Answers `PeerCalls.audit`. If the checksums are not ready, starts computing them and says so. */
+  /** Handles `PeerCalls.audit`. If the checksums are not ready, schedules them and returns `isReady: false`. */
   answer(request: AuditQuery): AuditAnswer {
     const sums = this.#checksums.sums();
     const needsFreshSums = request.kind === "groups" && request.isRoutine !== true;
     if (sums === undefined || (needsFreshSums && this.#lastComputation?.isResumed === true)) {
-      this.#areSumsWanted = true;
+      this.#needsChecksums = true;
       this.#sumsRequested.notify();
       return { isReady: false, held: this.#deps.metadata.versionVector(), sums: [] };
     }
@@ -124,7 +124,7 @@ export class AntiEntropy {
     }
   }
 
-  /** Answers `PeerCalls.auditLane`, which scans the store. @throws {RegistryError} `TOOMANYREQUESTS` if one runs. */
+  /** Handles `PeerCalls.auditLane`. @throws {RegistryError} `TOOMANYREQUESTS` while another lane is being scanned. */
   async *answerLane(
     lane: number,
     known: readonly bigint[],
@@ -154,8 +154,8 @@ export class AntiEntropy {
 
   async #work(): Promise<"idle"> {
     const { directory, random } = this.#deps;
-    if (this.#areSumsWanted) await this.prepare();
-    this.#areSumsWanted = false;
+    if (this.#needsChecksums) await this.prepare();
+    this.#needsChecksums = false;
     if (this.#nowMs() < this.#nextRoundAtMs) return "idle";
     if (this.#lastComputation === undefined || this.#nowMs() >= this.#lastComputation.dueAtMs) await this.prepare();
     const peers = directory.reachable().map(({ address }) => address);

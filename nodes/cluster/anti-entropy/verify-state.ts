@@ -69,14 +69,14 @@ export class VerifyState {
     return members.map(({ node, region }) => ({ node, region, ...(answers.get(node) ?? outcomeOf("unreachable")) }));
   }
 
-  async #compareWith(link: PeerLink, isOld: boolean, endMs: number, signal: AbortSignal): Promise<Outcome> {
+  async #compareWith(link: PeerLink, isLegacy: boolean, endMs: number, signal: AbortSignal): Promise<Outcome> {
     const { audit, clock, timers } = this.#deps;
     let first: Observation | undefined;
     while (true) {
       const compare = async (deadline: AbortSignal) => await compareState(audit.state, link, deadline);
       const latest = await within(timers, ANTI_ENTROPY_TIMEOUT_MS, compare, signal);
       if (latest?.lanes.size === 0) return outcomeOf("equal");
-      if (latest === undefined && isOld && (await this.#hasEqualHash(link, signal))) return outcomeOf("equal");
+      if (latest === undefined && isLegacy && (await this.#hasEqualHash(link, signal))) return outcomeOf("equal");
       const lanes = first === undefined || latest === undefined ? [] : unexplainedLanes(first, latest);
       if (lanes.length > 0) return await this.#listDifferences(link, lanes, endMs, signal);
       if (clock.monotonicMs() >= endMs) return outcomeOf(latest === undefined ? "unprepared" : "pending");
@@ -89,7 +89,7 @@ export class VerifyState {
   /** A node of protocol 1 offers no checksums while it holds documents, but it reports a hash of everything else. */
   async #hasEqualHash(link: PeerLink, signal: AbortSignal): Promise<boolean> {
     const { metadata, timers } = this.#deps;
-    // That hash is a stored counter and misses a lost row, so without documents, wait for the checksums.
+    // That hash is kept incrementally and cannot detect a lost row, so prefer the checksums where available.
     const hasDocuments = metadata.stateHash() !== metadata.stateHash({ withDocuments: false });
     if (!hasDocuments) return false;
     const { stateHash } = await within(

@@ -1,4 +1,4 @@
-/** Remembers a version of each member's blob store, which changes on a loss. Until then, healthy images stay so. */
+/** Tracks each member's blob store version, which changes when it loses a blob. A change forces a full recount. */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { type ClusterMember, isBelievedAlive } from "../../../shared/cluster/member.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -35,7 +35,7 @@ export class CensusBaseline {
     return this.#absentSinceMs === undefined ? undefined : nowMs - this.#absentSinceMs;
   }
 
-  /** Makes the answering members the new baseline. Returns whether they are the same and have lost no blobs. */
+  /** Makes the responding members the new baseline. Returns true if the set is unchanged and none has lost a blob. */
   adopt(reports: Reports): boolean {
     const before = this.#versions;
     const stores = reports.flatMap(({ node, report }) => {

@@ -1,6 +1,6 @@
 /**
  * Counts the images that have too few copies, or none. Which node holds a blob is not replicated, so the census queries
- * the members. Each node counts for itself, because its answer is about the members that it can reach.
+ * the members. Each node runs its own census, because the result depends on which members it can reach.
  *
  * A count runs in steps. The background worker and API requests both advance it, under one mutex.
  */
@@ -16,7 +16,7 @@ import type { CensusTally } from "./tally.ts";
 
 /** How often the metrics are refreshed while all images are healthy and nothing changes. */
 const IDLE_PERIOD_MS = 60_000;
-/** Each count calls every member, so the pause between two grows with their number, and with the time that one took. */
+/** Each count calls every member, so the interval grows with the cluster size and the last count's duration. */
 const PAUSE_MS_PER_MEMBER = 1_000;
 const PAUSE_FACTOR = 10;
 /** An overview shows the last result rather than wait for a count that takes more time, or more pages. */
@@ -77,14 +77,14 @@ export class Census {
     return await this.current(OVERVIEW_WAIT_MS, signal, OVERVIEW_PAGES_MAX);
   }
 
-  /** Counts now. If that fails or takes too long, returns the last result, and leaves the rest to the worker. */
+  /** Runs a count. On failure or timeout, returns the previous result and lets the background worker finish. */
   async current(waitMs: number, signal: AbortSignal, pagesMax = Number.POSITIVE_INFINITY): Promise<CensusAnswer> {
     const before = this.#countsStarted;
     const isStale = (): boolean => (this.#last?.number ?? 0) <= before;
     const count = async (deadline: AbortSignal): Promise<void> => {
-      const isWanted = (): boolean => !deadline.aborted && isStale() && (this.#resumableCount()?.pages ?? 0) < pagesMax;
-      const step = async (): Promise<void> => (isWanted() ? await this.#step(true) : undefined);
-      while (isWanted()) {
+      const mayStep = (): boolean => !deadline.aborted && isStale() && (this.#resumableCount()?.pages ?? 0) < pagesMax;
+      const step = async (): Promise<void> => (mayStep() ? await this.#step(true) : undefined);
+      while (mayStep()) {
         await unlessAborted(this.#mutex.run(step), deadline);
         const isPostponed = this.#countsStarted > before && this.#running === undefined && isStale();
         if (isPostponed) await pause(this.#deps.timers, RETRY_MS, deadline);

@@ -25,8 +25,8 @@ export class Copies {
     this.checkStores = new CheckStores(deps);
   }
 
-  async plan(policy: Policy, signal: AbortSignal, onRead?: OnRead): Promise<PlacementPlan> {
-    return await planPlacement(this.#deps, policy, signal, onRead);
+  async plan(policy: Policy, signal: AbortSignal, onProgress?: OnRead): Promise<PlacementPlan> {
+    return await planPlacement(this.#deps, policy, signal, onProgress);
   }
 
   async lastCopiesOn(nodes: readonly NodeId[], signal: AbortSignal, skipsCached = false): Promise<LastCopies> {

@@ -1,7 +1,7 @@
 /**
  * Runs one count of the census, a page per step. Only the feed's *pending set* is counted: the images that changed or
  * were unhealthy. A *sweep* of all images rebuilds it when the placement or the *baseline* (the members and their blob
- * losses) changes. A member's brief absence alters neither, so its return is free; a count meanwhile reads all images.
+ * losses) changes. A member's brief absence triggers no sweep, but a count during that absence reads all images.
  */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { Fingerprint } from "../../../shared/policy/fingerprint.ts";
@@ -19,7 +19,7 @@ import { ABSENCE_MS_MAX, CensusBaseline, type Reports } from "./baseline.ts";
 import { Survey } from "./survey.ts";
 import { CensusTally } from "./tally.ts";
 
-/** For this long a member's absence is counted only on request. Most restarts are shorter. */
+/** Background counts are postponed for this long after a member goes down. Most restarts are shorter. */
 const RESTART_GRACE_MS = 10_000;
 /** For this long after a manifest is cached, a layer that no node holds is assumed to be downloading. */
 const DOWNLOAD_GRACE_MS = 15 * 60_000;
@@ -84,10 +84,10 @@ export class CountImages {
       return { tally: new CensusTally(), unreachable: [], paused: [], countedAtMs };
     }
 
-    const askedMs = clock.monotonicMs();
+    const polledMs = clock.monotonicMs();
     const reports = await this.#deps.reports(workers.signal);
     workers.signal.throwIfAborted();
-    const absenceMs = this.#baseline.absenceMs(reports, membership.members(), askedMs) ?? Number.POSITIVE_INFINITY;
+    const absenceMs = this.#baseline.absenceMs(reports, membership.members(), polledMs) ?? Number.POSITIVE_INFINITY;
     if (absenceMs < RESTART_GRACE_MS && !isRequested) return undefined;
     // A member that is still comparing its files with its metadata may report blobs that it has lost.
     if (reports.some(({ report }) => report?.placement?.isComparing === true)) return undefined;
@@ -153,14 +153,14 @@ export class CountImages {
   async #handle({ source, changes, names, images }: FeedPage): Promise<void> {
     const { pending } = this.subscription;
     if (source === "changes") {
-      // No index lists all the images that a deleted blob breaks.
+      // There is no index from a blob to all its images, so sweep the repository.
       for (const { kind, repo } of changes) if (kind === "blob-deleted") this.subscription.requestSweep([repo]);
       for (const image of await images()) pending.add(image);
       return;
     }
     const evaluate = this.#evaluators[source];
     if (evaluate === undefined) return;
-    // A manifest that has become a part of another image is counted there.
+    // A manifest that has become a child of another image is counted with that image.
     const roots = new Set(names.map(formatManifestName));
     const unhealthy = await evaluate((await images()).filter((image) => roots.has(formatManifestName(image))));
     if (source === "pending") for (const name of names) pending.delete(name);
@@ -175,12 +175,12 @@ export class CountImages {
       const unhealthy: Image[] = [];
       for await (const finding of survey.run([page], workers.signal)) {
         const missing = isEnforced ? finding.missing : [];
-        const isArriving =
+        const isDownloading =
           finding.state === "unavailable" &&
           inventory.unreachable.length === 0 &&
           isBeingFetched(finding.image, clock.wallMs());
-        if (isArriving) tally.awaitingUpstream += 1;
-        tally.add({ ...finding, missing, state: isArriving ? "under-replicated" : finding.state });
+        if (isDownloading) tally.awaitingUpstream += 1;
+        tally.add({ ...finding, missing, state: isDownloading ? "under-replicated" : finding.state });
         if (finding.state !== "replicated" || missing.length > 0 || finding.isInNeverRegion) {
           unhealthy.push(finding.image);
         }

@@ -22,13 +22,13 @@ export type RegionPlan = {
   /** Transfers from other regions. Each blob counts once, however many images and nodes need it. */
   readonly blobs: number;
   readonly bytes: number;
-  /** Disk space that the region's nodes would need together, with all `copies`. */
+  /** Total disk space needed on the region's nodes, counting every replica. */
   readonly diskBytes: number;
   /** The minimum duration under the current bandwidth limits; absent when none applies. */
   readonly durationMs?: number;
   /** The time at the measured throughput, within those limits; absent unless each link that it needs is measured. */
   readonly estimatedMs?: number;
-  /** Copies that `never` would leave awaiting removal. */
+  /** Existing copies that a `never` rule would mark for removal. */
   readonly blobsToRemove: number;
   readonly bytesToRemove: number;
 };
@@ -46,7 +46,7 @@ export async function planPlacement(
   deps: PlanDeps,
   policy: Policy,
   signal: AbortSignal,
-  onRead?: OnRead,
+  onProgress?: OnRead,
 ): Promise<PlacementPlan> {
   const { ring } = deps.map;
   const inventory = new Inventory(deps);
@@ -55,7 +55,7 @@ export async function planPlacement(
   let images = 0;
   for await (const finding of survey.run(deps.images.all(), signal)) {
     images += 1;
-    onRead?.("images", 1);
+    onProgress?.("images", 1);
     for (const total of totals) total.add(finding, survey);
   }
   const links = totals.some(({ usesLinks }) => usesLinks) ? await deps.clusterView.lag(signal) : [];
@@ -78,11 +78,11 @@ class RegionTotals {
 
   add(finding: ImageFinding, survey: Survey): void {
     const sums = this.#sums;
-    const isHere = ({ region }: { readonly region: Region }): boolean => region === this.#region;
-    if (finding.missing.some(isHere)) sums.images += 1;
-    for (const copy of finding.missing.filter((one) => isHere(one) && !one.isRepeat)) {
+    const inRegion = ({ region }: { readonly region: Region }): boolean => region === this.#region;
+    if (finding.missing.some(inRegion)) sums.images += 1;
+    for (const copy of finding.missing.filter((one) => inRegion(one) && !one.isRepeat)) {
       sums.diskBytes += copy.size;
-      if (finding.holders(copy.digest).some(isHere) || survey.isRepeat(`region ${this.#region} ${copy.digest}`)) {
+      if (finding.holders(copy.digest).some(inRegion) || survey.isRepeat(`region ${this.#region} ${copy.digest}`)) {
         continue;
       }
       sums.blobs += 1;
@@ -90,7 +90,7 @@ class RegionTotals {
       const source = sourceOf(finding, copy)?.region;
       if (source !== undefined) this.#bytesFrom.set(source, (this.#bytesFrom.get(source) ?? 0) + copy.size);
     }
-    for (const { size } of finding.forbidden.filter((one) => isHere(one) && !one.isRepeat)) {
+    for (const { size } of finding.forbidden.filter((one) => inRegion(one) && !one.isRepeat)) {
       sums.blobsToRemove += 1;
       sums.bytesToRemove += size;
     }

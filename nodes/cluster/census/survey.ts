@@ -1,4 +1,4 @@
-/** Compares where images are with where a policy wants them. The census and `policy plan` add up its findings. */
+/** Compares each image's actual placement with the policy. The census and `policy plan` aggregate the findings. */
 import { BloomFilter } from "../../../shared/collections/bloom-filter.ts";
 import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
@@ -23,7 +23,7 @@ export type ImageFinding = CopyCount & {
   readonly missing: readonly BlobCopy[];
   /** Copies in regions that are `never` for every repository that has the blob. */
   readonly forbidden: readonly BlobCopy[];
-  /** Whether a region that is `never` for this repository holds a blob, if only for another repository. */
+  /** Whether a `never` region of this repository stores one of the blobs, even on behalf of another repository. */
   readonly isInNeverRegion: boolean;
 };
 
@@ -51,13 +51,13 @@ export class Survey {
       const holders = await inventory.holdersOf(blobsIn(page), signal);
       for (const image of page) {
         const targets = targetsOf(policy, ring, image);
-        const held = image.blobs.map(({ digest }) => holders(digest));
+        const perBlob = image.blobs.map(({ digest }) => holders(digest));
         // A part that is deleted, not yet replicated or unverified at its upstream counts as having no holder.
-        if (defectOf(image) !== undefined || (await images.unverifiedBlobs(image)).size > 0) held.push([]);
-        const isInNeverRegion = held.flat().some(({ region }) => bansRegion(policy, image.repo, region));
+        if (defectOf(image) !== undefined || (await images.unverifiedBlobs(image)).size > 0) perBlob.push([]);
+        const isInNeverRegion = perBlob.flat().some(({ region }) => bansRegion(policy, image.repo, region));
         const forbidden = isInNeverRegion ? await this.#forbidden(image, holders) : [];
         const missing = this.#missing(image, targets, holders);
-        yield { ...countCopies(ring, targets, held), image, targets, holders, missing, forbidden, isInNeverRegion };
+        yield { ...countCopies(ring, targets, perBlob), image, targets, holders, missing, forbidden, isInNeverRegion };
       }
     }
   }
@@ -87,9 +87,9 @@ export class Survey {
     const { policy, images } = this.#scope;
     const copies: BlobCopy[] = [];
     for (const blob of blobs) {
-      const barred = holders(blob.digest).filter(({ region }) => bansRegion(policy, repo, region));
-      const repos = barred.length === 0 ? [] : await images.repositoriesWith(blob.digest);
-      for (const holder of barred) {
+      const bannedHolders = holders(blob.digest).filter(({ region }) => bansRegion(policy, repo, region));
+      const repos = bannedHolders.length === 0 ? [] : await images.repositoriesWith(blob.digest);
+      for (const holder of bannedHolders) {
         if (repos.every((other) => bansRegion(policy, other, holder.region))) copies.push(this.#copy(blob, holder));
       }
     }

@@ -62,7 +62,7 @@ export class CensusTally {
     }
   }
 
-  /** Returns the bytes that are still to copy: in all, to one node, or between two. */
+  /** Returns the bytes still to copy, optionally filtered by target and source node. */
   pendingBytes(target?: NodeId, source?: NodeId): number {
     return [...this.#pendingBytes]
       .flatMap(([node, bySource]) => (node === (target ?? node) ? [...bySource] : []))

@@ -32,7 +32,7 @@ export async function findFailingPulls(
   const nodes = [node, ...others.flatMap((member) => (member.drained === true ? (member.node ?? []) : []))].toSorted();
   const query = { nodes: nodes.join(), skipCached: isDrain ? ("true" as const) : undefined };
   const { refusedPulls, ...copies } = await client.request(COPIES_API.last, { query }, signal);
-  // A node that leaves hands its copies over.
+  // A graceful leave hands off the node's blobs first, so no copy is lost.
   const lastCopies = copies.count === 0 || action === "leave" ? undefined : copies;
   const isLastNode = isDrain && others.every(({ drained }) => drained === true);
   return { action, node, nodes, isLastNode, json: { lastCopies, refusedPulls } };

@@ -1,4 +1,4 @@
-/** `verify --deep`: has every member hash its blobs, all at the same time, and shows how far they have come. */
+/** `verify --deep`: makes all members hash their blobs in parallel, and reports progress. */
 
 import { type StoreCheckJson, VERIFY_API } from "../../../../shared/api/verify.ts";
 import { formatSize, pluralize } from "../../../../shared/format.ts";
@@ -17,10 +17,10 @@ type HashContext = {
   readonly signal: AbortSignal;
 };
 
-export async function hashStores(hashing: HashContext): Promise<readonly HashedStore[]> {
-  const { members } = await hashing.client.cluster(hashing.signal);
+export async function hashStores(context: HashContext): Promise<readonly HashedStore[]> {
+  const { members } = await context.client.cluster(context.signal);
   const nodes = members.flatMap(({ node, status }) => (status === "left" || status === "evicted" ? [] : (node ?? [])));
-  return await Promise.all([...new Set(nodes)].map(async (node) => await hashStore(hashing, node)));
+  return await Promise.all([...new Set(nodes)].map(async (node) => await hashStore(context, node)));
 }
 
 async function hashStore({ client, show, signal }: HashContext, node: string): Promise<HashedStore> {

@@ -35,7 +35,7 @@ const COLUMNS: readonly Column[] = [
   { title: "VERSION" },
 ];
 
-/** A leaving node tries to hand over for a minute, and older releases send no progress meanwhile. */
+/** A leaving node spends up to a minute handing off its data, and older releases send no progress meanwhile. */
 const LEAVE_TIMEOUT_MS = 90_000;
 
 export function define(program: Command, session: Session): void {
@@ -126,9 +126,9 @@ async function dryRun(removal: NodeRemoval, options: ServerOptions, session: Ses
 async function change(action: MemberAction, node: string, options: ServerOptions, session: Session): Promise<void> {
   const client = await findServer(options, session);
   const removal = removalOf(action, node);
-  const count = async () => removal && (await tryFindFailingPulls(removal, client, session));
+  const checkPulls = async () => removal && (await tryFindFailingPulls(removal, client, session));
   // Finding the affected pulls reads every image. A drain may be urgent and is easy to undo, so it goes first.
-  const before = action === "drain" ? undefined : await count();
+  const before = action === "drain" ? undefined : await checkPulls();
   const outcome =
     action === "leave"
       ? await leave(node, client, options, session)
@@ -137,7 +137,7 @@ async function change(action: MemberAction, node: string, options: ServerOptions
   if (outcome.confirmed === false) warn(session, `${node} has not confirmed this; it takes effect when it is reached`);
   else note(session, options.quiet, state === "left" ? `${node} has left` : `${node} is ${state} now`);
 
-  const failing = action === "drain" ? await count() : before;
+  const failing = action === "drain" ? await checkPulls() : before;
   await printResult(session, options.format, { value: { ...outcome, ...failing?.json }, text: `${node} ${state}\n` });
   if (outcome.caKey === true) warnOfCaKey(node, session);
   if (failing !== undefined) warnOfFailingPulls(failing, session);

@@ -112,7 +112,7 @@ function lagOf(node: string | undefined, entries: LagJson["entries"]): string {
   return behind.length === 0 ? "" : formatDuration(Math.max(...behind));
 }
 
-/** `in` is from the peer to the node that answers. A direction that was not measured is left out. */
+/** `in` is from the peer to the queried node. Unmeasured directions are omitted. */
 function throughputOf(peer: string | undefined, self: string, entries: LagJson["entries"]): string {
   const formatRate = (from: string | undefined, to: string | undefined, direction: string): readonly string[] => {
     const rate = entries.find(({ source, target }) => source === from && target === to)?.throughputBytesPerSecond;

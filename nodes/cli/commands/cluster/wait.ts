@@ -99,7 +99,7 @@ function warnOfUnknownRegions(wanted: "all" | readonly string[], { regions }: Wa
   warn(session, `no region is named ${unknown.join(" or ")}; there are ${known.join(", ")}. Waiting in case it joins`);
 }
 
-/** A member that counts as dead may only be isolated, and still have clients. */
+/** A member that is considered dead may only be partitioned, and still serve clients. */
 function warnOfUnconfirmed(fullName: string, { unconfirmed = [] }: WaitOutcomeJson, session: Session): void {
   if (unconfirmed.length === 0) return;
   warn(

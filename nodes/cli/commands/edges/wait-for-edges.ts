@@ -1,6 +1,6 @@
 /**
- * The part of `wait` for `--edges`. An edge confirms an image with its next report, and that counts only for the request
- * that is open then. So the requests are as long as possible, unlike those that wait only for regions.
+ * Implements `wait --edges`. An edge confirms an image in its next periodic report, which only a request open at that
+ * moment sees. So these long polls last as long as the server allows, unlike those that wait only for regions.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { AwaitedEdgeJson } from "../../../../shared/api/edges.ts";
@@ -41,16 +41,16 @@ export async function pollEdges(
   signal: AbortSignal,
 ): Promise<WaitOutcomeJson> {
   const endMs = performance.now() + timeoutMs;
-  const isOver = (): boolean => endMs - performance.now() <= RETRY_MS;
+  const isTimedOut = (): boolean => endMs - performance.now() <= RETRY_MS;
   while (true) {
     const leftMs = Math.max(1, endMs - performance.now());
     // Split the wait into equal requests, because a short last one would report edges that had no time to respond.
-    const partMs = Math.round(leftMs / Math.ceil(leftMs / WAIT_MS_MAX));
+    const pollMs = Math.round(leftMs / Math.ceil(leftMs / WAIT_MS_MAX));
     try {
-      const outcome = await sendWait(client, { ...request, timeoutMs: partMs }, signal);
-      if (outcome.reached || isOver()) return outcome;
+      const outcome = await sendWait(client, { ...request, timeoutMs: pollMs }, signal);
+      if (outcome.reached || isTimedOut()) return outcome;
     } catch (cause) {
-      if (!isTransient(cause) || isOver()) throw cause;
+      if (!isTransient(cause) || isTimedOut()) throw cause;
     }
     await sleep(RETRY_MS, undefined, { signal });
   }

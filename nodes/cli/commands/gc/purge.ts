@@ -44,7 +44,7 @@ export function definePurge(gc: CliCommand, timeoutMs: number, session: Session)
 }
 
 async function findTarget(text: string | undefined, options: PurgeOptions, session: Session): Promise<Target> {
-  if ((text === undefined) === (options.trash === undefined)) throw usage("give either an image or --trash");
+  if ((text === undefined) === (options.trash === undefined)) throw purgeUsageError("give either an image or --trash");
   if (text === undefined) {
     const client = await findServer(options, session);
     return {
@@ -59,19 +59,19 @@ async function findTarget(text: string | undefined, options: PurgeOptions, sessi
   const [, named = text, short] = SHORT_DIGEST.exec(text) ?? [];
   const { client, image } = await findManagedImage(named, options, { ...session, environment });
   if (server !== undefined && (await findServer(options, session)).host !== client.host) {
-    throw usage("the image and --server name different hosts");
+    throw purgeUsageError("the image and --server name different hosts");
   }
   const digest =
     short === undefined
       ? image.name.digest
       : await expandDeletedDigest({ client, image, tag: undefined, digest: short }, session);
-  if (digest === undefined) throw usage(`${safeText(text)} names no digest`);
+  if (digest === undefined) throw purgeUsageError(`${safeText(text)} names no digest`);
   const name = `${image.repo}@${digest}`;
   const description = `${client.host}/${safeText(name)} with its untagged children and its attachments`;
   return { client, json: { image: name }, description };
 }
 
-function usage(what: string): CliError {
+function purgeUsageError(what: string): CliError {
   const hint =
     "write meridian gc purge NAME@DIGEST or meridian gc purge --trash; meridian undelete NAME --list shows digests";
   return usageError(what, hint);

@@ -41,10 +41,10 @@ async function importAll(
 ): Promise<void> {
   const names = await listRepositories(source, session);
   const settings = { ...options, referrers: true, blobLocations: new Map<Digest, RepositoryName>() } as const;
-  const all = new AllTagsCopy(options, session);
+  const bulkCopy = new AllTagsCopy(options, session);
   const sources = new Map<RepositoryName, RepositoryName>();
   for (const [at, name] of names.entries()) {
-    await all.attemptRepository(`${source.client.host}/${name}`, async () => {
+    await bulkCopy.attemptRepository(`${source.client.host}/${name}`, async () => {
       const repo = checkedName(name);
       const parts = [target.prefix, ...name.slice(source.prefix.length).split("/")].filter((part) => part !== "");
       const renamed = parts.length === 0 ? repo : checkedName(parts.join("/"));
@@ -55,10 +55,10 @@ async function importAll(
         throw new CliError({ exitCode: EXIT.conflict, what, hint: "give the target a prefix" });
       }
       const copy = new RepositoryCopy({ ...source, repo }, { ...target, repo: renamed }, settings, session);
-      await all.copy(copy, await listTags(source.client, repo, session.signal));
+      await bulkCopy.copy(copy, await listTags(source.client, repo, session.signal));
     });
   }
-  await all.report();
+  await bulkCopy.report();
 }
 
 async function listTags(client: RegistryClient, repo: RepositoryName, signal: AbortSignal): Promise<readonly string[]> {

@@ -11,7 +11,7 @@ export type TransferReport = {
   readonly transferred: Transferred;
 };
 
-/** Prints the result of a push or a copy: the image's exact name, which can be pasted into the next command. */
+/** Prints the result of a push or a copy: the image's name, pinned to its digest. */
 export async function printTransferred(
   session: Session,
   { format, quiet }: OutputOptions,

@@ -56,7 +56,7 @@ async function pull(
   await printResult(session, options.format, { value, text: `${target}@${digest}\n` });
 }
 
-/** Like `docker pull`, delivers a single image for another platform, with a warning. */
+/** Selects the host's platform. Like `docker pull`, only warns if a single-platform image does not match. */
 async function forThisMachine(original: ImageReader, { quiet }: PullOptions, session: Session): Promise<ImageReader> {
   const own = ownPlatform();
   const platform = await configuredPlatform(original, session.signal);

@@ -14,14 +14,14 @@ import { safeText } from "../../terminal/table.ts";
 import { tagsOfManifest } from "../tags/provenance.ts";
 
 type RmOptions = OutputOptions & HttpOptions & { readonly yes?: true; readonly all?: true };
-/** What refers to a manifest. A field is absent if the registry cannot report it. */
-type Uses = {
+/** A manifest's tags, parent indexes, and the images that it signs. Fields are absent if the registry cannot tell. */
+type ManifestUses = {
   readonly tags?: readonly string[] | undefined;
   readonly indexes?: readonly string[];
   readonly signs?: readonly string[] | undefined;
 };
 
-const NO_USES: Uses = { tags: [], indexes: [] };
+const NO_USES: ManifestUses = { tags: [], indexes: [] };
 /** Timeout for `--all`: the node responds only after it has deleted the entire repository. */
 const ALL_TIMEOUT_MS = 60 * 60_000;
 /** The error of older nodes without this route. The code is not enough: `refuseDeletes` returns the same one. */
@@ -87,7 +87,7 @@ export function define(program: CliCommand, session: Session): void {
 }
 
 /** Removing a tag affects nothing else, unless it is a cosign `.sig` tag, which is the only link to a signature. */
-async function usesOfTag(managed: ManagedImage, tag: Tag, signal: AbortSignal): Promise<Uses> {
+async function usesOfTag(managed: ManagedImage, tag: Tag, signal: AbortSignal): Promise<ManifestUses> {
   if (!/^sha256-[0-9a-f]{64}\.sig$/.test(tag)) return NO_USES;
   const { client, repo, reference } = managed.image;
   const found = await unlessFailing(Object.values(EXIT), client.find(repo, reference, signal));
@@ -95,7 +95,7 @@ async function usesOfTag(managed: ManagedImage, tag: Tag, signal: AbortSignal): 
 }
 
 /** Queries only Meridian: another registry's response at the same path could be misread as "no other tags". */
-async function knownUses(managed: ManagedImage, digest: Digest, signal: AbortSignal): Promise<Uses> {
+async function knownUses(managed: ManagedImage, digest: Digest, signal: AbortSignal): Promise<ManifestUses> {
   const { client, image } = managed;
   const isMeridian = await unlessFailing([EXIT.denied], image.client.checkIsMeridian(image.repo, signal));
   if (isMeridian !== true) return {};
@@ -103,12 +103,12 @@ async function knownUses(managed: ManagedImage, digest: Digest, signal: AbortSig
   const uses = await unlessFailing(Object.values(EXIT), client.request(TAGS_API.uses, call, signal));
   // Nodes before 0.2.0 know only the tags.
   if (uses === undefined) return { tags: await tagsOfManifest(managed, digest, signal) };
-  // A cache fetches the manifest again for the next pull of the index.
+  // In a pull-through cache no index breaks: the next pull fetches the manifest again.
   return { tags: uses.tags, indexes: uses.isCache === true ? [] : uses.indexes, signs: uses.signs };
 }
 
 /** Lists what removing the manifest also removes or breaks, besides the tag that the user named. */
-function effectsOf({ name, repo }: ManagedImage["image"], { tags, indexes }: Uses): readonly string[] {
+function effectsOf({ name, repo }: ManagedImage["image"], { tags, indexes }: ManifestUses): readonly string[] {
   const others = tags?.filter((tag) => tag !== name.tag);
   const effects: string[] = [];
   if (others === undefined) effects.push("also removes every tag that points to it");

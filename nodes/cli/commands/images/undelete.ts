@@ -13,7 +13,7 @@ import { DIGEST_LENGTH } from "./history.ts";
 
 type UndeleteOptions = OutputOptions & HttpOptions & { readonly list?: true; readonly yes?: true };
 type Deleted = DeletedImagesJson["images"];
-/** `digest` may be a short one. */
+/** `digest` may be abbreviated. */
 type Target = ManagedImage & { readonly tag: string | undefined; readonly digest: string | undefined };
 
 const COLUMNS = ["DIGEST", "TAGS", "DELETED", "REGION", "BY", "NOTE"];
@@ -44,7 +44,7 @@ export function define(program: CliCommand, session: Session): void {
         short === undefined ? (target.digest ?? target.tag) : await expandDeletedDigest(target, session);
       if (reference === undefined) await confirm(session, `Restore the deleted images of ${repo}?`, options.yes);
       const restoring = undelete(managed, reference, session);
-      const undeleted = await (reference === undefined ? withRetryHint(restHint(text), restoring) : restoring);
+      const undeleted = await (reference === undefined ? withRetryHint(retryHint(text), restoring) : restoring);
       const hasOthers =
         reference === undefined && undeleted.failed.length === 0 && (await hasDeleted(managed, session));
       await printUndeleted(managed, { undeleted, hasOthers }, options, session);
@@ -98,7 +98,7 @@ async function undelete(
 ): Promise<UndeletedJson> {
   const params = { name: image.repo };
   const pages = await readAllPages(async (last) => {
-    // The first request selects which delete to undo; `last` ties the following pages to it.
+    // The first request selects which delete to undo; the cursor `last` ties later pages to it.
     const call = { params, json: { reference, last }, isAtMostOnce: reference === undefined && last === undefined };
     return await client.request(DELETED_API.undelete, call, signal);
   });
@@ -132,10 +132,10 @@ async function printUndeleted(
   });
   if (failed.length === 0) return;
   const what = `${failed.length} of ${failed.length + images.length} images failed`;
-  throw new CliError({ exitCode: EXIT.partial, what, where, hint: restHint(where) });
+  throw new CliError({ exitCode: EXIT.partial, what, where, hint: retryHint(where) });
 }
 
-function restHint(repository: string): string {
+function retryHint(repository: string): string {
   return `the same command again may undo an earlier rm --all; first see what is still deleted: meridian undelete ${repository} --list`;
 }
 

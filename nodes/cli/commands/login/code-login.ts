@@ -1,6 +1,6 @@
 /**
- * `login --sso` shows a code for the console, and one for the provider's device flow if that starts, and takes the
- * first that is confirmed. It cannot choose one in advance: a provider may block its device flow only on the last page,
+ * `login --sso` races two flows: a code for the web console, and the identity provider's OAuth device flow, if it
+ * starts. Neither can be chosen in advance: a provider may reject the device flow only on its last page,
  * and a client that was registered for that flow alone has no console login. Only the node talks to the provider.
  */
 
@@ -16,18 +16,18 @@ import { safeText } from "../../terminal/table.ts";
 /** Source: RFC 8628, section 3.5. */
 const SLOW_DOWN_MS = 5_000;
 
-type Poll = typeof SSO_API.pollTerminal | typeof SSO_API.pollDevice;
+type PollEndpoint = typeof SSO_API.pollTerminal | typeof SSO_API.pollDevice;
 
 export async function logInByCode(node: ManagementClient, origin: string, session: Session): Promise<PasswordJson> {
   // A node of an earlier release has only the device flow.
-  const inConsole = await unlessFailing(
+  const webFlow = await unlessFailing(
     [EXIT.notFound],
     node.request(SSO_API.startTerminal, { json: { origin }, attemptsMax: 2 }, session.signal),
   );
   const done = new AbortController();
   const waiting = { ...session, signal: AbortSignal.any([session.signal, done.signal]) };
   try {
-    const login = await (inConsole === undefined ? byDevice(node, waiting) : byEither(node, inConsole, waiting));
+    const login = await (webFlow === undefined ? deviceLogin(node, waiting) : raceLogins(node, webFlow, waiting));
     if (login.warning !== undefined) warn(session, safeText(login.warning));
     return login;
   } finally {
@@ -35,23 +35,20 @@ export async function logInByCode(node: ManagementClient, origin: string, sessio
   }
 }
 
-async function byDevice(node: ManagementClient, session: Session): Promise<PasswordJson> {
+async function deviceLogin(node: ManagementClient, session: Session): Promise<PasswordJson> {
   const started = await node.request(SSO_API.startDevice, { attemptsMax: 2 }, session.signal);
   session.err.write(`open ${safeText(started.url)} in a browser, and confirm the code ${safeText(started.userCode)}\n`);
   return await awaitLogin(node, SSO_API.pollDevice, started, session);
 }
 
-async function byEither(node: ManagementClient, started: DeviceFlowJson, session: Session): Promise<PasswordJson> {
+async function raceLogins(node: ManagementClient, started: DeviceFlowJson, session: Session): Promise<PasswordJson> {
   session.err.write(`open ${safeText(started.url)} in a browser, and enter the code ${safeText(started.userCode)}\n`);
-  const inConsole = awaitLogin(node, SSO_API.pollTerminal, started, session);
-  return await Promise.race([
-    inConsole,
-    byDeviceIfAllowed(node, session).then(async (login) => login ?? (await inConsole)),
-  ]);
+  const webFlow = awaitLogin(node, SSO_API.pollTerminal, started, session);
+  return await Promise.race([webFlow, tryDeviceLogin(node, session).then(async (login) => login ?? (await webFlow))]);
 }
 
 /** Returns `undefined` if the provider does not let this client use its device flow. The node logs the reason. */
-async function byDeviceIfAllowed(node: ManagementClient, session: Session): Promise<PasswordJson | undefined> {
+async function tryDeviceLogin(node: ManagementClient, session: Session): Promise<PasswordJson | undefined> {
   const started = await node
     .request(SSO_API.startDevice, { attemptsMax: 1 }, session.signal)
     .catch((cause: unknown) => {
@@ -68,21 +65,21 @@ async function byDeviceIfAllowed(node: ManagementClient, session: Session): Prom
     return await awaitLogin(node, SSO_API.pollDevice, started, session);
   } catch (cause) {
     // If the user was rejected, the console login would fail too.
-    if (session.signal.aborted || !isUserError(cause) || !isAboutFlow(cause)) throw cause;
+    if (session.signal.aborted || !isUserError(cause) || !isFlowError(cause)) throw cause;
     warn(session, `the second code no longer works, so use the first: ${cause.message}`);
     return undefined;
   }
 }
 
 /** Whether the error affects only this login flow: the node marked it so, or the code expired. */
-function isAboutFlow(error: UserError): boolean {
+function isFlowError(error: UserError): boolean {
   const kind = "detail" in error && isJsonObject(error.detail) ? error.detail["kind"] : undefined;
   return kind === FLOW_REFUSAL || hasExitCode(error, EXIT.timedOut);
 }
 
 async function awaitLogin(
   node: ManagementClient,
-  poll: Poll,
+  poll: PollEndpoint,
   { flow, intervalMs, expiresInMs }: DeviceFlowJson,
   session: Session,
 ): Promise<PasswordJson> {
@@ -97,7 +94,7 @@ async function awaitLogin(
       if (login !== undefined) return login;
       if (slowDown === true) pauseMs += SLOW_DOWN_MS;
     } catch (cause) {
-      // A balancer has chosen a node of an earlier release.
+      // The load balancer picked an older node, which lacks this endpoint.
       if (poll === SSO_API.pollTerminal && hasExitCode(cause, EXIT.notFound)) continue;
       // Keep polling: the code stays valid while a node is busy or restarting.
       if (signal.aborted || !hasExitCode(cause, EXIT.failed, EXIT.timedOut, EXIT.unreachable)) throw cause;

@@ -22,8 +22,8 @@ export function define(program: Command, session: Session): void {
     )
     .option("--local", "only erase the stored copy, without revoking it")
     .addHelpText("after", examples([["meridian logout registry.example.com", "other registries stay logged in"]]))
-    .action(async (given: string | undefined, options: LogoutOptions) => {
-      const address = given ?? (await defaultServer(session.environment));
+    .action(async (hostArgument: string | undefined, options: LogoutOptions) => {
+      const address = hostArgument ?? (await defaultServer(session.environment));
       const { host } = parseServer(address, options.plainHttp);
       const secret = options.local === true ? "" : ((await findCredentials(host, session))?.secret ?? "");
       const revoked = isRevocable(secret) ? await revokeLogin(secret, address, options, session) : undefined;

@@ -26,7 +26,7 @@ export function define(program: Command, session: Session): void {
     });
 }
 
-/** A Meridian node says who the caller is. Another registry can only confirm that the stored login works. */
+/** Meridian returns the caller's identity. With other registries, this only checks that the stored login works. */
 async function identify(base: URL, options: ServerOptions, session: Session): Promise<JsonObject> {
   const credentials = await findCredentials(base.host, session);
   const http = httpClientFor(options, session, credentials);

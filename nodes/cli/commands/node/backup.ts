@@ -29,7 +29,7 @@ export function define(program: CliCommand, session: Session): void {
     .option(
       "--keep <count>",
       "afterwards remove all but this many snapshots, except those that no later one replaces",
-      countOf,
+      parseCount,
     )
     .examples([
       ["meridian backup /backups/eu-1 --node eu-1", "what that node holds"],
@@ -116,7 +116,7 @@ function problemOf({ incomplete, behind = [], retained }: BackupResult): { what:
   };
 }
 
-function countOf(text: string): number {
+function parseCount(text: string): number {
   if (/^[1-9]\d*$/.test(text)) return Number(text);
   throw new InvalidArgumentError("Write a whole number of 1 or more.");
 }

@@ -56,7 +56,7 @@ export function define(program: Command, session: Session): void {
     .description("Create a certificate authority: ca.crt and ca.key. An existing one is never replaced.")
     .addHelpText("after", examples([CA_EXAMPLE]))
     .action(async (options: CertOptions) => {
-      expectNew(options.dir, CA_NAME, "keep using this authority, or choose another --dir");
+      expectNoFiles(options.dir, CA_NAME, "keep using this authority, or choose another --dir");
       await save(CA_NAME, await createCa(options.days), options, session);
       note(session, options.quiet, "Keep ca.key off the nodes: whoever has it can join the cluster.");
     });
@@ -88,15 +88,15 @@ async function createServer(name: string, options: NodeOptions, session: Session
   const earlier = await readPemFile(certificatePaths(dir, name).certFile)
     .then((pem) => new X509Certificate(pem))
     .catch(() => undefined);
-  if (earlier?.subject.startsWith("CN=server ") !== true) expectNew(dir, name, "choose another name");
-  if (options.force !== true) expectNew(dir, name, "add --force to renew it");
+  if (earlier?.subject.startsWith("CN=server ") !== true) expectNoFiles(dir, name, "choose another name");
+  if (options.force !== true) expectNoFiles(dir, name, "add --force to renew it");
   await save(name, await issue(dir, { node: name, hosts, days, isServerOnly: true }), options, session);
 }
 
 async function createNode(node: string, options: NodeOptions, session: Session): Promise<void> {
   const { dir, days } = options;
-  if (options.force !== true) expectNew(dir, node, "add --force to renew it");
-  const earlier = await earlierHosts(certificatePaths(dir, node).certFile, session);
+  if (options.force !== true) expectNoFiles(dir, node, "add --force to renew it");
+  const earlier = await existingHosts(certificatePaths(dir, node).certFile, session);
   const hosts = [...new Set([...(options.host ?? earlier ?? LOOPBACK_HOSTS), ...(options.addHost ?? [])])];
   const issued = await issue(dir, { node, hosts, days });
   await save(node, issued, options, session);
@@ -108,7 +108,7 @@ async function createNode(node: string, options: NodeOptions, session: Session):
   note(session, options.quiet, `In the configuration of ${node}:\n\n${stringify(tlsConfigOf(dir, node))}`);
 }
 
-async function earlierHosts(certFile: string, session: Session): Promise<readonly string[] | undefined> {
+async function existingHosts(certFile: string, session: Session): Promise<readonly string[] | undefined> {
   if (!existsSync(certFile)) return undefined;
   try {
     return hostsOf(await readPemFile(certFile));
@@ -124,7 +124,7 @@ function withCertOptions(command: Command, days: number): Command {
     .option("--days <days>", "how long the certificate is valid", parseDays, days);
 }
 
-function expectNew(directory: string, name: string, hint: string): void {
+function expectNoFiles(directory: string, name: string, hint: string): void {
   const where = Object.values(certificatePaths(directory, name)).find((file) => existsSync(file));
   if (where !== undefined) {
     throw new CliError({ exitCode: EXIT.conflict, what: "the file already exists", where, hint });

@@ -56,7 +56,7 @@ type ClientView = {
 };
 
 /** A generated configuration file, and the nodes that it lists. */
-type Listing = BalancerFile & { readonly nodes: readonly NodeAddress[] };
+type GeneratedFile = BalancerFile & { readonly nodes: readonly NodeAddress[] };
 
 export function defineBalancer(config: Command, session: Session): void {
   withServerOption(withHttpOptions(withOutputOptions(config.command("front"))))
@@ -95,7 +95,7 @@ async function printFile(program: BalancerProgram, options: BalancerOptions, ses
   checkOptionsFor(program, options);
   const client = await findServer(options, session);
   const distances = { cluster: await client.cluster(session.signal), lag: await client.lag(session.signal) };
-  const shared = options.shared ?? sharedOf(distances.cluster);
+  const shared = options.shared ?? sharedUrlOf(distances.cluster);
   const addresses = distinctAddresses(nodeAddresses(distances.cluster, session), shared);
   const region = options.region ?? distances.cluster.region;
   const orders = new Map<string, readonly NodeAddress[]>();
@@ -107,10 +107,10 @@ async function printFile(program: BalancerProgram, options: BalancerOptions, ses
         session,
       ),
     );
-  const site = { shared, region, nodesFrom };
+  const view = { shared, region, nodesFrom };
 
   const file =
-    program === "gdnsd" ? await dnsFile(site, options, session) : await proxyFile(program, site, options, session);
+    program === "gdnsd" ? await dnsFile(view, options, session) : await proxyFile(program, view, options, session);
   const { path, lines, movesWithinSeconds } = file;
   const content = `${[`${options.zone === undefined ? "#" : ";"} ${path}`, ...lines].join("\n")}\n`;
   const endpoints = nodesFrom(region).flatMap(({ node, url }) =>
@@ -126,7 +126,7 @@ async function printFile(program: BalancerProgram, options: BalancerOptions, ses
   if (program !== "gdnsd") note(session, options.quiet, "add the proxy's address to trustedProxies at every node");
 }
 
-/** `/healthz/region` keeps clients from a read-only node, but nginx does not read it. */
+/** Omits read-only nodes for nginx, which has no active checks. The others avoid them via `/healthz/region`. */
 function handleReadOnlyNodes(
   nodes: readonly NodeAddress[],
   program: BalancerProgram,
@@ -156,7 +156,7 @@ function checkOptionsFor(program: BalancerProgram, options: BalancerOptions): vo
   }
 }
 
-function sharedOf({ shared, node }: ClusterJson): URL {
+function sharedUrlOf({ shared, node }: ClusterJson): URL {
   if (shared !== undefined) return new URL(shared);
   throw usageError(`${node} has no shared name`, "set advertise.shared at every node, or give --shared URL");
 }
@@ -184,7 +184,7 @@ async function proxyFile(
   { shared, region, nodesFrom }: ClientView,
   options: BalancerOptions,
   session: Session,
-): Promise<Listing> {
+): Promise<GeneratedFile> {
   const { listen = String(portOf(shared)), cert = CERT_PATH, registryCa = SYSTEM_CA_PATH } = options;
   const all = nodesFrom(region);
   const proxyOf = (nodes: readonly NodeAddress[]): Proxy => {
@@ -213,7 +213,7 @@ async function dnsFile(
   { shared, region, nodesFrom }: ClientView,
   options: BalancerOptions,
   session: Session,
-): Promise<Listing> {
+): Promise<GeneratedFile> {
   const name = expectHostName(shared);
   const { clients = [], listen, checkPort = isTls(shared) ? OPS_PORT : portOf(shared) } = options;
   const all = [...new Set([region, ...clients.map((client) => client.region)].flatMap(nodesFrom))];
@@ -273,7 +273,7 @@ function parsePort(text: string): number {
   throw new InvalidArgumentError("Write a port from 1 to 65535.");
 }
 
-/** The proxies would expand or end the quoted path at these characters. */
+/** Rejects characters that HAProxy or nginx would interpret inside a quoted string. */
 function parsePath(text: string): string {
   if (/^\/[^"$\\\p{Cc}]*$/u.test(text)) return text;
   throw new InvalidArgumentError("Write an absolute path on the proxy's machine, without \", $ or \\.");

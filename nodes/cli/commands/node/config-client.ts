@@ -118,7 +118,7 @@ function findHubPrefix({ upstreams, hubUpstreams }: UpstreamsJson, registry: str
 
 async function warningsOf({ client, region, listed, all }: MirrorList, session: Session): Promise<readonly string[]> {
   const warnings = [...sharedAddressWarnings(listed, all)];
-  // An address leads to every node that advertises it, listed or not.
+  // A shared address routes to every node that advertises it, including nodes outside `--regions`.
   const reached = all.filter(({ url }) => listed.some((node) => node.url.origin === url.origin));
   const fallbacks = [...new Set(reached.map((node) => node.region))].filter((other) => other !== region).toSorted();
   return [...warnings, ...(await neverWarnings(client, region, fallbacks, session.signal))];

@@ -71,16 +71,16 @@ async function serve(options: ServeOptions, session: Session): Promise<void> {
     // Restart after store corruption only once: bad hardware may corrupt each new store, and the old ones fill the
     // disk.
     let hasRestarted = false;
-    for (let isOver = false; !isOver; ) {
+    for (let shouldExit = false; !shouldExit; ) {
       log.log("info", "the node is ready", node.addresses);
-      // Node saves compiled code by itself only at a regular exit: a killed node would compile it again each time.
+      // Node.js flushes its compile cache only on a clean exit, so flush now in case the process is killed.
       flushCompileCache();
       const corrupt: readonly Promise<boolean>[] = hasRestarted ? [] : [node.needsRestart.then(() => false)];
-      isOver = await Promise.race([stopRequested.then(() => true), ...corrupt]);
-      hasRestarted = !isOver;
+      shouldExit = await Promise.race([stopRequested.then(() => true), ...corrupt]);
+      hasRestarted = !shouldExit;
       log.log("info", "the node is shutting down");
       await node.stop();
-      if (!isOver) node = await runNode(node.config, log);
+      if (!shouldExit) node = await runNode(node.config, log);
     }
     log.log("info", "the node has stopped");
   } catch (cause) {
@@ -102,7 +102,7 @@ async function waitForStop({ stopWithInput }: ServeOptions, { signal, input }: S
   input.once("error", () => inputEnded.resolve(undefined));
   input.resume();
   await Promise.race([requested, inputEnded.promise]);
-  // While the input is being read, the process does not end.
+  // Reading stdin would keep the process alive.
   input.pause();
 }
 

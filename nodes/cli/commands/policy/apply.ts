@@ -26,7 +26,7 @@ export function defineApply(parent: CliCommand, session: Session): void {
       const text = await client.readDraft(file);
       const json = { text, ifRevision: client.state.revision };
       const send = async () => await client.api.request(POLICIES_API.apply, { json }, session.signal);
-      await change(client, { text, question: "Apply this policy?", send }, options, session);
+      await confirmAndApply(client, { text, question: "Apply this policy?", send }, options, session);
     });
 }
 
@@ -47,11 +47,11 @@ export function defineRollback(parent: CliCommand, session: Session): void {
       const json = { version: selector, ifRevision: client.state.revision };
       const send = async () =>
         await withRetryHint(hint, client.api.request(POLICIES_API.rollback, { json }, session.signal));
-      await change(client, { text, question: `Go back to version ${version}?`, send }, options, session);
+      await confirmAndApply(client, { text, question: `Go back to version ${version}?`, send }, options, session);
     });
 }
 
-async function change(
+async function confirmAndApply(
   client: PolicyClient,
   { text, question, send }: PolicyChange,
   options: ApplyOptions,

@@ -40,7 +40,7 @@ export class PolicyClient {
   }
 
   /**
-   * Returns the text of a file, or of standard input for `-`. It is checked here too, so that mistakes name the file.
+   * Reads a policy from a file, or stdin for `-`. Validates it client-side, so that errors can name the file.
    * @throws {CliError}
    */
   async readDraft(file: string): Promise<string>;

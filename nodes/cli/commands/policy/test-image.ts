@@ -19,8 +19,8 @@ export function defineTest(parent: CliCommand, session: Session): void {
       ["meridian policy test prod/api:v1", "under the policy in force"],
       ["meridian policy test prod/api:v1 policy.yaml", "under a draft"],
     ])
-    .action(async (typed: string, file: string | undefined, options: ServerOptions) => {
-      const { name, client: registry } = await findImage(typed, options, session);
+    .action(async (imageName: string, file: string | undefined, options: ServerOptions) => {
+      const { name, client: registry } = await findImage(imageName, options, session);
       const client = await PolicyClient.open({ server: registry.base.origin, ...options }, session);
       const json = { image: formatImageName(name), text: await client.readDraft(file) };
       const value = await client.api.request(POLICIES_API.test, { json }, session.signal);

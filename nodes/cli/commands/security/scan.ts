@@ -54,15 +54,15 @@ export function define(program: CliCommand, session: Session): void {
 async function runScan(text: string, options: ScanOptions, session: Session): Promise<void> {
   const { signal } = session;
   const { client, image } = await findManagedImage(text, { ...options, timeout: IDLE_MS_DEFAULT }, session);
-  const given = formatForApi(image.name);
-  const request = options.again && (await client.request(SCANS_API.again, { json: { image: given } }, signal));
+  const imageName = formatForApi(image.name);
+  const request = options.again && (await client.request(SCANS_API.again, { json: { image: imageName } }, signal));
   // Poll by digest and `minVersion`: the tag may move, and a load balancer may pick a node without the rescan request.
   const fetchScan = async (digest: string | undefined, findings: boolean): Promise<ScanJson> => {
-    const name = digest === undefined ? given : `${ANY_HOST}/${image.repo}@${digest}`;
+    const name = digest === undefined ? imageName : `${ANY_HOST}/${image.repo}@${digest}`;
     const query = { image: name, findings: `${findings}`, minVersion: request?.version } as const;
     const answer = { ...(await client.request(SCANS_API.result, { query }, signal)), image: image.fullName };
-    const isAwaited = request !== undefined && answer.platforms.some(({ isRequested }) => isRequested === true);
-    return isAwaited ? { ...answer, status: "pending" } : answer;
+    const isRescanPending = request !== undefined && answer.platforms.some(({ isRequested }) => isRequested === true);
+    return isRescanPending ? { ...answer, status: "pending" } : answer;
   };
 
   const endMs = performance.now() + options.timeout;
@@ -114,9 +114,9 @@ function thresholdFailureOf({ platforms }: ScanJson, failOn: Severity): CliFailu
       hint: "rebuild it with the fixed versions, or add an exception under `ignore` in the policy",
     };
   }
-  const unread = platforms.flatMap(({ gaps = [] }) => gaps).find(({ kind }) => kind === "partial");
+  const partial = platforms.flatMap(({ gaps = [] }) => gaps).find(({ kind }) => kind === "partial");
   return (
-    unread && { exitCode: EXIT.failed, what: "the image was scanned only in part", hint: safeText(unread.message) }
+    partial && { exitCode: EXIT.failed, what: "the image was scanned only in part", hint: safeText(partial.message) }
   );
 }
 

@@ -13,15 +13,15 @@ export function parseTime(text: string): number {
   const agoMs = parseDuration(text.replace(/ ago$/, ""));
   const [, date, time = "00:00", zone = "Z"] = TIME.exec(text.toUpperCase()) ?? [];
   // `Date` would turn 30 February into a day of March.
-  const isDay = date !== undefined && new Date(date).getUTCDate() === Number(date.slice(-2));
+  const isValidDate = date !== undefined && new Date(date).getUTCDate() === Number(date.slice(-2));
   if (agoMs !== undefined) return Math.max(0, Date.now() - agoMs);
-  const atMs = isDay ? Date.parse(`${date}T${time}${zone}`) : Number.NaN;
+  const atMs = isValidDate ? Date.parse(`${date}T${time}${zone}`) : Number.NaN;
   if (!Number.isNaN(atMs)) return atMs;
   throw new InvalidArgumentError("Write a time such as 2030-01-31T14:00:00Z, or a duration before now such as 2h.");
 }
 
 /**
- * Returns the last move up to `atMs`. A push that lost a conflict counts, since its region served it; a delete does not.
+ * Returns the last move up to `atMs`. Skips deletes that lost a conflict, but not such pushes, which were served.
  * @throws {CliError} not found, when the tag did not exist then or the history does not cover that time.
  */
 export function moveAt({ name, tag, moves }: HistoryJson, atMs: number): MoveJson & { readonly to: string } {

@@ -40,8 +40,8 @@ export async function findSource(image: RegistryImage, manifest: Manifest, signa
   let url: string | undefined;
   try {
     for await (const labels of labelSets(image, manifest, deadline)) {
-      revision ??= firstText(labels, SOURCE_KEYS.revision);
-      url ??= firstText(labels, SOURCE_KEYS.url);
+      revision ??= firstLabel(labels, SOURCE_KEYS.revision);
+      url ??= firstLabel(labels, SOURCE_KEYS.url);
       if (revision !== undefined && url !== undefined) break;
     }
   } catch (cause) {
@@ -62,7 +62,7 @@ async function* labelSets(image: RegistryImage, manifest: Manifest, signal: Abor
   if (isJsonObject(config) && isJsonObject(config["config"])) yield config["config"]["Labels"];
 }
 
-function firstText(labels: unknown, names: readonly string[]): string | undefined {
+function firstLabel(labels: unknown, names: readonly string[]): string | undefined {
   const values = isJsonObject(labels) ? names.map((name) => labels[name]) : [];
   return values.find((value): value is string => typeof value === "string" && value !== "");
 }

@@ -32,7 +32,7 @@ export function define(program: CliCommand, session: Session): void {
       const to =
         options.to === undefined ? undefined : (await findImage(`${text}@${options.to}`, options, session)).name.digest;
       const params = { name: image.repo, tag: image.reference.tag };
-      // After a 503 for the write concern the tag has moved, and another attempt would move it back.
+      // Never retry: after a write concern timeout (503) the rollback has applied, and a second would undo it.
       const call = { params, json: { to }, attemptsMax: 1, isAtMostOnce: to === undefined };
       const request = client.request(TAGS_API.rollback, call, session.signal);
       const value = await withRetryHint((detail) => retryHint(text, to ?? movedTo(detail)), request);

@@ -22,18 +22,18 @@ export function cachedName(text: string, upstreams: readonly UpstreamJson[], hos
   const name = hasPrefix ? canonicalName(upstreams, path) : upstream && canonicalName(upstreams, repo, upstream);
   if (name !== undefined && isRepositoryName(name)) return { ...parsed, registry: undefined, repo: name };
   const prefixes = upstreams.length === 0 ? "none" : upstreams.map(upstreamName).join(", ");
-  throw usage(`no upstream of ${host} has this name; its upstreams: ${prefixes}`);
+  throw nameError(`no upstream of ${host} has this name; its upstreams: ${prefixes}`);
 }
 
 function parse(text: string): ImageName {
   try {
     return parseImageName(text);
   } catch (cause) {
-    throw cause instanceof ImageNameError ? usage(cause.message) : cause;
+    throw cause instanceof ImageNameError ? nameError(cause.message) : cause;
   }
 }
 
-function usage(what: string): CliError {
+function nameError(what: string): CliError {
   const hint = "write an upstream's image, such as alpine:3 or ghcr.io/team/app:v1, and name the node with --server";
   return usageError(what, hint);
 }

@@ -28,7 +28,7 @@ export type FetchedImage = {
   readonly images: ReadonlySet<Digest>;
   /** Digests of all manifests that were read, including OCI indexes. */
   readonly manifests: ReadonlySet<Digest>;
-  /** Why the upstream did not confirm the tag. */
+  /** Set if the tag was served from the cache without revalidation at the upstream. */
   readonly staleWarning: string | undefined;
 };
 

@@ -27,7 +27,7 @@ export type WarmContext = FetchOptions & {
 
 export type Warmed = { readonly digest: Digest; readonly regions: readonly string[] };
 
-/** Resolves when the regions have the name, and all blobs of its platforms and attachments. @throws {UserError} */
+/** Waits until the regions have the tag and all blobs of its platforms and attachments. @throws {UserError} */
 export async function warmImage(name: ImageName, context: WarmContext): Promise<Warmed> {
   const { me, isRefresh, timeoutMs, session } = context;
   // Without the push permission, the server would silently ignore `--refresh`.
@@ -81,7 +81,7 @@ async function waitUntilStored(
   while (true) {
     const known = await waitForLevel(name, "known", endMs, context);
     if (known.digest === digest) return { digest, regions: known.regions };
-    // The tag is written only when the other platforms in use have arrived too.
+    // The cache updates a tag only after it has also fetched the other platforms that clients pull.
     const served = await fetchAgain();
     if (served.digest !== digest) throw failure(EXIT.conflict, "the tag has moved meanwhile", "run the command again");
     await sleep(TAG_POLL_MS);

@@ -45,16 +45,16 @@ export function defineWarm(parent: CliCommand, session: Session): void {
       ["meridian upstream warm nginx --regions ap --platform all", "every platform, into one region"],
     ])
     .action(
-      async (texts: readonly string[], options: WarmOptions) => await warm([...new Set(texts)], options, session),
+      async (images: readonly string[], options: WarmOptions) => await warm([...new Set(images)], options, session),
     );
 }
 
-async function warm(texts: readonly string[], options: WarmOptions, session: Session): Promise<void> {
+async function warm(images: readonly string[], options: WarmOptions, session: Session): Promise<void> {
   const context = await prepare(options, session);
   const { api, platforms } = context;
   const { upstreams } = await api.request(UPSTREAMS_API.status, {}, session.signal);
   const outcomes = new Map<string, UserError | (Warmed & { readonly name: string })>();
-  await forEachAbortable(texts, session.signal, async (text) => {
+  await forEachAbortable(images, session.signal, async (text) => {
     try {
       const name = cachedName(text, upstreams, api.host);
       outcomes.set(text, { name: formatImageName(name), ...(await warmImage(name, context)) });
@@ -64,7 +64,7 @@ async function warm(texts: readonly string[], options: WarmOptions, session: Ses
     }
   });
 
-  const all = texts.map((image) => ({ image, outcome: outcomes.get(image) }));
+  const all = images.map((image) => ({ image, outcome: outcomes.get(image) }));
   const warmed = all.flatMap(({ image, outcome }) =>
     outcome === undefined || isUserError(outcome) ? [] : { image, ...outcome },
   );
@@ -79,7 +79,7 @@ async function warm(texts: readonly string[], options: WarmOptions, session: Ses
   const [first] = failed;
   if (first === undefined) return;
   const reasons = failed.map(({ image, error }) => `\n  ${image}: ${error.message}`);
-  const what = `${failed.length} of ${texts.length} failed${reasons.join("")}`;
+  const what = `${failed.length} of ${images.length} failed${reasons.join("")}`;
   throw new CliError({ exitCode: exitCodeOf(first.error), what, where: api.host, hint: first.error.hint });
 }
 

@@ -46,7 +46,7 @@ export function hostPortOf(url: URL): string {
   return formatHostPort({ host: hostnameOf(url), port: portOf(url) });
 }
 
-/** Keeps the order of the nodes. */
+/** Groups nodes by region, preserving their order. */
 export function byRegion<Node extends NodeAddress>(nodes: readonly Node[]): readonly (readonly [string, Node[]])[] {
   return [...Map.groupBy(nodes, ({ region }) => region)];
 }

@@ -17,7 +17,7 @@ import {
 } from "./balancer.ts";
 
 /**
- * A hung node takes longest: the interval of 1 s, two checks that time out, and the pause between them. A TLS handshake
+ * Worst case, for a hung node: the 1 s interval, two checks that time out, and the pause between them. A TLS handshake
  * times out after 1 s, an answer after 2 s.
  */
 const FAILOVER_SECONDS = { tls: 4, plain: 6 };
@@ -87,8 +87,8 @@ export function haproxy(proxy: Haproxy): BalancerFile {
 
 function backendLines({ name, own, backups }: Backend, proxy: Haproxy): readonly string[] {
   const isOwnRegion = own[0] === proxy.nodes[0];
-  // The interval also limits a check's handshakes, which take several round trips. A fallback may be the last region
-  // that works, and slow under its new load.
+  // The interval is also the connect timeout, and remote handshakes take several round trips. Be lenient: a fallback
+  // may be the last working region, and slow under the extra load.
   const remoteChecks = "inter 2s fastinter 2s fall 3";
   return [
     "",

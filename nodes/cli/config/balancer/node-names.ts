@@ -20,8 +20,8 @@ export async function findNodesInDns(nodes: readonly NodeAddress[], session: Ses
   const named = nodes.filter(({ url }) => isIP(hostnameOf(url)) === 0 && !isLoopbackHost(hostnameOf(url)));
   const found = await Promise.all(
     named.map(async (node) => {
-      const [{ addresses }, answered] = await Promise.all([resolve(node), queryDns(node.url.hostname)]);
-      if (addresses.length > 0) return addresses.some((address) => answered.includes(address)) ? [node.node] : [];
+      const [{ addresses }, dnsAddresses] = await Promise.all([resolve(node), queryDns(node.url.hostname)]);
+      if (addresses.length > 0) return addresses.some((address) => dnsAddresses.includes(address)) ? [node.node] : [];
       const advice = "if the proxy has it only in /etc/hosts or a search domain, run this command there";
       warn(session, `${unresolvedText(node)}, so HAProxy will keep asking DNS for it; ${advice}`);
       return [node.node];

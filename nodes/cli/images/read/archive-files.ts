@@ -65,13 +65,13 @@ export async function archiveFiles(path: string, session: ArchiveInput): Promise
 }
 
 async function openSeekable(path: string, { input, signal }: ArchiveInput): Promise<FileHandle> {
-  const isInput = path === STANDARD_INPUT || path === "/dev/stdin";
-  if (!isInput && (await stat(path)).isFile()) return await open(path);
-  if (isInput && input.isTTY === true) {
+  const isStdin = path === STANDARD_INPUT || path === "/dev/stdin";
+  if (!isStdin && (await stat(path)).isFile()) return await open(path);
+  if (isStdin && input.isTTY === true) {
     const hint = "pipe an archive into it: docker save NAME | meridian push - IMAGE";
     throw usageError("standard input is a terminal", hint);
   }
-  return await spool(async (sink) => await pipeline(isInput ? input : chunksOf(path), sink, { signal }));
+  return await spool(async (sink) => await pipeline(isStdin ? input : chunksOf(path), sink, { signal }));
 }
 
 /** Returns `file` itself when it is not compressed. */
@@ -90,7 +90,7 @@ async function decompress(file: FileHandle, path: string, signal: AbortSignal): 
 
 type Sink = (chunks: AsyncIterable<Uint8Array | string>) => Promise<void>;
 
-/** Fills a temporary file. It has no name, so nothing is left of it however the process ends. */
+/** Spools to a temporary file, which is unlinked immediately so that even a crash leaves nothing behind. */
 async function spool(fill: (sink: Sink) => Promise<void>): Promise<FileHandle> {
   const path = join(tmpdir(), `meridian-${randomUUID()}`);
   const file = await withFileFailure(`${tmpdir()} (TMPDIR)`, open(path, "wx+", 0o600));

@@ -7,7 +7,7 @@ import type { ImageFiles } from "./image-files.ts";
 
 const CHUNK_BYTES = 256 * 1024;
 
-/** The files of an OCI layout. @throws {CliError} when its blobs would be read or written in another directory. */
+/** Opens the files of an OCI layout. @throws {CliError} if a blob directory is a symbolic link. */
 export function directoryFiles(directory: string): ImageFiles {
   const linked = ["blobs", "blobs/sha256", "blobs/sha512"].map((name) => join(directory, name)).find(isLink);
   if (linked !== undefined) throw damagedError(linked, "a symbolic link instead of a folder");

@@ -39,9 +39,9 @@ async function openImage(files: ImageFiles, config: string, layerNames: readonly
     throw damagedError(files.path, `the config lists ${diffIds.length} layers, manifest.json ${layerNames.length}`);
   }
   const layers = await Array.fromAsync(layerNames, async (name) => await describeLayer(files, name));
-  const wrong = layers.find(({ mediaType, digest }, at) => mediaType === LAYER_TAR && digest !== diffIds[at]);
-  if (wrong !== undefined) {
-    throw damagedError(files.path, `the layer ${wrong.name} does not match its digest in the config`);
+  const mismatched = layers.find(({ mediaType, digest }, at) => mediaType === LAYER_TAR && digest !== diffIds[at]);
+  if (mismatched !== undefined) {
+    throw damagedError(files.path, `the layer ${mismatched.name} does not match its digest in the config`);
   }
   return readerOf(files, await readBytes(files, config), layers);
 }

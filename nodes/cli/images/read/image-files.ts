@@ -1,4 +1,4 @@
-/** The files of a directory or an archive, so that each format is read by the same code from both. */
+/** A common interface to the files of a directory or a tar archive. */
 import { buffer } from "node:stream/consumers";
 import { isJsonObject, type JsonObject, parseJson } from "../../../../shared/encoding/json.ts";
 import { MANIFEST_JSON_DEPTH_MAX } from "../../../../shared/limits.ts";

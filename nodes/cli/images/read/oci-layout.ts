@@ -38,7 +38,7 @@ export async function expectLayout(files: ImageFiles): Promise<void> {
 /** @throws {CliError} */
 export async function listLayout(files: ImageFiles): Promise<readonly ImageChoice[]> {
   const entries = (await entriesOf(files)).filter(({ annotations }) => annotations?.[SUBJECT] === undefined);
-  if (!isOneImage(entries)) {
+  if (!isPlatformIndex(entries)) {
     return entries.map((entry) => ({
       digest: entry.digest,
       names: namesOf(entry),
@@ -57,7 +57,7 @@ export async function listLayout(files: ImageFiles): Promise<readonly ImageChoic
 }
 
 /** Some tools list the platforms of an image directly in `index.json`, which then is the image's index. */
-function isOneImage(entries: readonly SupportedDescriptor[]): boolean {
+function isPlatformIndex(entries: readonly SupportedDescriptor[]): boolean {
   const platforms = entries.flatMap(({ platform }) => (platform === undefined ? [] : formatPlatform(platform)));
   const names = new Set(entries.map((entry) => namesOf(entry).join()));
   return platforms.length === entries.length && new Set(platforms).size > 1 && names.size === 1;
@@ -110,7 +110,7 @@ async function* readBlob(
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array> {
   const { isLink, read } = await files.open(blobName(descriptor.digest));
-  // Bazel's blobs are links. A link could also lead to a private file, so it is verified before any of it is sent.
+  // Bazel's blobs are symlinks. A symlink could point to a private file, so verify it before sending any of it.
   if (isLink) for await (const _ of verifyStream(descriptor, read())) signal.throwIfAborted();
   yield* read();
 }

@@ -1,5 +1,5 @@
 /**
- * Opens an image in a directory or an archive. The content decides how it is read, not the prefix that the user typed.
+ * Opens an image in a directory or an archive. The format is detected from the content, not from the `oci:` prefix.
  * Many archives have both `index.json` and `manifest.json`; only the first has all platforms and the true digest.
  */
 import { stat } from "node:fs/promises";
@@ -58,11 +58,11 @@ async function openInArchive(
   }
   if (indexed.length === 0) return await pickImage(saved, location).open();
 
-  const isSaved = imagesMatching(saved, location.reference).length === 1;
-  const isOnlyImage = isSaved && saved.length === 1 && imagesMatching(indexed, undefined).length === 1;
-  if (isOnlyImage || !isSaved || imagesMatching(indexed, location.reference).length > 0) {
+  const isDockerSave = imagesMatching(saved, location.reference).length === 1;
+  const isOnlyImage = isDockerSave && saved.length === 1 && imagesMatching(indexed, undefined).length === 1;
+  if (isOnlyImage || !isDockerSave || imagesMatching(indexed, location.reference).length > 0) {
     const reader = await pickImage(indexed, isOnlyImage ? { ...location, reference: undefined } : location).open();
-    if (!isSaved || manifestIn(reader.root).kind === "index" || (await isComplete(reader, signal))) return reader;
+    if (!isDockerSave || manifestIn(reader.root).kind === "index" || (await isComplete(reader, signal))) return reader;
   }
   onWarning("index.json does not describe this image; it is read from manifest.json, and gets a new digest");
   return await pickImage(saved, location).open();

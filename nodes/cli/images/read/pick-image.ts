@@ -10,7 +10,7 @@ export type ImageChoice = {
   readonly open: () => Promise<ImageReader>;
 };
 
-/** Returns the images that `reference` means: a name, a digest, or `@` and a position from 0. */
+/** Returns the images that match `reference`: a name, a digest, or `@INDEX` (zero-based). */
 export function imagesMatching(images: readonly ImageChoice[], reference: string | undefined): readonly ImageChoice[] {
   if (reference === undefined) return distinct(images);
   const exact = images.filter(({ names, digest }, at) => [...names, digest, `@${at}`].includes(reference));
@@ -18,7 +18,7 @@ export function imagesMatching(images: readonly ImageChoice[], reference: string
   return distinct(exact.length > 0 ? exact : normalized);
 }
 
-/** @throws {CliError} unless the location means exactly one of `images`. */
+/** @throws {CliError} unless the location matches exactly one of `images`. */
 export function pickImage(images: readonly ImageChoice[], { kind, path, reference }: FileLocation): ImageChoice {
   const matching = imagesMatching(images, reference);
   const [image] = matching;

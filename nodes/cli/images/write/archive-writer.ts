@@ -36,7 +36,7 @@ class ArchiveWriter implements ImageWriter {
   readonly #tar = pack();
   readonly #saved: Promise<void>;
   readonly #written = new Set<string>();
-  /** Blobs are offered several at a time, but an archive is one stream. */
+  /** Serializes concurrent `putBlob` calls, because an archive is a single stream. */
   readonly #mutex = new Mutex();
 
   constructor(location: FileLocation, tempPath: string, file: FileHandle) {
@@ -120,10 +120,10 @@ function annotationsFor({ kind, reference }: FileLocation): JsonObject | undefin
   if (reference === undefined) return undefined;
   if (kind !== "docker-archive") return { [REF_NAME]: reference };
   const name = withTag(reference);
-  // containerd takes this name literally, and finds an image only by the long form.
+  // containerd does not normalize this name, so it must be fully qualified.
   const hasHost = /^(?:localhost|[^/]*[.:][^/]*)\//.test(name);
-  const inHub = name.includes("/") ? `docker.io/${name}` : `docker.io/library/${name}`;
-  return { [FULL_NAME]: hasHost ? name : inHub, [REF_NAME]: name.slice(name.lastIndexOf(":") + 1) };
+  const dockerHubName = name.includes("/") ? `docker.io/${name}` : `docker.io/library/${name}`;
+  return { [FULL_NAME]: hasHost ? name : dockerHubName, [REF_NAME]: name.slice(name.lastIndexOf(":") + 1) };
 }
 
 /** Adds `:latest` if needed, because `docker load` rejects a name without a tag. */

@@ -1,6 +1,6 @@
 /**
- * Adds an image to an OCI layout, which other pulls may be adding to as well. Blobs need no lock, since equal names mean
- * equal content; `index.json` is updated under one, and last.
+ * Adds an image to an OCI layout, safely alongside concurrent pulls. Blobs are content-addressed and need no lock.
+ * `index.json` is updated last, under a file lock.
  */
 import { lstat, readdir } from "node:fs/promises";
 import { join } from "node:path";

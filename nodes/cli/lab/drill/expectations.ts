@@ -1,4 +1,4 @@
-/** Checks a drill's expectations. One that could not be measured is not met. */
+/** Checks a drill's expectations. An expectation that cannot be measured fails. */
 import type { Expectation } from "../../../../cluster-sim/lab/drill/expectation.ts";
 import {
   type RequestStats,
@@ -168,8 +168,8 @@ async function hasConverged({ lab, client, signal }: DrillDeps): Promise<boolean
   );
   const views = answers.flatMap((answer) => (answer.status === "fulfilled" ? [answer.value] : []));
   const destroyed = new Set(nodes.filter(({ state }) => state === "destroyed").map(({ name }) => name));
-  const gone = new Set(views.flatMap(({ members }) => members.filter(isGone).map(({ node }) => node)));
-  const present = views.filter(({ node }) => !gone.has(node));
+  const departed = new Set(views.flatMap(({ members }) => members.filter(isGone).map(({ node }) => node)));
+  const present = views.filter(({ node }) => !departed.has(node));
   const hashes = new Set(present.map(({ members }) => members.find(({ self }) => self)?.stateHash));
   return (
     hashes.size === 1 &&

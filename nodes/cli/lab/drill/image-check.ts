@@ -7,7 +7,7 @@ import { bansRegion } from "../../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../../shared/policy/policy.ts";
 import type { DrillDeps, Recorder } from "./recorder.ts";
 
-const PULLS_AT_ONCE = 16;
+const PULL_CONCURRENCY = 16;
 
 export type MissingImage = {
   readonly push: RequestRecord;
@@ -21,7 +21,7 @@ export class ImageCheck {
   readonly #deps: DrillDeps;
   readonly #recorder: Recorder;
   readonly #policy: Policy;
-  /** Results since the last fault, which may have destroyed any copy; `undefined` if all survivors served the image. */
+  /** Cached until the next fault, which may destroy copies. `undefined` means all survivors served the image. */
   readonly #outcomes = new Map<RequestRecord, MissingImage | undefined>();
   #faultsSeen = 0;
 
@@ -38,7 +38,7 @@ export class ImageCheck {
     this.#faultsSeen = faults.length;
     const survivors = await this.#recorder.survivors();
     const unchecked = acknowledged.filter((push) => !this.#outcomes.has(push));
-    await forEachConcurrently(unchecked, PULLS_AT_ONCE, async (push) => {
+    await forEachConcurrently(unchecked, PULL_CONCURRENCY, async (push) => {
       const repo = parseRepositoryName(push.repository);
       const allowed = survivors.filter(({ region }) => !bansRegion(this.#policy, repo, parseRegion(region)));
       const registries = allowed.map(({ registry }) => registry);
@@ -47,7 +47,7 @@ export class ImageCheck {
     return acknowledged.flatMap((push) => this.#outcomes.get(push) ?? []);
   }
 
-  /** Like `missing`, but also pulls those again that were missing before. */
+  /** Like `missing`, but also retries the images that were missing before. */
   async stillMissing(): Promise<readonly MissingImage[]> {
     for (const [push, outcome] of this.#outcomes) if (outcome !== undefined) this.#outcomes.delete(push);
     return await this.missing();

@@ -29,7 +29,7 @@ export type Drill = {
 /** A drill without a topology uses the nodes of the `running` lab, if there is one. @throws {CliError} */
 export async function readDrill(file: string, running: readonly NamedNode[] | undefined): Promise<Drill> {
   const document = readYaml(await readYamlSource(file), DrillFileSchema);
-  if (document.kind === "invalid") throw invalid(file, document.mistakes);
+  if (document.kind === "invalid") throw invalidDrillError(file, document.mistakes);
   const mistakeAt = (path: KeyPath, message: string): Mistake => ({ ...document.locate({ path, message }), message });
   const { name, topology, steps } = document.value;
   const regions = topology === undefined ? REGIONS_DEFAULT : regionsIn(topology);
@@ -39,7 +39,7 @@ export async function readDrill(file: string, running: readonly NamedNode[] | un
   const checked =
     policy === undefined ? undefined : readPolicy(policy, [...new Set(nodes.map(({ region }) => parseRegion(region)))]);
   if (checked?.kind === "invalid") {
-    throw invalid(
+    throw invalidDrillError(
       file,
       checked.mistakes.map(({ message }) => mistakeAt(["policy"], `policy: ${message}`)),
     );
@@ -48,11 +48,11 @@ export async function readDrill(file: string, running: readonly NamedNode[] | un
     return { name: typeof name === "string" ? name : "drill", regions, nodes, policy, steps: parseSteps(steps, nodes) };
   } catch (cause) {
     if (!(cause instanceof StepError)) throw cause;
-    throw invalid(file, [mistakeAt(["steps", cause.index], cause.message)]);
+    throw invalidDrillError(file, [mistakeAt(["steps", cause.index], cause.message)]);
   }
 }
 
-function invalid(file: string, mistakes: readonly Mistake[]): CliError {
+function invalidDrillError(file: string, mistakes: readonly Mistake[]): CliError {
   const what = mistakes.map((mistake) => formatMistake(file, mistake)).join("\n");
   return usageError(what, "meridian lab drill --help shows an example");
 }

@@ -19,12 +19,12 @@ export class Recorder {
   readonly lag: LagSample[] = [];
   /** The kinds of load that the drill's steps have started. */
   readonly startedKinds = new Set<RequestKind>();
-  /** Successful pushes, also those since the previous drill. */
+  /** Successful pushes, including those made between the previous drill and this one. */
   readonly acknowledged: RequestRecord[] = [];
   /** The requests that began during the drill. */
   readonly #requests: RequestRecord[] = [];
   readonly #deps: DrillDeps;
-  readonly #collecting = new Mutex();
+  readonly #collectMutex = new Mutex();
 
   constructor(deps: DrillDeps) {
     this.#deps = deps;
@@ -55,7 +55,7 @@ export class Recorder {
     const done = await lab.perform(words, signal);
     const doneMs = this.nowMs();
     const survivors = await this.survivors();
-    // A restart returns when the node serves. Its recovery counts from when it listens, and may fail requests.
+    // Measure a restart's recovery from when the node starts listening: it can fail requests before it is ready.
     const listenedMs = Math.max(...survivors.map(({ startedAtMs = 0 }) => startedAtMs)) - this.startedAt.getTime();
     const endMs = words[0] === "restart" && listenedMs > startMs ? listenedMs : doneMs;
     const after = new Set(survivors.map(({ name }) => name));
@@ -82,11 +82,11 @@ export class Recorder {
     }
   }
 
-  /** Returns the time, since the epoch, before which every request has ended. */
+  /** Fetches new request records. Returns the Unix time up to which they are complete. */
   async #collect(): Promise<number> {
     const { lab, signal } = this.#deps;
     const zeroMs = this.startedAt.getTime();
-    return await this.#collecting.run(async () => {
+    return await this.#collectMutex.run(async () => {
       for (;;) {
         const page = await lab.takeRequests(signal);
         for (const record of page.records) {

@@ -14,14 +14,14 @@ import { ImageCheck } from "./image-check.ts";
 import type { Drill } from "./read-drill.ts";
 import { type DrillDeps, Recorder } from "./recorder.ts";
 
-/** How long the result waits for the last requests. */
+/** How long to wait for in-flight requests before computing the result. */
 const SETTLE_MS = 1_000;
 const CLIENTS_STOP_MS_MAX = 2_000;
 
 export async function runDrill(drill: Drill, deps: DrillDeps, onStep: DrillTarget["onStep"]): Promise<DrillResult> {
   const { lab, signal } = deps;
   if (drill.policy !== undefined) await applyPolicy(drill.policy, deps);
-  const policy = await policyInForce(deps);
+  const policy = await currentPolicy(deps);
   await using cleanup = new AsyncDisposableStack();
   const clientRegions = clientRegionsOf(drill.steps);
   if (clientRegions.length > 0) {
@@ -59,7 +59,7 @@ async function applyPolicy(text: string, { lab, client, signal }: DrillDeps): Pr
 }
 
 /** Reads the lab's current policy, which may be left over from an earlier drill. */
-async function policyInForce({ lab, client, signal }: DrillDeps): Promise<Policy> {
+async function currentPolicy({ lab, client, signal }: DrillDeps): Promise<Policy> {
   for (const { state, registry } of (await lab.status(signal)).nodes) {
     // Try each node, because a new one that is partitioned has no policy.
     const policy = state === "up" ? await client.policy(registry, signal).catch(() => undefined) : undefined;
