@@ -30,8 +30,8 @@ export function auditRequestFromMessage({ root, groups, isRoutine }: AuditReques
     if (sum === undefined || others.length > 0) throw new MalformedMessageError("an audit compares one total");
     return { kind: "groups", root: sum, ...(isRoutine ? { isRoutine } : {}) };
   }
-  const areKnown = groups.length <= ANTI_ENTROPY_GROUPS && groups.every((group) => group < ANTI_ENTROPY_GROUPS);
-  if (!areKnown) throw new MalformedMessageError("an audit asks for groups of lanes that there are, each once");
+  const areValid = groups.length <= ANTI_ENTROPY_GROUPS && groups.every((group) => group < ANTI_ENTROPY_GROUPS);
+  if (!areValid) throw new MalformedMessageError("an audit asks for groups of lanes that there are, each once");
   return { kind: "lanes", groups };
 }
 

@@ -23,7 +23,7 @@ type WireCodec<Args extends unknown[], Result> = {
   /** The gRPC method, such as `/meridian.v1.Control/Probe`. */
   readonly path: string;
   readonly encodeRequest: (args: Args) => Buffer;
-  /** `signal` is the callee's own, and takes the place of the caller's among the arguments. */
+  /** The server's `signal` replaces the client's in the decoded arguments. */
   readonly decodeRequest: (message: Buffer, signal: AbortSignal) => Args;
   readonly encodeResponse: (result: Result) => Buffer;
   readonly decodeResponse: (message: Buffer, args: Args) => Result;

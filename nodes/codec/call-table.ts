@@ -131,7 +131,7 @@ const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = 
     request: [compareRequestToMessage, (message, signal) => [compareRequestFromMessage(message), signal]],
     response: [compareAnswerToMessage, compareAnswerFromMessage],
   }),
-  // A departure has no timeout, so it needs a connection whose keepalive pings detect a dead peer.
+  // `depart` (a node leaves the cluster) has no timeout, so it needs a connection with keepalive pings.
   depart: unary((proto: Proto) => proto.control.Depart, "metadata", {
     request: [(request) => request, (message, signal) => [departureFromMessage(message), signal]],
     response: [refusalToMessage, refusalFromMessage],
@@ -270,11 +270,11 @@ const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = 
   }),
   readUpload: download((proto: Proto) => proto.blobs.ReadUpload, {
     request: [(upload) => ({ upload }), ({ upload }, signal) => [integer(upload), signal]],
-    options: (_upload, _signal, via) => via,
+    options: (_upload, _signal, readOptions) => readOptions,
   }),
   readBatch: download((proto: Proto) => proto.blobs.ReadBatch, {
     request: [batchRequestToMessage, (message, signal) => [batchRequestFromMessage(message), signal]],
-    options: (_request, _signal, via) => via,
+    options: (_request, _signal, readOptions) => readOptions,
   }),
   readBlob: download((proto: Proto) => proto.blobs.Read, {
     request: [

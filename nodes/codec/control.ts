@@ -196,7 +196,7 @@ function lagFromMessage(message: LagFrom__Output): LagFrom {
   };
 }
 
-/** A nonce has the format of an origin; it is empty from a node whose version has none. */
+/** A nonce has the same format as an origin. Older nodes send none. */
 function decodeNonce(text: string): string {
   if (text === "" || isOrigin(text)) return text;
   throw new MalformedMessageError("a greeting's nonce is no nonce");

@@ -1,7 +1,4 @@
-/**
- * Parsers for the fields that the messages of all services share. Every digest, name, number and vector that arrives is
- * checked, so that a peer that is broken, or newer than it says, is refused at once.
- */
+/** Parsers for common message fields. All input is validated, to reject buggy or incompatible peers at the boundary. */
 import { isOrigin, type Origin } from "../../shared/cluster/identity.ts";
 import { type Digest, isDigest } from "../../shared/oci/digest.ts";
 
@@ -49,7 +46,7 @@ export function decodeOrigin(text: string): Origin {
   throw new MalformedMessageError("a message names no origin");
 }
 
-/** `Number` rounds a value above 2^53 - 1, but never to a safe integer. */
+/** Parses a uint64 from its decimal string. Values above 2^53 - 1 round to unsafe integers, and so are rejected. */
 export function integer(text: string): number {
   const value = Number(text);
   if (Number.isSafeInteger(value) && value >= 0) return value;

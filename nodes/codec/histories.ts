@@ -40,19 +40,19 @@ export function historiesToMessage({ tags, lastLinks, formerTags, firstPushes, n
 
 export function historiesFromMessage(answer: HistoriesAnswer__Output): HistoriesPage {
   return {
-    tags: answer.tags.map((one) => ({ ...repoOf(one), tag: decodeTag(one.tag), moves: one.moves.map(bytes) })),
-    lastLinks: answer.lastLinks.map((one) => ({ ...manifestOf(one), link: bytes(one.link) })),
-    formerTags: answer.formerTags.map((one) => ({ ...manifestOf(one), tag: decodeTag(one.tag) })),
-    firstPushes: answer.firstPushes.map((one) => ({ ...manifestOf(one), atMs: integer(one.atMs) })),
+    tags: answer.tags.map((one) => ({ ...decodeRepo(one), tag: decodeTag(one.tag), moves: one.moves.map(bytes) })),
+    lastLinks: answer.lastLinks.map((one) => ({ ...decodeManifestName(one), link: bytes(one.link) })),
+    formerTags: answer.formerTags.map((one) => ({ ...decodeManifestName(one), tag: decodeTag(one.tag) })),
+    firstPushes: answer.firstPushes.map((one) => ({ ...decodeManifestName(one), atMs: integer(one.atMs) })),
     next: bytes(answer.next),
   };
 }
 
-function repoOf({ repo }: { readonly repo: string }) {
+function decodeRepo({ repo }: { readonly repo: string }) {
   if (!isRepositoryName(repo)) throw new MalformedMessageError("a history names no repository");
   return { repo };
 }
 
-function manifestOf(name: { readonly repo: string; readonly digest: string }) {
-  return { ...repoOf(name), digest: decodeDigest(name.digest) };
+function decodeManifestName(name: { readonly repo: string; readonly digest: string }) {
+  return { ...decodeRepo(name), digest: decodeDigest(name.digest) };
 }

@@ -1,4 +1,4 @@
-/** Messages that query one image at a peer. A *lease* protects the image from retention for a while. */
+/** Messages that query one image at a peer. A *lease* temporarily keeps retention rules from deleting the image. */
 import type { ImageRequest, ImageRequest__Output } from "../../proto/gen/meridian/v1/ImageRequest.ts";
 import type { ImageState__Output, ImageState as ImageStateMessage } from "../../proto/gen/meridian/v1/ImageState.ts";
 import { decodeVersionVector, encodeVersionVector } from "../../shared/crdt/version-vector.ts";

@@ -1,7 +1,4 @@
-/**
- * Loads the services that the .proto files define, with the types that `make proto` generated from the same files. The
- * options below must be the same as those of the generator.
- */
+/** Loads the services of the .proto files. The options must match those with which `make proto` generates types. */
 import { fileURLToPath } from "node:url";
 import { loadSync, type PackageDefinition } from "@grpc/proto-loader";
 import type { HealthDefinition } from "../../proto/gen/grpc/health/v1/Health.ts";
@@ -43,39 +40,39 @@ function readProto(): Proto {
     oneofs: true,
   });
   return {
-    control: service(loaded, "meridian.v1.Control", isControl),
-    metadata: service(loaded, "meridian.v1.Metadata", isMetadata),
-    blobs: service(loaded, "meridian.v1.Blobs", isBlobs),
-    health: service(loaded, "grpc.health.v1.Health", isHealth),
+    control: getService(loaded, "meridian.v1.Control", isControl),
+    metadata: getService(loaded, "meridian.v1.Metadata", isMetadata),
+    blobs: getService(loaded, "meridian.v1.Blobs", isBlobs),
+    health: getService(loaded, "grpc.health.v1.Health", isHealth),
   };
 }
 
-function service<Definition>(
+function getService<Definition>(
   loaded: PackageDefinition,
   name: string,
-  isDefinition: (found: unknown) => found is Definition,
+  isDefinition: (definition: unknown) => definition is Definition,
 ): Definition {
-  const found: unknown = loaded[name];
-  invariant(isDefinition(found), `the .proto files define ${name} as the generated types do`);
-  return found;
+  const definition: unknown = loaded[name];
+  invariant(isDefinition(definition), `the .proto files define ${name} as the generated types do`);
+  return definition;
 }
 
-function hasMethods(found: unknown, ...methods: readonly string[]): boolean {
-  return typeof found === "object" && found !== null && methods.every((method) => method in found);
+function hasMethods(definition: unknown, ...methods: readonly string[]): boolean {
+  return typeof definition === "object" && definition !== null && methods.every((method) => method in definition);
 }
 
-function isControl(found: unknown): found is ControlDefinition {
-  return hasMethods(found, "Greet", "Report", "Probe", "ProbeFor", "TellMembers", "CompareMembers");
+function isControl(definition: unknown): definition is ControlDefinition {
+  return hasMethods(definition, "Greet", "Report", "Probe", "ProbeFor", "TellMembers", "CompareMembers");
 }
 
-function isMetadata(found: unknown): found is MetadataDefinition {
-  return hasMethods(found, "Replicate", "Pull", "Lookup", "LastValues", "DescribeImage", "Audit", "AuditLane");
+function isMetadata(definition: unknown): definition is MetadataDefinition {
+  return hasMethods(definition, "Replicate", "Pull", "Lookup", "LastValues", "DescribeImage", "Audit", "AuditLane");
 }
 
-function isBlobs(found: unknown): found is BlobsDefinition {
-  return hasMethods(found, "Have", "Keep", "Hold", "Read");
+function isBlobs(definition: unknown): definition is BlobsDefinition {
+  return hasMethods(definition, "Have", "Keep", "Hold", "Read");
 }
 
-function isHealth(found: unknown): found is HealthDefinition {
-  return hasMethods(found, "Check", "Watch");
+function isHealth(definition: unknown): definition is HealthDefinition {
+  return hasMethods(definition, "Check", "Watch");
 }

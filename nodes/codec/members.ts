@@ -24,71 +24,71 @@ import type {
 } from "../ports/peers.ts";
 import { bytes, MalformedMessageError, milliseconds } from "./fields.ts";
 
-/** Maximum timeout of an indirect probe: nine probe periods, which a caller with the worst local health uses. */
-const PROBE_FOR_MS_MAX = 18_000;
+/** Maximum timeout of an indirect probe: nine probe periods, the largest Lifeguard local health multiplier. */
+const INDIRECT_PROBE_MS_MAX = 18_000;
 
 const DIGEST_BYTES = 16;
 
 export function probeToMessage({ target, sentWallMs, news }: Probe): ProbeRequest {
-  return { target, sentWallMs, news: newsToBytes(news) };
+  return { target, sentWallMs, news: updatesToBytes(news) };
 }
 
 export function probeFromMessage({ target, sentWallMs, news }: ProbeRequest__Output): Probe {
-  return { target: decodeNodeId(target), sentWallMs: milliseconds(sentWallMs), news: newsFromBytes(news) };
+  return { target: decodeNodeId(target), sentWallMs: milliseconds(sentWallMs), news: updatesFromBytes(news) };
 }
 
 export function probeAnswerToMessage({ receivedWallMs, answeredWallMs, news }: ProbeAnswer): ProbeAnswerMessage {
-  return { receivedWallMs, answeredWallMs, news: newsToBytes(news) };
+  return { receivedWallMs, answeredWallMs, news: updatesToBytes(news) };
 }
 
 export function probeAnswerFromMessage({ receivedWallMs, answeredWallMs, news }: ProbeAnswer__Output): ProbeAnswer {
   return {
     receivedWallMs: milliseconds(receivedWallMs),
     answeredWallMs: milliseconds(answeredWallMs),
-    news: newsFromBytes(news),
+    news: updatesFromBytes(news),
   };
 }
 
 export function probeForFromMessage({ target, address, withinMs }: ProbeForRequest__Output): ProbeFor {
   if (address.length > MEMBER_ADDRESS_LENGTH_MAX) throw new MalformedMessageError("an address is too long");
-  if (withinMs > PROBE_FOR_MS_MAX) throw new MalformedMessageError("a probe must not take so long");
+  if (withinMs > INDIRECT_PROBE_MS_MAX) throw new MalformedMessageError("a probe must not take so long");
   return { target: decodeNodeId(target), address, withinMs };
 }
 
 export function gossipToMessage(news: readonly MemberUpdate[]): MembersTold {
-  return { news: newsToBytes(news) };
+  return { news: updatesToBytes(news) };
 }
 
 export function gossipFromMessage({ news }: MembersTold__Output): readonly MemberUpdate[] {
-  return newsFromBytes(news);
+  return updatesFromBytes(news);
 }
 
 export function compareRequestToMessage({ digest, news }: CompareMembersRequest): CompareRequest {
-  return { digest, news: newsToBytes(news) };
+  return { digest, news: updatesToBytes(news) };
 }
 
 export function compareRequestFromMessage({ digest, news }: CompareRequest__Output): CompareMembersRequest {
   if (digest.length !== DIGEST_BYTES) throw new MalformedMessageError(`a digest has ${DIGEST_BYTES} bytes`);
-  return { digest: bytes(digest), news: newsFromBytes(news) };
+  return { digest: bytes(digest), news: updatesFromBytes(news) };
 }
 
 export function compareAnswerToMessage(news: readonly MemberUpdate[] | undefined): CompareAnswer {
-  return news === undefined ? { isEqual: true } : { isEqual: false, news: newsToBytes(news) };
+  return news === undefined ? { isEqual: true } : { isEqual: false, news: updatesToBytes(news) };
 }
 
 export function compareAnswerFromMessage({
   isEqual,
   news,
 }: CompareAnswer__Output): readonly MemberUpdate[] | undefined {
-  return isEqual ? undefined : newsFromBytes(news);
+  return isEqual ? undefined : updatesFromBytes(news);
 }
 
 /** An empty list, which most messages have, takes no bytes. */
-function newsToBytes(news: readonly MemberUpdate[]): Uint8Array {
+function updatesToBytes(news: readonly MemberUpdate[]): Uint8Array {
   return news.length === 0 ? new Uint8Array() : encodeMemberUpdates(news);
 }
 
-function newsFromBytes(buffer: Buffer): readonly MemberUpdate[] {
+function updatesFromBytes(buffer: Buffer): readonly MemberUpdate[] {
   return buffer.length === 0 ? [] : decodeMemberUpdates(bytes(buffer));
 }
 

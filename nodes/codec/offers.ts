@@ -6,7 +6,7 @@ import { isRepositoryName } from "../../shared/oci/reference.ts";
 import type { Offer } from "../ports/offers.ts";
 import { bytes, decodeDigest, integer, MalformedMessageError } from "./fields.ts";
 
-/** An *offer* announces an upload or blob, so that a peer can copy it early. A `follower` has streamed the upload. */
+/** An *offer* lets a peer copy a blob ahead of its manifest. `follower` is the node that copied it mid-upload. */
 export function offersToMessage(offers: readonly Offer[]): OfferRequest {
   return { offers: offers.map((offer) => offerToMessage(offer)) };
 }

@@ -74,12 +74,12 @@ export function publisherFrameToMessage(frame: PublisherFrame): PublisherFrameMe
       return { ops: batchToMessage(frame.batch) };
     case "heads": {
       const { held, chains, closed, wallMs } = frame;
-      const times = { closed: closed.toString(), wallMs, ...agesToMessage(frame) };
+      const times = { closed: closed.toString(), wallMs, ...timesToMessage(frame) };
       return { heads: { held: encodeVersionVector(held), chains: chainsToMessages(chains), ...times } };
     }
     case "heartbeat": {
       const { hash } = frame;
-      return { heartbeat: { ...(hash === undefined ? {} : { hash }), ...agesToMessage(frame) } };
+      return { heartbeat: { ...(hash === undefined ? {} : { hash }), ...timesToMessage(frame) } };
     }
     case "lost":
       return { lost: { origin: frame.origin } };
@@ -90,7 +90,7 @@ export function publisherFrameToMessage(frame: PublisherFrame): PublisherFrameMe
 
 type FrameTimes = { readonly closedAgoMs: number | undefined; readonly sentMs: number | undefined };
 
-function agesToMessage({ closedAgoMs, sentMs }: FrameTimes): {
+function timesToMessage({ closedAgoMs, sentMs }: FrameTimes): {
   readonly closedAgoMs?: number;
   readonly sentMs?: number;
 } {

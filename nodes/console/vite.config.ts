@@ -5,7 +5,7 @@ import { gzipSync } from "node:zlib";
 import { svelte } from "@sveltejs/vite-plugin-svelte";
 import { defineConfig, type Plugin } from "vite";
 
-/** Writes a compressed copy beside each file, so that no node spends time on it. */
+/** Writes a gzipped copy of each asset at build time, so that nodes need not compress at run time. */
 const precompress: Plugin = {
   name: "precompress",
   writeBundle: async ({ dir = "" }, bundle) => {
@@ -16,7 +16,7 @@ const precompress: Plugin = {
 };
 
 /**
- * Reduces each file of schemas to the methods and paths of its endpoint records, which keeps typebox out of the script.
+ * Strips each shared/api module down to its endpoints' methods and paths, which keeps typebox out of the bundle.
  * Importing any other value from such a file fails the build.
  */
 const withoutSchemas: Plugin = {

@@ -1,5 +1,5 @@
 /**
- * Reads ranges of a blob that is not here. Ranges that are parts of a full download share the transfer of the whole
+ * Range reads of a blob that this node does not store. Ranges of a parallel download share one transfer of the whole
  * blob. Any other range is read straight from a holder, and not stored. It has no digest, so this node relies on the
  * holder, which completes no read before it has verified its copy.
  */
@@ -20,7 +20,7 @@ import { findReadableCopy } from "./find-readable-copy.ts";
 import { isLarge, RangeDemand } from "./range/range-demand.ts";
 import { SharedRange } from "./range/shared-range.ts";
 
-/** A slow client leaves up to a flow-control window in memory. Beyond this many large reads, the disk is the buffer. */
+/** Each slow client can hold a flow-control window in memory, so further large reads are buffered on disk. */
 const LARGE_READS_MAX = 8;
 /** Time for a broken connection to come back: a transfer that finds no holder fails immediately. */
 const RECONNECT_MS = 1_000;
@@ -47,7 +47,7 @@ export class FetchRange {
     this.#demand = new RangeDemand(deps);
   }
 
-  /** Like `FetchBlob.open`, for a caller that will read parts. */
+  /** Like `FetchBlob.open`, for a caller that will read ranges. */
   async open(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<FetchedBlob> {
     const { metadata, fetchBlob, telemetry } = this.#deps;
     const access = await metadata.reader.accessTo(repo, digest);
@@ -63,13 +63,13 @@ export class FetchRange {
     return {
       size: holder.blob.size,
       source,
-      read: (span, reading) => this.#read({ ...holder, repo }, span, reading),
+      read: (span, readSignal) => this.#read({ ...holder, repo }, span, readSignal),
       close: async () => {},
     };
   }
 
   /**
-   * Opens another node's copy of a blob that is here too, and stores nothing. The caller has checked that `repo` has it.
+   * Opens a peer's copy of a blob that is also stored locally, without saving it. The caller has checked `repo`'s link.
    * Returns `undefined` if no reachable node can read one.
    */
   async openRemoteCopy(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<FetchedBlob | undefined> {
@@ -77,11 +77,11 @@ export class FetchRange {
     if (holder === undefined || signal.aborted) return undefined;
     const source: FetchedFrom = `peer:${holder.member.nodeInfo.region}`;
     this.#deps.telemetry.count("meridian_blob_source_total", { source });
-    const read: FetchedBlob["read"] = (span, reading) => this.#readRemoteCopy({ ...holder, repo }, span, reading);
+    const read: FetchedBlob["read"] = (span, readSignal) => this.#readRemoteCopy({ ...holder, repo }, span, readSignal);
     return { size: holder.blob.size, source, read, close: async () => {} };
   }
 
-  /** A whole blob is hashed here, as in any transfer. */
+  /** A read of the whole blob is verified against its digest, as in any transfer. */
   async *#readRemoteCopy(remote: RemoteBlob, span: ByteSpan, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const { repo, blob } = remote;
     if (span.end - span.start === blob.size || (isLarge(span) && this.#largeReads >= LARGE_READS_MAX)) {
@@ -107,8 +107,8 @@ export class FetchRange {
   async *#read(remote: RemoteBlob, span: ByteSpan, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const { fetchBlob, timers } = this.#deps;
     const { repo, blob } = remote;
-    const range = new SharedRange(timers, blob.digest, span, (keepAliveSpan, waiting) =>
-      this.#readKeepAliveBytes(remote, keepAliveSpan, waiting),
+    const range = new SharedRange(timers, blob.digest, span, (keepAliveSpan, waitSignal) =>
+      this.#readKeepAliveBytes(remote, keepAliveSpan, waitSignal),
     );
     if ((await this.#shouldJoin(remote, span, signal)) && (yield* this.#readIfStored(remote, range, signal))) return;
 
@@ -144,7 +144,7 @@ export class FetchRange {
 
   async #canStore(bytes: number): Promise<boolean> {
     try {
-      // This checks the fence and the free space, and creates no file.
+      // `stage` throws if the node is fenced or out of disk space. It creates no file.
       await this.#deps.blobs.stage(bytes);
       return true;
     } catch (cause) {
@@ -153,7 +153,7 @@ export class FetchRange {
     }
   }
 
-  /** Returns false if the disk fills before the range has begun: without a file, each range would cost the whole blob. */
+  /** Returns false if the disk is full before any byte is sent: unstored, the blob would be fetched once per range. */
   async *#readIfStored(
     remote: RemoteBlob,
     range: SharedRange,
@@ -183,7 +183,7 @@ export class FetchRange {
     throw new RegistryError("UNAVAILABLE", { digest }, { message: "holders disagree about the size of the blob" });
   }
 
-  /** Searches again, because the first holder may be gone after a long wait. */
+  /** Reads a few bytes so that a waiting client does not time out. Searches again, as the first holder may be down. */
   async *#readKeepAliveBytes(remote: RemoteBlob, span: ByteSpan, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const holder = await this.#nearestHolder(remote.repo, remote.blob.digest, signal);
     if (!signal.aborted) yield* this.#readDirect({ ...remote, ...holder }, span, signal, true);
@@ -207,8 +207,8 @@ export class FetchRange {
     try {
       // `isUrgent` uses the metadata connection, where bytes do not queue behind layers.
       const options = { repo, length: span.end - span.start, isUrgent };
-      const reading = AbortSignal.any([signal, stalled.signal]);
-      for await (const chunk of member.link.readBlob(blob.digest, at, reading, options)) {
+      const readSignal = AbortSignal.any([signal, stalled.signal]);
+      for await (const chunk of member.link.readBlob(blob.digest, at, readSignal, options)) {
         countWanBytes(telemetry, link, chunk.length);
         // An older holder ignores the length.
         const part = chunk.subarray(0, span.end - at);

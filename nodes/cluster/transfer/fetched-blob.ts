@@ -5,7 +5,7 @@ import { readStored, type Sendfile } from "./sendfile.ts";
 /** Where bytes come from: `local`, `peer:` and the region of the holder, or `upstream:` and its prefix. */
 export type FetchedFrom = "local" | `peer:${string}` | `upstream:${string}`;
 
-/** A blob that is, or was a moment ago, on another node. The caller closes it. */
+/** An open handle to a blob from a peer, an upstream or local storage. The caller closes it. */
 export type FetchedBlob = {
   /** The size in bytes, as the holder reports it. If that is wrong, every read ends in an error. */
   readonly size: number;

@@ -25,7 +25,7 @@ export type HolderQuery = {
   readonly timeoutMs?: number;
   /** Whether only a peer at which `repo` links the blob counts as a holder. */
   readonly needsLink?: boolean;
-  /** Called with each positive answer as it comes, also for blobs that have a holder already. */
+  /** Called for each peer that reports blobs, including blobs for which a holder was already found. */
   readonly onFound?: (member: ReachablePeer, blobs: readonly [BlobFound, ...BlobFound[]]) => void;
 };
 
@@ -45,26 +45,26 @@ export async function findHolders(query: HolderQuery, timers: Timers, signal: Ab
   const peers = [...query.peers];
   const missing = new Set(query.digests);
   const found = new Map<Digest, BlobFound>();
-  const ask = async (member: ReachablePeer): Promise<void> => {
+  const queryPeer = async (member: ReachablePeer): Promise<void> => {
     const asked = new Set(missing);
-    const have = { repo, digests: [...asked], timeoutMs: query.timeoutMs ?? HOLDER_SEARCH_TIMEOUT_MS };
-    const answer = await queryBlobs(timers, member, have, signal);
-    const held = answer.found.filter(({ digest, isLinked }) => asked.delete(digest) && (isLinked || !needsLink));
-    const [first, ...others] = held;
+    const request = { repo, digests: [...asked], timeoutMs: query.timeoutMs ?? HOLDER_SEARCH_TIMEOUT_MS };
+    const answer = await queryBlobs(timers, member, request, signal);
+    const matches = answer.found.filter(({ digest, isLinked }) => asked.delete(digest) && (isLinked || !needsLink));
+    const [first, ...others] = matches;
     if (first === undefined || signal.aborted) return;
-    for (const blob of held) if (missing.delete(blob.digest)) found.set(blob.digest, blob);
+    for (const blob of matches) if (missing.delete(blob.digest)) found.set(blob.digest, blob);
     onFound?.(member, [first, ...others]);
   };
   while (peers.length > 0 && missing.size > 0 && !signal.aborted) {
-    await Promise.all(peers.splice(0, fanout).map(ask));
+    await Promise.all(peers.splice(0, fanout).map(queryPeer));
   }
   return { found, peersLeft: peers.length };
 }
 
 /**
  * Continues after `findHolders` with the peers that are still in their first handshake, each as soon as it has
- * answered. A node is ready, and may have heard of an image, before it has connected to the one that holds its layers.
- * Resolves when a holder is found, nobody is left to wait for, or the search times out.
+ * completed it. A node can be ready, and know of an image, before it has connected to the holder of its layers.
+ * Resolves when a holder is found, no handshake is pending, or the search times out.
  */
 export async function findHoldersAmongNew(
   query: HolderQuery,

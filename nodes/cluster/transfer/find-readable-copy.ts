@@ -30,28 +30,28 @@ export async function findReadableCopy(
   const finished = new AbortController();
   const search = async (deadline: AbortSignal): Promise<void> => {
     const tryHolder = async (holder: HolderFound): Promise<void> => {
-      if (await sendsByte(deps, repo, holder, deadline)) first.resolve(holder);
+      if (await probeHolder(deps, repo, holder, deadline)) first.resolve(holder);
     };
-    const tries: Promise<void>[] = [];
+    const probes: Promise<void>[] = [];
     const onFound: HolderQuery["onFound"] = (member, [blob]) => {
-      tries.push(tryHolder({ member, blob }).catch(first.reject));
+      probes.push(tryHolder({ member, blob }).catch(first.reject));
     };
     await findHolders({ repo, digests: [digest], peers: directory.reachable(), onFound }, timers, deadline);
-    await Promise.all(tries);
+    await Promise.all(probes);
   };
   const searching = within(timers, BLOB_FETCH_LAST_STALL_MS, search, AbortSignal.any([signal, finished.signal]));
   searching.then(() => first.resolve(undefined), first.reject);
   return await first.promise.finally(() => finished.abort());
 }
 
-async function sendsByte(
+async function probeHolder(
   { metadata, telemetry }: SearchDeps,
   repo: RepositoryName,
   { member, blob }: HolderFound,
   signal: AbortSignal,
 ): Promise<boolean> {
   const link = { source: member.nodeInfo.region, target: metadata.self.region, kind: "blob" } as const;
-  // The byte is dropped, so the holder need not hash its copy first, which `isPiece` tells it.
+  // The byte is discarded, so set `isPiece`, which lets the holder skip verifying its copy.
   const options = { repo, length: 1, isUrgent: true, isPiece: true };
   try {
     for await (const chunk of member.link.readBlob(blob.digest, 0, signal, options)) {

@@ -10,7 +10,7 @@ import type { Ring } from "../../protocol/placement.ts";
 import { owningPeer } from "../membership/owning-peer.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 
-/** By digest, the node of this region that streamed the blob's upload. It is the gateway, overriding the ring. */
+/** Gateway overrides: maps a digest to the node of this region that replicated the blob during its upload. */
 export type Followers = LRUCache<Digest, NodeId>;
 
 export function createFollowers(): Followers {
@@ -35,10 +35,10 @@ export function gatewayFor(
   digest: Digest,
 ): ReachablePeer | undefined {
   const peers = regionPeers(directory, self.region);
-  const follower = followers?.peek(digest);
-  if (peers.length === 0 || follower === self.node) return undefined;
+  const overrideNode = followers?.peek(digest);
+  if (peers.length === 0 || overrideNode === self.node) return undefined;
   return (
-    peers.find(({ nodeInfo }) => nodeInfo.node === follower) ??
+    peers.find(({ nodeInfo }) => nodeInfo.node === overrideNode) ??
     owningPeer({ kind: "digest", ring: ring(), region: self.region, digest }, self, peers)
   );
 }

@@ -10,7 +10,7 @@
  * then, even when the span ends long before the blob does, because a part can't be verified alone. So a wrong copy
  * always ends in a thrown error, which becomes a broken response, never in a complete one. A reader that has been given
  * nothing yet (its span is one chunk or less, or has not arrived) doesn't notice that a wrong copy was dropped, and
- * continues with the next. Readers don't wait for the sync or the upload to a bucket: only this node's copy depends on
+ * continues with the next. Readers don't wait for the fsync or the bucket upload: only this node's copy depends on
  * those.
  */
 
@@ -132,7 +132,7 @@ export class GrowingBlob implements ArrivingBlob {
         continue;
       }
       if (zeroCopy !== undefined && hasBegun && at < end) {
-        if (await this.#send({ start: at, end }, zeroCopy)) at = end;
+        if (await this.#trySendfile({ start: at, end }, zeroCopy)) at = end;
         else zeroCopy = undefined;
         if (isVerified && at === span.end) return;
         continue;
@@ -152,7 +152,7 @@ export class GrowingBlob implements ArrivingBlob {
   }
 
   /** Sends staged bytes by `sendfile`, which saves two memory copies. Returns whether it did. */
-  async #send(span: ByteSpan, sendfile: Sendfile): Promise<boolean> {
+  async #trySendfile(span: ByteSpan, sendfile: Sendfile): Promise<boolean> {
     try {
       const file = await this.#staging.fileUpTo?.(span.end);
       return file !== undefined && (await sendfile(file, span));
@@ -169,9 +169,9 @@ export class GrowingBlob implements ArrivingBlob {
         yield chunk;
       }
     } catch (cause) {
-      const refusal = this.#deps.toReaderError(cause);
+      const readerError = this.#deps.toReaderError(cause);
       // The staging file may have been truncated or closed during this read, which must then fail.
-      if (this.#attempt === attempt && this.#state.kind === "growing") throw refusal;
+      if (this.#attempt === attempt && this.#state.kind === "growing") throw readerError;
     }
   }
 

@@ -28,9 +28,9 @@ type Entry = {
   readonly answered: Promise<unknown>;
   /** The first positive answer, or `undefined` once it is clear that there is none. */
   readonly first: Promise<BlobFound | undefined>;
-  /** Present for a blob of an image that has just come from its upstream. */
+  /** The elected fetcher. Set only for blobs of an image whose manifest was just fetched from its upstream. */
   fetcher?: Promise<NodeId>;
-  /** Set by the one transfer that uses the holders: a second search means that they did not deliver. */
+  /** Set by the first `find` that uses this entry. A second one bypasses the cache, since these holders failed. */
   onHolder?: () => void;
 };
 
@@ -52,7 +52,7 @@ export class HolderCache {
   prefetchNew(repo: RepositoryName, digests: readonly Digest[], signal: AbortSignal): void {
     const { directory, fetchers } = this.#deps;
     const peers = directory.reachable().length;
-    // "No holder" means nothing if some peers are left out.
+    // A negative result is only reliable if the search covers every peer.
     if (peers === 0 || peers > HOLDERS_QUERIED_MAX) return;
     for (const [digest, entry] of this.#search(repo, digests.slice(0, NEW_BLOBS_MAX), signal)) {
       entry.fetcher = fetchers.agreeOnNew(repo, digest, signal);
@@ -63,7 +63,7 @@ export class HolderCache {
     return this.#freshEntry(repo, digest);
   }
 
-  /** Finds one blob's holders, cache first. Returns how many peers were not asked, counting each cached "no". */
+  /** Finds a blob's holders, cache first. Returns the number of unqueried peers, including cached negative results. */
   async find(query: HolderQuery & { readonly digests: readonly [Digest] }, signal: AbortSignal): Promise<number> {
     const { repo, digests, peers, onFound } = query;
     const entry = this.#freshEntry(repo, digests[0]);

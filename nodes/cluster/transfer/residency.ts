@@ -1,6 +1,6 @@
 /**
- * Enforces the policy's `never`. The rule is about repositories, but nodes store and exchange blobs by digest, so a
- * blob is barred from a region only if every repository that has it is.
+ * Enforces data residency: the policy's `never` rules, which ban a repository from a region. Blobs are stored and
+ * exchanged by digest, so a blob is barred from a region only if every repository that links it is banned there.
  */
 import type { Region } from "../../../shared/cluster/identity.ts";
 import { isInCluster } from "../../../shared/cluster/member.ts";

@@ -18,17 +18,17 @@ export type Sendfile = (file: Sendable, span: ByteSpan) => Promise<boolean>;
 
 /** Yields those bytes of `span` that `sendfile` does not send, each chunk valid until the next is asked for. */
 export function readStored(blob: StoredBlob, span: ByteSpan, sendfile?: Sendfile): AsyncIterable<Uint8Array> {
-  const isWorthIt = blob.sendTo !== undefined && span.end - span.start >= SENDFILE_BYTES_MIN;
-  return isWorthIt && sendfile !== undefined ? untilSendfile(blob, span, sendfile) : blob.read(span);
+  const isEligible = blob.sendTo !== undefined && span.end - span.start >= SENDFILE_BYTES_MIN;
+  return isEligible && sendfile !== undefined ? readWithSendfile(blob, span, sendfile) : blob.read(span);
 }
 
-async function* untilSendfile(
+async function* readWithSendfile(
   blob: StoredBlob,
   { start, end }: ByteSpan,
   sendfile: Sendfile,
 ): AsyncGenerator<Uint8Array> {
   let at = start + BUFFERED_PREFIX_BYTES;
-  // Copied, so that no read buffer stays in use while the client takes them.
+  // Copy the prefix, so that a slow client does not hold a pooled read buffer.
   yield* await Array.fromAsync(blob.read({ start, end: at }), (part) => Buffer.from(part));
   if (await sendfile(blob, { start: at, end })) return;
   for await (const chunk of blob.read({ start: at, end })) {

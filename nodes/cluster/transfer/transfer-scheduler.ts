@@ -10,7 +10,7 @@ export type TransferPriority = "client" | "background";
 export type ScheduledTransfer = {
   /** Whether a client is reading from the transfer, or is about to. */
   readonly isWaitedFor: boolean;
-  /** Whether an upstream may have sent the rest already, and would have to send it again. */
+  /** Whether the remaining bytes may already be in flight from an upstream, so that preemption would waste them. */
   readonly isNearlyDownloaded?: boolean;
   /** Makes the transfer release its slot. It queues for another, and then resumes. */
   readonly preempt: () => void;
@@ -19,7 +19,7 @@ export type ScheduledTransfer = {
 const CLIENT_PRIORITY = 2;
 const PREEMPTING_PRIORITY = 1;
 
-type Waiting = { readonly transfer: ScheduledTransfer; readonly id: string };
+type QueueEntry = { readonly transfer: ScheduledTransfer; readonly id: string };
 type Slot = { readonly transfer: ScheduledTransfer; isPreempted: boolean };
 
 /** Limits concurrent blob transfers. Each source has its own slots, so a slow one delays no other. */
@@ -35,7 +35,7 @@ export class TransferScheduler {
     this.#backfill.add(transfer);
   }
 
-  /** To be called when the transfer's first reader has come, or its last has gone. */
+  /** Call when the transfer gains its first client reader or loses its last. */
   reprioritize(transfer: ScheduledTransfer): void {
     for (const slots of this.#bySource.values()) slots.reprioritize(transfer);
   }
@@ -48,7 +48,7 @@ export class TransferScheduler {
  */
 class Slots {
   readonly #queue = new PQueue({ concurrency: BLOB_FETCHES_MAX });
-  readonly #waiting = new Set<Waiting>();
+  readonly #waiting = new Set<QueueEntry>();
   readonly #slots = new Set<Slot>();
   readonly #backfill: WeakSet<ScheduledTransfer>;
   #lastId = 0;
@@ -70,7 +70,7 @@ class Slots {
     const done = this.#queue.add(
       async () => {
         this.#waiting.delete(waiting);
-        await this.#hold(transfer, work);
+        await this.#runInSlot(transfer, work);
       },
       { id: waiting.id, priority },
     );
@@ -85,7 +85,7 @@ class Slots {
     this.#preemptForClients();
   }
 
-  async #hold(transfer: ScheduledTransfer, work: () => Promise<void>): Promise<void> {
+  async #runInSlot(transfer: ScheduledTransfer, work: () => Promise<void>): Promise<void> {
     const slot = { transfer, isPreempted: false };
     this.#slots.add(slot);
     try {

@@ -37,16 +37,16 @@ export type TransfersDeps = Pick<Ports, "disk" | "clock" | "timers" | "telemetry
 };
 
 export type Transfers = {
-  /** The only part that has to be started and stopped. */
+  /** The only component with a start/stop lifecycle. */
   readonly fetchBlob: FetchBlob;
   readonly fetchRange: FetchRange;
   readonly serveBlobs: ServeBlobs;
   readonly serveBatch: Bound<typeof serveBatch>;
-  readonly limiter: BandwidthLimiter;
-  readonly residency: Residency;
+  readonly limiter: BandwidthLimiter; // Enforces bandwidth limits.
+  readonly residency: Residency; // Enforces the policy's `never` rules.
   readonly pools: PeerPools;
-  readonly pacer: Pacer;
-  readonly followers: Followers;
+  readonly pacer: Pacer; // Gives client reads priority over background copies.
+  readonly followers: Followers; // Per-digest gateway overrides, for blobs replicated during their upload.
   readonly cachedBlobs: CachedBlobs;
   readonly fetchers: Fetchers;
   readonly holderCache: HolderCache;

@@ -24,7 +24,7 @@ export function blobUnavailable(
     .slice(0, HOLDERS_LISTED_MAX)
     .map(({ node, region }) => ({ node, region, reachable: directory.peer(node)?.reachability === "reachable" }));
   const detail = { digest, holders };
-  // A node that can't be reached may have it, even if nobody knows that it does.
+  // Any unreachable node may hold the blob, so report it as lost only if all peers are reachable.
   const mayBeOnUnreachableNode =
     reason === "unreachable" || (reason === "absent" && !directory.peers().every(isReachable));
   return new RegistryError("UNAVAILABLE", detail, {

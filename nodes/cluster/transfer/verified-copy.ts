@@ -29,8 +29,8 @@ export async function commitCopy(
     return false;
   }
   await onVerified?.();
-  // Commits without the repository, which links the blob through a manifest or on another node. A link written here
-  // would bring back one that was deleted while the bytes were in transit.
+  // Commit without linking the blob to a repository: the link already exists, in a manifest or on another node. Writing
+  // it here could resurrect a link that was deleted during the transfer.
   await blobs.commit(staging, digest);
   return true;
 }

@@ -2,9 +2,9 @@
  * Groups a repository's requests into pushes, to distinguish a layer that awaits its manifest from an abandoned one.
  * Clients neither identify a push nor announce an abort, so a push is a run of requests without a long idle time.
  *
- * A push that was refused for lack of space gets no new uploads, or its retries would keep its leftovers for ever. But
- * it may include layers of another job that is still running. So its idle time does not grow during a request to the
- * repository, unless that request is refused too.
+ * After an out-of-space error, new uploads start a new push, or retries would keep the failed push's blobs alive for
+ * ever. But the failed push may include layers of a concurrent client, so its idle timer is paused during any request
+ * to the repository, unless that request also runs out of space.
  */
 import { LRUCache } from "lru-cache";
 import { UPLOAD_ABANDONED_MS, UPLOAD_SESSIONS_MAX } from "../../../shared/limits.ts";
@@ -37,8 +37,8 @@ export class Pushes {
 
   /** Returns the push that a request belongs to, and marks it as active. */
   join(repo: RepositoryName, session?: string): Push {
-    const own = session === undefined ? undefined : this.#bySession.get(session);
-    const push = own?.repo === repo ? own : this.#current(repo);
+    const sessionPush = session === undefined ? undefined : this.#bySession.get(session);
+    const push = sessionPush?.repo === repo ? sessionPush : this.#current(repo);
     this.touch(push);
     if (session !== undefined) this.#bySession.set(session, push);
     return push;
@@ -65,7 +65,7 @@ export class Pushes {
     } finally {
       push.running.delete(request);
       if (wasRefused) push.wasRefused = true;
-      else this.#deductTimeOf(request);
+      else this.#excludeFromIdleTime(request);
       this.touch(push);
     }
   }
@@ -84,7 +84,7 @@ export class Pushes {
   }
 
   /** Subtracts a request's duration from all idle times. Running requests shift too, so an overlap counts once. */
-  #deductTimeOf({ push, startedMs }: Request): void {
+  #excludeFromIdleTime({ push, startedMs }: Request): void {
     const nowMs = this.#clock.monotonicMs();
     const shift = (ms: number): number => nowMs - Math.max(0, startedMs - ms);
     for (const other of this.#byRepo.get(push.repo) ?? []) other.lastActiveMs = shift(other.lastActiveMs);

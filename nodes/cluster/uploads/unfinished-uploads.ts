@@ -20,7 +20,7 @@ import type { Workers } from "../runtime/worker.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import type { UnnamedBlob, UnnamedBlobs } from "./unnamed-blobs.ts";
 
-const WATCH_MS = 5_000;
+const CHECK_INTERVAL_MS = 5_000;
 /** How long a request that is out of space waits for the removal of blobs. */
 const REMOVAL_WAIT_MS = 10_000;
 const REMOVAL_RETRY_MS = UPLOAD_ABANDONED_MS / 2;
@@ -44,16 +44,16 @@ export class UnfinishedUploads {
   readonly #deps: UnfinishedUploadsDeps;
   readonly #removalRequested = new Notifier();
   #listedAtLastCheck: ReadonlySet<UnnamedBlob> = new Set();
-  /** Aborts when the next removal has ended. */
+  /** Used as an event: aborted when the next removal pass finishes. */
   #removed = new AbortController();
   #reclaiming: Promise<boolean> | undefined;
 
   constructor(deps: UnfinishedUploadsDeps) {
     const { blobs, workers, unnamed, timers } = deps;
     this.#deps = deps;
-    blobs.space.reclaim = async (neededBytes) => await this.#reclaimOnce(neededBytes);
+    blobs.space.reclaim = async (neededBytes) => await this.#reclaimSingleFlight(neededBytes);
     blobs.space.reclaimableBytes = async () => await this.#reclaimableBytes();
-    workers.every(WATCH_MS, {
+    workers.every(CHECK_INTERVAL_MS, {
       name: "unfinished-uploads",
       work: async (signal) => await this.#watch(signal),
       close: async () => {
@@ -96,7 +96,7 @@ export class UnfinishedUploads {
     this.#listedAtLastCheck = new Set(unnamed.list());
     await this.#pollPeerActivity(signal);
     const isLowOnSpace = watchDisk.shortage !== undefined || placement.budget.pauseReason !== undefined;
-    if (isLowOnSpace && abandonedBytes > 0) await this.#reclaimOnce(Number.POSITIVE_INFINITY);
+    if (isLowOnSpace && abandonedBytes > 0) await this.#reclaimSingleFlight(Number.POSITIVE_INFINITY);
   }
 
   /** A push that is idle here may be sending its next layer to another node. */
@@ -104,7 +104,7 @@ export class UnfinishedUploads {
     const { unnamed, directory } = this.#deps;
     const { pushes } = unnamed;
     const idle = [...new Set(unnamed.list().flatMap((blob) => [...blob.pushes]))].filter(
-      (push) => !push.wasRefused && pushes.idleMs(push) >= WATCH_MS && !pushes.isAbandoned(push),
+      (push) => !push.wasRefused && pushes.idleMs(push) >= CHECK_INTERVAL_MS && !pushes.isAbandoned(push),
     );
     if (idle.length === 0) return;
     const answers = await Promise.all(
@@ -114,14 +114,14 @@ export class UnfinishedUploads {
     for (const push of idle) if (repos.has(push.repo)) pushes.touch(push);
   }
 
-  /** Returns the most that `#reclaim` can free. */
+  /** Returns an upper bound on the bytes that `#reclaim` can free. */
   async #reclaimableBytes(): Promise<number> {
     const { uploads, fetchBlob } = this.#deps;
-    const refused = uploads.unfinished().filter(({ isOutOfSpace, isAbandoned }) => isOutOfSpace && !isAbandoned);
-    return (await this.total()).abandonedBytes + totalSize(refused) + fetchBlob.partials.reclaimableBytes();
+    const outOfSpace = uploads.unfinished().filter(({ isOutOfSpace, isAbandoned }) => isOutOfSpace && !isAbandoned);
+    return (await this.total()).abandonedBytes + totalSize(outOfSpace) + fetchBlob.partials.reclaimableBytes();
   }
 
-  async #reclaimOnce(neededBytes: number): Promise<boolean> {
+  async #reclaimSingleFlight(neededBytes: number): Promise<boolean> {
     this.#reclaiming ??= this.#reclaim(neededBytes).finally(() => {
       this.#reclaiming = undefined;
     });
@@ -134,9 +134,9 @@ export class UnfinishedUploads {
     if (metadata.fenceReason() !== undefined) return false;
     const sessions = uploads.unfinished();
     if ((await uploads.discardAbandoned(sessions.filter(({ isAbandoned }) => isAbandoned))).length > 0) return true;
-    // The client of a refused session was asked to retry, so discard it only if that lets another upload succeed.
-    const refused = sessions.find(({ isOutOfSpace, size }) => isOutOfSpace && size >= neededBytes);
-    if (refused !== undefined && (await uploads.discardAbandoned([refused])).length > 0) return true;
+    // An out-of-space session may still be retried, so discard it only if that lets another upload succeed.
+    const outOfSpace = sessions.find(({ isOutOfSpace, size }) => isOutOfSpace && size >= neededBytes);
+    if (outOfSpace !== undefined && (await uploads.discardAbandoned([outOfSpace])).length > 0) return true;
     if (Number.isFinite(neededBytes) && (await fetchBlob.partials.reclaim(neededBytes))) return true;
 
     await unnamed.update();

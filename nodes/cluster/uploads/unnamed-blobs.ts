@@ -1,7 +1,7 @@
 /**
- * The blobs that were uploaded to this node, or copied to it during a push, and that no manifest of their repository
- * names yet. Most leave the list within a second, so it is kept in memory and a push writes nothing for it. The rest
- * are saved periodically. A blob that is missing from the list is ordinary garbage.
+ * Tracks blobs that were uploaded to this node, or copied to it during a push, and that no manifest of their repository
+ * references yet. Most are referenced within a second, so the list is kept in memory and adds no writes to a push. The
+ * rest are persisted periodically. Untracked blobs are left to normal garbage collection.
  */
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
@@ -39,7 +39,7 @@ export class UnnamedBlobs {
   /** New blobs and manifests that `update` has yet to match against each other. */
   readonly #newBlobs = new Set<UnnamedBlob>();
   readonly #newManifests = new Set<ManifestName>();
-  #saved = "[]";
+  #savedJson = "[]";
   #totalBytes = 0;
 
   private constructor(deps: UnnamedBlobsDeps) {
@@ -54,7 +54,7 @@ export class UnnamedBlobs {
     for (const blob of blobs) for (const repo of blob.repos) unnamed.add(unnamed.pushes.join(repo), blob);
     // The list from a clean stop is exact, so its blobs need no recheck.
     if (isFinal === true && isOfLastProcess === true) unnamed.#newBlobs.clear();
-    unnamed.#saved = JSON.stringify(blobs);
+    unnamed.#savedJson = JSON.stringify(blobs);
     return unnamed;
   }
 
@@ -72,7 +72,7 @@ export class UnnamedBlobs {
       isBeingRemoved: false,
     });
     blob.repos.add(push.repo);
-    this.#use(blob, push);
+    this.#attachToPush(blob, push);
     this.#newBlobs.add(blob);
     if (this.#blobs.size > BLOBS_MAX) this.forget(this.#blobs.keys().next().value ?? digest);
   }
@@ -80,7 +80,7 @@ export class UnnamedBlobs {
   /** Records that a client will not upload the blob, because it has found or mounted it. */
   noteUsed(repo: RepositoryName, digest: Digest): void {
     const blob = this.#blobs.get(digest);
-    if (blob !== undefined) this.#use(blob, this.pushes.join(repo));
+    if (blob !== undefined) this.#attachToPush(blob, this.pushes.join(repo));
   }
 
   forget(digest: Digest): void {
@@ -103,11 +103,11 @@ export class UnnamedBlobs {
     );
   }
 
-  /** Drops the blobs that have got a manifest. */
+  /** Stops tracking blobs that a manifest now references. */
   async update(): Promise<void> {
     await this.#mutex.run(async () => {
       for (const name of takeAll(this.#newManifests)) if (this.#blobs.size > 0) await this.#dropPartsOf(name);
-      for (const blob of takeAll(this.#newBlobs)) if (this.#blobs.get(blob.digest) === blob) await this.#check(blob);
+      for (const blob of takeAll(this.#newBlobs)) if (this.#blobs.get(blob.digest) === blob) await this.#recheck(blob);
     });
   }
 
@@ -118,12 +118,12 @@ export class UnnamedBlobs {
       .toSorted((left, right) => right.size - left.size);
     const blobs = largest.slice(0, SAVED_MAX).map(({ digest, size, repos }) => ({ digest, size, repos: [...repos] }));
     const text = JSON.stringify(blobs);
-    const isNew = text !== this.#saved || (isFinal && blobs.length > 0);
+    const isNew = text !== this.#savedJson || (isFinal && blobs.length > 0);
     if (isNew) await saveState(this.#deps.metadata, "unnamed", { blobs, isFinal });
-    this.#saved = text;
+    this.#savedJson = text;
   }
 
-  #use(blob: UnnamedBlob, push: Push): void {
+  #attachToPush(blob: UnnamedBlob, push: Push): void {
     for (const earlier of blob.pushes) if (this.pushes.isAbandoned(earlier)) blob.pushes.delete(earlier);
     blob.pushes.add(push);
     blob.isBeingRemoved = false;
@@ -137,7 +137,7 @@ export class UnnamedBlobs {
     }
   }
 
-  /** Uses the manifest's bytes, which outlast its delete. */
+  /** Untracks the manifest's blobs. Reads its raw content, which is still stored if the manifest was deleted. */
   async #dropPartsOf({ repo, digest }: ManifestName): Promise<void> {
     const content = await this.#deps.metadata.reader.contentRow(digest);
     const manifest = content && readManifest(content.bytes, content.mediaType);
@@ -147,7 +147,7 @@ export class UnnamedBlobs {
     }
   }
 
-  async #check({ digest, repos }: UnnamedBlob): Promise<void> {
+  async #recheck({ digest, repos }: UnnamedBlob): Promise<void> {
     const { reader } = this.#deps.metadata;
     if ((await reader.blobSize(digest)) === undefined) return this.forget(digest);
     for (const repo of repos) if (await reader.referencesBlob(repo, digest)) this.#drop(repo, digest);

@@ -14,7 +14,7 @@ import { within } from "../runtime/deadline.ts";
 import type { UpstreamAccess } from "./upstream-access.ts";
 
 const TIMEOUT_MS = 30_000;
-/** A pull waits for a revalidation, so it is brief, and rare while the hub does not answer. */
+/** Revalidation blocks a pull, so it has a short timeout and backs off while the hub is down. */
 const REVALIDATION = { timeoutMs: 1_500, intervalMs: 5_000, backoffMs: 60_000 };
 
 type StoredList = { upstreams: HubUpstream[]; isUnknown?: boolean };
@@ -44,7 +44,7 @@ export class HubUpstreams {
     return new HubUpstreams(deps, hub, stored?.value);
   }
 
-  /** Returns `undefined` if the hub is a Meridian that has never listed its upstreams to this edge. */
+  /** Returns `undefined` if the hub runs Meridian but its list has never been fetched successfully. */
   current(): readonly HubUpstream[] | undefined {
     return this.#stored?.isUnknown === true ? undefined : (this.#stored?.upstreams ?? []);
   }
@@ -62,8 +62,8 @@ export class HubUpstreams {
     if (hub === undefined || host === undefined || clock.monotonicMs() < this.#nextRevalidationMs) return undefined;
     if (upstreamForHost([hub, ...(this.current() ?? [])], host) !== undefined) return undefined;
     const run = async (): Promise<void> => {
-      const isListed = await this.#fetch(hub, REVALIDATION.timeoutMs);
-      this.#nextRevalidationMs = clock.monotonicMs() + (isListed ? REVALIDATION.intervalMs : REVALIDATION.backoffMs);
+      const succeeded = await this.#fetch(hub, REVALIDATION.timeoutMs);
+      this.#nextRevalidationMs = clock.monotonicMs() + (succeeded ? REVALIDATION.intervalMs : REVALIDATION.backoffMs);
       this.#revalidation = undefined;
     };
     this.#revalidation ??= run();
@@ -75,7 +75,7 @@ export class HubUpstreams {
     const { metadata, upstreamAccess, timers, telemetry } = this.#deps;
     const logFailure = (cause: unknown): undefined => {
       if (cause instanceof InvariantError || signal?.aborted === true) throw cause;
-      // The follow round already reports an outage or revoked credentials.
+      // Debug level, because the hub's follower already reports outages and revoked credentials.
       telemetry.log("debug", "cannot learn the hub's upstreams", { problem: messageOf(cause) });
     };
     const request = async (deadline: AbortSignal) => await upstreamAccess.upstreamsOf(rule, deadline);

@@ -1,5 +1,5 @@
 /**
- * Asks an upstream through a peer when this node cannot reach it.
+ * Relays upstream requests through a peer when this node cannot reach the upstream.
  *
  * A firewall may drop packets silently, so requests are hedged: the node's own comes first, and each further one begins
  * when one has failed or the last is overdue. A peer that succeeds is remembered, and from then on asked immediately.
@@ -19,7 +19,7 @@ import { askPeer, type PeerCall } from "../membership/ask-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { pause } from "../runtime/deadline.ts";
 
-/** This exceeds a first call to a distant upstream, with TLS and login: a second GET would use up its rate limit. */
+/** Longer than a cold call to a distant upstream (TLS and token), as a duplicate GET counts against its rate limit. */
 const HEDGE_DELAY_MS = 3_000;
 
 export type PeerRoutesDeps = {
@@ -41,7 +41,7 @@ export class PeerRoutes {
     this.#deps = deps;
   }
 
-  /** Returns the peer through which this node has reached the upstream, unless it has reached it itself since. */
+  /** Returns the current relay for the upstream. A successful direct request clears it. */
   relayFor(url: string): NodeId | undefined {
     return this.#relays.get(url);
   }
@@ -51,28 +51,28 @@ export class PeerRoutes {
     const { url } = call.from.rule;
     const isRelayed = this.#relays.has(url);
     const [directEnded, answered] = [new AbortController(), new AbortController()];
-    const limit = AbortSignal.any([signal, answered.signal]);
+    const callSignal = AbortSignal.any([signal, answered.signal]);
     let isReached = false;
-    const ownResult = direct.then((answer) => {
+    const directResult = direct.then((answer) => {
       isReached = hasReachedUpstream(answer);
       if (isReached) this.#relays.delete(url);
       directEnded.abort();
       return answer;
     });
     const throughPeers = async (): Promise<UpstreamResult> => {
-      if (!isRelayed) await pause(this.#deps.timers, HEDGE_DELAY_MS, AbortSignal.any([limit, directEnded.signal]));
-      const relayed = isReached ? undefined : await this.#askPeers(call, limit);
-      if (relayed === undefined || isReached) return await ownResult;
+      if (!isRelayed) await pause(this.#deps.timers, HEDGE_DELAY_MS, AbortSignal.any([callSignal, directEnded.signal]));
+      const relayed = isReached ? undefined : await this.#askPeers(call, callSignal);
+      if (relayed === undefined || isReached) return await directResult;
       this.#relays.set(url, relayed.node);
       // A peer's rate limit or credentials say nothing about this node's, whose call may only be slow.
-      if (relayed.answer.failure !== undefined && !isRelayed && hasReachedUpstream(await ownResult)) {
-        return await ownResult;
+      if (relayed.answer.failure !== undefined && !isRelayed && hasReachedUpstream(await directResult)) {
+        return await directResult;
       }
       return relayed.answer;
     };
     const relaying = throughPeers();
     try {
-      return await Promise.race([relaying, ownResult.then(async (answer) => (isReached ? answer : await relaying))]);
+      return await Promise.race([relaying, directResult.then(async (answer) => (isReached ? answer : await relaying))]);
     } finally {
       answered.abort(new Error("another route has answered"));
     }
@@ -81,7 +81,7 @@ export class PeerRoutes {
   /** Returns the first answer that comes from the upstream. */
   async #askPeers({ from, query }: Call, signal: AbortSignal): Promise<Relayed | undefined> {
     const relayed = { ...query, repo: from.repo, url: from.rule.url };
-    const ask: PeerCall<UpstreamResult> = async (link, limit) => await link.askUpstream(relayed, limit);
+    const ask: PeerCall<UpstreamResult> = async (link, callSignal) => await link.askUpstream(relayed, callSignal);
     const first = Promise.withResolvers<Relayed>();
     const calls: Promise<undefined>[] = [];
     const askOne = async (peer: ReachablePeer): Promise<undefined> => {
@@ -107,8 +107,8 @@ export class PeerRoutes {
         ({ nodeInfo }) => supports(nodeInfo, "askUpstream") && !bansRegion(policy.current(), repo, nodeInfo.region),
       );
     const remembered = capable.filter(({ nodeInfo }) => nodeInfo.node === this.#relays.get(rule.url));
-    const isNear = ({ nodeInfo }: ReachablePeer): boolean => nodeInfo.region === metadata.self.region;
-    const ordered = [...remembered, ...capable.filter((peer) => !isNear(peer)), ...capable.filter(isNear)];
+    const isSameRegion = ({ nodeInfo }: ReachablePeer): boolean => nodeInfo.region === metadata.self.region;
+    const ordered = [...remembered, ...capable.filter((peer) => !isSameRegion(peer)), ...capable.filter(isSameRegion)];
     return [...Map.groupBy(ordered, ({ nodeInfo }) => nodeInfo.region).values()].flatMap((peers) => peers.slice(0, 1));
   }
 }

@@ -20,7 +20,7 @@ type RateLimitReserveDeps = Pick<Ports, "upstreams" | "clock">;
 
 export class RateLimitReserve {
   readonly #deps: RateLimitReserveDeps;
-  /** By the upstream's origin, the admitted requests that its rate limit headers do not reflect yet. */
+  /** In-flight requests by upstream URL, which its rate limit headers do not reflect yet. */
   readonly #inFlight = new Map<string, number>();
   readonly #lastHeadAtMs = new LRUCache<string, number>({ max: REPOSITORIES_MAX });
 
@@ -29,7 +29,7 @@ export class RateLimitReserve {
   }
 
   /**
-   * Admits one metered request of a `follow` rule. Dispose of the result once it is answered.
+   * Admits one metered request for `source.remote`, the upstream repository. Dispose of the result after the response.
    * @throws {UpstreamError} `limited` if only the reserve is left, or the failure of `sendHead`.
    */
   async admit(source: UpstreamSource, sendHead: () => Promise<unknown>): Promise<Disposable> {

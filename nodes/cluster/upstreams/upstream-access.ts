@@ -129,7 +129,7 @@ export class UpstreamAccess {
     return (await this.#send(from, { method: "catalog" }, signal)).catalog;
   }
 
-  /** Whether the upstream is a Meridian and directly reachable. Calls to its own API are not relayed by peers. */
+  /** Whether the upstream runs Meridian and is directly reachable. Peers do not relay Meridian API calls. */
   isMeridian(rule: UpstreamRule): boolean {
     return this.#deps.upstreams?.isMeridian(rootOf(rule).url) === true && this.routes.relayFor(rule.url) === undefined;
   }
@@ -173,7 +173,7 @@ export class UpstreamAccess {
 
   async *readBlob(from: UpstreamRepository, read: UpstreamBlobRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     for (let attempt = 1; ; attempt += 1) {
-      const { port, source, call } = this.#begin(from, { method: "readBlob", item: read.digest });
+      const { port, source, call } = this.#prepareCall(from, { method: "readBlob", item: read.digest });
       let hasProgress = false;
       try {
         for await (const chunk of port.readBlob(source, read, signal)) {
@@ -193,9 +193,9 @@ export class UpstreamAccess {
     }
   }
 
-  /** Obeys the backoff of `readBlob`. A failure starts none and is not counted, because the caller has a fallback. */
+  /** Honours the backoff of `readBlob`. Failures are not counted and cause no backoff: the caller has a fallback. */
   async *readRange(from: UpstreamRepository, read: UpstreamRangeRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const { port, source, call } = this.#begin(from, { method: "readBlob", item: read.digest });
+    const { port, source, call } = this.#prepareCall(from, { method: "readBlob", item: read.digest });
     for await (const chunk of port.readRange(source, read, signal)) {
       this.counters.noteFetched(from.rule, chunk.length);
       yield chunk;
@@ -216,7 +216,7 @@ export class UpstreamAccess {
     this.counters.noteError(from, error);
   }
 
-  /** Returns the answer for a client whose request the cache cannot serve without the upstream. */
+  /** Converts an upstream failure into the error returned to the client. */
   unavailable(rule: UpstreamRule, error: unknown): RegistryError {
     const [name, { url }] = [upstreamName(rule), rule];
     if (isBlockedAtUpstream(error)) {
@@ -235,10 +235,10 @@ export class UpstreamAccess {
     );
   }
 
-  async #send(requested: UpstreamRepository, own: LocalQuery, signal: AbortSignal): Promise<UpstreamResult> {
-    const { onProgress: _notForPeers, ...query } = own;
+  async #send(requested: UpstreamRepository, localQuery: LocalQuery, signal: AbortSignal): Promise<UpstreamResult> {
+    const { onProgress: _notForPeers, ...query } = localQuery;
     const from = this.#expectAllowed(requested, query);
-    const answer = await this.routes.ask({ from, query }, this.#sendDirect(from, own, signal), signal);
+    const answer = await this.routes.ask({ from, query }, this.#sendDirect(from, localQuery, signal), signal);
     if (answer.failure !== undefined) throw answer.failure;
     return answer;
   }
@@ -260,7 +260,7 @@ export class UpstreamAccess {
     }
   }
 
-  /** Refuses a `follow` rule's GET if clients need the rest of the rate limit. That starts no backoff or count. */
+  /** Rejects a follower's GET if the remaining rate limit is reserved for clients. This is not counted as a failure. */
   async #admitFollowGet(from: UpstreamRepository, reference: Reference, signal: AbortSignal): Promise<Disposable> {
     return await this.#rateLimitReserve.admit(sourceOf(from.rule, from.remote), async () => {
       const { failure } = await this.#sendDirect(from, { method: "resolve", reference, isFollowing: true }, signal);
@@ -275,7 +275,7 @@ export class UpstreamAccess {
     signal: AbortSignal,
   ): Promise<Answer> {
     for (let attempt = 1; ; attempt += 1) {
-      const { port, source, call } = this.#begin(from, request);
+      const { port, source, call } = this.#prepareCall(from, request);
       const noteRateLimit = (): void => this.counters.noteRateLimit(from.rule, port.rateLimit(source.url));
       try {
         const sentAtMs = this.#deps.clock.monotonicMs();
@@ -306,7 +306,7 @@ export class UpstreamAccess {
     throw error;
   }
 
-  #begin(from: UpstreamRepository, request: CallKey) {
+  #prepareCall(from: UpstreamRepository, request: CallKey) {
     const { rule, remote } = this.#expectAllowed(from, request);
     const port = this.#deps.upstreams;
     if (port === undefined) throw new UpstreamError("unreachable", "this node has no client for other registries");
@@ -340,7 +340,7 @@ export class UpstreamAccess {
   }
 }
 
-/** Harbor and Artifactory take the project as the first part of a repository's name. */
+/** Prefixes `remote`, the upstream repository name, with the project in the rule's URL (Harbor, Artifactory). */
 function sourceOf(rule: UpstreamRule, remote: RepositoryName): UpstreamSource {
   const { url, project } = rootOf(rule);
   return { url, remote: project === "" ? remote : parseRepositoryName(`${project}/${remote}`) };

@@ -1,7 +1,7 @@
 /**
- * Pauses calls to an upstream after a failure. Clients choose what is asked for, so a failure pauses only that request,
- * unless it implies more: a rate limit pauses its namespace, which GHCR limits separately, and an outage the whole
- * upstream. Even then other kinds of calls continue: registries limit manifests apart from the rest, and serve blobs
+ * Backoff for upstream calls. Clients can request anything, so a failure normally pauses only that exact request.
+ * A rate limit pauses its namespace, which GHCR limits separately, and an outage pauses the whole upstream. Both
+ * apply per method, because registries rate-limit manifests separately and serve blobs
  * from other hosts.
  */
 import { LRUCache } from "lru-cache";
@@ -58,7 +58,7 @@ export class UpstreamBackoff {
   }
 
   failed(call: UpstreamCall, error: UpstreamError): void {
-    // No backoff: a signature or scan may unblock the image at any moment, and a Meridian has no pull limit.
+    // The upstream's gate refused the image. No backoff: a signature or scan may unblock it, and retries are unmetered.
     if (isBlockedAtUpstream(error)) return;
     this.#pause(requestKey(call), error);
     if (error.kind !== "limited" && !(error.kind === "unreachable" && this.#noteUnreachable(call))) return;
@@ -70,9 +70,9 @@ export class UpstreamBackoff {
 
   /** Reports whether the upstream now counts as down. */
   #noteUnreachable(call: UpstreamCall): boolean {
-    const remotes = this.#unreachable.get(methodKey(call)) ?? new Set();
-    if (remotes.size < OUTAGE_REPOSITORIES) this.#unreachable.set(methodKey(call), remotes.add(call.remote));
-    return remotes.size === OUTAGE_REPOSITORIES;
+    const repositories = this.#unreachable.get(methodKey(call)) ?? new Set();
+    if (repositories.size < OUTAGE_REPOSITORIES) this.#unreachable.set(methodKey(call), repositories.add(call.remote));
+    return repositories.size === OUTAGE_REPOSITORIES;
   }
 
   #pause(key: string, error: UpstreamError): void {

@@ -65,6 +65,7 @@ export class UpstreamCounters {
     this.#reportOf(rule).lastError = { ...this.#nodeAndTime(), kind, repository: repo, message };
   }
 
+  /** Records which configured credentials (`entry`; `undefined` if anonymous) were used for the repository. */
   noteLogin({ rule, repo }: UpstreamRepository, entry: string | undefined): void {
     const report = this.#reportOf(rule);
     const others = (report.logins ?? []).filter((login) => login.entry !== entry);
@@ -93,8 +94,8 @@ export class UpstreamCounters {
     const known = this.#byPrefix.getOrInsertComputed(prefix, () => ({ prefix, url, ...ZERO_COUNTS }));
     if (known.url === url) return known;
     const { lastError: _error, rateLimit: _limit, logins: _logins, ...counts } = known;
-    const moved = { ...counts, url };
-    this.#byPrefix.set(prefix, moved);
-    return moved;
+    const updated = { ...counts, url };
+    this.#byPrefix.set(prefix, updated);
+    return updated;
   }
 }

@@ -14,7 +14,7 @@
   const action = new Action();
 
   async function remove(account: AccountJson) {
-    const question = {
+    const confirmation = {
       title: `Remove ${account.name}?`,
       text: `Its logins and its grants end in every region.${account.kind === "sso" ? " Only the provider can prevent a new login." : ""}`,
       button: "Remove",
@@ -22,7 +22,7 @@
     const endpoint = account.kind === "robot" ? ACCOUNTS_API.removeRobot : ACCOUNTS_API.removeUser;
     await action.run(
       async () => `${(await call(endpoint, { params: { account: account.name } })).name} was removed`,
-      question,
+      confirmation,
     );
   }
 </script>

@@ -27,7 +27,7 @@
   }
 
   async function revoke(grant: GrantJson) {
-    const question = {
+    const confirmation = {
       title: `Revoke from ${grant.who}?`,
       text: `This ends the grant of ${describe(grant)}.`,
       button: "Revoke",
@@ -35,7 +35,7 @@
     await action.run(
       async () =>
         (await call(ACCOUNTS_API.revoke, { json: grant })).changed.length > 0 ? "Revoked" : "Nothing was revoked",
-      question,
+      confirmation,
     );
   }
 </script>

@@ -22,11 +22,11 @@
   }
 
   async function revoke(id: string, name: string) {
-    const question = { title: `Revoke ${name}?`, text: "It stops working in every region.", button: "Revoke" };
+    const confirmation = { title: `Revoke ${name}?`, text: "It stops working in every region.", button: "Revoke" };
     await action.run(async () => {
       const { revoked } = await call(SSO_API.revokeLogin, { params: { id } });
       return revoked ? `${name} was revoked` : `This node knows no valid login ${name}`;
-    }, question);
+    }, confirmation);
   }
 </script>
 

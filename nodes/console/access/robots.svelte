@@ -7,7 +7,7 @@
   import AccountList from "./account-list.svelte";
   import TokenDialog from "./token-dialog.svelte";
 
-  /** The globs that a team administrator manages; empty for a cluster administrator. */
+  /** The repository globs that a team administrator manages; empty for a cluster administrator. */
   const { globs = [] }: { globs?: readonly string[] } = $props();
   let glob = $state("");
   let name = $state("");
@@ -15,8 +15,8 @@
   let added = $state<{ name: string; token: string }>();
 
   async function add() {
-    const within = glob.trim() === "" ? {} : { within: glob.trim() };
-    added = await call(ACCOUNTS_API.addRobot, { json: { name: name.trim(), expiresInMs: days * DAY_MS, ...within } });
+    const scope = glob.trim() === "" ? {} : { within: glob.trim() };
+    added = await call(ACCOUNTS_API.addRobot, { json: { name: name.trim(), expiresInMs: days * DAY_MS, ...scope } });
     name = "";
     return "";
   }

@@ -7,7 +7,7 @@ import { refreshQueries, repeatWhileVisible } from "./refresh.ts";
 const RECENT_EVENTS_MAX = 50;
 const RECONNECT_MS = 2_000;
 
-/** Follows the node's events while its component lives. It uses fetch, since EventSource cannot send a token. */
+/** Subscribes to the node's events while its component is mounted. Uses fetch, as EventSource cannot send a token. */
 export class EventFeed {
   /** Newest first. */
   recent = $state.raw<readonly EventJson[]>([]);
@@ -18,12 +18,12 @@ export class EventFeed {
     $effect(() => {
       const since = isShown() ? "10m" : "2s";
       this.#cursor = undefined;
-      // A broken stream needs no message: queries go on polling, and report what is wrong.
-      return repeatWhileVisible((signal) => this.#follow(since, signal).catch(() => undefined), RECONNECT_MS);
+      // Ignore stream errors: the polling queries report connection problems.
+      return repeatWhileVisible((signal) => this.#subscribe(since, signal).catch(() => undefined), RECONNECT_MS);
     });
   }
 
-  async #follow(since: string, signal: AbortSignal): Promise<void> {
+  async #subscribe(since: string, signal: AbortSignal): Promise<void> {
     const from = this.#cursor === undefined ? { since } : { after: this.#cursor };
     const { body } = await send(withQuery(pathOf(EVENTS_API.stream), from), { signal });
     await body

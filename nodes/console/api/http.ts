@@ -33,8 +33,8 @@ export function apiErrorOf(cause: unknown): ApiError {
 
 /** Leaves out empty parameters. */
 export function withQuery(path: string, parameters: Parameters): string {
-  const given = Object.entries(parameters).flatMap(([name, value = ""]) => (value === "" ? [] : [[name, value]]));
-  return given.length === 0 ? path : `${path}?${new URLSearchParams(given).toString()}`;
+  const entries = Object.entries(parameters).flatMap(([name, value = ""]) => (value === "" ? [] : [[name, value]]));
+  return entries.length === 0 ? path : `${path}?${new URLSearchParams(entries).toString()}`;
 }
 
 /** @throws {ApiError} unless the status is 2xx. */
@@ -55,9 +55,9 @@ export async function jsonOf<Value>(response: Response): Promise<Value> {
 }
 
 export async function call<Of extends JsonEndpoint>(
-  endpoint: Of,
-  input: NoInfer<InputOf<Of>>,
-): Promise<ResponseOf<Of>> {
+  endpoint: Api,
+  input: NoInfer<InputOf<Api>>,
+): Promise<ResponseOf<Api>> {
   const { method } = endpoint;
   const { params, query = {}, json }: Input = input;
   const timeout = method === "GET" && { signal: AbortSignal.timeout(READ_TIMEOUT_MS) };

@@ -1,4 +1,4 @@
-/** However many events arrive, a task starts at most this often. */
+/** The minimum interval between runs of a task, which rate-limits event-driven refreshes. */
 const PERIOD_MS_MIN = 1_000;
 
 const changes = new EventTarget();
@@ -25,7 +25,7 @@ export function repeatWhileVisible(
     running.abort();
     if (!document.hidden) start();
   };
-  // Even a hidden tab begins the task, so that an effect sees which state the task reads.
+  // Start even in a hidden tab, so that the enclosing `$effect` tracks the task's dependencies.
   start();
   if (document.hidden) running.abort();
   document.addEventListener("visibilitychange", onVisibilityChange);

@@ -1,20 +1,20 @@
 import { ACCOUNTS_API, type WhoAmIJson } from "../../../shared/api/accounts.ts";
 import { apiErrorOf, call, jsonOf, send, TOKEN_KEY } from "./http.ts";
 
-/** The login. Only its token is stored, never the password. */
+/** The console's login session. Only its token is stored, never the password. */
 class Session {
   hasExpired = $state(false);
   #wasLoggedIn = false;
 
   /** Returns the current user. Without a valid token, it first fetches one for `anonymous`. */
   async identify(): Promise<WhoAmIJson> {
-    const sent = localStorage.getItem(TOKEN_KEY);
+    const sentToken = localStorage.getItem(TOKEN_KEY);
     const identity = await call(ACCOUNTS_API.whoami, {}).catch(async (cause: unknown) => {
       if (apiErrorOf(cause).status !== 401) throw cause;
-      const token = await tokenFor("", "");
-      // A login may have happened meanwhile, also in another tab.
-      if (localStorage.getItem(TOKEN_KEY) === sent) localStorage.setItem(TOKEN_KEY, token);
-      this.hasExpired = this.#wasLoggedIn && sent !== null;
+      const token = await fetchToken("", "");
+      // Don't overwrite the token of a concurrent login, possibly from another tab.
+      if (localStorage.getItem(TOKEN_KEY) === sentToken) localStorage.setItem(TOKEN_KEY, token);
+      this.hasExpired = this.#wasLoggedIn && sentToken !== null;
       return await call(ACCOUNTS_API.whoami, {});
     });
     this.#wasLoggedIn = !isGuest(identity);
@@ -22,7 +22,7 @@ class Session {
   }
 
   async logIn(name: string, password: string): Promise<void> {
-    localStorage.setItem(TOKEN_KEY, await tokenFor(name, password));
+    localStorage.setItem(TOKEN_KEY, await fetchToken(name, password));
     this.hasExpired = false;
   }
 
@@ -40,7 +40,7 @@ export function isGuest({ accounts, name }: WhoAmIJson): boolean {
   return accounts && name === "anonymous";
 }
 
-async function tokenFor(name: string, password: string): Promise<string> {
+async function fetchToken(name: string, password: string): Promise<string> {
   const credentials = btoa(String.fromCodePoint(...new TextEncoder().encode(`${name}:${password}`)));
   const response = await send("/token", { headers: { Authorization: `Basic ${credentials}` } });
   return (await jsonOf<{ token: string }>(response)).token;

@@ -4,12 +4,12 @@ import { SSO_RETURN_PATH } from "../../../shared/api/endpoint.ts";
 import { type BrowserFlowJson, type CodeJson, type PasswordJson, SSO_API } from "../../../shared/api/sso.ts";
 import { apiErrorOf, call, TOKEN_KEY } from "./http.ts";
 
-/** Keep the first two keys: the console of 0.2.0 uses them, and may serve half of a login during an upgrade. */
+/** Don't rename the first two keys: during a rolling upgrade, the 0.2.0 console may start or finish a login. */
 const FLOW_KEY = "meridian.sso.flow";
 const PAGE_KEY = "meridian.sso.page";
 const PURPOSE_KEY = "meridian.sso.purpose";
 
-/** What the provider's answer is used for. */
+/** What the flow does: log in to the console, create a Docker password, or approve a CLI login by its `typed` code. */
 type Purpose =
   | { readonly kind: "console" }
   | { readonly kind: "password"; readonly label: string }
@@ -22,10 +22,10 @@ class SingleSignOn {
   warning = $state("");
   /** A new password for Docker, kept only until it has been shown. */
   password = $state.raw<PasswordJson>();
-  /** The terminal's request that was just confirmed, and by whom. */
+  /** The CLI login request that was just approved, and the approving user. */
   confirmed = $state.raw<{ readonly request: string; readonly name: string }>();
 
-  /** Redirects to the identity provider. `page` is the URL fragment to return to. */
+  /** Redirects to the provider. `page` is the fragment to return to; `scopeChoice` retries with fewer OAuth scopes. */
   async start(page: string, purpose: Purpose, fewerScopes: { readonly scopeChoice?: number } = {}): Promise<void> {
     this.error = "";
     const { flow, url } = await call(SSO_API.startBrowser, { json: { origin: location.origin, ...fewerScopes } });
@@ -39,7 +39,7 @@ class SingleSignOn {
   async finish(): Promise<boolean> {
     if (location.pathname !== SSO_RETURN_PATH) return true;
     const url = location.href;
-    const [flow, page = "", stored = '{"kind":"console"}'] = [FLOW_KEY, PAGE_KEY, PURPOSE_KEY].map(take);
+    const [flow, page = "", stored = '{"kind":"console"}'] = [FLOW_KEY, PAGE_KEY, PURPOSE_KEY].map(popSessionItem);
     // oxlint-disable-next-line typescript/no-unsafe-assignment -- only `start` writes it
     const purpose: Purpose = JSON.parse(stored);
     history.replaceState(undefined, "", purpose.kind === "console" ? "/#/login" : `/${page}`);
@@ -87,7 +87,7 @@ class SingleSignOn {
 
 export const singleSignOn = new SingleSignOn();
 
-function take(key: string): string | undefined {
+function popSessionItem(key: string): string | undefined {
   const value = sessionStorage.getItem(key) ?? undefined;
   sessionStorage.removeItem(key);
   return value;

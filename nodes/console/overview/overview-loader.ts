@@ -14,14 +14,14 @@ export class OverviewLoader {
     const [cluster, { entries }, conflicts, lab] = await Promise.all([
       call(CLUSTER_API.status, {}),
       call(CLUSTER_API.lag, {}),
-      // On an error, an alert reports that the conflicts are unavailable.
+      // Not fatal: the page shows an alert if the tag conflicts cannot be loaded.
       call(REPOSITORIES_API.conflicts, { query: CONFLICTS_QUERY }).catch(() => undefined),
-      isAdmin && this.#mayHaveLab ? this.#lab() : undefined,
+      isAdmin && this.#mayHaveLab ? this.#fetchLabStatus() : undefined,
     ]);
     return { cluster, lag: entries, conflicts, lab };
   }
 
-  async #lab(): Promise<LabJson | undefined> {
+  async #fetchLabStatus(): Promise<LabJson | undefined> {
     try {
       return await call(LAB_API.status, {});
     } catch (cause) {

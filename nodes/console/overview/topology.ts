@@ -20,7 +20,7 @@ export type Link = State & {
   readonly source: DiagramRegion;
   readonly target: DiagramRegion;
   readonly labelAt: Point;
-  /** Empty when nothing is waiting. */
+  /** The label for pending replication. Empty if there is none. */
   readonly backlog: string;
   /** The rate of the faster direction. Empty if neither is measured. */
   readonly throughput: string;
@@ -79,12 +79,12 @@ export function linksOf(
   lag: readonly LagJsonEntry[],
   lab?: LabJson,
 ): readonly Link[] {
-  const from = (source: DiagramRegion, target: DiagramRegion) =>
+  const lagBetween = (source: DiagramRegion, target: DiagramRegion) =>
     lag.filter((entry) => entry.sourceRegion === source.name && entry.targetRegion === target.name);
   const backlogSize = (entries: readonly LagJsonEntry[]) => sum(entries, "pendingBytes") + sum(entries, "pendingOps");
   return regions.flatMap((one, index) =>
     regions.slice(index + 1).map((other, offset) => {
-      const [forward, back] = [from(one, other), from(other, one)];
+      const [forward, back] = [lagBetween(one, other), lagBetween(other, one)];
       // Links between opposite regions all cross in the centre, where their labels would cover each other.
       const ratio = regions.length > 2 && 2 * (offset + 1) === regions.length ? 0.3 : 0.5;
       return {

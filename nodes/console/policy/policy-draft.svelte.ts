@@ -13,85 +13,85 @@ replication:
   - match: "**"
 `;
 
-type Planned = {
+type PlannedChange = {
   readonly text: string;
   readonly plan: PolicyPlanJson;
   /** The revision that the plan is based on. The node rejects the apply if the policy has changed since. */
   readonly revision: string;
-  /** The earlier version that it restores. */
+  /** The version to roll back to, if this plan is a rollback. */
   readonly version: string | undefined;
 };
 
-/** The text in the editor. It survives a reload and an expired login; only a text that was planned can be applied. */
+/** The policy editor's draft. It survives a reload and an expired login, and needs a plan (dry run) before apply. */
 export class PolicyDraft {
   mistakes = $state.raw<readonly Mistake[]>([]);
-  #edited = $state(sessionStorage.getItem(TEXT_KEY) ?? undefined);
+  #editedText = $state(sessionStorage.getItem(TEXT_KEY) ?? undefined);
   #baseRevision = $state(sessionStorage.getItem(REVISION_KEY) ?? "");
-  #planned = $state.raw<Planned>();
-  readonly #inForce: () => PolicyStateJson;
+  #planned = $state.raw<PlannedChange>();
+  readonly #activePolicy: () => PolicyStateJson;
 
-  constructor(inForce: () => PolicyStateJson) {
-    this.#inForce = inForce;
+  constructor(activePolicy: () => PolicyStateJson) {
+    this.#activePolicy = activePolicy;
     $effect(() => {
-      const text = this.#edited;
+      const text = this.#editedText;
       if (text === undefined) return () => undefined;
       const timer = setTimeout(() => {
-        // Testing any one image validates the whole text, and costs less than a plan.
+        // The `test` endpoint validates the whole policy and is cheaper than `plan`. The image name is a dummy.
         call(POLICIES_API.test, { json: { text, image: "any" } }).then(
-          () => this.#showMistakes(text, undefined),
-          (cause: unknown) => this.#showMistakes(text, cause),
+          () => this.#showErrors(text, undefined),
+          (cause: unknown) => this.#showErrors(text, cause),
         );
       }, VALIDATE_DEBOUNCE_MS);
       return () => clearTimeout(timer);
     });
     $effect(() => {
-      if (this.#edited !== undefined && this.#edited === inForce().current?.text) this.discard();
+      if (this.#editedText !== undefined && this.#editedText === activePolicy().current?.text) this.discard();
     });
   }
 
   get text(): string {
-    return this.#edited ?? this.#inForce().current?.text ?? TEMPLATE;
+    return this.#editedText ?? this.#activePolicy().current?.text ?? TEMPLATE;
   }
 
   set text(text: string) {
-    if (!this.isEdited) this.#baseRevision = this.#inForce().revision;
-    this.#edited = text;
+    if (!this.isEdited) this.#baseRevision = this.#activePolicy().revision;
+    this.#editedText = text;
     sessionStorage.setItem(TEXT_KEY, text);
     sessionStorage.setItem(REVISION_KEY, this.#baseRevision);
   }
 
   get isEdited(): boolean {
-    return this.#edited !== undefined;
+    return this.#editedText !== undefined;
   }
 
   get isOutdated(): boolean {
-    return this.isEdited && this.#baseRevision !== this.#inForce().revision;
+    return this.isEdited && this.#baseRevision !== this.#activePolicy().revision;
   }
 
-  get planned(): Planned | undefined {
+  get planned(): PlannedChange | undefined {
     return this.#planned?.text === this.text ? this.#planned : undefined;
   }
 
   discard(): void {
-    this.#edited = undefined;
+    this.#editedText = undefined;
     this.mistakes = [];
     sessionStorage.removeItem(TEXT_KEY);
   }
 
   async plan(version?: string): Promise<string> {
     if (version !== undefined) this.text = (await call(POLICIES_API.version, { query: { version } })).text;
-    const [text, { revision }] = [this.text, this.#inForce()];
+    const [text, { revision }] = [this.text, this.#activePolicy()];
     this.mistakes = [];
     try {
       this.#planned = { text, revision, version, plan: await call(POLICIES_API.plan, { json: { text } }) };
     } catch (cause) {
-      this.#showMistakes(text, cause);
+      this.#showErrors(text, cause);
       if (this.mistakes.length === 0) throw cause;
     }
     return "";
   }
 
-  async apply({ text, revision, version }: Planned): Promise<string> {
+  async apply({ text, revision, version }: PlannedChange): Promise<string> {
     const applied = await (version === undefined
       ? call(POLICIES_API.apply, { json: { text, ifRevision: revision } })
       : call(POLICIES_API.rollback, { json: { version, ifRevision: revision } }));
@@ -102,7 +102,7 @@ export class PolicyDraft {
     return `Version ${applied.version} is in force${pending}`;
   }
 
-  #showMistakes(text: string, cause: unknown): void {
+  #showErrors(text: string, cause: unknown): void {
     const { detail } = apiErrorOf(cause);
     if (text === this.text) this.mistakes = hasMistakes(detail) ? detail.mistakes : [];
   }

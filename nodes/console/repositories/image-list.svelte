@@ -28,15 +28,15 @@
     return await call(IMAGES_API.list, { params: { name }, query: { ...address.list, sort } });
   }
 
-  // For untagged images, the node reads the whole repository for each answer. The list is built anew for another view.
+  // Poll untagged images rarely: each request scans the repository. The component is remounted if `isUntagged` changes.
   // svelte-ignore state_referenced_locally
-  const found = new Query(load, isUntagged ? 30_000 : undefined);
+  const listing = new Query(load, isUntagged ? 30_000 : undefined);
 </script>
 
 <DeleteSteps {deletion} />
-<SelectionSteps {name} {selection} {noun} mayPush={found.value?.mayPush ?? false} />
+<SelectionSteps {name} {selection} {noun} mayPush={listing.value?.mayPush ?? false} />
 <div class="card">
-  <Loaded query={found}>
+  <Loaded query={listing}>
     {#snippet children(page)}
       {const images: readonly ListedImageJson[] = $derived(page.images)}
       {#if page.mayDelete && images.length + selection.images.size > 0}

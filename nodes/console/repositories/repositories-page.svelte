@@ -24,7 +24,7 @@
   const isGrouped = $derived(mayGroup && address.parameter("grouped") !== "false");
 
   // Pushes and deletes trigger a refresh through events. Polling picks up pulls and changed permissions.
-  const found = new Query(async () => {
+  const listing = new Query(async () => {
     const sort = parseOrder(orders, address.parameter("sort"));
     const query = { ...address.list, prefix, sort, grouped: isGrouped ? "true" : "false" } as const;
     const page = await call(CATALOG_API.list, { query });
@@ -55,7 +55,7 @@
   <SearchBox label="Search repositories" />
 </div>
 <div class="card">
-  <Loaded query={found}>
+  <Loaded query={listing}>
     {#snippet children(page)}
       {const { entries, total, text } = $derived(page)}
       {#if page.isCounting && page.sort !== "name" && page.sort !== "-name"}

@@ -10,7 +10,7 @@
   const { entry, page }: { entry: CatalogEntryJson; page: CatalogJson } = $props();
   const { name, group, tags, firstTags = [], sizeBytes, lastPushed, lastPulled } = $derived(entry);
   const previews = $derived(group?.firstNames ?? firstTags);
-  const more = $derived((group?.repositories ?? tags) - previews.length);
+  const hiddenCount = $derived((group?.repositories ?? tags) - previews.length);
 </script>
 
 <tr>
@@ -29,8 +29,8 @@
       {:else}
         {pluralize(entry.manifests, "manifest")}
       {/each}
-      {#if more > 0}
-        <span class="nowrap">and {more.toLocaleString("en")} more</span>
+      {#if hiddenCount > 0}
+        <span class="nowrap">and {hiddenCount.toLocaleString("en")} more</span>
       {/if}
     </div>
   </td>

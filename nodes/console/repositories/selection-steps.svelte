@@ -10,18 +10,18 @@
   const countText = $derived(pluralize(selection.images.size, noun));
   const immutable = $derived([...selection.images.values()].filter(({ isImmutable }) => isImmutable).length);
   const attachmentTags = $derived([...selection.images.keys()].filter((tag) => shortenTag(tag) !== tag).length);
-  const short = (reference: string) => shortenTag(shorten(reference));
+  const abbreviate = (reference: string) => shortenTag(shorten(reference));
   const focus = (element: HTMLElement) => element.focus();
 
-  async function answer(choice: string): Promise<void> {
+  async function onDialogClose(choice: string): Promise<void> {
     selection.isConfirming = false;
     if (choice === "delete") await selection.delete(name);
   }
 </script>
 
 {#if selection.isConfirming}
-  <Dialog title="Delete {countText} of {name}?" onclose={answer}>
-    <p><strong>{[...selection.images.keys()].map(short).join(", ")}</strong></p>
+  <Dialog title="Delete {countText} of {name}?" onclose={onDialogClose}>
+    <p><strong>{[...selection.images.keys()].map(abbreviate).join(", ")}</strong></p>
     <p class="muted">
       {noun === "tag"
         ? "Only the tags go, in every region. Their images stay, unless retention removes them."
@@ -58,7 +58,7 @@
         {/if}
       </div>
       {#each refused as { reference, reason } (reference)}
-        <p><code>{short(reference)}</code> – {reason}</p>
+        <p><code>{abbreviate(reference)}</code> – {reason}</p>
       {/each}
     </div>
   {/if}

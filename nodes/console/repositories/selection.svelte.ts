@@ -22,7 +22,7 @@ export class ImageSelection {
   isConfirming = $state(false);
   result = $state.raw<SeveralDeletedJson>();
   warnings = $state.raw<readonly string[]>([]);
-  #sent: readonly ListedImageJson[] = [];
+  #submitted: readonly ListedImageJson[] = [];
 
   set(images: readonly ListedImageJson[], isSelected: boolean): void {
     for (const image of images) {
@@ -35,14 +35,14 @@ export class ImageSelection {
   async delete(name: string): Promise<void> {
     const all = [...this.images.values()];
     await this.action.run(async () => {
-      this.#sent = all;
+      this.#submitted = all;
       this.result = undefined;
       this.warnings = [];
       for (let at = 0; at < all.length; at += REQUEST_IMAGES_MAX) {
-        const part = all.slice(at, at + REQUEST_IMAGES_MAX);
-        const images = part.map(({ tag, digest }) => (tag === undefined ? { digest } : { tag, digest }));
-        this.#add(await call(TAGS_API.deleteSeveral, { params: { name }, json: { images } }));
-        this.set(part, false);
+        const batch = all.slice(at, at + REQUEST_IMAGES_MAX);
+        const images = batch.map(({ tag, digest }) => (tag === undefined ? { digest } : { tag, digest }));
+        this.#mergeResult(await call(TAGS_API.deleteSeveral, { params: { name }, json: { images } }));
+        this.set(batch, false);
       }
       return "";
     });
@@ -52,7 +52,7 @@ export class ImageSelection {
     const { deleted = [] } = this.result ?? {};
     await this.action.run(async () => {
       const warnings: string[] = [];
-      for (const image of this.#sent) {
+      for (const image of this.#submitted) {
         if (deleted.includes(referenceOf(image))) warnings.push(...(await restore(name, image)));
       }
       this.warnings = warnings;
@@ -61,7 +61,7 @@ export class ImageSelection {
     });
   }
 
-  #add({ deleted, refused }: SeveralDeletedJson): void {
+  #mergeResult({ deleted, refused }: SeveralDeletedJson): void {
     this.result = {
       deleted: [...(this.result?.deleted ?? []), ...deleted],
       refused: [...(this.result?.refused ?? []), ...refused],

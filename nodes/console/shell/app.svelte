@@ -27,14 +27,14 @@
     if (!isOffline) refreshQueries();
   });
 
-  function followAddress() {
+  function onHashChange() {
     address.follow();
     scrollTo(0, 0);
     document.querySelector("main")?.focus({ preventScroll: true });
   }
 </script>
 
-<svelte:window onhashchange={followAddress} />
+<svelte:window onhashchange={onHashChange} />
 
 <Header me={identity.value} {dataState} />
 <main tabindex="-1">

@@ -11,7 +11,7 @@
   import Heading from "../ui/heading.svelte";
   import Problem from "../ui/problem.svelte";
 
-  const offer = new Query(() => call(SSO_API.offer, {}));
+  const ssoStatus = new Query(() => call(SSO_API.offer, {}));
   const redirect = new Action();
   let name = $state("");
   let password = $state("");
@@ -34,7 +34,7 @@
     <p class="note warn">Your login has ended. Log in again to go on.</p>
   {/if}
   <Problem text={redirect.error || singleSignOn.error} />
-  {#if offer.value?.offered}
+  {#if ssoStatus.value?.offered}
     <button type="button" class="primary" aria-busy={redirect.isBusy} onclick={() => redirect.run(redirectToProvider)}>
       Log in with single sign-on
     </button>

@@ -1,14 +1,14 @@
 import { apiErrorOf } from "../api/http.ts";
 import { refreshQueries } from "../api/refresh.ts";
 
-const NOTICE_MS = 6_000;
+const TOAST_MS = 6_000;
 
-type Question = { readonly title: string; readonly text: string; readonly button: string };
+type Confirmation = { readonly title: string; readonly text: string; readonly button: string };
 
 /** The toast and the confirmation dialog that all pages share. */
 class Overlays {
   notice = $state("");
-  question = $state.raw<Question & { readonly answer: (isConfirmed: boolean) => void }>();
+  question = $state.raw<Confirmation & { readonly answer: (isConfirmed: boolean) => void }>();
   #noticeTimer: ReturnType<typeof setTimeout> | undefined;
 
   notify(text: string): void {
@@ -16,10 +16,10 @@ class Overlays {
     clearTimeout(this.#noticeTimer);
     this.#noticeTimer = setTimeout(() => {
       this.notice = "";
-    }, NOTICE_MS);
+    }, TOAST_MS);
   }
 
-  async confirm(question: Question): Promise<boolean> {
+  async confirm(question: Confirmation): Promise<boolean> {
     const { promise, resolve } = Promise.withResolvers<boolean>();
     this.question = { ...question, answer: resolve };
     const isConfirmed = await promise;
@@ -30,13 +30,13 @@ class Overlays {
 
 export const overlays = new Overlays();
 
-/** Runs the changes of one form or table, one at a time. */
+/** Runs the mutations of one form or table, one at a time, and tracks their busy and error state. */
 export class Action {
   isBusy = $state(false);
   error = $state("");
 
   /** `work` returns a success message to show, or an empty string. With a `question`, the user must confirm first. */
-  async run(work: () => Promise<string>, question?: Question): Promise<void> {
+  async run(work: () => Promise<string>, question?: Confirmation): Promise<void> {
     if (this.isBusy || (question !== undefined && !(await overlays.confirm(question)))) return;
     this.isBusy = true;
     this.error = "";

@@ -1,6 +1,6 @@
 import { type Parameters, withQuery } from "../api/http.ts";
 
-/** The fragment of the browser's address: `#PATH?text=SEARCH&sort=ORDER&last=CURSOR`. */
+/** Reactive state for the URL fragment: `#PATH?text=SEARCH&sort=ORDER&last=CURSOR`. */
 class Address {
   hash = $state(location.hash);
   readonly path = $derived(this.hash.slice(1).split("?")[0] ?? "");
@@ -10,7 +10,7 @@ class Address {
   /** The page to return to after a login. */
   previous = "#/repositories";
 
-  /** Returns the empty text for a parameter that is not given. */
+  /** Returns an empty string if the parameter is absent. */
   parameter(name: string): string {
     return this.#query.get(name) ?? "";
   }

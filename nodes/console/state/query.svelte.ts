@@ -3,9 +3,9 @@ import { repeatWhileVisible } from "../api/refresh.ts";
 
 const POLL_MS = 4_000;
 
-/** A value that stays current while its component lives. It also reloads when state that `load` reads changes. */
+/** Polls `load` while its component is mounted, and reloads when a reactive dependency of `load` changes. */
 export class Query<Value> {
-  /** Kept during an outage, but cleared after a 4xx: the resource is gone, or access to it was revoked. */
+  /** Kept during an outage, but cleared after a 4xx: the resource was deleted, or access to it was revoked. */
   value = $state.raw<Value>();
   error = $state.raw<ApiError>();
 

@@ -1,4 +1,4 @@
-/** Pages are named in the fragment of the address, so they can never collide with a path of the registry. */
+/** Hash-based routing, so that console pages never collide with registry paths. */
 
 export type PageRoute =
   | { readonly page: (typeof PLAIN_PAGES)[number] | "overview" | "unknown" }
@@ -19,7 +19,7 @@ const PLAIN_PAGES = [
   "confirm",
 ] as const;
 
-/** Strict, because the parts go into paths of the API and into commands to copy. */
+/** Strict, because the captures are interpolated into API paths and copyable shell commands. */
 const IMAGE_PATH = /^\/repositories\/(([a-z0-9][\w.-]*(?:\/[a-z0-9][\w.-]*)*)(?::(\w[\w.-]*)|@\w+:[0-9a-f]+)?)$/;
 
 /** The path suffix of the deleted-images page. No component of a repository name begins with an underscore. */
@@ -43,7 +43,7 @@ export function linkTo(target: string): string {
   return `#/repositories/${target}`;
 }
 
-/** Returns `undefined` if `name` cannot be that of a repository. */
+/** Returns `undefined` if `name` is not a valid repository name. */
 export function linkToDeleted(name: string): string | undefined {
   const link = linkTo(name) + DELETED_SUFFIX;
   return parseRoute(link.slice(1)).page === "deleted" ? link : undefined;

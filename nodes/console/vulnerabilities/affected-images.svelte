@@ -16,11 +16,11 @@
 
   const { query }: { query: InputOf<typeof VULNERABILITIES_API.search>["query"] } = $props();
   // The node reads its entire index for each request, so events trigger no early refresh.
-  const found = new Query(() => call(VULNERABILITIES_API.search, { query }), REFRESH_MS, REFRESH_MS);
+  const results = new Query(() => call(VULNERABILITIES_API.search, { query }), REFRESH_MS, REFRESH_MS);
 </script>
 
-<Card title="Affected images" hint={found.value ? searchedText(found.value) : ""}>
-  <Loaded query={found}>
+<Card title="Affected images" hint={results.value ? searchedText(results.value) : ""}>
+  <Loaded query={results}>
     {#snippet children(page)}
       {#each [...searchWarnings(page), ...pullWarnings(page)] as caveat (caveat)}
         <p class="note warn caveat">{caveat}.</p>

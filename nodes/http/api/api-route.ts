@@ -21,7 +21,7 @@ type ApiCall<Api> = Call & { readonly query: QueryOf<Api>; readonly json: BodyOf
 type ApiRoute<Api, Result> = Pick<Route, "access" | "isScan" | "bodyBytesMax"> & {
   readonly summary: string;
   readonly contentType?: string;
-  /** The image to whose repository `access` applies, if the path has no `<name>`. */
+  /** Returns the image whose repository `access` is checked against, for paths without `<name>`. */
   readonly image?: (call: ApiCall<Api>) => string | undefined;
   readonly handle: (call: ApiCall<Api>, deps: HandlerDeps) => Promise<Result> | Result;
 };
@@ -56,14 +56,14 @@ export function changeApiRoute<Api extends JsonEndpoint>(
 export function longApiRoute<Api extends JsonEndpoint>(
   endpoint: Api,
   route: Pick<ApiRoute<Api, never>, "access" | "summary"> & {
-    readonly handle: (call: ApiCall<Api>, deps: HandlerDeps, onRead?: OnRead) => Promise<NoInfer<ResponseOf<Api>>>;
+    readonly handle: (call: ApiCall<Api>, deps: HandlerDeps, onProgress?: OnRead) => Promise<NoInfer<ResponseOf<Api>>>;
   },
 ): Route {
   return rawApiRoute<Api>(endpoint, {
     ...route,
     handle: async (call, deps) =>
       call.headers.accept?.includes(PROGRESS_TYPE) === true
-        ? progressReply(async (onRead) => await route.handle(call, deps, onRead))
+        ? progressReply(async (onProgress) => await route.handle(call, deps, onProgress))
         : jsonReply(200, await route.handle(call, deps)),
   });
 }

@@ -58,6 +58,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
       };
       const webhooks = operations.events.webhooks();
       const isEvicted = members.some(({ isSelf, status }) => isSelf && status === "evicted");
+      // Images with a tag, manifest or blob that no other reachable member has.
       const stranded = isEvicted
         ? await watchOutcomes.unlessStuck(operations.copies.stranded(mayPull, signal))
         : undefined;
@@ -186,7 +187,7 @@ function quarantinedJson({ origin, reason, sinceMs, at, upto, untilMs, proof }: 
   const until = reason === "clock" ? new Date(untilMs).toISOString() : undefined;
   const divergence =
     proof === undefined ? undefined : `up to change ${proof.seq}: ${hex(proof.held)} here, ${hex(proof.told)} there`;
-  // `from` is the first quarantined op and `kept` their count. `proof` shows the two histories' differing hashes.
+  // `from` is the first quarantined op and `kept` their count. `proof` has the local (`held`) and peer (`told`) hashes.
   const row = { origin, reason, since: new Date(sinceMs).toISOString(), from: at, kept: upto - at + 1 };
   return { ...row, ...defined({ until, proof: divergence }) };
 }

@@ -29,6 +29,7 @@ export const COPIES_ROUTES: readonly Route[] = [
         signal,
         query.skipCached !== undefined,
       );
+      // Pulls that the remaining regions would refuse if `nodes` were drained.
       const refusedPulls = await operations.refusedPulls.without(nodes, () => true);
       return {
         count,
@@ -40,7 +41,7 @@ export const COPIES_ROUTES: readonly Route[] = [
   }),
 ];
 
-/** Returns the census. With `waitMs` it waits that long for a current one; otherwise an older one is enough. */
+/** Returns the census. With `waitMs`, waits that long for a fresh one; otherwise a cached one may be returned. */
 export async function copiesJson(
   { copies: { census }, placement: { map, upgradeState } }: Operations,
   { caller, signal }: { readonly caller: Caller; readonly signal: AbortSignal },

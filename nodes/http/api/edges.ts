@@ -2,7 +2,7 @@ import { EDGE_REPORT_BYTES_MAX, EDGES_API } from "../../../shared/api/edges.ts";
 import { pathParam, type Route } from "../request/call.ts";
 import { apiRoute } from "./api-route.ts";
 
-/** The list is for administrators, because the rules and problems of edges name private repositories. */
+/** Listing is admin-only, because an edge's follow rules and errors contain private repository names. */
 export const EDGE_ROUTES: readonly Route[] = [
   apiRoute(EDGES_API.list, {
     access: "manage",

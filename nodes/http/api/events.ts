@@ -25,14 +25,14 @@ export const EVENTS_ROUTE: Route = rawApiRoute(EVENTS_API.stream, {
   handle: ({ query, headers, caller }, { operations }) => {
     const cursor = headers["last-event-id"]?.toString() ?? query.after;
     if (cursor !== undefined && !CURSOR_PATTERN.test(cursor)) {
-      refuse("after and Last-Event-ID must be the id of a message");
+      badRequest("after and Last-Event-ID must be the id of a message");
     }
     const isRejectedOnly = query.rejected === "true";
     // Events that a webhook has rejected reveal its endpoint, which only authenticated callers may see.
     if (isRejectedOnly && !caller.isAuthenticated()) throw new UnauthorizedError("rejected events need an account");
     const { since = isRejectedOnly ? SINCE_ALL_EVENTS : undefined } = query;
     const agoMs =
-      since === undefined ? undefined : (parseDuration(since) ?? refuse("since must be a duration such as 1h"));
+      since === undefined ? undefined : (parseDuration(since) ?? badRequest("since must be a duration such as 1h"));
     const isWanted = filterOf(caller, query.types?.split(","), query.match);
     const request = {
       cursor,
@@ -48,16 +48,16 @@ export const EVENTS_ROUTE: Route = rawApiRoute(EVENTS_API.stream, {
 });
 
 function filterOf(caller: Caller, types: readonly string[] | undefined, match: string | undefined): EventFilter {
-  if (!new Set(types).isSubsetOf(new Set(EVENT_TYPES))) refuse(`the types of events are ${EVENT_TYPES.join(", ")}`);
+  if (!new Set(types).isSubsetOf(new Set(EVENT_TYPES))) badRequest(`the types of events are ${EVENT_TYPES.join(", ")}`);
   if (match !== undefined && !isWellFormedGlob(match, "repository")) {
-    refuse('match must be a glob on repositories, such as "prod/**"');
+    badRequest('match must be a glob on repositories, such as "prod/**"');
   }
   const problem = match === undefined ? undefined : globProblem(match, "repository");
-  if (problem !== undefined) refuse(`match ${problem}`);
+  if (problem !== undefined) badRequest(`match ${problem}`);
   const matchesQuery = eventFilter(types, match);
   return (event) => {
     const { repository } = event.data;
-    // Check permissions first: the time that the caller's glob takes could leak hidden repository names.
+    // Check permissions first: timing the glob match could leak hidden repository names.
     return (repository === undefined ? caller.isAuthenticated() : caller.mayList(repository)) && matchesQuery(event);
   };
 }
@@ -71,6 +71,6 @@ async function* encodeEvents(messages: AsyncIterable<EventMessage>, caller: Prin
   }
 }
 
-function refuse(message: string): never {
+function badRequest(message: string): never {
   throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message });
 }

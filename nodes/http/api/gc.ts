@@ -16,13 +16,14 @@ export const GC_ROUTES: readonly Route[] = [
   longApiRoute(GC_API.plan, {
     access: "manage",
     summary: "What a cycle would remove on every node now",
-    handle: async ({ signal }, { operations }, onRead) =>
-      await operations.collectEverywhere.perform("plan", signal, onRead),
+    handle: async ({ signal }, { operations }, onProgress) =>
+      await operations.collectEverywhere.perform("plan", signal, onProgress),
   }),
   longApiRoute(GC_API.run, {
     access: "manage",
     summary: "Run retention and a collection cycle on every node",
-    handle: async ({ signal }, { operations }, onRead) => await operations.collectEverywhere.run(signal, onRead),
+    handle: async ({ signal }, { operations }, onProgress) =>
+      await operations.collectEverywhere.run(signal, onProgress),
   }),
   apiRoute(GC_API.why, {
     access: "manage",

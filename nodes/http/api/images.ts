@@ -24,7 +24,7 @@ export const IMAGE_ROUTES: readonly Route[] = [
     handle: async (call, { operations }) => {
       const { entries, hasMore } = await operations.search.repositories(
         call.query.text ?? "",
-        pageOf(call),
+        parsePageRequest(call),
         call.caller,
       );
       return { repositories: [...entries], ...defined({ next: hasMore ? entries.at(-1)?.name : undefined }) };
@@ -49,7 +49,7 @@ export const IMAGE_ROUTES: readonly Route[] = [
     summary: "Images without a tag, newest first, described like tags",
     handle: async (call, { operations, scans }) => {
       const repo = parseRepositoryName(pathParam(call, "name"));
-      const page = pageOf(call);
+      const page = parsePageRequest(call);
       const { entries, next } = await scans.run(repo, async () => await operations.listUntaggedImages(repo, page));
       const rows = entries.map(
         async (digest) => await loadRow(operations, { repo, reference: { kind: "digest", digest } }, call.signal),
@@ -76,7 +76,7 @@ async function findTags(
   repo: RepositoryName,
 ): Promise<SortedPage> {
   const { text = "", sort } = call.query;
-  const page = pageOf(call);
+  const page = parsePageRequest(call);
   if (sort !== undefined) {
     const tags = await scans.run(repo, async () => await sortedTags.all(repo));
     return await sortedTags.page(tags, { repo, order: sort, text, ...page });
@@ -128,7 +128,7 @@ function permissionsJson({ caller }: Pick<Call, "caller">, { policy }: Operation
   return { mayPush: !isCache && caller.may("push", repo), mayDelete: caller.may("delete", repo) };
 }
 
-function pageOf({ target }: Call): PageRequest {
+function parsePageRequest({ target }: Call): PageRequest {
   const { after, limit } = parsePage(target.query, PAGE_ENTRIES);
   return { after, limit: Math.min(limit, PAGE_ENTRIES) };
 }

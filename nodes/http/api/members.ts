@@ -34,7 +34,7 @@ export const MEMBER_ROUTES: readonly Route[] = [
   {
     ...CHANGE_ROUTE,
     handle: async (call, deps) => {
-      if (!needsOtherMember(call, deps)) return await CHANGE_ROUTE.handle(call, deps);
+      if (!mustForward(call, deps)) return await CHANGE_ROUTE.handle(call, deps);
       const [other] = deps.operations.locateMember.reachable();
       const reply = other === undefined ? undefined : await forwardCommand(call, other, deps);
       // The caller is authorized already, so a 403 means that this node was evicted and may not know it yet.
@@ -51,7 +51,7 @@ export const MEMBER_ROUTES: readonly Route[] = [
 ];
 
 /** Whether a load balancer sent this node a request to evict or admit itself, which another member must decide. */
-function needsOtherMember(call: Call, deps: HandlerDeps): boolean {
+function mustForward(call: Call, deps: HandlerDeps): boolean {
   const { node, action } = isJsonObject(call.json) ? call.json : {};
   if (node !== deps.self.node || (action !== "evict" && action !== "admit")) return false;
   const isRejoining = action === "admit" && deps.operations.changeMember.find(deps.self.node).status === "left";

@@ -52,14 +52,14 @@ export const POLICY_ROUTES: readonly Route[] = [
   longApiRoute(POLICIES_API.plan, {
     access: "manage",
     summary: "What a policy would copy, remove and block; changes nothing",
-    handle: async ({ json, signal }, { operations }, onRead) => {
+    handle: async ({ json, signal }, { operations }, onProgress) => {
       const policy = await operations.applyPolicy.applicableOrCurrent(json.text);
-      const { images, regions, unreachable } = await operations.copies.plan(policy, signal, onRead);
-      const retention = await operations.retention.plan(policy, signal, onRead);
+      const { images, regions, unreachable } = await operations.copies.plan(policy, signal, onProgress);
+      const retention = await operations.retention.plan(policy, signal, onProgress);
       const quotas = await operations.quotas.usage(policy, signal);
-      const security = await operations.planGate(policy, signal, onRead);
-      const exports = await operations.planExports.run(policy, signal, onRead);
-      const { coverage, warnings } = await operations.countRuleCoverage(policy, signal, { onRead });
+      const security = await operations.planGate(policy, signal, onProgress);
+      const exports = await operations.planExports.run(policy, signal, onProgress);
+      const { coverage, warnings } = await operations.countRuleCoverage(policy, signal, { onRead: onProgress });
       const follow = await operations.planFollow(policy, signal);
       const refused = await operations.refusedPulls.warningsOf(operations.policy.current(), policy);
       const removedProtections = operations.applyPolicy.removedBy(policy);
@@ -81,10 +81,10 @@ export const POLICY_ROUTES: readonly Route[] = [
   longApiRoute(POLICIES_API.planRetention, {
     access: "manage",
     summary: "The tags and manifests that retention would delete now",
-    handle: async ({ json, signal }, { operations: { retention, applyPolicy } }, onRead) => {
+    handle: async ({ json, signal }, { operations: { retention, applyPolicy } }, onProgress) => {
       const policy = await applyPolicy.draftOrCurrent(json.text);
       const warnings = applyPolicy.warningsOf(policy).filter(({ section }) => section === "retention");
-      return { ...(await retention.plan(policy, signal, onRead)), ...warningsJson(warnings) };
+      return { ...(await retention.plan(policy, signal, onProgress)), ...warningsJson(warnings) };
     },
   }),
   apiRoute(POLICIES_API.test, {
@@ -128,11 +128,11 @@ export const POLICY_ROUTES: readonly Route[] = [
 ];
 
 async function apply(
-  { applyPolicy, countRuleCoverage, refusedPulls, policy: inForce }: Operations,
+  { applyPolicy, countRuleCoverage, refusedPulls, policy: activePolicy }: Operations,
   request: ApplyPolicyRequest,
   signal: AbortSignal,
 ): Promise<PolicyAppliedJson> {
-  const before = inForce.current();
+  const before = activePolicy.current();
   const { version, isChanged, removed, policy } = await applyPolicy.run(request);
   const pending = [...(await applyPolicy.awaitMembers(signal))];
   const { coverage, warnings } = await countRuleCoverage(policy, signal, { tagsMsMax: APPLY_TAG_SCAN_MS_MAX });

@@ -40,8 +40,8 @@ export const VERIFY_ROUTES: readonly Route[] = [
     summary: "Hashes the next blobs of one member",
     handle: async ({ json, signal }, { operations }) => {
       const request = { after: json.after === undefined ? undefined : parseDigest(json.after), isDeep: true };
-      const { next, ...sums } = await operations.copies.checkStores.page(json.node, request, signal);
-      return { ...sums, ...defined({ next }) };
+      const { next, ...totals } = await operations.copies.checkStores.page(json.node, request, signal);
+      return { ...totals, ...defined({ next }) };
     },
   }),
 ];

@@ -20,7 +20,7 @@ import { ANONYMOUS_LOGIN, type Login, Principal, type PrincipalDeps } from "./pr
 import { verifySession } from "./session-password.ts";
 import { UnauthorizedError } from "./unauthorized-error.ts";
 
-/** An SSO login that has not replicated here by then may be lost with its node. A 401 lets the user log in again. */
+/** How long after an SSO login to wait for it to replicate here. It may then be lost, so a 401 prompts a new login. */
 const LOGIN_REPLICATION_MS_MAX = 5 * 60_000;
 
 export type AuthenticatorDeps = PrincipalDeps &
@@ -39,7 +39,7 @@ export class Authenticator {
   readonly #byConnection = new WeakMap<Socket, { header: string; address: string | undefined; principal: Principal }>();
   /** Both maps are keyed by a hash of client and credentials. */
   readonly #verified = new LRUCache<string, Principal>({ max: 10_000 });
-  readonly #verifying = new Map<string, Promise<Login | Refused>>();
+  readonly #verifying = new Map<string, Promise<Login | AuthFailure>>();
   #oidc: Promise<OidcVerifier> | undefined;
 
   constructor(deps: AuthenticatorDeps) {
@@ -80,7 +80,7 @@ export class Authenticator {
     if (name === "" && password === "") return new Principal(this.#deps, ANONYMOUS_LOGIN);
     const key = hashSecret(JSON.stringify([client, name, password]));
     if (this.#throttle.isSuspect(client, name)) this.#verified.delete(key);
-    const verified = await this.#verifyOnce(key, async () => await this.#checkPassword(name, password, client));
+    const verified = await this.#verifyCached(key, async () => await this.#checkPassword(name, password, client));
     if (verified instanceof Principal) return verified;
 
     // Unknown names are not logged: they may be passwords typed into the wrong field.
@@ -97,7 +97,7 @@ export class Authenticator {
 
   async #checkToken(token: string): Promise<Principal> {
     await this.#deps.accounts.awaitReady();
-    const principal = await this.#verifyOnce(
+    const principal = await this.#verifyCached(
       hashSecret(`bearer ${token}`),
       async () => await verifyToken(token, this.tokenContext()),
     );
@@ -107,7 +107,7 @@ export class Authenticator {
     throw new UnauthorizedError("the token is invalid, expired or revoked", "invalid_token");
   }
 
-  async #verifyOnce(key: string, verify: () => Promise<Login | Refused>): Promise<Principal | Refused> {
+  async #verifyCached(key: string, verify: () => Promise<Login | AuthFailure>): Promise<Principal | AuthFailure> {
     const cached = this.#verified.get(key);
     if (cached?.isValid() === true) return cached;
     const login = await singleFlight(this.#verifying, key, verify);
@@ -122,11 +122,11 @@ export class Authenticator {
   }
 
   /** Sessions, robot tokens and OIDC tokens cannot be guessed, so valid ones bypass the login throttle. */
-  async #checkPassword(name: string, password: string, client: string): Promise<Login | Refused> {
+  async #checkPassword(name: string, password: string, client: string): Promise<Login | AuthFailure> {
     const session = await verifySession(password, this.tokenContext());
     if (session !== undefined) return session;
     const { byName, credentials } = this.#deps.accounts.directory.current;
-    let refusal: Refused;
+    let refusal: AuthFailure;
     if (isJwt(password)) {
       this.#oidc ??= import("./oidc.ts").then((module) => new module.OidcVerifier(this.#deps.httpGet));
       const result = await (await this.#oidc).verify(password, credentials, this.#deps.clock.wallMs());
@@ -150,8 +150,8 @@ export class Authenticator {
   }
 }
 
-/** Only the refusal of an OIDC token has a reason. */
-type Refused = OidcRefusal | undefined;
+/** A failed verification: `undefined`, except for OIDC tokens, which report a reason. */
+type AuthFailure = OidcRefusal | undefined;
 
 type NameAndPassword = { readonly name: string; readonly password: string };
 

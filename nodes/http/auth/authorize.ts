@@ -5,7 +5,7 @@ import type { Principal } from "./principal.ts";
 import { UnauthorizedError } from "./unauthorized-error.ts";
 
 /**
- * The one authorization step. It looks only at names, never at content, so a refusal does not show what exists.
+ * The single authorization check. It never reads content, so a denial does not reveal whether a repository exists.
  * @throws {RegistryError} `UNAUTHORIZED` if other credentials or another token would help, else `DENIED`.
  */
 export function authorize(caller: Principal, access: AccessKind, repo: string | undefined): void {

@@ -26,7 +26,7 @@ export class LoginThrottle {
     this.#timers = timers;
   }
 
-  /** Whether the client may be guessing. A cache of good passwords would then let it guess at full speed. */
+  /** Whether attempts have failed or are pending. If so, skip the password cache, which allows unthrottled guesses. */
   isSuspect(client: string, name: string): boolean {
     const attempts = this.#attempts.get(keyOf(client, name));
     return attempts !== undefined && attempts.failures + attempts.queue.pending > 0;

@@ -1,6 +1,6 @@
 /**
- * Why an OIDC token is refused. The reason is for the log only, because it names the rules. Anybody can send a token, so
- * a reason quotes at most one of its values, shortened.
+ * Reasons for rejecting an OIDC token. They are logged but never returned, because they reveal the configured rules.
+ * Tokens are untrusted input, so a reason quotes at most one value, truncated.
  */
 
 import { decodeProtectedHeader, errors, type JWTPayload } from "jose";
@@ -13,7 +13,7 @@ import { quoted } from "../../../shared/yaml/problem.ts";
 export type OidcRefusal = { readonly reason: string; readonly distance: number };
 
 /** Values of `distance`. A valid signature is closest: it identifies the intended issuer. */
-const SIGNED = 0;
+const VALID_SIGNATURE = 0;
 const WRONG_SIGNATURE = 1;
 const UNKNOWN_KEY = 2;
 
@@ -47,14 +47,14 @@ function claimMismatches(patterns: JsonObject, claims: JsonObject, path: string)
 
 export function expiryRefusal(exp: unknown): OidcRefusal {
   const reason = exp === undefined ? "the token has no expiry" : `the token expired at ${formatTime(exp)}`;
-  return { reason, distance: SIGNED };
+  return { reason, distance: VALID_SIGNATURE };
 }
 
 /** jose's own messages are not used, because they may quote a header at any length. */
 export function refusalOf(cause: errors.JOSEError, token: string): OidcRefusal {
   if (cause instanceof errors.JWTExpired) return expiryRefusal(cause.payload.exp);
   if (cause instanceof errors.JWTClaimValidationFailed && cause.claim === "nbf") {
-    return { reason: `the token is not valid before ${formatTime(cause.payload.nbf)}`, distance: SIGNED };
+    return { reason: `the token is not valid before ${formatTime(cause.payload.nbf)}`, distance: VALID_SIGNATURE };
   }
   if (cause instanceof errors.JWSSignatureVerificationFailed) {
     return { reason: "the signature is wrong", distance: WRONG_SIGNATURE };

@@ -1,4 +1,4 @@
-/** Verifies OIDC tokens of CI systems. Only configured issuers are contacted, whatever a token names. */
+/** Verifies OIDC tokens of CI systems. Only configured issuers are contacted, regardless of a token's `iss`. */
 
 import {
   createLocalJWKSet,
@@ -50,19 +50,19 @@ export class OidcVerifier {
     const claims = claimsOf(token);
     if (claims === undefined) return MALFORMED;
     let closest = unknownIssuer(claims);
-    let undecidedName: string | undefined;
+    let pinnedAccount: string | undefined;
     let failure: RegistryError | undefined;
     for (const { name, id, oidc } of credentials) {
-      if (oidc === undefined || oidc.issuer !== claims.iss || name !== (undecidedName ?? name)) continue;
+      if (oidc === undefined || oidc.issuer !== claims.iss || name !== (pinnedAccount ?? name)) continue;
       const mismatch = mismatchOf(oidc, claims);
-      if (mismatch === undefined && oidc.keys?.length === 0) undecidedName = name;
+      if (mismatch === undefined && oidc.keys?.length === 0) pinnedAccount = name;
       try {
         const result = mismatch ?? (await this.#verifiedExpiryMs(token, oidc, nowMs));
         if (typeof result === "number") return { name, credentialId: id, expiresMs: result };
         if (result.distance < closest.distance) closest = { ...result, reason: `${result.reason} (rule ${name})` };
       } catch (cause) {
         if (!(cause instanceof RegistryError)) throw cause;
-        undecidedName = name;
+        pinnedAccount = name;
         failure ??= cause;
       }
     }
@@ -75,7 +75,7 @@ export class OidcVerifier {
     { issuer, audience, keys }: OidcRule,
     nowMs: number,
   ): Promise<number | OidcRefusal> {
-    const keySet = keys === undefined ? this.#keysOf(issuer) : createLocalJWKSet({ keys: [...keys] });
+    const keySet = keys === undefined ? this.#keyResolver(issuer) : createLocalJWKSet({ keys: [...keys] });
     const expected = { issuer, audience, currentDate: new Date(nowMs), clockTolerance: CLOCK_TOLERANCE_SECONDS };
     try {
       const { exp } = (await jwtVerify(token, keySet, expected)).payload;
@@ -86,7 +86,7 @@ export class OidcVerifier {
     }
   }
 
-  #keysOf(issuer: string): JWTVerifyGetKey {
+  #keyResolver(issuer: string): JWTVerifyGetKey {
     return async (header, token) => {
       try {
         return await (await this.#keySet(issuer))(header, token);
@@ -110,7 +110,7 @@ export class OidcVerifier {
   }
 }
 
-/** Returns the shortest session of the rules that match a verified token. Ignores keys, which may be stale. */
+/** Returns the shortest session lifetime of the rules matching a verified token. Skips keys: they may be stale. */
 export function shortestSessionMs(token: string, credentials: readonly Credential[]): number {
   const claims = decodeJwt(token);
   return Math.min(

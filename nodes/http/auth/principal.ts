@@ -6,7 +6,7 @@ import type { Clock } from "../../ports/clock.ts";
 import { isInScope, type Scope } from "./scope.ts";
 import { UnauthorizedError } from "./unauthorized-error.ts";
 
-/** Credentials that were verified once. */
+/** The result of a successful authentication. `Principal.isValid` checks it for expiry and revocation. */
 export type Login = {
   readonly name: string;
   readonly credentialId: string;
@@ -41,7 +41,7 @@ export class Principal implements Caller {
   isValid(): boolean {
     const { accounts, clock } = this.#deps;
     if (this.login === undefined) return accounts.phase === "off";
-    // The node has discarded the accounts against which this login was verified.
+    // `pending`: the node has discarded the accounts that verified this login, and has no new ones yet.
     if (accounts.phase === "pending") return false;
     const { name, credentialId, expiresMs, keyId } = this.login;
     const { byName, keys } = accounts.directory.current;
@@ -84,7 +84,7 @@ export class Principal implements Caller {
     return phase === "off" || (this.isValid() && directory.current.rights.isClusterAdmin(this.name));
   }
 
-  /** Whether the account has `admin` on some glob, whatever the token is limited to. */
+  /** Whether the account has `admin` on any repository glob, ignoring token scopes. */
   administersAny(): boolean {
     const { phase, directory } = this.#deps.accounts;
     return phase === "off" || (this.isValid() && directory.current.rights.administeredBy(this.name).length > 0);

@@ -8,13 +8,13 @@ export async function abortOnNodeLoss<Result>(
   { operations }: HandlerDeps,
   forward: (call: Call) => Promise<Result>,
 ): Promise<Result> {
-  const [loss, watch] = [new AbortController(), new AbortController()];
+  const [nodeLost, watch] = [new AbortController(), new AbortController()];
   operations.locateUpload.awaitUnreachable(node, watch.signal).then(
-    () => loss.abort(),
+    () => nodeLost.abort(),
     () => undefined,
   );
   try {
-    return await forward({ ...call, signal: AbortSignal.any([call.signal, loss.signal]) });
+    return await forward({ ...call, signal: AbortSignal.any([call.signal, nodeLost.signal]) });
   } finally {
     watch.abort();
   }

@@ -30,7 +30,7 @@ const REPLY_HEADERS: readonly string[] = [
   "X-Accel-Buffering",
 ];
 const ERROR_BODY_BYTES_MAX = 256 * 1024;
-/** Garbage collection may send nothing for a long time. A client disconnect or a lost node aborts earlier. */
+/** Long, because a GC run may send no output for a long time. A client disconnect or node failure aborts earlier. */
 const IDLE_TIMEOUT_MS = 60 * 60_000;
 
 /**
@@ -68,7 +68,7 @@ export async function forwardCommand(call: Call, target: Destination, deps: Hand
   const body = call.json === undefined ? null : Readable.from([Buffer.from(JSON.stringify(call.json))]);
   const throwBadGateway = (cause: unknown): never => {
     call.signal.throwIfAborted();
-    // Not 421, which invites another attempt: the node may have acted.
+    // 502 rather than 421, which clients retry: the target may already have executed the command.
     const message = `${self.node} has passed the request on to ${node}, and got no answer`;
     const hint = `see meridian status, or give ${node}'s own address`;
     throw new RegistryError("UNAVAILABLE", { hint }, { status: 502, message, cause });
@@ -88,8 +88,8 @@ export async function forwardCommand(call: Call, target: Destination, deps: Hand
   }
   const [status, headers] = [response.statusCode, pickHeaders(response, REPLY_HEADERS)];
   if (status < 400) return { status, headers, body: bodyOf(response, call) };
-  const refusal = await readBody(response, ERROR_BODY_BYTES_MAX).catch(throwBadGateway);
-  return withOwnRealm(bytesReply(status, headers, refusal), call, deps);
+  const errorBody = await readBody(response, ERROR_BODY_BYTES_MAX).catch(throwBadGateway);
+  return withOwnRealm(bytesReply(status, headers, errorBody), call, deps);
 }
 
 export function misdirectedError(message: string, hint: string): HttpError {

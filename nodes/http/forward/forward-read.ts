@@ -1,6 +1,6 @@
 /**
- * Reads that name a version that the client has seen (`Meridian-Min-Version`), or limit the age of the answer
- * (`Meridian-Max-Staleness-Ms`). This node waits a moment until it can answer. If it can't, it forwards the read to the
+ * Handles reads that require a minimum version (`Meridian-Min-Version`) or bounded staleness
+ * (`Meridian-Max-Staleness-Ms`). This node waits briefly for replication. If still behind, it forwards the read to the
  * node that wrote that version, then to the nearest ones; they don't forward it again. If none can answer, the client
  * gets 503, never an older state.
  *
@@ -39,12 +39,12 @@ const REPLY_HEADERS: readonly string[] = [
 ];
 const SERVICE_UNAVAILABLE = 503;
 
-/** Waits until this node can serve the read, and returns `undefined`; on a timeout, another node's response. */
+/** Returns `undefined` once this node is fresh enough to serve the read, or another node's response on a timeout. */
 export async function forwardIfBehind(
   call: Call,
   { path }: Pick<Route, "path">,
   { deps, telemetry }: { readonly deps: HandlerDeps; readonly telemetry: Pick<Telemetry, "count"> },
-  budget: MemoryBudget,
+  memory: MemoryBudget,
 ): Promise<Reply | undefined> {
   const isRead = call.method === "GET" || call.method === "HEAD";
   if (!isRead) return undefined;
@@ -54,7 +54,7 @@ export async function forwardIfBehind(
   } catch (cause) {
     const isBehind = cause instanceof RegistryError && cause.code === "UNAVAILABLE";
     if (!isBehind || call.source.forwardedBy !== undefined || path.includes("/blobs/")) throw cause;
-    const reply = await forwardToFirstAvailable(call, deps, budget);
+    const reply = await forwardToFirstAvailable(call, deps, memory);
     telemetry.count("meridian_reads_forwarded_total", { result: reply === undefined ? "unavailable" : "answered" });
     if (reply === undefined) throw cause;
     return withOwnRealm(reply, call, deps);
@@ -68,10 +68,7 @@ async function awaitLocalFreshness(call: Call, path: string, { operations }: Han
   if (token !== undefined) await operations.awaitVersion({ token, ...readTargetOf(call, path) }, call.signal);
 }
 
-/**
- * Returns the tag or list that is read, because only these can be out of date: a digest has one content, and content
- * that is not here yet is refused anyway.
- */
+/** Returns the tag or list being read. Only these can be stale: a read by digest is either correct or fails. */
 function readTargetOf({ params }: Call, path: string): ReadTarget {
   const [repo, reference] = [params.get("name"), params.get("reference")];
   if (repo === undefined || !isRepositoryName(repo) || path.includes("/blobs/")) return { tag: undefined };
@@ -82,11 +79,11 @@ function readTargetOf({ params }: Call, path: string): ReadTarget {
 async function forwardToFirstAvailable(
   call: Call,
   { operations, forwarder }: HandlerDeps,
-  budget: MemoryBudget,
+  memory: MemoryBudget,
 ): Promise<Reply | undefined> {
   for (const destination of operations.findNodesAhead(headerOf(call, MIN_VERSION))) {
     // Try the next node if this one is unreachable or also behind.
-    const reply = await forwardTo(destination, call, forwarder, budget).catch((cause: unknown) => {
+    const reply = await forwardTo(destination, call, forwarder, memory).catch((cause: unknown) => {
       if (cause instanceof InvariantError) throw cause;
       return undefined;
     });
@@ -100,7 +97,7 @@ async function forwardTo(
   destination: ForwardTarget,
   call: Call,
   forwarder: Forwarder,
-  budget: MemoryBudget,
+  memory: MemoryBudget,
 ): Promise<Reply> {
   const remote = await forwarder.send(call, destination, { headerNames: REQUEST_HEADERS, idleMs: READ_FORWARD_MS_MAX });
   const headers = { ...pickHeaders(remote, REPLY_HEADERS), "Meridian-Source": `peer:${destination.region}` };
@@ -109,5 +106,5 @@ async function forwardTo(
     const length = Number(remote.headers["content-length"] ?? 0);
     return { status: remote.statusCode, headers, body: { kind: "described", length } };
   }
-  return bytesReply(remote.statusCode, headers, await readBody(remote, FORWARDED_READ_BYTES_MAX, budget));
+  return bytesReply(remote.statusCode, headers, await readBody(remote, FORWARDED_READ_BYTES_MAX, memory));
 }

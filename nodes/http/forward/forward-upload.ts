@@ -26,13 +26,13 @@ const REPLY_BYTES_MAX = 64 * 1024;
 const IDLE_TIMEOUT_MS = 2 * BODY_IDLE_MS_MAX;
 
 /** Forwards a request to the node with the upload session. @throws {RegistryError} `UNAVAILABLE` if unreachable. */
-export async function forwardUpload(call: Call, holder: Destination, deps: HandlerDeps): Promise<Reply> {
+export async function forwardUpload(call: Call, owner: Destination, deps: HandlerDeps): Promise<Reply> {
   const body = call.body.isUnread ? Readable.from(call.body.chunks(), { objectMode: false }) : null;
   const headerNames = REQUEST_HEADERS.filter((name) => body !== null || name !== "content-length");
   try {
-    return await abortOnNodeLoss(call, holder.node, deps, async (request) => {
-      // The holder may respond before it has read the full body. That response is used, and the rest is not sent.
-      const response = await deps.forwarder.send(request, holder, { headerNames, idleMs: IDLE_TIMEOUT_MS, body });
+    return await abortOnNodeLoss(call, owner.node, deps, async (request) => {
+      // The owner may respond before it has read the full body. That response is used, and the rest is not sent.
+      const response = await deps.forwarder.send(request, owner, { headerNames, idleMs: IDLE_TIMEOUT_MS, body });
       const bytes = await readBody(response, REPLY_BYTES_MAX);
       return withOwnRealm(bytesReply(response.statusCode, pickHeaders(response, REPLY_HEADERS), bytes), call, deps);
     });
@@ -41,7 +41,7 @@ export async function forwardUpload(call: Call, holder: Destination, deps: Handl
     if (cause instanceof RegistryError || cause instanceof InvariantError) throw cause;
     throw new RegistryError(
       "UNAVAILABLE",
-      { holders: [{ node: holder.node }] },
+      { holders: [{ node: owner.node }] },
       { retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS, cause },
     );
   }

@@ -12,7 +12,7 @@ export function pickHeaders({ headers }: Dispatcher.ResponseData, names: readonl
   );
 }
 
-/** Reads the whole body. Rejects when it is longer than `bytesMax`, or is evicted from `budget`. */
+/** Buffers the body. Rejects if it exceeds `bytesMax`, or if `budget`, the shared memory limit, evicts it. */
 export async function readBody(
   { body }: Dispatcher.ResponseData,
   bytesMax: number,

@@ -8,7 +8,7 @@ import type { Clock } from "../../ports/clock.ts";
 
 /** After this long, an event-loop iteration defers the parsing of further bodies to the next. */
 export const ITERATION_MS_MAX = 50;
-/** The limit on HTTP body chunks of a few bytes per iteration, for all clients. Line-by-line senders stay below it. */
+/** Maximum tiny (few-byte) HTTP body chunks per iteration, across all clients. Line-by-line senders stay below it. */
 export const ITERATION_CHUNKS_MAX = 65_536;
 
 type Iteration = { readonly beganMs: number; tinyChunks: number };

@@ -12,7 +12,7 @@ type Allocation = { bytes: number; readonly holders: Set<Evict> };
 
 export class MemoryBudget {
   readonly #bytesMax: number;
-  /** In LRU order: an entry moves to the end when it grows or gains a holder. */
+  /** In LRU order: an entry moves to the end when it grows or another request shares it. */
   readonly #allocations = new Map<object, Allocation>();
   #bytes = 0;
 
@@ -26,21 +26,21 @@ export class MemoryBudget {
    */
   hold(memory: object, bytes: number, evict: Evict): void {
     if (bytes <= BUFFERED_SMALL_BYTES) return;
-    const held = this.#allocations.get(memory) ?? { bytes: 0, holders: new Set() };
+    const allocation = this.#allocations.get(memory) ?? { bytes: 0, holders: new Set() };
     this.#allocations.delete(memory);
-    this.#allocations.set(memory, held);
-    held.holders.add(evict);
-    this.#bytes += bytes - held.bytes;
-    held.bytes = bytes;
+    this.#allocations.set(memory, allocation);
+    allocation.holders.add(evict);
+    this.#bytes += bytes - allocation.bytes;
+    allocation.bytes = bytes;
     this.#evictOverBudget();
   }
 
   /** Does nothing for a request that was evicted. */
   release(memory: object, evict: Evict): void {
-    const held = this.#allocations.get(memory);
-    if (held?.holders.delete(evict) !== true || held.holders.size > 0) return;
+    const allocation = this.#allocations.get(memory);
+    if (allocation?.holders.delete(evict) !== true || allocation.holders.size > 0) return;
     this.#allocations.delete(memory);
-    this.#bytes -= held.bytes;
+    this.#bytes -= allocation.bytes;
   }
 
   #evictOverBudget(): void {

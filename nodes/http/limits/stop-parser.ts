@@ -6,7 +6,7 @@ import { isJsonObject } from "../../../shared/encoding/json.ts";
 const PARSER_ERROR = -1;
 
 /**
- * Closes a connection in the middle of a flood. Node's parser would go on to the end of what it has read, which may be
+ * Closes a flooding connection. Node's parser would otherwise process all the input it has buffered, which may be
  * 2,400 requests or 10,000 chunks: two thousand such connections blocked the node for half a minute. There is no public
  * way to stop it, so its callbacks are removed.
  */

@@ -58,7 +58,7 @@ export async function getBlob(call: Call, deps: HandlerDeps): Promise<Reply> {
   });
 }
 
-/** Answers only requests for the whole blob; a range takes the slow path. */
+/** The in-memory fast path for GETs of a whole blob. Returns `undefined` to fall back to `getBlob`. */
 export function cachedBlob(read: CacheableRead, { operations }: HandlerDeps): Reply | undefined {
   const repo = parseRepositoryName(pathParam(read, "name"));
   const digest = parseDigest(pathParam(read, "digest"));
@@ -164,7 +164,7 @@ function replyWith(blob: PulledBlob, requested: RequestedRange, digest: Digest, 
       });
     case "partial": {
       const [span, ...others] = requested.spans;
-      // Each range would cost a transfer of the whole blob. A server may ignore `Range`: RFC 9110, section 14.2.
+      // Without a local copy, each range would transfer the whole blob, so ignore `Range` (RFC 9110, section 14.2).
       if (others.length > 0 && blob.isStreamed === true) return fullReply(blob, headers);
       if (span === undefined || others.length > 0) return multipartReply(blob, requested.spans, headers);
       const contentRange = { "Content-Range": formatContentRange(span, blob.size) };

@@ -55,8 +55,8 @@ export async function getCatalog(call: Call, { operations }: HandlerDeps): Promi
 }
 
 /**
- * Several `artifactType` parameters select any of these types, as containerd expects. Without `n` only the size in
- * bytes ends a page, because containerd and go-containerregistry read only the first one.
+ * Multiple `artifactType` parameters are ORed, as containerd expects. Without `n`, a page is limited only by its size
+ * in bytes, because containerd and go-containerregistry read only the first page.
  */
 async function listReferrers(repo: RepositoryName, call: Call, { operations }: HandlerDeps): Promise<Listing> {
   const subject = parseDigest(pathParam(call, "digest"));

@@ -57,7 +57,7 @@ async function readManifest(call: Call, { operations }: HandlerDeps, mode: "run"
       isFollowing: isFollowing(call),
       isInspecting: isInspecting(call),
       isHead,
-      askUpstream: askUpstream(call),
+      askUpstream: revalidationMode(call),
     };
     const pulled = await pullManifest[mode](repo, reference, puller);
     const pusher = mode === "head" ? pusherOf(call, { repo, reference, digest: pulled.digest }, policy) : undefined;
@@ -79,7 +79,7 @@ function isLookup({ method, headers }: Call): boolean {
   return method === "HEAD" || headers["user-agent"]?.startsWith("skopeo/") === true;
 }
 
-function askUpstream(read: Pick<Call, "headers">): "never" | "now" | undefined {
+function revalidationMode(read: Pick<Call, "headers">): "never" | "now" | undefined {
   if (read.headers["cache-control"]?.toLowerCase().includes("no-cache") === true) return "now";
   return isManagementLookup(read) ? "never" : undefined;
 }
@@ -103,7 +103,7 @@ export function cachedManifest(
     isFollowing: isFollowing(read),
     isInspecting: isInspecting(read),
     isHead: head !== undefined,
-    askUpstream: askUpstream(read),
+    askUpstream: revalidationMode(read),
   });
   return pulled && replyWith(pulled, read, operations.clusterView);
 }
@@ -152,8 +152,7 @@ export async function putManifest(call: Call, { operations, largePushes }: Handl
   return emptyReply(201, {
     Location: manifestLocation(repo, digest),
     "Docker-Content-Digest": digest,
-    // Without `OCI-Subject` a client maintains a list of referrers itself. It has to when this registry can't list
-    // them, because it does not support the subject's digest.
+    // Omitted for an unsupported digest algorithm, so that the client maintains the referrers list itself.
     ...(subject !== undefined && isDigest(subject) ? { "OCI-Subject": subject } : {}),
     ...(tags.length === 0 ? {} : { "OCI-Tag": tags.join(", ") }),
     ...(warning.length === 0 ? {} : { Warning: warning.join(", ") }),

@@ -6,8 +6,8 @@
  *   is being pushed, and a wildcard. The HEAD that resolves a pull lists four types.
  * - go-containerregistry (crane, ko, kaniko) pulls by GET. Its HEAD before a push is the same request as that of
  *   `crane digest` and of the check of `--no-clobber`, except that those two ask for a token for `pull` alone.
- * - oras asks by digest whether a manifest exists, and by any reference to describe one. It always sends a tag.
- * - Docker's classic store, skopeo and podman send every manifest.
+ * - oras checks existence by digest, and fetches descriptors by tag or digest. It never skips the PUT of a tag.
+ * - Docker's classic store, skopeo and podman always PUT the manifest.
  *
  * A push-scoped token alone does not prove a push: scripts request every action and then look up tags, or pass the
  * token to crane or cosign, and our challenges make some readers request it to get past the security gate.
@@ -37,7 +37,7 @@ const CONTAINERD_AGENT = /containerd|buildkit|buildx|nerdctl|^docker\//;
 /** `digest` is that of the manifest that the HEAD has found, or `undefined` before it is looked up. */
 type HeadTarget = { readonly repo: RepositoryName; readonly reference: Reference; readonly digest: Digest | undefined };
 
-/** Returns how sure it is that a push follows (`comparing`: the client says so), or `undefined` for a reader. */
+/** Returns the confidence that a push follows (`comparing`: declared by `Meridian-Before-Push`), or `undefined`. */
 export function pusherOf(
   call: Pick<Call, "headers" | "caller">,
   target: HeadTarget,
@@ -53,8 +53,8 @@ function classifyRequest(
   { repo, reference, digest }: HeadTarget,
   policy: Pick<PolicyView, "current">,
 ): Pusher | undefined {
-  const compared = headers["meridian-before-push"];
-  if (compared !== undefined && (digest === undefined || compared === digest)) return "comparing";
+  const declaredDigest = headers["meridian-before-push"];
+  if (declaredDigest !== undefined && (digest === undefined || declaredDigest === digest)) return "comparing";
   const { accept = "", "user-agent": agent = "" } = headers;
   if (accept === RESOLVE_ACCEPT || isInspecting({ headers })) return undefined;
   const scopes = caller.login?.scopes;

@@ -20,7 +20,7 @@ import { replyToError } from "../response/reply-error.ts";
 import { blobLocation } from "./blobs.ts";
 import { withOllamaLocation } from "./ollama.ts";
 
-/** Opens a session, unless the blob can be mounted as the request asks, or the request carries all of it. */
+/** Handles a cross-repository mount or a monolithic upload; otherwise opens an upload session. */
 export async function postUpload(call: Call, deps: HandlerDeps): Promise<Reply> {
   const repo = parseRepositoryName(pathParam(call, "name"));
   const algorithm = call.target.query.first("digest-algorithm");
@@ -132,7 +132,7 @@ function rangeOf({ headers, body }: Call): UploadRange | undefined {
   );
 }
 
-/** Mounts the blob if possible, else the client uploads it: no push fails because of a mount that can't be done. */
+/** Tries a cross-repository mount. Returns `undefined` if it is not possible, so that the client uploads instead. */
 async function mount(repo: RepositoryName, { target, actor, caller, signal }: Call, { operations }: HandlerDeps) {
   const digest = target.query.first("mount") ?? "";
   const from = target.query.first("from");

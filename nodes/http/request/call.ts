@@ -37,12 +37,12 @@ export type Call = {
   /** The image that `Route.image` returned. Resolved once, so that the handler gets what was authorized. */
   readonly image?: NamedImage;
   readonly caller: Principal;
-  /** The caller's name, as history shows it. */
+  /** The caller's name, as recorded in tag history and the audit log. */
   readonly actor: string;
   /** Identifies the client, by its address, for rate and connection limits. */
   readonly client: string;
   readonly source: RequestSource;
-  /** Fixed for the request, so that a new policy cannot give a name another meaning after it was authorized. */
+  /** A snapshot, so that a policy change cannot remap a repository name after the request was authorized. */
   readonly upstreams: readonly UpstreamRule[];
   /** Aborts when the client disconnects or the shutdown grace period ends. */
   readonly signal: AbortSignal;
@@ -89,7 +89,7 @@ export type Route = {
   /** `<word>` stands for one segment, and `<name>` for a repository, which has one or more. */
   readonly path: string;
   readonly access: AccessKind;
-  /** The image to whose repository `access` applies, if the query or the body names it instead of the path. */
+  /** Returns the image whose repository `access` is checked against, if the query or body names it. */
   readonly image?: (call: Call) => string | undefined;
   readonly schema?: FastifySchema;
   /** The handler reads the body itself, and commits nothing before its end. Other handlers start after the body. */
@@ -99,7 +99,7 @@ export type Route = {
   /** Queues the handler behind other scans of the repository: a page may take mebibytes, so few are built at once. */
   readonly isScan?: boolean;
   readonly handle: (call: Call, deps: HandlerDeps) => Promise<Reply> | Reply;
-  /** Returns what `handle` would, if it is available synchronously; else `undefined`. */
+  /** The fast path: returns what `handle` would if it is available synchronously, else `undefined`. */
   readonly getCached?: (read: CacheableRead, deps: HandlerDeps) => Reply | undefined;
 };
 

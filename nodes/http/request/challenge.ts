@@ -42,7 +42,7 @@ export function challengeHeader(
     service: deps.self.cluster,
     scope: scope === undefined ? undefined : formatScope(scope),
     error: reason,
-    // docker fetches no other token, and shows this in place of the body.
+    // docker does not retry with a wider scope, and shows this description instead of the response body.
     error_description:
       right === undefined ? undefined : message.replaceAll(NOT_IN_DESCRIPTION, "").slice(0, DESCRIPTION_LENGTH_MAX),
   });
@@ -60,7 +60,7 @@ function realmOf(call: Pick<Call, "headers" | "source">, deps: HandlerDeps): str
   return `${call.source.isHttps ? "https" : "http"}://${hostOf(call, deps)}/token`;
 }
 
-/** Permissions needed to read a manifest that the security gate blocks. The token gets only those of its account. */
+/** Extra scopes for single-challenge clients to read manifests that the gate blocks. Subject to account permissions. */
 function preemptivePermissions({ request, route }: RefusedRequest): readonly Permission[] {
   const isManifestRead = route?.access === "pull" && route.path.endsWith("/manifests/<reference>");
   return isManifestRead && SINGLE_CHALLENGE_AGENTS.test(request.headers["user-agent"] ?? "") ? ["push", "delete"] : [];

@@ -1,7 +1,7 @@
 /**
  * Joins short body chunks. Node allocates a buffer for every chunk, at about 400 bytes of overhead, and applies
  * backpressure only by payload bytes. One-byte chunks would fill 25 MiB per connection, or cost an upload a write
- * buffer and a thread wake-up per byte. Each chunk still costs CPU time, so an excess is reported.
+ * buffer and a thread wake-up per byte. Each chunk still costs CPU time, so `onTinyChunk` reports floods.
  */
 import { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
@@ -21,16 +21,16 @@ export class CoalescingRequest extends IncomingMessage {
   #chunksLeft = TINY_CHUNKS_BURST;
   /** Joined bytes that are not yet in the stream's buffer. */
   #joined: ByteWriter | undefined;
-  #isWakeScheduled = false;
+  #isFlushScheduled = false;
 
   override push(chunk: Uint8Array | null): boolean {
-    if (chunk !== null) this.#count(chunk);
+    if (chunk !== null) this.#chargeBucket(chunk);
     const bytesMax = this.readableLength > 0 ? JOINED_BYTES_MAX : CHUNK_BYTES_MIN;
     if (chunk !== null && (this.#joined?.length ?? 0) + chunk.length < bytesMax) {
       this.#joined ??= new ByteWriter();
       this.#joined.append(chunk);
-      if (!this.#isWakeScheduled) setImmediate(() => this.#wake());
-      this.#isWakeScheduled = true;
+      if (!this.#isFlushScheduled) setImmediate(() => this.#flushIfIdle());
+      this.#isFlushScheduled = true;
       return true;
     }
     this.#flush();
@@ -43,15 +43,15 @@ export class CoalescingRequest extends IncomingMessage {
     return super.read(size);
   }
 
-  #count({ length }: Uint8Array): void {
+  #chargeBucket({ length }: Uint8Array): void {
     this.#chunksLeft = Math.min(TINY_CHUNKS_BURST, this.#chunksLeft + length / CHUNK_BYTES_MIN);
     if (this.#chunksLeft >= 1) this.#chunksLeft -= 1;
     else this.onTinyChunk?.(this.socket);
   }
 
   /** Flushes to an idle reader, since the client may be awaiting a response. A busy reader flushes in `read`. */
-  #wake(): void {
-    this.#isWakeScheduled = false;
+  #flushIfIdle(): void {
+    this.#isFlushScheduled = false;
     if (this.readableLength === 0) this.#flush();
   }
 

@@ -26,9 +26,9 @@ export function validatorOf({
 }: {
   readonly schema: TSchema;
   readonly httpPart?: string;
-}): (sent: unknown) => { value: unknown } | { error: Error } {
-  return (sent) => {
-    const value = httpPart === "body" ? sent : normalize(schema, sent);
+}): (input: unknown) => { value: unknown } | { error: Error } {
+  return (input) => {
+    const value = httpPart === "body" ? input : normalize(schema, input);
     const problem = firstProblem(schema, value);
     if (problem === undefined) return { value };
     const at = problem.path.join(".");

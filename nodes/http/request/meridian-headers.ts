@@ -13,10 +13,7 @@ export function versionHeader(token: CausalToken | undefined): Headers {
   return token === undefined ? {} : { "Meridian-Version": token };
 }
 
-/**
- * Returns the maximum staleness of a tag read, if known, and a warning when it is too high.
- * Source: RFC 7234, section 5.5.
- */
+/** Returns a tag read's staleness bound, if known, and a `Warning` (RFC 7234, section 5.5) if it is too high. */
 export function stalenessHeaders(stalenessMs: number): Headers {
   const age: Headers = Number.isFinite(stalenessMs) ? { "Meridian-Staleness-Ms": String(Math.ceil(stalenessMs)) } : {};
   if (stalenessMs <= STALENESS_WARNING_MS) return age;

@@ -1,4 +1,4 @@
-/** Images that a query or a body names: `NAME:TAG` or `NAME@DIGEST`; without either the tag is `latest`. */
+/** Parses image references in queries and bodies: `NAME:TAG` or `NAME@DIGEST`. The default tag is `latest`. */
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { ANY_HOST, ImageNameError, parseImageName, referenceOf } from "../../../shared/oci/image-name.ts";
 import { isRepositoryName, parseRepositoryName } from "../../../shared/oci/reference.ts";
@@ -10,7 +10,7 @@ import type { Call, HandlerDeps, NamedImage } from "./call.ts";
  * A leading registry host is ignored. But `a.b/app` and `localhost/app` are also names of repositories, so a first part
  * without a port belongs to the name if the registry has that repository, or an upstream with that prefix.
  *
- * Only a repository that the caller may pull counts, or the answer would show that it exists. The request's own `Host`
+ * Only repositories that the caller may pull are considered, to avoid leaking their existence. The request's `Host`
  * is always stripped, so that a repository named after it cannot shadow another.
  */
 export async function resolveImage(

@@ -7,7 +7,7 @@ import { CoalescingRequest } from "./coalescing-request.ts";
 
 const REQUEST = `PUT / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n${"1\r\nx\r\n".repeat(64)}0\r\n\r\n`;
 
-/** Parses two requests of one-byte chunks in memory. Returns whether `stop` ends that at the first excess chunk. */
+/** Feeds the parser two requests of one-byte chunks. Returns whether `stop` halts it at the first `onTinyChunk`. */
 export async function canStopParser(stop = destroyAndStopParser): Promise<boolean> {
   let [requests, tinyChunks] = [0, 0];
   const server = createServer({ IncomingMessage: CoalescingRequest }, (request) => {

@@ -51,7 +51,7 @@ export function expectPermitted({ method, path }: Route, restrictions: Operation
 }
 
 /**
- * Keeps the clients of an edge without accounts from taking it out of service. `undrain` stays, because an earlier
+ * Stops unauthenticated clients from taking an edge out of service. `undrain` is allowed, because an earlier
  * release may have drained it. @throws {HttpError} 405
  */
 export function expectMemberActionPermitted(action: MemberAction, restrictions: Operations["restrictions"]): void {
@@ -83,7 +83,7 @@ function readOnlyError(why: string): HttpError {
  */
 function readOnlyReason(method: string, path: string, restrictions: Operations["restrictions"]): string | undefined {
   const { isRescue, isReadOnly, hubUrl, hasAccounts } = restrictions;
-  const hasPrefix = (starts: readonly string[]): boolean => starts.some((start) => path.startsWith(start));
+  const hasPrefix = (prefixes: readonly string[]): boolean => prefixes.some((start) => path.startsWith(start));
   if (isRescue) return "it was started with --rescue";
   if (hasPrefix(MAINTENANCE_PREFIXES)) return undefined;
   const isLocalDelete = hasAccounts && method === "DELETE";

@@ -28,7 +28,7 @@ export class RegionChecks {
     return this.#failingSinceMs !== undefined && this.#clock.monotonicMs() - this.#lastMs <= INTERVAL_MS_MAX;
   }
 
-  /** Returns how much of `noticeMs`, a load balancer's time to detect a failing check, is left; 0 if none polls. */
+  /** Returns the rest of `noticeMs`, the time a load balancer needs to detect a failing check; 0 if none is polling. */
   noticeLeftMs(noticeMs: number): number {
     const passing = this.#recentPassing();
     if (passing === undefined || passing.lastMs - passing.firstMs < POLLED_MS_MIN) return 0;

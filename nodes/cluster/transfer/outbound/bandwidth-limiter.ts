@@ -36,7 +36,7 @@ export type BandwidthLimiterDeps = Pick<Ports, "clock" | "timers"> & {
 const DOWNLOADS = " downloads";
 type LimitKey = Region | typeof DOWNLOADS;
 
-/** What is left of this node's last slot, and the streams that wait for it. */
+/** The unspent bytes of this node's last slot, and the queue of streams waiting to spend them. */
 type Allowance = { readonly queue: Mutex; bytes: number };
 
 export class BandwidthLimiter {
@@ -55,7 +55,7 @@ export class BandwidthLimiter {
     return bytesPerSecond === undefined ? wanted : await this.#take(target, bytesPerSecond, wanted, signal);
   }
 
-  /** Passes on a download from an upstream, within the limit that all of them share. */
+  /** Throttles an upstream download. All of this node's downloads share one limit. */
   async *download(chunks: AsyncIterable<Uint8Array>, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const bytesPerSecond = parseRate(this.#deps.upstreamBandwidth ?? "");
     if (bytesPerSecond === undefined) {

@@ -1,4 +1,4 @@
-/** Paces the streams that this node sends to other regions: background copies yield to clients, and obey the limit. */
+/** Prioritizes cross-region streams: background copies yield to client reads, and obey the bandwidth limit. */
 import type { Region } from "../../../../shared/cluster/identity.ts";
 import { Mutex } from "../../../../shared/collections/mutex.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
@@ -20,7 +20,7 @@ export type PacerDeps = Pick<Ports, "clock" | "timers"> & {
 export class Pacer {
   readonly #deps: PacerDeps;
   readonly #clients = new Map<Region, { streams: number; lastSentMs: number; activeUntilMs: number }>();
-  readonly #copies = new Map<string | symbol, { streams: number; readonly pauses: Mutex }>();
+  readonly #backgroundCopies = new Map<string | symbol, { streams: number; readonly pauses: Mutex }>();
 
   constructor(deps: PacerDeps) {
     this.#deps = deps;
@@ -40,7 +40,7 @@ export class Pacer {
     }
   }
 
-  /** The pieces of one blob, named by `pieceOf`, share one trickle, or many of them would fill the link. */
+  /** Throttles a background stream. Ranges of one blob (`pieceOf`) share a trickle, or they would fill the link. */
   async *inBackground(
     chunks: AsyncIterable<Uint8Array>,
     target: Region,
@@ -49,7 +49,7 @@ export class Pacer {
   ): AsyncGenerator<Uint8Array> {
     const { limiter, timers } = this.#deps;
     const key = pieceOf === undefined ? Symbol("stream") : `${target} ${pieceOf}`;
-    const copy = this.#copies.getOrInsertComputed(key, () => ({ streams: 0, pauses: new Mutex() }));
+    const copy = this.#backgroundCopies.getOrInsertComputed(key, () => ({ streams: 0, pauses: new Mutex() }));
     const pause = async (): Promise<void> => {
       if (this.#isClientActive(target)) await timers.sleep(TRICKLE_PAUSE_MS, signal);
     };
@@ -67,7 +67,7 @@ export class Pacer {
       }
     } finally {
       copy.streams -= 1;
-      if (copy.streams === 0) this.#copies.delete(key);
+      if (copy.streams === 0) this.#backgroundCopies.delete(key);
     }
   }
 

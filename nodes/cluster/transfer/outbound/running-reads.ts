@@ -2,15 +2,15 @@
 export const NEXT_PIECE_MS = 2_000;
 
 type SetTimer = (delayMs: number, callback: () => void) => unknown;
-type Running = { readonly reads: Set<symbol>; readonly ended: PromiseWithResolvers<undefined> };
+type BlobReads = { readonly reads: Set<symbol>; readonly ended: PromiseWithResolvers<undefined> };
 
 /**
- * The blobs that are being read through one listener, so that a node that stops can let them finish. A download in pieces
- * takes many requests, and would break if the stop waited only for the running ones.
+ * Tracks in-flight blob reads on one listener, so that shutdown can drain them. A download split into ranges takes
+ * many requests, and would break if shutdown waited only for those in flight.
  */
 export class RunningReads {
   readonly #setTimer: SetTimer;
-  readonly #byDigest = new Map<string, Running>();
+  readonly #byDigest = new Map<string, BlobReads>();
 
   constructor(setTimer: SetTimer) {
     this.#setTimer = setTimer;
@@ -32,7 +32,7 @@ export class RunningReads {
     return isPiece ? () => void this.#setTimer(NEXT_PIECE_MS, end) : end;
   }
 
-  /** Resolves when the blobs that are being read now are no longer read. */
+  /** Resolves when all reads of the currently active blobs have finished. */
   async ended(): Promise<void> {
     await Promise.all(this.#byDigest.values().map(async ({ ended }) => await ended.promise));
   }

@@ -16,9 +16,9 @@ import type { FetchBlob } from "../fetch-blob.ts";
 import type { Residency } from "../residency.ts";
 import type { Pacer } from "./pacer.ts";
 
-/** How many blobs of at most one chunk are read ahead. A larger blob is the only open file of its batch. */
+/** Read-ahead depth for single-chunk blobs. Larger blobs are opened one at a time. */
 const READ_AHEAD = 8;
-const WAIT_PERIOD_MS = 5_000;
+const KEEP_ALIVE_INTERVAL_MS = 5_000;
 
 type Deps = {
   readonly metadata: Pick<Metadata, "self">;
@@ -30,9 +30,9 @@ type Deps = {
   readonly timers: Timers;
 };
 
-type Pieces = Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
+type EncodedEntry = Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 
-/** `region` is the caller's. @throws {RegistryError} `DENIED` when a new policy bars one of the blobs from it. */
+/** `region` is the caller's. @throws {RegistryError} `DENIED` if a policy change forbids sending a blob there. */
 export async function* serveBatch(
   deps: Deps,
   region: Region,
@@ -44,15 +44,15 @@ export async function* serveBatch(
   if (isSameRegion && request.isRelayed) yield* fetchMissing(deps, request, signal);
 
   let checkedPolicy = policy.current();
-  const prepare = async (item: BatchItem): Promise<Pieces> => {
-    const pieces = piecesOf(deps, item, region);
+  const prepare = async (item: BatchItem): Promise<EncodedEntry> => {
+    const pieces = encodeEntry(deps, item, region);
     return item.size > RPC_BLOB_CHUNK_BYTES ? pieces : await Array.fromAsync(pieces, (piece) => Buffer.from(piece));
   };
   const bytesMax = request.blobs.reduce((bytes, { size }) => bytes + 1 + size, 0);
   const chunks = packChunks(mapAhead(request.blobs, READ_AHEAD, prepare), bytesMax);
   for await (const chunk of isSameRegion ? chunks : pacer.inBackground(chunks, region, signal)) {
     if (signal.aborted) return;
-    // Checked after the pacer: under a low limit, one chunk of many blobs takes minutes.
+    // Recheck the policy after throttling: under a low bandwidth limit, one chunk can take minutes.
     if (checkedPolicy !== policy.current()) {
       checkedPolicy = policy.current();
       for (const { digest, repo } of request.blobs) await residency.expectNotBarred(digest, region, repo);
@@ -61,7 +61,7 @@ export async function* serveBatch(
   }
 }
 
-/** Sends `WAIT` markers while fetching, or the caller would time out and cross the WAN. Failed blobs are absent. */
+/** Sends `WAIT` keep-alives while fetching, or the caller would time out and cross the WAN. Failures are `ABSENT`. */
 async function* fetchMissing(
   deps: Deps,
   { blobs, isBackfill }: BatchRequest,
@@ -79,7 +79,7 @@ async function* fetchMissing(
   );
   while (unfinished.size > 0) {
     yield Uint8Array.of(WAIT);
-    await ended.nextWithin(timers, WAIT_PERIOD_MS, signal);
+    await ended.nextWithin(timers, KEEP_ALIVE_INTERVAL_MS, signal);
     signal.throwIfAborted();
   }
   for (const result of await fetching) {
@@ -87,7 +87,7 @@ async function* fetchMissing(
   }
 }
 
-async function* piecesOf(
+async function* encodeEntry(
   deps: Deps,
   { digest, size, repo }: BatchItem,
   region: Region,
@@ -104,8 +104,8 @@ async function* piecesOf(
   }
 }
 
-/** Joins pieces of at most `bytesMax` in all into full chunks, each valid until the next is asked for. */
-async function* packChunks(blobs: AsyncIterable<Pieces>, bytesMax: number): AsyncGenerator<Uint8Array, void> {
+/** Packs the entries (at most `bytesMax` in total) into full chunks. The buffer is reused between chunks. */
+async function* packChunks(blobs: AsyncIterable<EncodedEntry>, bytesMax: number): AsyncGenerator<Uint8Array, void> {
   const chunk = Buffer.allocUnsafeSlow(Math.min(bytesMax, RPC_BLOB_CHUNK_BYTES));
   let filled = 0;
   for await (const pieces of blobs) {

@@ -1,4 +1,4 @@
-/** Answers other nodes that look for blobs and manifests, or read them. */
+/** Serves peers' lookups and reads of blobs and manifests. */
 
 import type { Region } from "../../../../shared/cluster/identity.ts";
 import { DIGESTS_PER_CALL_MAX, MANIFEST_PIECE_BYTES } from "../../../../shared/limits.ts";
@@ -32,7 +32,7 @@ export type ServeBlobsDeps = {
   readonly pacer: Pacer;
 };
 
-/** `region` and `checksRanges` describe the caller. */
+/** `region` is the caller's. `checksRanges` is false if its version does not verify range reads. */
 type PeerRead = ReadOptions & {
   readonly region: Region;
   readonly checksRanges: boolean;
@@ -47,7 +47,7 @@ export class ServeBlobs {
     this.#deps = deps;
   }
 
-  /** Without `repo`, a plain inventory. With it, blobs that are barred from the caller's `region` are left out. */
+  /** Returns the `digests` stored here. With `repo`, omits blobs that data residency rules forbid in `region`. */
   async have(
     region: Region,
     repo: RepositoryName | undefined,
@@ -83,7 +83,7 @@ export class ServeBlobs {
 
   /**
    * @throws {RegistryError} `BLOB_UNKNOWN` when neither a blob nor a manifest of that digest is here, or it is shorter
-   * than `offset`; `DENIED` when the blob is barred from the caller's region.
+   * than `offset`; `DENIED` when data residency rules forbid the blob in the caller's region.
    */
   async *read(read: PeerRead, signal: AbortSignal): AsyncGenerator<Uint8Array, void, void> {
     const { metadata, fetchBlob, residency, pacer } = this.#deps;
@@ -139,7 +139,7 @@ export class ServeBlobs {
     // Read a single span: an unverified blob withholds the end of every span until it is verified.
     for await (const chunk of blob.read({ start: offset, end }, signal)) {
       if (signal.aborted) return;
-      // A limited transfer can take hours, and a new rule must end it.
+      // A throttled transfer can take hours, so recheck data residency whenever the policy changes.
       if (checkedPolicy !== policy.current()) {
         checkedPolicy = policy.current();
         await residency.expectNotBarred(digest, region, repo);

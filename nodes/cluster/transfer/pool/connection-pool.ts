@@ -13,13 +13,13 @@ import { type Load, PooledConnection } from "./pooled-connection.ts";
 import { MEASURED_BYTES_MIN, ThroughputMeter } from "./throughput-meter.ts";
 
 /** Below this round trip one connection is as fast as many. */
-const FAR_ROUND_TRIP_MS = 5;
+const PARALLEL_RTT_MS_MIN = 5;
 /** A *period* is one request's latency. Its minimum covers a source that is slow to answer, such as a bucket. */
 const PERIOD_MS_MIN = 100;
 const SAMPLE_PERIODS = 2;
 /** On a slow link a sample lasts until it has this much, or a single retransmission would decide the pool's size. */
 const SAMPLE_BYTES_MIN = 128 * 1024;
-/** Less than this arrives sooner on a connection that is open than on a new one. */
+/** Below this backlog, queueing on an open connection is faster than opening another. */
 export const PENDING_BYTES_MIN = 512 * 1024;
 /** The load assumed for a stream of unknown length. */
 const OPEN_ENDED_BYTES = PENDING_BYTES_MIN;
@@ -32,11 +32,11 @@ export type PoolOptions = {
   readonly maxConnections?: number | undefined;
 };
 
-/** A transfer, for as long as it uses the pool. */
+/** A transfer that is using the pool. */
 export type PoolUser = {
-  /** Whether only the link limits its speed, and not a bandwidth limit, an upload or another transfer. */
+  /** Whether it counts in the rate estimate. False if a bandwidth limit, upload or other transfer throttles it. */
   readonly isMeasured: boolean;
-  /** Whether it could use another connection while the pool delivers this much. */
+  /** Whether it would benefit from another connection at the given pool throughput. */
   readonly wantsMoreThan: (bytesPerSecond: number) => boolean;
 };
 
@@ -74,7 +74,7 @@ export class ConnectionPool {
 
   /** Whether the source may get more than one connection. */
   get isParallel(): boolean {
-    return this.#connections.length > 1 && this.#options.roundTripMs() >= FAR_ROUND_TRIP_MS;
+    return this.#connections.length > 1 && this.#options.roundTripMs() >= PARALLEL_RTT_MS_MIN;
   }
 
   /** About the time from a request to its first byte. */
@@ -84,7 +84,7 @@ export class ConnectionPool {
 
   /** The connections that may take a request; at least one. */
   usable(): readonly PooledConnection[] {
-    const working = this.#working();
+    const working = this.#healthyConnections();
     return working.length > 0 ? working : [this.#first];
   }
 
@@ -123,7 +123,7 @@ export class ConnectionPool {
         }
         return;
       } catch (cause) {
-        // A source that refuses further connections still has the first.
+        // If the source refuses extra connections, fall back to the first.
         if (connection === this.#first || !this.#options.isConnectionError(cause)) throw cause;
         connection.suspend(this.#clock.monotonicMs());
         if (hasBegun) throw cause;
@@ -133,7 +133,7 @@ export class ConnectionPool {
 
   /** Makes one request, and counts its bytes as they arrive. */
   async *request(connection: PooledConnection, load: Load, open: OpenStream): AsyncGenerator<Uint8Array> {
-    // Bytes of chunks that are not complete yet. A transport need not report them.
+    // Bytes already reported through `onProgress` for an incomplete chunk. Progress reports are optional.
     let reportedBytes = 0;
     const sentMs = this.#clock.monotonicMs();
     const onProgress = (bytes: number): void => {
@@ -158,12 +158,12 @@ export class ConnectionPool {
   failOver(connection: PooledConnection, cause: unknown): boolean {
     if (!this.#options.isConnectionError(cause)) return false;
     connection.suspend(this.#clock.monotonicMs());
-    return this.#working().length > 0;
+    return this.#healthyConnections().length > 0;
   }
 
-  #working(): readonly PooledConnection[] {
+  #healthyConnections(): readonly PooledConnection[] {
     const nowMs = this.#clock.monotonicMs();
-    const size = this.#roundTripMs >= FAR_ROUND_TRIP_MS ? this.#size.current : 1;
+    const size = this.#roundTripMs >= PARALLEL_RTT_MS_MIN ? this.#size.current : 1;
     return this.#connections.slice(0, size).filter((connection) => !connection.isSuspended(nowMs));
   }
 
@@ -173,7 +173,7 @@ export class ConnectionPool {
     this.lastReceivedAtMs = nowMs;
     connection.onReceived(bytes, nowMs, this.latencyMs);
     if (this.#isMeasured()) this.meter.add(bytes, nowMs, this.#roundTripMs);
-    if (this.#roundTripMs >= FAR_ROUND_TRIP_MS) this.#addToSample(connection, bytes, nowMs);
+    if (this.#roundTripMs >= PARALLEL_RTT_MS_MIN) this.#addToSample(connection, bytes, nowMs);
   }
 
   #addToSample({ number }: PooledConnection, bytes: number, nowMs: number): void {
@@ -198,8 +198,7 @@ export class ConnectionPool {
 
   #leave(user: PoolUser): void {
     this.#users.delete(user);
-    // Cancelled pieces still cross the link. On a slow one, each retry of a large pool would stall behind those of the
-    // last.
+    // Reset the size after a stall: cancelled requests still use the link, and would stall every retry on a slow one.
     if (this.#clock.monotonicMs() - this.lastReceivedAtMs >= BLOB_FETCH_STALL_MS) this.#size.startOver();
     if (!this.#isMeasured()) this.meter.pause(this.#clock.monotonicMs());
     if (this.#users.size > 0) return;

@@ -7,7 +7,7 @@ import type { PooledConnection } from "./pooled-connection.ts";
 const STALL_TIMEOUT = { ms: 1_200, periods: 5 };
 /** The rate that is assumed for a link that has not been measured. */
 const SLOW_LINK_BYTES_PER_MS = 100;
-/** Another connection has to finish this many times sooner. Bytes arrive in bursts, so rates are rough. */
+/** The speedup required to move a request to another connection. Traffic is bursty, so rate estimates are noisy. */
 const SPEEDUP_MIN = 3;
 
 /** Reports whether the connection has delivered nothing for so long that it is probably dead, and another is not. */
@@ -23,7 +23,7 @@ export function isStalled(pool: ConnectionPool, connection: PooledConnection, no
   return nowMs - pool.lastReceivedAtMs > 2 * pool.latencyMs + chunkDurationMs;
 }
 
-/** Reports whether the others would deliver all that is left before `connection` has delivered another piece. */
+/** Reports whether faster connections would finish the download before `connection` could deliver one more piece. */
 export function wouldFinishLast(
   pool: ConnectionPool,
   connection: PooledConnection,

@@ -48,12 +48,12 @@ export class PeerPools {
     return bandwidthLimitAt(policy.current().bandwidth, region, self.region, clock.wallMs());
   }
 
-  /** For the choice of a holder. `undefined` without a recent transfer that was long enough. */
+  /** The current throughput, used to rank holders. `undefined` if no recent transfer was long enough to measure. */
   currentBytesPerMs(node: NodeId): number | undefined {
     return this.#readers.get(node)?.pool.meter.currentBytesPerMs(this.#deps.clock.monotonicMs());
   }
 
-  /** For operators: the bytes per second that the link has carried when it was last used. */
+  /** The link's throughput when last used, in bytes per second, for status reports. */
   throughputFrom(node: NodeId): number | undefined {
     const bytesPerMs = this.#readers.get(node)?.pool.meter.typicalBytesPerMs;
     return bytesPerMs === undefined ? undefined : Math.round(bytesPerMs * 1000);

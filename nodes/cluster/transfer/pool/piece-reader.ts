@@ -4,9 +4,9 @@
  * Connections differ widely in speed when packets are lost. So a piece is what its connection delivers in about one
  * round trip, and a connection is sent the next request early enough to stay busy.
  *
- * Background pieces are paced by their sender, so they leave a connection only if it is dead, never because it is slow.
- * The sender cannot hold back what is already in its socket, so while a client waits, this side requests next to
- * nothing for the background either.
+ * The sender throttles background pieces, so they are reissued only if their connection is dead, not if it is slow.
+ * It cannot throttle bytes already in its socket buffer, so while a client read is pending, the reader also limits
+ * background requests to `BACKGROUND_TRICKLE`.
  */
 import { InvariantError } from "../../../../shared/invariant.ts";
 import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
@@ -29,9 +29,9 @@ export const FIRST_PIECE_BYTES_MIN = 128 * KIB;
 const PIECE_BYTES = { min: 256 * KIB, max: 4 * MIB };
 /** Bytes are requested this many *periods* (request latencies) ahead, enough for TCP slow start to double its rate. */
 const PENDING_PERIODS = 2.5;
-/** Buffer limits. One read, or all background reads together, get only `partial`, so a client always has some. */
+/** Buffer limits. `partial` caps any one read, and all background reads together, to leave room for clients. */
 export const WINDOW_BYTES = { total: 80 * MIB, partial: 56 * MIB, clientPaced: 4 * MIB };
-/** Each read may have this much whatever the others hold, so that none stalls. */
+/** The minimum for each read, regardless of the buffer limits, to prevent starvation. */
 const GUARANTEED = { windowBytes: MIB, pieceBytes: 128 * KIB };
 const BACKGROUND_TRICKLE = { pieceBytes: 40 * KIB, everyMs: 1_000 };
 /** The fraction of all bytes that may be requested again for being slow, since those may cross the link twice. */
@@ -39,8 +39,8 @@ const REISSUE_FRACTION = 0.04;
 const AT_LIMIT_FRACTION = 0.85;
 /** A request counts as slow only after this long, since it may be waiting for a handshake and for slow start. */
 const SLOW_AFTER_PERIODS = 6;
-/** A paced piece that its sender has written already arrives within this time. */
-const PACED_DUE_PERIODS = 2 * PENDING_PERIODS;
+/** How long a promoted read waits for its in-flight background requests before it reissues them. */
+const PROMOTION_GRACE_PERIODS = 2 * PENDING_PERIODS;
 
 export type PieceReadOptions = {
   /** Absent while the size of the blob is unknown: only its first piece is requested then. */
@@ -112,7 +112,7 @@ export class PieceReader {
   ): PieceRead {
     const { start, end: firstEnd } = span ?? { start: 0, end: this.#firstPieceBytes() };
     const window = new PieceWindow(start, firstEnd);
-    const longAgoMs = Number.NEGATIVE_INFINITY;
+    const neverMs = Number.NEGATIVE_INFINITY;
     const read: Read = {
       window,
       open,
@@ -122,7 +122,7 @@ export class PieceReader {
       isClientPaced,
       hasProgress: false,
       promotedMs: 0,
-      requestedMs: longAgoMs,
+      requestedMs: neverMs,
     };
     const usage = this.pool.enter({
       get isMeasured() {
@@ -224,7 +224,7 @@ export class PieceReader {
     this.#keepAlive(reads, GUARANTEED.pieceBytes);
   }
 
-  /** Further pieces would only share the bandwidth limit, and an interruption loses those that are not next. */
+  /** At the bandwidth limit, more requests add no throughput, and out-of-order pieces are lost on an interruption. */
   #isAtLimit(read: Read): boolean {
     const limit = limitOf(read);
     if (limit === undefined) return false;
@@ -298,8 +298,8 @@ export class PieceReader {
       if (read.hasProgress) read.window.noteProgress();
       read.hasProgress = false;
     }
-    const awaited = [...this.#reads].flatMap((read) => (limitOf(read) === undefined ? [...read.requests] : []));
-    for (const request of awaited) {
+    const unthrottled = [...this.#reads].flatMap((read) => (limitOf(read) === undefined ? [...read.requests] : []));
+    for (const request of unthrottled) {
       const connection = this.#betterConnectionFor(request, nowMs);
       if (connection !== undefined) this.#reissue(request, connection);
     }
@@ -312,13 +312,13 @@ export class PieceReader {
     const { pool } = this;
     if (piece.offset === piece.end) return undefined;
     if (request.isBackground && !read.isBackground) {
-      const duePeriods = read.limitBytesPerSecond?.() === undefined ? PACED_DUE_PERIODS : 1;
-      return nowMs - read.promotedMs >= duePeriods * pool.latencyMs ? pool.leastLoaded() : undefined;
+      const gracePeriods = read.limitBytesPerSecond?.() === undefined ? PROMOTION_GRACE_PERIODS : 1;
+      return nowMs - read.promotedMs >= gracePeriods * pool.latencyMs ? pool.leastLoaded() : undefined;
     }
     if (nowMs - sentMs < SLOW_AFTER_PERIODS * pool.latencyMs) return undefined;
     // While nothing arrives at all, the link may be congested, and repeated requests add to that. So they back off.
-    const isDue = nowMs - pool.lastReceivedAtMs >= 2 * (this.#suspendedAtMs - pool.lastReceivedAtMs);
-    if (isDue && isStalled(pool, connection, nowMs)) {
+    const isBackoffOver = nowMs - pool.lastReceivedAtMs >= 2 * (this.#suspendedAtMs - pool.lastReceivedAtMs);
+    if (isBackoffOver && isStalled(pool, connection, nowMs)) {
       this.#suspendedAtMs = nowMs;
       connection.suspend(nowMs);
       return pool.leastLoaded();

@@ -8,7 +8,7 @@ export type Piece = {
   offset: number;
   readonly end: number;
   readonly chunks: Uint8Array[];
-  /** Why no more bytes will come although some are missing. */
+  /** Set if the request ended or failed before the piece was complete. */
   outcome?: "ended" | { readonly error: unknown };
 };
 
@@ -29,7 +29,7 @@ export class PieceWindow {
     this.#yieldedTo = start;
   }
 
-  /** Bytes that are requested or buffered: the memory that the read can come to hold. */
+  /** Bytes requested or buffered: an upper bound on the read's memory use. */
   get reservedBytes(): number {
     return this.#requestedTo - this.#yieldedTo;
   }

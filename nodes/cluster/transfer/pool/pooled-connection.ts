@@ -3,7 +3,7 @@ import { POOL_IDLE_MS } from "../../../../shared/limits.ts";
 
 /** A suspension outlasts the idle timeout of a connection, so that the next request opens a new one. */
 const SUSPENSION = { firstMs: POOL_IDLE_MS + 1_000, maxMs: 60_000 };
-/** How long an idle connection's rate stays valid. TCP forgets its congestion window as soon: RFC 5681, 4.1. */
+/** How long an idle connection's rate stays valid. Matches TCP's idle restart of slow start (RFC 5681, 4.1). */
 const RATE_TTL_MS = 1_000;
 
 /** One request in flight on a connection, for a range or a whole stream. */

@@ -1,4 +1,4 @@
-/** Measures how fast one source sends, over all its connections, during reads that only the link limits. */
+/** Measures one source's throughput over all its connections, during unthrottled reads. */
 import { upperMedianOf } from "../../../../shared/collections/median.ts";
 
 /** This many round trips at the start are not measured, because TCP's slow start says nothing about a link. */
@@ -6,7 +6,7 @@ const SLOW_START_ROUND_TRIPS = 10;
 const INTERVAL_MS = 1_500;
 const INTERVALS_KEPT = 15;
 /** How long a measured rate is valid. After that, a source that was slow gets another chance. */
-const CURRENT_FOR_MS = 120_000;
+const RATE_TTL_MS = 120_000;
 /** A shorter transfer measures the round trip, not the link. */
 export const MEASURED_BYTES_MIN = 1024 * 1024;
 
@@ -26,7 +26,7 @@ export class ThroughputMeter {
 
   /** The rate of the latest interval, unless that is stale. */
   currentBytesPerMs(nowMs: number): number | undefined {
-    return nowMs - (this.#current?.atMs ?? 0) < CURRENT_FOR_MS ? this.#current?.bytesPerMs : undefined;
+    return nowMs - (this.#current?.atMs ?? 0) < RATE_TTL_MS ? this.#current?.bytesPerMs : undefined;
   }
 
   add(bytes: number, nowMs: number, roundTripMs: number): void {

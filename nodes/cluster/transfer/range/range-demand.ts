@@ -1,7 +1,7 @@
 /**
- * Distinguishes the parts of a full download, which should share one transfer, from ranges that read little of a blob.
- * No request says which it is, and a shared range ends only when the whole blob is verified. So a range shares only if
- * that wait is in proportion to what clients have asked for.
+ * Heuristic that tells the ranges of a parallel download, which should share one transfer, from sparse reads of a blob.
+ * A range served from a shared transfer completes only when the whole blob is verified, so it joins one only if
+ * clients have requested a large enough fraction of the blob to justify that wait.
  */
 import { LRUCache } from "lru-cache";
 import { RPC_BLOB_CHUNK_BYTES } from "../../../../shared/limits.ts";
@@ -16,7 +16,7 @@ const SMALL_BYTES_MAX = MIB;
 /** A range up to this size also counts as such a read, if it is less than `PART_FRACTION` of its blob. */
 const MEDIUM_BYTES_MAX = 4 * MIB;
 const PART_FRACTION = 1 / 16;
-/** A range with this fraction of the missing bytes is a download by itself: other nodes may get the other parts. */
+/** One range of this fraction of the missing bytes implies a full download: the other ranges may go to other nodes. */
 const SINGLE_RANGE_FRACTION = 1 / 8;
 /** The fraction of the missing bytes at which several ranges count as a download. This much may be fetched twice. */
 const DOWNLOAD_FRACTION = 1 / 32;
@@ -37,7 +37,7 @@ export class RangeDemand {
     this.#deps = deps;
   }
 
-  /** Notes a request for `span`, and reports whether it is a part of a download. */
+  /** Records a request for `span`. Returns whether it appears to belong to a full download. */
   async noteRequest(blob: MissingBlob, span: ByteSpan, signal: AbortSignal): Promise<boolean> {
     const { digest, size, missingBytes, isFetching } = blob;
     const bytes = span.end - span.start;
@@ -48,7 +48,7 @@ export class RangeDemand {
     const demand = this.#demandFor(digest);
     const nowMs = this.#deps.clock.monotonicMs();
     const isDownloadByItself = bytes >= missingBytes * SINGLE_RANGE_FRACTION;
-    // A download that is resumed near its end again and again must not add up.
+    // Don't count short tail ranges, or repeated resumes would be mistaken for a parallel download.
     const countedBytes = span.end === size && !isDownloadByItself ? 0 : bytes;
     demand.partBytes = countedBytes + (nowMs - demand.lastPartMs < PARTS_TTL_MS ? demand.partBytes : 0);
     demand.lastPartMs = nowMs;

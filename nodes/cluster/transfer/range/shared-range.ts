@@ -16,7 +16,7 @@ import type { FetchedBlob } from "../fetched-blob.ts";
 
 const KEEP_ALIVE_MS = 10_000;
 /** The first keep-alive's size. A proxy forwards headers only with a full buffer (nginx: 4 or 8 KiB). */
-const FIRST_BYTES = 8 * 1024;
+const FIRST_KEEP_ALIVE_BYTES = 8 * 1024;
 
 /** Ends early, without an error, if the holder fails or `signal` aborts. */
 type DirectRead = (span: ByteSpan, signal: AbortSignal) => AsyncIterable<Uint8Array>;
@@ -65,11 +65,11 @@ export class SharedRange {
         yield* this.#keepAlive(nextChunk);
         const next = await nextChunk;
         if (next.done === true) return;
-        const unsent = this.#unsentOf(next.value);
+        const unsent = this.#verifyAndSkipSent(next.value);
         if (unsent.length > 0) yield unsent;
       }
     } finally {
-      // The client may leave while a chunk is awaited, and `return` would wait for that.
+      // Abort first: if the client disconnected during a pending `next()`, `return()` would block on it.
       cancellation.abort(new Error("the range has ended"));
       await chunks.return?.();
     }
@@ -83,14 +83,14 @@ export class SharedRange {
     for (;;) {
       await pause(this.#timers, KEEP_ALIVE_MS, signal);
       const start = this.#sentTo;
-      const end = Math.min(Math.max(start + 1, this.#span.start + FIRST_BYTES), this.#span.end - 1);
+      const end = Math.min(Math.max(start + 1, this.#span.start + FIRST_KEEP_ALIVE_BYTES), this.#span.end - 1);
       if (signal.aborted || end <= start) return;
       yield* this.fromHolder(this.#readDirect({ start, end }, signal));
     }
   }
 
   /** Returns the part of the transfer's next chunk that the client has not received. */
-  #unsentOf(chunk: Uint8Array): Uint8Array {
+  #verifyAndSkipSent(chunk: Uint8Array): Uint8Array {
     const sent = chunk.subarray(0, this.#sentTo - this.#comparedTo);
     if (sent.length > 0) this.#transferChecksum = crc32(sent, this.#transferChecksum);
     this.#comparedTo += chunk.length;

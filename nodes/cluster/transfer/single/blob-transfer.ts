@@ -2,8 +2,8 @@
  * Transfers one blob from other nodes or an upstream. `protocol/blob-fetch` decides what to do, and this file does it:
  * it moves bytes from a `Source` to a `TransferTarget`, which the clients read.
  *
- * The source is asked for the next chunk when the target has the last. Work on the target is done in the order in which
- * the state machine asked for it.
+ * The next chunk is read only after the target has accepted the previous one. Operations on the target run in the order
+ * in which the state machine requested them.
  *
  * A transfer with a `verification` uses no holder. Every byte comes from that one upstream, perhaps through nodes that
  * obey the same rule, and at the end the blob is recorded as verified for that upstream.
@@ -42,8 +42,8 @@ export type BlobTransferDeps = UpstreamRoutesDeps &
     readonly blobs: Pick<Blobs, "handleDiskError">;
     readonly scheduler: TransferScheduler;
     /**
-     * Blobs whose pieces have added up to a wrong digest. They are retried as one stream, which makes the source check
-     * its copy. This outlasts a transfer, because a streamed one ends with its client, before the retry.
+     * Blobs whose download in parallel ranges failed the digest check. They are retried as one stream, which makes the
+     * source verify its copy. Shared across transfers, as a pass-through one ends with its client, before the retry.
      */
     readonly mismatched: LRUCache<Digest, true>;
   };
@@ -55,7 +55,7 @@ export type WantedBlob = {
   readonly verification?: UpstreamVerification | undefined;
 };
 
-/** Each is called once. */
+/** Lifecycle callbacks, each called exactly once. */
 export type TransferListener = {
   /** Called when no reader may join any more. */
   readonly onEnded: () => void;
@@ -66,10 +66,10 @@ export type TransferListener = {
 type Result = "fetched" | "unavailable" | "mismatched" | "failed" | "aborted";
 
 /** Readers without a byte for this long get an error, while the transfer tries other routes to the upstream. */
-const FIRST_BYTE_MS = 30_000;
+const FIRST_BYTE_TIMEOUT_MS = 30_000;
 /** How often the holder's speed is compared with that of the others. */
 const COMPARE_EVERY_MS = 500;
-/** About what the buffers of a connection to an upstream hold. */
+/** Estimated size of the socket buffers of an upstream connection. */
 const IN_FLIGHT_BYTES = 4 * 1024 * 1024;
 
 export class BlobTransfer<Target extends TransferTarget = TransferTarget> implements ScheduledTransfer {
@@ -85,7 +85,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   readonly #alarm: Alarm;
   readonly #tasks = new Tasks();
   readonly #targetMutex = new Mutex();
-  readonly #ending = new AbortController();
+  readonly #cancellation = new AbortController();
   readonly #finished = Promise.withResolvers<undefined>();
   #opened = Promise.withResolvers<ArrivingBlob>();
 
@@ -95,8 +95,8 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   #hasHadClient = false;
   /** Whether a peer reads through this node, which then must not use a gateway itself: the two could deadlock. */
   #isRelaying = false;
-  /** The current stream, while its source sends at the pace of a background copy. */
-  #paced: Stream | undefined;
+  /** The current stream, if its source throttles it at background priority. */
+  #throttled: Stream | undefined;
   /** Whether a background copy wants the blob, and will try again if this transfer fails. */
   #isResumable = false;
   #hasEnded = false;
@@ -104,7 +104,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
 
   constructor(deps: BlobTransferDeps, wanted: WantedBlob, target: Target, listener: TransferListener) {
     const { digest, verification } = wanted;
-    const ending = this.#ending.signal;
+    const ending = this.#cancellation.signal;
     this.#deps = deps;
     this.wanted = wanted;
     this.target = target;
@@ -139,7 +139,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     return this.#opened.promise;
   }
 
-  /** Resolves when the target has finished, which for a staged copy means durable. Rejects as its readers fail. */
+  /** Resolves when the target has finished (for a staged copy: is durable). Rejects with the error that readers get. */
   get finished(): Promise<undefined> {
     return this.#finished.promise;
   }
@@ -173,7 +173,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     if (priority === "background") return;
     this.#readers += 1;
     if (this.#readers === 1) this.#deps.scheduler.reprioritize(this);
-    this.#endPacing();
+    this.#unthrottle();
     if (this.#hasHadClient || this.wanted.verification !== undefined || this.#needsOneStream) return;
     if (!this.#holders.maySpeculate) return;
     this.#hasHadClient = true;
@@ -215,7 +215,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     this.#dispatch({ kind: "interrupted" });
   }
 
-  /** Ends the transfer and its readers. Resolves when nothing of it runs any more. */
+  /** Aborts the transfer and its readers. Resolves when cleanup is complete. */
   async stop(message = "the node is shutting down"): Promise<void> {
     this.#end("aborted", new RegistryError("UNAVAILABLE", undefined, { message }));
     await this.#cleanup;
@@ -225,9 +225,9 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     return this.#deps.mismatched.has(this.wanted.digest);
   }
 
-  #endPacing(): void {
-    const paced = this.#paced;
-    this.#paced = undefined;
+  #unthrottle(): void {
+    const paced = this.#throttled;
+    this.#throttled = undefined;
     if (paced?.promote !== undefined) paced.promote();
     else if (paced !== undefined) this.#dispatch({ kind: "interrupted" });
   }
@@ -274,7 +274,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     const source = await this.#routes.next();
     if (source === undefined) return this.#dispatch({ kind: "fallback", holder: undefined });
     const { error } = this.#routes;
-    if (error !== undefined && this.#deps.clock.monotonicMs() - this.#startedMs > FIRST_BYTE_MS) {
+    if (error !== undefined && this.#deps.clock.monotonicMs() - this.#startedMs > FIRST_BYTE_TIMEOUT_MS) {
       this.#opened.reject(error);
       this.#resetOpened();
     }
@@ -311,7 +311,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     const attempt = this.#routes.sourceNamed(read.node);
     const source = attempt === undefined ? this.#holders.sourceFor(read) : upstreamSource(attempt, read);
     this.#current = { read, source };
-    this.#paced = undefined;
+    this.#throttled = undefined;
     this.target.expect(read.size);
     const run = async (): Promise<void> => {
       if (!source.reading.signal.aborted) await this.#read(read, source);
@@ -341,7 +341,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     const { clock, telemetry, self } = this.#deps;
     const stream = open(this.isWaitedFor ? "client" : "background");
     const { chunks, graceMs, isSplit = false } = stream;
-    this.#paced = stream.isPaced ? stream : undefined;
+    this.#throttled = stream.isPaced ? stream : undefined;
     const holder = isHolder ? peer?.nodeInfo.node : undefined;
     const link = { source: peer?.nodeInfo.region ?? self.region, target: self.region, kind: "blob" } as const;
     let comparedAtMs = clock.monotonicMs();
@@ -353,12 +353,11 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
         if (peer !== undefined) countWanBytes(telemetry, link, chunk.length);
         const arrivedAtMs = clock.monotonicMs();
         if (chunk.length > 0) await this.#receive(read, chunk);
-        // Postpone the comparison while the target is the bottleneck: another holder would not help a slow disk or
-        // client.
+        // Postpone the comparison while the target (a slow disk or client) is the bottleneck.
         comparedAtMs += 2 * (clock.monotonicMs() - arrivedAtMs);
         if (clock.monotonicMs() - comparedAtMs >= COMPARE_EVERY_MS) {
           comparedAtMs = clock.monotonicMs();
-          this.#dispatch({ kind: "measured", read, bytesPerMs: this.#holders.speeds(this.#paced !== undefined) });
+          this.#dispatch({ kind: "measured", read, bytesPerMs: this.#holders.speeds(this.#throttled !== undefined) });
         }
         if (signal.aborted) return;
         this.#dispatch({ kind: "waiting", read, graceMs });
@@ -394,7 +393,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     const isRight = await this.target.finish();
     if (isRight) this.#deps.mismatched.delete(digest);
     if (isRight && verification !== undefined) {
-      await markAsSent(this.#deps, verification.rule, digest, this.#ending.signal);
+      await markAsSent(this.#deps, verification.rule, digest, this.#cancellation.signal);
     }
     this.#dispatch({ kind: "finished", isRight });
   }
@@ -432,7 +431,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     this.#finished.reject(error);
     this.#opened.reject(error);
     this.#alarm.cancel();
-    this.#ending.abort(new Error("the transfer is over"));
+    this.#cancellation.abort(new Error("the transfer is over"));
     this.#abortRead("the transfer is over");
     this.#holders.abandonSpeculativeRead();
 

@@ -28,8 +28,8 @@ export function readInPieces(
   { pools, peer, repo, digest, isBackground, isClientPaced, signal }: HolderRead,
   span?: ByteSpan,
 ): PieceRead {
-  const open: PieceReadOptions["open"] = ({ start, end }, via, reading) =>
-    peer.link.readBlob(digest, start, reading, { ...via, repo, length: end - start, isPiece: true });
+  const open: PieceReadOptions["open"] = ({ start, end }, poolOptions, requestSignal) =>
+    peer.link.readBlob(digest, start, requestSignal, { ...poolOptions, repo, length: end - start, isPiece: true });
   return pools
     .readerOf(peer)
     .read({ span, isBackground, isClientPaced, limitBytesPerSecond: () => pools.limitFrom(peer), open }, signal);
@@ -38,8 +38,8 @@ export function readInPieces(
 /** `size` returns the size of the blob, once that is known. */
 export function readInOneStream(read: HolderRead, offset: number, size: () => number): AsyncIterable<Uint8Array> {
   const { pools, peer, repo, digest, isBackground, isRelayed, signal } = read;
-  const open: OpenStream = (via) =>
-    peer.link.readBlob(digest, offset, signal, { ...via, repo, isBackground, isRelayed });
+  const open: OpenStream = (poolOptions) =>
+    peer.link.readBlob(digest, offset, signal, { ...poolOptions, repo, isBackground, isRelayed });
   return pools.stream(peer, open, {
     isBackground,
     storedBytes: isRelayed || read.isClientPaced ? undefined : () => size() - offset,

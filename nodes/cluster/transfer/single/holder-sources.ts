@@ -47,7 +47,7 @@ const GATEWAY_GRACE_MS: Readonly<Record<TransferPriority, number>> = { client: 1
 export class HolderSources {
   readonly #deps: HolderSourcesDeps;
   readonly #transfer: Transfer;
-  readonly #members = new Map<string, ReachablePeer>();
+  readonly #peersByName = new Map<string, ReachablePeer>();
   /** The node of this region that fetches the blob from other regions for this one. */
   #gateway: ReachablePeer | undefined;
   #speculative: SpeculativeRead | undefined;
@@ -60,20 +60,20 @@ export class HolderSources {
 
   /** Whether a speculative read could save time: no holder is known, and none has to be read through a gateway. */
   get maySpeculate(): boolean {
-    return this.#members.size === 0 && this.#gateway === undefined;
+    return this.#peersByName.size === 0 && this.#gateway === undefined;
   }
 
   has(name: string): boolean {
-    return this.#members.has(name);
+    return this.#peersByName.has(name);
   }
 
   isGateway(name: string): boolean {
     return name === this.#gateway?.nodeInfo.node;
   }
 
-  /** Returns those of `names` that are nodes. */
+  /** Resolves source names to peers, skipping upstream routes. */
   senders(names: readonly string[]): readonly BlobSender[] {
-    return names.flatMap((name) => this.#members.get(name)?.nodeInfo ?? []);
+    return names.flatMap((name) => this.#peersByName.get(name)?.nodeInfo ?? []);
   }
 
   /** Returns each holder's bytes per ms. Omits gateways and throttled peers, whose rate is not that of the link. */
@@ -94,8 +94,8 @@ export class HolderSources {
   }
 
   /**
-   * Looks for holders, and asks twice as many peers at once in each further round: those found before have not
-   * delivered, and one that can may be farther away. Returns the number of peers that were not asked.
+   * Searches for holders. The fan-out doubles each round, since the holders found earlier have failed and a working one
+   * may be farther away. Returns the number of peers that were not queried.
    */
   async search(round: number): Promise<number> {
     const { directory, holderCache, timers } = this.#deps;
@@ -105,9 +105,9 @@ export class HolderSources {
     const query = { repo, digests: [digest], peers: directory.reachable(), fanout, onFound } as const;
     const peersLeft =
       round === 1 ? await holderCache.find(query, ending) : (await findHolders(query, timers, ending)).peersLeft;
-    // An unused speculative read means that its node has not answered. Free its slot for others.
+    // If the speculative read is still unused, its peer has not answered. Release its `TransferScheduler` slot.
     this.abandonSpeculativeRead();
-    if (this.#members.size === 0) await findHoldersAmongNew(query, this.#deps, ending);
+    if (this.#peersByName.size === 0) await findHoldersAmongNew(query, this.#deps, ending);
     return peersLeft;
   }
 
@@ -116,10 +116,10 @@ export class HolderSources {
     return this.#deps.directory.reachable().find(({ nodeInfo }) => names.has(nodeInfo.node));
   }
 
-  /** Begins to read from `author` while it is still being asked whether it holds the blob. Resolves when that read is over. */
+  /** Reads from the manifest's `author` before it confirms that it has the blob. Resolves when the read ends. */
   async startSpeculativeRead(author: ReachablePeer, isWaitedFor: boolean): Promise<void> {
     const { repo, digest, ending } = this.#transfer;
-    if (ending.aborted || this.#members.size > 0 || !isWaitedFor) return;
+    if (ending.aborted || this.#peersByName.size > 0 || !isWaitedFor) return;
     const { pools, isClientPaced } = this.#deps;
     this.#speculative = new SpeculativeRead({ pools, isClientPaced, peer: author, repo, digest });
     await this.#speculative.ended;
@@ -133,7 +133,7 @@ export class HolderSources {
 
   sourceFor(read: SourceRead): Source {
     const { repo, digest } = this.#transfer;
-    const peer = this.#members.get(read.node);
+    const peer = this.#peersByName.get(read.node);
     invariant(peer !== undefined, "a machine reads from whom it was told of");
     const isRelayed = this.isGateway(read.node);
     const speculative = this.#takeSpeculativeRead(read);
@@ -182,7 +182,7 @@ export class HolderSources {
     if (this.isGateway(member.nodeInfo.node)) this.#gateway = undefined;
     // The state machine sees the gateway as a near holder: it prefers it, and falls back to other regions.
     const isRemoteRegion = member.nodeInfo.region !== this.#deps.self.region;
-    if (isRemoteRegion && gateway !== undefined && !this.#members.has(gateway.nodeInfo.node)) {
+    if (isRemoteRegion && gateway !== undefined && !this.#peersByName.has(gateway.nodeInfo.node)) {
       this.#add(gateway, blob.size);
     }
     this.#add(member, blob.size);
@@ -190,7 +190,7 @@ export class HolderSources {
 
   #add(member: ReachablePeer, size: number): void {
     const { node, region } = member.nodeInfo;
-    this.#members.set(node, member);
+    this.#peersByName.set(node, member);
     this.#transfer.onFound({
       node,
       isNear: region === this.#deps.self.region,

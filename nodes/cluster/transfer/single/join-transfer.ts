@@ -28,7 +28,7 @@ export async function joinTransfer(
       source: isLocal ? "local" : transfer.source,
       isUnverified: !isLocal && transfer.isUnverified,
       stored: transfer.finished,
-      read: (span, reading, sendfile) => blob.read(span, size, reading, sendfile),
+      read: (span, readSignal, sendfile) => blob.read(span, size, readSignal, sendfile),
       close,
     };
   } catch (cause) {

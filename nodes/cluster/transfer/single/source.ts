@@ -17,7 +17,7 @@ export type Stream = {
   readonly isPaced: boolean;
   /** Whether the blob comes in parallel ranges. An empty chunk then means that a later range has made progress. */
   readonly isSplit?: boolean;
-  /** Raises the stream to client priority. If absent, that takes a new read. */
+  /** Raises the stream to client priority. If absent, the read must be restarted to change its priority. */
   readonly promote?: () => void;
 };
 

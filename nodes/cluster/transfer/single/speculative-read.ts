@@ -2,9 +2,9 @@
  * A read that begins before it is known whether the holder has the blob.
  *
  * Asking who holds a blob and then reading it takes two round trips before the first byte, which between continents is
- * a quarter of a second. The node that announced a blob most likely still has it, so it is asked for the bytes while
- * all are being asked whether they hold it. The answers are evaluated as usual. When the first read is to be from that
- * node, its bytes are there already; when it is not, the call ends, and at most a window of bytes is wasted.
+ * a quarter of a second. The node that announced a blob most likely still has it, so a read from it starts in parallel
+ * with the holder search. If the transfer then selects that node, the first bytes have already arrived. Otherwise the
+ * read is cancelled, which wastes at most one flow-control window.
  */
 
 import type { NodeId } from "../../../../shared/cluster/identity.ts";
@@ -27,7 +27,7 @@ export class SpeculativeRead {
   constructor(wanted: Pick<HolderRead, "pools" | "peer" | "repo" | "digest" | "isClientPaced">) {
     const read = { ...wanted, isBackground: false, isRelayed: false, signal: this.reading.signal };
     this.node = wanted.peer.nodeInfo.node;
-    this.#started = canSplit(read) ? readInPieces(read) : begin(readInOneStream(read, 0, () => this.#size));
+    this.#started = canSplit(read) ? readInPieces(read) : startStream(readInOneStream(read, 0, () => this.#size));
   }
 
   get ended(): Promise<undefined> {
@@ -54,7 +54,7 @@ export class SpeculativeRead {
   }
 }
 
-function begin(stream: AsyncIterable<Uint8Array>): StartedStream {
+function startStream(stream: AsyncIterable<Uint8Array>): StartedStream {
   const chunks = stream[Symbol.asyncIterator]();
   const first = chunks.next();
   // A failure reaches the reader of the chunks; without a reader it does not matter.

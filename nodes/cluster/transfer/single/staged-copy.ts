@@ -22,7 +22,7 @@ export class StagedCopy implements TransferTarget {
   readonly #digest: Digest;
   readonly #mayResume: boolean;
   #opened: Opened | undefined;
-  /** The bytes that had arrived when the disk filled up. Readers that got some of them continue by streaming. */
+  /** Size and digest of the bytes staged before the disk filled up, so that readers can resume without the disk. */
   prefix: HashedPrefix | undefined;
 
   constructor(deps: StagedCopyDeps, digest: Digest, mayResume: boolean) {

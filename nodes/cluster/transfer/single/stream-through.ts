@@ -18,13 +18,13 @@ import { BlobTransfer, type BlobTransferDeps, type WantedBlob } from "./blob-tra
 import { joinTransfer, type StoringTransfer } from "./join-transfer.ts";
 import { StreamedCopy, type StreamedRead } from "./streamed-copy.ts";
 
-/** Up to this size a blob needs no slot: however slow its client, it holds little memory. */
+/** Blobs up to this size bypass the concurrency limit, because they use little memory even with a slow client. */
 const SMALL_BYTES_MAX = 256 * 1024;
 /** After this wait for a slot the client is refused, so that it can turn to another node. */
 export const STREAM_WAIT_MS = 10_000;
 
-/** One request of a client. Each of its reads would cost the whole blob, so only one is streamed. */
-type Client = { readonly shared: StoringTransfer; readonly wanted: WantedBlob; hasStreamed: boolean };
+/** One client request. It may stream only once, because each streamed read downloads the whole blob. */
+type ClientRequest = { readonly shared: StoringTransfer; readonly wanted: WantedBlob; hasStreamed: boolean };
 
 export class StreamThrough {
   readonly #deps: BlobTransferDeps;
@@ -73,19 +73,19 @@ export class StreamThrough {
   }
 
   async *#readShared(
-    { client, blob }: { readonly client: Client; readonly blob: FetchedBlob },
+    { client, blob }: { readonly client: ClientRequest; readonly blob: FetchedBlob },
     span: ByteSpan,
     signal: AbortSignal,
     sendfile?: Sendfile,
   ): AsyncGenerator<Uint8Array> {
     let at = span.start;
-    const counted: Sendfile = async (file, part) => {
+    const trackedSendfile: Sendfile = async (file, part) => {
       const isSent = (await sendfile?.(file, part)) === true;
       if (isSent) at = part.end;
       return isSent;
     };
     try {
-      for await (const chunk of blob.read(span, signal, sendfile && counted)) {
+      for await (const chunk of blob.read(span, signal, sendfile && trackedSendfile)) {
         at += chunk.length;
         yield chunk;
       }
@@ -100,9 +100,9 @@ export class StreamThrough {
     }
   }
 
-  /** @throws `refusal` if the read is not streamed. */
+  /** @throws `refusal` if the request has already streamed once, or the wait for a slot times out. */
   async *#stream(
-    client: Omit<Client, "shared">,
+    client: Omit<ClientRequest, "shared">,
     read: StreamedRead,
     refusal: Error,
     signal: AbortSignal,
@@ -120,13 +120,13 @@ export class StreamThrough {
 
   /** Reports whether a slot became free in time. It is held until `ended`. */
   async #acquireSlot(ended: Promise<undefined>, signal: AbortSignal): Promise<boolean> {
-    const taken = Promise.withResolvers<boolean>();
+    const acquired = Promise.withResolvers<boolean>();
     const hold = async (): Promise<void> => {
-      taken.resolve(true);
+      acquired.resolve(true);
       await ended;
     };
-    this.#slots.add(hold).catch(taken.reject);
-    const wait = async (deadline: AbortSignal): Promise<boolean> => await unlessAborted(taken.promise, deadline);
+    this.#slots.add(hold).catch(acquired.reject);
+    const wait = async (deadline: AbortSignal): Promise<boolean> => await unlessAborted(acquired.promise, deadline);
     return await within(this.#deps.timers, STREAM_WAIT_MS, wait, signal).catch(() => false);
   }
 

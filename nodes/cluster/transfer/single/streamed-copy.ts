@@ -32,7 +32,7 @@ export class StreamedCopy implements TransferTarget {
   #receivedBytes = 0;
   #hasSamePrefix = false;
   #hasSentBytes = false;
-  #offered: { readonly bytes: Uint8Array; readonly taken: () => void } | undefined;
+  #pendingChunk: { readonly bytes: Uint8Array; readonly taken: () => void } | undefined;
   #lastByte = new Uint8Array();
   #isVerified = false;
   #failure: { readonly error: unknown } | undefined;
@@ -71,7 +71,7 @@ export class StreamedCopy implements TransferTarget {
     if (bytes.length === 0 || this.#failure !== undefined) return;
     const { promise, resolve } = Promise.withResolvers<undefined>();
     this.#hasSentBytes = true;
-    this.#offered = { bytes, taken: () => resolve(undefined) };
+    this.#pendingChunk = { bytes, taken: () => resolve(undefined) };
     this.#changed.notify();
     await promise;
   }
@@ -94,7 +94,7 @@ export class StreamedCopy implements TransferTarget {
 
   fail(error: unknown): void {
     this.#failure ??= { error };
-    this.#offered?.taken();
+    this.#pendingChunk?.taken();
     this.#changed.notify();
   }
 
@@ -106,13 +106,13 @@ export class StreamedCopy implements TransferTarget {
       signal.throwIfAborted();
       if (this.#failure !== undefined) throw this.#failure.error;
       if (this.#isVerified) break;
-      const offered = this.#offered;
-      if (offered === undefined) {
+      const pending = this.#pendingChunk;
+      if (pending === undefined) {
         await this.#changed.next(signal);
       } else {
-        yield offered.bytes;
-        this.#offered = undefined;
-        offered.taken();
+        yield pending.bytes;
+        this.#pendingChunk = undefined;
+        pending.taken();
       }
     }
     if (this.#lastByte.length > 0) yield this.#lastByte;

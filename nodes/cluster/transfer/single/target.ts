@@ -20,7 +20,7 @@ export type ArrivingBlob = {
   ) => AsyncIterable<Uint8Array>;
 };
 
-/** Where a transfer puts the bytes. Of the calls that return a promise, one runs at a time. */
+/** The sink of a blob transfer. Its async methods are never called concurrently. */
 export type TransferTarget = {
   /** Absent before `open` has succeeded. */
   readonly blob: ArrivingBlob | undefined;
@@ -33,7 +33,7 @@ export type TransferTarget = {
   readonly append: (chunk: Uint8Array) => Promise<void>;
   /** Drops all bytes. Readers that were given any of them fail. */
   readonly restart: () => Promise<void>;
-  /** Reports whether the bytes have the digest. If so, readers get their last bytes, and then the blob is stored. */
+  /** Returns whether the digest matches. If so, releases the readers' final bytes and then stores the blob. */
   readonly finish: () => Promise<boolean>;
   /** Makes every reader that still needs the transfer throw `error`. */
   readonly fail: (error: unknown) => void;

@@ -9,8 +9,8 @@ import type { CachedBlob } from "./cached-blobs.ts";
 
 /** Backoff for a missing or corrupt upstream blob. Neither is fixed soon, and the latter costs a full download. */
 const RETRY = { firstMs: 10_000, maxMs: 60 * 60_000 };
-const PAUSES_MAX = 10_000;
-const RECENT_MS = 60 * 60_000;
+const BACKOFFS_MAX = 10_000;
+const RECENTLY_CACHED_MS = 60 * 60_000;
 
 type BackgroundFetchesDeps = {
   readonly metadata: Pick<Metadata, "self">;
@@ -18,32 +18,32 @@ type BackgroundFetchesDeps = {
   readonly clock: Clock;
 };
 
-type Pause = { readonly failures: number; readonly untilMs: number };
+type Backoff = { readonly failures: number; readonly untilMs: number };
 
 export class BackgroundFetches {
   readonly #deps: BackgroundFetchesDeps;
-  readonly #pauses = new LRUCache<string, Pause>({ maxSize: PAUSES_MAX, sizeCalculation: () => 1 });
+  readonly #backoffs = new LRUCache<string, Backoff>({ maxSize: BACKOFFS_MAX, sizeCalculation: () => 1 });
 
   constructor(deps: BackgroundFetchesDeps) {
     this.#deps = deps;
   }
 
-  /** A partitioned region assigns every image to itself, but must not download the whole cache again. */
+  /** Whether to wait for unreachable peers: a partitioned region owns every image, but must not download all again. */
   mayBeOnUnreachableNode({ authors, cachedAtMs }: CachedBlob): boolean {
     const { metadata, directory, clock } = this.#deps;
-    if (authors.includes(metadata.self.node) || clock.wallMs() - cachedAtMs < RECENT_MS) return false;
+    if (authors.includes(metadata.self.node) || clock.wallMs() - cachedAtMs < RECENTLY_CACHED_MS) return false;
     return !directory.peers().every(isReachable);
   }
 
   isPaused(blob: CachedBlob): boolean {
-    const pause = this.#pauses.get(keyOf(blob));
-    return pause !== undefined && this.#deps.clock.monotonicMs() < pause.untilMs;
+    const backoff = this.#backoffs.get(keyOf(blob));
+    return backoff !== undefined && this.#deps.clock.monotonicMs() < backoff.untilMs;
   }
 
   noteFailure(blob: CachedBlob, error: UpstreamError): void {
     if (["unreachable", "limited"].includes(error.kind) || isBlockedAtUpstream(error) || this.isPaused(blob)) return;
-    const failures = (this.#pauses.get(keyOf(blob))?.failures ?? 0) + 1;
-    this.#pauses.set(keyOf(blob), { failures, untilMs: this.#deps.clock.monotonicMs() + backoffMs(RETRY, failures) });
+    const failures = (this.#backoffs.get(keyOf(blob))?.failures ?? 0) + 1;
+    this.#backoffs.set(keyOf(blob), { failures, untilMs: this.#deps.clock.monotonicMs() + backoffMs(RETRY, failures) });
   }
 }
 

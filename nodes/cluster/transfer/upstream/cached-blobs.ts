@@ -32,7 +32,7 @@ export type CachedBlob = {
   readonly from: UpstreamRepository;
   readonly digest: Digest;
   readonly size: number;
-  /** The nodes that fetched those manifests, and when the last did. */
+  /** The nodes that fetched those manifests. `cachedAtMs` is the time of the latest fetch. */
   readonly authors: readonly NodeId[];
   readonly cachedAtMs: number;
 };
@@ -56,7 +56,7 @@ export class CachedBlobs {
     return bansRegion(policy.current(), repo, metadata.self.region) ? undefined : from;
   }
 
-  /** Returns one entry for each size that is claimed, so that a wrong manifest does not break the others. */
+  /** Returns one entry per size that manifests declare for the blob, so that a wrong manifest does not break others. */
   async find(repo: RepositoryName, digest: Digest): Promise<readonly CachedBlob[]> {
     const { reader } = this.#deps.metadata;
     const from = this.upstreamOf(repo);
@@ -67,9 +67,10 @@ export class CachedBlobs {
     let readsLeft = MANIFESTS_READ_MAX;
     for await (const parent of graph.parentsOf(digest)) {
       const { manifest, pushes = [] } = (await graph.linked(parent)) ?? {};
-      const named = manifest?.blobs.concat(manifest.others).find((blob) => blob.digest === digest);
+      // `others` are index entries that may be blobs, as in a build cache.
+      const descriptor = manifest?.blobs.concat(manifest.others).find((blob) => blob.digest === digest);
       const writes = pushes.filter(isFromUpstream);
-      if (named !== undefined && writes.length > 0) writesBySize.getOrInsert(named.size, []).push(...writes);
+      if (descriptor !== undefined && writes.length > 0) writesBySize.getOrInsert(descriptor.size, []).push(...writes);
       readsLeft -= 1;
       if (readsLeft === 0) break;
     }

@@ -2,8 +2,8 @@
  * This node's own downloads from upstreams. An edge reads a large layer from a distant Meridian hub in *pieces*
  * (parallel ranges). Other registries rate-limit requests, and get one for each layer.
  *
- * A request for one byte first shows whether the hub's node stores the layer, and whether ranges get through. A HEAD
- * would not show the second, and the hub would treat it as the start of a push. When pieces fail, for example because a
+ * A one-byte probe first checks that the hub's node stores the layer and that proxies honour `Range`. A HEAD cannot
+ * check the latter, and the hub would treat it as the start of a push. When pieces fail, for example because a
  * load balancer sends one to another node, the rest of the layer comes in one request.
  */
 import { UpstreamError } from "../../../../shared/cluster/upstream-error.ts";
@@ -46,7 +46,7 @@ export type DownloadsDeps = Pick<Ports, "clock" | "timers"> & {
 
 export class Downloads {
   readonly #deps: DownloadsDeps;
-  readonly #hub: PieceReader;
+  readonly #hubReader: PieceReader;
   readonly #limitBytesPerSecond: number | undefined;
   #rangesPausedUntilMs = Number.NEGATIVE_INFINITY;
 
@@ -58,7 +58,7 @@ export class Downloads {
       isConnectionError: (cause) => cause instanceof UpstreamError && ["unreachable", "limited"].includes(cause.kind),
     });
     this.#deps = deps;
-    this.#hub = new PieceReader(deps, pool);
+    this.#hubReader = new PieceReader(deps, pool);
     this.#limitBytesPerSecond = parseRate(deps.upstreamBandwidth ?? "");
   }
 
@@ -67,7 +67,7 @@ export class Downloads {
       size - offset >= SPLIT_BYTES_MIN &&
       isHub(rule) &&
       this.#deps.upstreamAccess.isMeridian(rule) &&
-      this.#hub.pool.isParallel &&
+      this.#hubReader.pool.isParallel &&
       (this.#limitBytesPerSecond ?? Number.POSITIVE_INFINITY) >= LIMIT_BYTES_PER_SECOND_MIN &&
       this.#deps.clock.monotonicMs() >= this.#rangesPausedUntilMs
     );
@@ -94,7 +94,7 @@ export class Downloads {
     } catch (cause) {
       const kind = cause instanceof UpstreamError ? cause.kind : undefined;
       if (signal.aborted || (kind === undefined && !stalled.signal.aborted)) throw cause;
-      // Pieces have worked until the link broke, so the transfer is to resume with them.
+      // Ranges worked until the connection dropped, so rethrow and let the transfer resume in ranges.
       if (kind === "unreachable" && offset - start >= BLOB_FETCH_PROGRESS_BYTES) throw cause;
       if (kind === "invalid") this.#rangesPausedUntilMs = clock.monotonicMs() + RANGES_PAUSE_MS;
     } finally {
@@ -112,12 +112,12 @@ export class Downloads {
     const limit = this.#limitBytesPerSecond;
     const wanted: PieceReadOptions = {
       span: { start, end: size },
-      // A hub knows no priorities. But pieces under a limit are paced, and so must not count as late.
+      // The hub ignores priority. This only keeps throttled pieces from being reissued as slow.
       isBackground: limit !== undefined,
       limitBytesPerSecond: () => limit,
-      open: (span, { connection }, cancelled) =>
-        limiter.download(upstreamAccess.readRange(from, { digest, size, span, connection }, cancelled), cancelled),
+      open: (span, { connection }, abort) =>
+        limiter.download(upstreamAccess.readRange(from, { digest, size, span, connection }, abort), abort),
     };
-    yield* this.#hub.read(wanted, signal).chunks();
+    yield* this.#hubReader.read(wanted, signal).chunks();
   }
 }

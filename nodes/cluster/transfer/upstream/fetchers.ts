@@ -1,10 +1,10 @@
 /**
  * Decides which node fetches a blob from its upstream for the whole cluster.
  *
- * The best one is where the client is, which is the node that fetched the manifest. But regions that miss at the same
- * moment each fetch the manifest, and want the blob before they have heard of each other. So each proposes a fetcher to
- * one arbiter, which gives all of them the first proposal. That happens while they look for holders, and so takes no
- * time. It is a hint, not a lock: a lost or outdated answer costs at most a second download.
+ * The best choice is the node that fetched the manifest, since the client is there. But on simultaneous cache misses,
+ * several regions fetch the manifest and need the blob before replication catches up. So each proposes a fetcher to
+ * one arbiter node, and the first proposal wins. This runs in parallel with the holder search, so it adds no
+ * latency. It is a hint, not a lock: a lost or outdated answer costs at most a second download.
  */
 import { LRUCache } from "lru-cache";
 import type { NodeId } from "../../../../shared/cluster/identity.ts";
@@ -60,16 +60,16 @@ export class Fetchers {
     const { self } = this.#deps.metadata;
     const candidates = [self, ...this.#peersFor(blob).map(({ nodeInfo }) => nodeInfo)];
     const { node: author } = candidates.find(({ node }) => blob.authors.includes(node)) ?? self;
-    return await this.#propose(blob.digest, author === self.node ? this.#ownRoute(blob.from.repo) : author, signal);
+    return await this.#propose(blob.digest, author === self.node ? this.#selfOrRelay(blob.from.repo) : author, signal);
   }
 
   /** Asks the arbiter about a blob of a manifest that this node has just fetched. */
   async agreeOnNew(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<NodeId> {
-    return await this.#propose(digest, this.#ownRoute(repo), signal);
+    return await this.#propose(digest, this.#selfOrRelay(repo), signal);
   }
 
   /** Returns this node, or the peer through which it reaches the upstream. */
-  #ownRoute(repo: RepositoryName): NodeId {
+  #selfOrRelay(repo: RepositoryName): NodeId {
     const { policy, upstreamAccess, metadata } = this.#deps;
     const url = upstreamOf(policy.current().upstreams, repo)?.rule.url;
     return (url === undefined ? undefined : upstreamAccess.routes.relayFor(url)) ?? metadata.self.node;
@@ -84,7 +84,7 @@ export class Fetchers {
     );
   }
 
-  /** Returns the fetchers to try: `first`, one node per region, then this one. All nodes fail over alike. */
+  /** Returns the fetchers to try: `first`, one node per region (in the same order on every node), then this one. */
   failoverOrder(blob: CachedBlob, first: NodeId): readonly (ReachablePeer | "self")[] {
     const { self } = this.#deps.metadata;
     const ring = this.#deps.ring();

@@ -1,4 +1,4 @@
-/** Records that an upstream has sent a blob, which verifies that the repositories cached from it may serve it. */
+/** Records a verification: a `SENT_BLOBS` document shows that an upstream served a blob, so its cache may serve it. */
 import { hasLiveVersion } from "../../../../shared/crdt/document.ts";
 import { UPSTREAM_ACTOR_PREFIX } from "../../../../shared/crdt/register.ts";
 import { markName, SENT_BLOBS } from "../../../../shared/crdt/upstream-verification.ts";
@@ -28,7 +28,7 @@ export async function markAsSent(
 ): Promise<void> {
   const name = markName(rule.prefix, digest);
   const write = async (transaction: Transaction): Promise<void> => {
-    await transaction.useReserve();
+    await transaction.useReserve(); // Allows the write on a nearly full disk.
     if (hasLiveVersion(await transaction.document(SENT_BLOBS, name))) return;
     await transaction.putDocument(SENT_BLOBS, name, {});
   };

@@ -23,7 +23,7 @@ import type { CachedBlob } from "./cached-blobs.ts";
 import type { Fetchers } from "./fetchers.ts";
 import { RouteAttempt, type RouteAttemptDeps, type UpstreamRoute } from "./route-attempt.ts";
 
-/** How often a download that broke off is resumed by the same route, without progress in between. */
+/** The maximum number of times that an interrupted download resumes on the same route without making progress. */
 const RESUMPTIONS_MAX = 4;
 
 export type UpstreamRoutesDeps = RouteAttemptDeps & {
@@ -36,7 +36,7 @@ export type UpstreamRoutesDeps = RouteAttemptDeps & {
 /** Restricts a transfer to one upstream, to verify that this upstream has the blob. */
 export type UpstreamVerification = {
   readonly rule: UpstreamRule;
-  /** Stands in for a manifest that is not stored yet. */
+  /** The blob's description, if the manifest that references it is not stored yet. */
   readonly claimed?: CachedBlob;
 };
 
@@ -55,7 +55,7 @@ export class UpstreamRoutes {
   readonly #blobs = new Map<RepositoryName, readonly CachedBlob[]>();
   readonly #failed = new Map<string, RouteAttempt>();
   #isForAnyRepository = false;
-  #isWantedHere = false;
+  #hasLocalRequester = false;
   /** Present while peers use this node as their fetcher. Aborting it ends their reads. */
   #peerReads: AbortController | undefined;
   #firstFetcher: Promise<NodeId> | undefined;
@@ -91,7 +91,7 @@ export class UpstreamRoutes {
   /** A pull uses only the upstream of its own repository. A copy is made for all repositories that have the blob. */
   addRequester(repo: RepositoryName | undefined, purpose: "pull" | "copy"): void {
     if (repo !== undefined) this.#repos.add(repo);
-    this.#isWantedHere = true;
+    this.#hasLocalRequester = true;
     this.#isForAnyRepository ||= purpose === "copy";
   }
 
@@ -185,7 +185,7 @@ export class UpstreamRoutes {
       this.#peerReads.abort(this.#refusal());
       this.#peerReads = undefined;
     }
-    if (!this.#isWantedHere || firstFetcher === undefined) return undefined;
+    if (!this.#hasLocalRequester || firstFetcher === undefined) return undefined;
     return blobs
       .filter((blob) => this.#transfer.isWaitedFor() || !this.#deps.backgroundFetches.mayBeOnUnreachableNode(blob))
       .flatMap((blob) => this.#routesTo(blob, firstFetcher))

@@ -44,8 +44,8 @@ export const ACCESS_ROUTES: readonly Route[] = [
       return { grants, groups: rights.groupsOf(groupsOf).filter((group) => grantees.has(granteeOf(group))) };
     },
   }),
-  changeRoute("grant", "Grants rights on a glob; needs admin on all of it"),
-  changeRoute("revoke", "Revokes rights that were granted on exactly this glob; needs admin on all of it"),
+  grantOrRevokeRoute("grant", "Grants rights on a glob; needs admin on all of it"),
+  grantOrRevokeRoute("revoke", "Revokes rights that were granted on exactly this glob; needs admin on all of it"),
   apiRoute(ACCOUNTS_API.testAccess, {
     access: "account",
     summary: "What an account or group may do in a repository, and why; for another account it needs admin there",
@@ -82,7 +82,7 @@ export const ACCESS_ROUTES: readonly Route[] = [
       };
       const page = await pageOf(
         parsePage(target.query, PAGE_ENTRIES_DEFAULT),
-        async (more) => await accounts.auditLog.list(more, filter),
+        async (request) => await accounts.auditLog.list(request, filter),
       );
       const entries = page.entries.map(({ hlc, author, action, subject, detail }) => ({
         ...authorJson(hlc, author),
@@ -104,14 +104,14 @@ function parseTime(field: string, text = ""): number | undefined {
   throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message });
 }
 
-function changeRoute(action: PermissionChange["action"], summary: string): Route {
+function grantOrRevokeRoute(action: PermissionChange["action"], summary: string): Route {
   return changeApiRoute(ACCOUNTS_API[action], {
     access: "account",
     summary,
     handle: async ({ json, actor, headers }, deps) => {
       const changed = await deps.operations.changePermissions({ ...json, action, actor });
       const rights = currentPermissions(deps);
-      const warning = action === "grant" ? warningFor(json.who, deps) : undefined;
+      const warning = action === "grant" ? unknownGroupWarning(json.who, deps) : undefined;
       const grants = grantsJson(visibleTo(actor, rights.grantsOf(json.who), rights)).map((grant) =>
         truncateWhoForOldClient(grant, headers),
       );
@@ -152,13 +152,13 @@ function expectKnownGrantee(who: string, viewer: string, repo: string, { operati
     if (groups.has(group)) return;
     throw unknownGroup(group);
   }
-  const within = teamRobots.get(who)?.latest.within;
-  const isVisible = within === undefined || isWithin(repo, within) || operations.manageTeamRobots.manages(viewer, who);
+  const glob = teamRobots.get(who)?.latest.within;
+  const isVisible = glob === undefined || isWithin(repo, glob) || operations.manageTeamRobots.manages(viewer, who);
   if (!byName.has(who) || !isVisible) throw unknownAccount(who);
 }
 
 /** A mistyped group name only causes a warning, because any name could be a group of the SSO provider. */
-function warningFor(who: string, { operations }: HandlerDeps): string | undefined {
+function unknownGroupWarning(who: string, { operations }: HandlerDeps): string | undefined {
   const name = groupIn(who) ?? "";
   const group = operations.accounts.directory.current.groups.get(name);
   if (group?.kind !== "provider" || group.members.size > 0) return undefined;

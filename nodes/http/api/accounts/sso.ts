@@ -69,6 +69,7 @@ export const SSO_ROUTES: readonly Route[] = [
       await accounts.awaitReady();
       const context = authenticator.tokenContext();
       const login = (await verifySession(secret, context)) ?? (await verifyToken(secret, context));
+      // `write` identifies the op that stored an SSO login. Other logins have none.
       if (login?.write === undefined || login.scopes !== undefined) return { revoked: false };
       return { revoked: await accounts.personLogins.end({ ...login, write: login.write }) };
     },

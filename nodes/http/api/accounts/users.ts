@@ -91,7 +91,7 @@ export const USER_ROUTES: readonly Route[] = [
   removalRoute("robot"),
 ];
 
-/** Callers other than cluster administrators can manage only team robots, never cluster-wide accounts. */
+/** Whether to treat `name` as a team robot, confined to a repository glob (`within`). Non-admins manage only those. */
 function targetsTeamRobot({ caller }: Call, name: string, { accounts }: HandlerDeps["operations"]): boolean {
   return !caller.isClusterAdmin() || accounts.directory.current.teamRobots.has(name);
 }
