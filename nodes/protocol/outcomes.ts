@@ -22,7 +22,7 @@ const OVERDUE_TICKS = 2;
 /** A self-test has stalled after this long without progress. With `OVERDUE_TICKS`, detection takes under 10 s. */
 const STALLED_TICKS = 5;
 /** Minimum time from the start of a successful self-test to the next, which bounds their cost. */
-const PAUSE_TICKS = 2;
+const COOLDOWN_TICKS = 2;
 
 export type StorageCall = {
   readonly operation: CheckedOperation;
@@ -155,7 +155,7 @@ export class OperationOutcomes {
     if (!state.needsSelfTest && state.failing === undefined) return [];
 
     state.needsSelfTest = false;
-    state.nextTestTick = this.#tick + PAUSE_TICKS;
+    state.nextTestTick = this.#tick + COOLDOWN_TICKS;
     const selfTest = { operation, calls: [], progressTick: this.#tick };
     this.#selfTests.set(operation, selfTest);
     return [{ kind: "self-test", selfTest }];

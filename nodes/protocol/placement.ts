@@ -29,7 +29,7 @@ export class Ring {
   readonly fingerprint: string;
   /**
    * Whether copies are spread over zones and extra nodes. False while a member of an older release would choose other
-   * replicas. Two nodes that disagree could each leave a copy to the other.
+   * replicas: two nodes that disagree could each expect the other to store a copy.
    */
   readonly isSpreading: boolean;
   readonly #zones: ReadonlyMap<NodeId, string>;
@@ -92,9 +92,9 @@ export class Ring {
     const ring = this.#nodeRings.getOrInsertComputed(region, () => ringOf(weightsOf(this.#members.get(region) ?? [])));
     const live = ring(digest).filter((node) => this.#liveNodes.has(node));
     if (this.#zones.size === 0) return live;
-    const firsts = new Map<string, NodeId>();
-    for (const node of live) firsts.getOrInsert(this.#zoneOf(node), node);
-    return [...new Set([...firsts.values(), ...live])];
+    const firstByZone = new Map<string, NodeId>();
+    for (const node of live) firstByZone.getOrInsert(this.#zoneOf(node), node);
+    return [...new Set([...firstByZone.values(), ...live])];
   }
 
   /** A node without the label is a zone of its own. */
@@ -146,10 +146,10 @@ export function ownersOf(
   }
 }
 
-/** Weighs nodes by capacity. One that states none counts as the mean of the others. */
+/** Weights nodes by capacity. A node without a capacity label gets the mean of the others. */
 function weightsOf(members: readonly RingMember[]): ReadonlyMap<NodeId, number> {
-  const stated = members.flatMap(({ labels }) => labels.capacityBytes ?? []);
-  const mean = stated.length === 0 ? 1 : stated.reduce((sum, bytes) => sum + bytes) / stated.length;
+  const capacities = members.flatMap(({ labels }) => labels.capacityBytes ?? []);
+  const mean = capacities.length === 0 ? 1 : capacities.reduce((sum, bytes) => sum + bytes) / capacities.length;
   return new Map(members.map(({ node, labels }) => [node, labels.capacityBytes ?? mean]));
 }
 

@@ -19,7 +19,7 @@ const SAMPLES_BEFORE_SHRINKING = 75;
 /** The larger of two sizes has to be this many times as fast. */
 const GAIN_MIN = 1.15;
 /** A throughput that is outside these multiples of the last trial's means that the link has changed. */
-const UNCHANGED = { min: 0.8, max: 1.6 };
+const STABLE_RATIO = { min: 0.8, max: 1.6 };
 /** If throughput falls by this factor, the pool resets: its connections would congest the link, and trials are slow. */
 const COLLAPSE_FACTOR = 12;
 /** Thresholds of a "long fat" link: one with a large bandwidth-delay product. */
@@ -53,7 +53,7 @@ export class PoolSize {
   #settledBytesPerMs = 0;
   #peakBytesPerMs = 0;
   #failedTrials = 0;
-  #growsAtMs = Number.NEGATIVE_INFINITY;
+  #nextGrowMs = Number.NEGATIVE_INFINITY;
 
   constructor(max: number) {
     this.#max = max;
@@ -86,8 +86,8 @@ export class PoolSize {
     const latest = isSteady ? median : sum(bytesPerMs);
     const isLongFat = latest >= LONG_FAT.bytesPerMs && latest * roundTripMs >= LONG_FAT.bytesPerRoundTrip;
     const hasChanged =
-      median < UNCHANGED.min * this.#settledBytesPerMs || median > UNCHANGED.max * this.#settledBytesPerMs;
-    const mayGrow = nowMs >= this.#growsAtMs ? isSteady || isLongFat : isSteady && hasChanged;
+      median < STABLE_RATIO.min * this.#settledBytesPerMs || median > STABLE_RATIO.max * this.#settledBytesPerMs;
+    const mayGrow = nowMs >= this.#nextGrowMs ? isSteady || isLongFat : isSteady && hasChanged;
     if (mayGrow && this.#size < this.#max) this.#beginTrial(isLongFat ? this.#max : 2 * this.#size, median, isLongFat);
     else if (this.#samples >= SAMPLES_BEFORE_SHRINKING) this.#shrink(median);
   }
@@ -110,7 +110,7 @@ export class PoolSize {
     this.#trial = undefined;
     this.#settledBytesPerMs = isKept || hasGrown ? median : trial.bytesPerMs;
     if (hasGrown) this.#failedTrials = isKept ? 0 : this.#failedTrials + 1;
-    this.#growsAtMs = hasGrown && isKept ? nowMs : nowMs + backoffMs(TRIAL_BACKOFF, Math.max(1, this.#failedTrials));
+    this.#nextGrowMs = hasGrown && isKept ? nowMs : nowMs + backoffMs(TRIAL_BACKOFF, Math.max(1, this.#failedTrials));
     if (!isKept) this.#resize(trial.size);
     // Compares with the throughput before the first shrink, or small losses would add up.
     else if (!hasGrown) this.#shrink(trial.bytesPerMs);
@@ -119,7 +119,7 @@ export class PoolSize {
   startOver(): void {
     this.#trial = undefined;
     this.#peakBytesPerMs = 0;
-    this.#growsAtMs = Number.NEGATIVE_INFINITY;
+    this.#nextGrowMs = Number.NEGATIVE_INFINITY;
     this.#resize(Math.min(CONNECTIONS_MIN, this.#max));
   }
 

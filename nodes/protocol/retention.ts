@@ -37,7 +37,7 @@ export type ManifestFacts = {
   readonly formerTags: readonly Tag[];
   /** Whether a tag that retention must not touch points to it: immutable, or either side of a conflict. */
   readonly isProtected: boolean;
-  /** Unix time since which it has certainly had no tag of its own, if it has none now. */
+  /** If the manifest is untagged: the latest Unix time at which it may still have had a tag. */
   readonly untaggedSinceMs: number;
 };
 
@@ -120,7 +120,7 @@ export function decideRetention(
     const manifest = facts.manifests.get(digest);
     if (manifest === undefined) continue;
     const { hlc, parents, formerTags } = manifest;
-    const terms = [...ownTermsOf(manifest), ...parents.map((parent) => unreachable.get(parent))].reduce(longer);
+    const terms = [...ownTermsOf(manifest), ...parents.map((parent) => unreachable.get(parent))].reduce(longerTerms);
     if (terms?.rule.untaggedMs === undefined) continue;
     unreachable.set(digest, { ...terms, sinceMs });
     if (!ages.hasAge(sinceMs, terms.rule.untaggedMs) || isInUse(digest, terms.pulledForMs)) continue;
@@ -132,7 +132,7 @@ export function decideRetention(
   return { expired, unreachable };
 }
 
-/** Returns the first time after now at which the same facts may let more expire; infinite if there is none. */
+/** Returns the next time at which another item may expire if nothing changes, or infinity. */
 export function nextExpiryMs(
   { retention }: Policy,
   facts: RepositoryFacts & RetentionDecision,
@@ -216,14 +216,14 @@ function ownTerms(
     const rule = firstMatch(rules, repo, tag);
     return rule === undefined ? undefined : { rule, pulledForMs: rule.pulledForMs ?? 0 };
   };
-  const gapTerms = gaps.tags.length === 0 ? [] : [gaps.tags.map(termsOf).reduce(longer)];
+  const gapTerms = gaps.tags.length === 0 ? [] : [gaps.tags.map(termsOf).reduce(longerTerms)];
   return ({ formerTags, parents, firstPushMs }) => [
     ...(formerTags.length + parents.length === 0 ? [termsOf()] : formerTags.map(termsOf)),
     ...(firstPushMs <= gaps.untilMs ? gapTerms : []),
   ];
 }
 
-function longer(left: KeepTerms | undefined, right: KeepTerms | undefined): KeepTerms | undefined {
+function longerTerms(left: KeepTerms | undefined, right: KeepTerms | undefined): KeepTerms | undefined {
   if (left?.rule.untaggedMs === undefined || right?.rule.untaggedMs === undefined) return undefined;
   const { rule } = right.rule.untaggedMs > left.rule.untaggedMs ? right : left;
   return { rule, pulledForMs: Math.max(left.pulledForMs, right.pulledForMs) };
@@ -285,9 +285,7 @@ export function remainingTags(tags: readonly TagFacts[], expired: readonly Expir
   return new Map(remaining.map(({ digest, tag }) => [digest, tag]));
 }
 
-/**
- * Returns since when no tag has reached each manifest, parents first. Skips cycles, and everything below a kept one.
- */
+/** Returns when each manifest became unreachable from tags, parents first. Skips cycles and kept subtrees. */
 function unreachableSince(
   { tags, manifests }: RepositoryFacts,
   expiring: ReadonlySet<Tag>,

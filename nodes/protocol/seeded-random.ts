@@ -1,7 +1,7 @@
 import { invariant } from "../../shared/invariant.ts";
 
 /**
- * A pseudo-random generator for machines, with a seed from outside: mulberry32 (Tommy Ettinger, public domain). Good
+ * A seeded pseudo-random generator for state machines: mulberry32 (Tommy Ettinger, public domain). Good
  * enough to pick a peer or to shuffle a list; nothing secret may depend on it.
  */
 export class SeededRandom {

@@ -1,7 +1,6 @@
 /**
  * Decides what an upstream's `unusedFor` deletes from one repository. A manifest is in use if it was fetched or pulled
- * within that time, by any name. It then keeps its tags and everything below it. Everything else is deleted, tagged or
- * not.
+ * within that time, by tag or digest. Its tags, children and attachments are then kept too. All else is deleted.
  */
 import type { Hlc } from "../../shared/crdt/hlc.ts";
 import { WAIT_LEASE_MS } from "../../shared/limits.ts";
@@ -29,7 +28,7 @@ export type CachedManifest = {
 
 export type CacheFacts = { readonly manifests: ReadonlyMap<Digest, CachedManifest> };
 
-/** Pins the manifests whose tags match a follow rule, so that they do not expire. */
+/** Marks the manifests whose tags match a follow rule as exempt from expiry. */
 export function withFollowedPinned({ manifests }: CacheFacts, from: UpstreamRepository | undefined): CacheFacts {
   const pinned = manifests.entries().map(([digest, one]) => {
     const isFollowed = one.tags.some(({ tag }) => followRuleOf(from, tag) !== undefined);

@@ -16,7 +16,7 @@
  * it extends every deadline by as much as it woke late.
  *
  * What it does not decide: which link is used (`reachability.ts`), and which nodes are removed. Only an operator evicts
- * a node. Evictions and readmissions are counted, and the higher count overrides all gossip. A node that is gone is
+ * a node. Evictions and readmissions are counted, and the higher count overrides all gossip. A dead or departed node is
  * remembered until a live one needs its slot (`member-table.ts`).
  *
  * Rejected: agreement on the list by Raft or Rapid, which needs a majority across regions to say that a node is gone;
@@ -45,9 +45,9 @@ import { Probes } from "./probes.ts";
 import { comparePeriodMs, LocalHealth, PROBE_PERIOD_MS, STALL_MS, TCP_PROBE_PERIOD_MS } from "./suspicion.ts";
 import type { SwimEffect, SwimInput } from "./swim-io.ts";
 
-/** Minimum delay of a wake that shows that this process was paused. */
-const LATE_MS = 100;
-/** Maximum time between two wakes while a node is suspect, so that pauses of this process are noticed. */
+/** A timer that fires later than this indicates that the process was paused. */
+const PAUSE_THRESHOLD_MS = 100;
+/** Maximum timer interval while a node is suspect, so that pauses of this process are detected. */
 const HEARTBEAT_MS = 500;
 /**
  * Maximum number of updates in a message for them to be gossiped on. A longer list comes from a healed partition or a
@@ -69,10 +69,10 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   #wakeAtMs: number | undefined;
   #digest: Uint8Array | undefined;
   /** Nodes whose entries the current step has changed. */
-  #learned: NodeId[] = [];
+  #changedNodes: NodeId[] = [];
   #effects: SwimEffect[] = [];
 
-  /** `retained` is the member list from when it last stopped; `seed` is 32 random bits. */
+  /** `retained` is the member list persisted before the last shutdown; `seed` is 32 random bits. */
   constructor(self: SwimSelf, retained: readonly MemberUpdate[], seed: number, nowMs: number) {
     const { region } = self.description;
     this.#own = new OwnStatus(self, this.#health, nowMs);
@@ -119,10 +119,10 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
 
   step(input: SwimInput): readonly SwimEffect[] {
     this.#effects = [];
-    this.#learned = [];
+    this.#changedNodes = [];
     this.#noticePause(input.nowMs);
     this.#handle(input);
-    if (this.#learned.length > 0) this.#emit(...this.#gossip.broadcast(new Set(this.#learned), input.nowMs));
+    if (this.#changedNodes.length > 0) this.#emit(...this.#gossip.broadcast(new Set(this.#changedNodes), input.nowMs));
     this.#scheduleWake(input.nowMs);
     return this.#effects;
   }
@@ -167,7 +167,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
       case "leave":
         this.#own.leave();
         this.#digest = undefined;
-        this.#learned.push(this.#own.node);
+        this.#changedNodes.push(this.#own.node);
         return;
       default:
         unreachable(input);
@@ -177,7 +177,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   /** Extends all deadlines after a pause. The first input after it may be a message as well as the overdue wake. */
   #noticePause(nowMs: number): void {
     const lateMs = nowMs - (this.#wakeAtMs ?? nowMs);
-    if (lateMs <= LATE_MS) return;
+    if (lateMs <= PAUSE_THRESHOLD_MS) return;
     this.#wakeAtMs = undefined;
     this.#health.adjust(1);
     this.#probes.extend(lateMs);
@@ -244,7 +244,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   }
 
   /**
-   * Checks once more before a suspect's time is over, because a rumour misses one node in a hundred thousand: probes
+   * Checks once more before the suspicion times out, because gossip misses one node in a hundred thousand: probes
    * the suspect itself, and repeats the accusation to three others, which reply if they have a refutation.
    */
   #finalProbeWhenDue(suspect: MemberEntry, nowMs: number): void {
@@ -267,13 +267,13 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   }
 
   #learn({ by, news, isList = false }: ReceivedGossip, nowMs: number): void {
-    const learnedBefore = this.#learned.length;
+    const changedBefore = this.#changedNodes.length;
     for (const one of news) this.#learnOne(one, isList, nowMs);
     if (!isList) this.#sendRefutations(by, news);
     // This node's own refutation is spread, however much news came with the accusation.
     if (news.length <= FORWARDED_UPDATES_MAX) return;
-    const own = this.#learned.slice(learnedBefore).filter((node) => node === this.#own.node);
-    this.#learned = [...this.#learned.slice(0, learnedBefore), ...own];
+    const own = this.#changedNodes.slice(changedBefore).filter((node) => node === this.#own.node);
+    this.#changedNodes = [...this.#changedNodes.slice(0, changedBefore), ...own];
   }
 
   /** Sends `by` each refutation that it has missed, as its stale accusations show. */
@@ -339,7 +339,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     return entry;
   }
 
-  /** Reports whether the table has a free slot. For a live node, drops nodes that are gone if necessary. */
+  /** Reports whether the table has a free slot. For a live node, drops dead or departed nodes if necessary. */
   #makeSpaceFor(news: MemberUpdate): boolean {
     while (!this.#table.hasSpaceFor(news)) {
       const forgotten = isLiveMember(news) ? this.#table.nextToDrop() : undefined;
@@ -364,7 +364,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     this.#emit(...effects);
     if (!effects.some(({ kind }) => kind === "changed")) return;
     this.#digest = undefined;
-    this.#learned.push(this.#own.node);
+    this.#changedNodes.push(this.#own.node);
   }
 
   #setEvicted(node: NodeId, shouldEvict: boolean, nowMs: number): void {
@@ -384,10 +384,10 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   #onConnected({ node, origin, boot, nowMs }: SwimInput & { readonly kind: "connected" }): void {
     if (node === this.#own.node) return;
     const entry = this.#table.get(node);
-    if (entry !== undefined) this.#probeReturned(entry, nowMs);
-    const isAsKnown =
+    if (entry !== undefined) this.#probeReconnected(entry, nowMs);
+    const isUnchanged =
       entry?.standing === "alive" && entry.description.origin === origin && entry.description.boot === boot;
-    if (isAsKnown && this.#hasCompared) return;
+    if (isUnchanged && this.#hasCompared) return;
     if (entry === undefined || !isEvicted(entry)) this.#compareWith(node);
   }
 
@@ -395,7 +395,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
    * Probes a node at once when its link is back. An isolated node has the worst local health and probes slowly, so its
    * suspicions and clock samples would otherwise stay wrong for minutes after the partition heals.
    */
-  #probeReturned(entry: MemberEntry, nowMs: number): void {
+  #probeReconnected(entry: MemberEntry, nowMs: number): void {
     const isDegraded = entry.standing === "suspect" || this.#health.score > 0;
     if (!isDegraded || !isLiveMember(entry) || this.#own.hasLeft) return;
     this.#probe(entry, nowMs);
@@ -434,7 +434,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
 
   #emitChange(entry: MemberEntry, from: MemberStatus | undefined): void {
     this.#digest = undefined;
-    this.#learned.push(entry.node);
+    this.#changedNodes.push(entry.node);
     this.#emit({ kind: "changed", node: entry.node, from });
   }
 
@@ -462,7 +462,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
 }
 
 /**
- * Returns when to probe the suspect's host next; infinite when never. After `STALL_MS` an open port gives no more time.
+ * Returns when to probe the suspect's host next, or infinity. After `STALL_MS` an open port no longer delays its death.
  * A partitioned region suspects all others until it heals, and would otherwise probe all that time.
  */
 function tcpProbeDueMs(suspect: MemberEntry, nowMs: number): number {

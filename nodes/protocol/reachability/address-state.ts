@@ -20,9 +20,8 @@ export const RETRY_MS_MAX = 500;
 export const HANDSHAKE_TIMEOUT_MS_MIN = 500;
 export const HANDSHAKE_TIMEOUT_MS_MAX = 2_000;
 /**
- * Time between two new connections to an unreachable peer. One that was being opened when the link broke retries after
- * 1, 3 and 7 s; with a new one every two seconds, a healed link is used within one. A slow link needs the time to open
- * it.
+ * Interval between reconnects to an unreachable peer. TCP retransmits a SYN after 1, 3 and 7 s, so redialing every 2 s
+ * detects a healed link within 1 s. A shorter interval would not let a slow link finish connecting.
  */
 const REDIAL_PERIOD_MS = HANDSHAKE_TIMEOUT_MS_MAX;
 const UNREACHABLE_UNTIL_REDIAL_MS = 1_000;
@@ -86,8 +85,8 @@ export function startHandshake<Info extends HandshakeInfo>(
   member.lastHandshakeMs = nowMs;
   member.nextHandshakeMs = nowMs + periodFactor * (RETRY_MS_MIN + jitter * (RETRY_MS_MAX - RETRY_MS_MIN));
   // A reachable peer has at most one handshake in flight.
-  const isWaitedFor = member.reachability === "reachable" && member.inFlight > 0;
-  if (isWaitedFor) return [];
+  const isPending = member.reachability === "reachable" && member.inFlight > 0;
+  if (isPending) return [];
   member.handshakeNumber += 1;
   member.inFlight += 1;
   const { address, handshakeNumber } = member;

@@ -11,7 +11,7 @@ export type HandshakeInfo = NodeIdentity & {
 
 export type LinkState = "connecting" | "reachable" | "unreachable";
 
-/** What is known about an address: the node that answers there, and the distance to it. */
+/** What is known about an address: the node that answers there, and the round-trip time to it. */
 export type AddressView<Info extends HandshakeInfo> = {
   readonly address: Address;
   readonly reachability: LinkState;

@@ -19,7 +19,7 @@
  * nothing about who is alive; nobody is ever declared dead here.
  *
  * A node may find itself in its list, because operators give every node the same one. If an answer shows this node's
- * own origin and start, the address is left to `seed-discovery.ts`. If it shows another start of the own origin, the
+ * own origin and boot, the address is left to `seed-discovery.ts`. If it shows the same origin with another boot, the
  * data directory was copied. Both copies would give different ops the same numbers, which nothing later can repair, so
  * this node must stop writing. Two copies whose addresses are no seeds would never contact each other, so a peer that
  * refuses one reports the other's address. That may be the address from before a move, so only an answer from there
@@ -69,7 +69,7 @@ const ROUND_TRIPS_KEPT = 20;
 const SMOOTHING = 1 / 8;
 /** How long a name is kept for a node that is out of reach when a second node comes with the same name. */
 export const NAME_KEPT_MS = 5 * 60_000;
-/** Maximum time for which a message from this node's previous start can be in flight. */
+/** Maximum time for which a message from this node's previous boot (an "echo") can be in flight. */
 const ECHO_MS_MAX = 5_000;
 
 /** The claim of a second node, at another address, to the name of one that was reachable. */
@@ -89,7 +89,7 @@ export class Reachability<Info extends HandshakeInfo> implements Machine<Reachab
   #self: HandshakeInfo;
   readonly #members = new AddressBook<Info>();
   /** Addresses at which this node has found itself. */
-  readonly #own: Set<Address>;
+  readonly #ownAddresses: Set<Address>;
   /** Keyed by the second node's name and address: if it is a copy, a third claimant may still be a move. */
   readonly #conflicts = new Map<string, NameConflict<Info>>();
   /** Addresses of the cluster's members. */
@@ -103,12 +103,12 @@ export class Reachability<Info extends HandshakeInfo> implements Machine<Reachab
   constructor(self: HandshakeInfo, join: readonly Address[], nowMs: number) {
     this.#self = self;
     for (const address of join) this.#members.add(newAddressState(address, true, nowMs));
-    this.#own = new Set([self.advertise.peer]);
+    this.#ownAddresses = new Set([self.advertise.peer]);
   }
 
   /** Returns the addresses in insertion order, except this node's own and those that a node has moved away from. */
   members(): readonly AddressView<Info>[] {
-    const listed = this.#members.all().filter((member) => !this.#isFormer(member) && !this.#isSuperseded(member));
+    const listed = this.#members.all().filter((member) => !this.#isOldAddress(member) && !this.#isSuperseded(member));
     const viaSeed = new Set(
       listed.flatMap(({ isSeed, reachability, info }) =>
         isSeed && reachability === "reachable" ? [info?.advertise.peer] : [],
@@ -133,9 +133,8 @@ export class Reachability<Info extends HandshakeInfo> implements Machine<Reachab
   }
 
   /**
-   * Returns the other node that owns the name in `info`; `undefined` when the name is free for it. `where` is the
-   * address at which it has just answered: no other node lives there, because a stable name or a proxy leads to one
-   * that has moved.
+   * Returns the other node that owns the name in `info`, or `undefined` if there is no conflict. `where` is the address
+   * at which `info` just answered. An older entry for it is ignored, because a DNS name or proxy follows a moved node.
    */
   holderOfName(info: Info, nowMs: number, where?: Address): Info | undefined {
     const { node } = info;
@@ -219,7 +218,7 @@ export class Reachability<Info extends HandshakeInfo> implements Machine<Reachab
     member.answeredNumber = input.handshakeNumber;
 
     if (isSameProcess(info, this.#self)) {
-      this.#own.add(address);
+      this.#ownAddresses.add(address);
       this.#members.remove(member);
       const reports = member.isSeed ? [] : reportOnce(member, "own-address", info);
       return [...reports, { kind: "drop", address }];
@@ -291,7 +290,7 @@ export class Reachability<Info extends HandshakeInfo> implements Machine<Reachab
   }
 
   #dialKnown(nowMs: number): readonly ReachabilityEffect[] {
-    const wanted = this.#known.difference(this.#own);
+    const wanted = this.#known.difference(this.#ownAddresses);
     const dropped = this.#members.all().filter(({ address, isSeed }) => !isSeed && !wanted.has(address));
     for (const member of dropped) this.#members.remove(member);
     const added = [...wanted].filter((address) => this.#members.at(address) === undefined);
@@ -311,11 +310,11 @@ export class Reachability<Info extends HandshakeInfo> implements Machine<Reachab
   }
 
   /** Reports whether the node that answered at this address was reached later at another. */
-  #isFormer(member: AddressState<Info>): boolean {
+  #isOldAddress(member: AddressState<Info>): boolean {
     if (member.info === undefined || member.reachability === "reachable") return false;
     return this.#members
       .withName(member.info.node)
-      .some((other) => reachedMs(other) > member.sinceMs && !this.#isSuperseded(other));
+      .some((other) => lastReachableMs(other) > member.sinceMs && !this.#isSuperseded(other));
   }
 
   /** Returns the factor by which the handshake period is longer than in a small cluster. */
@@ -351,7 +350,7 @@ export class Reachability<Info extends HandshakeInfo> implements Machine<Reachab
   }
 
   #seekCopy(address: Address, nowMs: number): readonly ReachabilityEffect[] {
-    return this.#own.has(address) ? [] : this.#seek(address, nowMs);
+    return this.#ownAddresses.has(address) ? [] : this.#seek(address, nowMs);
   }
 
   #seekTwin(nowMs: number): readonly ReachabilityEffect[] {
@@ -386,7 +385,7 @@ export class Reachability<Info extends HandshakeInfo> implements Machine<Reachab
 }
 
 /** Returns until when the node that has answered at the address was reachable there; infinite while it still is. */
-function reachedMs({ reachability, sinceMs }: AddressState<HandshakeInfo>): number {
+function lastReachableMs({ reachability, sinceMs }: AddressState<HandshakeInfo>): number {
   return reachability === "reachable" ? Number.POSITIVE_INFINITY : sinceMs;
 }
 

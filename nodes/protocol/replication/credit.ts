@@ -1,6 +1,6 @@
 /**
- * Limits how many bytes of ops a publisher may send ahead of what its follower has applied. Without a limit, a
- * publisher that is faster than the follower's disk would fill the follower's memory. HTTP/2's window is not enough,
+ * Limits how many bytes of ops a publisher may send ahead of what its subscriber has applied. Without a limit, a
+ * publisher faster than the subscriber's disk would fill the subscriber's memory. HTTP/2's window is not enough,
  * because one stream that is slow to apply would take the window of the whole connection.
  *
  * The grant is a running total, so only the newest one matters: the bytes applied, plus a window. The window halves

@@ -1,14 +1,14 @@
 /**
  * Estimates how long ago the frames of one stream were sent. Each carries the time of its sender's monotonic clock,
- * which means nothing here until the offset between the two clocks is known. The frame that has waited least shows it,
+ * which is meaningless here without the offset between the two clocks. The least delayed frame gives the best estimate,
  * as in NTP's clock filter (RFC 5905, section 10).
  *
- * At the beginning there is nothing to compare with: a stall may have delayed all frames so far. They count as being as
- * old as they can be, until one comes that was sent after the first had arrived.
+ * A new stream has no baseline: a stall may have delayed all frames so far. Frames are assigned their maximum possible
+ * age until one arrives that was sent after the first was received.
  */
 
 /** How long a measured offset is used. It changes when a machine is suspended. */
-const OFFSET_KEPT_MS = 5 * 60_000;
+const OFFSET_TTL_MS = 5 * 60_000;
 
 export class FrameAges {
   readonly #openedMs: number;
@@ -26,7 +26,7 @@ export class FrameAges {
     const { sinceMs, ms, beforeMs } = this.#offset;
     const offsetMs = nowMs - sentMs - latencyMs;
     this.#offset =
-      nowMs - sinceMs > OFFSET_KEPT_MS
+      nowMs - sinceMs > OFFSET_TTL_MS
         ? { sinceMs: nowMs, ms: offsetMs, beforeMs: ms }
         : { sinceMs, ms: Math.min(ms, offsetMs), beforeMs };
 

@@ -19,9 +19,7 @@ export class OriginRates {
     this.#rate = rate;
   }
 
-  /**
-   * Counts new ops of `origin`. @returns until when no more may be accepted; `undefined` when it is within its rate.
-   */
+  /** Counts new ops of `origin`. @returns when throttling ends, or `undefined` if the origin is within its rate. */
   take(origin: Origin, ops: number, nowMs: number): number | undefined {
     const bucket = this.#buckets.get(origin) ?? new TokenBucket(this.#rate, nowMs);
     this.#buckets.set(origin, bucket);

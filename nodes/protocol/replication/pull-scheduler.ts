@@ -90,7 +90,7 @@ export class PullScheduler {
     return holders;
   }
 
-  /** A gap is as old as the last progress made in closing it. */
+  /** Returns the origin's gap. Its age resets whenever the contiguous prefix of ops advances. */
   #gapOf(origin: Origin, nowMs: number): Gap {
     const upto = this.#state.have().upto(origin);
     const known = this.#gaps.get(origin);

@@ -106,14 +106,14 @@ export type ReplicationEffect =
   /** A peer holds ops of this node's own origin that are not here: this node's next op would reuse a number. */
   | { readonly kind: "contradict"; readonly peer: PeerKey; readonly origin: Origin; readonly seq: number };
 
-/** What is known to be missing here of one peer's own ops. */
+/** Replication lag for the ops that one peer has written. */
 export type Lag = {
   readonly peer: PeerKey;
   readonly origin: Origin;
   readonly isReachable: boolean;
   readonly pendingOps: number;
   /**
-   * Age in ms: everything that the peer wrote longer ago is here. 0 when nothing is known to be missing, unless no
+   * Upper bound on the lag, in ms: the peer's older writes are applied. 0 if no op is known to be missing, unless no
    * watermark has confirmed that for `CLOSED_TIME_STALE_MS`.
    */
   readonly lagMs: number;

@@ -1,6 +1,6 @@
 /**
- * Decides how this node obtains every op of every other: which peers' streams it follows, what it takes from them, and
- * what it pulls from whom when the streams are not enough.
+ * Decides how this node obtains all other nodes' ops: which peers it subscribes to ("follows"), which ops it accepts,
+ * and which peers it pulls from to fill gaps.
  *
  * A node follows the peers that its plan names (`planSpread`), and asks each for the ops of some origins: in a small
  * cluster each peer for its own, in a large one relays for those of others. It sends its version vector once and
@@ -56,11 +56,11 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   /** Highest number of each origin that is being applied. */
   readonly #applying = new Map<Origin, number>();
   /** Ops that are durable or being applied. */
-  #have: VersionVector;
+  #accepted: VersionVector;
   readonly #pulls: PullScheduler;
   #quarantined: ReadonlySet<Origin> = new Set();
   /** Quarantined origins whose clocks are ahead, and that will be released as time passes. */
-  #early: readonly Origin[] = [];
+  #clockAhead: readonly Origin[] = [];
   readonly #watermarks = new Watermarks();
   readonly #rates: OriginRates;
   #plan: SpreadPlan | undefined;
@@ -73,13 +73,13 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     this.#self = self;
     this.#rates = new OriginRates(rate);
     this.#held = held.clone();
-    this.#have = held.clone();
+    this.#accepted = held.clone();
     this.#pulls = new PullScheduler({
       peers: this.#peers,
       sources: this.#sources,
       ahead: this.#ahead,
       rates: this.#rates,
-      have: () => this.#have,
+      have: () => this.#accepted,
     });
   }
 
@@ -105,7 +105,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     return others.some((other) => other.pulling === undefined && !other.missing.isDisjointFrom(missing));
   }
 
-  /** Returns an age in ms: every op that `origin` wrote longer ago is durable here. `undefined` until that is known. */
+  /** Returns the age in ms of the origin's watermark (its closed timestamp), or `undefined` if it has none yet. */
   closedAgoMs(origin: Origin, nowMs: number): number | undefined {
     return this.#watermarks.agoMs(origin, nowMs);
   }
@@ -192,7 +192,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     known.boot = boot;
     known.roundTripMs = roundTripMs;
     if (known.isReachable && !hasRestarted) return [];
-    // A stream with the peer's previous start may be half open, and would stay silent.
+    // A stream opened before the peer restarted may be half open, and would stay silent.
     const effects = disconnect(known);
     known.isReachable = true;
     if (hasRestarted) this.#forgetKnown(known);
@@ -241,14 +241,14 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     for (const peer of this.#peers.values()) {
       const wanted = plan.get(peer.key) ?? [];
       if (wanted.length > 0) this.#sources.add(peer);
-      const isMore = wanted.some((origin) => !peer.wanted.includes(origin));
-      if (!isMore && wanted.length === peer.wanted.length) continue;
+      const hasNewOrigins = wanted.some((origin) => !peer.wanted.includes(origin));
+      if (!hasNewOrigins && wanted.length === peer.wanted.length) continue;
       peer.wanted = wanted;
       peer.lost.clear();
       if (!peer.isFollowed) continue;
       // A heartbeat in flight was sent before the new origins were wanted, but would seem to cover them. So the stream
       // is opened again.
-      if (isMore || wanted.length === 0) effects.push(...unfollow(peer));
+      if (hasNewOrigins || wanted.length === 0) effects.push(...unfollow(peer));
       else effects.push({ kind: "want", peer: peer.key });
     }
     return effects;
@@ -264,7 +264,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     peer.lost.delete(origin);
     if (origin === this.#self) return this.#contradictIfBehind(peer, to);
 
-    const upto = this.#have.upto(origin);
+    const upto = this.#accepted.upto(origin);
     if (to <= upto) return [];
     if (from > upto + 1) {
       if (this.#quarantined.has(origin)) return [];
@@ -272,7 +272,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
       return retryFollowing(peer, nowMs, FOLLOW_RETRY_MS_MIN);
     }
     this.#applying.set(origin, to);
-    this.#have.advance(origin, to);
+    this.#accepted.advance(origin, to);
     this.#forgetMissing(origin);
     const untilMs = this.#rates.take(origin, to - upto, nowMs);
     const slow = untilMs === undefined ? [] : [{ kind: "slow", peer: key, origin, untilMs } as const];
@@ -301,14 +301,14 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     if (closedAgoMs !== undefined) {
       const origins = peer.wanted.filter((origin) => !peer.lost.has(origin));
       // The stream is in order: what was sent before the heartbeat is here, or being applied.
-      this.#recordWatermark(peer, origins, this.#have, nowMs - closedAgoMs);
+      this.#recordWatermark(peer, origins, this.#accepted, nowMs - closedAgoMs);
     }
     return isSame === false ? [{ kind: "ask", peer: key }] : [];
   }
 
   /**
    * Records watermarks. Readers apply one to all of a node's writes, but it covers only its current origin.
-   * Retired origins are not announced, so the first one counts only once all else that the peer held then is here.
+   * Retired origins are not announced, so the first watermark waits for all other ops that the peer held at that time.
    */
   #recordWatermark(peer: ReplicationPeer, origins: readonly Origin[], sent: VersionVector, atMs: number): void {
     const fresh = origins.filter((origin) => !this.#watermarks.has(origin) && !peer.prerequisites.has(origin));
@@ -329,7 +329,8 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   /** Reports whether ops of `entry` are not yet durable here, but will be without an operator's help. */
   #isPending(entry: VectorEntry): boolean {
     return (
-      !this.#held.coversEntry(entry) && (!this.#quarantined.has(entry.origin) || this.#early.includes(entry.origin))
+      !this.#held.coversEntry(entry) &&
+      (!this.#quarantined.has(entry.origin) || this.#clockAhead.includes(entry.origin))
     );
   }
 
@@ -346,7 +347,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
       const isProgress = upto > this.#held.upto(origin);
       this.#held.merge(VersionVector.from([held.entry(origin)]));
       if ((this.#applying.get(origin) ?? 0) <= this.#held.upto(origin)) this.#applying.delete(origin);
-      this.#have.merge(VersionVector.from([held.entry(origin)]));
+      this.#accepted.merge(VersionVector.from([held.entry(origin)]));
       this.#forgetMissing(origin);
       this.#watermarks.onDurable(origin, this.#held.upto(origin));
       if (!isProgress) continue;
@@ -362,7 +363,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
 
   #onRefused({ peer: key, origin, nowMs }: InputOf<"refused">): readonly ReplicationEffect[] {
     this.#applying.delete(origin);
-    this.#recount();
+    this.#recomputeMissing();
     const peer = this.#peers.get(key);
     return peer === undefined ? [] : this.#backOff(peer, nowMs);
   }
@@ -385,15 +386,14 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     // A complete session that did not deliver the expected ops counts as failed, or it would repeat for ever.
     const isDone =
       outcome === "complete" &&
-      pulling.values().every((entry) => this.#have.coversEntry(entry) || this.#quarantined.has(entry.origin));
+      pulling.values().every((entry) => this.#accepted.coversEntry(entry) || this.#quarantined.has(entry.origin));
     const retryMs = outcome === "refused" ? REFUSED_RETRY_MS_MIN : PULL_RETRY_MS_MIN;
     peer.pullFailures = isDone ? 0 : peer.pullFailures + 1;
     peer.pullAtMs = isDone
       ? nowMs
       : nowMs + backoffMs({ firstMs: retryMs, maxMs: PULL_RETRY_MS_MAX }, peer.pullFailures);
-    // A stream sends no watermarks for an origin that it has lost, so it is opened again once the ops have come
-    // another way. Clearing the mark would not be enough: a heartbeat in flight may have been sent before later ops of
-    // that origin.
+    // A stream sends no watermarks for an origin in `lost` (no longer in the peer's log), so reopen it once the gap is
+    // filled. Clearing `lost` is not enough: a heartbeat in flight may predate later ops of that origin.
     return [...this.#sources].flatMap((other) =>
       this.#hasRecoveredLost(other) ? retryFollowing(other, nowMs, 0) : [],
     );
@@ -401,7 +401,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
 
   /** Reports whether ops that the peer's stream could not deliver have arrived another way. */
   #hasRecoveredLost({ isFollowed, lost, known }: ReplicationPeer): boolean {
-    return isFollowed && lost.values().some((origin) => this.#have.coversEntry(known.entry(origin)));
+    return isFollowed && lost.values().some((origin) => this.#accepted.coversEntry(known.entry(origin)));
   }
 
   /** Restarts all streams and sessions: the running ones omit the former origin's ops, which are missing here. */
@@ -424,8 +424,8 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   #onQuarantined({ origins, early, nowMs }: InputOf<"quarantined">): readonly ReplicationEffect[] {
     const released = [...this.#quarantined].filter((origin) => !origins.includes(origin));
     this.#quarantined = new Set(origins);
-    this.#early = early;
-    for (const origin of origins) for (const peer of this.#ahead) this.#stopMissing(peer, origin);
+    this.#clockAhead = early;
+    for (const origin of origins) for (const peer of this.#ahead) this.#dropGap(peer, origin);
     if (released.length === 0) return [];
     for (const origin of released) this.#applying.delete(origin);
     // Sessions that failed because of a quarantined origin may succeed after its release.
@@ -433,13 +433,13 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
       peer.pullFailures = 0;
       peer.pullAtMs = Math.min(peer.pullAtMs, nowMs);
     }
-    this.#recount();
+    this.#recomputeMissing();
     return [];
   }
 
-  #recount(): void {
-    this.#have = this.#held.clone();
-    for (const [applying, to] of this.#applying) this.#have.advance(applying, to);
+  #recomputeMissing(): void {
+    this.#accepted = this.#held.clone();
+    for (const [applying, to] of this.#applying) this.#accepted.advance(applying, to);
     for (const peer of this.#peers.values()) this.#noteMissing(peer, peer.known.entries());
   }
 
@@ -474,7 +474,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   #noteMissing(peer: ReplicationPeer, entries: readonly VectorEntry[]): void {
     for (const entry of entries) {
       if (entry.origin === this.#self || this.#quarantined.has(entry.origin)) continue;
-      if (this.#have.coversEntry(entry)) continue;
+      if (this.#accepted.coversEntry(entry)) continue;
       peer.missing.add(entry.origin);
       this.#ahead.add(peer);
     }
@@ -483,11 +483,11 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   /** Updates what is missing after more of `origin` has come. */
   #forgetMissing(origin: Origin): void {
     for (const peer of this.#ahead) {
-      if (peer.missing.has(origin) && this.#have.coversEntry(peer.known.entry(origin))) this.#stopMissing(peer, origin);
+      if (peer.missing.has(origin) && this.#accepted.coversEntry(peer.known.entry(origin))) this.#dropGap(peer, origin);
     }
   }
 
-  #stopMissing(peer: ReplicationPeer, origin: Origin): void {
+  #dropGap(peer: ReplicationPeer, origin: Origin): void {
     peer.missing.delete(origin);
     if (peer.missing.size === 0) this.#ahead.delete(peer);
   }

@@ -1,5 +1,5 @@
 /**
- * Decides whether this node's data directory is the latest that the cluster remembers.
+ * Detects whether this node's data directory was rolled back, by comparing it with what the peers have received.
  *
  * A directory that was rolled back to an earlier state looks like any other. But the next op written there would get a
  * number that the others already know for another op, and nothing can repair that afterwards. So before a node writes
@@ -10,7 +10,7 @@
  * Only a *witness* can tell: a member that may have received ops since the directory was last written. The origin is
  * kept only if every witness has answered. A write waits for that until `CONFIRM_TIMEOUT_MS` after the start. Then the
  * origin is retired as a precaution, even without any answer, because an absent witness may be the only holder of lost
- * ops. While nothing is to be written the node keeps asking, so a restart during an outage costs no origin by itself.
+ * ops. With no write pending, the node keeps asking, so a restart in an outage does not by itself retire the origin.
  *
  * A new origin at every start would need no check, but each one that writes stays in vectors and contexts for ever.
  * Comparing with a number kept outside of the directory only moves the problem: that place is restored, wiped or copied
@@ -70,7 +70,7 @@ export type RollbackEffect =
   /** Feed `woke` to the machine at `atMs`. Replaces an earlier `wake`. */
   | { readonly kind: "wake"; readonly atMs: number };
 
-/** How long to wait for answers from everybody. */
+/** Timeout for all witnesses to respond. */
 export const CONFIRM_TIMEOUT_MS = 2_000;
 export const ASK_RETRY_MS = 500;
 
@@ -119,9 +119,9 @@ export class RollbackDetector implements Machine<RollbackInput, RollbackEffect> 
       default:
         return unreachable(input);
     }
-    const isLate = input.nowMs >= this.#startedMs + CONFIRM_TIMEOUT_MS;
-    const unheard = this.#unheard(isLate);
-    if (unheard === undefined || (unheard.length > 0 && !(isLate && this.#isWriteWaiting))) {
+    const isExpired = input.nowMs >= this.#startedMs + CONFIRM_TIMEOUT_MS;
+    const unheard = this.#pendingPeers(isExpired);
+    if (unheard === undefined || (unheard.length > 0 && !(isExpired && this.#isWriteWaiting))) {
       return [...this.#askWhenDue(input.nowMs), ...this.#wake(input.nowMs)];
     }
     return this.#settle(unheard.length === 0 ? undefined : { kind: "unconfirmed", unheard });
@@ -133,13 +133,13 @@ export class RollbackDetector implements Machine<RollbackInput, RollbackEffect> 
   }
 
   /** Returns the peers that have not answered; `undefined` until the members are known. */
-  #unheard(isLate: boolean): readonly string[] | undefined {
+  #pendingPeers(isExpired: boolean): readonly string[] | undefined {
     if (this.#members === undefined) return undefined;
     const witnesses = [...this.#witnesses.difference(this.#heard)];
     // Any answer names all witnesses. Without one, a silent seed may be a member that this directory never knew.
-    if (witnesses.length > 0 || (isLate && this.#heard.size > 0)) return witnesses;
+    if (witnesses.length > 0 || (isExpired && this.#heard.size > 0)) return witnesses;
     return this.#members
-      .filter(({ peer, isGone }) => this.#peers.get(peer)?.state !== "answered" && !(isLate && isGone))
+      .filter(({ peer, isGone }) => this.#peers.get(peer)?.state !== "answered" && !(isExpired && isGone))
       .map(({ peer }) => peer);
   }
 

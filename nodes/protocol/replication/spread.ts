@@ -1,5 +1,5 @@
 /**
- * Decides by which route each origin's ops reach this node. Ops are pulled: a node that wants them follows a peer, and
+ * Plans the route by which each origin's ops reach this node. The receiver chooses: it subscribes to a peer, and
  * names the origins whose ops that peer should forward. So the question is, for each origin, which peer to ask.
  *
  * Up to `MESH_NODES_MAX` nodes, each asks the origin itself, and an op is known everywhere after one hop. In a larger
@@ -34,7 +34,7 @@ export type SpreadPeer = SpreadNode & {
   readonly isReachable: boolean;
 };
 
-/** For each peer to follow, the origins whose ops it should forward. */
+/** For each peer to subscribe to, the origins whose ops it should forward. */
 export type SpreadPlan = ReadonlyMap<PeerKey, readonly Origin[]>;
 
 export const MESH_NODES_MAX = 12;
@@ -87,7 +87,7 @@ function rankFor(source: SpreadPeer, names: readonly HashedNode[]): readonly (Pe
     .map(({ key }) => key);
 }
 
-/** Rotates the items by `index`, so that not everybody asks the same one first. */
+/** Rotates the items by `index`, to spread the load across peers. */
 function rotate<Item>(items: readonly Item[], index: number): readonly Item[] {
   const start = items.length === 0 ? 0 : index % items.length;
   return [...items.slice(start), ...items.slice(0, start)];

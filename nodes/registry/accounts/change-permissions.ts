@@ -50,13 +50,13 @@ function validate({ accounts }: Deps, { action, actor, who, rights, match }: Per
   if (current.rights.findCovering(actor, "admin", match) === undefined) throw adminRequired(actor, match);
   // Only a grant is validated: a glob that an earlier release accepted must stay revocable.
   if (action === "grant") expectValidGlob(match, "match");
-  const within = current.teamRobots.get(who)?.latest.within;
-  if (within !== undefined && !isWithin(match, within)) {
-    if (current.rights.findCovering(actor, "admin", within) === undefined) throw unknownAccount(who);
-    throw conflict(`${who} is a team's robot, and can have rights only within ${within}`);
+  const robotScope = current.teamRobots.get(who)?.latest.within;
+  if (robotScope !== undefined && !isWithin(match, robotScope)) {
+    if (current.rights.findCovering(actor, "admin", robotScope) === undefined) throw unknownAccount(who);
+    throw conflict(`${who} is a team's robot, and can have rights only within ${robotScope}`);
   }
   // With `admin`, the robot's creator could keep control through its token after losing that permission.
-  if (within !== undefined && action === "grant" && rights.includes("admin")) {
+  if (robotScope !== undefined && action === "grant" && rights.includes("admin")) {
     throw conflict(`${who} is a team's robot, and cannot be granted admin`);
   }
   const group = groupIn(who);

@@ -128,7 +128,7 @@ async function removeSsoUser({ metadata, accounts }: Deps, actor: string, userNa
 
   await metadata.transact(actor, async (transaction) => {
     await transaction.useReserve();
-    // First logins on both sides of a partition may have given the person two names.
+    // Concurrent first logins during a partition may have given the user two names.
     for (const [name, person] of people.entries().filter(([known]) => known.endsWith(id))) {
       const after = seenRemovals(await transaction.document(REMOVALS, name), person);
       await transaction.putDocument(REMOVALS, name, { after, hidden: [] });

@@ -1,9 +1,9 @@
 /**
- * The worker that gives a tag its image back when a concurrent delete has taken the image, or a part of it.
+ * Background worker that restores a tag's image after a concurrent delete has removed the image or one of its parts.
  *
  * Each delete of a part is *pending* on every node until a run has closed it. A run repairs the conflicts that are
  * proven (`judge-delete.ts`), exchanges writes with all members, repairs the conflicts that it can then presume, and
- * closes the deletes. A repair is an ordinary write, so nodes of older releases follow it; a new merge rule would have
+ * closes the deletes. A repair is an ordinary write, so nodes of older releases apply it; a new merge rule would have
  * made them disagree. Several nodes may make the same repair.
  *
  * Collection and purges must leave the bytes that a repair needs, and pass two barriers before they remove anything.
@@ -49,7 +49,7 @@ import { tagsNeeding } from "./tags-needing.ts";
 const BARRIER_TIMEOUT_MS = 3_000;
 const PAUSE_MS_MIN = 500;
 const PAUSE_MS_MAX = 30_000;
-/** Pending deletes pile up while a member is away, and each run reads them all, so the pause grows with them. */
+/** Pending deletes accumulate while a member is down, and each run reads them all, so the interval scales with them. */
 const PAUSE_MS_PER_DELETE = 5;
 /** Attempts to find a repair's bytes before abandoning it. One is not enough, because a holder may time out. */
 const LOOKUP_ATTEMPTS_MAX = 5;
@@ -60,7 +60,7 @@ export type AddWinsRepairDeps = DeletedContentDeps &
   Pick<Ports, "telemetry"> & { readonly policy: Pick<PolicyView, "current">; readonly workers: Workers };
 
 /** `isDue`: a repair is outstanding. `isNeeded`: some tag needs the part, whether or not it overrides the delete. */
-type Verdict = { readonly key: PartKey; readonly isDue: boolean; readonly isNeeded: boolean };
+type Evaluation = { readonly key: PartKey; readonly isDue: boolean; readonly isNeeded: boolean };
 
 export class AddWinsRepair {
   readonly #deps: AddWinsRepairDeps;
@@ -236,12 +236,12 @@ export class AddWinsRepair {
   async #closeAll(cluster: ClusterState): Promise<boolean> {
     const { metadata } = this.#deps;
     let isDone = true;
-    // Judges as the next run will, because the writes that the barrier has brought may call for another repair.
+    // Evaluate against the current version vector, because writes received during the barrier may need another repair.
     const next = { ...cluster, settled: metadata.versionVector() };
     for await (const page of pendingDeletes(metadata.reader.view)) {
       this.#deps.workers.signal.throwIfAborted();
       // Deletes are judged outside the transaction, so that pushes do not wait.
-      const judged: Verdict[] = [];
+      const judged: Evaluation[] = [];
       for (const pending of page) {
         const isNeeded = (await tagsNeeding(metadata.reader, pending.key).next()).done !== true;
         const { kind } = await judgeDelete(metadata.reader, pending, next);
@@ -255,7 +255,7 @@ export class AddWinsRepair {
     return isDone;
   }
 
-  async #close(transaction: Transaction, { key, isDue, isNeeded }: Verdict, settled: VersionVector): Promise<void> {
+  async #close(transaction: Transaction, { key, isDue, isNeeded }: Evaluation, settled: VersionVector): Promise<void> {
     const register = await transaction.register(key);
     const pending = await pendingDelete(transaction.view, key);
     if (pending === undefined) return;

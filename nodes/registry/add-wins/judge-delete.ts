@@ -7,8 +7,8 @@
  *   3     receives the tag             receives the delete          v2 points at nothing, so A has to come back
  *
  * A tag and a manifest are separate registers, so no merge notices the conflict. The write with the earlier timestamp
- * cannot have seen the later one. Whether the later one had seen the earlier, its own node has noted
- * (`storage/registers/pending-deletes.ts`). Where that node is gone or too old, other nodes have to presume.
+ * cannot have seen the later one. Only the later write's node has recorded whether it had seen the earlier one
+ * (`storage/registers/pending-deletes.ts`). If that node is unavailable or runs an old release, others use heuristics.
  *
  *   case                     who decides  the tag overrides the delete if
  *   proven    any order      any node     the delete missed a push of the tagged manifest, which came before the tag
@@ -19,7 +19,7 @@
  *             delete first   the deleter  the tagger cannot decide
  *             tag first      other nodes  the deleter cannot decide, and the tag has overridden another of its deletes
  *
- * Proof counts at once; a presumption only when all concurrent writes have arrived. This file only reads.
+ * Proven cases apply immediately, presumed ones only after all concurrent writes have arrived. This file only reads.
  */
 import type { NodeIdentity, Origin } from "../../../shared/cluster/identity.ts";
 import {
@@ -90,13 +90,13 @@ export async function judgeDelete(
   const register = await reader.register(pending.key);
   const isSettled = register.versions.every(({ dot }) => cluster.settled.includes(dot));
   const facts = { ...cluster, ...pending, reader, register, isSettled, own: await ownDelete(reader.view, pending.key) };
-  const isInForce = winnerOf(register)?.value.kind === "removed";
+  const isDeleted = winnerOf(register)?.value.kind === "removed";
 
   for (const tombstone of latestFirst(register).filter(isDelete)) {
     // A push that has won against a delete by retention is no conflict for an operator to look at.
-    if (!isInForce && isRetentionDelete(tombstone)) continue;
-    const needs = await findOverridingTags(facts, tombstone, isInForce);
-    if (isInForce && needs.length > 0) return { kind: "restore", tombstone, needs };
+    if (!isDeleted && isRetentionDelete(tombstone)) continue;
+    const needs = await findOverridingTags(facts, tombstone, isDeleted);
+    if (isDeleted && needs.length > 0) return { kind: "restore", tombstone, needs };
     for (const need of needs) {
       if (!(await isRecorded(reader, need, pending.key))) return { kind: "record", tombstone, needs };
     }
@@ -107,15 +107,15 @@ export async function judgeDelete(
 async function findOverridingTags(
   facts: Facts,
   tombstone: Version,
-  isInForce: boolean,
+  isDeleted: boolean,
 ): Promise<readonly TagDependency[]> {
   const needs = new Map<string, TagDependency>();
   for await (const need of tagsNeeding(facts.reader, facts.key)) {
     // This node has deleted the part too, knowing the tag. A repair of the other delete would undo this node's.
-    if (facts.own !== undefined && facts.own.hlc !== tombstone.hlc && hasSeen(facts.own, need)) continue;
+    if (facts.own !== undefined && facts.own.hlc !== tombstone.hlc && deleteSawTag(facts.own, need)) continue;
     const isOverriding = isProvenConcurrent(facts, tombstone, need)
       ? await isProtectedByTag(facts, need)
-      : isInForce && facts.isSettled && (await isPresumedConcurrent(facts, tombstone, need));
+      : isDeleted && facts.isSettled && (await isPresumedConcurrent(facts, tombstone, need));
     if (isOverriding) needs.set(need.tag, need);
     if (needs.size === TAGS_RECORDED_MAX) break;
   }
@@ -130,14 +130,14 @@ function isProvenConcurrent({ self, register, own, arrived }: Facts, tombstone: 
   );
   if (hasMissedPush && need.role === "root") return true;
   if (tombstone.hlc < hlc) return dot.origin === self.origin && hlc <= arrived;
-  return own?.hlc === tombstone.hlc ? !hasSeen(own, need) : hasMissedPush;
+  return own?.hlc === tombstone.hlc ? !deleteSawTag(own, need) : hasMissedPush;
 }
 
 async function isPresumedConcurrent(facts: Facts, tombstone: Version, need: TagDependency): Promise<boolean> {
   const { reader, own, judging, self } = facts;
   if (await wouldHavePrevented(facts, tombstone, need)) return true;
   if (tombstone.hlc < need.version.hlc) {
-    // Only the deleter knows that the delete is recent. To a new node, every delete has just arrived.
+    // Only the deleter knows that the delete is recent: a newly joined node receives old deletes late too.
     const { author, dot } = need.version;
     if (own?.hlc !== tombstone.hlc || author.node === self.node || judging.has(dot.origin)) return false;
     return need.role !== "attachment" || (await deletesOverriddenBy(reader, need)).length > 0;
@@ -157,7 +157,7 @@ async function wouldHavePrevented(facts: Facts, { hlc }: Pick<Version, "hlc">, n
   return (await facts.reader.document(ANY_POLICY, POLICY_NAME)).versions.every((edit) => edit.hlc < hlc);
 }
 
-/** Whether the tag protects the part. Deleting only a signature revokes it, which just an immutable tag forbids. */
+/** Whether the tag protects the part. Deleting a signature alone revokes it, which only an immutable tag forbids. */
 async function isProtectedByTag(facts: Facts, need: TagDependency): Promise<boolean> {
   return (
     need.role !== "attachment" || isImmutable(facts, need) || (await deletesOverriddenBy(facts.reader, need)).length > 0
@@ -168,8 +168,8 @@ function isImmutable({ policy }: Facts, { repo, tag }: TagDependency): boolean {
   return firstMatch(policy.immutable, repo, tag) !== undefined;
 }
 
-/** Whether this node's delete saw the tag. It saw no tag above a part that no served manifest referenced. */
-function hasSeen({ seen, hadParent }: OwnDelete, { version, role }: TagDependency): boolean {
+/** Whether this node's delete saw the tag. If no served manifest referenced the part, ancestor tags are unseen. */
+function deleteSawTag({ seen, hadParent }: OwnDelete, { version, role }: TagDependency): boolean {
   return seen.includes(version.dot) && (hadParent || role !== "part");
 }
 
@@ -182,7 +182,7 @@ async function isWronglyUndone(facts: Facts): Promise<boolean> {
   const hasTombstone = register.versions.some((one) => isDelete(one) && !isRetentionDelete(one));
   if ((own === undefined && !hasTombstone) || !(await isLinkedByRepairOnly(facts))) return false;
   for await (const need of tagsNeeding(reader, key)) {
-    if (own === undefined || !hasSeen(own, need)) return false;
+    if (own === undefined || !deleteSawTag(own, need)) return false;
     if (need.isWinner && (need.role === "root" || (need.role === "part" && isImmutable(facts, need)))) return false;
   }
   return true;

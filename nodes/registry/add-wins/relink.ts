@@ -15,12 +15,12 @@ import { planRestore, type RestorePlan } from "../undelete/plan-restore.ts";
 export type RelinkPlan = RestorePlan & { readonly root: Digest };
 export type Undone = { readonly key: PartKey; readonly tombstone: Version };
 
-/** Finds and pins the bytes that the repair needs. Returns `undefined` if some are on no node that answers. */
+/** Finds and pins the blobs that the repair needs. Returns `undefined` if any has no reachable holder. */
 export async function planRelink(content: DeletedContent, key: PartKey): Promise<RelinkPlan | undefined> {
   if (key.kind === "blob") {
     const { digest } = key;
-    const isHere = (await content.reader.blobSize(digest)) !== undefined;
-    const holder = isHere ? "here" : (await content.heldByPeers([digest], "pin")).get(digest);
+    const isLocal = (await content.reader.blobSize(digest)) !== undefined;
+    const holder = isLocal ? "here" : (await content.heldByPeers([digest], "pin")).get(digest);
     if (holder === undefined) return undefined;
     return { kind: "plan", root: digest, manifests: [], blobs: new Map([[digest, holder]]) };
   }
@@ -46,11 +46,11 @@ export async function relink(transaction: Transaction, top: PartKey, plan: Relin
   };
 
   for (const [digest, holder] of plan.blobs) {
-    const isHeld =
+    const isAvailable =
       holder === "here"
         ? (await transaction.blobSize(digest)) !== undefined
         : holder.isPinned(await purgeNoticedAt(transaction.view, digest));
-    if (!isHeld) {
+    if (!isAvailable) {
       throw new RegistryError("UNAVAILABLE", { digest }, { message: `${digest} may have been collected just now` });
     }
     await restore({ kind: "blob", repo, digest }, { kind: "linked" });

@@ -10,9 +10,7 @@ import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-g
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { PartKey } from "../../storage/registers/pending-deletes.ts";
 
-/**
- * One write of a tag that needs a part. `role` is what the part is to the tag's image; `root` is the tagged manifest.
- */
+/** A tag write that depends on a part. `role` is the part's role in the tag's image; `root` is the tagged manifest. */
 export type TagDependency = TagName & {
   readonly version: Version;
   readonly isWinner: boolean;
@@ -46,7 +44,7 @@ async function dependenciesOf(
   digest: Digest,
   role: TagDependency["role"],
 ): Promise<readonly TagDependency[]> {
-  // A tag such as `sha256-<hex>` is no image by itself, and its list of referrers may name deleted manifests.
+  // A `sha256-<hex>` tag holds attachments, not an image, and its referrers index may list deleted manifests.
   if (role !== "root" && subjectOfTag(name.tag) !== undefined) return [];
   const register = await reader.register({ kind: "tag", ...name });
   const winner = winnerOf(register);

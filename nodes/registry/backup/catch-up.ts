@@ -21,8 +21,8 @@ export async function catchUp(deps: CatchUpDeps, signal: AbortSignal): Promise<r
     while (clock.monotonicMs() < endMs && (await isPending())) await timers.sleep(POLL_MS, signal);
   };
   // Makes the barrier one-way: a member that refuses writes, as with a full disk, need not have this node's changes.
-  const readMergedVector = async (link: PeerLink, limit: AbortSignal): Promise<VersionVector> => {
-    const held = (await link.report(limit, "brief")).held.clone();
+  const readMergedVector = async (link: PeerLink, deadline: AbortSignal): Promise<VersionVector> => {
+    const held = (await link.report(deadline, "brief")).held.clone();
     held.merge(metadata.versionVector());
     return held;
   };

@@ -32,8 +32,7 @@ export type HeadBlobDeps = {
  * The client is almost always about to push, and skips the upload on a hit. So a blob that is known, but whose holders
  * are all unreachable, is reported as unknown, where a pull would get 503. The client then sends its own copy, and a
  * partition between regions does not stop it. A hit would let it push an image that nobody on this side can pull.
- * Nobody pushes below the prefix of an upstream, so there the cached manifest supplies the size of a blob that has yet
- * to be fetched.
+ * Pull-through repositories accept no pushes, so there the cached manifest supplies the size of an unfetched blob.
  */
 export class HeadBlob {
   readonly #deps: HeadBlobDeps;
@@ -57,11 +56,11 @@ export class HeadBlob {
     expectFollowed(upstreamOf(policy.current().upstreams, repo));
     residency.expectAllowed(repo);
     // Check that the file still exists: if it is lost, this client may have the last copy and should upload it.
-    const isHeld = (await held.sizeOf(repo, digest)) !== undefined;
-    if (isHeld) await blobs.confirm([digest]);
-    const heldBytes = isHeld ? await held.sizeOf(repo, digest) : undefined;
-    if (heldBytes !== undefined && (await blobs.pins.pinForClient(digest))) {
-      return this.#recordLocalHit(repo, digest, heldBytes);
+    const isLocal = (await held.sizeOf(repo, digest)) !== undefined;
+    if (isLocal) await blobs.confirm([digest]);
+    const localBytes = isLocal ? await held.sizeOf(repo, digest) : undefined;
+    if (localBytes !== undefined && (await blobs.pins.pinForClient(digest))) {
+      return this.#recordLocalHit(repo, digest, localBytes);
     }
 
     const linkState = await linkStateOf(reader, repo, digest);

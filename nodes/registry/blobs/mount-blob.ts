@@ -45,7 +45,7 @@ export type MountBlobDeps = {
  */
 export async function mountBlob(
   deps: MountBlobDeps,
-  { repo, digest, from: named, actor, caller }: MountBlobRequest,
+  { repo, digest, from: requestedSource, actor, caller }: MountBlobRequest,
   signal: AbortSignal,
 ): Promise<LinkedBlob | undefined> {
   const { metadata, blobs, residency, askPeers } = deps;
@@ -53,7 +53,7 @@ export async function mountBlob(
   residency.expectAllowed(repo);
   const isReadable = (source: RepositoryName): boolean => caller?.may("pull", source) ?? true;
   const isEligible = (source: RepositoryName): boolean => isReadable(source) && residency.allows(source);
-  const from = named ?? (await findMountSource(metadata.reader, digest, isEligible)) ?? repo;
+  const from = requestedSource ?? (await findMountSource(metadata.reader, digest, isEligible)) ?? repo;
   if (!isReadable(from)) return undefined;
   // Fall back to an upload: a source repository that is barred from this region must not fail a shared base layer.
   if (!residency.allows(from) && !(await residency.isBarred(digest, metadata.self.region, from))) return undefined;
@@ -62,29 +62,29 @@ export async function mountBlob(
   if (from !== repo && (await deps.gate.check("blob", from, digest)) !== undefined) return undefined;
   // A leaving node refuses mounts: no other node would have the link.
   if (metadata.writeGate.reason("leaving") !== undefined) return undefined;
-  const isHeld = async (reader: MetadataReader): Promise<boolean> =>
+  const isStored = async (reader: MetadataReader): Promise<boolean> =>
     !blobs.lost.has(digest) && (await reader.blobSize(digest)) !== undefined;
   const linkState = await linkStateOf(metadata.reader, from, digest);
   if (linkState === "removed" || linkState === "unverified") return undefined;
-  const isHere = linkState === "linked" && (await isHeld(metadata.reader));
-  const remote = isHere ? undefined : (await askPeers.near(from, [digest], signal)).get(digest);
+  const isLocal = linkState === "linked" && (await isStored(metadata.reader));
+  const remote = isLocal ? undefined : (await askPeers.near(from, [digest], signal)).get(digest);
   const size = remote?.size ?? (await metadata.reader.blobSize(digest)) ?? 0;
   if (!(await deps.quotas.allowsMount(repo, { digest, size }))) return undefined;
 
   const { result: isMounted, token } = await metadata.transact(actor, async (transaction) => {
     const linkStateNow = await linkStateOf(transaction, from, digest);
     const isLinked = linkStateNow === "linked" || (linkStateNow === "unknown" && remote?.isLinked === true);
-    const isHereNow = await isHeld(transaction);
+    const isLocalNow = await isStored(transaction);
     const isPinnedRemotely = remote?.isPinned(await purgeNoticedAt(transaction.view, digest)) === true;
-    if (!isLinked || !(isHereNow || isPinnedRemotely)) return false;
-    if (isHereNow) blobs.pins.pinIn(transaction, digest);
+    if (!isLinked || !(isLocalNow || isPinnedRemotely)) return false;
+    if (isLocalNow) blobs.pins.pinIn(transaction, digest);
     // Peers query the node that stores the bytes. If that is another node, the link has to be replicated to it.
-    if (isHereNow) await transaction.linkBlob(repo, digest);
+    if (isLocalNow) await transaction.linkBlob(repo, digest);
     else await transaction.set({ kind: "blob", repo, digest }, { kind: "linked" }, undefined, true);
     return true;
   });
   if (!isMounted) return undefined;
   deps.pushes.noteMounted(repo, digest);
-  if (isHere) deps.offerUploads.onMounted(repo, { digest, size });
+  if (isLocal) deps.offerUploads.onMounted(repo, { digest, size });
   return { digest, token };
 }

@@ -95,9 +95,9 @@ export class PullBlob {
     // Recorded before the read, so that a failed download is retried. Lazy-pulling runtimes read layers in ranges.
     if (isPartial || !isInspecting) this.#deps.layerReads.note(repo, digest);
     const blob = await this.#open(repo, digest, options, signal);
-    const arriving = blob.source === "local" ? undefined : blob;
+    const inFlight = blob.source === "local" ? undefined : blob;
     const isRead = plan === undefined || plan.firstSpan(blob.size) !== undefined;
-    if (isRead && !isPartial && !isInspecting) this.#deps.fetchAhead.afterBlob(repo, digest, arriving);
+    if (isRead && !isPartial && !isInspecting) this.#deps.fetchAhead.afterBlob(repo, digest, inFlight);
     const count = this.#deps.cachedBlobs.counterFor(repo);
     return count === undefined ? blob : withByteCount(blob, count, plan?.firstSpan(blob.size));
   }
@@ -109,17 +109,17 @@ export class PullBlob {
     signal: AbortSignal,
   ): Promise<PulledBlob> {
     const { held, blobs, reader, fetchRange, outcomes, timers } = this.#deps;
-    const isHeld = (await held.sizeOf(repo, digest)) !== undefined;
-    const isLost = !isHeld && blobs.lost.has(digest) && (await linkStateOf(reader, repo, digest)) === "linked";
-    if (!isHeld && !isLost) return await this.#openMissing(repo, digest, options, signal);
+    const isLocal = (await held.sizeOf(repo, digest)) !== undefined;
+    const isLost = !isLocal && blobs.lost.has(digest) && (await linkStateOf(reader, repo, digest)) === "linked";
+    if (!isLocal && !isLost) return await this.#openMissing(repo, digest, options, signal);
 
     const failing = outcomes.failing("read-layer");
     // Try the caches in a bucket outage, but not on a failing disk: they are on it, and a hung read blocks a thread.
-    const cached = isHeld && failing?.isShared === true ? await this.#openLocal(digest, CACHED_ONLY) : undefined;
+    const cached = isLocal && failing?.isShared === true ? await this.#openLocal(digest, CACHED_ONLY) : undefined;
     if (cached !== undefined) return cached;
 
     const openLocal = async (): Promise<PulledBlob> =>
-      (isHeld ? await this.#openLocal(digest, options.plan) : undefined) ??
+      (isLocal ? await this.#openLocal(digest, options.plan) : undefined) ??
       (await this.#openMissing(repo, digest, options, signal));
     const peers = async (peerSignal: AbortSignal): Promise<PulledBlob | undefined> =>
       await fetchRange.openRemoteCopy(repo, digest, peerSignal);
@@ -141,7 +141,7 @@ export class PullBlob {
     return await (isPartial ? this.#deps.fetchRange : this.#deps.fetchBlob).open(repo, digest, signal);
   }
 
-  /** Reports whether the bytes are here for some repository from which the caller could pull them now. */
+  /** Whether the blob is stored locally and the caller may pull it from another repository. */
   async #isReadableElsewhere(caller: Caller, digest: Digest): Promise<boolean> {
     const { reader, residency, rules } = this.#deps;
     if ((await reader.blobSize(digest)) === undefined) return false;

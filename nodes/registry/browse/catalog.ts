@@ -10,7 +10,7 @@ import { rankedPage } from "./ranked-page.ts";
 import { matcherOf } from "./search.ts";
 
 /** After this timeout, a page is returned with the statistics known so far, and counting continues. */
-const WAIT_MS_MAX = 250;
+const STATS_TIMEOUT_MS = 250;
 const PREVIEW_NAMES = 3;
 
 type CatalogDeps = {
@@ -66,7 +66,7 @@ export class Catalog {
   ): Promise<CatalogPage> {
     const { totals, timers, pulls: pullTimes } = this.#deps;
     const { text, prefix, isGrouped, order } = request;
-    await waitAtMost(timers, WAIT_MS_MAX, Promise.all([totals.refresh(all), pullTimes.refresh()]));
+    await waitAtMost(timers, STATS_TIMEOUT_MS, Promise.all([totals.refresh(all), pullTimes.refresh()]));
 
     const pulls = pullTimes.latest;
     const matches = matcherOf(text);

@@ -62,7 +62,7 @@ export class CountedTotals {
     return this.#totals.get(repo)?.total;
   }
 
-  /** Recounts the changed ones of `all` repositories (in byte order). May never resolve if the node stops. */
+  /** Recounts the repositories that changed. `all` must be in byte order. May never resolve if the node stops. */
   async refresh(all: readonly CountedRepository[]): Promise<void> {
     if (this.#totals.size > all.length) this.#forgetAllBut(all);
     this.#ranges = this.#rangesToCount(all);

@@ -16,7 +16,7 @@ import type { Gate } from "../security/gate/gate.ts";
 const CONFIG_BYTES_MAX = 1024 * 1024;
 const CONFIG_VALUES_MAX = 50_000;
 /** After this timeout the console shows the image without its config, which may be in an unreachable region. */
-const FETCH_MS_MAX = 1_500;
+const FETCH_TIMEOUT_MS = 1_500;
 
 export type ImageConfigDeps = {
   readonly pullBlob: Pick<PullBlob, "run">;
@@ -44,9 +44,9 @@ export async function readImageConfig(
   if (!isSupported(config) || !isImageConfigMediaType(config.mediaType)) return {};
   if (await gate.check("blob", repo, config.digest)) return { problem: "the security policy blocks it" };
   try {
-    const read = async (limit: AbortSignal) => await readBytes(pullBlob, repo, config.digest, limit);
+    const read = async (deadline: AbortSignal) => await readBytes(pullBlob, repo, config.digest, deadline);
     return configOf(
-      parseJson(await within(timers, FETCH_MS_MAX, read, signal), MANIFEST_JSON_DEPTH_MAX, CONFIG_VALUES_MAX),
+      parseJson(await within(timers, FETCH_TIMEOUT_MS, read, signal), MANIFEST_JSON_DEPTH_MAX, CONFIG_VALUES_MAX),
     );
   } catch (cause) {
     if (cause instanceof InvariantError) throw cause;

@@ -50,7 +50,7 @@ export class InspectImage {
     return found && summaryOf(found, await readImageConfig(this.#deps, repo, found.manifest, signal));
   }
 
-  /** Reports whether something that claims to be a signature is attached to the manifest itself. */
+  /** Whether a signature is attached directly to the manifest. The signature is not verified. */
   async hasSignature(repo: RepositoryName, subject: Digest): Promise<boolean> {
     const attached = await new RepositoryGraph(this.#deps.reader.view, repo).attachmentsOf(subject);
     for (const digest of attached.slice(0, LISTED_MAX)) {

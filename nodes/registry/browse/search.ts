@@ -22,7 +22,7 @@ export class Search {
   async repositories(text: string, page: Page, caller: Caller): Promise<ListPage<FoundRepository>> {
     const { reader, lists } = this.#deps;
     const matches = matcherOf(text);
-    const { entries, hasMore } = await filteredPageOf(page, async (more) => await lists.repositories(more), {
+    const { entries, hasMore } = await filteredPageOf(page, async (nextPage) => await lists.repositories(nextPage), {
       isShown: (repo) => matches(repo) && caller.mayList(repo),
       cursorOf: (repo) => repo,
     });
@@ -42,7 +42,7 @@ export class Search {
   async tags(repo: RepositoryName, text: string, page: Page): Promise<ListPage<Tag>> {
     const { reader, lists } = this.#deps;
     if (!(await reader.repositoryExists(repo))) throw new RegistryError("NAME_UNKNOWN", { name: repo });
-    return await filteredPageOf(page, async (more) => await lists.tags(repo, more), {
+    return await filteredPageOf(page, async (nextPage) => await lists.tags(repo, nextPage), {
       isShown: matcherOf(text),
       cursorOf: (tag) => tag,
     });

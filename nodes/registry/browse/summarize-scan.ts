@@ -8,7 +8,7 @@ import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { describeScan } from "../security/describe-scan.ts";
 
 /** Timeout, so that an unreachable signature or config does not stall a list. */
-const WAIT_MS_MAX = 2_000;
+const TIMEOUT_MS = 2_000;
 
 type SummarizeScanDeps = { readonly describeScan: Bound<typeof describeScan>; readonly timers: Timers };
 
@@ -18,9 +18,9 @@ export async function summarizeScan(
   image: ManifestName,
   signal: AbortSignal,
 ): Promise<ScanSummaryJson | undefined> {
-  const describe = async (limit: AbortSignal) => await unlessAborted(describeScan(image, false, limit), limit);
+  const describe = async (deadline: AbortSignal) => await unlessAborted(describeScan(image, false, deadline), deadline);
   try {
-    return summaryOf(await within(timers, WAIT_MS_MAX, describe, signal));
+    return summaryOf(await within(timers, TIMEOUT_MS, describe, signal));
   } catch (cause) {
     if (cause instanceof InvariantError) throw cause;
     return undefined;

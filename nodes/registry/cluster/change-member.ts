@@ -31,7 +31,7 @@ export class ChangeMember {
 
   /**
    * @throws {RegistryError} `NAME_UNKNOWN` when no member has the name; `UNSUPPORTED` (409) when the member is too
-   *   old to be asked to leave or rejoin; and as `Departures.run` does.
+   *   old a release to support leave or rejoin; also any error of `Departures.run`.
    */
   async run(
     node: NodeId,

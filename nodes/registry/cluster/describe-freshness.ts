@@ -19,7 +19,7 @@ type DescribeFreshnessDeps = {
 };
 
 /** Staleness allowed while a member is unreachable: peers may relay its changes, at one heartbeat per hop. */
-const RELAYED_MS_MAX = 3 * HEARTBEAT_PERIOD_MS;
+const RELAY_LAG_MS_MAX = 3 * HEARTBEAT_PERIOD_MS;
 
 /** Reports whether this node is behind its peers. Uses only local state, so it is cheap to poll. */
 export function describeFreshness(deps: DescribeFreshnessDeps): Freshness {
@@ -29,8 +29,8 @@ export function describeFreshness(deps: DescribeFreshnessDeps): Freshness {
     .filter(({ status, reachability }) => reachability !== "reachable" && (status === undefined || isInCluster(status)))
     .map(({ node, address }) => node ?? address);
   const ageMs = listUnapplied().length > 0 ? Number.POSITIVE_INFINITY : Math.ceil(clusterView.stalenessMs());
-  const known = { stalenessMs: Number.isFinite(ageMs) ? ageMs : undefined, unreachable };
-  if (!startCatchUp.check().isPassing) return { ...known, state: "catching-up" };
-  const isBehind = ageMs > (unreachable.length > 0 ? RELAYED_MS_MAX : CLOSED_TIME_STALE_MS);
-  return { ...known, state: isBehind ? "behind" : "current" };
+  const details = { stalenessMs: Number.isFinite(ageMs) ? ageMs : undefined, unreachable };
+  if (!startCatchUp.check().isPassing) return { ...details, state: "catching-up" };
+  const isBehind = ageMs > (unreachable.length > 0 ? RELAY_LAG_MS_MAX : CLOSED_TIME_STALE_MS);
+  return { ...details, state: isBehind ? "behind" : "current" };
 }

@@ -15,9 +15,9 @@ export type ScrubStatus = {
 
 type Deps = { readonly scrubBlobs: Pick<ScrubBlobs, "progress">; readonly blobs: Pick<Blobs, "lost"> };
 
-/** Reports the progress and findings of the scrub, which rehashes this node's stored blobs. */
+/** Reports on the scrub, which rehashes this node's stored blobs. Its cursor, `after`, is set only during a pass. */
 export function describeScrub({ scrubBlobs, blobs: { lost } }: Deps): ScrubStatus {
   const { startedMs, after, blobs, bytes, corrupt } = scrubBlobs.progress;
-  const began = startedMs === 0 ? undefined : startedMs;
-  return { startedMs: began, isUnderWay: after !== undefined, blobs, bytes, corrupt, lost: lost.size };
+  const passStartMs = startedMs === 0 ? undefined : startedMs;
+  return { startedMs: passStartMs, isUnderWay: after !== undefined, blobs, bytes, corrupt, lost: lost.size };
 }

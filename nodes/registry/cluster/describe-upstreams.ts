@@ -9,7 +9,7 @@ import { upstreamJson } from "../../../shared/policy/sections/upstreams.ts";
 import type { ClusterView } from "../../cluster/status/cluster-view.ts";
 import type { Clock } from "../../ports/clock.ts";
 
-const RATE_LIMIT_FRESH_MS = 60 * 60 * 1000;
+const RATE_LIMIT_TTL_MS = 60 * 60 * 1000;
 
 type Deps = {
   readonly clusterView: Pick<ClusterView, "reports" | "unidentifiedAddresses">;
@@ -37,7 +37,7 @@ export async function describeUpstreams(deps: Deps, mayPull: MayPull, signal: Ab
         ...upstreamJson(rule),
         ...totalsOf(reports),
         ...lastErrorOf(reports, mayPull),
-        ...loginsOf(reports, mayPull),
+        ...credentialUsesOf(reports, mayPull),
         ...rateLimitOf(reports, nowMs),
       };
     }),
@@ -74,7 +74,7 @@ function lastErrorOf(reports: readonly UpstreamReport[], mayPull: MayPull): Pick
 }
 
 /** Returns the last use of each upstream credential. Filters by permission, as its path may be a private namespace. */
-function loginsOf(reports: readonly UpstreamReport[], mayPull: MayPull): Pick<UpstreamReport, "logins"> {
+function credentialUsesOf(reports: readonly UpstreamReport[], mayPull: MayPull): Pick<UpstreamReport, "logins"> {
   const uses = latestFirst(
     reports.flatMap(({ logins = [] }) => logins.filter(({ repository }) => mayPull(repository))),
   );
@@ -86,7 +86,7 @@ function loginsOf(reports: readonly UpstreamReport[], mayPull: MayPull): Pick<Up
 function rateLimitOf(reports: readonly UpstreamReport[], nowMs: number): Pick<UpstreamReport, "rateLimit"> {
   const reported = latestFirst(reports.flatMap(({ rateLimit }) => rateLimit ?? []));
   const [lowest = reported[0]] = reported
-    .filter(({ at }) => nowMs - Date.parse(at) < RATE_LIMIT_FRESH_MS)
+    .filter(({ at }) => nowMs - Date.parse(at) < RATE_LIMIT_TTL_MS)
     .toSorted((left, right) => left.remaining - right.remaining);
   return lowest === undefined ? {} : { rateLimit: lowest };
 }

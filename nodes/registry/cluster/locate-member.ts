@@ -33,10 +33,10 @@ export class LocateMember {
 
   /** Returns the other members that this node reaches, the nearest first. */
   reachable(): readonly MemberAddress[] {
-    const gone = formerMembers(this.#deps.membership);
+    const departed = formerMembers(this.#deps.membership);
     return this.#deps.directory
       .reachable()
-      .filter(({ nodeInfo }) => !gone.has(nodeInfo.node))
+      .filter(({ nodeInfo }) => !departed.has(nodeInfo.node))
       .map(({ nodeInfo: { node, advertise }, address }) => ({ node, registry: advertise.registry, peer: address }));
   }
 }

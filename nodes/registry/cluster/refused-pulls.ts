@@ -1,4 +1,4 @@
-/** Predicts the pulls that `never` rules would refuse after a drain or policy edit. Reads only local names. */
+/** Predicts the pulls that `never` placement rules would refuse after a drain or policy edit. Queries no peers. */
 import type { RefusedPullsJson } from "../../../shared/api/copies.ts";
 import type { PolicyWarningJson } from "../../../shared/api/policies.ts";
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";

@@ -3,9 +3,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { QuarantinedOrigin } from "../../storage/replication/quarantine.ts";
 
-/**
- * Lists the quarantined origins, whose changes are stored here but not merged, and releases one on request.
- */
+/** Lists the quarantined origins, whose changes are stored here but not merged, and releases one on request. */
 export class ReleaseOrigin {
   readonly #metadata: Pick<Metadata, "quarantined" | "release" | "self">;
 

@@ -43,11 +43,11 @@ export type AskPeersDeps = {
 
 export class AskPeers {
   readonly #deps: AskPeersDeps;
-  readonly #misses: BatchedLookups;
+  readonly #batcher: BatchedLookups;
 
   constructor(deps: AskPeersDeps) {
     this.#deps = deps;
-    this.#misses = new BatchedLookups(deps.timers);
+    this.#batcher = new BatchedLookups(deps.timers);
   }
 
   /** Returns the blobs among `digests` that the nearest peers report before the timeout. Never rejects. */
@@ -63,7 +63,7 @@ export class AskPeers {
   async nearBatched(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<RemoteBlob | undefined> {
     const peers = nearPeers(this.#reachable(), this.#deps.self.region);
     const lookups = peers.map(async (peer) =>
-      (await this.#misses.mayHold(peer, digest))
+      (await this.#batcher.mayHold(peer, digest))
         ? (await this.#queryAndPin([peer], repo, [digest], signal)).get(digest)
         : undefined,
     );
@@ -102,13 +102,13 @@ export class AskPeers {
     if (digests.length === 0 || peers.length === 0) return new Map();
 
     const { pins } = this.#deps;
-    const askedMs = pins.nowMs();
+    const queriedMs = pins.nowMs();
     const query = { repo, digests, pinMs: pins.remoteMs };
     const answers = await this.#queryPeers(peers, query, signal);
     return mergeResponses(
       peers,
       answers,
-      (revokedAtMs = -1) => revokedAtMs < askedMs && pins.nowMs() < askedMs + pins.remoteMs,
+      (revokedAtMs = -1) => revokedAtMs < queriedMs && pins.nowMs() < queriedMs + pins.remoteMs,
     );
   }
 
@@ -118,8 +118,8 @@ export class AskPeers {
     signal: AbortSignal,
   ): Promise<readonly (readonly BlobFound[])[]> {
     const { timers } = this.#deps;
-    const askAll = async (limit: AbortSignal) =>
-      await Promise.all(peers.map(async (peer) => (await queryBlobs(timers, peer, query, limit)).found));
+    const askAll = async (deadline: AbortSignal) =>
+      await Promise.all(peers.map(async (peer) => (await queryBlobs(timers, peer, query, deadline)).found));
     // All peer calls share one deadline, because a client is waiting.
     return await within(timers, MISS_PROBE_TIMEOUT_MS, askAll, signal);
   }
@@ -142,8 +142,8 @@ export class AskPeers {
 
   /** Excludes departed and evicted nodes. They may still respond, but a push must not depend on their copies. */
   #reachable(): readonly ReachablePeer[] {
-    const gone = formerMembers(this.#deps.membership);
-    return this.#deps.directory.reachable().filter(({ nodeInfo }) => !gone.has(nodeInfo.node));
+    const departed = formerMembers(this.#deps.membership);
+    return this.#deps.directory.reachable().filter(({ nodeInfo }) => !departed.has(nodeInfo.node));
   }
 }
 

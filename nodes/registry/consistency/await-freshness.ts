@@ -28,7 +28,7 @@ export class AwaitFreshness {
     this.#deps = deps;
   }
 
-  /** Returns how old the answer to a read that begins now may be; infinite when that is unknown. */
+  /** Returns an upper bound on the staleness of a read that starts now, or infinity if unknown. */
   async stalenessMs(read: ReadTarget): Promise<number> {
     const { clusterView, metadata } = this.#deps;
     const receivedAgeMs = clusterView.stalenessMs();

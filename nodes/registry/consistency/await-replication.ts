@@ -1,11 +1,11 @@
 import { type SyncBarrierDeps, syncBarrier } from "../../cluster/replication/sync-barrier.ts";
 
-const WAIT_MS_MAX = 3_000;
+const TIMEOUT_MS = 3_000;
 
 /**
  * Delays the response to an administrator's change until the other members have it, because a load balancer may send
  * the next command to any of them. Skips members that do not answer: the change is stored, and reaches them later.
  */
 export async function awaitReplication(deps: SyncBarrierDeps, signal: AbortSignal): Promise<void> {
-  await syncBarrier(deps, WAIT_MS_MAX, signal);
+  await syncBarrier(deps, TIMEOUT_MS, signal);
 }

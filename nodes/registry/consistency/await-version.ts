@@ -36,11 +36,11 @@ export async function awaitVersion(
   const notifier = new Notifier();
   const stopListening = metadata.onCommitted(() => notifier.notify());
   try {
-    const wait = async (limit: AbortSignal): Promise<boolean> => {
-      while (!limit.aborted) {
-        // The version may have arrived between the first check and the adding of the listener.
+    const wait = async (deadline: AbortSignal): Promise<boolean> => {
+      while (!deadline.aborted) {
+        // The write may have arrived between the first check and registering the listener.
         if (await isVisible()) return true;
-        await notifier.next(limit);
+        await notifier.next(deadline);
       }
       return false;
     };

@@ -1,6 +1,6 @@
 /**
  * Batches the blob lookups of many clients into one peer call. A client sends HEAD for each blob before it uploads it,
- * and hardly ever does a peer have it, so a call for each would be most of what a small push costs. A call can name
+ * and peers rarely have it, so one call per blob would dominate the cost of a small push. A call can name
  * only one repository. So the lookups of one event loop iteration share a call without a repository, and only a blob
  * that it finds is looked up again, individually.
  */

@@ -34,7 +34,7 @@ import { UnreportedPulls, type UnreportedPullsDeps } from "./unreported-pulls.ts
 const TIMEOUT_MS = 30_000;
 const PAUSE_MS_MIN = 2 * EDGE_REPORT_GAP_MS;
 const RETRY = { firstMs: 1_000, maxMs: 30_000 };
-/** Backoff for a hub too old to accept reports. Behind a load balancer, a retry may reach a newer node. */
+/** Backoff for a hub whose release does not support reports. Behind a load balancer, a retry may reach a newer node. */
 const RETRY_UNSUPPORTED = { firstMs: 1_000, maxMs: 5 * 60_000 };
 
 type Deps = UnreportedPullsDeps &
@@ -82,7 +82,7 @@ export class EdgeReporter {
     const { clock, metadata } = this.#deps;
     this.#instance ??= await openEdgeInstance(metadata);
     const { pulls, confirm } = await this.#pulls.next();
-    const { status, answers } = await this.#describe();
+    const { status, answers } = await this.#collectStatus();
     const summary = JSON.stringify([status.state, status.state === "current" && status.images, answers]);
     if (clock.monotonicMs() < this.#dueMs && summary === this.#summary) return;
     this.#summary = summary;
@@ -104,11 +104,11 @@ export class EdgeReporter {
   /** Logs one warning if the hub refuses reports. Outages are logged by the follower. */
   async #send(report: EdgeReport, signal: AbortSignal): Promise<EdgeReceipt | "failed" | undefined> {
     const { upstreams, hub, timers, telemetry } = this.#deps;
-    const send = async (limit: AbortSignal): Promise<EdgeReceipt | "failed" | undefined> => {
+    const send = async (deadline: AbortSignal): Promise<EdgeReceipt | "failed" | undefined> => {
       try {
-        return await upstreams.report({ url: hub.url, project: "" }, report, limit);
+        return await upstreams.report({ url: hub.url, project: "" }, report, deadline);
       } catch (cause) {
-        if (limit.aborted && !(cause instanceof InvariantError)) return "failed";
+        if (deadline.aborted && !(cause instanceof InvariantError)) return "failed";
         if (!(cause instanceof UpstreamError)) throw cause;
         if (this.#hasWarned || cause.kind === "unreachable" || cause.kind === "limited") return "failed";
         this.#hasWarned = true;
@@ -125,7 +125,7 @@ export class EdgeReporter {
     return await within(timers, TIMEOUT_MS, send, signal);
   }
 
-  async #describe(): Promise<Pick<EdgeReport, "status" | "answers">> {
+  async #collectStatus(): Promise<Pick<EdgeReport, "status" | "answers">> {
     const { follow, hub, metadata, watchDisk } = this.#deps;
     const [rule] = hub.follow;
     const answers = await Array.fromAsync(this.#questions, async ({ id, repository, reference }) => {

@@ -23,16 +23,16 @@ export class ManageEdges {
     return { edges: describeEdges(edgeTable.all(), clock.wallMs()), unanswered };
   }
 
-  /** Removes an edge from the hub's list until it reports again. @throws {RegistryError} 404; 409 if ambiguous. */
+  /** Unlists an edge until its next report, by storing an entry without a status. @throws 404; 409 if ambiguous. */
   async remove(nameOrId: string, signal: AbortSignal): Promise<EdgeJson> {
     const { edges } = await this.list(signal);
-    const named = edges.filter((one) => [one.id, shortNameOf(one), `${shortNameOf(one)}.${one.id}`].includes(nameOrId));
-    const [edge] = named;
+    const found = edges.filter((one) => [one.id, shortNameOf(one), `${shortNameOf(one)}.${one.id}`].includes(nameOrId));
+    const [edge] = found;
     if (edge === undefined) {
       throw new RegistryError("NAME_UNKNOWN", undefined, { message: `no edge is named ${nameOrId.slice(0, 100)}` });
     }
-    if (named.length > 1) {
-      const message = `${named.length} edges are named ${nameOrId}; give the full name, such as ${edge.name}`;
+    if (found.length > 1) {
+      const message = `${found.length} edges are named ${nameOrId}; give the full name, such as ${edge.name}`;
       throw new RegistryError("UNSUPPORTED", undefined, { status: 409, message });
     }
     this.#deps.edgeTable.write({ id: edge.id, answers: [] });

@@ -49,7 +49,7 @@ export async function waitForEdges(
     throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message });
   }
   const endMs = clock.monotonicMs() + request.timeoutMs;
-  const leftMs = (): number => Math.max(0, Math.ceil(endMs - clock.monotonicMs()));
+  const remainingMs = (): number => Math.max(0, Math.ceil(endMs - clock.monotonicMs()));
   const image = { repository: repo, reference: reference.kind === "tag" ? reference.tag : reference.digest };
   const globs = new Map<string, Glob>();
   const answers = new Map<string, EdgeAnswer>();
@@ -58,7 +58,7 @@ export async function waitForEdges(
   try {
     await edgeExchange.refresh(signal);
     while (true) {
-      const regions = await clusterView.wait({ ...request, timeoutMs: leftMs() }, signal);
+      const regions = await clusterView.wait({ ...request, timeoutMs: remainingMs() }, signal);
       // The tag has moved, so ask again: after a rollback, a stale answer would match the digest.
       if (digest !== undefined && regions.digest !== digest) {
         edgeExchange.withdraw(question);
@@ -67,10 +67,10 @@ export async function waitForEdges(
       }
       digest = regions.digest;
 
-      const askedId = question.id;
+      const questionId = question.id;
       const edges: AwaitedEdgeJson[] = [];
       for (const edge of await selectEdges(deps, request, globs)) {
-        const answer = edgeTable.get(edge.id)?.answers.find(({ id }) => id === askedId);
+        const answer = edgeTable.get(edge.id)?.answers.find(({ id }) => id === questionId);
         if (answer !== undefined) answers.set(edge.id, answer);
         const { name, state, lastContact } = edge;
         const why = whyNotReached(edge, answers.get(edge.id), digest);
@@ -82,8 +82,8 @@ export async function waitForEdges(
         });
       }
       const isReached = regions.isReached && edges.length > 0 && edges.every(({ reached }) => reached);
-      if (isReached || leftMs() === 0 || signal.aborted) return { ...regions, isReached, edges };
-      await pause(timers, Math.min(POLL_PERIOD_MS, leftMs()), signal);
+      if (isReached || remainingMs() === 0 || signal.aborted) return { ...regions, isReached, edges };
+      await pause(timers, Math.min(POLL_PERIOD_MS, remainingMs()), signal);
     }
   } finally {
     edgeExchange.withdraw(question);

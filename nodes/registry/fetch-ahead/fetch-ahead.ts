@@ -44,7 +44,7 @@ type ServedManifest = { readonly digest: Digest; readonly mediaType: string; rea
 export class FetchAhead {
   readonly #deps: FetchAheadDeps;
   readonly #recent: RecentImages;
-  readonly #examinations: TokenBucket;
+  readonly #rateLimiter: TokenBucket;
   /** When each manifest was last examined. Keyed by the cached object, the cheapest key on the read path. */
   readonly #examinedMs = new WeakMap<ServedManifest, number>();
   readonly #windows = new Map<RepositoryName, LayerWindow>();
@@ -53,7 +53,7 @@ export class FetchAhead {
   constructor(deps: FetchAheadDeps) {
     this.#deps = deps;
     this.#recent = new RecentImages(deps.clock);
-    this.#examinations = new TokenBucket(EXAMINE_RATE, deps.clock.monotonicMs());
+    this.#rateLimiter = new TokenBucket(EXAMINE_RATE, deps.clock.monotonicMs());
   }
 
   /** Call this after serving a manifest's content to a pulling client. */
@@ -61,8 +61,8 @@ export class FetchAhead {
     const nowMs = this.#deps.clock.monotonicMs();
     if (nowMs - (this.#examinedMs.get(manifest) ?? Number.NEGATIVE_INFINITY) < REEXAMINE_MS) return;
     if (!isImageMediaType(manifest.mediaType) || manifest.bytes.length > EXAMINED_BYTES_MAX) return;
-    if (this.#examinations.readyInMs(1, nowMs) > 0 || !this.#deps.residency.allows(repo)) return;
-    this.#examinations.spend(1, nowMs);
+    if (this.#rateLimiter.readyInMs(1, nowMs) > 0 || !this.#deps.residency.allows(repo)) return;
+    this.#rateLimiter.spend(1, nowMs);
     this.#examinedMs.set(manifest, nowMs);
     this.#runInBackground(async () => await this.#examine(repo, manifest));
   }
@@ -70,15 +70,15 @@ export class FetchAhead {
   /** Call this when serving a full blob. Pass `arriving` if the blob is still being fetched. */
   afterBlob(repo: RepositoryName, digest: Digest, arriving?: FetchedBlob): void {
     if (this.#windows.size >= REPOSITORIES_MAX && !this.#windows.has(repo)) return;
-    const later = this.#recent.takeLayersAfter(repo, digest);
-    if (later.length === 0 && arriving === undefined) return;
+    const nextLayers = this.#recent.takeLayersAfter(repo, digest);
+    if (nextLayers.length === 0 && arriving === undefined) return;
 
     const window = this.#windows.getOrInsert(repo, new LayerWindow());
     if (arriving !== undefined && window.enter({ digest, size: arriving.size })) {
       // The layer occupies the window until it is stored, however slowly the client reads.
       this.#occupy(repo, window, digest, async () => await arriving.stored);
     }
-    window.enqueue(later, this.#deps.clock.monotonicMs());
+    window.enqueue(nextLayers, this.#deps.clock.monotonicMs());
     this.#advance(repo, window);
   }
 
@@ -138,7 +138,7 @@ export class FetchAhead {
     if (!fetchBlob.hasPartOf(digest)) telemetry.count("meridian_blob_fetches_ahead_total", { kind });
     this.#inFlightBytes += size;
     try {
-      // The client is about to request the config, which would restart a background transfer.
+      // Use client priority for the config: the client's imminent request would restart a background transfer.
       const priority = kind === "config" ? "client" : "background";
       await fetchBlob.prefetch(digest, this.#deps.workers.signal, priority, { repo });
     } finally {

@@ -1,8 +1,8 @@
 /**
  * Tracks the images whose manifests were read recently, to predict from a requested layer which ones will follow.
  *
- * A request names no image, and behind a proxy clients are indistinguishable. So only those layers are predicted that
- * follow in every recent image with the requested one. For a shared base layer that is the rest of the base.
+ * A blob request does not identify its image or, behind a proxy, its client. So a layer is predicted only if it follows
+ * the requested one in every recent image containing it. For a shared base layer, that is the rest of the base.
  */
 import { LRUCache } from "lru-cache";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -16,9 +16,9 @@ const BLOBS_MAX = 10_000;
 
 export type RecentImage = {
   readonly repo: RepositoryName;
-  /** The layers in their order, and last the config, so that nothing follows it. */
+  /** The layers in order, then the config, so that a config request predicts nothing. */
   readonly blobs: readonly Digest[];
-  /** Layers that are not here, and have not been predicted yet. */
+  /** Layers that are not stored locally and have not been predicted yet. */
   readonly missing: Set<SizedBlob>;
   readonly readMs: number;
 };
@@ -26,7 +26,7 @@ export type RecentImage = {
 export class RecentImages {
   readonly #clock: Clock;
   readonly #byBlob = new Map<string, Set<RecentImage>>();
-  /** Images that may still miss a layer. */
+  /** Images that may still have missing layers. */
   readonly #incomplete = new Set<RecentImage>();
   readonly #images = new LRUCache<string, RecentImage>({
     maxSize: BLOBS_MAX,

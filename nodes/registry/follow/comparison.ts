@@ -1,5 +1,5 @@
 /**
- * Reconciles the stored desired state (`Want`) of a repository's followed tags and digests with an upstream listing.
+ * Reconciles the stored desired state of a repository's followed tags and digests with an upstream listing.
  * Only newer writes and recorded deletes change that state, so a stale listing undoes nothing. Downloads nothing.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
@@ -22,7 +22,7 @@ import { OutdatedError, type Problem } from "./problems.ts";
 import type { PruneScope } from "./prune.ts";
 import { isOutdated, recordedDelete } from "./upstream-versions.ts";
 
-const REQUESTS_AT_ONCE = 4;
+const CONCURRENCY = 4;
 /** How long an image that is not downloaded yet stays wanted although the upstream no longer lists it. */
 const UNLISTED_TTL_MS = 3_600_000;
 
@@ -50,7 +50,7 @@ export class Comparison {
   /** Saves the desired state, and returns the images to copy with their tags: newest first, untagged ones last. */
   async wantedImages(
     known: ReadonlyMap<Digest, KnownImage>,
-    isRound: boolean,
+    isPeriodic: boolean,
   ): Promise<ReadonlyMap<Digest, readonly Tag[]>> {
     const { timers } = this.#deps;
     const { from, rule, listing, signal } = this.scope;
@@ -62,14 +62,14 @@ export class Comparison {
       isPulled: (tag) => this.isPulled(tag),
       isBlocked: (digest) => known.get(digest)?.problem?.kind === "blocked",
     });
-    const withdrawn: Digest[] = [];
+    const rolledBack: Digest[] = [];
     await this.#forEach(listed, async (tag) => {
       const before = desired.get(tag)?.digest;
       await this.#reconcile(tag);
       const after = desired.get(tag)?.digest;
       if (before === undefined || after === undefined || before === after || isHeld(before)) return;
       const local = (await this.#deps.metadata.reader.tag(from.repo, tag))?.digest;
-      if (local !== before && (local === after || isHeld(after))) withdrawn.push(before);
+      if (local !== before && (local === after || isHeld(after))) rolledBack.push(before);
     });
     const unlisted: Tag[] = [];
     const unselected: Tag[] = [];
@@ -96,8 +96,8 @@ export class Comparison {
     });
     // With a platform filter, new untagged manifests wait for the periodic round: their index may be pushed soon.
     const isDue = (digest: Digest): boolean =>
-      rule.platforms === undefined || isRound || known.has(digest) || desired.has(digest);
-    if (this.#followsUntagged()) await this.#addUntagged(images, listing.untagged.filter(isDue), withdrawn);
+      rule.platforms === undefined || isPeriodic || known.has(digest) || desired.has(digest);
+    if (this.#followsUntagged()) await this.#addUntagged(images, listing.untagged.filter(isDue), rolledBack);
     await this.#desired.save(signal);
     return images;
   }
@@ -163,7 +163,7 @@ export class Comparison {
     };
     await visitAll(this.#deps.timers, this.#desired.all, ([name, { digest }]) => digest !== undefined && add(name));
     if (listing.versions === undefined) {
-      // Keep the digests: behind a load balancer, a node too old to list them may have responded.
+      // Keep the digests: behind a load balancer, a node whose release does not list them may have responded.
       for (const name of unlisted) if (!isDigest(name)) this.#desired.set(name, undefined);
       return;
     }
@@ -175,7 +175,7 @@ export class Comparison {
     });
   }
 
-  /** Whether an unlisted name's desired state can go: it was deleted locally, or its download is long overdue. */
+  /** Whether to drop an unlisted name's desired state: it was deleted locally, or not downloaded within the TTL. */
   async #isAbandoned(name: Tag | Digest): Promise<boolean> {
     const {
       metadata: { reader },
@@ -206,13 +206,13 @@ export class Comparison {
   async #addUntagged(
     images: Map<Digest, Tag[]>,
     listed: readonly Digest[],
-    withdrawn: readonly Digest[],
+    rolledBack: readonly Digest[],
   ): Promise<void> {
     const { from, rule, listing } = this.scope;
     const desired = this.#desired.all;
     const untagged = new Set(await newestFirst(this.#deps, listing, listed));
     await this.#forEach(untagged, async (digest) => await this.#reconcile(digest));
-    for (const digest of withdrawn) {
+    for (const digest of rolledBack) {
       if (untagged.has(digest)) this.#desired.set(digest, { ...desired.get(digest), isWithdrawn: true });
     }
     // Keep the images that a lagging upstream node omits, or still lists under a former tag.
@@ -239,7 +239,7 @@ export class Comparison {
       listing: { referrers },
       signal,
     } = this.scope;
-    const ask = async (limit: AbortSignal) => await this.#deps.upstreamAccess.referrers(from, subject, limit);
+    const ask = async (deadline: AbortSignal) => await this.#deps.upstreamAccess.referrers(from, subject, deadline);
     const entries =
       referrers === undefined ? await withUpstreamTimeout(this.#deps, ask, signal) : (referrers.get(subject) ?? []);
     return entries.map(({ digest }) => String(digest)).filter(isDigest);
@@ -254,7 +254,7 @@ export class Comparison {
   }
 
   async #forEach<Name extends Tag | Digest>(names: Iterable<Name>, work: (name: Name) => Promise<void>): Promise<void> {
-    await forEachConcurrently(names, REQUESTS_AT_ONCE, async (name) => {
+    await forEachConcurrently(names, CONCURRENCY, async (name) => {
       await work(name).catch((cause: unknown) => this.failures.set(name, cause));
       this.scope.signal.throwIfAborted();
       await this.#deps.timers.yieldIfDue();

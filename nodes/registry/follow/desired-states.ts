@@ -1,4 +1,4 @@
-/** Buffers the desired state (`Want`) of a repository's followed tags and digests, and writes it in batches. */
+/** Buffers the desired state of a repository's followed tags and digests, and writes it in batches. */
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { type DesiredState, desiredKey, WANTED_IMAGES } from "../../../shared/crdt/wanted-images.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
@@ -7,7 +7,7 @@ import type { Timers } from "../../ports/timers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { desiredStateOf } from "../upstreams/followed-tags.ts";
 
-const WRITES_AT_ONCE = 100;
+const BATCH_SIZE = 100;
 /** Pause between batches, to leave most of `limits.changesPerSecond` to clients. */
 const WRITE_PAUSE_MS = 100;
 
@@ -19,7 +19,7 @@ export class DesiredStates {
   readonly #states = new Map<Tag | Digest, DesiredState>();
   /** The previously stored value of each entry that has unsaved changes. */
   readonly #unsaved = new Map<Tag | Digest, DesiredState | undefined>();
-  readonly #saves = new Mutex();
+  readonly #saveMutex = new Mutex();
 
   constructor(deps: Deps, repo: RepositoryName) {
     this.#deps = deps;
@@ -45,12 +45,12 @@ export class DesiredStates {
   }
 
   async save(signal: AbortSignal): Promise<void> {
-    await this.#saves.run(async () => {
+    await this.#saveMutex.run(async () => {
       while (this.#unsaved.size > 0) {
-        const batch = this.#unsaved.entries().take(WRITES_AT_ONCE).toArray();
+        const batch = this.#unsaved.entries().take(BATCH_SIZE).toArray();
         await this.#write(batch);
         for (const [name] of batch) this.#unsaved.delete(name);
-        if (batch.length === WRITES_AT_ONCE) await this.#deps.timers.sleep(WRITE_PAUSE_MS, signal);
+        if (batch.length === BATCH_SIZE) await this.#deps.timers.sleep(WRITE_PAUSE_MS, signal);
       }
     });
   }

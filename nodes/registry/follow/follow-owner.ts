@@ -38,7 +38,7 @@ export class FollowOwner {
     this.#deps = deps;
   }
 
-  /** Skips candidates with a full or failed disk, which gossip does not report. If all have one, none is skipped. */
+  /** Skips candidates with a full or failed disk, which gossip does not report, unless that would skip them all. */
   async checkDisks(signal: AbortSignal): Promise<void> {
     const nodes = this.#candidates(() => true);
     for (const [at, node] of nodes.entries()) {
@@ -50,17 +50,17 @@ export class FollowOwner {
   }
 
   owns(repo: RepositoryName): boolean {
-    return this.#isFirst(({ region }) => !bansRegion(this.#deps.policy.current(), repo, region));
+    return this.#isElected(({ region }) => !bansRegion(this.#deps.policy.current(), repo, region));
   }
 
   /** Whether this node may own any of the upstream's repositories. */
   mayOwnPartOf({ match }: UpstreamRule): boolean {
     const { policy, metadata } = this.#deps;
     const isSplit = policy.current().neverRules.some((rule) => mayOverlap(rule.match, match));
-    return this.#isFirst(({ region }) => !isSplit || region === metadata.self.region);
+    return this.#isElected(({ region }) => !isSplit || region === metadata.self.region);
   }
 
-  #isFirst(isEligible: (member: ClusterMember) => boolean): boolean {
+  #isElected(isEligible: (member: ClusterMember) => boolean): boolean {
     const nodes = this.#candidates(isEligible);
     return (nodes.find((node) => !this.#skipped.includes(node)) ?? nodes[0]) === this.#deps.metadata.self.node;
   }

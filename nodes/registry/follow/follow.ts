@@ -97,7 +97,7 @@ export class Follow implements SyncWork {
     const image = { digest, platforms: repository.from.rule.follow[0]?.platforms };
     const manifests = await manifestsIfComplete(this.#deps, repository.from, image, "files");
     if (manifests === undefined && wanted !== undefined) repository.noteDeleted(digest);
-    // An index with none of the rule's platforms has nothing left to copy, but no client can pull it from this disk.
+    // An index with none of the rule's platforms counts as complete, but cannot be pulled from this edge alone.
     for (const manifest of manifests ?? []) {
       const link = await this.#deps.metadata.reader.manifestLink(repo, manifest);
       if (image.platforms === undefined || isImageMediaType(link?.mediaType ?? "")) return digest;
@@ -146,8 +146,8 @@ export class Follow implements SyncWork {
     if (digest !== undefined) for (const repository of followed) repository.noteDeleted(digest);
   }
 
-  #notePull(wantName: string): void {
-    const [repo = ""] = wantName.split(" ");
+  #notePull(documentName: string): void {
+    const [repo = ""] = documentName.split(" ");
     const from = isRepositoryName(repo) ? upstreamOf(this.#deps.policy.current().upstreams, repo) : undefined;
     if (from === undefined) return;
     for (const follower of this.#running.get(keyOf(from.rule))?.followers ?? []) {

@@ -28,8 +28,8 @@ import {
 import { type Problem, ProblemLog } from "./problems.ts";
 import { RepositoryFollower, type RuleContext, retryPauseMs } from "./repository-follower.ts";
 
-const REPOSITORIES_AT_ONCE = 4;
-const CHANGES_AT_ONCE = 8;
+const ROUND_CONCURRENCY = 4;
+const EVENT_CONCURRENCY = 8;
 
 export type FollowerDeps = RuleContext["deps"] &
   Pick<Ports, "telemetry"> & { readonly hubUpstreams: Pick<HubUpstreams, "refresh"> };
@@ -52,7 +52,7 @@ export class Follower {
   #isShared = false;
   #lastRoundAtMs = Number.NEGATIVE_INFINITY;
   /** The repositories whose comparison in the last round has failed, and has not succeeded since. */
-  #unchecked = new Set<RepositoryFollower>();
+  #unsynced = new Set<RepositoryFollower>();
   #syncedAtMs: number | undefined;
   #emptySinceMs: number | undefined;
 
@@ -119,7 +119,7 @@ export class Follower {
     if (change !== undefined) this.repositoryNamed(change.remote)?.noteChange(change.removed);
   }
 
-  /** Returns `undefined` unless this node follows the upstream's repository for this rule. */
+  /** Looks up by the upstream's repository name. Returns `undefined` unless this node follows it for this rule. */
   repositoryNamed(remote: RepositoryName): RepositoryFollower | undefined {
     const from = repositoryFor(this.#deps, this.#followed, remote);
     if (from === undefined || !this.#owns(from.repo)) return undefined;
@@ -167,30 +167,30 @@ export class Follower {
     return [{ kind: "missing", message, sinceMs: this.#emptySinceMs }];
   }
 
-  async #runRound(occasion: "round" | "forced"): Promise<void> {
+  async #runRound(trigger: "round" | "forced"): Promise<void> {
     const { clock, hubUpstreams } = this.#deps;
     const { signal, rule } = this.#context;
     const listed = await this.#listRepositories();
     // If the catalog fails, local repositories are still compared, but once per period and not on every retry.
-    if (listed === undefined && occasion === "round" && clock.monotonicMs() - this.#lastRoundAtMs < rule.everyMs) {
+    if (listed === undefined && trigger === "round" && clock.monotonicMs() - this.#lastRoundAtMs < rule.everyMs) {
       return;
     }
     this.#lastRoundAtMs = clock.monotonicMs();
     const all = listed ?? (await repositoriesOf(this.#deps, this.#followed, []).catch(() => []));
     const owned = all
-      .filter(({ repo }) => occasion === "forced" || this.#owns(repo))
+      .filter(({ repo }) => trigger === "forced" || this.#owns(repo))
       .map((from) => this.#repositoryOf(from));
     if (listed !== undefined) this.#keepOnly(new Set(owned));
     this.#isShared = owned.length < all.length;
-    await forEachConcurrently(owned, REPOSITORIES_AT_ONCE, async (repository) => {
-      await repository.compare(occasion);
+    await forEachConcurrently(owned, ROUND_CONCURRENCY, async (repository) => {
+      await repository.compare(trigger);
       signal.throwIfAborted();
     });
-    // Refresh the hub's list of upstreams last: only the requests above may reveal that the hub is a Meridian.
+    // Refresh the hub's list of upstreams last: the requests above detect whether the hub runs Meridian.
     await hubUpstreams.refresh(this.#followed.upstream, signal);
     if (listed === undefined) return;
-    this.#unchecked = new Set(owned.filter(({ isReconciled }) => !isReconciled));
-    if (this.#unchecked.size === 0) this.#noteChecked();
+    this.#unsynced = new Set(owned.filter(({ isReconciled }) => !isReconciled));
+    if (this.#unsynced.size === 0) this.#markSynced();
   }
 
   async #listRepositories(): Promise<readonly FollowedRepository[] | undefined> {
@@ -217,7 +217,7 @@ export class Follower {
     }
   }
 
-  #noteChecked(): void {
+  #markSynced(): void {
     this.#syncedAtMs = this.#deps.clock.wallMs();
     this.#context.problems.reset();
     this.#context.onChanged();
@@ -229,12 +229,12 @@ export class Follower {
     let nextMs = Number.POSITIVE_INFINITY;
     for (const repository of this.repositories.values()) {
       if (repository.dueMs > nowMs) nextMs = Math.min(nextMs, repository.dueMs);
-      else if (!repository.isBusy && this.#activeComparisons < CHANGES_AT_ONCE) {
+      else if (!repository.isBusy && this.#activeComparisons < EVENT_CONCURRENCY) {
         this.#activeComparisons += 1;
         this.#runInBackground(async () => {
           await repository.compare("change");
-          if (repository.isReconciled && this.#unchecked.delete(repository) && this.#unchecked.size === 0) {
-            this.#noteChecked();
+          if (repository.isReconciled && this.#unsynced.delete(repository) && this.#unsynced.size === 0) {
+            this.#markSynced();
           }
           this.#activeComparisons -= 1;
           this.#changed.notify();

@@ -21,7 +21,7 @@ import { CancelledError } from "./job-queue.ts";
 import { type FollowedRepository, withUpstreamTimeout } from "./listing.ts";
 import { kindOf } from "./problems.ts";
 
-const BLOBS_AT_ONCE = 4;
+const CONCURRENCY = 4;
 const REFUSALS_MAX = 10_000;
 const REFUSAL_BACKOFF = { firstMs: 60_000, maxMs: 6 * 3_600_000 };
 
@@ -60,7 +60,7 @@ export class ImageCopier {
       const { manifest, absent } = await this.#copyManifest(copy, digest, digest === image.digest);
       await forEachConcurrently(
         blobsOf(manifest, absent),
-        BLOBS_AT_ONCE,
+        CONCURRENCY,
         async (blob) => await this.#copyBlob(copy, blob),
       );
       return manifest;
@@ -68,7 +68,7 @@ export class ImageCopier {
     // Mark the platforms as in use only after all are copied: an index counts as replicated once those in use are.
     await forEachConcurrently(
       children,
-      BLOBS_AT_ONCE,
+      CONCURRENCY,
       async (digest) => await markPlatform(metadata, { repo, digest }, "expected"),
     );
     await endDeferral(metadata, { repo, digest: image.digest });
@@ -104,11 +104,12 @@ export class ImageCopier {
     const { from, signal } = copy;
     signal.throwIfAborted();
     const deps = this.#deps;
-    const isHeld = async (): Promise<boolean> => (await deps.metadata.reader.manifest(from.repo, digest)) !== undefined;
+    const isStored = async (): Promise<boolean> =>
+      (await deps.metadata.reader.manifest(from.repo, digest)) !== undefined;
     const key = `${from.repo} ${digest}`;
     const download = async (): Promise<FetchedManifest> => {
-      if (!(await isHeld())) await deps.probeMiss.manifest(from.repo, { kind: "digest", digest });
-      const wasHeld = await isHeld();
+      if (!(await isStored())) await deps.probeMiss.manifest(from.repo, { kind: "digest", digest });
+      const wasHeld = await isStored();
       if (!wasHeld) this.#expectMayFetch(copy, key);
       try {
         const fetched = await withUpstreamTimeout(
@@ -122,7 +123,7 @@ export class ImageCopier {
         if (!wasHeld) await storeManifest(deps, from, { ...fetched, defersBlobs });
         return fetched;
       } catch (cause) {
-        // A Meridian has no pull rate limit, and another of its nodes may have the manifest.
+        // Meridian upstreams have no pull rate limit, and another of their nodes may have the manifest.
         const permanent = ["quota", "invalid", ...(deps.upstreamAccess.isMeridian(from.rule) ? [] : ["missing"])];
         if (permanent.includes(kindOf(cause))) this.#noteRefusal(key, cause);
         throw cause;

@@ -13,7 +13,7 @@ import { isDeferred, platformUse } from "../../storage/images/platform-use.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { ATTESTED } from "../upstreams/used-platforms.ts";
 
-const PLATFORMS_AT_ONCE = 4;
+const CONCURRENCY = 4;
 
 export type ImagePartsDeps = {
   readonly metadata: Pick<Metadata, "reader">;
@@ -23,7 +23,7 @@ export type ImagePartsDeps = {
 /** An image and the platforms of it to copy; `undefined` selects all platforms. */
 export type Selection = { readonly digest: Digest; readonly platforms: readonly Platform[] | undefined };
 
-/** Visits and returns each manifest once, because nested indexes that share children have millions of paths. */
+/** Visits and returns each manifest once, because nested indexes that share children can have millions of paths. */
 export async function walkManifests(
   { digest: top, platforms }: Selection,
   visit: (digest: Digest) => Promise<Manifest | undefined>,
@@ -42,7 +42,7 @@ export async function walkManifests(
       platformImages.has(child) ? "images" : "others",
     );
     for (const group of [images, others]) {
-      await forEachConcurrently(group, PLATFORMS_AT_ONCE, async (child) => await descend(child, depth + 1));
+      await forEachConcurrently(group, CONCURRENCY, async (child) => await descend(child, depth + 1));
     }
   };
   await descend(top, 0);
@@ -61,20 +61,20 @@ export async function manifestsIfComplete(
   deps: ImagePartsDeps,
   { repo, rule }: UpstreamRepository,
   image: Selection,
-  evidence: "rows" | "files" = "rows",
+  checkAgainst: "rows" | "files" = "rows",
 ): Promise<readonly Digest[] | undefined> {
   const { reader } = deps.metadata;
   const hasBlobs = async (digest: Digest, manifest: Manifest): Promise<boolean> => {
-    const isIdle =
+    const isUnused =
       digest === image.digest
         ? await isDeferred(reader, repo, digest)
         : manifest.kind === "image" && (await platformUse(reader, repo, digest)) === "idle";
     // Some clients never upload the empty blob.
     const blobs = blobsOf(manifest, await reader.absentParts(repo, digest)).filter((blob) => blob !== EMPTY_JSON);
     if ((await reader.unverifiedAmong(repo, blobs)).size > 0) return false;
-    if (evidence === "files") return (await deps.blobs.confirm(blobs)).size === blobs.length;
+    if (checkAgainst === "files") return (await deps.blobs.confirm(blobs)).size === blobs.length;
     for (const blob of isHub(rule) ? blobs : []) if ((await deps.blobs.readableSize(blob)) === undefined) return false;
-    return !isIdle;
+    return !isUnused;
   };
   const incomplete: Digest[] = [];
   const manifests = await walkManifests(image, async (digest) => {

@@ -24,14 +24,14 @@ export type Job = {
 export class JobQueue {
   readonly #workers: Pick<Workers, "begin">;
   readonly #stopping: AbortSignal;
-  readonly #mayInterrupt: boolean;
+  readonly #mayPreempt: boolean;
   readonly #waiting = new Map<Priority, Set<Job>>(PRIORITIES.map((priority) => [priority, new Set()]));
   readonly #running = new Map<Job, AbortController>();
 
-  constructor(workers: Pick<Workers, "begin">, stopping: AbortSignal, mayInterrupt: boolean) {
+  constructor(workers: Pick<Workers, "begin">, stopping: AbortSignal, mayPreempt: boolean) {
     this.#workers = workers;
     this.#stopping = stopping;
-    this.#mayInterrupt = mayInterrupt;
+    this.#mayPreempt = mayPreempt;
     stopping.addEventListener("abort", () => {
       for (const stop of this.#running.values()) stop.abort(stopping.reason);
     });
@@ -55,7 +55,7 @@ export class JobQueue {
     for (const [priority, jobs] of this.#waiting) {
       for (const job of jobs) {
         if (this.#running.has(job)) continue;
-        if (job.isExclusive && this.#mayInterrupt) this.#interruptBelow(priority);
+        if (job.isExclusive && this.#mayPreempt) this.#preemptBelow(priority);
         // A download can be resumed only when the cancelled one has released its file.
         if (this.#stopping.aborted || this.#running.values().some(({ signal }) => signal.aborted)) return;
         if (this.#runningAt(priority).length >= SLOTS[priority]) return;
@@ -70,7 +70,7 @@ export class JobQueue {
     return [...this.#running.keys()].filter((job) => job.priority === priority);
   }
 
-  #interruptBelow(priority: Priority): void {
+  #preemptBelow(priority: Priority): void {
     for (const lower of PRIORITIES.slice(PRIORITIES.indexOf(priority) + 1)) {
       const jobs = this.#runningAt(lower).filter((job) => this.#running.get(job)?.signal.aborted === false);
       if (jobs.length > 0) this.#waiting.set(lower, new Set([...jobs, ...(this.#waiting.get(lower) ?? [])]));

@@ -1,5 +1,5 @@
 /**
- * Reads the events of an upstream that is a Meridian, for all rules that follow it. The stream ends when its access
+ * Consumes the event stream of a Meridian upstream, for all rules that follow it. The stream ends when its access
  * token expires. It is resumed by time and not by position, which works at any node behind a load balancer. After a
  * longer gap, or at another node, a full comparison makes up for missed events.
  */
@@ -17,7 +17,7 @@ const OVERLAP_MS = 30_000;
 const GAP_MS_MAX = 5 * 60_000;
 const RETRY = { firstMs: 1_000, maxMs: 15_000 };
 const RECONNECT_MS = 500;
-/** Backoff for polling the in-memory flag that marks the upstream as a Meridian. */
+/** Backoff for polling whether the upstream has been detected as Meridian. */
 const DETECT_BACKOFF = { firstMs: 100, maxMs: 2_000 };
 
 export type ListenDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & { readonly upstreamAccess: UpstreamAccess };
@@ -72,7 +72,7 @@ export async function listen(
   }
 }
 
-/** Waits until the upstream has shown itself to be a Meridian. Returns false when `signal` aborts. */
+/** Waits until a response identifies the upstream as Meridian. Returns false when `signal` aborts. */
 async function awaitMeridian(deps: ListenDeps, upstream: UpstreamRule, signal: AbortSignal): Promise<boolean> {
   for (let polls = 1; !signal.aborted; polls += 1) {
     if (deps.upstreamAccess.isMeridian(upstream)) return true;

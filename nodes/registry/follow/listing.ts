@@ -1,4 +1,4 @@
-/** Finds the repositories of a follow rule, and their tags at the upstream and here. */
+/** Lists the repositories that match a follow rule, and their upstream and local tags. */
 import type { SyncRule } from "../../../shared/api/sync.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { ListedVersion } from "../../../shared/crdt/listed-version.ts";
@@ -13,7 +13,7 @@ import {
   type UpstreamRule,
   upstreamOf,
 } from "../../../shared/policy/sections/upstreams.ts";
-import { unlessAborted, within } from "../../cluster/runtime/deadline.ts";
+import { unlessAborted, within } from "../../cluster/runtime/limit.ts";
 import { visitAll } from "../../cluster/runtime/visit-all.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
 import type { Timers } from "../../ports/timers.ts";
@@ -69,9 +69,9 @@ export function repositoryFor(
   remote: RepositoryName,
 ): FollowedRepository | undefined {
   const from = rule.match.matches(remote) && upstream.allow.matches(remote) ? cachedAs(upstream, remote) : undefined;
-  const isOurs =
+  const isSameUpstream =
     from !== undefined && upstreamOf(policy.current().upstreams, from.repo)?.rule.prefix === upstream.prefix;
-  return isOurs ? { ...from, isFollowing: true } : undefined;
+  return isSameUpstream ? { ...from, isFollowing: true } : undefined;
 }
 
 /** Returns the repository names in the rule's glob, or the upstream's catalog if the glob has a wildcard. */
@@ -109,9 +109,9 @@ export async function repositoriesOf(
   await visitAll(deps.timers, listed, (remote) => names.add(remote));
   for (let after: string | undefined = isHub(upstream) ? undefined : `${upstream.prefix}/`; ; ) {
     const page: readonly RepositoryName[] = await deps.metadata.lists.repositories({ after, limit: PAGE_REPOSITORIES });
-    const below = page.flatMap((repo) => upstreamOf([upstream], repo)?.remote ?? []);
-    for (const remote of below) names.add(remote);
-    if (below.length < PAGE_REPOSITORIES) break;
+    const underPrefix = page.flatMap((repo) => upstreamOf([upstream], repo)?.remote ?? []);
+    for (const remote of underPrefix) names.add(remote);
+    if (underPrefix.length < PAGE_REPOSITORIES) break;
     after = page.at(-1);
   }
   const found: FollowedRepository[] = [];
@@ -131,7 +131,7 @@ export async function listTags(deps: ListingDeps, from: FollowedRepository, sign
     await visitAll(deps.timers, listed ?? [], (tag) => tags.set(tag, undefined));
     return { exists: listed !== undefined, tags, referrers: undefined, versions: undefined, untagged: [], localTags };
   };
-  // The first response reveals whether the upstream is a Meridian.
+  // The first response reveals whether the upstream runs Meridian.
   const names = upstreamAccess.isMeridian(from.rule) ? undefined : await listNames();
   if (names !== undefined && !upstreamAccess.isMeridian(from.rule)) return names;
   const digests = await withUpstreamTimeout(deps, async (limit) => await upstreamAccess.digests(from, limit), signal);

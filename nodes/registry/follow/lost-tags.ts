@@ -17,8 +17,8 @@ import {
 } from "./listing.ts";
 import { recordedDelete } from "./upstream-versions.ts";
 
-const REQUESTS_AT_ONCE = 4;
-const MARKS_AT_ONCE = 100;
+const CONCURRENCY = 4;
+const BATCH_SIZE = 100;
 
 type LossQuery = {
   readonly from: FollowedRepository;
@@ -54,9 +54,9 @@ export async function recordLost(
   const localTags = new Set(marked.size === 0 ? [] : listing.localTags);
   const obsoleteMarks = [...marked].filter((tag) => listing.tags.has(tag) || !localTags.has(tag));
   const changed = [...obsoleteMarks, ...(hasHistory(deps, query) ? [] : lost.difference(marked))];
-  for (let at = 0; at < changed.length; at += MARKS_AT_ONCE) {
+  for (let at = 0; at < changed.length; at += BATCH_SIZE) {
     await metadata.transact(metadata.self.node, async (transaction) => {
-      for (const tag of changed.slice(at, at + MARKS_AT_ONCE)) {
+      for (const tag of changed.slice(at, at + BATCH_SIZE)) {
         const name = `${from.repo}:${tag}`;
         await (marked.has(tag)
           ? transaction.deleteDocument(LOST_TAGS, name)
@@ -91,7 +91,7 @@ async function withoutRecordedDelete(
     return current !== undefined && current.to === undefined;
   };
   const lost = new Set(unlisted);
-  await forEachConcurrently(unlisted, REQUESTS_AT_ONCE, async (tag) => {
+  await forEachConcurrently(unlisted, CONCURRENCY, async (tag) => {
     if (await isDeleted(tag)) lost.delete(tag);
   });
   return lost;

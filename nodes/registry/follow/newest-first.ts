@@ -9,13 +9,13 @@ import type { Listing, ListingDeps } from "./listing.ts";
 import type { PruneScope } from "./prune.ts";
 
 /** Tags that the upstream's gate blocks do not count towards `newest`, or the follower could get no usable image. */
-type Exceptions = { readonly isPulled: (tag: Tag) => boolean; readonly isBlocked: (digest: Digest) => boolean };
+type LimitExemptions = { readonly isPulled: (tag: Tag) => boolean; readonly isBlocked: (digest: Digest) => boolean };
 
 /** Returns the followed tags, newest first. Tags that are local or were pulled are included beyond `newest`. */
 export async function followedTags(
   deps: ListingDeps,
   { from, rule, listing }: PruneScope,
-  exceptions?: Exceptions,
+  exemptions?: LimitExemptions,
 ): Promise<readonly Tag[]> {
   const matching: Tag[] = [];
   await visitAll(deps.timers, listing.tags.keys(), (tag) => followRuleOf(from, tag) === rule && matching.push(tag));
@@ -25,9 +25,9 @@ export async function followedTags(
   const localTags = new Set(listing.localTags);
   let slots = newest;
   return sorted.filter((tag) => {
-    if (slots === 0 || subjectOfTag(tag) !== undefined) return localTags.has(tag) || exceptions?.isPulled(tag) === true;
+    if (slots === 0 || subjectOfTag(tag) !== undefined) return localTags.has(tag) || exemptions?.isPulled(tag) === true;
     const digest = listing.tags.get(tag);
-    if (digest === undefined || exceptions?.isBlocked(digest) !== true) slots -= 1;
+    if (digest === undefined || exemptions?.isBlocked(digest) !== true) slots -= 1;
     return true;
   });
 }
@@ -53,8 +53,7 @@ export async function newestFirst<Name extends Tag | Digest>(
 
 /**
  * The OCI API lists no dates, and reading them from each image would spend the rate limit. In the byte order of this
- * key, `nightly` < `v1.9` < `1.10-rc1` < `1.10` < `1.10.1`: each number follows its length, and `-` sorts before the
- * final `.`.
+ * key, `nightly` < `v1.9` < `1.10-rc1` < `1.10` < `1.10.1`: numbers are length-prefixed, and `-` sorts before `.`.
  */
 function releaseKey(tag: string): string {
   const bare = tag.replace(/^v(?=\d)/, "");

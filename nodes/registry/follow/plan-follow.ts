@@ -21,8 +21,8 @@ import { followedTags } from "./newest-first.ts";
 import { absentTags, expectDeleted, expectNoneLost, type PruneScope } from "./prune.ts";
 
 const DEADLINE_MS = 10_000;
-const AT_ONCE = 4;
-const NAMES_MAX = 5;
+const CONCURRENCY = 4;
+const EXAMPLES_MAX = 5;
 
 type Deps = ListingDeps & { readonly store: Store };
 
@@ -32,15 +32,15 @@ export async function planFollow(deps: Deps, draft: Policy, signal: AbortSignal)
   if (rules.length === 0) return [];
   const upstreamAccess = deps.upstreamAccess.forDraft(draft);
   const draftDeps = { ...deps, upstreamAccess, policy: { current: () => draft } };
-  const planAll = async (limit: AbortSignal): Promise<FollowPlanJson[]> =>
-    await Promise.all(rules.map(async (followed) => await planRule(draftDeps, followed, limit)));
+  const planAll = async (deadline: AbortSignal): Promise<FollowPlanJson[]> =>
+    await Promise.all(rules.map(async (followed) => await planRule(draftDeps, followed, deadline)));
   return await within(deps.timers, DEADLINE_MS, planAll, signal);
 }
 
 async function planRule(deps: Deps, followed: Followed, signal: AbortSignal): Promise<FollowPlanJson> {
   const { rule, match, remote } = describeRule(followed);
-  const none = { repositories: 0, tags: 0, toCopy: 0, toPrune: 0 };
-  const plan: FollowPlanJson = { rule, match, remote, ...none, copies: [], prunes: [] };
+  const zeroCounts = { repositories: 0, tags: 0, toCopy: 0, toPrune: 0 };
+  const plan: FollowPlanJson = { rule, match, remote, ...zeroCounts, copies: [], prunes: [] };
   const attempt = async (subject: string, work: () => Promise<void>): Promise<void> => {
     try {
       await work();
@@ -59,7 +59,11 @@ async function planRule(deps: Deps, followed: Followed, signal: AbortSignal): Pr
   };
   await attempt(`${remote} could not be asked`, async () => {
     const all = await repositoriesOf(deps, followed, await listedNames(deps, followed, signal));
-    await forEachConcurrently(all, AT_ONCE, async (from) => await attempt(from.repo, async () => await planOne(from)));
+    await forEachConcurrently(
+      all,
+      CONCURRENCY,
+      async (from) => await attempt(from.repo, async () => await planOne(from)),
+    );
   });
   return plan;
 }
@@ -69,7 +73,7 @@ async function planRepository(deps: Deps, scope: PruneScope, plan: FollowPlanJso
   const followedNames = await followedTags(deps, scope);
   plan.repositories += 1;
   plan.tags += followedNames.length;
-  await forEachConcurrently(followedNames, AT_ONCE, async (tag) => {
+  await forEachConcurrently(followedNames, CONCURRENCY, async (tag) => {
     const listed = listing.tags.get(tag);
     const local = await deps.metadata.reader.tag(from.repo, tag);
     if (local !== undefined) {
@@ -77,13 +81,13 @@ async function planRepository(deps: Deps, scope: PruneScope, plan: FollowPlanJso
       if ((listed ?? (await digestAtUpstream(deps, from, { kind: "tag", tag }, signal))) === local.digest) return;
     }
     plan.toCopy += 1;
-    if (plan.copies.length < NAMES_MAX) plan.copies.push(`${from.repo}:${tag}`);
+    if (plan.copies.length < EXAMPLES_MAX) plan.copies.push(`${from.repo}:${tag}`);
   });
   if (!rule.prunes) return;
   const absent = await absentTags(deps, scope);
   await expectDeleted(deps, scope, absent);
   const stale = absent.deleted;
   plan.toPrune += stale.length;
-  plan.prunes.push(...stale.slice(0, NAMES_MAX - plan.prunes.length).map(({ tag }) => `${from.repo}:${tag}`));
+  plan.prunes.push(...stale.slice(0, EXAMPLES_MAX - plan.prunes.length).map(({ tag }) => `${from.repo}:${tag}`));
   expectNoneLost(scope, absent);
 }

@@ -33,7 +33,7 @@ export class ProblemLog {
     this.#diskAdvice = followsUntagged(followed) ? UNTAGGED_ADVICE : "";
   }
 
-  /** `before` is the problem that the subject had until now. @throws {InvariantError} if that is the cause. */
+  /** Logs an error and returns its problem. `before` is the subject's previous one. Rethrows an `InvariantError`. */
   note(subject: Subject, cause: unknown, before: Problem | undefined): Problem {
     if (cause instanceof InvariantError) throw cause;
     const { rule, remote } = this.#rule;
@@ -47,8 +47,8 @@ export class ProblemLog {
     const { repository: repo = "", reference = "" } = subject;
     this.#deps.telemetry.log(level, "following failed", { rule, repo, reference, problem: why });
     // A blob download in backoff fails without its original cause, so keep the earlier message.
-    const isVague = cause instanceof RegistryError && cause.code === "UNAVAILABLE" && cause.cause === undefined;
-    const isRepeated = isVague && cause.detail !== undefined;
+    const hasNoCause = cause instanceof RegistryError && cause.code === "UNAVAILABLE" && cause.cause === undefined;
+    const isRepeated = hasNoCause && cause.detail !== undefined;
     if (isRepeated && before !== undefined && kind !== "disk" && before.kind !== "disk") return before;
     const sinceMs = before?.sinceMs ?? this.#deps.clock.wallMs();
     return {

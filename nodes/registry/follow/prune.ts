@@ -1,7 +1,7 @@
 /**
  * Deletes from one repository what its upstream has deleted. The listing only yields candidates, each of which is then
- * confirmed. A Meridian must have a tombstone, because a lagging node answers 404 too. If another registry still serves
- * an unlisted tag, nothing is pruned. Tags that the upstream may have lost by accident are kept.
+ * confirmed. A Meridian upstream must have a tombstone, because a lagging node returns 404 too. If another registry
+ * still serves an unlisted tag, nothing is pruned. Tags that the upstream may have lost by accident are kept.
  */
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
@@ -25,7 +25,7 @@ import { findLostTags } from "./lost-tags.ts";
 import { UnprunedError } from "./problems.ts";
 import { recordedDelete } from "./upstream-versions.ts";
 
-const REQUESTS_AT_ONCE = 4;
+const CONCURRENCY = 4;
 /** Throttles deletes, to leave most of `limits.changesPerSecond` to clients. */
 const DELETE_PAUSE_MS = 2;
 
@@ -41,7 +41,7 @@ export type PruneScope = {
   readonly signal: AbortSignal;
 };
 
-type Pruning = PruneScope & {
+type PruneRun = PruneScope & {
   readonly absent: Absent;
   /** The manifests of the wanted images. */
   readonly followed: ReadonlySet<Digest>;
@@ -73,7 +73,7 @@ export async function expectDeleted(
   { deleted }: Absent,
 ): Promise<void> {
   if (listing.versions !== undefined) return;
-  await forEachConcurrently(deleted, REQUESTS_AT_ONCE, async ({ tag }) => {
+  await forEachConcurrently(deleted, CONCURRENCY, async ({ tag }) => {
     if ((await digestAtUpstream(deps, from, { kind: "tag", tag }, signal)) === undefined) return;
     throw new UnprunedError(
       `the list of ${from.rule.url} is partial, so nothing is pruned: it lacks ${tag}, which exists`,
@@ -88,8 +88,8 @@ export function expectNoneLost({ from }: PruneScope, { lost }: Absent): void {
   throw new UnprunedError(`${what}; copy them back there, or delete them here`);
 }
 
-/** @throws {UnprunedError} also if something had to stay, such as an immutable tag. */
-export async function prune(deps: PruneDeps, pruning: Pruning): Promise<void> {
+/** @throws {UnprunedError} if a safety check fails or a delete is refused, as for an immutable tag. */
+export async function prune(deps: PruneDeps, pruning: PruneRun): Promise<void> {
   const { from, listing, announced, signal } = pruning;
   const isMeridian = deps.upstreamAccess.isMeridian(from.rule);
   const isOlderMeridian = isMeridian && listing.versions === undefined;
@@ -151,7 +151,7 @@ async function unlistedTags(deps: StaleDeps, scope: PruneScope): Promise<readonl
 
 async function staleManifests(
   deps: StaleDeps,
-  pruning: Pruning,
+  pruning: PruneRun,
   needsAnnouncement: boolean,
 ): Promise<readonly Digest[]> {
   const { from, listing, followed, confirmed, announced } = pruning;
@@ -165,17 +165,17 @@ async function staleManifests(
 
   const facts = await factsOf(deps, pruning);
   const exempt = protectedManifests(facts, pruning);
-  const gone = new Set<Digest>();
+  const removed = new Set<Digest>();
   const prunable = new Set(unconfirmed).difference(exempt);
   const candidates = needsAnnouncement ? prunable.intersection(withDescendants(facts, announced)) : prunable;
-  await forEachConcurrently(candidates, REQUESTS_AT_ONCE, async (digest) => {
-    if (await isDeleted(deps, pruning, digest)) gone.add(digest);
+  await forEachConcurrently(candidates, CONCURRENCY, async (digest) => {
+    if (await isDeleted(deps, pruning, digest)) removed.add(digest);
   });
   const { manifests } = facts;
-  const kept = new Set(manifests.keys().filter((one) => !gone.has(one) || manifests.get(one)?.tags.length !== 0));
+  const kept = new Set(manifests.keys().filter((one) => !removed.has(one) || manifests.get(one)?.tags.length !== 0));
   for (const digest of kept) for (const child of manifests.get(digest)?.children ?? []) kept.add(child);
   // Keep the signatures of a deleted image that a tag still serves until its successor arrives.
-  const deleted = [...gone.difference(kept).difference(withDescendants(facts, gone.intersection(kept)))];
+  const deleted = [...removed.difference(kept).difference(withDescendants(facts, removed.intersection(kept)))];
   // Local scan reports do not come from the upstream, and are deleted with their image.
   const attached = deleted.flatMap((digest) => manifests.get(digest)?.attachments ?? []);
   const reports = attached.filter((digest) => manifests.get(digest)?.fetchedMs === 0 && !exempt.has(digest));
@@ -184,7 +184,7 @@ async function staleManifests(
 
 async function isDeleted(
   deps: StaleDeps,
-  { from, listing, confirmed, signal }: Pruning,
+  { from, listing, confirmed, signal }: PruneRun,
   digest: Digest,
 ): Promise<boolean> {
   if (listing.versions !== undefined) {

@@ -18,7 +18,7 @@ import type { Problem } from "./problems.ts";
 import { type Absent, absentTags, type PruneDeps, type PruneScope, prune } from "./prune.ts";
 import { type Assignment, type ImageContext, WantedImage } from "./wanted-image.ts";
 
-const INSPECTIONS_AT_ONCE = 4;
+const CHECK_CONCURRENCY = 4;
 /** Debounces events, because one push causes several. */
 const DEBOUNCE_MS = 100;
 /** Delay of a second comparison: behind a load balancer, the first may reach a node without the change. */
@@ -26,7 +26,7 @@ const RECHECK_MS = 5_000;
 const RETRY_MS_FIRST = 2_000;
 /** Caps the backoff during an upstream outage. For other failures it grows to the rule's period. */
 const OUTAGE_RETRY_MS_MAX = 30_000;
-const ANNOUNCED_MAX = 10_000;
+const DELETE_EVENTS_MAX = 10_000;
 
 export type RuleContext = Omit<ImageContext, "onJobEnded"> & {
   readonly deps: PruneDeps;
@@ -56,9 +56,9 @@ export class RepositoryFollower {
   /** The images that the rule selects, newest first; `undefined` until a comparison has succeeded. */
   images: ReadonlyMap<Digest, WantedImage> | undefined;
   readonly #context: RuleContext & ImageContext;
-  readonly #comparisons = new Mutex();
+  readonly #compareMutex = new Mutex();
   /** A separate mutex, so that thousands of deletes do not delay the comparison that finds a new release. */
-  readonly #prunes = new Mutex();
+  readonly #pruneMutex = new Mutex();
   /** The images whose copy job is queued or running. */
   readonly #queued = new Set<WantedImage>();
   readonly #existingUpstream = new Set<Digest>();
@@ -89,7 +89,7 @@ export class RepositoryFollower {
   }
 
   get isBusy(): boolean {
-    return this.#comparisons.pending > 0;
+    return this.#compareMutex.pending > 0;
   }
 
   get expectsChange(): boolean {
@@ -109,7 +109,7 @@ export class RepositoryFollower {
   /** `removed` is a manifest that the upstream has deleted. */
   noteChange(removed?: Digest): void {
     if (removed !== undefined) this.#existingUpstream.delete(removed);
-    if (removed !== undefined && this.#deletedUpstream.size < ANNOUNCED_MAX) this.#deletedUpstream.add(removed);
+    if (removed !== undefined && this.#deletedUpstream.size < DELETE_EVENTS_MAX) this.#deletedUpstream.add(removed);
     this.#rechecksLeft = 2;
     this.compareIn(DEBOUNCE_MS);
   }
@@ -138,16 +138,16 @@ export class RepositoryFollower {
 
   /** Compares the repository with the upstream and queues copy jobs, without waiting for them. */
   async compare(occasion: Assignment["occasion"]): Promise<void> {
-    await this.#comparisons.run(async () => {
-      let depth = occasion === "change" && this.#isInvalidated ? "round" : occasion;
-      if (depth === "change" && this.#needsSubstitute && this.#rechecksLeft === 0) depth = "substitute";
+    await this.#compareMutex.run(async () => {
+      let mode = occasion === "change" && this.#isInvalidated ? "round" : occasion;
+      if (mode === "change" && this.#needsSubstitute && this.#rechecksLeft === 0) mode = "substitute";
       this.#needsSubstitute = false;
       this.dueMs = Number.POSITIVE_INFINITY;
       this.#rechecksLeft = Math.max(0, this.#rechecksLeft - 1);
       this.#isInvalidated = false;
       this.#isReconciling = true;
       this.#listProblem = await this.#attempt(
-        async () => await this.#compare(depth, occasion !== "change"),
+        async () => await this.#compare(mode, occasion !== "change"),
         this.#listProblem,
       );
       this.#isReconciling = false;
@@ -165,7 +165,7 @@ export class RepositoryFollower {
       await this.compare("change");
       if (this.#queued.size > 0) await this.#idle.promise;
     }
-    await this.#comparisons.run(async () => await this.#prunes.run(async () => await this.#pruneIfDue()));
+    await this.#compareMutex.run(async () => await this.#pruneMutex.run(async () => await this.#pruneIfDue()));
   }
 
   stop(): void {
@@ -173,7 +173,7 @@ export class RepositoryFollower {
     for (const image of this.#queued) this.#cancel(image);
   }
 
-  async #compare(occasion: Assignment["occasion"], isRound: boolean): Promise<void> {
+  async #compare(occasion: Assignment["occasion"], isPeriodic: boolean): Promise<void> {
     const { deps, rule, signal, problems, isListening } = this.#context;
     const { from } = this;
     this.#toPrune = undefined;
@@ -181,7 +181,7 @@ export class RepositoryFollower {
     const scope = { from, rule, signal, listing: await listTags(deps, from, signal) };
     this.#listing = scope.listing;
     const comparison = new Comparison(deps, scope);
-    const wanted = await comparison.wantedImages(this.images ?? new Map(), isRound);
+    const wanted = await comparison.wantedImages(this.images ?? new Map(), isPeriodic);
     const absent = rule.prunes ? await absentTags(deps, scope, this.images === undefined) : undefined;
     if (absent !== undefined) await recordLost(deps, scope, absent.lost);
     await this.#queueImages(wanted, { comparison, occasion });
@@ -232,7 +232,7 @@ export class RepositoryFollower {
     };
     const [first, ...older] = images.values();
     if (first !== undefined) await check(first);
-    await forEachConcurrently(older, INSPECTIONS_AT_ONCE, check);
+    await forEachConcurrently(older, CHECK_CONCURRENCY, check);
   }
 
   #cancel(image: WantedImage): void {
@@ -262,7 +262,7 @@ export class RepositoryFollower {
     onChanged();
     if (signal.aborted || this.#mustDelayPrune()) return;
     deps.workers.begin(async () => {
-      await this.#prunes.run(async () => await this.#pruneIfDue());
+      await this.#pruneMutex.run(async () => await this.#pruneIfDue());
       onChanged();
     });
   }

@@ -1,6 +1,6 @@
 /**
  * Detects stale listings, so that a follower does not regress when a lagging upstream node responds. A `version`
- * identifies a write at the upstream, and a `Want` is the follower's desired state for a tag or digest.
+ * identifies a write at the upstream.
  */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { hasSeen, type ListedVersion } from "../../../shared/crdt/listed-version.ts";
@@ -61,7 +61,7 @@ export async function recordedDelete(
   if (digest === undefined && version !== undefined) return version;
   const deleted = await withUpstreamTimeout(
     deps,
-    async (limit) => await deps.upstreamAccess.tombstone(from, name, limit),
+    async (deadline) => await deps.upstreamAccess.tombstone(from, name, deadline),
     signal,
   );
   return deleted !== undefined && (version === undefined || hasSeen(deleted, version)) ? deleted : undefined;

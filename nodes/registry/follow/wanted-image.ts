@@ -22,7 +22,7 @@ import type { Job, JobQueue, Priority } from "./job-queue.ts";
 import { withUpstreamTimeout } from "./listing.ts";
 import { kindOf, type Problem, type ProblemLog } from "./problems.ts";
 
-const ATTACHMENTS_AT_ONCE = 4;
+const CONCURRENCY = 4;
 /** Untagged images are copied only while this much space, or half of a smaller disk, stays free for tagged ones. */
 const RELEASE_SPACE_BYTES = 10 * 1024 ** 3;
 
@@ -91,7 +91,7 @@ export class WantedImage implements Job {
     return !this.hasArrived && (!this.hasFailed || this.problem?.kind === "unreachable");
   }
 
-  /** A gate's refusal is no failure: most images are signed or scanned a moment after their push. */
+  /** A gate block does not count as a failure: most images are signed or scanned shortly after their push. */
   get hasFailed(): boolean {
     return this.problem !== undefined && this.problem.kind !== "blocked";
   }
@@ -124,7 +124,7 @@ export class WantedImage implements Job {
     // A stored image gets top priority too, because adding a tag or signature is quick.
     const isRelease = assignment.isUrgent || this.hasArrived || (hadJob && this.priority === "release");
     const before = this.priority;
-    if (isHeld) return this.#noteHeld();
+    if (isHeld) return this.#markStored();
     if (this.isHeld || this.isBlocked) this.behindSinceMs = deps.clock.wallMs();
     this.#isForced ||= assignment.occasion === "forced";
     this.priority = assignment.tags.length === 0 ? "untagged" : "backlog";
@@ -153,7 +153,7 @@ export class WantedImage implements Job {
           if (assignment !== this.#assignment) continue;
           throw new RegistryError("UNAVAILABLE", undefined, { message: "the image has changed here during its copy" });
         }
-        if (assignment === this.#assignment) this.#noteHeld();
+        if (assignment === this.#assignment) this.#markStored();
       } catch (cause) {
         if (signal.aborted && !(cause instanceof InvariantError)) return;
         this.problem = problems.note(
@@ -168,7 +168,7 @@ export class WantedImage implements Job {
     onJobEnded(this, this.isBlocked && !wasBlocked);
   }
 
-  #noteHeld(): void {
+  #markStored(): void {
     this.behindSinceMs = undefined;
     this.problem = undefined;
     this.isQueued = false;
@@ -194,7 +194,7 @@ export class WantedImage implements Job {
       parts,
       async ({ digest, tag }) => await inspect({ digest, platforms: undefined }, tag === undefined ? [] : [tag]),
     );
-    if (complete.size !== this.#completeManifests.size) await this.#cacheAbsences(comparison, parts);
+    if (complete.size !== this.#completeManifests.size) await this.#cacheLookups(comparison, parts);
     this.#completeManifests = complete;
     return missing.length === 0;
   }
@@ -214,7 +214,7 @@ export class WantedImage implements Job {
       return writable;
     };
     if (this.tags.length > 0 && (await writableTags()).length === 0) throw failures[0];
-    const wasHeld = (await deps.metadata.reader.manifest(copy.from.repo, digest)) !== undefined;
+    const wasStored = (await deps.metadata.reader.manifest(copy.from.repo, digest)) !== undefined;
     const wasComplete = this.hasArrived;
     if (this.tags.length === 0 && !wasComplete) await this.#expectSpaceForUntagged();
     const parts = await this.#copyAndCheck(copy, {
@@ -233,20 +233,20 @@ export class WantedImage implements Job {
         return [];
       }
     });
-    await this.#cacheAbsences(comparison, parts);
+    await this.#cacheLookups(comparison, parts);
     if (wasComplete) await this.#expectNotBlocked(copy);
     for (const tag of new Set(await writableTags()).intersection(new Set(tags))) {
-      if (await copier.moveTag(copy, tag, digest, wasHeld)) counts.copied += 1;
+      if (await copier.moveTag(copy, tag, digest, wasStored)) counts.copied += 1;
     }
-    if (tags.length === 0 && !wasHeld) counts.copied += 1;
+    if (tags.length === 0 && !wasStored) counts.copied += 1;
     if (failures.length > 0) throw failures[0];
   }
 
   async #copyAttachment(copy: Copy, { digest, tag }: Attachment): Promise<readonly Digest[]> {
     const { deps, copier, counts } = this.#context;
-    const wasHeld = (await deps.metadata.reader.manifest(copy.from.repo, digest)) !== undefined;
+    const wasStored = (await deps.metadata.reader.manifest(copy.from.repo, digest)) !== undefined;
     const manifests = await this.#copyAndCheck(copy, { digest, platforms: undefined });
-    if (tag === undefined ? !wasHeld : await copier.moveTag(copy, tag, digest, wasHeld)) counts.copied += 1;
+    if (tag === undefined ? !wasStored : await copier.moveTag(copy, tag, digest, wasStored)) counts.copied += 1;
     return manifests;
   }
 
@@ -267,7 +267,7 @@ export class WantedImage implements Job {
     return !permanent.includes(kindOf(cause));
   }
 
-  async #cacheAbsences(comparison: Comparison, manifests: readonly Digest[]): Promise<void> {
+  async #cacheLookups(comparison: Comparison, manifests: readonly Digest[]): Promise<void> {
     for (const subject of manifests) {
       const attachments = await comparison.attachmentsOf(subject);
       const tags = new Set(attachments.flatMap(({ tag }) => tag ?? []));
@@ -293,16 +293,16 @@ export class WantedImage implements Job {
     const reference = { kind: "digest", digest: this.digest } as const;
     await withUpstreamTimeout(
       deps,
-      async (limit) => await deps.upstreamAccess.manifest(from, reference, limit),
+      async (deadline) => await deps.upstreamAccess.manifest(from, reference, deadline),
       signal,
     );
   }
 
   async #expectSpaceForUntagged(): Promise<void> {
     const { totalBytes = Number.POSITIVE_INFINITY } = this.#context.deps.watchDisk.space ?? {};
-    const keptBytes = Math.min(RELEASE_SPACE_BYTES, (totalBytes + UPLOAD_FREE_BYTES_MIN) / 2);
-    if ((await this.#context.deps.disk.freeBytes()) >= keptBytes) return;
-    const message = `untagged images are not copied with less than ${formatSize(keptBytes)} free on the disk`;
+    const reservedBytes = Math.min(RELEASE_SPACE_BYTES, (totalBytes + UPLOAD_FREE_BYTES_MIN) / 2);
+    if ((await this.#context.deps.disk.freeBytes()) >= reservedBytes) return;
+    const message = `untagged images are not copied with less than ${formatSize(reservedBytes)} free on the disk`;
     throw new OutOfSpaceError("UNAVAILABLE", undefined, { message });
   }
 }
@@ -317,7 +317,7 @@ async function walkAttachments(
   for (const [subject, depth] of depths) {
     const attachments = depth < INDEX_DEPTH_MAX ? await comparison.attachmentsOf(subject) : [];
     if (attachments.length === 0) continue;
-    await forEachConcurrently(attachments, ATTACHMENTS_AT_ONCE, async (attachment) => {
+    await forEachConcurrently(attachments, CONCURRENCY, async (attachment) => {
       for (const digest of await visit(attachment)) depths.getOrInsert(digest, depth + 1);
     });
   }

@@ -17,19 +17,19 @@ export class CollectEverywhere {
     this.#deps = deps;
   }
 
-  async perform(action: GcAction, signal: AbortSignal, onRead?: OnRead): Promise<GcCluster> {
+  async perform(action: GcAction, signal: AbortSignal, onProgress?: OnRead): Promise<GcCluster> {
     const timeoutMs = action === "status" ? STATUS_TIMEOUT_MS : CYCLE_TIMEOUT_MS;
-    const [{ answers, unanswered }, own] = await Promise.all([
-      askMembers(this.#deps, { timeoutMs, signal }, async (link, limit) => await link.collect(action, limit)),
-      this.#deps.gc.perform(action, onRead),
+    const [{ answers, unanswered }, localReport] = await Promise.all([
+      askMembers(this.#deps, { timeoutMs, signal }, async (link, deadline) => await link.collect(action, deadline)),
+      this.#deps.gc.perform(action, onProgress),
     ]);
-    return { nodes: [own, ...answers.values()], unreachable: [...unanswered.keys()] };
+    return { nodes: [localReport, ...answers.values()], unreachable: [...unanswered.keys()] };
   }
 
   /** Applies retention rules on all nodes before any collects garbage, so that every node sees those deletes. */
-  async run(signal: AbortSignal, onRead?: OnRead): Promise<GcCluster> {
-    const retained = await this.perform("retain", signal, onRead);
-    const { nodes, unreachable } = await this.perform("run", signal, onRead);
+  async run(signal: AbortSignal, onProgress?: OnRead): Promise<GcCluster> {
+    const retained = await this.perform("retain", signal, onProgress);
+    const { nodes, unreachable } = await this.perform("run", signal, onProgress);
     const withRetention = (report: GcReport): GcReport => {
       const retention = retained.nodes.find(({ node }) => node === report.node)?.retention;
       return retention === undefined ? report : { ...report, retention };

@@ -19,7 +19,7 @@ import type { Follow } from "../follow/follow.ts";
 import { deleteUnwanted, findUnwanted, type UnwantedImage, type UnwantedImagesDeps } from "./unwanted-images.ts";
 
 const DOWNLOAD_WAIT_MS = 10_000;
-/** Delay after a cleanup pass (a full scan) that freed too little, by whether the followed images have changed. */
+/** Cooldown after a cleanup scan that freed too little. It is shorter if the followed images have changed since. */
 const RESCAN_MS = { changed: 2_000, unchanged: 30_000 };
 /** A download's request for space expires after this time, unless it is repeated. */
 const DEMAND_TTL_MS = 15 * 60_000;
@@ -41,7 +41,7 @@ export class EdgeSpace {
   #stepEnded = new AbortController();
   #failedPassAtMs = Number.NEGATIVE_INFINITY;
   #hasChanged = false;
-  #purges = 0;
+  #purgeCount = 0;
   #wasLowOnSpace = false;
 
   constructor(deps: EdgeSpaceDeps) {
@@ -68,19 +68,19 @@ export class EdgeSpace {
     });
   }
 
-  /** Reports whether anything was freed. */
+  /** Requests a cleanup and waits for it. Returns whether any space was freed. */
   async #requestSpace(shortfallBytes: number): Promise<boolean> {
     const { disk, clock, timers, watchDisk, workers } = this.#deps;
-    const purges = this.#purges;
+    const purges = this.#purgeCount;
     const freeBytes = (await disk.freeBytes()) + shortfallBytes;
-    if (this.#purges > purges) return true;
+    if (this.#purgeCount > purges) return true;
     if (freeBytes > (watchDisk.space?.totalBytes ?? Number.POSITIVE_INFINITY)) return false;
     if (freeBytes >= this.#neededBytes()) this.#demand = { freeBytes, atMs: clock.monotonicMs() };
     if (!this.#isPassDue()) return false;
 
     this.#spaceRequested.notify();
     await pause(timers, DOWNLOAD_WAIT_MS, AbortSignal.any([this.#stepEnded.signal, workers.signal]));
-    return this.#purges > purges;
+    return this.#purgeCount > purges;
   }
 
   async #step(signal: AbortSignal): Promise<void> {
@@ -165,7 +165,7 @@ export class EdgeSpace {
       const blobs = await perform({ kind: "remove-blobs", digests });
       const manifests = await perform({ kind: "remove-manifests", digests });
       if (blobs.items.length + manifests.items.length === 0) return;
-      this.#purges += 1;
+      this.#purgeCount += 1;
       if (hasMore !== true) return;
     }
   }

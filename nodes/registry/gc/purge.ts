@@ -28,7 +28,7 @@ import { expectDeletable } from "../policy/immutable-tags.ts";
 /** Limits retries: pushes and pulls can bring a blob back while it is being purged. */
 const RETRIES_MAX = 3;
 /** Maximum number of manifests listed in an error message. */
-const NAMED_MAX = 3;
+const EXAMPLES_MAX = 3;
 const TOO_MANY_UPLOADS = "thousands of uploads wait for a manifest, and other garbage may be left until their pins end";
 
 export type PurgeRequest = { readonly target: PurgeTarget; readonly actor: string };
@@ -44,7 +44,7 @@ export type PurgeDeps = AskMembersDeps &
 /**
  * Members that fail a step are reported in the result.
  * @throws {RegistryError} `MANIFEST_UNKNOWN` when no member stores the image; `DENIED` (409) when it is in use;
- *   `UNSUPPORTED` (409) while a member is too old.
+ *   `UNSUPPORTED` (409) while a member's release does not support purging.
  */
 export async function purge(deps: PurgeDeps, request: PurgeRequest, signal: AbortSignal): Promise<PurgeResult> {
   const { target, actor } = request;
@@ -103,7 +103,7 @@ class PurgeRun {
     };
   }
 
-  /** Removes abandoned upload sessions on all members, except those that are unreachable or too old for this step. */
+  /** Removes abandoned upload sessions on all members that are reachable and support this step. */
   async #removeUploads(): Promise<void> {
     for (const { node, items } of await this.#broadcast({ kind: "remove-uploads" })) {
       if (items.length > 0) this.#countFreed(node, items);
@@ -153,7 +153,7 @@ class PurgeRun {
     }
     if (served.length === 0) return false;
 
-    // Announce the purge, so that later index pushes rewrite these children. `list` then replicates earlier pushes.
+    // Announce the purge, so that later index pushes rewrite these children. The `list` step syncs earlier pushes.
     await this.#runOnAllMembers({ kind: "notice", digests: served });
     const { target, actor } = this.#request;
     const { items, problem } = await this.#deps.gc.purgeStep({ kind: "list", target }, this.#signal);
@@ -168,7 +168,7 @@ class PurgeRun {
     return true;
   }
 
-  /** Reports whether no member stores any of the digests afterwards. */
+  /** Removes the digests on all members. Returns true if no copy remains. */
   async #remove(what: "blobs" | "manifests", digests: readonly Digest[]): Promise<boolean> {
     await this.#runOnAllMembers({ kind: `remove-${what}`, digests });
     // Check in a separate step: until the last node has removed its copy, another can fetch it again.
@@ -204,7 +204,7 @@ class PurgeRun {
     const options = { timeoutMs: CYCLE_TIMEOUT_MS, signal: this.#signal };
     const [own, { answers, unanswered }] = await Promise.all([
       gc.purgeStep(step, this.#signal),
-      askMembers(this.#deps, options, async (link, limit) => await link.purge(step, limit)),
+      askMembers(this.#deps, options, async (link, deadline) => await link.purge(step, deadline)),
     ]);
     return [metadata.self.node, ...answers.keys(), ...unanswered.keys()].map((node) => ({
       node,
@@ -224,7 +224,7 @@ class PurgeRun {
       keptBy === undefined
         ? notStored(target, await possibleChildren(this.#deps.metadata.reader, target))
         : inUse(formatManifestName(target), keptBy);
-    // Once the purge has changed something, it must end with a result that says what, and not with a refusal.
+    // After a partial purge, return a result that lists the changes instead of failing the request.
     return this.#deleted.size + this.#freed.size === 0 ? refusal : new IncompleteError([refusal.message]);
   }
 }
@@ -240,8 +240,8 @@ function notStored(target: ManifestName, untagged: readonly Digest[]): RegistryE
     const message = `no node stores ${image}: it was purged or collected already, or never pushed`;
     return new RegistryError("MANIFEST_UNKNOWN", { image, hint }, { message });
   }
-  const named = untagged.slice(0, NAMED_MAX).map((digest) => formatManifestName({ ...target, digest }));
-  if (untagged.length > NAMED_MAX) named.push(`and ${untagged.length - NAMED_MAX} more`);
+  const named = untagged.slice(0, EXAMPLES_MAX).map((digest) => formatManifestName({ ...target, digest }));
+  if (untagged.length > EXAMPLES_MAX) named.push(`and ${untagged.length - EXAMPLES_MAX} more`);
   const message = `no node stores the manifest ${image} any more. If it was an index, these untagged images may be its platforms, and are still served: ${named.join(", ")}`;
   const hint = "look at each with meridian inspect, and remove it with meridian rm and meridian gc purge";
   const detail = { image, untagged: untagged.slice(0, PURGE_LISTED_MAX), hint };

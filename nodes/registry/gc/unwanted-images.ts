@@ -15,8 +15,8 @@ import type { Store, View } from "../../storage/rows/view.ts";
 import type { Follow } from "../follow/follow.ts";
 import { removeManifest } from "../manifests/delete-manifest.ts";
 
-/** A client that has read a manifest so recently may still be asking for its layers. */
-const PULL_MS_MAX = 5 * 60_000;
+/** Grace period after a manifest pull, during which the client may still be downloading its layers. */
+const PULL_GRACE_MS = 5 * 60_000;
 const ACTOR = `${RETENTION_ACTOR_PREFIX}disk full`;
 
 export type UnwantedImagesDeps = {
@@ -88,10 +88,10 @@ async function neededAmong(
       const isImmutable = firstMatch(policy.current().immutable, repo, tag) !== undefined;
       if (isImmutable || subjectOfTag(tag) === undefined) return true;
     }
-    const above = [...(await Array.fromAsync(graph.ancestorsOf(digest))), ...(await graph.subjectsOf(digest))];
-    if (above.some((one) => !manifests.has(one)) || (await isPushedManifest(view, { repo, digest }))) return true;
+    const owners = [...(await Array.fromAsync(graph.ancestorsOf(digest))), ...(await graph.subjectsOf(digest))];
+    if (owners.some((one) => !manifests.has(one)) || (await isPushedManifest(view, { repo, digest }))) return true;
     const { pulledMs, wallMs } = await pulls.lastPulls(repo, [digest]);
-    return pulledMs.some((atMs) => atMs > 0 && Math.abs(wallMs - atMs) < PULL_MS_MAX);
+    return pulledMs.some((atMs) => atMs > 0 && Math.abs(wallMs - atMs) < PULL_GRACE_MS);
   };
   const needed: Digest[] = [];
   for (const digest of manifests) if (await isNeeded(digest)) needed.push(digest);

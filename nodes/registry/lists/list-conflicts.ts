@@ -13,7 +13,7 @@ export class ListConflicts {
   }
 
   async run(page: Page, caller?: Caller): Promise<ListPage<Conflict>> {
-    return await filteredPageOf(page, async (more) => await this.#reader.conflicts(more), {
+    return await filteredPageOf(page, async (range) => await this.#reader.conflicts(range), {
       isShown: ({ repo }) => caller?.mayList(repo) ?? true,
       cursorOf: ({ repo, tag }) => `${repo}:${tag}`,
     });

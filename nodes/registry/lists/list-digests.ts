@@ -18,7 +18,7 @@ import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { UpstreamCache } from "../upstreams/upstream-cache.ts";
 
 /** Maximum wait for revalidation. It then continues, and the follower gets the result by event or its next poll. */
-const CHECK_WAIT_MS = 2_000;
+const REVALIDATE_WAIT_MS = 2_000;
 
 export type Digests = Pick<DigestsJson, "referrers"> & {
   readonly tags: readonly DatedTag[];
@@ -70,7 +70,7 @@ export class ListDigests {
     return { tags, referrers, manifests };
   }
 
-  /** Returns the version of the delete of a tag or manifest; `undefined` if that exists or is unknown here. */
+  /** Returns the version of a tag's or manifest's tombstone, or `undefined` if it is live or unknown to this node. */
   async tombstone(repo: RepositoryName, reference: Reference): Promise<ListedVersion | undefined> {
     const register = await this.#deps.reader.register(
       reference.kind === "tag" ? { ...reference, repo } : { kind: "manifest", repo, digest: reference.digest },
@@ -104,6 +104,6 @@ export class ListDigests {
         ended.notify();
       }
     });
-    await ended.nextWithin(timers, CHECK_WAIT_MS, workers.signal);
+    await ended.nextWithin(timers, REVALIDATE_WAIT_MS, workers.signal);
   }
 }

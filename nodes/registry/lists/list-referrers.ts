@@ -50,11 +50,11 @@ type ListReferrersDeps = {
 const ENVELOPE_BYTES = 4_096;
 
 /**
- * Lists what refers to a manifest, in byte order of digests. Several clients read only the first page, so a page ends
- * only where the next descriptor would make it longer than they accept.
+ * Lists a manifest's referrers, sorted by digest. Several clients read only the first page, so each page is filled up
+ * to the largest response that they accept.
  * Source: distribution-spec, "Listing Referrers".
  * Neither the repository nor the subject need exist: then the list is empty.
- * @throws {RegistryError} the upstream's failure, if what is cached would make the subject look unsigned.
+ * @throws {RegistryError} the upstream's error, if serving only cached referrers would make the subject look unsigned.
  */
 export async function listReferrers(deps: ListReferrersDeps, request: ListReferrersRequest): Promise<ReferrersPage> {
   const { reader, lists, policy, upstreamCache } = deps;
@@ -67,11 +67,11 @@ export async function listReferrers(deps: ListReferrersDeps, request: ListReferr
   const isLocalEnough = (await hasWantedType(deps, local, request)) || (await isFollowedImage(deps, from, subject));
   const call = upstreamCache.lists.referrers(from, subject);
   // `timely` settles at a short soft timeout, and `ended` when the upstream call has finished.
-  const early = await call.timely;
-  const isOutage = early.failure?.cause instanceof UpstreamError;
-  const mayBeStale = isLocalEnough || (isOutage && (await wasAbsent(reader, repo, locationOfReferrers(subject))));
-  const { value: remote = [], failure } = mayBeStale ? early : await call.ended;
-  if (failure !== undefined && !mayBeStale) throw failure;
+  const softResult = await call.timely;
+  const isOutage = softResult.failure?.cause instanceof UpstreamError;
+  const mayServeStale = isLocalEnough || (isOutage && (await wasAbsent(reader, repo, locationOfReferrers(subject))));
+  const { value: remote = [], failure } = mayServeStale ? softResult : await call.ended;
+  if (failure !== undefined && !mayServeStale) throw failure;
   const all = inDigestOrder([...remote, ...local]).filter(({ digest }) => digest > (after ?? ""));
   const page = await pageOfReferrers([all], request);
   return failure === undefined ? page : { ...page, warning: staleWarning(failure.message) };

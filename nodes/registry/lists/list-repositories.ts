@@ -11,7 +11,7 @@ export async function listRepositories(
   page: Page,
   caller?: Caller,
 ): Promise<ListPage<RepositoryName>> {
-  return await filteredPageOf(page, async (more) => await lists.repositories(more), {
+  return await filteredPageOf(page, async (range) => await lists.repositories(range), {
     isShown: (repo) => caller?.mayList(repo) ?? true,
     cursorOf: (repo) => repo,
   });

@@ -28,7 +28,7 @@ export class ListTagStates {
   async run(repo: RepositoryName, page: Page): Promise<ListPage<NamedTagState>> {
     const { reader, lists } = this.#deps;
     if (!(await reader.repositoryExists(repo))) throw new RegistryError("NAME_UNKNOWN", { name: repo });
-    const { entries: tags, hasMore } = await pageOf(page, async (more) => await lists.tags(repo, more));
+    const { entries: tags, hasMore } = await pageOf(page, async (range) => await lists.tags(repo, range));
     const entries: NamedTagState[] = [];
     for (const tag of tags) {
       const state = await reader.tag(repo, tag);

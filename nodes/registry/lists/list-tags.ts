@@ -35,10 +35,10 @@ export async function listTags(
   const { value: remote, failure } = (await (exists ? call?.timely : call?.ended)) ?? {};
   if (!exists && remote === undefined) throw failure ?? new RegistryError("NAME_UNKNOWN", { name: repo });
 
-  const listed = await pageOf(page, async (more) => {
-    const local = await lists.tags(repo, more);
+  const listed = await pageOf(page, async (range) => {
+    const local = await lists.tags(repo, range);
     if (remote === undefined) return local;
-    const next = remote.filter((tag) => tag > (more.after ?? "")).slice(0, more.limit);
+    const next = remote.filter((tag) => tag > (range.after ?? "")).slice(0, range.limit);
     return [...new Set([...local, ...next])].toSorted();
   });
   if (from === undefined || remote !== undefined) return listed;

@@ -9,33 +9,33 @@ import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { catchUpBriefly } from "../consistency/catch-up-briefly.ts";
 import type { deleteManifest } from "./delete-manifest.ts";
 
-type DeleteAsSeenDeps = SyncBarrierDeps & {
+type Deps = SyncBarrierDeps & {
   readonly deleteManifest: Bound<typeof deleteManifest>;
   readonly reader: MetadataReader;
 };
 
 /** What the user saw: one tag that pointed to the digest, or the image with all its tags. */
 type ExpectedTags = { readonly tag: Tag } | { readonly tags: ReadonlySet<Tag> };
-type DeleteAsSeenRequest = ExpectedTags & {
+type DeleteRequest = ExpectedTags & {
   readonly repo: RepositoryName;
   readonly digest: Digest;
   readonly actor: string;
 };
-type DeleteSeveralRequest = Pick<DeleteAsSeenRequest, "repo" | "actor"> & {
+type BatchDeleteRequest = Pick<DeleteRequest, "repo" | "actor"> & {
   /** An entry without `tag` is an untagged image. */
   readonly images: readonly { readonly tag: Tag | undefined; readonly digest: Digest }[];
 };
 
 /** Deletes a tag or image only if it is unchanged, in all reachable regions, since the user confirmed the delete. */
 export class DeleteAsSeen {
-  readonly #deps: DeleteAsSeenDeps;
+  readonly #deps: Deps;
 
-  constructor(deps: DeleteAsSeenDeps) {
+  constructor(deps: Deps) {
     this.#deps = deps;
   }
 
   /** @throws {RegistryError} as `deleteManifest` does. */
-  async run(request: DeleteAsSeenRequest, signal: AbortSignal): Promise<void> {
+  async run(request: DeleteRequest, signal: AbortSignal): Promise<void> {
     // Catch up first: as the later write, the delete would win over a tag move that is still replicating.
     await catchUpBriefly(this.#deps, signal);
     await this.#delete(request);
@@ -45,7 +45,7 @@ export class DeleteAsSeen {
    * Deletes each entry separately, so one refusal does not affect the others.
    * @throws {RegistryError} `UNSUPPORTED` at a node that refuses all deletes.
    */
-  async deleteMany({ repo, images, actor }: DeleteSeveralRequest, signal: AbortSignal): Promise<SeveralDeletedJson> {
+  async deleteMany({ repo, images, actor }: BatchDeleteRequest, signal: AbortSignal): Promise<SeveralDeletedJson> {
     await catchUpBriefly(this.#deps, signal);
     const result: SeveralDeletedJson = { deleted: [], refused: [] };
     for (const { tag, digest } of images) {
@@ -69,7 +69,7 @@ export class DeleteAsSeen {
     }
   }
 
-  async #delete({ repo, digest, actor, ...expected }: DeleteAsSeenRequest): Promise<void> {
+  async #delete({ repo, digest, actor, ...expected }: DeleteRequest): Promise<void> {
     const precondition = { oneOf: [digest], noneOf: undefined };
     await this.#deps.deleteManifest(
       "tag" in expected

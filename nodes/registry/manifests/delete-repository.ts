@@ -1,5 +1,5 @@
 /**
- * Deletes all that a repository has when the call begins. It checks everything first, and then deletes in small
+ * Deletes a repository's contents as of the start of the call. It validates everything first, then deletes in small
  * transactions, between which other clients write. An image that is pushed meanwhile stays intact.
  */
 

@@ -1,4 +1,4 @@
-/** Checks, in a push's transaction, that the repository has a manifest's parts: its blobs and child manifests. */
+/** Checks that a repository has a manifest's parts: `blobs`, `children`, and other index entries (`others`). */
 
 import { ERRORS_LISTED_MAX } from "../../../shared/limits.ts";
 import type { Descriptor, SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
@@ -103,7 +103,7 @@ function refusalFor({ digest, mediaType, size }: Descriptor): SubError {
 
 /**
  * Reports whether the repository has the blob, as far as reachable nodes know, and whether its bytes are available.
- * With `isKnown` the bytes need not be reachable.
+ * With `isKnown` (the manifest already exists), the bytes need not be reachable. `atPeers` is what peers reported.
  */
 export async function hasBlob(
   transaction: Transaction,

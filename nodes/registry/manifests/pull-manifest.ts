@@ -71,17 +71,17 @@ export type PullManifestDeps = {
 type PullOptions = Puller & {
   /** A management read, not counted as a pull. Any other HEAD counts: runtimes send it for a cached image. */
   readonly isInspecting?: boolean;
-  /** The client is a Meridian that copies the image before anybody pulls it. */
+  /** The client is a follower: another Meridian registry that mirrors the image. */
   readonly isFollowing?: boolean;
-  /** The client is not given the content, so nothing is fetched ahead. */
+  /** A HEAD request, which triggers no blob prefetch. */
   readonly isHead?: boolean;
   /** `never` skips the upstream. `now` revalidates a tag regardless of its age, if the caller may push. */
   readonly askUpstream?: "never" | "now" | undefined;
 };
 
 /**
- * Reads a manifest. If it is not here, nearby peers are asked once: it may have been pushed there a moment ago.
- * After them comes the repository's upstream, if it has one.
+ * Reads a manifest. On a local miss, queries nearby peers once, in case it was just pushed there, and then the
+ * repository's upstream, if any.
  */
 export class PullManifest {
   readonly #deps: PullManifestDeps;
@@ -179,11 +179,11 @@ export class PullManifest {
       throw await this.#notFoundError(repo, reference, `the upstream ${upstreamName(rule)} ${why}`);
     }
 
-    const isNoted = await upstreamCache.manifests.noteRead(from, found.digest, isHead);
+    const isRecorded = await upstreamCache.manifests.noteRead(from, found.digest, isHead);
     const signatureError = await upstreamCache.evidence.gather(from, found.digest, result === "miss");
-    if (isNoted) this.#evidenceAwaited.add(found);
+    if (isRecorded) this.#evidenceAwaited.add(found);
     try {
-      // No gate exemption during an upstream outage, or the first layer would be refused as "unsigned", misleadingly.
+      // During an upstream outage, ignore the caller's gate exemption, or its first layer would fail as "unsigned".
       await gate.expectManifest(repo, found.digest, signatureError?.cause instanceof UpstreamError ? {} : puller);
     } catch (cause) {
       throw cause instanceof RegistryError && cause.code === "DENIED" ? (signatureError ?? cause) : cause;

@@ -1,8 +1,8 @@
 /**
- * Pushes a manifest. Everything that it names must exist before it, here or at a peer that answers: a pull of an
- * acknowledged image must not fail at a layer that nobody ever had. Peers are asked first and once, outside the
- * writer's transaction, because a transaction must not wait for the network. What is here is checked inside the transaction that writes, so
- * that no delete can come in between. `allowSparse` lifts the rule for parts that the repository does not have.
+ * Pushes a manifest. All its parts (including `others`, index entries that are not typed as manifests) must exist here
+ * or on a reachable peer, so that an acknowledged image can be pulled. Peers are queried once beforehand, because a
+ * transaction must not wait for the network. Local parts are checked inside the write transaction, so that no delete
+ * can intervene. `allowSparse` lifts the rule for parts that the repository does not have.
  */
 
 import { hlcOf, wallMsOf } from "../../../shared/crdt/hlc.ts";
@@ -87,7 +87,7 @@ export type PushManifestDeps = {
 };
 
 /** Maximum number of an index's children fetched from peers concurrently. */
-const PROBES_AT_ONCE = 8;
+const PROBE_CONCURRENCY = 8;
 const CHILD_FRESH_MS = 60_000;
 
 export class PushManifest {
@@ -114,8 +114,8 @@ export class PushManifest {
   /**
    * The first half of `run`: durable on this node when it resolves, whatever the write concern.
    * @throws {RegistryError} `MANIFEST_INVALID`; `DIGEST_INVALID` when the bytes are not what the reference says;
-   *   `MANIFEST_BLOB_UNKNOWN` for each part that nobody holds; `UNAVAILABLE` when a child is known but its bytes can't
-   *   be had now; `DENIED` (412) when the precondition fails, and (403) for an immutable tag or a full quota.
+   *   `MANIFEST_BLOB_UNKNOWN` for each part that no node stores; `UNAVAILABLE` when a known child's bytes are
+   *   unreachable; `DENIED` (412) when the precondition fails, and (403) for an immutable tag or a full quota.
    */
   async commit(request: PushManifestRequest, signal: AbortSignal): Promise<CommittedManifest> {
     const { repo, reference, bytes, actor } = request;
@@ -170,7 +170,7 @@ export class PushManifest {
     // Write the manifest even if it is unchanged, or a delete that is still replicating would remove it.
     await transaction.set({ kind: "manifest", repo, digest }, value, bytes, true);
     if (securityRulesFor(policy, repo).length > 0) await inheritResult(transaction, { repo, digest });
-    await renewChildren(transaction, { repo, digest, manifest }, policy);
+    await rewriteChildren(transaction, { repo, digest, manifest }, policy);
     for (const tag of tags) await this.#writeTag(transaction, { repo, tag }, digest);
     return absent;
   }
@@ -223,8 +223,8 @@ export class PushManifest {
 
     const manifests = new Set<Digest>([...manifest.children, ...manifest.others].map(({ digest }) => digest));
     const wanted = [...atPeers.keys()].filter((digest) => manifests.has(digest));
-    for (let at = 0; at < wanted.length; at += PROBES_AT_ONCE) {
-      const probes = wanted.slice(at, at + PROBES_AT_ONCE);
+    for (let at = 0; at < wanted.length; at += PROBE_CONCURRENCY) {
+      const probes = wanted.slice(at, at + PROBE_CONCURRENCY);
       await Promise.all(probes.map(async (digest) => await probeMiss.manifest(repo, { kind: "digest", digest })));
     }
     if (wanted.length > 0) await expectChildrenWithinLimit(metadata.reader, { repo, manifest });
@@ -259,7 +259,7 @@ async function expectChildrenWithinLimit(
  * node, which has not arrived here yet, would break the index. A client can only delete a manifest that it has seen, so
  * children that were pushed a moment ago are left alone, unless retention or a purge may delete them.
  */
-async function renewChildren(
+async function rewriteChildren(
   transaction: Transaction,
   { repo, digest, manifest }: Pushed,
   policy: Policy,

@@ -1,7 +1,7 @@
 /**
- * Many clients send HEAD for a manifest before they push it, and report success if it is there. They would skip what a
- * push promises: to win over earlier deletes and moves in other regions, to bring back lost layers, to meet the write
- * concern, and to count for retention. After a 404 their PUT does all that.
+ * Many clients send HEAD before pushing a manifest, and skip the PUT on a 200. That loses a push's guarantees: winning
+ * over earlier deletes and moves in other regions, restoring lost layers, meeting the write concern, and resetting
+ * retention. A 404 makes them send the PUT.
  *
  * A client that is certainly pushing therefore always gets 404. Any other may only be reading, and `crane copy
  * --no-clobber` takes 404 for an unused tag, so it gets 404 only if a part is lost or the write concern is unmet.

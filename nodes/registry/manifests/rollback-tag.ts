@@ -35,8 +35,8 @@ type RollbackTagDeps = SyncBarrierDeps & {
 
 /**
  * Also restores a deleted tag.
- * @throws {RegistryError} `MANIFEST_UNKNOWN` when there is nothing to go back to, or the history may lack it; and as a
- * conditional push does. After `UNAVAILABLE` for the write concern, the tag has moved.
+ * @throws {RegistryError} `MANIFEST_UNKNOWN` if there is no earlier manifest or the history has a gap; any error of a
+ * conditional push. After `UNAVAILABLE` for the write concern, the tag has moved.
  */
 export async function rollbackTag(
   deps: RollbackTagDeps,

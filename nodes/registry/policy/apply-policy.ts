@@ -39,7 +39,7 @@ import type { PushedImages } from "./pushed-images.ts";
 export type ApplyPolicyRequest = {
   readonly text: string;
   readonly actor: string;
-  /** Refuses the change unless this is still the revision in force. */
+  /** Optimistic lock: the change is refused unless this is still the current revision. */
   readonly ifRevision?: string | undefined;
   readonly rollbackOf?: number;
 };
@@ -84,10 +84,10 @@ export class ApplyPolicy {
   /** @throws {RegistryError} `UNSUPPORTED` (400), with `mistakes` by line in its detail. */
   async validate(text: string): Promise<YamlDocument<Policy>> {
     const current = this.#deps.policy.current();
-    const past = { formerRegions: this.formerRegions(), inForce: current.isUnknown ? undefined : current };
-    let parsed = readPolicy(text, this.regions(), past);
-    if (parsed.kind === "invalid" && (await this.#isStored(decodeText(text)))) {
-      parsed = readPolicy(text, this.regions(), { ...past, isStored: true });
+    const context = { formerRegions: this.formerRegions(), inForce: current.isUnknown ? undefined : current };
+    let parsed = readPolicy(text, this.regions(), context);
+    if (parsed.kind === "invalid" && (await this.#isInHistory(decodeText(text)))) {
+      parsed = readPolicy(text, this.regions(), { ...context, isStored: true });
     }
     if (parsed.kind === "invalid") throw invalidPolicy({ mistakes: parsed.mistakes });
     const problems = await newRootProblems(parsed.value, current);
@@ -95,7 +95,7 @@ export class ApplyPolicy {
     return parsed;
   }
 
-  /** Returns the policy that `text` describes, or without it the one in force. @throws as `validate` does. */
+  /** Parses `text`, or returns the current policy if it is omitted. @throws as `validate` does. */
   async draftOrCurrent(text: string | undefined): Promise<Policy> {
     return text === undefined ? this.current() : (await this.validate(text)).value;
   }
@@ -141,10 +141,10 @@ export class ApplyPolicy {
    * Replaces every version that is known here, which resolves a conflict. An unchanged text creates no new version.
    * @throws {RegistryError} as `validate` does; 409 while a member is outdated; 412 when `ifRevision` is not in force.
    */
-  async run({ text: written, actor, ifRevision, rollbackOf }: ApplyPolicyRequest): Promise<AppliedPolicy> {
+  async run({ text: rawText, actor, ifRevision, rollbackOf }: ApplyPolicyRequest): Promise<AppliedPolicy> {
     const { metadata } = this.#deps;
     expectNoOutdatedMembers(this.#deps, "apply the policy");
-    const { text, value } = await this.#validateForApply(written);
+    const { text, value } = await this.#validateForApply(rawText);
     const removed = this.removedBy(value);
     const storedText = storedTextOf(text, value.document);
     for (const { keys, protocol } of extensionsOf(storedText).toReversed()) {
@@ -186,7 +186,7 @@ export class ApplyPolicy {
     return parsed;
   }
 
-  async #isStored(text: string): Promise<boolean> {
+  async #isInHistory(text: string): Promise<boolean> {
     for await (const document of this.#deps.metadata.reader.documents(POLICY_HISTORY, { reverse: true })) {
       if (policyVersionsOf(document).some((version) => version.text === text)) return true;
     }

@@ -20,14 +20,14 @@ export async function expectTagWritable(
 ): Promise<void> {
   expectKnown(policy);
   const rule = firstMatch(policy.immutable, repo, tag);
-  const current = rule === undefined ? undefined : await targetToKeep(reader, { repo, tag });
+  const current = rule === undefined ? undefined : await protectedDigest(reader, { repo, tag });
   if (rule === undefined || current === undefined || current === target) return;
   if (target === undefined) throw immutableRefusal(rule, { repo, tag }, "it cannot be deleted");
   throw immutableRefusal(rule, { repo, tag }, `it points to ${current} and cannot be moved`, "push under another tag");
 }
 
 /** Returns the protected digest. A deleted manifest counts while add-wins may still restore it. */
-async function targetToKeep(reader: MetadataReader, { repo, tag }: TagName): Promise<Digest | undefined> {
+async function protectedDigest(reader: MetadataReader, { repo, tag }: TagName): Promise<Digest | undefined> {
   const digest = targetOf(winnerOf(await reader.register({ kind: "tag", repo, tag })));
   if (digest === undefined || (await reader.lastWrittenTo(repo, tag)) !== undefined) return digest;
   return (await pendingDelete(reader.view, { kind: "manifest", repo, digest })) && digest;

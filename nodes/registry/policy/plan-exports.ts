@@ -22,8 +22,8 @@ import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { checkManifest } from "../security/gate/check-rules.ts";
 import { SignatureVerifier } from "../security/gate/signature-verifier.ts";
 
-const IMAGES_AT_ONCE = 8;
-const IMAGE_MS_MAX = 10_000;
+const CONCURRENCY = 8;
+const IMAGE_TIMEOUT_MS = 10_000;
 
 type PlanExportsDeps = Pick<Ports, "clock" | "timers" | "exportTargets"> & {
   readonly reader: MetadataReader;
@@ -44,12 +44,12 @@ export class PlanExports {
   }
 
   /** Returns `undefined` for a policy without exports. */
-  async run(draft: Policy, signal: AbortSignal, onRead?: OnRead): Promise<ExportPlanJson[] | undefined> {
+  async run(draft: Policy, signal: AbortSignal, onProgress?: OnRead): Promise<ExportPlanJson[] | undefined> {
     if (draft.exports.length === 0) return undefined;
-    return await Array.fromAsync(draft.exports, async (rule) => await this.#plan(draft, rule, signal, onRead));
+    return await Array.fromAsync(draft.exports, async (rule) => await this.#plan(draft, rule, signal, onProgress));
   }
 
-  async #plan(draft: Policy, rule: ExportRule, signal: AbortSignal, onRead?: OnRead): Promise<ExportPlanJson> {
+  async #plan(draft: Policy, rule: ExportRule, signal: AbortSignal, onProgress?: OnRead): Promise<ExportPlanJson> {
     const { images, reader, timers } = this.#deps;
     const counts = { images: 0, toCopy: 0, bytes: 0, blocked: 0, barred: 0 };
     const plan: ExportPlanJson = { rule: ruleJson(rule), to: rule.to, ...counts };
@@ -59,8 +59,8 @@ export class PlanExports {
     const existsAtTarget = async (image: Image, references: readonly Reference[]): Promise<boolean> => {
       if (skipped.has("") || skipped.has(image.repo)) return false;
       try {
-        const ask = async (limit: AbortSignal) => await this.#existsAtTarget(rule, image, references, limit);
-        return await within(timers, IMAGE_MS_MAX, ask, signal);
+        const query = async (deadline: AbortSignal) => await this.#existsAtTarget(rule, image, references, deadline);
+        return await within(timers, IMAGE_TIMEOUT_MS, query, signal);
       } catch (cause) {
         const { kind, scope, message } = failureOf(cause);
         const isTimeout = kind === "unreachable" && scope === "image";
@@ -72,7 +72,7 @@ export class PlanExports {
 
     const isWanted = (repo: RepositoryName): boolean => isExported(rule, draft.upstreams, repo);
     for await (const page of images.all({ isWanted })) {
-      await forEachConcurrently(page, IMAGES_AT_ONCE, async (image) => {
+      await forEachConcurrently(page, CONCURRENCY, async (image) => {
         signal.throwIfAborted();
         const references = await referencesFor(rule, image, reader);
         if (references.length === 0) return;
@@ -84,7 +84,7 @@ export class PlanExports {
           plan.toCopy += 1;
           for (const { digest, size } of image.blobs) if (blobs.size < blobs.add(digest).size) plan.bytes += size;
         }
-        onRead?.("images", 1);
+        onProgress?.("images", 1);
       });
     }
     return plan;
@@ -109,7 +109,7 @@ export class PlanExports {
     if (rules.length === 0) return false;
     const sources = { images: new ScanReader(reader, repo), verifier: this.#verifier, classifier: this.#classifier };
     const context = { ...sources, timers, rules, day: dayOf(clock.wallMs()) };
-    const check = async (limit: AbortSignal) => await checkManifest({ ...context, signal: limit }, digest);
-    return (await within(timers, IMAGE_MS_MAX, check, signal)) !== undefined;
+    const check = async (deadline: AbortSignal) => await checkManifest({ ...context, signal: deadline }, digest);
+    return (await within(timers, IMAGE_TIMEOUT_MS, check, signal)) !== undefined;
   }
 }

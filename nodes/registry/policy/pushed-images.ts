@@ -45,7 +45,7 @@ export class PushedImages {
     deps.policy.onChange(() => this.#subscription.wake());
   }
 
-  /** Returns the first pushed manifests below the prefixes in force, as `NAME@DIGEST`. */
+  /** Returns up to `LISTED_MAX` manifests that were pushed under a current upstream prefix, as `NAME@DIGEST`. */
   async list(isVisible: (repo: RepositoryName) => boolean): Promise<string[]> {
     const listed: string[] = [];
     if (this.#deps.policy.current().upstreams.length === 0) return listed;
@@ -63,8 +63,8 @@ export class PushedImages {
 
   /** Checks only the prefixes that `draft` adds: a stray image under an existing prefix must not block every edit. */
   async problemsOf(draft: Policy): Promise<readonly Problem[]> {
-    const inForce = new Set(this.#deps.policy.current().upstreams.map(({ prefix }) => prefix));
-    const added = draft.upstreams.filter(({ prefix }) => !inForce.has(prefix));
+    const existing = new Set(this.#deps.policy.current().upstreams.map(({ prefix }) => prefix));
+    const added = draft.upstreams.filter(({ prefix }) => !existing.has(prefix));
     if (added.length > 0) await catchUpBriefly(this.#deps, this.#deps.workers.signal);
     const problems: Problem[] = [];
     for (const rule of added) {

@@ -86,8 +86,8 @@ export class QuotaTotals {
   }
 
   /**
-   * Brings the quota that `find` returns up to date, and calls `read` while nothing changes its ledger. `isBehind` says
-   * that there were too many changes for that. Begins again if the ledger is replaced meanwhile.
+   * Updates the quota that `find` returns, and calls `read` under its ledger's lock. `isBehind` is true if the backlog
+   * was too long to apply. Retries if the ledger is replaced meanwhile.
    */
   async withQuota<Result>(
     find: () => Quota | undefined,

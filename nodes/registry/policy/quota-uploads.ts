@@ -1,9 +1,9 @@
 /**
- * Counts against a quota the bytes that no manifest names yet: open sessions, finished blobs, and copies of those from
- * other nodes. Only received bytes count, and each digest counts once.
+ * Charges quotas for bytes that no manifest references yet: open sessions, finished ("unnamed") blobs, and copies of
+ * those from other nodes. Only received bytes count, and each digest counts once.
  *
- * Most clients send the digest last. Until then an upload may be a blob that counts already, or the same as another
- * upload that begins with the same bytes, and is optimistically assumed to be. The check at its end is exact.
+ * Most clients send the digest last. Until then, an upload is optimistically assumed to duplicate an already counted
+ * blob, or another upload with the same first bytes. The check on completion is exact.
  */
 
 import { totalSize } from "../../../shared/collections/total-size.ts";
@@ -14,7 +14,7 @@ import type { UnnamedBlob, UnnamedBlobs } from "../../cluster/uploads/unnamed-bl
 import type { UnfinishedSession, Uploads } from "../../storage/uploads/uploads.ts";
 
 /** Far from the limit, an upload grows by this much between two checks. */
-const STEP_BYTES = 16 * 1024 * 1024;
+const CHECK_INTERVAL_BYTES = 16 * 1024 * 1024;
 /** Limit on the bytes in a quota's open sessions, as a multiple of the quota. */
 const STAGED_FACTOR_MAX = 2;
 /** Up to this many uploads with equal first bytes count as one: parallel jobs and retries send the same layer. */
@@ -75,7 +75,7 @@ export class QuotaUploads {
 
   /** Admits the upload at the size in `check`. Discards abandoned uploads if it fits only without them. */
   async admit(view: QuotaView, upload: ActiveUpload, check: SizeCheck): Promise<QuotaRefusal | undefined> {
-    const headroomBytes = view.limitBytes - view.usedBytesMax - check.size - STEP_BYTES;
+    const headroomBytes = view.limitBytes - view.usedBytesMax - check.size - CHECK_INTERVAL_BYTES;
     const isFarFromLimit = this.#nodeBytesMax() <= headroomBytes || this.#claimedBytes(view, upload) <= headroomBytes;
     if (!isFarFromLimit) {
       for (const other of this.#othersIn(view, upload)) other.allowedBytes = 0;
@@ -85,7 +85,7 @@ export class QuotaUploads {
     }
     if (check.stage === "stated") return undefined;
     upload.size = check.size;
-    upload.allowedBytes = isFarFromLimit ? check.size + STEP_BYTES : 0;
+    upload.allowedBytes = isFarFromLimit ? check.size + CHECK_INTERVAL_BYTES : 0;
     upload.isComplete = check.stage === "whole";
     this.#active.add(upload);
     return undefined;
@@ -182,7 +182,7 @@ export class QuotaUploads {
 
 function refusalOf(limitBytes: number, counted: Counted, others: Pending, own: OpenUpload): QuotaRefusal | undefined {
   const before = totalsOf(counted, others);
-  // The first bytes of a session from before a restart or the rule are unknown, so any upload may be its duplicate.
+  // A session older than the process or the quota has no recorded first bytes, so any upload may be its duplicate.
   const open = [...others.open.filter(({ session }) => session?.beginning !== ""), own];
   const { storedBytes, withDigestBytes, noDigestBytes } = totalsOf(counted, { ...others, open });
   const usedBytes = before.storedBytes + before.withDigestBytes + before.noDigestBytes;
@@ -197,8 +197,8 @@ function refusalOf(limitBytes: number, counted: Counted, others: Pending, own: O
   if (!isCounted && (!fitsAlone || (addedBytes > 0 && storedBytes + addedBytes > limitBytes))) {
     return { ...usage, reason: "exceeded" };
   }
-  const isCrowded = stagedBytesOf([...others.open, own]) > STAGED_FACTOR_MAX * Math.max(limitBytes, storedBytes);
-  return isCrowded ? { ...usage, reason: "crowded" } : undefined;
+  const exceedsStaging = stagedBytesOf([...others.open, own]) > STAGED_FACTOR_MAX * Math.max(limitBytes, storedBytes);
+  return exceedsStaging ? { ...usage, reason: "crowded" } : undefined;
 }
 
 /** Adds up manifests and whole blobs as `storedBytes`, and the open uploads with and without a digest. */

@@ -34,7 +34,7 @@ type Reservation = {
   readonly repo: RepositoryName;
   readonly parts: readonly QuotaPart[];
   readonly bytes: number;
-  /** The head of the change log when the push ended. A ledger that has reached it shows the outcome. */
+  /** The head of the change log when the push ended. Once a ledger reaches it, the reservation no longer counts. */
   endPosition: number;
 };
 
@@ -66,13 +66,13 @@ export class Quotas {
   /**
    * Reserves space for a manifest and its blobs; dispose of the result when the push has ended.
    * @throws {RegistryError} `DENIED` when that would exceed the quota. A push that adds nothing always fits.
-   *   `MANIFEST_INVALID` when it understates a blob that is only `elsewhere`: this node would count the stated size.
+   *   `MANIFEST_INVALID` if it understates the size of a blob stored only `atPeers`, which would be undercounted.
    */
-  async reserve(pushed: SizedManifest, elsewhere: RemoteBlobs = new Map()): Promise<Disposable | undefined> {
+  async reserve(pushed: SizedManifest, atPeers: RemoteBlobs = new Map()): Promise<Disposable | undefined> {
     const { repo, digest } = pushed;
     if (!this.appliesTo(repo)) return undefined;
     const parts = await partsOf(this.#deps.metadata.bulkReads, pushed);
-    await this.#expectNotUnderstated(pushed, elsewhere);
+    await this.#expectNotUnderstated(pushed, atPeers);
     const reservation = { repo, parts, bytes: addParts(new Map(), parts), endPosition: Number.POSITIVE_INFINITY };
     const admit = async (quota: Quota, isBehind: boolean): Promise<void> => {
       const { ledger, limitBytes } = quota;
@@ -132,21 +132,21 @@ export class Quotas {
   }
 
   /**
-   * Reports whether the blob may be mounted. A mount adds nothing until a manifest names it, unless one has done so with
-   * too small a size: then the difference has to fit.
+   * Whether mounting the blob fits the quota. A mount is free until a manifest references the blob. If one already does
+   * and understates its size, the difference must fit.
    */
   async allowsMount(repo: RepositoryName, { digest, size }: SizedBlob): Promise<boolean> {
     const fits = async (quota: Quota): Promise<boolean> => {
       const { usedBytes, sizes } = await this.#usageOf(quota, [digest]);
       const addedBytes = size - (sizes.get(digest) ?? size);
       if (addedBytes <= 0) return true;
-      // Without the bytes, the ledger would keep the stated size.
+      // The blob must be stored locally, or the ledger could not correct the understated size.
       return usedBytes + addedBytes <= quota.limitBytes && (await this.#deps.metadata.reader.blobSize(digest)) === size;
     };
     return (await this.#totals.withQuota(() => this.#totals.quotaOf(repo), fits)) ?? true;
   }
 
-  /** Returns how much of each quota of `policy` is used. A rule that only a draft has is counted now. */
+  /** Returns the usage of each quota. A draft's rule that has no ledger is computed by a scan. */
   async usage({ quotas }: Policy, signal: AbortSignal): Promise<QuotaUsageJson[]> {
     const usage: QuotaUsageJson[] = [];
     for (const rule of quotas) {
@@ -200,10 +200,10 @@ export class Quotas {
     };
   }
 
-  async #expectNotUnderstated({ repo, manifest }: SizedManifest, elsewhere: RemoteBlobs): Promise<void> {
+  async #expectNotUnderstated({ repo, manifest }: SizedManifest, atPeers: RemoteBlobs): Promise<void> {
     const named = manifest === undefined ? [] : [...manifest.blobs, ...manifest.others, ...manifest.external];
     for (const { digest, size } of named.filter(isSupported)) {
-      const held = elsewhere.get(digest);
+      const held = atPeers.get(digest);
       if (held === undefined || size >= held.size) continue;
       if (!held.isLinked && !(await this.#deps.metadata.reader.linksBlob(repo, digest))) continue;
       const message = `manifest invalid: it says ${size} bytes instead of ${held.size} for ${digest}, and a quota applies`;

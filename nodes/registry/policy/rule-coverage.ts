@@ -1,6 +1,6 @@
 /**
- * Counts what each rule of a policy covers today, and warns of protective rules that match nothing. It reads the names
- * of the repositories, and the tags of those that a rule with `tags` reaches, but no image.
+ * Counts the repositories and tags that each policy rule covers, and warns of protective rules that match nothing. It
+ * reads no image, only repository names and, for rules with `tags`, tag names. `onRead` is a progress callback.
  */
 import type { PolicyWarningJson, RuleCoverageJson } from "../../../shared/api/policies.ts";
 import type { OnRead } from "../../../shared/api/progress.ts";
@@ -14,8 +14,8 @@ import { expiringUpstreamOf } from "../../../shared/policy/sections/upstreams.ts
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
-const PAGE_NAMES = 1_000;
-const READS_AT_ONCE = 32;
+const PAGE_SIZE = 1_000;
+const CONCURRENCY = 32;
 const SAMPLE_TAGS_MAX = 200;
 /** Limits "did you mean" suggestions, each of which tries several globs on all repository names. */
 const SUGGESTIONS_MAX = 20;
@@ -78,16 +78,16 @@ async function countRepositories(
   const names: RepositoryName[] = [];
   for (;;) {
     scan.signal.throwIfAborted();
-    const page = await deps.metadata.lists.repositories({ after: names.at(-1), limit: PAGE_NAMES });
+    const page = await deps.metadata.lists.repositories({ after: names.at(-1), limit: PAGE_SIZE });
     names.push(...page);
-    await forEachConcurrently(page, READS_AT_ONCE, async (repo) => {
+    await forEachConcurrently(page, CONCURRENCY, async (repo) => {
       const isCache = expiringUpstreamOf(policy.upstreams, repo) !== undefined;
       const byTag = [...sections].flatMap(([section, rules]) =>
         section === "retention" && isCache ? [] : countRepository(rules, repo),
       );
       if (byTag.length > 0) await countTags(deps, repo, byTag, scan);
     });
-    if (page.length < PAGE_NAMES) return names;
+    if (page.length < PAGE_SIZE) return names;
   }
 }
 
@@ -100,10 +100,10 @@ async function countTags(deps: Deps, repo: RepositoryName, tallies: readonly Tal
       for (const tally of tallies) tally.isPartial = true;
       break;
     }
-    page = await deps.metadata.lists.tags(repo, { after: page.at(-1), limit: PAGE_NAMES });
+    page = await deps.metadata.lists.tags(repo, { after: page.at(-1), limit: PAGE_SIZE });
     scan.onRead?.("rows", page.length);
     for (const tag of page) for (const tally of countTag(tallies, tag)) covering.add(tally);
-  } while (page.length === PAGE_NAMES);
+  } while (page.length === PAGE_SIZE);
   for (const tally of covering) tally.repositories += 1;
 }
 
@@ -126,13 +126,13 @@ function talliesOf({ document, neverRules, replication }: Policy): readonly Tall
 /** Counts the repository for the rules of one section without `tags`. Returns the rules that depend on its tags. */
 function countRepository(tallies: readonly Tally[], repo: RepositoryName): readonly Tally[] {
   const byTag: Tally[] = [];
-  let isTaken = false;
+  let isShadowed = false;
   for (const tally of tallies) {
     if (!tally.rule.match.matches(repo)) continue;
     tally.matched += 1;
-    if (isTaken && !tally.ignoresOrder) continue;
+    if (isShadowed && !tally.ignoresOrder) continue;
     if (tally.rule.tags !== undefined) byTag.push(tally);
-    else [tally.repositories, isTaken] = [tally.repositories + 1, true];
+    else [tally.repositories, isShadowed] = [tally.repositories + 1, true];
   }
   return byTag;
 }
@@ -142,8 +142,8 @@ function countTag(tallies: readonly Tally[], tag: Tag): readonly Tally[] {
   const covering: Tally[] = [];
   for (const tally of tallies) {
     if (tally.sample.length < SAMPLE_TAGS_MAX) tally.sample.push(tag);
-    const isTaken = !tally.ignoresOrder && covering.at(-1)?.section === tally.section;
-    if (isTaken || tally.rule.tags?.matches(tag) !== true) continue;
+    const isShadowed = !tally.ignoresOrder && covering.at(-1)?.section === tally.section;
+    if (isShadowed || tally.rule.tags?.matches(tag) !== true) continue;
     tally.tags += 1;
     covering.push(tally);
   }

@@ -1,5 +1,5 @@
 /**
- * Refuses writes that would take a trusted signature from an immutable image, which the gate would then block. Every
+ * Refuses writes that would remove a trusted signature from an immutable image, which the gate would then block. Every
  * such signature is protected, not only the last: two regions could otherwise delete one each.
  *
  * A signature's bytes may be in another region, and a transaction must not wait for the network. So the check runs
@@ -55,7 +55,7 @@ export class SignatureGuard {
   }
 
   /**
-   * Returns the check for the writing transaction.
+   * Verifies the affected signatures, and returns a function that repeats the check inside the write transaction.
    * @throws {RegistryError} `DENIED`; `UNAVAILABLE` when a signature cannot be verified now. The check throws the same.
    */
   async prepare(

@@ -72,7 +72,7 @@ export async function describeScan(
   }
 
   const gated = [digest];
-  // Check the platforms too: an upstream's index passes the gate unless all its cached platforms are blocked.
+  // Check the platforms too: an index cached from an upstream passes unless all its cached platforms are blocked.
   if (await images.isCached(digest)) {
     gated.push(...leaves.filter(({ kind }) => kind === "image").map((leaf) => leaf.digest));
     if (platforms.length === 0 && leaves.some(({ manifest }) => manifest === undefined)) {

@@ -22,7 +22,7 @@ import { type Violation, violation } from "./gate/violation.ts";
 import { winningTags } from "./search/image-names.ts";
 
 const LISTED_MAX = 1_000;
-const CHECKS_AT_ONCE = 8;
+const CONCURRENCY = 8;
 /** The shorter timeout after one check has timed out, so that a partition does not stall every signature. */
 const SHORT_TIMEOUT_MS = 500;
 const SIGNATURES_NOT_FETCHED = violation(
@@ -42,51 +42,54 @@ type Check = (rules: readonly SecurityRule[]) => Promise<Violation | undefined>;
 type Impact = { readonly outcome: GatePlanJson["images"][number]["outcome"] | "stillBlocked"; readonly reason: string };
 
 /**
- * Checks the repositories whose rule the draft changes; for the policy in force, those where it only warns. Returns
- * `undefined` if there are none.
+ * Checks the repositories whose rules the draft changes or, if it is the current policy, those with warn-only rules.
+ * Returns `undefined` if there are none.
  */
 export async function planGate(
   deps: PlanGateDeps,
   draft: Policy,
   signal: AbortSignal,
-  onRead?: OnRead,
+  onProgress?: OnRead,
 ): Promise<GatePlanJson | undefined> {
   const { store, images, policy, clock, timers } = deps;
   if (draft.security.length === 0) return undefined;
   const current = policy.current();
   const reader = new MetadataReader(store);
   const plan: GatePlanJson = { examined: 0, blocked: 0, warned: 0, undecided: 0, stillBlocked: 0, images: [] };
-  let limitMs = SIGNATURE_FETCH_MS_MAX;
-  const judgeImage = async ({ repo, digest }: ManifestName, limit: AbortSignal): Promise<Impact | undefined> => {
+  let timeoutMs = SIGNATURE_FETCH_MS_MAX;
+  const evaluateImage = async ({ repo, digest }: ManifestName, deadline: AbortSignal): Promise<Impact | undefined> => {
     const context = { ...deps, images: new ScanReader(reader, repo), day: dayOf(clock.wallMs()) };
-    const inForce = securityRulesFor(current, repo);
+    const activeRules = securityRulesFor(current, repo);
     const check: Check = async (rules) => {
       if (rules.length === 0) return undefined;
-      const found = await checkWithPlatforms({ ...context, rules, signal: limit }, digest);
+      const found = await checkWithPlatforms({ ...context, rules, signal: deadline }, digest);
       const wereSignaturesSkipped =
-        found?.reason === "unsigned" && inForce.every(({ signers }) => signers === undefined);
+        found?.reason === "unsigned" && activeRules.every(({ signers }) => signers === undefined);
       return wereSignaturesSkipped && (await context.images.isCached(digest)) ? SIGNATURES_NOT_FETCHED : found;
     };
-    const judged = await judge(check, securityRulesFor(draft, repo), inForce);
-    if (limit.aborted) limitMs = SHORT_TIMEOUT_MS;
-    return judged;
+    const impact = await impactOf(check, securityRulesFor(draft, repo), activeRules);
+    if (deadline.aborted) timeoutMs = SHORT_TIMEOUT_MS;
+    return impact;
   };
 
   for await (const page of images.all({ isWanted: (repo) => isAffected(draft, current, repo) })) {
     const outcomes = new Map<ManifestName, Impact | undefined>(inKeyOrder(page).map((image) => [image, undefined]));
-    await forEachConcurrently(page, CHECKS_AT_ONCE, async (image) => {
+    await forEachConcurrently(page, CONCURRENCY, async (image) => {
       signal.throwIfAborted();
-      outcomes.set(image, await within(timers, limitMs, async (limit) => await judgeImage(image, limit), signal));
+      outcomes.set(
+        image,
+        await within(timers, timeoutMs, async (deadline) => await evaluateImage(image, deadline), signal),
+      );
     });
-    for (const [{ repo, digest }, judged] of outcomes) {
-      if (judged === undefined) continue;
-      const { outcome, reason } = judged;
+    for (const [{ repo, digest }, impact] of outcomes) {
+      if (impact === undefined) continue;
+      const { outcome, reason } = impact;
       plan[outcome] += 1;
       if (outcome === "stillBlocked" || plan[outcome] > LISTED_MAX) continue;
       plan.images.push({ name: repo, digest, tags: await winningTags(reader, repo, digest), outcome, reason });
     }
     plan.examined += page.length;
-    onRead?.("images", page.length);
+    onProgress?.("images", page.length);
   }
   return plan.examined === 0 ? undefined : plan;
 }
@@ -97,10 +100,10 @@ function isAffected(draft: Policy, current: Policy, repo: RepositoryName): boole
   return rules.length > 0 && fingerprintOf(rules).hash !== fingerprintOf(securityRulesFor(current, repo)).hash;
 }
 
-async function judge(
+async function impactOf(
   check: Check,
   rules: readonly SecurityRule[],
-  inForce: readonly SecurityRule[],
+  activeRules: readonly SecurityRule[],
 ): Promise<Impact | undefined> {
   const refusal = await check(rules.filter(({ isEnforced }) => isEnforced));
   const found = refusal ?? (await check(rules.filter(({ isEnforced }) => !isEnforced)));
@@ -112,7 +115,7 @@ async function judge(
   }
   if (found.reason === "unverified") return { outcome: "undecided", reason: found.why };
   if (refusal === undefined) return { outcome: "warned", reason: found.why };
-  const earlier = await check(inForce.filter(({ isEnforced }) => isEnforced));
+  const earlier = await check(activeRules.filter(({ isEnforced }) => isEnforced));
   const isNew = earlier === undefined || earlier.reason === "unverified";
   return { outcome: isNew ? "blocked" : "stillBlocked", reason: found.why };
 }

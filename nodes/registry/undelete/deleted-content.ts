@@ -1,7 +1,7 @@
 /**
  * Finds what is left of one repository's deleted images: manifests and blobs that are not collected yet, and the values
- * that tombstones replaced. Each node collects by itself, and a node that joined after a delete has only the tombstone,
- * so peers are asked for what this node lacks. An instance remembers their answers, and serves one request or repair.
+ * that tombstones replaced. Nodes run GC independently, and one that joined after a delete has only the tombstone,
+ * so peers are queried for missing data. An instance caches their responses, and serves one request or repair.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { MISS_PROBE_TIMEOUT_MS } from "../../../shared/limits.ts";
@@ -38,7 +38,7 @@ export type FoundManifest = {
 
 /** Maximum digests or tags per peer request, which has a short timeout. */
 export const NAMES_PER_REQUEST = 128;
-const REQUESTS_AT_ONCE = 4;
+const CONCURRENCY = 4;
 const PEER_TIMEOUT_MS = 5_000;
 
 export class DeletedContent {
@@ -74,7 +74,7 @@ export class DeletedContent {
       { length: Math.ceil(tags.length / NAMES_PER_REQUEST) },
       (_, page) => page * NAMES_PER_REQUEST,
     );
-    await forEachConcurrently(starts, REQUESTS_AT_ONCE, async (at) => {
+    await forEachConcurrently(starts, CONCURRENCY, async (at) => {
       const answers = await this.#lastValues([], tags.slice(at, at + NAMES_PER_REQUEST));
       for (const { tag, removed, ...from } of answers.flatMap(({ targets }) => targets)) {
         const known = removals.get(`${tag} ${removed}`);
@@ -104,7 +104,7 @@ export class DeletedContent {
     return found;
   }
 
-  /** The caller must check that the repository has had `digest`: all repositories share the bytes of manifests. */
+  /** The caller must check that `digest` was once linked to the repository, because manifest storage is shared. */
   async manifest(digest: Digest): Promise<FoundManifest | undefined> {
     const { reader, repo, signal } = this;
     signal.throwIfAborted();
@@ -148,7 +148,7 @@ export class DeletedContent {
     const { unanswered } = await askMembers(
       this.#deps,
       options,
-      async (link, limit) => await link.have(undefined, [], limit),
+      async (link, deadline) => await link.have(undefined, [], deadline),
     );
     return [...unanswered.keys()];
   }
@@ -157,8 +157,8 @@ export class DeletedContent {
     if (digests.length + tags.length === 0) return [];
     const peers = this.#deps.directory.reachable().filter(({ nodeInfo }) => !this.#failedPeers.has(nodeInfo.node));
     const options = { timeoutMs: PEER_TIMEOUT_MS, signal: this.signal };
-    const ask: PeerCall<LastValues> = async (link, limit) =>
-      await link.lastValues({ repo: this.repo, digests, tags }, limit);
+    const ask: PeerCall<LastValues> = async (link, deadline) =>
+      await link.lastValues({ repo: this.repo, digests, tags }, deadline);
     const answers = peers.map(async (peer) => {
       const { answer, failure } = await askPeer(this.#deps, peer, options, ask);
       if (failure === undefined) return [answer];

@@ -1,8 +1,7 @@
 /**
  * Groups the tombstones of a repository into deleted images, each with the tags and attachments deleted with it.
  * Clients delete one manifest at a time, so only the order of the deletes tells what was deleted with an image, and
- * what was removed on purpose before: an old tag, a revoked signature. Undelete restores the former and leaves the
- * latter.
+ * what was removed on purpose earlier (an old tag, a revoked signature). Undelete restores only the former.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { type Hlc, wallMsOf } from "../../../shared/crdt/hlc.ts";

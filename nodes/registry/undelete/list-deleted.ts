@@ -1,6 +1,6 @@
 /**
  * `meridian undelete --list`: pages through the deleted images of a repository, the latest delete first. Lists only
- * images whose parts are all on nodes that answer, each with the tags that would come back. Writes and pins nothing.
+ * images whose parts are all on reachable nodes, each with the tags that would be restored. Writes and pins nothing.
  */
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Page } from "../../storage/reader/lists.ts";

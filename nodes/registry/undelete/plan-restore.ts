@@ -23,7 +23,7 @@ export type RestorePlan = {
   readonly blobs: ReadonlyMap<Digest, RemoteBlob | "here">;
 };
 
-/** `gone`: no node that answers has the part. `unverified`: nothing shows that the repository ever had the part. */
+/** `gone`: no reachable node has the part. `unverified`: there is no record that the repository ever had it. */
 export type MissingPart = { readonly kind: "gone" | "unverified"; readonly digest: Digest };
 
 export async function planRestore(

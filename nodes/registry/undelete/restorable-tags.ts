@@ -1,5 +1,5 @@
 /**
- * Decides which former tags come back with a restored image, and gives the user a reason for each that does not. An
+ * Decides which former tags are restored with an image, and gives the user a reason for each skipped one. An
  * undelete never moves a tag that points to another image now.
  */
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
@@ -17,7 +17,7 @@ export type RestorableTags = { readonly restorable: readonly FormerTag[]; readon
 type Deps = MemberSources & { readonly policy: Pick<PolicyView, "current"> };
 type Scope = { readonly repo: RepositoryName; readonly isOneOfMany?: boolean };
 
-/** A tag that already points to its former image is in neither list. */
+/** A tag that already points to its former image is in neither list. `isOneOfMany` marks a bulk restore. */
 export async function selectRestorableTags(
   deps: Deps,
   reader: MetadataReader,
@@ -40,7 +40,7 @@ function reasonToSkip(deps: Deps, { repo, isOneOfMany }: Scope, { tag, isLast }:
   if (upstreamPrefixOf(deps.policy.current(), repo) !== undefined) return "only the upstream sets tags here";
   if (isOneOfMany === true && !isLast) return "another image had it later";
   const keepLast = firstMatch(deps.policy.current().retention, repo, tag)?.keep?.last ?? 0;
-  const [old] = outdatedMembers(deps, "restoreMarks");
-  if (keepLast === 0 || old === undefined || subjectOfTag(tag) !== undefined) return undefined;
-  return `${old.name} would count it as the newest for keepLast and delete another; upgrade that node and undelete the tag`;
+  const [outdated] = outdatedMembers(deps, "restoreMarks");
+  if (keepLast === 0 || outdated === undefined || subjectOfTag(tag) !== undefined) return undefined;
+  return `${outdated.name} would count it as the newest for keepLast and delete another; upgrade that node and undelete the tag`;
 }

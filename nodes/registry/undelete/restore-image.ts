@@ -34,7 +34,7 @@ export type RestoreDeps = MemberSources & {
 
 export type Undeleted = {
   readonly digest: Digest;
-  /** `tags`, `manifests` and `blobs` list what came back. A tag's manifest may be a child or a signature. */
+  /** `tags`, `manifests` and `blobs` list what was restored. A tag's manifest may be a child or a signature. */
   readonly tags: readonly { readonly tag: Tag; readonly digest: Digest }[];
   readonly manifests: readonly Digest[];
   readonly blobs: readonly Digest[];
@@ -46,7 +46,7 @@ export type Undeleted = {
 type RestoreRequest = {
   readonly digest: Digest;
   readonly actor: string;
-  /** The tag that the user named. It comes back even if it was removed long before the image. */
+  /** The tag that the user requested. It is restored even if it was removed long before the image. */
   readonly tag?: FormerTag | undefined;
   /** Whether other images are restored too. A tag that several images had then goes to the image that had it last. */
   readonly isOneOfMany?: boolean;
@@ -60,7 +60,7 @@ type Restore = RestoreRequest & {
   readonly warnings: string[];
 };
 
-/** @throws {RegistryError} `MANIFEST_UNKNOWN` once a part is collected; and as a push does. */
+/** @throws {RegistryError} `MANIFEST_UNKNOWN` if a part was garbage-collected; any error of a push. */
 export async function restoreImage(
   deps: RestoreDeps,
   deleted: DeletedImages,
@@ -169,7 +169,7 @@ async function stillDeleted(transaction: Transaction, { repo, manifests }: Resto
   return deleted;
 }
 
-/** Undoes the deletes of single blobs, and returns those blobs. `held` proves to the push that every blob exists. */
+/** Relinks individually deleted blobs and returns them. `held` lists all blobs, for the push's existence check. */
 async function relinkBlobs(
   { metadata }: RestoreDeps,
   transaction: Transaction,
@@ -192,15 +192,15 @@ async function relinkBlobs(
   return { blobs, held };
 }
 
-function refusal({ repo, digest }: Restore, obstacle: MissingPart, unreachable: readonly string[]): RegistryError {
+function refusal({ repo, digest }: Restore, missing: MissingPart, unreachable: readonly string[]): RegistryError {
   const failure = `${repo}@${digest} cannot be restored`;
   if (unreachable.length > 0) {
     return retryableError(
-      `${failure} now: ${obstacle.digest} may be on ${unreachable.join(", ")}, which cannot be reached`,
+      `${failure} now: ${missing.digest} may be on ${unreachable.join(", ")}, which cannot be reached`,
     );
   }
-  const detail = { digest: obstacle.digest, hint: "push the image again, or take it from a backup" };
-  return new RegistryError("MANIFEST_UNKNOWN", detail, { message: `${failure}: ${explain(obstacle)}` });
+  const detail = { digest: missing.digest, hint: "push the image again, or take it from a backup" };
+  return new RegistryError("MANIFEST_UNKNOWN", detail, { message: `${failure}: ${explain(missing)}` });
 }
 
 function explain({ kind, digest }: MissingPart): string {

@@ -1,7 +1,7 @@
 /**
  * Restores all deleted images of a repository, a page per call. Each image is restored atomically, and one that fails
- * does not stop the rest. If the repository was deleted as a whole, only one such delete is undone: the latest from
- * which an image can still come back. Images that were deleted before that delete stay deleted.
+ * does not stop the rest. If the whole repository was deleted, only the latest such delete that still has a restorable
+ * image is undone. Images that were deleted before it stay deleted.
  */
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
@@ -108,7 +108,7 @@ async function rootsToRestore(
 }
 
 /**
- * Reports whether an attachment may have been deleted on purpose, and so comes back only when the user names it. The
+ * Whether an attachment may have been deleted on purpose, in which case it is restored only on explicit request. The
  * time alone does not tell, because an interrupted delete of the repository may have `ended` weeks later. But a delete
  * of the repository removes no attachment before its subject.
  */

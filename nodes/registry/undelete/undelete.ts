@@ -1,6 +1,6 @@
 /**
- * `meridian undelete NAME:TAG` and `NAME@DIGEST`: works out which image the user means, and has `restore-image.ts`
- * bring back that image, its removed tag or its deleted parts. Repeating an undelete changes nothing.
+ * `meridian undelete NAME:TAG` and `NAME@DIGEST`: resolves the reference, and calls `restore-image.ts` to restore the
+ * image, its removed tag or its deleted parts. Idempotent.
  */
 import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -31,7 +31,7 @@ export async function undelete(
   signal: AbortSignal,
 ): Promise<Undeleted> {
   const { metadata, residency } = deps;
-  // An upstream's cache refuses only tags: a digest hides no upstream content, and the last copy may be here.
+  // In a pull-through repository, refuse only tags: a digest cannot shadow upstream content, and may be the last copy.
   if (reference.kind === "tag") expectPushable(deps.policy.current(), repo);
   residency.expectAllowed(repo);
   await catchUpBriefly(deps, signal);

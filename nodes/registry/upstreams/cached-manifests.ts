@@ -40,10 +40,10 @@ import { TagMoves, type TagMovesDeps } from "./tag-moves.ts";
 import { type Successor, type UsedPlatformsDeps, usedPlatforms } from "./used-platforms.ts";
 
 /** How long a miss or a failure is cached, unless `tagTtl` is shorter. */
-const RETRY_MS = 10_000;
+const NEGATIVE_TTL_MS = 10_000;
 const CHECKS_MAX = 50_000;
 const MISSES_MAX = 5_000;
-const PLATFORMS_AT_ONCE = 4;
+const CONCURRENCY = 4;
 
 /** `held`: already cached. A digest: the image to serve for a followed tag, which only the follower may write. */
 type FetchResult = "held" | "fetched" | "absent" | Digest;
@@ -120,7 +120,7 @@ export class CachedManifests {
    */
   async ensure(from: UpstreamRepository, reference: Reference, options: EnsureOptions = {}): Promise<Freshness> {
     const { isForced = false } = options;
-    if (!(await this.#isHeld(from, reference))) {
+    if (!(await this.#isCached(from, reference))) {
       const { value, failure } = await this.#fetchMissing(from, reference, options);
       if (failure !== undefined) return { ...MISS, unconfirmedAbsence: failure.message };
       if (value !== "held") return missOf(value);
@@ -134,9 +134,9 @@ export class CachedManifests {
     if (localTag === undefined || !isFromUpstream(localTag.version)) return HIT;
     const known = isForced ? undefined : this.freshnessOf(from, tag, localTag.version);
     // The image that was downloading may have been deleted.
-    const isGone =
-      known?.arriving !== undefined && !(await this.#isHeld(from, { kind: "digest", digest: known.arriving }));
-    if (isGone) this.#moves.cancel(keyOf(from, tag));
+    const wasDeleted =
+      known?.arriving !== undefined && !(await this.#isCached(from, { kind: "digest", digest: known.arriving }));
+    if (wasDeleted) this.#moves.cancel(keyOf(from, tag));
     else if (known !== undefined) return known;
     const check = this.#revalidate(from, tag, localTag.digest);
     // `timely` settles at a short soft timeout, and `ended` when the upstream call has finished.
@@ -151,7 +151,7 @@ export class CachedManifests {
   /** On a GET, starts the deferred download of the image's layers. Returns true if later reads can skip this call. */
   async noteRead(from: UpstreamRepository, digest: Digest, isHead: boolean): Promise<boolean> {
     const { metadata } = this.#deps;
-    // Defer a followed image's download until a layer is read: a tag rollback could not cancel it in placement.
+    // Defer a followed image until a layer is read: a tag rollback cannot cancel a download that placement started.
     if (isHead || isInFollowedRepository(from)) return !(await isDeferred(metadata.reader, from.repo, digest));
     return await endDeferral(metadata, { repo: from.repo, digest });
   }
@@ -193,7 +193,7 @@ export class CachedManifests {
     const key = keyOf(from, item);
     const fetch = async (signal: AbortSignal): Promise<FetchResult> => {
       await this.#deps.probeMiss.manifest(from.repo, reference);
-      if (await this.#isHeld(from, reference)) return "held";
+      if (await this.#isCached(from, reference)) return "held";
       if (reference.kind === "tag") return await this.#fetchTag(from, reference.tag, signal, { isHead });
       return await this.#fetchDigest(from, reference.digest, signal, isHead);
     };
@@ -206,14 +206,14 @@ export class CachedManifests {
     const isRemembered = last !== undefined && this.#isRecent(from, last);
     const call = isRemembered ? endedWith<FetchResult>(last) : this.#calls.join(from, item, fetch, remember);
     const location = trustsAbsence && !isForced && reference.kind === "tag" ? locationOfTag(reference.tag) : undefined;
-    const early = await call.timely;
-    const isOutage = early.failure?.cause instanceof UpstreamError;
+    const softResult = await call.timely;
+    const isOutage = softResult.failure?.cause instanceof UpstreamError;
     const isKnownAbsent =
       isOutage && location !== undefined && (await wasAbsent(this.#deps.metadata.reader, from.repo, location));
-    const outcome = isKnownAbsent ? early : await call.ended;
+    const outcome = isKnownAbsent ? softResult : await call.ended;
     if (outcome.failure === undefined) return outcome;
     // Another node may have fetched it meanwhile.
-    if (await this.#isHeld(from, reference)) return { value: "held" };
+    if (await this.#isCached(from, reference)) return { value: "held" };
     if (isKnownAbsent) return outcome;
     throw outcome.failure;
   }
@@ -255,7 +255,7 @@ export class CachedManifests {
     onMoved?.(digest);
     await expectTagWritable(metadata.reader, policy.current(), { repo: from.repo, tag }, digest);
 
-    const wasHeld = await this.#isHeld(from, { kind: "digest", digest });
+    const wasHeld = await this.#isCached(from, { kind: "digest", digest });
     // Leave followed tags to the follower, except signature tags: the gate needs those once their blobs are here.
     const isFollowed = followRuleOf(from, tag) !== undefined;
     if (isFollowed && location === undefined) {
@@ -267,10 +267,10 @@ export class CachedManifests {
     // If the old image's layers were never downloaded, the tag can move at once: there is nothing to fall back on.
     const isUnused = localDigest === undefined ? isHead : await isDeferred(metadata.reader, from.repo, localDigest);
     const defersBlobs = isUnused && !needsBlobs;
-    const write = async (limit: AbortSignal): Promise<void> => {
-      const fetched = await fetchManifest(this.#deps, from, digest, limit);
+    const write = async (writeSignal: AbortSignal): Promise<void> => {
+      const fetched = await fetchManifest(this.#deps, from, digest, writeSignal);
       if (fetched === undefined) throw missingManifest(digest);
-      if (needsBlobs) await this.#storeWithBlobs(from, fetched, limit);
+      if (needsBlobs) await this.#storeWithBlobs(from, fetched, writeSignal);
       await storeManifest(this.#deps, from, { ...fetched, defersBlobs }, { tag, localDigest, wasHeld });
     };
     if (localDigest === undefined || defersBlobs) {
@@ -282,9 +282,9 @@ export class CachedManifests {
       ...successor,
       repo: from.repo,
       blobs: await this.#fetchSuccessor(from, successor, signal),
-      write: async (limit) => {
+      write: async (writeSignal) => {
         // Do not restore an image that was deleted during the download.
-        if (await this.#isHeld(from, { kind: "digest", digest })) await write(limit);
+        if (await this.#isCached(from, { kind: "digest", digest })) await write(writeSignal);
       },
       onFailed: (cause) => this.#noteCheck(from, tag, this.#calls.toFailure(from, cause)),
     });
@@ -294,7 +294,7 @@ export class CachedManifests {
   async #storeWithBlobs(from: UpstreamRepository, fetched: FetchedManifest, signal: AbortSignal): Promise<void> {
     await storeManifest(this.#deps, from, fetched);
     const blobs = fetched.manifest.blobs.filter(({ digest }) => digest !== EMPTY_JSON);
-    await forEachConcurrently(blobs, PLATFORMS_AT_ONCE, async ({ digest }) => {
+    await forEachConcurrently(blobs, CONCURRENCY, async ({ digest }) => {
       await this.#deps.fetchBlob.prefetch(digest, signal, "client", { repo: from.repo });
     });
   }
@@ -306,7 +306,7 @@ export class CachedManifests {
     signal: AbortSignal,
   ): Promise<readonly SizedBlob[]> {
     const reference = { kind: "digest", digest: successor.next } as const;
-    const isHeld = await this.#isHeld(from, reference);
+    const isHeld = await this.#isCached(from, reference);
     if (!isHeld && (await this.#fetchDigest(from, successor.next, signal)) === "absent") {
       throw missingManifest(successor.next);
     }
@@ -322,11 +322,11 @@ export class CachedManifests {
     for (const blob of (await images.manifest(successor.next))?.blobs ?? []) {
       const isNew = blob.digest !== EMPTY_JSON && !kept.has(blob.digest);
       if (!isNew) continue;
-      const isHere = (await reader.blobSize(blob.digest)) !== undefined;
-      if (!isHere || (await reader.accessTo(from.repo, blob.digest)) === "unverified") blobs.push(blob);
+      const isLocal = (await reader.blobSize(blob.digest)) !== undefined;
+      if (!isLocal || (await reader.accessTo(from.repo, blob.digest)) === "unverified") blobs.push(blob);
     }
     const platforms = await usedPlatforms(this.#deps, from.repo, successor);
-    await forEachConcurrently(platforms, PLATFORMS_AT_ONCE, async (platform) => {
+    await forEachConcurrently(platforms, CONCURRENCY, async (platform) => {
       blobs.push(...(await this.#fetchSuccessor(from, platform, signal)));
       await markPlatform(this.#deps.metadata, { repo: from.repo, digest: platform.next }, "expected");
     });
@@ -338,7 +338,7 @@ export class CachedManifests {
     expectWritable(this.#deps.metadata, from);
   }
 
-  async #isHeld({ repo }: UpstreamRepository, reference: Reference): Promise<boolean> {
+  async #isCached({ repo }: UpstreamRepository, reference: Reference): Promise<boolean> {
     const { reader } = this.#deps.metadata;
     const held = reference.kind === "tag" ? reader.tag(repo, reference.tag) : reader.manifest(repo, reference.digest);
     return (await held) !== undefined;
@@ -354,7 +354,7 @@ export class CachedManifests {
 
   /** Whether a cached outcome is still valid. A policy change invalidates it, because it may lift a refusal. */
   #isRecent({ rule }: UpstreamRepository, last: CachedOutcome): boolean {
-    return last.policy === this.#deps.policy.current() && this.#ageOf(last) < Math.min(RETRY_MS, rule.tagTtlMs);
+    return last.policy === this.#deps.policy.current() && this.#ageOf(last) < Math.min(NEGATIVE_TTL_MS, rule.tagTtlMs);
   }
 }
 

@@ -12,7 +12,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { type OlderMembersDeps, verifyForOlderMembers } from "./older-members.ts";
 import type { FetchedManifest } from "./store-manifest.ts";
 
-const REQUESTS_AT_ONCE = 16;
+const CONCURRENCY = 16;
 
 export type FetchDeps = OlderMembersDeps & {
   readonly metadata: Pick<Metadata, "reader">;
@@ -79,7 +79,7 @@ function childrenOf({ children }: Manifest): readonly Digest[] {
   return children.map(({ digest }) => digest);
 }
 
-/** An index entry of unknown type may be a manifest. If the upstream refuses the blob HEAD, it counts as a blob. */
+/** Probes the index entries of unknown type (`others`) with a blob HEAD. One whose HEAD is refused counts as a blob. */
 async function findNonBlobEntries(
   { upstreamAccess }: FetchDeps,
   from: UpstreamRepository,
@@ -87,7 +87,7 @@ async function findNonBlobEntries(
   signal: AbortSignal,
 ): Promise<readonly Digest[]> {
   const nonBlobs = new Set<Digest>();
-  await forEachConcurrently(others, REQUESTS_AT_ONCE, async ({ digest }) => {
+  await forEachConcurrently(others, CONCURRENCY, async ({ digest }) => {
     try {
       if ((await upstreamAccess.blobSize(from, digest, signal)) === undefined) nonBlobs.add(digest);
     } catch (cause) {

@@ -1,4 +1,4 @@
-/** A pull never writes a followed tag: it records a desired state (`Want`), which the follower then copies. */
+/** A pull never writes a followed tag: it records the desired digest, and the follower then copies the image. */
 
 import { UPSTREAM_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
 import { type DesiredState, desiredKey, WANTED_IMAGES } from "../../../shared/crdt/wanted-images.ts";

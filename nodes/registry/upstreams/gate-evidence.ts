@@ -1,6 +1,6 @@
 /**
  * Obtains the signatures and scan that the security gate needs for a cached image. A pushed image is signed and scanned
- * before anybody deploys it, whereas the first pull of a cached one is what brings it here.
+ * before it is deployed, whereas a cached one only arrives with its first pull.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
@@ -30,7 +30,7 @@ const SCAN_POLL_MS = 100;
 const WARNING_WAIT_MS_MAX = 300;
 /** Limit per subject, because each signature costs a rate-limited GET. */
 const SIGNATURES_MAX = 32;
-const SIGNATURES_AT_ONCE = 4;
+const CONCURRENCY = 4;
 
 export type GateEvidenceDeps = Pick<Ports, "clock" | "timers"> & {
   readonly metadata: Pick<Metadata, "reader">;
@@ -67,11 +67,11 @@ export class GateEvidence {
     if (version === undefined || !isFromUpstream(version)) return;
     const images = new ScanReader(metadata.reader, repo);
     const endMs = clock.monotonicMs() + SCAN_WAIT_MS_MAX - Math.abs(clock.wallMs() - wallMsOf(version.hlc));
-    const isExpected = async (): Promise<boolean> =>
+    const isScanPending = async (): Promise<boolean> =>
       scannersFor(membership.members(), policy.current(), repo).some(({ status }) => status === "alive") &&
       (await images.readWithKind(digest))?.kind === "image" &&
       (await images.verdict(digest)) === undefined;
-    while (clock.monotonicMs() < endMs && (await isExpected())) await timers.sleep(SCAN_POLL_MS);
+    while (clock.monotonicMs() < endMs && (await isScanPending())) await timers.sleep(SCAN_POLL_MS);
   }
 
   /** Stops at the first signatures that satisfy the gate, so that a signed image never waits for the upstream. */
@@ -108,7 +108,7 @@ export class GateEvidence {
       if (failure !== undefined) failures.push(failure);
       const signatures = referrers.filter(({ artifactType }) => mayBeSignature(artifactType)).slice(0, SIGNATURES_MAX);
       const references = signatures.map(({ digest }): Reference => ({ kind: "digest", digest }));
-      await forEachConcurrently(references, SIGNATURES_AT_ONCE, ensure);
+      await forEachConcurrently(references, CONCURRENCY, ensure);
     };
     // A sha512 digest is too long for a tag.
     const tags = [`${subject.replace(":", "-")}.sig`].filter(isTag);

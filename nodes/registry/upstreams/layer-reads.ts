@@ -38,8 +38,8 @@ export class LayerReads {
     const { policy, workers, clock, telemetry } = this.#deps;
     if (upstreamOf(policy.current().upstreams, repo) === undefined) return;
     const [key, nowMs] = [`${repo} ${blob}`, clock.monotonicMs()];
-    const isFresh = nowMs - (this.#lastReadAtMs.get(key) ?? Number.NEGATIVE_INFINITY) < DEDUPLICATE_MS;
-    if (isFresh || !workers.isStarted || workers.signal.aborted) return;
+    const isDuplicate = nowMs - (this.#lastReadAtMs.get(key) ?? Number.NEGATIVE_INFINITY) < DEDUPLICATE_MS;
+    if (isDuplicate || !workers.isStarted || workers.signal.aborted) return;
     this.#lastReadAtMs.set(key, nowMs);
     workers.begin(async () => {
       try {
@@ -66,7 +66,7 @@ export class LayerReads {
   }
 }
 
-/** Returns the layers that no other cached platform of its indexes has, or all if there is none such. */
+/** Returns the layers that no sibling platform in the cache shares, or all layers if none is unique. */
 async function distinctiveLayers(graph: RepositoryGraph, platform: Digest): Promise<ReadonlySet<string>> {
   const layersOf = async (digest: Digest): Promise<ReadonlySet<string>> => {
     const { manifest } = (await graph.linked(digest)) ?? {};

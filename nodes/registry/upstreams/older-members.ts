@@ -12,7 +12,7 @@ import type { HolderCache } from "../../cluster/transfer/holder-cache.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
-const BLOBS_AT_ONCE = 16;
+const CONCURRENCY = 16;
 
 export type OlderMembersDeps = MemberSources & {
   readonly metadata: Pick<Metadata, "reader">;
@@ -30,12 +30,12 @@ export async function verifyForOlderMembers(
 ): Promise<void> {
   // "sentMarks" is the peer protocol feature that records which blobs are verified.
   if (!outdatedMembers(deps, "sentMarks").some(({ reason }) => reason === "too-old")) return;
-  await forEachConcurrently(blobs, BLOBS_AT_ONCE, async (blob) => {
-    if (await isFromElsewhere(deps, from, blob.digest)) await deps.fetchBlob.verifyAtUpstream(from, blob, signal);
+  await forEachConcurrently(blobs, CONCURRENCY, async (blob) => {
+    if (await hasOtherSource(deps, from, blob.digest)) await deps.fetchBlob.verifyAtUpstream(from, blob, signal);
   });
 }
 
-async function isFromElsewhere(
+async function hasOtherSource(
   { metadata: { reader }, policy, holderCache }: OlderMembersDeps,
   { repo, rule }: UpstreamRepository,
   digest: Digest,

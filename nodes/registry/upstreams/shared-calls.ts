@@ -12,9 +12,9 @@ import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts"
 import type { Timers } from "../../ports/timers.ts";
 
 /** The hard timeout of a call without progress. It is below the 30 s that containerd waits for response headers. */
-const CALL_MS_MAX = 25_000;
+const HARD_TIMEOUT_MS = 25_000;
 /** Overall timeout for a call that keeps making progress, measured from its first progress. */
-const TOTAL_MS_MAX = 5 * 60_000;
+const TOTAL_TIMEOUT_MS = 5 * 60_000;
 /** Soft timeout: how long a request waits for the upstream if it can be served from the cache. */
 const SOFT_TIMEOUT_MS = 1_500;
 
@@ -62,11 +62,11 @@ export class SharedCalls<Value> {
   ): SharedCall<Value> {
     return this.#running.getOrInsertComputed(keyOf(from, item), (key) => {
       const { timers, workers } = this.#deps;
-      const limit = new AbortController();
-      const signal = AbortSignal.any([limit.signal, workers.signal]);
+      const controller = new AbortController();
+      const signal = AbortSignal.any([controller.signal, workers.signal]);
       const overdue = Promise.withResolvers<Outcome<Value>>();
-      const abort = (): void => limit.abort(timeoutError(CALL_MS_MAX));
-      let deadline = timers.after(CALL_MS_MAX, abort);
+      const abort = (): void => controller.abort(timeoutError(HARD_TIMEOUT_MS));
+      let deadline = timers.after(HARD_TIMEOUT_MS, abort);
       let totalDeadline: typeof deadline | undefined;
       const softTimeout = timers.after(this.#softTimeoutMs, () =>
         overdue.resolve(this.toFailure(from, timeoutError(this.#softTimeoutMs))),
@@ -77,8 +77,8 @@ export class SharedCalls<Value> {
         if (hasEnded) return;
         keepWaiting();
         deadline.cancel();
-        deadline = timers.after(CALL_MS_MAX, abort);
-        totalDeadline ??= timers.after(TOTAL_MS_MAX, () => limit.abort(totalTimeoutError()));
+        deadline = timers.after(HARD_TIMEOUT_MS, abort);
+        totalDeadline ??= timers.after(TOTAL_TIMEOUT_MS, () => controller.abort(totalTimeoutError()));
       };
       const run = async (): Promise<Outcome<Value>> => {
         const outcome = await unlessAborted(work(signal, keepWaiting, onProgress), signal).then(
@@ -126,9 +126,7 @@ export function staleWarning(why: string): string {
   return `served from the cache, and may be outdated: ${why}`;
 }
 
-/**
- * Adds a hint to a denial, which Docker Hub and GHCR also send for missing images. A 404 would hide bad credentials.
- */
+/** Adds a hint to a denial, which Docker Hub and GHCR also send for missing images. A 404 would hide a bad login. */
 function withDenialHint(cause: unknown): unknown {
   if (!(cause instanceof UpstreamError) || cause.kind !== "denied" || isBlockedAtUpstream(cause)) return cause;
   const message = `${cause.message}; either the repository does not exist, or this node has no valid login for it`;
@@ -136,7 +134,7 @@ function withDenialHint(cause: unknown): unknown {
 }
 
 function totalTimeoutError(): UpstreamError {
-  return new UpstreamError("unreachable", `its answer is not whole after ${TOTAL_MS_MAX / 1000} s`);
+  return new UpstreamError("unreachable", `its answer is not whole after ${TOTAL_TIMEOUT_MS / 1000} s`);
 }
 
 function timeoutError(waitedMs: number): UpstreamError {

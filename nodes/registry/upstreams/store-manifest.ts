@@ -1,7 +1,7 @@
 /**
- * Stores a manifest from an upstream as a push would, under the actor `upstream: PREFIX`. Its blobs are linked at once,
- * but the marker `GRANTS_NO_BLOB` keeps them unreadable until they are verified. The children of an index are all
- * permanently marked as optional (`absent`), so that each can be cached and evicted without breaking the index.
+ * Stores an upstream manifest like a push, under the actor `upstream: PREFIX`. Its blobs and `others` (index entries
+ * not typed as manifests) are linked at once, but `GRANTS_NO_BLOB` keeps them unreadable until verified. An index's
+ * children are permanently optional (`absent`), so that each can be cached and evicted without breaking the index.
  */
 import { DEFERRED_IMAGES } from "../../../shared/crdt/deferred-images.ts";
 import { isFromUpstream, UPSTREAM_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
@@ -43,7 +43,7 @@ type TagMove = {
   readonly tag: Tag;
   /** The tag's local target before the upstream was queried. */
   readonly localDigest: Digest | undefined;
-  /** Whether the repository had the manifest then. */
+  /** Whether the manifest was already linked to the repository before that query. */
   readonly wasHeld: boolean;
   /** The tag moves only if its follow rule still wants this manifest. */
   readonly isFollowed?: boolean;
@@ -57,7 +57,7 @@ export type StoreDeps = {
   readonly signatures: Pick<SignatureGuard, "prepare">;
 };
 
-/** Call it before a fetch, to save rate limit. @throws {RegistryError} `UNAVAILABLE` if this node refuses writes. */
+/** Call before a fetch, to avoid a wasted upstream request. @throws {RegistryError} 503 if this node is read-only. */
 export function expectWritable(metadata: Metadata, { rule }: UpstreamRepository): void {
   metadata.writeGate.expectNoHold();
   if (metadata.fenceReason() === undefined) return;
@@ -87,7 +87,7 @@ export async function storeManifest(
     // Rewriting a manifest must not revoke the blob access that an earlier release granted when caching it.
     const needsNoVerification =
       manifest.blobs.length + manifest.others.length === 0 || (linked !== undefined && grantsBlobs(register));
-    // Mark blobs cached by an earlier release as verified, or this image would lose them when the older one expires.
+    // Release 0.2.0 recorded no verifications. Backfill them, or this image would lose blobs when the old one expires.
     for (const blob of needsNoVerification ? [] : manifest.blobs) {
       if (!(await transaction.isCachedWithoutMark(repo, blob.digest))) continue;
       await transaction.putDocument(SENT_BLOBS, repositoryMarkName(repo, blob.digest), {});
@@ -108,7 +108,7 @@ export async function storeManifest(
     if (upstreamOf(policy.current().upstreams, repo) === undefined) return;
     if (move === undefined) return await link(transaction);
     const { tag, localDigest } = move;
-    // A delete, a push or another node's refresh has come in between.
+    // Skip the move if a delete, a push or another node's refresh changed the tag concurrently.
     if ((await transaction.tag(repo, tag))?.digest !== localDigest) return;
     if (move.isFollowed === true && (await desiredStateOf(transaction, repo, tag))?.digest !== digest) return;
     const last = await transaction.lastWrittenTo(repo, tag);

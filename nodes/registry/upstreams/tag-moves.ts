@@ -14,7 +14,7 @@ import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 
 /** If all blobs are smaller, pulls wait until the tag has moved. The gate needs that to find signatures by tag. */
 const LARGE_BYTES_MIN = 1024 * 1024;
-const BLOBS_AT_ONCE = 8;
+const CONCURRENCY = 8;
 const MOVES_MAX = 5_000;
 
 export type TagMovesDeps = {
@@ -73,7 +73,7 @@ export class TagMoves {
     const { signal } = this.#deps.workers;
     const isCurrent = (): boolean => this.#moves.peek(key) === move;
     const complete = async (): Promise<void> => {
-      await forEachConcurrently(blobs, BLOBS_AT_ONCE, async ({ digest }) => {
+      await forEachConcurrently(blobs, CONCURRENCY, async ({ digest }) => {
         await this.#deps.fetchBlob.prefetch(digest, signal, "client", { repo });
       });
       if (isCurrent()) await write(signal);

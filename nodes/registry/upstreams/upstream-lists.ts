@@ -16,8 +16,8 @@ import { endedWith, keyOf, type SharedCall, SharedCalls, type SharedCallsDeps } 
 /** How long a list is cached, unless the upstream's `tagTtl` is shorter. */
 const CACHE_TTL_MS = 30_000;
 const CACHE_BYTES_MAX = 16 * 1024 * 1024;
-const LIST_BYTES = 1_024;
-const ENTRY_BYTES = 64;
+const LIST_OVERHEAD_BYTES = 1_024;
+const ENTRY_OVERHEAD_BYTES = 64;
 /** A long timeout for the first page: no pull waits for it, and the cached tags alone would mislead an update bot. */
 const TAGS_SOFT_TIMEOUT_MS = 10_000;
 
@@ -67,7 +67,7 @@ class ListCache<List> {
   get(
     from: UpstreamRepository,
     item: string,
-    ask: (signal: AbortSignal, onProgress: () => void) => Promise<List>,
+    load: (signal: AbortSignal, onProgress: () => void) => Promise<List>,
   ): SharedCall<List> {
     const key = keyOf(from, item);
     const cached = from.rule.allow.matches(from.remote) ? this.#cache.get(key) : undefined;
@@ -75,7 +75,7 @@ class ListCache<List> {
       return endedWith(cached);
     }
     return this.#calls.join(from, item, async (signal, _keepWaiting, onProgress) => {
-      const value = await ask(signal, onProgress);
+      const value = await load(signal, onProgress);
       this.#cache.set(key, { value, atMs: this.#clock.monotonicMs() });
       return value;
     });
@@ -103,5 +103,5 @@ function asReferrer(json: JsonObject): readonly Referrer[] {
 }
 
 function bytesOf(entries: readonly { readonly length: number }[]): number {
-  return entries.reduce((sum, { length }) => sum + ENTRY_BYTES + length, LIST_BYTES);
+  return entries.reduce((sum, { length }) => sum + ENTRY_OVERHEAD_BYTES + length, LIST_OVERHEAD_BYTES);
 }

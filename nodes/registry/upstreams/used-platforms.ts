@@ -32,7 +32,7 @@ export async function usedPlatforms(
   const byUse: Record<PlatformUse, Successor[]> = { read: [], expected: [], idle: [] };
   const indexes: Successor[] = [];
   for (const platform of await cachedPlatforms(new ScanReader(reader, repo), successor)) {
-    // An inner index has no layers, and its own platforms are judged when it has been fetched.
+    // A nested index has no layers. Its platforms are evaluated after it has been fetched.
     const isIndex = isIndexMediaType((await reader.manifestLink(repo, platform.old))?.mediaType ?? "");
     (isIndex ? indexes : byUse[await platformUse(reader, repo, platform.old)]).push(platform);
   }

@@ -7,8 +7,8 @@ import { RPC_BLOB_CHUNK_BYTES } from "../../../shared/limits.ts";
 import { MalformedMessageError } from "../../codec/fields.ts";
 
 /** Maximum size of a chunk's message without the data: its header, and fields that later versions add. */
-const OTHER_BYTES_MAX = 256;
-export const CHUNK_MESSAGE_BYTES_MAX = RPC_BLOB_CHUNK_BYTES + OTHER_BYTES_MAX;
+const OVERHEAD_BYTES_MAX = 256;
+export const CHUNK_MESSAGE_BYTES_MAX = RPC_BLOB_CHUNK_BYTES + OVERHEAD_BYTES_MAX;
 
 /** Field 1, length-delimited. Source: protobuf.dev, "Encoding". */
 const DATA_TAG = 0x0a;
@@ -24,19 +24,18 @@ export function chunkHead(dataBytes: number): Buffer {
   return head.subarray(0, writeVarint(head, 1, dataBytes));
 }
 
-function writeVarint(memory: Buffer, start: number, value: number): number {
+function writeVarint(buffer: Buffer, start: number, value: number): number {
   let [at, left] = [start, value];
   for (; left >= 0x80; left = Math.floor(left / 0x80)) {
-    memory[at] = (left % 0x80) | 0x80;
+    buffer[at] = (left % 0x80) | 0x80;
     at += 1;
   }
-  memory[at] = left;
+  buffer[at] = left;
   return at + 1;
 }
 
 /**
- * Returns the data of a chunk's message as a view into `message`. Fields with other numbers are skipped; of two with
- * this number the later counts, as everywhere in protobuf.
+ * Returns a chunk's data as a view into `message`. Skips unknown fields. If the data field repeats, the last one wins.
  *
  * @throws {MalformedMessageError}
  */
@@ -53,7 +52,7 @@ export function chunkData(message: Uint8Array): Uint8Array {
 
 type Field = { readonly start: number; readonly end: number };
 
-/** Returns where a field's value lies. `start` is where the field's `tag` ends. */
+/** Returns the byte range of a field's value. `start` is the offset just after its `tag`. */
 function fieldAt(message: Uint8Array, start: number, tag: number): Field {
   const number = Math.floor(tag / 8);
   if (number === 0) throw new MalformedMessageError("a chunk has a field without a number");

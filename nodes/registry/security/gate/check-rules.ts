@@ -95,8 +95,8 @@ async function checkSigned(
 }
 
 /**
- * BuildKit continues without a cache whose config it cannot read, but a layer that is refused later fails the build. So
- * the config of a cache is refused if any of its layers is.
+ * Checks a blob. A build cache's config is refused if any of its layers is: BuildKit skips a cache whose config it
+ * cannot read, whereas a layer that is refused later fails the build.
  */
 export async function checkBlob(context: CheckContext, blob: Digest): Promise<Violation | undefined> {
   const checked = new Map<Digest, Promise<Violation | undefined>>();

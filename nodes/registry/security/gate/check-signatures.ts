@@ -1,5 +1,5 @@
 /**
- * Looks for one valid signature among as many as pushers have attached. A limit on their number would let junk block a
+ * Searches an unbounded set of attached signatures for a valid one. A limit on their number would let junk block a
  * signed image, so the limit is on time: the likely signatures are tried first, and the others until the deadline. The
  * answer is then "unverified", never "unsigned", and the next check gets further because the verifier caches results.
  */
@@ -16,12 +16,12 @@ import type { Timers } from "../../../ports/timers.ts";
 import { type Requirement, SIGNATURE_BYTES_MAX, type SignatureVerifier } from "./signature-verifier.ts";
 import { type Violation, violation } from "./violation.ts";
 
-/** The "likely" signatures, tried first, are the first this many layers of the first this many manifests. */
+/** The "likely" signatures, which are tried first, are the first N layers of the oldest N signature manifests. */
 const LIKELY_MAX = 8;
 /** This many signatures are checked even after the deadline, which one unreachable signature can use up. */
 export const SIGNATURES_ALWAYS_CHECKED = 100;
-const LAYERS_PER_TURN = 250;
-const NAMED_FAULTS_MAX = 3;
+const LAYERS_PER_YIELD = 250;
+const REPORTED_FAULTS_MAX = 3;
 
 export type SignatureSource = {
   readonly images: ScanReader;
@@ -72,9 +72,9 @@ export async function* iterateYielding(
   layers: readonly SupportedDescriptor[],
   timers: Timers,
 ): AsyncIterable<SupportedDescriptor> {
-  for (let at = 0; at < layers.length; at += LAYERS_PER_TURN) {
-    if (layers.length > LAYERS_PER_TURN) await timers.sleep(0);
-    yield* layers.slice(at, at + LAYERS_PER_TURN);
+  for (let at = 0; at < layers.length; at += LAYERS_PER_YIELD) {
+    if (layers.length > LAYERS_PER_YIELD) await timers.sleep(0);
+    yield* layers.slice(at, at + LAYERS_PER_YIELD);
   }
 }
 
@@ -98,7 +98,7 @@ class SignatureSearch {
       .check(required, layer, signal)
       .catch((cause: unknown) => this.#recordUnreadable(cause));
     if (isProvenance === true) this.provenances += 1;
-    if (fault !== undefined && this.faults.size < NAMED_FAULTS_MAX) this.faults.add(fault);
+    if (fault !== undefined && this.faults.size < REPORTED_FAULTS_MAX) this.faults.add(fault);
     return isValid;
   }
 

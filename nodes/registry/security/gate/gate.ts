@@ -27,7 +27,7 @@ const CHECKS = { manifest: checkManifest, blob: checkBlob, warning: checkManifes
 const CACHE = { bytesMax: 32 * 1024 * 1024, bytesOf: ({ manifestsRead }: Decision) => 512 * (1 + manifestsRead) };
 export const SIGNATURE_FETCH_MS_MAX = 10_000;
 /** The timeout for checking unenforced rules, which must not delay a pull for long. */
-const WARNING_MS_MAX = 2_000;
+const WARNING_TIMEOUT_MS = 2_000;
 
 type CheckKind = keyof typeof CHECKS;
 type CheckRequest = { readonly kind: CheckKind; readonly repo: RepositoryName; readonly digest: Digest };
@@ -72,7 +72,7 @@ export class Gate {
     const key = this.#keyOf(kind, repo, digest);
     const known = this.#decisions.peek(key);
     if (known !== undefined) return known.violation;
-    // A check that began earlier may have missed a write. If it has not, its decision is cached when it ends.
+    // Do not reuse a check in flight, which may predate a write. Wait for it: a still valid decision gets cached.
     const earlier = this.#running.has(key) ? await this.#running.get(key) : undefined;
     if (earlier?.reason === "unverified") return earlier;
     return await singleFlight(this.#running, key, () => this.#decide(key, rules, { kind, repo, digest }));
@@ -117,7 +117,7 @@ export class Gate {
       };
       found = await within(
         timers,
-        part === "warning" ? WARNING_MS_MAX : SIGNATURE_FETCH_MS_MAX,
+        part === "warning" ? WARNING_TIMEOUT_MS : SIGNATURE_FETCH_MS_MAX,
         async (signal) => await CHECKS[part]({ ...context, timers, signal }, digest),
       );
       // Do not cache "unverified": no row would invalidate it when the signature's holder is reachable again.

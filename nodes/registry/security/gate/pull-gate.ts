@@ -20,7 +20,7 @@ import type { Violation } from "./violation.ts";
 export type Puller = {
   /** Without a caller, no exemption applies. */
   readonly caller?: Caller;
-  /** The client looks the manifest up, and is not about to run the image. */
+  /** The client only inspects the manifest, and is not pulling the image to run it. */
   readonly isLookup?: boolean;
 };
 
@@ -45,7 +45,7 @@ export class PullGate {
 
   /** @throws {RegistryError} as `Gate.enforce` does, or `UNAUTHORIZED` if a token with another scope would pass. */
   async expectManifest(repo: RepositoryName, digest: Digest, { caller, isLookup = false }: Puller): Promise<void> {
-    if (this.#isRescuer(caller)) return;
+    if (this.#isRescueAdmin(caller)) return;
     const violation = await this.#deps.gate.check("manifest", repo, digest);
     if (violation === undefined) return;
     const hasExemptions = isLookup || this.#deps.accounts.phase !== "off" || !isRejectedByScan(violation);
@@ -54,7 +54,7 @@ export class PullGate {
 
   /** @throws {RegistryError} as `expectManifest` does. */
   async expectBlob(repo: RepositoryName, digest: Digest, { caller }: Puller): Promise<void> {
-    if (this.#isRescuer(caller)) return;
+    if (this.#isRescueAdmin(caller)) return;
     const violation = await this.#deps.gate.check("blob", repo, digest);
     if (violation === undefined) return;
     const hasExemptions =
@@ -65,7 +65,7 @@ export class PullGate {
   }
 
   /** Checks the account instead of the token, because pull tokens are scoped to one repository. */
-  #isRescuer(caller: Caller | undefined): boolean {
+  #isRescueAdmin(caller: Caller | undefined): boolean {
     return this.#deps.isRescue && caller?.hasAdminAccount() === true;
   }
 

@@ -40,7 +40,7 @@ export class SignatureVerifier {
 
   /** @throws {RegistryError} as a pull of the layer does, and `SIZE_INVALID`. */
   async check(required: Requirement, layer: SupportedDescriptor, signal: AbortSignal): Promise<SignatureCheck> {
-    const [name, key] = [this.#nameOf(required), this.#keyOf(required, layer)];
+    const [name, key] = [this.#requirementKey(required), this.#keyOf(required, layer)];
     const rejected = this.#rejected.get(key);
     if (rejected !== undefined) return rejected;
     // Read the bytes even for a cached success: a signature counts only while it is available.
@@ -56,16 +56,16 @@ export class SignatureVerifier {
 
   /** Returns a predicate that matches the signature that has met the requirement before, if one has. */
   lastAccepted(required: Requirement): ((layer: SupportedDescriptor) => boolean) | undefined {
-    const key = this.#accepted.get(this.#nameOf(required));
+    const key = this.#accepted.get(this.#requirementKey(required));
     return key === undefined ? undefined : (layer) => this.#keyOf(required, layer) === key;
   }
 
-  #nameOf({ repo, subject, signers }: Requirement): string {
+  #requirementKey({ repo, subject, signers }: Requirement): string {
     return `${this.#fingerprints.getOrInsertComputed(signers, hashOf)} ${repo}@${subject}`;
   }
 
   #keyOf(required: Requirement, layer: SupportedDescriptor): string {
-    return sha256(Buffer.from(`${this.#nameOf(required)} ${identityOf(layer)}`)).toString("base64");
+    return sha256(Buffer.from(`${this.#requirementKey(required)} ${identityOf(layer)}`)).toString("base64");
   }
 }
 

@@ -3,7 +3,7 @@ import { RegistryError } from "../../../../shared/oci/errors.ts";
 import { isIgnored, type SecurityRule } from "../../../../shared/policy/sections/security.ts";
 import { type ScanResult, severitiesFrom, type Verdict } from "../../../../shared/security/verdict.ts";
 
-const NAMED_IDS_MAX = 5;
+const LISTED_IDS_MAX = 5;
 
 export type Violation = {
   /** `unverified`: a signature, or content that may be exempt, cannot be fetched now. */
@@ -60,7 +60,7 @@ function severityViolation(rule: SecurityRule, result: ScanResult, day: number):
     blocking.push(...ids.filter((id) => !isIgnored(rule, id, day)).map((id) => `${id} (${severity})`));
     unlisted += result.counts[severity] - ids.length;
   }
-  const named = blocking.slice(0, NAMED_IDS_MAX);
+  const named = blocking.slice(0, LISTED_IDS_MAX);
   const more = blocking.length - named.length + unlisted;
   if (more > 0) named.push(`${more} more`);
   return named.length === 0 ? undefined : violation("vulnerable", `the image has ${named.join(", ")}`);

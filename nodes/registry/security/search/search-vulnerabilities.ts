@@ -78,10 +78,10 @@ export class SearchVulnerabilities {
     return { images, ...searchInfo, isStale };
   }
 
-  /** Adds last pull times. A pull of an OCI index counts for all platforms: runtimes that cache them fetch only it. */
+  /** Adds last pull times. An index pull counts for all its platforms, as runtimes with a cached image skip those. */
   async withLastPulls(images: readonly AffectedImageJson[], signal: AbortSignal): Promise<PulledImages> {
     const digestsOf = (image: AffectedImageJson) => [image, ...image.indexes].map(({ digest }) => parseDigest(digest));
-    const ask = async ([repo, own]: [string, AffectedImageJson[]]): Promise<PulledImages> => {
+    const queryRepo = async ([repo, own]: [string, AffectedImageJson[]]): Promise<PulledImages> => {
       const pulls = await askLastPulls(this.#deps, parseRepositoryName(repo), own.flatMap(digestsOf), signal);
       const withPull = (image: AffectedImageJson): AffectedImageJson => {
         const atMs = Math.max(...digestsOf(image).map((digest) => pulls.pulledMs.get(digest) ?? 0));
@@ -89,7 +89,7 @@ export class SearchVulnerabilities {
       };
       return { ...pulls, images: own.map(withPull) };
     };
-    const answers = await Promise.all([...Map.groupBy(images, ({ name }) => name)].map(ask));
+    const answers = await Promise.all([...Map.groupBy(images, ({ name }) => name)].map(queryRepo));
     return {
       images: answers.flatMap((answer) => answer.images),
       completeSinceMs: Math.max(0, ...answers.map(({ completeSinceMs }) => completeSinceMs)),
