@@ -2,14 +2,14 @@
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "./limits.ts";
 import { RegistryError } from "./oci/errors.ts";
 
-/** The disk is full. What was written before is still there. */
+/** The disk is full. Earlier writes are intact. */
 export class DiskFullError extends Error {
   override readonly name = "DiskFullError";
 }
 
 /**
- * A sync failed, or the disk reported an error of its own on any call, and data that it had accepted may be gone. The
- * node must stop writing, and never retry a sync: it would succeed although the pages are gone. Known as "fsyncgate".
+ * An fsync failed, or any call returned an I/O error, so accepted writes may be lost. The node must stop writing, and
+ * never retry the fsync: it would succeed although the dirty pages were dropped. Known as "fsyncgate".
  */
 export class DurabilityError extends Error {
   override readonly name = "DurabilityError";

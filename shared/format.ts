@@ -1,5 +1,5 @@
 /**
- * Sizes, durations, ages and counts as people read them. The compact forms are one word, for tables and logs, and
+ * Human-readable sizes, durations, ages and counts. The compact forms are one word, for tables and logs, and
  * `units.ts` parses them; the spaced ones are for the console. It runs in browsers too, so it imports nothing.
  */
 
@@ -7,7 +7,7 @@ const BINARY_UNITS = ["B", "KiB", "MiB", "GiB", "TiB"] as const;
 const TIME_UNITS = Object.entries({ ms: 1, s: 1_000, min: 60_000, h: 3_600_000, d: 86_400_000 });
 
 /**
- * Formats a size with at least two significant digits, in the largest unit of which there is a whole one: `0B`,
+ * Formats a size with at least two significant digits, in the largest unit that gives a value of at least 1: `0B`,
  * `1023B`, `1.5KiB`, `212GiB`.
  */
 export function formatSize(bytes: number): string {

@@ -6,7 +6,7 @@
  * processor time instead of 1.7.
  */
 
-/** Frees `memory` now. Every view of it is empty from then on, so the caller has to know them all. */
+/** Frees `memory` now. This detaches all its views, so the caller must be their only user. */
 export function freeMemory(memory: ArrayBufferLike): void {
   try {
     if (memory instanceof ArrayBuffer && !memory.detached) memory.transfer(0);

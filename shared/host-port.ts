@@ -1,9 +1,9 @@
-/** `host:port`, as listeners, peers and image names write it. An IPv6 address stands in brackets. */
+/** `host:port`, as used for listeners, peers and image names. IPv6 addresses are bracketed. */
 
 export type HostPort = {
   /** A name, an IPv4 address, or an IPv6 address without its brackets. */
   readonly host: string;
-  /** 0 asks the system for a free port, which only a listener can. */
+  /** 0 selects an ephemeral port, and is valid only for listeners. */
   readonly port: number;
 };
 
@@ -33,9 +33,7 @@ export function isLoopbackHost(host: string): boolean {
   return name === "localhost" || name === "::1" || IPV4_LOOPBACK.test(name);
 }
 
-/**
- * Reports whether `host` stands for all addresses of a machine, and so is not an address that others can connect to.
- */
+/** Reports whether `host` is a wildcard address, which others cannot connect to. */
 export function isWildcardHost(host: string): boolean {
   return host === "0.0.0.0" || host === "::";
 }

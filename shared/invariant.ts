@@ -11,7 +11,7 @@ export function invariant(condition: boolean, message: string): asserts conditio
   if (!condition) throw new InvariantError(message);
 }
 
-/** Closes a `switch` over a union: the compiler proves that no case is left, and the process stops if it was wrong. */
+/** Compile-time exhaustiveness check for a `switch` over a union. Throws if it is reached. */
 export function unreachable(value: never): never {
   throw new InvariantError(`no case is left for ${JSON.stringify(value)}`);
 }

@@ -11,16 +11,14 @@ const MIB = 1024 * KIB;
 export const MANIFEST_BYTES_MAX = 4 * MIB;
 /** Manifests up to this size travel inside the op that announces them; larger ones are fetched by digest. */
 export const MANIFEST_INLINE_BYTES_MAX = 32 * KIB;
-/**
- * Maximum number of config, layers and children together. A 4 MiB manifest could otherwise name 200,000 empty layers.
- */
+/** Limit on config, layers and children together. A 4 MiB manifest could otherwise name 200,000 empty layers. */
 export const MANIFEST_DESCRIPTORS_MAX = 10_000;
 export const MANIFEST_JSON_DEPTH_MAX = 32;
 /** Maximum number of values in a manifest. Four mebibytes of `{},` would take 250 MiB and most of a second to parse. */
 export const MANIFEST_JSON_VALUES_MAX = 20 * MANIFEST_DESCRIPTORS_MAX;
 /**
- * Maximum number of different fields in a new manifest, annotations included. Each costs the parser ten times as much as
- * one that it has seen, and a stored manifest is parsed again and again.
+ * Maximum number of different fields in a new manifest, annotations included. A new field name costs ten times as much
+ * to parse as a repeated one, and a stored manifest is parsed again and again.
  */
 export const MANIFEST_JSON_FIELDS_MAX = 10_000;
 /** Maximum size of the manifests that one index names, together: the single writer has to read them. */
@@ -50,7 +48,7 @@ export const HEADER_BYTES_MAX = (16 + 26) * KIB;
 export const HEADERS_MAX = 100;
 /** Connections of the registry's listener. Each costs some ten KiB and a file handle. */
 export const CONNECTIONS_MAX = 16_384;
-/** Connections from one address. A proxy in front of the node is one address, and so is a cluster behind a gateway. */
+/** Connections from one address. A proxy in front of the node is one address, and so is a cluster behind NAT. */
 export const CONNECTIONS_PER_CLIENT_MAX = 8_192;
 /** The ops listener has limits of its own, because monitoring must get in however many clients are connected. */
 export const OPS_CONNECTIONS_MAX = 1_024;
@@ -77,14 +75,11 @@ export const UPLOAD_SESSIONS_PER_CLIENT_MAX = 5_000;
 /** How long an upload session may be idle before it is removed. A day is enough for the slowest push to resume. */
 export const UPLOAD_IDLE_MS_MAX = 24 * 60 * 60 * 1000;
 /**
- * How long an upload session without a byte may be idle before it is removed. Clients create one with each push to
+ * How long an empty upload session may be idle before it is removed. Clients create one with each push to
  * check their permissions, and never come back to it.
  */
 export const UPLOAD_EMPTY_IDLE_MS_MAX = 60 * 60 * 1000;
-/**
- * How outdated the durable record of a session's last use may be. Keeping it costs one more synced write per session
- * and hour.
- */
+/** Maximum staleness of a session's persisted last-use time. Costs one fsync per session per hour. */
 export const UPLOAD_TOUCH_MS = 60 * 60 * 1000;
 /** Idle time after which an upload, or a push without its manifest, may be removed to free disk space. */
 export const UPLOAD_ABANDONED_MS = 60 * 1000;
@@ -100,12 +95,12 @@ export const DISK_FULL_RETRY_AFTER_SECONDS = 60;
 /** Disk space that the node reserves in files, and releases on a full disk to finish writes in progress. */
 export const RESERVE_BYTES = 64 * MIB;
 export const RESERVE_PARTS = 8;
-/** Parts that are released only for deletes and GC, because the process that filled the disk may use up the rest. */
+/** Reserve files released only for deletes and GC, because the process that filled the disk may use up the rest. */
 export const RESERVE_PARTS_FOR_DELETES = 3;
-/** Free space that must be left beside a batch of metadata for it to begin: LevelDB also writes in the background. */
+/** Free space required, beyond its own size, to commit a metadata batch: LevelDB also writes in the background. */
 export const COMMIT_SPACE_BYTES = 8 * MIB;
 /**
- * Free space that must be left beside a checkpoint of the journal, for the batches that come in meanwhile. With less,
+ * Free space required beyond a journal checkpoint's size, for concurrent batches. With less,
  * the checkpoint is aborted.
  */
 export const CHECKPOINT_HEADROOM_BYTES = 2 * COMMIT_SPACE_BYTES;
@@ -132,7 +127,7 @@ export const BODY_IDLE_MS_MAX = 60_000;
  */
 export const DRAIN_BYTES_MAX = 16 * MIB;
 export const DRAIN_MS_MAX = 2_000;
-/** How long a stopping node waits for writes whose clients are gone. */
+/** How long a stopping node waits for writes whose clients have disconnected. */
 export const STOP_GRACE_MS_MAX = 20_000;
 /** The longest `shutdownGrace`. */
 export const SHUTDOWN_GRACE_MS_MAX = 24 * 60 * 60 * 1000;
@@ -165,7 +160,7 @@ export const HASHED_FIRST_BYTES_MAX = 4 * MIB;
 export const BLOB_INLINE_BYTES_MAX = 16 * KIB;
 /**
  * Copies of an inline blob on the disk: in the journal, in the store's log and in its tables, until the first two are
- * shortened.
+ * truncated.
  */
 export const BLOB_INLINE_COPIES = 3;
 /** Cache of the bytes of blobs that were read lately. */
@@ -195,10 +190,7 @@ export const MANIFEST_PIECE_BYTES = 8 * KIB;
 /** A batch on the op stream is closed at this size, or when nothing more is waiting. */
 export const OP_BATCH_BYTES_MAX = 64 * KIB;
 export const OP_BATCH_OPS_MAX = 1_000;
-/**
- * Bytes of ops that a publisher may send before its follower has granted any, and the most that a follower allows in
- * transit.
- */
+/** Flow control of the op stream: a publisher's initial credit, and the most that a subscriber allows in flight. */
 export const OP_CREDIT_BYTES = MIB;
 /**
  * Changes that one node may make for its clients: as a rate in the long run, and in one burst. Each goes to every node.
@@ -208,9 +200,8 @@ export const OP_CREDIT_BYTES = MIB;
 export const CHANGES_PER_SECOND_MAX = 2_000;
 export const CHANGES_BURST_MAX = 200_000;
 /**
- * Changes of one origin that a node takes from its streams before it makes the sender wait: as a rate, and in one
- * burst. An origin that keeps its own limit, or one that was raised within reason, is never slowed, and a node that was
- * away gets everything that a log still holds at once.
+ * Per-origin rate and burst of received changes, above which the receiver applies backpressure. They leave headroom
+ * over the origin's own limit, and let a node that was offline read an entire op log unthrottled.
  */
 export const RECEIVED_CHANGES_PER_SECOND = 8_000;
 export const RECEIVED_CHANGES_BURST = 400_000;
@@ -221,8 +212,7 @@ export const RECEIVED_CHANGES_BURST = 400_000;
 export const RPC_WINDOW_BYTES = 16 * MIB;
 
 /**
- * Size at which a segment of the journal is full and a new one begins. After a crash, the last one or two are applied
- * again.
+ * Size at which a segment of the journal is full and a new one begins. After a crash, the last one or two are replayed.
  */
 export const JOURNAL_SEGMENT_BYTES = 16 * MIB;
 /**
@@ -246,7 +236,7 @@ export const METADATA_CHECK_MS = 24 * 60 * 60 * 1000;
 export const TABLES_WATCH_START_MS = 10 * 1000;
 export const TABLES_WATCH_MS = 24 * 60 * 60 * 1000;
 /**
- * How long a blob counts as verified. After that it is hashed again when it is served; the scrubber comes round
+ * How long a blob counts as verified. After that it is hashed again when it is served; the scrubber visits every blob
  * within the same time.
  */
 export const BLOB_VERIFIED_MS_MAX = 30 * 24 * 60 * 60 * 1000;
@@ -259,19 +249,17 @@ export const SCRUB_LATE_MS = 50;
 export const SCRUB_BACKOFF_MS = 250;
 /** Transactions that may share one synced batch. */
 export const TRANSACTIONS_PER_COMMIT_MAX = 256;
-/** Ops kept per origin, at least, for cheap catch-up; a node that is further behind is served from the live index. */
+/** Minimum ops logged per origin, for cheap catch-up. A node that is further behind gets current registers instead. */
 export const OP_LOG_OPS_MAX = 20_000;
 export const TAG_HISTORY_MOVES_MAX = 50;
 
-/**
- * How far ahead of a node's own clock a timestamp may be for the node to adopt it.
- */
+/** How far ahead of a node's own clock a timestamp may be for the node to adopt it. */
 export const CLOCK_AHEAD_MS_MAX = 500;
 
-/** A clock that is off the median of all by more than this must not stamp writes. */
+/** A node refuses writes while its clock differs from the cluster's median by more than this. */
 export const CLOCK_OFFSET_REFUSED_MS = 500;
 /**
- * 2025-01-01, before any of this was written. A clock that shows an earlier time was never set, as on a machine without
+ * 2025-01-01, which predates Meridian. A clock that shows an earlier time was never set, as on a machine without
  * a battery.
  */
 export const CLOCK_EARLIEST_MS = 1_735_689_600_000;
@@ -325,7 +313,7 @@ export const VECTOR_RANGES_SENT_MAX = 250_000;
  */
 export const MISS_PROBE_PEERS = 2;
 export const MISS_PROBE_TIMEOUT_MS = 2_000;
-/** How long a read waits for what its caller has seen elsewhere (`Meridian-Min-Version`). */
+/** How long a read waits for the writes in its causal token (`Meridian-Min-Version`). */
 export const VERSION_WAIT_MS_MAX = 2_000;
 export const VERSION_RETRY_AFTER_SECONDS = 1;
 /**
@@ -344,7 +332,7 @@ export const ANTI_ENTROPY_GROUPS = ANTI_ENTROPY_LANES / ANTI_ENTROPY_LANES_PER_G
 export const ANTI_ENTROPY_PERIOD_MS = 60_000;
 /**
  * Registers read between two pauses while the sums are computed. A million take about half a minute. A request
- * may wait for one step, about a millisecond, each time that it asks the store.
+ * may wait for one step, about a millisecond, on each store access.
  */
 export const ANTI_ENTROPY_SCAN_STEP = 100;
 export const ANTI_ENTROPY_SCAN_PAUSE_MS = 2;
@@ -373,7 +361,7 @@ export const HOLDERS_QUERIED_MAX = 16;
 export const HOLDER_SEARCH_TIMEOUT_MS = 2_000;
 /** Stall timeout for the last remaining holder. One chunk takes this long at 11 KB/s. */
 export const BLOB_FETCH_LAST_STALL_MS = 25_000;
-/** How often all holders are tried without progress in between. */
+/** Maximum consecutive rounds over all holders without progress. */
 export const BLOB_FETCH_ROUNDS_MAX = 7;
 /** Pause before all holders are tried for the second time; twice as long before each further round. */
 export const BLOB_FETCH_PAUSE_MS = 250;

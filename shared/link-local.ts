@@ -10,7 +10,7 @@ export const LINK_LOCAL_SUBNETS: readonly Subnet[] = [
   { address: "::ffff:0:a9fe:0", prefix: 112, family: "ipv6" },
   { address: "64:ff9b::a9fe:0", prefix: 112, family: "ipv6" },
   { address: "2002:a9fe::", prefix: 32, family: "ipv6" },
-  // Where EC2 and Compute Engine have their link-local services under IPv6.
+  // The IPv6 metadata endpoints of EC2 and Compute Engine.
   { address: "fd00:ec2::", prefix: 32, family: "ipv6" },
   { address: "fd20:ce::254", prefix: 128, family: "ipv6" },
 ];

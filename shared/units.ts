@@ -1,5 +1,5 @@
 /**
- * Sizes and durations as people write them. As in Kubernetes, `4M` is 4,000,000 bytes and `4Mi` 4,194,304; a
+ * Parses human-readable sizes and durations. As in Kubernetes, `4M` is 4,000,000 bytes and `4Mi` 4,194,304; a
  * duration may join several units (`1h30m`).
  */
 const KIB = 1024;

@@ -12,7 +12,7 @@ export function unlessThrows<Value>(expected: ErrorClass, work: () => Value): Va
   }
 }
 
-/** Returns `undefined` when `parse` throws at all: for parsers that have no error of their own. */
+/** Returns `undefined` when `parse` throws at all: for parsers that have no specific error class. */
 export function unlessInvalid<Value>(parse: () => Value): Value | undefined {
   try {
     return parse();

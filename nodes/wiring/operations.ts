@@ -78,7 +78,7 @@ import type { Parts } from "./parts.ts";
 
 /**
  * The operations that clients can call. Most are functions with their dependencies bound; those with state or several
- * methods are classes. The most frequent reads also have `getCached`, which answers synchronously or not at all.
+ * methods are classes. The most frequent reads also have `getCached`, a synchronous cache lookup.
  */
 export type Operations = Readonly<ReturnType<typeof createOperations>>;
 
@@ -245,18 +245,18 @@ function imageWrites(parts: Parts) {
   const { members, policy, core, signatures, quotas, placement, askPeers, probeMiss, fetchContent } = parts;
   const { refuseDeletes, allowSparse } = parts.config;
   const { metadata } = parts.storage;
-  const writing = { ...core, quotas, placement, askPeers, residency: parts.transfers.residency };
-  const pushManifest = new PushManifest({ ...writing, signatures, probeMiss, members, allowSparse });
+  const writeDeps = { ...core, quotas, placement, askPeers, residency: parts.transfers.residency };
+  const pushManifest = new PushManifest({ ...writeDeps, signatures, probeMiss, members, allowSparse });
   const deleteOrRefuse = refuseDeletes
     ? refuseDelete
     : bind(deleteManifest, { signatures, policy, metadata, probeMiss });
-  const restoring = { ...writing, fetchContent, pushManifest };
+  const undeleteDeps = { ...writeDeps, fetchContent, pushManifest };
   return {
     pushManifest,
     rollbackTag: bind(rollbackTag, { ...core, pushManifest, gate: parts.security.gate }),
-    undelete: bind(undelete, restoring),
-    undeleteRepository: bind(undeleteRepository, restoring),
-    listDeleted: bind(listDeleted, restoring),
+    undelete: bind(undelete, undeleteDeps),
+    undeleteRepository: bind(undeleteRepository, undeleteDeps),
+    listDeleted: bind(listDeleted, undeleteDeps),
     deleteRepository: refuseDeletes ? refuseDelete : bind(deleteRepository, core),
     deleteManifest: deleteOrRefuse,
     deleteAsSeen: new DeleteAsSeen({ ...core, deleteManifest: deleteOrRefuse, reader: metadata.reader }),

@@ -91,7 +91,7 @@ import { trackedPorts } from "../storage/outcomes/tracked-ports.ts";
 import { StoredView } from "../storage/rows/view.ts";
 import { Uploads } from "../storage/uploads/uploads.ts";
 
-/** With `isRescue` the node only serves what it has: see `server/rescue.ts`. */
+/** With `isRescue` the node is read-only and serves only local data: see `server/rescue.ts`. */
 export type RunConfig = NodeConfig & { readonly isRescue?: boolean };
 
 /** Where others reach the node: `registry` is a URL, `peer` is `host:port`. */
@@ -309,8 +309,8 @@ async function openRegistry(lower: Awaited<ReturnType<typeof openCluster>>) {
   const unfinished = new UnfinishedUploads({ ...core, fetchBlob, pushes, watchDisk, placement, removeAbandoned });
   const quotas = await Quotas.open({ ...runtime, ...storage, policy, feed, unfinished });
   const scanUploads = allowedUploads(uploads, { names: residency, unnamed });
-  const scanning = { windowScans, scanner: ports.scanner, pushBlob: bind(pushBlob, { uploads: scanUploads }) };
-  const security = new Security({ ...core, ...scanning, config, feed, transfers });
+  const scanDeps = { windowScans, scanner: ports.scanner, pushBlob: bind(pushBlob, { uploads: scanUploads }) };
+  const security = new Security({ ...core, ...scanDeps, config, feed, transfers });
   const { gate } = security;
   const askPeers = new AskPeers({ ...runtime, ...storage, ...members, pins: blobs.pins, self: metadata.self });
   const addWins = new AddWinsRepair({ ...core, askPeers, fetchContent });
@@ -333,12 +333,12 @@ async function openRegistry(lower: Awaited<ReturnType<typeof openCluster>>) {
   const censusSources = { feed, images: feed.images, map: placement.map, reports, clusterView };
   const blobUsers = { unfinished, placement, addWins, retention, transfers };
   const gc: Collector = new Collector({ ...core, ...blobUsers, config, feed, evictionWindow });
-  const caching = { ...core, ...transfers, quotas, signatures, upstreamAccess, probeMiss };
-  const hubUpstreams = await HubUpstreams.open(caching, policy.current().upstreams);
-  const follow = new Follow({ ...caching, hubUpstreams, watchDisk, startCatchUp: lower.startCatchUp });
+  const cacheDeps = { ...core, ...transfers, quotas, signatures, upstreamAccess, probeMiss };
+  const hubUpstreams = await HubUpstreams.open(cacheDeps, policy.current().upstreams);
+  const follow = new Follow({ ...cacheDeps, hubUpstreams, watchDisk, startCatchUp: lower.startCatchUp });
   sync.add(follow);
   const isEdgeOnDisk = config.follow !== undefined && ports.blobStore?.isRemote !== true && !lower.isRescue;
-  const upstreamCache = new UpstreamCache({ ...caching, gate });
+  const upstreamCache = new UpstreamCache({ ...cacheDeps, gate });
   const { manifests: cachedManifests, evidence } = upstreamCache;
   sync.add(new Exports({ ...lower, ...core, gate, cachedManifests, evidence, exportTargets: ports.exportTargets }));
   return {
@@ -354,7 +354,7 @@ async function openRegistry(lower: Awaited<ReturnType<typeof openCluster>>) {
     earlyCopy: createEarlyCopy({ ...core, ...transfers, quotas, placement, followThreshold }),
     copies: new Copies({ ...core, ...censusSources, self: metadata.self }),
     upstreamCache,
-    edgeSpace: isEdgeOnDisk ? new EdgeSpace({ ...caching, follow, gc, pulls, watchDisk }) : undefined,
+    edgeSpace: isEdgeOnDisk ? new EdgeSpace({ ...cacheDeps, follow, gc, pulls, watchDisk }) : undefined,
     hubUpstreams,
     follow,
     fetchAhead: new FetchAhead({ ...runtime, ...storage, ...transfers, gate }),

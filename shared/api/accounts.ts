@@ -21,7 +21,7 @@ import {
 const NAME = text("Name of the account.");
 const NEW_NAME = checkedString(isAccountName, ACCOUNT_NAME_RULE, { description: "Name of the account." });
 const PASSWORD = Type.String({ minLength: 1, maxLength: 1024 });
-const WHO = Type.String({ maxLength: 320, description: "Name of an account, `group:NAME`, or `anonymous`." });
+const PRINCIPAL = Type.String({ maxLength: 320, description: "Name of an account, `group:NAME`, or `anonymous`." });
 
 export const ACCOUNT_KINDS = ["user", "robot", "htpasswd", "oidc", "password-file", "sso"] as const;
 export type AccountKind = (typeof ACCOUNT_KINDS)[number];
@@ -40,14 +40,14 @@ const PersonSchema = Type.Object({
   issuer: Type.String(),
   subject: Type.String(),
   lastLogin: Type.String(),
-  logins: Type.Integer({ description: "How many logins are valid now." }),
+  logins: Type.Integer({ description: "Number of active login sessions." }),
 });
 export type PersonJson = Static<typeof PersonSchema>;
 
 export const UsersSchema = Type.Object({
   users: Type.Array(AccountSchema),
   // A separate list, because older clients reject `users` if it has an unknown kind.
-  people: optionalList(PersonSchema, "Those who have logged in by single sign-on, if any."),
+  people: optionalList(PersonSchema, "Users who have logged in by single sign-on, if any."),
 });
 export const RobotsSchema = Type.Object({ robots: Type.Array(AccountSchema) });
 export const AddUserSchema = strictObject({ name: NEW_NAME, password: PASSWORD });
@@ -82,42 +82,42 @@ const RenewRobotSchema = strictObject({
 });
 const RenewedRobotSchema = Type.Object({
   ...NewRobotSchema.properties,
-  overlapEnds: optionalText("When the last earlier token ends, unless all have ended."),
+  overlapEnds: optionalText("When the last replaced token expires; absent if all have expired."),
 });
 
 const StartSessionSchema = Type.Object({ token: Type.String({ minLength: 1, description: "An OIDC token." }) }, CLOSED);
 const SessionSchema = Type.Object({
   name: NAME,
   password: Type.String({
-    description: "For any user name. It is the token itself, if a session would not outlast that.",
+    description: "Valid with any user name. It is the OIDC token itself, if a session would expire no later.",
   }),
   expires: Type.String(),
 });
 export type SessionJson = Static<typeof SessionSchema>;
 
 const GrantSchema = Type.Object({
-  who: WHO,
+  who: PRINCIPAL,
   rights: Type.Array(Type.Enum(PERMISSIONS)),
   match: text("Glob on the repository name."),
 });
 export type GrantJson = Static<typeof GrantSchema>;
-const GrantsQuerySchema = Type.Object({ groupsOf: Type.Optional(WHO) });
+const GrantsQuerySchema = Type.Object({ groupsOf: Type.Optional(PRINCIPAL) });
 export const GrantsSchema = Type.Object({
   grants: Type.Array(GrantSchema),
-  groups: optionalList(Type.String(), "Those in `grants` that the account `groupsOf` is in."),
+  groups: optionalList(Type.String(), "The groups in `grants` that contain the account `groupsOf`."),
 });
 export const ChangePermissionsSchema = strictObject({
-  who: WHO,
+  who: PRINCIPAL,
   rights: Type.Array(Type.Enum(PERMISSIONS), { minItems: 1, maxItems: PERMISSIONS.length }),
   match: repositoryGlobField(),
 });
 export const PermissionsChangedSchema = Type.Object({
-  changed: listOf(Type.Enum(PERMISSIONS), "The rights that were not granted, or not revoked, before."),
+  changed: listOf(Type.Enum(PERMISSIONS), "The permissions that this request actually granted or revoked."),
   grants: listOf(GrantSchema, "The grants that now apply to the account, as far as the caller may see them."),
   warning: Type.Optional(Type.String()),
 });
 
-export const AccessTestQuerySchema = Type.Object({ who: WHO, repository: Type.String() });
+export const AccessTestQuerySchema = Type.Object({ who: PRINCIPAL, repository: Type.String() });
 export const AccessTestSchema = Type.Object({
   ...AccessTestQuerySchema.properties,
   rights: Type.Array(
@@ -135,7 +135,7 @@ export const RotatedKeySchema = Type.Object({
 });
 
 export const WhoAmISchema = Type.Object({
-  name: WHO,
+  name: PRINCIPAL,
   accounts: flag("Whether accounts are on. Without them everybody may do everything."),
   admin: flag("Whether the caller is a cluster administrator."),
   sso: Type.Optional(flag("True if the caller has logged in by single sign-on.")),
@@ -146,7 +146,7 @@ export type WhoAmIJson = Static<typeof WhoAmISchema>;
 
 const AuditQuerySchema = Type.Object({
   ...PageQuerySchema.properties,
-  actor: optionalText("Only entries by this account: its whole name, in any case."),
+  actor: optionalText("Only entries by this account: its full name, case-insensitive."),
   action: optionalText("Only this action, such as user.add, or its kind, such as user."),
   since: optionalText("Only entries from this time on: RFC 3339, or a day in UTC."),
   until: optionalText("Only entries before this time."),

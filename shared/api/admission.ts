@@ -4,7 +4,7 @@ import { count } from "./fields.ts";
 export const UnadmittedSchema = Type.Object({
   node: Type.String({ description: "Name of the node." }),
   address: Type.String({ description: "host:port of its peer listener." }),
-  reason: Type.String({ description: "Why it is kept out, and what to do." }),
+  reason: Type.String({ description: "Why the node is untrusted, and how to resolve that." }),
 });
 export type UnadmittedJson = Static<typeof UnadmittedSchema>;
 

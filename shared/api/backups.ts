@@ -1,7 +1,7 @@
 import { type Static, Type } from "typebox";
 import { listOf, text } from "./fields.ts";
 
-/** A running backup ends by itself unless it is renewed within this time. */
+/** A running backup expires unless it is renewed within this time. */
 export const BACKUP_LEASE_MS = 5 * 60 * 1000;
 
 export const BackupSchema = Type.Object({
@@ -9,7 +9,7 @@ export const BackupSchema = Type.Object({
   cluster: Type.String(),
   node: Type.String(),
   version: text("The version of Meridian that the node runs."),
-  dataFormat: Type.Integer({ minimum: 1, description: "The format of the rows of its metadata." }),
+  dataFormat: Type.Integer({ minimum: 1, description: "Format version of its metadata store." }),
 });
 export type BackupJson = Static<typeof BackupSchema>;
 

@@ -7,33 +7,33 @@ import { PullCoverageSchema } from "./repositories.ts";
 
 const OrderSchema = oneOf(
   ["name", "-name", "size", "-size", "pushed", "-pushed", "pulled", "-pulled"],
-  "Descending with a minus; by default `name`. `last` must be the `next` of a page in the same order.",
+  "A leading minus sorts descending; by default `name`. `last` must be the `next` of a page in the same order.",
 );
 export type CatalogOrder = Static<typeof OrderSchema>;
 
 const QuerySchema = Type.Object({
   ...SearchQuerySchema.properties,
   prefix: Type.Optional(Type.String({ maxLength: 255, description: "Only names that begin with it, such as team/." })),
-  grouped: Type.Optional(oneOf(["true", "false"], "Sums up the repositories that share their first part.")),
+  grouped: Type.Optional(oneOf(["true", "false"], "Aggregates repositories by their first path segment.")),
   sort: Type.Optional(OrderSchema),
 });
 
 const SIZE = Type.Optional(
-  count("Manifests and the blobs that they name, each once in each repository. Absent until it is counted."),
+  count("Size of manifests and their blobs, deduplicated per repository. Absent until computed."),
 );
 
 const EntrySchema = Type.Object({
-  name: text("A repository, or the first part of a group with its slash."),
+  name: text("A repository, or a group's path segment with a trailing slash."),
   tags: count("Number of tags."),
   manifests: count("Number of manifests."),
   sizeBytes: SIZE,
-  lastPushed: optionalText("The last write of a tag or manifest that is still there."),
-  lastPulled: optionalText("The last pull of one of them, in any region."),
-  firstTags: optionalList(Type.String(), "Of a repository: the first few in byte order."),
+  lastPushed: optionalText("Latest push time of any existing tag or manifest."),
+  lastPulled: optionalText("Latest pull time of any existing tag or manifest, in any region."),
+  firstTags: optionalList(Type.String(), "A repository's first few tags, in byte order."),
   group: Type.Optional(
     Type.Object({
-      repositories: count("Two or more."),
-      firstNames: listOf(Type.String(), "The first few, in the order of `sort`."),
+      repositories: count("Repositories in the group; at least two."),
+      firstNames: listOf(Type.String(), "The first few repository names, in the order of `sort`."),
     }),
   ),
 });
@@ -41,8 +41,8 @@ export type CatalogEntryJson = Static<typeof EntrySchema>;
 
 export const CatalogSchema = Type.Object({
   entries: Type.Array(EntrySchema),
-  total: Type.Object({ repositories: count("On all pages."), sizeBytes: SIZE }),
-  isCounting: flag("Some figures are still missing or old, so the order may change. Ask again."),
+  total: Type.Object({ repositories: count("Total across all pages."), sizeBytes: SIZE }),
+  isCounting: flag("Totals are still being computed, so the order may change. Retry later."),
   ...PullCoverageSchema.properties,
   next: NEXT_PAGE,
 });

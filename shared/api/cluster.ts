@@ -35,7 +35,7 @@ export const REACHABILITIES = ["connecting", "reachable", "unreachable"] as cons
 const UnlistedSchema = Type.Object({
   node: Type.String(),
   program: text("`haproxy`, `nginx` or `gdnsd`."),
-  region: text("Of the front's clients; empty if no member is there."),
+  region: text("Region of the load balancer's clients; empty if no member is there."),
 });
 export type UnlistedJson = Static<typeof UnlistedSchema>;
 
@@ -71,10 +71,10 @@ export const MemberSchema = Type.Object({
         protocol: count("The highest peer protocol that it speaks."),
         protocolNeeded: count("The lowest peer protocol that the cluster's accounts and policy allow."),
       },
-      { description: "Present if it answers, but is kept out for its version. It then counts as unreachable." },
+      { description: "Present if it answers, but its version is too old. It then counts as unreachable." },
     ),
   ),
-  roundTripMs: Type.Optional(Type.Number({ minimum: 0, description: "Distance." })),
+  roundTripMs: Type.Optional(Type.Number({ minimum: 0, description: "Round-trip time to the node." })),
   forMs: Type.Number({ minimum: 0, description: "How long the reachability has been unchanged." }),
   uptimeMs: Type.Optional(Type.Number({ minimum: 0, description: "Time since the node started." })),
   writeRefusal: Type.Optional(
@@ -85,19 +85,19 @@ export const MemberSchema = Type.Object({
   ),
   readOnly: Type.Optional(Type.Boolean({ description: "True if it is configured to refuse clients' writes." })),
   caKey: Type.Optional(Type.Boolean({ description: "True if it has the CA's key." })),
-  drained: Type.Optional(Type.Boolean({ description: "True while /healthz/region is red at an operator's request." })),
-  webhooks: Type.Optional(Type.Array(WebhookStatusSchema, { description: "Its endpoints, if it reports any." })),
+  drained: Type.Optional(Type.Boolean({ description: "True while /healthz/region fails at an operator's request." })),
+  webhooks: Type.Optional(Type.Array(WebhookStatusSchema, { description: "Its webhook endpoints, if any." })),
   undialable: Type.Optional(
     Type.Array(Type.String(), { description: "Nodes that keep calling it, but that it cannot dial, if any." }),
   ),
   unlisted: Type.Optional(
-    Type.Array(UnlistedSchema, { description: "Members that are missing from the file of a front that talks to it." }),
+    Type.Array(UnlistedSchema, { description: "Members missing from the backend list of one of its load balancers." }),
   ),
   lateEvents: Type.Optional(
     Type.Array(LateEventsSchema, { description: "Its workers whose events have waited for over 10 s, if any." }),
   ),
   certificates: Type.Optional(
-    Type.Array(CertificateSchema, { description: "Those that it uses, and the CAs on which they depend." }),
+    Type.Array(CertificateSchema, { description: "The node's certificates and their CA chains." }),
   ),
   disk: Type.Optional(
     Type.Object({
@@ -116,14 +116,14 @@ export type MemberJson = Static<typeof MemberSchema>;
 const QUARANTINE_REASONS = ["clock", "equivocation"] as const;
 
 const QuarantinedSchema = Type.Object({
-  origin: text("ID of the data directory whose changes are held back."),
+  origin: text("ID of the data directory whose changes are quarantined."),
   reason: oneOf(
     QUARANTINE_REASONS,
     "clock: its clock is far ahead; equivocation: it sent two different histories under the same numbers.",
   ),
-  since: text("Since when."),
-  from: count("Number of its first change that is not merged."),
-  kept: count("Number of changes that are held back."),
+  since: text("When the quarantine began."),
+  from: count("Sequence number of its first change that is not merged."),
+  kept: count("Number of quarantined changes."),
   until: optionalText("When they merge automatically; absent if an operator must release them."),
   proof: optionalText("Where the two histories diverge."),
 });
@@ -138,12 +138,12 @@ const UnappliedSchema = Type.Object({
   ),
   origin: optionalText("ID of the data directory that wrote them; absent if they came without their history."),
   changes: count("Number of such changes."),
-  first: Type.Optional(count("The number of the first of them.")),
+  first: Type.Optional(count("Sequence number of the first such change.")),
   since: text("When the first of them arrived."),
 });
 export type UnappliedJson = Static<typeof UnappliedSchema>;
 
-export const ReleaseRequestSchema = strictObject({ origin: text("An origin that is held back.") });
+export const ReleaseRequestSchema = strictObject({ origin: text("A quarantined origin.") });
 
 export const ReleasedSchema = Type.Object({
   node: text("The node that merges its changes again."),
@@ -161,7 +161,7 @@ export const MemberChangeSchema = Type.Object(
     node: Type.String({ description: "Name of the member." }),
     action: Type.Enum(MEMBER_ACTIONS, {
       description:
-        "evict: give it up; admit: take it back after an eviction or a leave, or merge what it accepted before it met the cluster; leave: it hands over what only it has and leaves; drain, undrain: turn its /healthz/region and /healthz/serving red, and green again.",
+        "evict: remove it from the cluster; admit: readmit it after an eviction or a leave, or merge what it accepted before it joined; leave: it hands over the data that only it stores, and leaves; drain, undrain: make its /healthz/region and /healthz/serving fail, or pass again.",
     }),
   },
   CLOSED,
@@ -173,7 +173,7 @@ export const MemberChangedSchema = Type.Object({
   status: Type.Enum(MEMBER_STATUSES, { description: "Its status now." }),
   drained: Type.Optional(Type.Boolean({ description: "After drain and undrain: whether it is drained now." })),
   caKey: Type.Optional(Type.Boolean({ description: "After evict: true if it has the CA's key." })),
-  confirmed: Type.Optional(Type.Boolean({ description: "After drain and undrain: whether the node has heard of it." })),
+  confirmed: Type.Optional(Type.Boolean({ description: "After drain and undrain: whether the node acknowledged it." })),
 });
 export type MemberChangedJson = Static<typeof MemberChangedSchema>;
 
@@ -193,7 +193,7 @@ export const ClusterSchema = Type.Object({
   region: text("Its region."),
   shared: optionalText("Its `advertise.shared`: the URL that clients type."),
   members: listOf(MemberSchema, "The answering node first."),
-  parked: optionalList(QuarantinedSchema, "Origins whose changes the answering node holds back."),
+  parked: optionalList(QuarantinedSchema, "Origins that the answering node has quarantined."),
   expiringRobots: optionalList(
     ExpiringRobotSchema,
     "Robots within 14 days of their expiry, the earliest first. Administrators see all, and a robot itself.",
@@ -202,22 +202,22 @@ export const ClusterSchema = Type.Object({
     Type.Object({
       state: Type.Enum(["silent", "failing"]),
       count: count("Edges in this state."),
-      names: listOf(Type.String(), "The first ten."),
+      names: listOf(Type.String(), "Names of the first ten."),
     }),
     "Edges that need attention. Only administrators see them.",
   ),
-  unadmitted: optionalList(UnadmittedSchema, "Nodes that are kept out until an administrator admits them."),
+  unadmitted: optionalList(UnadmittedSchema, "Untrusted nodes, excluded until an administrator admits them."),
   gc: Type.Optional(GcStateSchema),
   uploads: Type.Optional(UnfinishedUploadsSchema),
   scrub: Type.Optional(ScrubSchema),
   stranded: Type.Optional(
     Type.Object({
-      count: count("Only from an evicted node: images that no reachable member has whole."),
+      count: count("Only from an evicted node: images that no reachable member stores completely."),
       images: listOf(Type.String(), "The first few that the caller may pull."),
     }),
   ),
   copies: Type.Optional(CopiesSchema),
-  webhooks: optionalList(WebhookStatusSchema, "Endpoints of the answering node."),
+  webhooks: optionalList(WebhookStatusSchema, "Webhook endpoints of the answering node."),
   workers: optionalList(WorkerSchema, "Background work of the answering node."),
   policyUnreadable: Type.Optional(
     Type.Object({
@@ -230,12 +230,12 @@ export const ClusterSchema = Type.Object({
     Type.String(),
     "Replication rules that need more regions than can hold their images.",
   ),
-  refusedPulls: optionalList(RefusedPullsSchema, "What other regions refuse of the pulls of drained regions."),
+  refusedPulls: optionalList(RefusedPullsSchema, "Pulls that the policy denies on failover from drained regions."),
   pushedBelowUpstreams: optionalList(
     Type.String(),
     "Manifests that were pushed below an upstream's prefix: the first 20 that the caller may pull.",
   ),
-  policyConflict: Type.Optional(Type.Literal(true, { description: "Concurrent edits of the policy are unsettled." })),
+  policyConflict: Type.Optional(Type.Literal(true, { description: "Concurrent edits of the policy are in conflict." })),
   unapplied: optionalList(UnappliedSchema, "Changes that the answering node stores but could not apply."),
 });
 export type ClusterJson = Static<typeof ClusterSchema>;

@@ -19,7 +19,7 @@ export const CopiesSchema = Type.Object({
   stale: flag("Counting did not finish in time. The numbers, if any, are of an earlier count."),
   countedAt: optionalText("When the count began."),
   underReplicated: Type.Optional(count("Images with fewer copies than the policy asks for, but at least one.")),
-  awaitingUpstream: Type.Optional(count("Of those, newly cached ones whose only whole copy is the upstream's.")),
+  awaitingUpstream: Type.Optional(count("Of those, newly cached ones whose only complete copy is upstream.")),
   unavailable: Type.Optional(count("Images with a part that was deleted, or is on no reachable node.")),
   pendingBytes: Type.Optional(count("Bytes that reachable nodes have yet to copy.")),
   awaitingRemoval: Type.Optional(
@@ -29,7 +29,7 @@ export const CopiesSchema = Type.Object({
     Type.Object({ image: Type.String(), ...ImageCopiesSchema.properties }),
     "The first few unavailable and under-replicated images that the caller may pull.",
   ),
-  paused: listOf(Type.Object({ node: Type.String(), reason: Type.String() }), "Nodes that hold back copies."),
+  paused: listOf(Type.Object({ node: Type.String(), reason: Type.String() }), "Nodes that have paused copying."),
   unreachable: UNREACHABLE,
 });
 export type CopiesJson = Static<typeof CopiesSchema>;
@@ -40,9 +40,9 @@ export const LastCopiesQuerySchema = Type.Object({
 });
 
 export const RefusedPullsSchema = Type.Object({
-  match: text("Of the rule that says never."),
-  regions: listOf(Type.String(), "Those that answer 403."),
-  count: count("Repositories."),
+  match: text("Repository glob of the `never` placement rule."),
+  regions: listOf(Type.String(), "Regions that reject these pulls with 403."),
+  count: count("Number of affected repositories."),
   repositories: listOf(Type.String(), "The first few of them."),
 });
 export type RefusedPullsJson = Static<typeof RefusedPullsSchema>;
@@ -51,7 +51,7 @@ export const LastCopiesSchema = Type.Object({
   count: count("Images with a blob that only these nodes hold."),
   images: listOf(Type.String(), "The first few of them."),
   unreachable: UNREACHABLE,
-  refusedPulls: optionalList(RefusedPullsSchema, "What other regions refuse, if these nodes take no traffic."),
+  refusedPulls: optionalList(RefusedPullsSchema, "Pulls that the policy would deny on failover from these nodes."),
 });
 export type LastCopiesJson = Static<typeof LastCopiesSchema>;
 

@@ -15,12 +15,12 @@ export const DeletedImagesSchema = Type.Object({
   images: listOf(
     Type.Object({
       digest: Type.String(),
-      tags: listOf(Type.String(), "Those that would come back."),
+      tags: listOf(Type.String(), "Tags that an undelete would restore."),
       skippedTags: skippedTags(),
       subject: optionalText("The manifest that it signs or describes."),
       ...AUTHOR_FIELDS,
     }),
-    "The latest delete first.",
+    "Most recently deleted first.",
   ),
   next: NEXT_PAGE,
 });
@@ -28,7 +28,7 @@ export type DeletedImagesJson = Static<typeof DeletedImagesSchema>;
 
 export const UndeleteRequestSchema = strictObject({
   reference: optionalText("A tag or a digest; by default, the whole repository."),
-  last: optionalText("For a whole repository: `next` of the last answer."),
+  last: optionalText("For a whole repository: `next` of the previous response."),
 });
 
 export const UndeletedSchema = Type.Object({
@@ -36,10 +36,10 @@ export const UndeletedSchema = Type.Object({
   images: Type.Array(
     Type.Object({
       digest: Type.String(),
-      tags: listOf(Type.String(), "Those that came back, also of children and signatures."),
+      tags: listOf(Type.String(), "Restored tags, including those of children and signatures."),
       skippedTags: skippedTags(),
-      manifests: count("Deleted manifests that came back."),
-      blobs: count("Blobs that were deleted themselves, and came back."),
+      manifests: count("Number of restored manifests."),
+      blobs: count("Number of explicitly deleted blobs that were restored."),
       warnings: Type.Array(Type.String()),
     }),
   ),
@@ -56,13 +56,13 @@ export const RepositoryDeletedSchema = Type.Object({
   name: text("Repository."),
   manifests: count("Deleted manifests."),
   tags: count("Deleted tags."),
-  kept: count("Manifests that stay, because their image was pushed meanwhile."),
+  kept: count("Manifests kept because their image was pushed during the delete."),
 });
 
 function skippedTags() {
   return listOf(
     Type.Object({ tag: Type.String(), reason: Type.String() }),
-    "Tags that the image had, and does not get back.",
+    "Former tags of the image that are not restored.",
   );
 }
 

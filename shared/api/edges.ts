@@ -23,7 +23,7 @@ const STATUS_FIELDS = {
   version: Type.String({ pattern: "^[\\w.+-]{1,64}$", description: "Its release of Meridian." }),
   match: Type.String({ maxLength: 255, description: "Its glob on repositories." }),
   tags: Type.Optional(Type.String({ maxLength: 255, description: "Its glob on tags. Absent: all." })),
-  images: count("Images that are whole there."),
+  images: count("Images that the edge stores completely."),
   behind: count("Images that are still to be copied."),
   problem: Type.Optional(Type.String({ maxLength: EDGE_PROBLEM_LENGTH_MAX, description: "Its oldest problem." })),
   freeBytes: Type.Optional(count("Free space on its disk.")),
@@ -35,13 +35,13 @@ export type EdgeStatus = Static<typeof EdgeStatusSchema>;
 
 export const EdgeQuestionsSchema = Type.Array(Type.Object({ id: ID, repository: NAME, reference: NAME }), {
   maxItems: EDGE_QUESTIONS_MAX,
-  description: "The tags and digests for which somebody waits.",
+  description: "Tags and digests that clients are waiting for. The edge reports whether it serves them.",
 });
 export type EdgeQuestion = Static<typeof EdgeQuestionsSchema>[number];
 
 export const EdgeAnswersSchema = Type.Array(
   Type.Object({ id: ID, digest: Type.Optional(Type.String({ pattern: "^sha(256|512):[0-9a-f]{64,128}$" })) }),
-  { maxItems: EDGE_QUESTIONS_MAX, description: "For each question, the whole image that the edge serves, if any." },
+  { maxItems: EDGE_QUESTIONS_MAX, description: "For each question, the complete image that the edge has, if any." },
 );
 export type EdgeAnswer = Static<typeof EdgeAnswersSchema>[number];
 
@@ -71,7 +71,7 @@ const CONTACT_FIELDS = {
 
 const EdgeSchema = Type.Object({
   ...CONTACT_FIELDS,
-  id: text("Follows from its robot, its `node` and its data directory."),
+  id: text("Derived from its robot account, its `node` and its data directory."),
   robot: optionalText("Absent if the hub had no accounts."),
   ...STATUS_FIELDS,
 });
@@ -79,14 +79,14 @@ export type EdgeJson = Static<typeof EdgeSchema>;
 
 const EdgesSchema = Type.Object({
   edges: listOf(EdgeSchema, "Sorted by name."),
-  unanswered: listOf(Type.String(), "Members that may have newer reports."),
+  unanswered: listOf(Type.String(), "Members that did not respond, and may have newer reports."),
 });
 export type EdgesJson = Static<typeof EdgesSchema>;
 
 export const AwaitedEdgeSchema = Type.Object({
   ...CONTACT_FIELDS,
   reached: flag("Whether it has confirmed during this request that it serves the image."),
-  why: optionalText("Why not."),
+  why: optionalText("Why `reached` is false."),
 });
 export type AwaitedEdgeJson = Static<typeof AwaitedEdgeSchema>;
 

@@ -13,7 +13,7 @@ export const NODE_HEADER = "meridian-node";
 /** Paths that are also needed by commands which start without typebox. */
 export const PATHS = { whoami: "/whoami", members: "/members", verify: "/verify" } as const;
 
-/** Where a provider of single sign-on sends the browser back to. The console is served there too. */
+/** The OIDC redirect path for single sign-on. The console is served there too. */
 export const SSO_RETURN_PATH = "/sso/callback";
 
 export type Endpoint = {

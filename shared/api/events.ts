@@ -23,10 +23,10 @@ const EventDataSchema = Type.Object({
   repository: optionalText("Absent in events about regions."),
   tag: optionalText("The tag that moved, or the first one under which the image was pushed."),
   digest: optionalText("The manifest. Absent when a tag was deleted."),
-  mediaType: optionalText("Of a pushed manifest."),
+  mediaType: optionalText("Media type of a pushed manifest."),
   previous: optionalText("The digest that the tag had before."),
   losers: optionalList(Type.String(), "Digests that lost a conflict."),
-  status: optionalText("Of a scan: scanned or failed."),
+  status: optionalText("Scan status: scanned or failed."),
   reason: optionalText("Why a scan failed or is incomplete."),
   counts: Type.Optional(SeverityCountsSchema),
   gaps: Type.Optional(ScanGapsSchema),
@@ -62,13 +62,13 @@ export const WebhookStatusSchema = Type.Object({
   failures: count("Attempts that have failed since the last success."),
   waitingSince: optionalText("Time of the oldest event that could not be delivered."),
   error: optionalText("Why the last attempt failed."),
-  rejected: Type.Optional(count("Events that were set aside. Absent after a day without one.")),
+  rejected: Type.Optional(count("Events skipped because the endpoint rejected them. Absent after a day with none.")),
 });
 export type WebhookStatusJson = Static<typeof WebhookStatusSchema>;
 
 export const LateEventsSchema = Type.Object({
   worker: text("resident-events, which records image.resident, or webhook-N for endpoint N."),
-  delayMs: Type.Number({ minimum: 0, description: "How long the oldest has been waiting." }),
+  delayMs: Type.Number({ minimum: 0, description: "How long the oldest event has been waiting." }),
 });
 export type LateEventsJson = Static<typeof LateEventsSchema>;
 

@@ -68,16 +68,16 @@ export const ImageQuerySchema = Type.Object({
 
 export const AUTHOR_FIELDS = {
   at: text("When it was written."),
-  node: text("Through which node."),
-  region: text("In which region."),
-  actor: text("By whom."),
+  node: text("The node that accepted the write."),
+  region: text("That node's region."),
+  actor: text("The account that made the write."),
 };
 
 export const ErrorsSchema = Type.Object({
   errors: Type.Array(
     Type.Object({
       code: text("One of distribution-spec's codes, or UNAVAILABLE."),
-      message: text("A sentence for a person."),
+      message: text("A human-readable message."),
       detail: Type.Optional(Type.Unknown()),
     }),
   ),

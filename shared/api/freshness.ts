@@ -7,10 +7,8 @@ export const FreshnessSchema = Type.Object({
     ["current", "behind", "catching-up"],
     "`behind`: it may lack changes of other members. `catching-up`: it has just started or joined.",
   ),
-  stalenessMs: Type.Optional(
-    Type.Number({ description: "It shows every change that is older than this. Absent when that is unknown." }),
-  ),
-  unreachable: optionalList(Type.String(), "The members that it does not reach. Only for an account."),
+  stalenessMs: Type.Optional(Type.Number({ description: "Upper bound on replication lag, in ms. Absent if unknown." })),
+  unreachable: optionalList(Type.String(), "Unreachable members. Returned only to authenticated callers."),
 });
 export type FreshnessJson = Static<typeof FreshnessSchema>;
 

@@ -18,15 +18,15 @@ function amount(description: string) {
 export const GcStateSchema = Type.Object({
   state: Type.Enum(["on", "waiting", "off"]),
   reason: optionalText("Why collection waits, or is off."),
-  waitingFor: listOf(Type.String(), "Members that hold it up."),
+  waitingFor: listOf(Type.String(), "Members that block collection."),
 });
 export type GcState = Static<typeof GcStateSchema>;
 
 export const UnfinishedUploadsSchema = Type.Object(
   {
-    count: count("Open sessions with bytes, and blobs that wait for a manifest, early copies included."),
+    count: count("Open sessions with bytes, and blobs that wait for a manifest, including those replicated mid-push."),
     bytes: count("Their size."),
-    abandonedBytes: count("The part that no client has used for a minute. It goes first when space is short."),
+    abandonedBytes: count("Bytes unused for a minute. They are reclaimed first when disk space is low."),
   },
   { description: "Unfinished uploads on the node, now." },
 );
@@ -44,7 +44,7 @@ const GcCycleSchema = Type.Object({
       bytes: count("Size."),
       stage: Type.Enum(["grace", "trash", "removed", "evicted"]),
     }),
-    `The largest ${GC_LISTED_MAX} of all these; none in a status.`,
+    `The largest ${GC_LISTED_MAX} items of all stages; empty in a status response.`,
   ),
 });
 export type GcCycle = Static<typeof GcCycleSchema>;
@@ -55,17 +55,17 @@ const GcReportSchema = Type.Object({
   ...GcStateSchema.properties,
   graceMs: Type.Number(),
   trashMs: Type.Number(),
-  freedBytes: count("Since the node started."),
+  freedBytes: count("Bytes freed since the node started."),
   retention: Type.Optional(
     Type.Object({
-      tags: count("Deleted."),
-      manifests: count("Deleted."),
+      tags: count("Deleted tags."),
+      manifests: count("Deleted manifests."),
       waits: optionalText("Why it stopped early."),
     }),
   ),
   cycle: Type.Optional(GcCycleSchema),
   uploads: Type.Optional(UnfinishedUploadsSchema),
-  evictionWaits: optionalText("Why copies that should go are still here."),
+  evictionWaits: optionalText("Why eviction of surplus copies is delayed."),
 });
 export type GcReport = Static<typeof GcReportSchema>;
 
@@ -79,15 +79,15 @@ export const GcClusterSchema = Type.Object({
 });
 export type GcCluster = Static<typeof GcClusterSchema>;
 
-export const GcWhyQuerySchema = Type.Object({ digest: text("Of a blob or a manifest.") });
+export const GcWhyQuerySchema = Type.Object({ digest: text("Digest of a blob or a manifest.") });
 
 export const GcWhySchema = Type.Object({
   node: Type.String(),
   digest: Type.String(),
   bytes: Type.Optional(count("Its size, if this node stores it.")),
   stage: Type.Enum(["referenced", "grace", "trash", "absent"]),
-  references: listOf(Type.String(), `Up to ${GC_LISTED_MAX} manifests that are it or name it, as NAME@DIGEST.`),
-  keepers: listOf(Type.String(), "Nodes on which the policy wants the blob."),
+  references: listOf(Type.String(), `Up to ${GC_LISTED_MAX} manifests with or referencing the digest, as NAME@DIGEST.`),
+  keepers: listOf(Type.String(), "Nodes on which the policy places the blob."),
   pinnedForMs: count("Time left of the pin for this node's clients."),
   pinnedForPeerMs: count("Time left of the pins for other nodes."),
   removableInMs: Type.Optional(count("Earliest removal as garbage.")),

@@ -13,13 +13,13 @@ const MEMBER = Type.String({ maxLength: 320, description: "Name of an account." 
 const GroupSchema = Type.Object({
   name: Type.String(),
   kind: Type.Enum(["local", "provider"]),
-  members: listOf(Type.String(), "Of a provider's group, those who have logged in with it."),
+  members: listOf(Type.String(), "Account names. For an identity provider's group, only users who have logged in."),
 });
 
 const MembersSchema = strictObject({ group: GROUP, members: Type.Array(MEMBER, { maxItems: MEMBERS_MAX }) });
 const ChangedSchema = Type.Object({
   group: Type.String(),
-  changed: listOf(Type.String(), "The accounts that this added or removed."),
+  changed: listOf(Type.String(), "The accounts that this request added or removed."),
 });
 
 export const GROUPS_API = {

@@ -16,7 +16,7 @@ import { ScanSchema } from "./scans.ts";
 
 export const SearchQuerySchema = Type.Object({
   ...PageQuerySchema.properties,
-  text: Type.Optional(Type.String({ maxLength: 255, description: "Words that a name must all contain, in any case." })),
+  text: Type.Optional(Type.String({ maxLength: 255, description: "Case-insensitive terms; a name must contain all." })),
 });
 
 const TagOrderSchema = oneOf(
@@ -59,7 +59,7 @@ const ScanSummarySchema = Type.Object(
     counts: ScanSchema.properties.counts,
     gate: ScanSchema.properties.gate,
   },
-  { description: "Absent if the node cannot tell now." },
+  { description: "Absent if the node cannot currently determine the scan status." },
 );
 export type ScanSummaryJson = Static<typeof ScanSummarySchema>;
 
@@ -67,7 +67,7 @@ const ListedImageSchema = Type.Object({
   ...SUMMARY_FIELDS,
   ...AUTHOR_FIELDS,
   lastPulled: LAST_PULLED,
-  sizeBytes: count("Of all platforms."),
+  sizeBytes: count("Total size of all platforms."),
   regions: ReplicationSchema.properties.regions,
   scan: Type.Optional(ScanSummarySchema),
   hasSignature: Type.Optional(flag("A signature is attached. It is not verified here.")),
@@ -85,11 +85,11 @@ const LIST_FIELDS = { ...PERMISSION_FIELDS, ...PullCoverageSchema.properties, ne
 export const TaggedImagesSchema = Type.Object({ images: Type.Array(TaggedImageSchema), ...LIST_FIELDS });
 
 export const UntaggedImagesSchema = Type.Object({
-  images: listOf(ListedImageSchema, "Newest first, without the parts and attachments of others."),
+  images: listOf(ListedImageSchema, "Newest first, excluding child manifests and attachments."),
   ...LIST_FIELDS,
 });
 
-const PART_FIELDS = { digest: Type.String(), mediaType: Type.String(), sizeBytes: count("As stored.") };
+const PART_FIELDS = { digest: Type.String(), mediaType: Type.String(), sizeBytes: count("Stored size.") };
 const STRING_MAP = Type.Record(Type.String(), Type.String());
 
 const AttachmentSchema = Type.Object({
@@ -97,7 +97,7 @@ const AttachmentSchema = Type.Object({
   platform: optionalText("Present if it is attached to one image of an index."),
   kind: oneOf(
     ["signature", "sbom", "attestation", "scan", "other"],
-    "What its type claims. A signature is not verified here.",
+    "Derived from its declared type. A signature is not verified here.",
   ),
 });
 export type AttachmentJson = Static<typeof AttachmentSchema>;
@@ -105,7 +105,7 @@ export type AttachmentJson = Static<typeof AttachmentSchema>;
 export const ImageDetailsSchema = Type.Object({
   ...SUMMARY_FIELDS,
   ...AUTHOR_FIELDS,
-  tags: listOf(Type.String(), "The first 100 that point to it."),
+  tags: listOf(Type.String(), "The first 100 tags that point to the image."),
   subject: optionalText("The manifest that it is attached to."),
   annotations: STRING_MAP,
   labels: STRING_MAP,

@@ -16,7 +16,7 @@ export const LabSchema = Type.Object({
 export type LabJson = Static<typeof LabSchema>;
 
 export const LabCommandSchema = strictObject({
-  words: Type.Array(Type.String(), { minItems: 1, description: 'As at the prompt: ["cut", "eu", "us"].' }),
+  words: Type.Array(Type.String(), { minItems: 1, description: 'A split command: ["cut", "eu", "us"].' }),
 });
 
 export const LabDoneSchema = Type.Object({ done: text("What was done, as a sentence.") });

@@ -20,9 +20,9 @@ export type PolicyVersionJson = Static<typeof PolicyVersionSchema>;
 export const PolicyStateSchema = Type.Object({
   revision: text("Opaque; for `ifRevision`."),
   current: Type.Optional(PolicyVersionSchema),
-  conflicts: listOf(PolicyVersionSchema, "Concurrent edits that lost. Their `never` still holds."),
+  conflicts: listOf(PolicyVersionSchema, "Concurrent edits that lost. Their `never` placement rules still apply."),
   regions: listOf(Type.String(), "The regions that have members."),
-  formerRegions: optionalList(Type.String(), "Those that had some. A policy may name them."),
+  formerRegions: optionalList(Type.String(), "Regions that once had members. A policy may name them."),
 });
 export type PolicyStateJson = Static<typeof PolicyStateSchema>;
 
@@ -38,11 +38,11 @@ export const RollbackPolicySchema = strictObject({ version: Type.Optional(SELECT
 
 const REMOVED_PROTECTION = Type.Object({ section: Type.String(), message: Type.String() });
 export type RemovedProtectionJson = Static<typeof REMOVED_PROTECTION>;
-const REMOVED_PROTECTIONS = optionalList(REMOVED_PROTECTION, "What the change takes away.");
+const REMOVED_PROTECTIONS = optionalList(REMOVED_PROTECTION, "Protections that the change removes.");
 
 const WARNING = Type.Object({ section: Type.String(), message: Type.String() });
 export type PolicyWarningJson = Static<typeof WARNING>;
-const WARNINGS = optionalList(WARNING, "Rules that will not do what they say, and pulls that will fail.");
+const WARNINGS = optionalList(WARNING, "Rules that will not work as written, and pulls that will fail.");
 
 const RULE = Type.Object({
   number: count("Position in its section, from 1."),
@@ -54,9 +54,9 @@ export type RuleJson = Static<typeof RULE>;
 const RULE_COVERAGE = Type.Object({
   section: Type.String(),
   rule: RULE,
-  repositories: count("Those in which it applies today. With `tags`, those that have a tag to which it does."),
+  repositories: count("Repositories that the rule applies to. With `tags`, only those with a matching tag."),
   tags: Type.Optional(count("For a rule with `tags`, the tags to which it applies.")),
-  partial: Type.Optional(flag("Present if not all tags were read, which only a plan does.")),
+  partial: Type.Optional(flag("Present if not all tags were read; only a plan reads them all.")),
 });
 export type RuleCoverageJson = Static<typeof RULE_COVERAGE>;
 const COVERAGE = optionalList(RULE_COVERAGE, "For each rule with a `match`.");
@@ -90,7 +90,7 @@ export const RetentionPlanSchema = Type.Object({
         Type.Object({
           tags: count("Those of its `tags` whose image stays under another tag."),
           first: Type.Object({ name: Type.String(), tag: Type.String(), keptAs: KEPT_AS }),
-          byKeepLast: flag("Whether the rule counts tags, where it could count images."),
+          byKeepLast: flag("Whether the rule uses `keepLast`, which counts tags rather than images."),
         }),
       ),
       pausedUntil: optionalText("Records of pulls are incomplete, so `keepPulledFor` keeps everything until then."),
@@ -112,7 +112,7 @@ export const RetentionPlanSchema = Type.Object({
   clockJump: Type.Optional(
     Type.Object({
       byMs: count("Downtime of this node, and jumps of its clock, that do not count towards ages yet."),
-      until: text("When they count at the latest."),
+      until: text("The latest time at which they begin to count."),
     }),
   ),
   warnings: WARNINGS,
@@ -121,7 +121,7 @@ export type RetentionPlanJson = Static<typeof RetentionPlanSchema>;
 
 const QUOTA_USAGE = Type.Object({
   rule: RULE,
-  usedBytes: count("As this node knows."),
+  usedBytes: count("Usage as seen by this node."),
   uploadBytes: Type.Optional(count("The part of `usedBytes` that is unfinished uploads, if there are any.")),
   limitBytes: count("The quota."),
   isCounting: Type.Optional(flag("Present while `usedBytes` is only what was counted so far.")),
@@ -135,7 +135,7 @@ const GATE_PLAN = Type.Object({
   blocked: count("Those that would be refused, and are not now."),
   stillBlocked: count("Those that would be refused, as they are now."),
   warned: count("Those that a rule with `enforce: false` would warn of."),
-  undecided: count("Those that pass only for want of a scan, or whose signature or content is out of reach."),
+  undecided: count("Images that pass only because they are unscanned, or whose signature or content is unavailable."),
   images: listOf(
     Type.Object({
       name: text("Repository."),
@@ -153,9 +153,9 @@ const FOLLOW_PLAN = Type.Object({
   rule: text("Its place in the policy, such as upstreams[0].follow[1]."),
   match: text("The rule's glob on repositories."),
   remote: text("The address of the upstream."),
-  repositories: count("Those that were compared."),
+  repositories: count("Repositories compared with the upstream."),
   tags: count("Their tags at the upstream that the rule matches."),
-  toCopy: count("Those of `tags` that are missing here, or show another image."),
+  toCopy: count("Those of `tags` that are missing here, or point to another image."),
   toPrune: count("Tags that it would delete here."),
   copies: listOf(Type.String(), "The first few of `toCopy`."),
   prunes: listOf(Type.String(), "The first few of `toPrune`."),
@@ -166,12 +166,12 @@ export type FollowPlanJson = Static<typeof FOLLOW_PLAN>;
 const EXPORT_PLAN = Type.Object({
   rule: RULE,
   to: Type.String(),
-  images: count("Those that the rule matches."),
-  toCopy: count("Those of which the target lacks the manifest or a tag, or about which it could not be asked."),
+  images: count("Images that the rule matches."),
+  toCopy: count("Images whose manifest or tag is missing at the target, or could not be checked."),
   bytes: count("The size of their blobs, some of which the target may have."),
-  blocked: count("Those that a security rule holds back."),
-  barred: count("Those that a `never` rule holds back."),
-  problem: optionalText("The first failure of a question to the target."),
+  blocked: count("Images blocked by a security rule."),
+  barred: count("Images blocked by a `never` placement rule."),
+  problem: optionalText("The first error from querying the target."),
 });
 export type ExportPlanJson = Static<typeof EXPORT_PLAN>;
 
@@ -194,7 +194,7 @@ export const PolicyPlanSchema = Type.Object({
       bytesToRemove: count("Their size."),
     }),
   ),
-  unreachable: listOf(Type.String(), "Members that could not be asked, and are left out."),
+  unreachable: listOf(Type.String(), "Members that did not respond, and are left out."),
   retention: RetentionPlanSchema,
   quotas: Type.Array(QUOTA_USAGE),
   exports: Type.Optional(Type.Array(EXPORT_PLAN)),
@@ -219,7 +219,7 @@ export const PolicyTestSchema = Type.Object({
   copies: count("Nodes in each region that keeps the image."),
   copiesByRegion: Type.Optional(
     Type.Record(Type.String(), Type.Integer(), {
-      description: "Where more nodes make up for missing regions; copies is the least of these.",
+      description: "Copies per region, if extra copies compensate for missing regions. `copies` is the minimum.",
     }),
   ),
   minRegions: count("Regions that keep a copy."),
@@ -228,7 +228,7 @@ export const PolicyTestSchema = Type.Object({
     timeoutMs: count("How long a push waits for them."),
     onTimeout: Type.String(),
   }),
-  otherRules: listOf(Type.Object({ section: Type.String(), rule: RULE }), "Those that it meets in other sections."),
+  otherRules: listOf(Type.Object({ section: Type.String(), rule: RULE }), "Matching rules in other sections."),
   upstream: Type.Optional(
     Type.Object({
       ...UPSTREAM_FIELDS,
@@ -240,7 +240,7 @@ export const PolicyTestSchema = Type.Object({
 export type PolicyTestJson = Static<typeof PolicyTestSchema>;
 
 const QuotasQuerySchema = Type.Object({
-  repository: optionalText("Only the quota that this one counts against."),
+  repository: optionalText("Only the quota that this repository counts against."),
 });
 const QuotasSchema = Type.Object({ quotas: Type.Array(QUOTA_USAGE) });
 

@@ -6,14 +6,14 @@ export const PURGE_LISTED_MAX = 1_000;
 export const PurgeRequestSchema = Type.Object(
   {
     image: optionalText("NAME@DIGEST of a deleted manifest, or of an unused upload."),
-    trash: Type.Optional(flag("In place of `image`: all that is deleted.")),
+    trash: Type.Optional(flag("Purges all deleted content. An alternative to `image`.")),
   },
   { additionalProperties: false },
 );
 export type PurgeRequestJson = Static<typeof PurgeRequestSchema>;
 
 export const PurgeResultSchema = Type.Object({
-  complete: flag("Whether every member has confirmed that all but `kept` is gone."),
+  complete: flag("Whether every member has confirmed the removal of everything except `kept`."),
   problems: listOf(Type.String(), "Why it is not complete."),
   purged: listOf(Type.String(), `Up to ${PURGE_LISTED_MAX} blobs and manifests that no member stores any more.`),
   deleted: listOf(Type.String(), "Children and attachments that were deleted with the image."),

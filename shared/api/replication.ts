@@ -30,7 +30,7 @@ const REPLICATION_FIELDS = {
         REPLICATION_LEVELS,
         "known: the metadata is there; pullable: every layer can be pulled; resident: every layer is stored there.",
       ),
-      mode: Type.Optional(oneOf(["eager", "lazy", "never"], "What the policy says of the region.")),
+      mode: Type.Optional(oneOf(["eager", "lazy", "never"], "The region's placement mode.")),
       target: Type.Optional(flag("Whether the region gets a copy without a pull.")),
       partsMissing: count("Number of manifests and blobs that are missing there."),
       bytesMissing: count("Their size."),
@@ -46,13 +46,13 @@ export const ReplicationSchema = Type.Object(REPLICATION_FIELDS);
 export type ReplicationJson = Static<typeof ReplicationSchema>;
 
 export const WaitOutcomeSchema = Type.Object({
-  reached: flag("Whether every region, and every awaited edge, got there in time."),
+  reached: flag("Whether every region, and every awaited edge, reached the requested level before the timeout."),
   ...REPLICATION_FIELDS,
   unconfirmed: optionalList(
     Type.String(),
     "Members of these regions that did not confirm the image. One that is dead does not delay `reached`.",
   ),
-  edges: optionalList(AwaitedEdgeSchema, "The requested edges that follow the image. None is no success."),
+  edges: optionalList(AwaitedEdgeSchema, "The requested edges that follow the image. If empty, the wait fails."),
 });
 export type WaitOutcomeJson = Static<typeof WaitOutcomeSchema>;
 

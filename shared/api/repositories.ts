@@ -22,8 +22,8 @@ export const RepositoriesSchema = Type.Object({
 export const LAST_PULLED = optionalText("When a client last pulled the tag or its digest, in any region.");
 
 export const PullCoverageSchema = Type.Object({
-  pullsCompleteSince: optionalText("Records of earlier pulls may be missing."),
-  pullsMissingFrom: optionalList(Type.String(), "Members that could not be asked about pulls."),
+  pullsCompleteSince: optionalText("Pull records before this time may be missing."),
+  pullsMissingFrom: optionalList(Type.String(), "Members whose pull records could not be fetched."),
 });
 export type PullCoverageJson = Static<typeof PullCoverageSchema>;
 
@@ -42,7 +42,7 @@ export const TagsSchema = Type.Object({
 });
 export type TagsJson = Static<typeof TagsSchema>;
 
-const LISTED_VERSION = text("Lets a follower tell which of two answers is newer.");
+const LISTED_VERSION = text("An ordered version, by which a follower detects stale responses.");
 
 const DigestsQuerySchema = Type.Object({
   versions: optionalText("`true` adds versions and `manifests`. An unknown repository is then empty."),

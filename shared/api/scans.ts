@@ -31,16 +31,14 @@ export const FindingSchema = Type.Object({
 export type Finding = Static<typeof FindingSchema>;
 
 const ScanGapSchema = Type.Object({
-  kind: text(
-    "unsupported: no advisories apply; expired: the system's support has ended; partial: a part was not read.",
-  ),
+  kind: text("unsupported: no advisories apply; expired: the OS is end-of-life; partial: a part was not read."),
   message: Type.String(),
 });
 export type ScanGap = Static<typeof ScanGapSchema>;
 
 export const ScanGapsSchema = listOf(
   ScanGapSchema,
-  "What the scan could not judge. An image without findings is clean only if this is empty.",
+  "What the scan could not assess. An image without findings is clean only if this is empty.",
 );
 
 export function formatGaps(gaps: readonly ScanGap[]): string {
@@ -73,7 +71,7 @@ export const ScanSchema = Type.Object({
     Type.Object(
       {
         blocked: Type.Boolean(),
-        reason: optionalText("What a refused client is told."),
+        reason: optionalText("The error message returned to a blocked client."),
         warning: optionalText("Why a rule that is not enforced would block it."),
       },
       { description: "Absent if no security rule applies to the repository." },

@@ -9,10 +9,10 @@ export const FLOW_REFUSAL = "flow";
 
 const FLOW = Type.String({ description: "The state of this login, encrypted. Keep it secret, and send it back." });
 const NAME = Type.String({ description: "Name of the person." });
-const WARNING = Type.Optional(Type.String({ description: "Why the person may lack groups." }));
+const WARNING = Type.Optional(Type.String({ description: "Why the user's groups may be incomplete." }));
 const PERSON = { name: NAME, expires: Type.String(), warning: WARNING };
 
-const OfferSchema = Type.Object({ offered: Type.Boolean({ description: "Whether this node has `auth.sso`." }) });
+const SsoEnabledSchema = Type.Object({ offered: Type.Boolean({ description: "Whether this node has `auth.sso`." }) });
 
 const StartBrowserSchema = Type.Object(
   {
@@ -20,7 +20,7 @@ const StartBrowserSchema = Type.Object(
     scopeChoice: Type.Optional(
       Type.Integer({
         minimum: 0,
-        description: "Asks for fewer scopes. From the `detail` of the last attempt's refusal.",
+        description: "Selects a smaller set of OIDC scopes. Taken from the `detail` of the previous attempt's error.",
       }),
     ),
   },
@@ -38,7 +38,7 @@ export type BrowserLoginJson = Static<typeof BrowserLoginSchema>;
 const NewPasswordSchema = Type.Object(
   {
     ...FinishBrowserSchema.properties,
-    label: Type.String({ minLength: 1, maxLength: 64, description: "Where it is used." }),
+    label: Type.String({ minLength: 1, maxLength: 64, description: "Names the device or tool." }),
   },
   CLOSED,
 );
@@ -51,8 +51,8 @@ const StartTerminalSchema = Type.Object(
 );
 const CodeSchema = Type.Object(
   {
-    request: Type.String({ description: "From the link that the terminal shows." }),
-    code: Type.String({ description: "As the person has typed it." }),
+    request: Type.String({ description: "The login request, from the URL that the CLI prints." }),
+    code: Type.String({ description: "The confirmation code, as the user typed it." }),
   },
   CLOSED,
 );
@@ -80,13 +80,13 @@ const DevicePolledSchema = Type.Object({
 export type DevicePolledJson = Static<typeof DevicePolledSchema>;
 
 const LogOutSchema = Type.Object({ secret: Type.String({ description: "The login's password or token." }) }, CLOSED);
-const LoggedOutSchema = Type.Object({ revoked: Type.Boolean({ description: "False if it was no valid login." }) });
+const LoggedOutSchema = Type.Object({ revoked: Type.Boolean({ description: "False if the login was invalid." }) });
 
 const LoginsSchema = Type.Object({
   logins: Type.Array(
     Type.Object({
       id: Type.String(),
-      label: Type.Optional(Type.String({ description: "Where it is used." })),
+      label: Type.Optional(Type.String({ description: "Names the device or tool that uses the login." })),
       started: Type.String(),
       expires: Type.String(),
       current: Type.Boolean({ description: "Whether this request was made with it." }),
@@ -95,7 +95,7 @@ const LoginsSchema = Type.Object({
 });
 
 export const SSO_API = {
-  offer: { method: "GET", path: "/sso", response: OfferSchema },
+  offer: { method: "GET", path: "/sso", response: SsoEnabledSchema },
   startBrowser: { method: "POST", path: "/sso/browser", body: StartBrowserSchema, response: BrowserFlowSchema },
   finishBrowser: {
     method: "POST",

@@ -5,7 +5,7 @@ import { count, listOf, oneOf, optionalText, text } from "./fields.ts";
 export const SYNC_PROBLEMS_MAX = 20;
 
 const PROBLEM = Type.Object({
-  repository: optionalText("Its name here. Absent: the problem is the whole rule's."),
+  repository: optionalText("Local repository name. Absent if the problem affects the entire rule."),
   reference: optionalText("A tag or digest."),
   kind: text("unreachable, limited, denied, missing, invalid, quota, disk, blocked, outdated or unpruned."),
   message: Type.String(),
@@ -23,11 +23,11 @@ const SyncRuleSchema = Type.Object(RULE_FIELDS);
 export type SyncRule = Static<typeof SyncRuleSchema>;
 
 const PROGRESS_FIELDS = {
-  checkedAt: optionalText("When the last round over all that the rule matches ended."),
+  checkedAt: optionalText("When the last full sync pass ended."),
   behind: count("Images that are still to be copied."),
   behindSince: optionalText("Since when an image has waited, or the rule has failed."),
-  copied: count("Images, since the node's start."),
-  pruned: count("Tags and images, since the node's start."),
+  copied: count("Images copied since the node started."),
+  pruned: count("Tags and images pruned since the node started."),
   problems: listOf(PROBLEM, `The oldest first, at most ${SYNC_PROBLEMS_MAX}.`),
 };
 
@@ -39,14 +39,14 @@ export const SyncReportsSchema = Type.Array(SyncReportSchema);
 const RULE_STATUS = Type.Object({
   ...RULE_FIELDS,
   state: oneOf(["current", "behind", "failing", "unknown"], "unknown: no node that answered has ended a round yet."),
-  nodes: listOf(Type.String(), "Those that work on the rule. The numbers are their sums."),
+  nodes: listOf(Type.String(), "Nodes that run the rule. Counts are summed over them."),
   ...PROGRESS_FIELDS,
 });
 export type SyncRuleJson = Static<typeof RULE_STATUS>;
 
 const SyncSchema = Type.Object({
   rules: Type.Array(RULE_STATUS),
-  unanswered: listOf(Type.String(), "Members whose work is missing."),
+  unanswered: listOf(Type.String(), "Members that did not respond; their progress is not included."),
 });
 export type SyncJson = Static<typeof SyncSchema>;
 

@@ -2,7 +2,7 @@ import { type Static, Type } from "typebox";
 import { flag, listOf, optionalList, optionalText, strictObject, text } from "./fields.ts";
 
 export const RollbackTagSchema = strictObject({
-  to: optionalText("A digest; by default, the one that the tag pointed to before. Only with it is a retry safe."),
+  to: optionalText("A digest; by default, the one that the tag pointed to before. Set it to make retries safe."),
 });
 
 export const TagRolledBackSchema = Type.Object({
@@ -17,31 +17,31 @@ export const ManifestTagsSchema = Type.Object({ tags: listOf(Type.String(), "In 
 
 const ManifestUsesSchema = Type.Object({
   ...ManifestTagsSchema.properties,
-  indexes: listOf(Type.String(), "Those that it is a part of, by their tags or else by digest."),
+  indexes: listOf(Type.String(), "Indexes that list the manifest, by tag or else by digest."),
   signs: optionalList(Type.String(), "Under a signature gate, the images that it signs, named likewise."),
   isCache: Type.Optional(flag("The repository caches an upstream.")),
 });
 export type ManifestUsesJson = Static<typeof ManifestUsesSchema>;
 
-const DeleteImageSchema = strictObject({ tags: listOf(Type.String(), "All its tags, as the caller has seen them.") });
+const DeleteImageSchema = strictObject({ tags: listOf(Type.String(), "Precondition: all the image's current tags.") });
 
-const DeleteTagSchema = strictObject({ digest: text("What the caller has seen it point to.") });
+const DeleteTagSchema = strictObject({ digest: text("Precondition: the tag's current digest.") });
 
-const DeleteSeveralSchema = strictObject({
+const BulkDeleteSchema = strictObject({
   images: Type.Array(
     strictObject({
       tag: optionalText("Deletes this tag alone; without it, an untagged image."),
-      digest: text("The image, or what the caller has seen the tag point to."),
+      digest: text("The image to delete or, with `tag`, the tag's expected digest."),
     }),
     { minItems: 1, maxItems: 100 },
   ),
 });
 
-const SeveralDeletedSchema = Type.Object({
+const BulkDeletedSchema = Type.Object({
   deleted: listOf(Type.String(), "Tags and digests."),
   refused: Type.Array(Type.Object({ reference: Type.String(), reason: Type.String() })),
 });
-export type SeveralDeletedJson = Static<typeof SeveralDeletedSchema>;
+export type SeveralDeletedJson = Static<typeof BulkDeletedSchema>;
 
 export const TAGS_API = {
   rollback: {
@@ -67,7 +67,7 @@ export const TAGS_API = {
   deleteSeveral: {
     method: "POST",
     path: "/repositories/<name>/deletes",
-    body: DeleteSeveralSchema,
-    response: SeveralDeletedSchema,
+    body: BulkDeleteSchema,
+    response: BulkDeletedSchema,
   },
 } as const;

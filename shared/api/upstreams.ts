@@ -5,7 +5,7 @@ export const UPSTREAM_FIELDS = {
   prefix: text("Empty for the hub of an edge."),
   url: Type.String(),
   default: flag("Whether the mirror address serves it."),
-  tagTtlMs: count("How long a tag is trusted."),
+  tagTtlMs: count("How long a cached tag is served without revalidation."),
   unusedForMs: Type.Optional(count("How long an image stays after its last pull.")),
 };
 export const UpstreamSchema = Type.Object(UPSTREAM_FIELDS);
@@ -13,12 +13,12 @@ export type UpstreamJson = Static<typeof UpstreamSchema>;
 
 const COUNTS = {
   hits: count("Requests for manifests that the cache answered."),
-  misses: count("Those answered after a fetch from the upstream."),
-  stale: count("Those answered with a tag that the upstream did not confirm."),
+  misses: count("Manifest requests served after a fetch from the upstream."),
+  stale: count("Manifest requests served from a tag that could not be revalidated."),
   requests: count("Calls to the upstream."),
-  errors: count("Those that failed."),
-  fetchedBytes: count("Of blobs that the upstream sent."),
-  servedBytes: count("Of blobs that clients read."),
+  errors: count("Failed calls to the upstream."),
+  fetchedBytes: count("Blob bytes downloaded from the upstream."),
+  servedBytes: count("Blob bytes served to clients."),
 };
 export type UpstreamCounter = keyof typeof COUNTS;
 
@@ -38,15 +38,15 @@ const ACTIVITY = {
   logins: optionalList(
     Type.Object({
       ...OBSERVER_FIELDS,
-      entry: optionalText("The key or helper in upstreamAuthFile. Absent: no login."),
+      entry: optionalText("The key or helper in upstreamAuthFile. Absent for anonymous access."),
       repository: Type.String(),
     }),
-    "The last use of each login, among the repositories that the caller may pull. Latest first.",
+    "The last use of each credential, among the repositories that the caller may pull. Latest first.",
   ),
   rateLimit: Type.Optional(
     Type.Object(
       { ...OBSERVER_FIELDS, remaining: Type.Number(), limit: Type.Optional(Type.Number()) },
-      { description: "The lowest that a node was told in the last hour, else the latest." },
+      { description: "The lowest remaining quota that the upstream reported in the last hour, else the latest." },
     ),
   ),
 };
@@ -60,15 +60,15 @@ export type UpstreamReport = Static<typeof UpstreamReportsSchema>[number];
 const UPSTREAM_STATUS = Type.Object({
   ...UPSTREAM_FIELDS,
   ...ACTIVITY,
-  savedBytes: count("Served, less fetched."),
+  savedBytes: count("`servedBytes` minus `fetchedBytes`."),
 });
 export type UpstreamStatusJson = Static<typeof UPSTREAM_STATUS>;
 
 const UpstreamsSchema = Type.Object({
-  upstreams: listOf(UPSTREAM_STATUS, "With the sums of the nodes that answered."),
+  upstreams: listOf(UPSTREAM_STATUS, "Counters are summed over the nodes that responded."),
   nodes: listOf(
-    Type.Object({ node: Type.String(), since: text("Its start.") }),
-    "Those that answered, the one that has counted for longest first.",
+    Type.Object({ node: Type.String(), since: text("When the node started.") }),
+    "Nodes that responded, longest uptime first.",
   ),
   unanswered: listOf(Type.String(), "Members whose counts are missing."),
   hubUpstreams: optionalList(

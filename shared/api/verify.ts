@@ -39,7 +39,7 @@ export const VerifyRequestSchema = strictObject({
     Type.Integer({
       minimum: 0,
       maximum: VERIFY_TIMEOUT_MS_MAX,
-      description: `How long to wait for changes that are still on their way; ${VERIFY_TIMEOUT_MS_DEFAULT} by default.`,
+      description: `How long to wait for changes that are still replicating; ${VERIFY_TIMEOUT_MS_DEFAULT} by default.`,
     }),
   ),
 });
@@ -52,7 +52,7 @@ export const VerifyOutcomeSchema = Type.Object({
       region: text("Its region."),
       verdict: oneOf(
         VERDICTS,
-        "different: no change on its way explains the difference; pending: the time was too short to tell; unprepared: the node is still reading its own state.",
+        "different: replication lag does not explain the difference; pending: the comparison timed out; unprepared: the node is still reading its own state.",
       ),
       differences: Type.Array(
         Type.Object({
@@ -60,14 +60,14 @@ export const VerifyOutcomeSchema = Type.Object({
           name: text("Repository."),
           reference: text("The tag, or the digest."),
           here: listOf(STORED_VALUE, "What the queried node holds; more than one value in a conflict."),
-          there: listOf(STORED_VALUE, "What this node holds."),
+          there: listOf(STORED_VALUE, "What the compared node holds."),
         }),
       ),
       more: flag("Whether there may be more differences than are listed."),
     }),
   ),
   copies: Type.Optional(CopiesSchema),
-  stores: optionalList(STORE_CHECK, "Whether each member has looked for its files."),
+  stores: optionalList(STORE_CHECK, "The result of each member's check for missing blob files."),
   unheard: listOf(Type.String(), "Addresses at which no node has ever answered."),
 });
 export type VerifyOutcomeJson = Static<typeof VerifyOutcomeSchema>;

@@ -6,8 +6,8 @@ import { SEVERITIES } from "./scans.ts";
 const term = (description: string) => Type.Optional(Type.String({ minLength: 1, maxLength: 256, description }));
 
 const QuerySchema = Type.Object({
-  id: term("Such as CVE-2024-3094, in any case."),
-  package: term("The whole name of a vulnerable package, in any case."),
+  id: term("Such as CVE-2024-3094; case-insensitive."),
+  package: term("The full name of a vulnerable package; case-insensitive."),
   severity: Type.Optional(oneOf(SEVERITIES, "This severity or worse.")),
   match: term("Glob on the repository name."),
   ...PageQuerySchema.properties,
@@ -29,9 +29,9 @@ const AffectedImageSchema = Type.Object({
   name: text("Repository."),
   ...NAMES,
   platform: optionalText("Such as linux/amd64, if an index names it."),
-  indexes: listOf(Type.Object(NAMES), "Those that list it, at any depth."),
+  indexes: listOf(Type.Object(NAMES), "Indexes that contain the image, at any depth."),
   findings: listOf(ListedFindingSchema, "The 10 most severe that match."),
-  moreFindings: count("Further ones that match."),
+  moreFindings: count("Number of matching findings that are not listed."),
   scannedAt: Type.String(),
   lastPulled: optionalText("When a client last pulled it or one of `indexes`, in any region."),
 });
@@ -40,14 +40,14 @@ export type AffectedImageJson = Static<typeof AffectedImageSchema>;
 const CoverageSchema = Type.Object(
   {
     images: count("Images that the caller may pull and `match` selects; each platform is one."),
-    unscanned: count("Those without a result."),
-    withGaps: count("Those that the scanner could not judge in full."),
-    truncated: count("Those with more findings than a result lists."),
-    withoutPackages: count("Those whose result is from a release that recorded no packages."),
-    outdated: count("Those that were scanned with an older database than `databaseBuiltAt`."),
+    unscanned: count("Images without a scan result."),
+    withGaps: count("Images that the scanner could not fully assess."),
+    truncated: count("Images with more findings than a result lists."),
+    withoutPackages: count("Images whose result is from a release that recorded no packages."),
+    outdated: count("Images scanned with an older database than `databaseBuiltAt`."),
     databaseBuiltAt: optionalText("The newest database that any of them was scanned with."),
   },
-  { description: "What the whole search rests on. Only on the first page." },
+  { description: "Scan coverage of the searched images. Only on the first page." },
 );
 export type SearchCoverageJson = Static<typeof CoverageSchema>;
 

@@ -4,7 +4,7 @@ import { count, oneOf, optionalText, text } from "./fields.ts";
 export const WorkerSchema = Type.Object({
   name: text("The label `worker` of its metrics."),
   state: oneOf(["busy", "idle", "failing", "done"], "failing lasts until a step succeeds."),
-  backlog: count("Items that are known to wait."),
+  backlog: count("Number of items known to be pending."),
   failures: count("Steps that have failed in a row."),
   lastError: Type.Optional(
     Type.Object({

@@ -14,7 +14,7 @@ export function isAccountName(name: string): boolean {
   return /^[A-Za-z0-9][\w.@+-]{0,63}$/.test(name) && name !== ANONYMOUS;
 }
 
-/** The removals of an account name that a writer had seen: per origin, the last one's sequence number. */
+/** Type of `after`: the deletions of an account name that precede a write, as the last sequence number per origin. */
 export const SEEN_REMOVALS = Type.Record(Type.String(), Type.Number());
 export type SeenRemovals = Static<typeof SEEN_REMOVALS>;
 
@@ -53,7 +53,7 @@ export function grantName({ who, right, match }: Grant): string {
 const PROVIDER = Type.Object({
   htpasswd: Type.Array(Type.Object({ name: Type.String(), hash: Type.String() })),
   ...STORED_OIDC.properties,
-  /** How often the node's `adminPasswordFile` has changed, and a fingerprint of its current content. */
+  /** How many times the node's `adminPasswordFile` has changed, and a fingerprint of its current content. */
   passwordFile: Type.Optional(Type.Object({ changes: Type.Integer(), fingerprint: Type.Optional(Type.String()) })),
 });
 export type Providers = Static<typeof PROVIDER>;

@@ -41,11 +41,11 @@ export function signJwt(claims: object, expiresMs: number, { keys: [key], cluste
 
 /** Returns `undefined` for any token that is not valid. */
 export function verifyJwt(token: string, { keys, cluster, nowMs }: TokenContext): VerifiedJwt | undefined {
-  const [head = "", body = "", signature = "", ...more] = token.split(".");
+  const [head = "", body = "", signature = "", ...extra] = token.split(".");
   const header = decode(head);
-  const key = more.length === 0 && Check(HEADER, header) ? keys.find(({ id }) => id === header.kid) : undefined;
+  const key = extra.length === 0 && Check(HEADER, header) ? keys.find(({ id }) => id === header.kid) : undefined;
   if (key === undefined) return undefined;
-  // Compared as text: decoders ignore the spare bits of the last character, which would give a token several spellings.
+  // Compared as text: decoders ignore the spare bits of the last character, which would make tokens malleable.
   const [given, expected] = [Buffer.from(signature), Buffer.from(signatureOf(`${head}.${body}`, key))];
   if (given.length !== expected.length || !timingSafeEqual(given, expected)) return undefined;
   const claims = decode(body);

@@ -1,4 +1,4 @@
-/** The replicated documents about joining. They hold no secret. Times are in ms since 1970. */
+/** The replicated documents for enrolling new nodes. They hold no secret. Times are in ms since 1970. */
 import { type Static, Type } from "typebox";
 import { defineCollection } from "../crdt/document.ts";
 
@@ -15,8 +15,8 @@ const INVITATION = Type.Object({
 });
 export type Invitation = Static<typeof INVITATION>;
 
-/** Named by the hash of the whole token, which therefore authenticates the token's node, region and host. */
+/** Keyed by the hash of the whole token, which therefore authenticates the token's node, region and host. */
 export const INVITATIONS = defineCollection("auth/invitations", INVITATION);
 
-/** When a key was first certified for a node. Named `NODE FINGERPRINT`. */
+/** When a key was first certified for a node. Keyed by `NODE FINGERPRINT`. */
 export const MEMBER_KEYS = defineCollection("auth/member-keys", Type.Object({ sinceMs: Type.Number() }));

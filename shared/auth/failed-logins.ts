@@ -1,4 +1,4 @@
-/** Daily totals of failed logins. Each node reuses a fixed ring of documents, so their storage is bounded. */
+/** Daily totals of failed logins. Each node reuses a circular buffer of documents, so their storage is bounded. */
 
 import { type Static, Type } from "typebox";
 import { defineCollection } from "../crdt/document.ts";

@@ -1,11 +1,11 @@
-/** Names of groups. A grant names one as `group:NAME`, which no account can be called. */
+/** Names of groups. A grant names one as `group:NAME`, which is not a valid account name. */
 
 const PREFIX = "group:";
 const NAME = /^[^\p{Cc}\p{Cs}]{1,256}$/u;
 
 export const GROUP_NAME_RULE = "1 to 256 characters, without control characters";
 
-/** Providers use spaces, slashes and GUIDs. Names are compared exactly. */
+/** Permissive, because identity providers use spaces, slashes and GUIDs. Names are compared exactly. */
 export function isGroupName(name: string): boolean {
   return NAME.test(name);
 }

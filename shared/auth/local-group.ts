@@ -13,7 +13,7 @@ export const GROUPS = defineCollection("auth/groups", GROUP);
 const GROUP_MEMBER = Type.Object({
   group: Type.String(),
   member: Type.String(),
-  /** The removals of the group and of the member's name that the writer had seen: see `removal.ts`. */
+  /** Causal context: the deletions of the group (`after`) and of the account (`memberAfter`) before this write. */
   after: SEEN_REMOVALS,
   memberAfter: SEEN_REMOVALS,
   /** The account's stable ID (`identityOf`). Set if the member is a local user or robot. */

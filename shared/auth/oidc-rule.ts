@@ -28,7 +28,7 @@ export type ConfiguredRule = Static<typeof RULE> & { readonly jwksFile?: string 
 /**
  * Older releases drop all accounts of a node that publishes a nested claim. They would also ignore a JWKS file and
  * trust discovery, where one issuer's name may lead to another Kubernetes cluster. So such a rule is stored under
- * `extended`, inside one that has no issuer and accepts nothing. So is every later rule of its issuer, which would
+ * `extended`, inside a placeholder that matches nothing. Later rules of that issuer are wrapped too, or they would
  * match its tokens.
  */
 const STORED_RULE = Type.Object({

@@ -35,7 +35,7 @@ const PERSON = Type.Object({
   logins: Type.Array(LOGIN),
   /** Logins that started at or before this time were evicted by `SSO_LOGINS_MAX`, and are invalid. */
   droppedUpToMs: Type.Number(),
-  /** The removals of this name that the writer had seen: per origin, the last one's sequence number. */
+  /** Causal context: the deletions of this account before this write, as the last sequence number per origin. */
   after: Type.Record(Type.String(), Type.Number()),
 });
 export type Person = Static<typeof PERSON>;

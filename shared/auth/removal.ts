@@ -23,7 +23,7 @@ export const RETIRED_CREDENTIALS = defineCollection("auth/retired", Type.Object(
 type WithSeenRemovals = { readonly after?: SeenRemovals };
 type Removals = ClusterDocument<AccountRemoval> | undefined;
 
-/** Returns `after` for a new write. It includes the account's, which may name removals that are still in transit. */
+/** Returns `after` for a new write. Includes `account.after`, which may name removals not yet replicated here. */
 export function seenRemovals(removals: Removals, account: WithSeenRemovals | undefined): SeenRemovals {
   const seen = { ...account?.after };
   for (const { dot, value } of removals?.versions ?? []) {

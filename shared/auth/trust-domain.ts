@@ -24,7 +24,7 @@ export function isDomainId(domain: string): boolean {
 export const DOMAINS = defineCollection("auth/domain", Type.Object({ id: Type.String() }));
 export const DOMAIN_NAME = "current";
 
-/** For each member, how often it was evicted and admitted again. These decisions travel by gossip, not as ops. */
+/** For each member, how many times it was evicted and admitted again. These decisions travel by gossip, not as ops. */
 const EVICTIONS = Type.Record(Type.String(), Type.Number());
 export type Evictions = Static<typeof EVICTIONS>;
 

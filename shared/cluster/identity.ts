@@ -1,7 +1,7 @@
 /**
- * Who a node is. Three names must not be confused. The *node id* is the operator's name for the node and stays the same
+ * Node identity. Three names must not be confused. The *node id* is the operator's name for the node and stays the same
  * for ever. The *origin* is created with the data directory, so that a wiped node never reuses its earlier sequence
- * numbers. The *boot* counts the starts of one origin. Copies of one data directory count the same starts, so each
+ * numbers. The *boot* counts the starts of one origin. Copies of one data directory have the same boot counter, so each
  * start also draws a random *nonce*, which tells running copies apart.
  */
 import type { Brand } from "../brand.ts";

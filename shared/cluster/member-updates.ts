@@ -35,7 +35,7 @@ export function decodeMemberUpdates(bytes: Uint8Array): readonly MemberUpdate[] 
   return updates;
 }
 
-/** Returns a 16-byte hash of the membership state, independent of order. Accusers are not included. */
+/** Returns a 16-byte hash of the membership state, independent of order. Omits `accusers`, who suspect a member. */
 export function digestOfMembers(updates: readonly MemberUpdate[]): Uint8Array {
   const writer = new ByteWriter();
   for (const { node, incarnation, standing, evictions } of updates.toSorted(byName)) {

@@ -12,9 +12,10 @@ export type MemberStanding = (typeof MEMBER_STANDINGS)[number];
 export const MEMBER_STATUSES = [...MEMBER_STANDINGS, "evicted"] as const;
 
 /**
- * - `alive`: answers, or nobody has claimed otherwise.
+ * - `alive`: responds to probes, or is not suspected.
  * - `suspect`: did not answer some node, and may still refute the suspicion. Treat it as alive.
- * - `dead`: accused from two regions and silent since. It is expected to come back, and still belongs to the cluster.
+ * - `dead`: suspected in two regions and unresponsive since. It is expected to come back, and still belongs to the
+ * cluster.
  * - `left`: left the cluster gracefully.
  * - `evicted`: removed by an operator.
  */
@@ -28,7 +29,7 @@ export function isInCluster(status: MemberStatus): boolean {
   return status !== "left" && status !== "evicted";
 }
 
-/** Reports whether the node is thought to run, so that others talk to it. */
+/** Reports whether the node is presumed to be running, and should be contacted. */
 export function isBelievedAlive(status: MemberStatus): boolean {
   return status === "alive" || status === "suspect";
 }
@@ -51,7 +52,7 @@ export type MemberLabels = {
   readonly costClass: string;
 };
 
-/** What a node says about itself. It changes only together with the incarnation. */
+/** A node's self-reported metadata. It changes only together with the incarnation. */
 export type MemberDescription = {
   readonly region: Region;
   readonly origin: Origin;
@@ -69,7 +70,7 @@ export type MemberDescription = {
 /** A gossip update about one member, which may be the sender. */
 export type MemberUpdate = {
   readonly node: NodeId;
-  /** Version of what the node says about itself; only the node itself raises it. */
+  /** SWIM incarnation number. Only the node itself increments it. */
   readonly incarnation: number;
   readonly standing: MemberStanding;
   /** The nodes whose probes it failed. Set for `suspect` and `dead`. */
@@ -109,8 +110,8 @@ const COUNTER_TRUSTED_MAX = 2 ** 32;
 
 /**
  * Whether an update's counters are plausible at `wallMs`. A false claim is refuted with a higher number, so a higher
- * acceptable number must always exist. The limit therefore rises by one each millisecond. A malicious node could send a
- * fixed limit itself, and could climb past a relative one in steps until the victim rejects the claim that it has to
+ * acceptable number must always exist. The limit therefore rises by one each millisecond. A malicious node could jump
+ * straight to a fixed limit, or ratchet past a relative one until the victim rejects the very claim that it has to
  * refute. Clock skew delays a refutation by the same amount.
  */
 export function isCredible({ incarnation, evictions }: MemberUpdate, wallMs: number): boolean {

@@ -5,9 +5,9 @@
 import { RegistryError, type RegistryErrorCode } from "../oci/errors.ts";
 
 export type PeerErrorKind =
-  /** No connection, or it broke: another node may answer, and this one later. */
+  /** The connection failed or was lost. Try another node, or retry later. */
   | "unreachable"
-  /** The peer understood the call and refused it: repeating it is useless. */
+  /** The peer understood the call and refused it: do not retry. */
   | "refused"
   /** The caller's own signal aborted. `cause` is the signal's reason. */
   | "cancelled"

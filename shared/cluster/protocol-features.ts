@@ -7,7 +7,7 @@ import { PROTOCOL_VERSION_MAX } from "../limits.ts";
 export const FIRST_PROTOCOL_WITH = {
   /** Applies documents, obeys the policy, enforces accounts and pins blobs. */
   documents: 2,
-  /** Obeys the `length` of a read. */
+  /** Supports `length` in a blob read. */
   readLength: 2,
   /** Relays blobs within its region, and shares a bandwidth limit. */
   relay: 2,
@@ -18,7 +18,7 @@ export const FIRST_PROTOCOL_WITH = {
   offer: 3,
   purge: 3,
   readBatch: 3,
-  /** Reads the policy's text under `extended`, where only the text for this version is stored. */
+  /** Reads the stored policy's `extended` field, which holds the policy text for exactly this protocol version. */
   extendedPolicy: 3,
   /** Matches a retention rule's `untagged` by an image's former tags. Older nodes apply the first one to all images. */
   formerTags: 3,
@@ -30,7 +30,7 @@ export const FIRST_PROTOCOL_WITH = {
   overrule: 3,
   /** Honours undelete markers in retention. */
   restoreMarks: 3,
-  /** Reports the gaps of a scan, and obeys them. */
+  /** Reports the gaps of a scan, and applies them in the gate. */
   scanGaps: 3,
   /** Preserves a rescan request. An older scanner clears it with its next result, even one that predates it. */
   scanRequests: 3,
@@ -46,7 +46,7 @@ export const FIRST_PROTOCOL_WITH = {
   exports: 4,
   /** Obeys `follow` on an upstream. */
   follow: 4,
-  /** Keeps the gaps in its tag histories, and answers `historyCoverage` and `histories`. */
+  /** Tracks the gaps in its tag histories, and answers `historyCoverage` and `histories`. */
   histories: 4,
   /** Begins the nonce of each boot with `nextNoncePrefix`. */
   inheritedNonce: 4,
@@ -59,11 +59,11 @@ export const FIRST_PROTOCOL_WITH = {
   repositoryPulls: 4,
   /** Serves a cached manifest's blobs only if the upstream has sent them, also as a fetcher or a gateway. */
   sentMarks: 4,
-  /** Takes a path in the `url` of an upstream. */
+  /** Accepts a path in the `url` of an upstream. */
   upstreamPaths: 4,
 
   edgeRecords: 5,
-  /** Reads the mark of a push that leaves a tag unchanged, and lists only the latest such push in a history. */
+  /** Recognizes re-pushes that leave a tag unchanged, and lists only the latest in a history. */
   repeats: 5,
   /** Obeys `repository` on an identity in `signedBy`. */
   signerRepository: 5,

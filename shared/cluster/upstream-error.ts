@@ -6,7 +6,7 @@ export const UPSTREAM_FAILURES = ["unreachable", "limited", "denied", "missing",
 
 export type UpstreamFailure = (typeof UPSTREAM_FAILURES)[number];
 
-/** The message is shown to clients, so it holds no credential and no signed link. */
+/** The message is shown to clients, so it holds no credential and no presigned URL. */
 export class UpstreamError extends Error {
   override readonly name = "UpstreamError";
   readonly kind: UpstreamFailure;

@@ -1,5 +1,5 @@
 /**
- * A set of strings in constant memory, which may claim to have a string that was never added. All bits of a string are
+ * A set of strings in constant memory, with false positives. All bits of a string are
  * in one word, so that a lookup costs one memory access.
  *
  * Source: Putze, Sanders, Singler, "Cache-, Hash- and Space-Efficient Bloom Filters" (WEA 2007), on blocked filters.
@@ -7,7 +7,7 @@
 const FNV_OFFSET = 0x811c_9dc5;
 const FNV_PRIME = 0x0100_0193;
 /** The multiplier of Fibonacci hashing: 2^32 divided by the golden ratio. */
-const SCATTER = 0x9e37_79b9;
+const FIBONACCI_MULTIPLIER = 0x9e37_79b9;
 
 export class BloomFilter {
   readonly #words: Int32Array;
@@ -40,6 +40,6 @@ function hashOf(text: string): number {
 
 /** Picks three bits of a word: the count of a shift is taken modulo 32. */
 function bitsOf(hash: number): number {
-  const scattered = Math.imul(hash, SCATTER);
+  const scattered = Math.imul(hash, FIBONACCI_MULTIPLIER);
   return (1 << (scattered >>> 27)) | (1 << (scattered >>> 22)) | (1 << (scattered >>> 17));
 }

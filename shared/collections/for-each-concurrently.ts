@@ -1,8 +1,8 @@
 import { pMapIterable, pMapSkip } from "p-map";
 
 /**
- * Runs `task` for each item, `limit` at a time. After a failure no more begin, and it is thrown once all have ended.
- * `items` is read as the work goes on, so pass a copy of a collection that may change meanwhile.
+ * Runs `task` for each item, `limit` at a time. A failure stops new tasks, and is rethrown once running ones settle.
+ * `items` is read lazily, so pass a copy of a collection that may change meanwhile.
  */
 export async function forEachConcurrently<Item>(
   items: Iterable<Item>,

@@ -2,16 +2,16 @@
  * A priority queue of timers. It defines the order in which timers fire, both for the system's timers and for the
  * simulated ones.
  *
- * It is a heap in which every entry knows its index, so that a cancelled entry leaves at once. Most timeouts are
- * cancelled, and a heap that kept them until they were due would grow by them. The alternative, a sorted array, moves
- * half of its entries for each timer that is set before others: a hundred thousand in a simulation of three hundred
- * nodes.
+ * It is a heap in which every entry knows its index, so that a cancelled entry is removed at once. Most timeouts are
+ * cancelled, and a heap that kept them until they were due would fill up with them. The alternative, a sorted array,
+ * moves half of its entries for each timer that is set before others: a hundred thousand in a simulation of three
+ * hundred nodes.
  */
 import { invariant } from "../invariant.ts";
 
 export type TimerEntry<Item> = {
   readonly dueMs: number;
-  /** Number of entries that were added before; of two due at the same time, the one added first comes first. */
+  /** Insertion order, which breaks ties between entries that are due at the same time. */
   readonly order: number;
   readonly item: Item;
   /** Index in the heap. Only `TimerQueue` changes it. */

@@ -1,7 +1,7 @@
 /** Alternates between LIFO and FIFO, so that a new item skips a long backlog and no item starves. */
 export class TwoEndedQueue<Item> {
   readonly #items: Item[] = [];
-  #wasNewest = false;
+  #lastTakeWasLifo = false;
 
   get size(): number {
     return this.#items.length;
@@ -13,8 +13,8 @@ export class TwoEndedQueue<Item> {
 
   take(): Item | undefined {
     if (this.#items.length <= 1) return this.#items.pop();
-    this.#wasNewest = !this.#wasNewest;
-    return this.#wasNewest ? this.#items.pop() : this.#items.shift();
+    this.#lastTakeWasLifo = !this.#lastTakeWasLifo;
+    return this.#lastTakeWasLifo ? this.#items.pop() : this.#items.shift();
   }
 
   /** Returns whether the item was there. */

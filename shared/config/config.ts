@@ -37,7 +37,7 @@ export function configJsonSchema(): JsonObject {
 }
 
 /**
- * Returns the configuration as a file would state it, with every key filled in. Parsing it gives the same
+ * Returns the configuration in file format, with every key filled in. Parsing it gives the same
  * configuration.
  */
 export function serializeConfig(config: NodeConfig): JsonObject {

@@ -25,7 +25,7 @@ export type AppliedEnvironment = {
 };
 
 /**
- * Overrides what a file held with environment variables. A variable's name is `MERIDIAN_` and the path of the key in
+ * Overrides the file's settings with environment variables. A variable's name is `MERIDIAN_` and the path of the key in
  * capitals, joined with `_`. Lists are separated by commas; a list of mappings is JSON. An empty variable counts
  * as not set. The values are not checked here.
  */

@@ -1,4 +1,4 @@
-/** A section is some top-level keys of the configuration: their schema, and what they become in `NodeConfig`. */
+/** A section is a group of top-level configuration keys: their schema, and their parsed form in `NodeConfig`. */
 import { type Static, type TObject, type TProperties, Type } from "typebox";
 import { Check } from "typebox/schema";
 
@@ -10,7 +10,7 @@ type SectionSpec<Keys, Raw, Value> = {
   readonly keys: Keys;
   /** Parses what the schema accepted and fills in defaults. Reports keys that contradict each other. */
   readonly read: (raw: Raw, report: (problem: Problem) => void) => Value;
-  /** The inverse of `read`, for `meridian config print`. Needed only for keys that `read` gives another form. */
+  /** The inverse of `read`, for `meridian config print`. Needed only for keys that `read` transforms. */
   readonly write?: (value: Value) => JsonObject;
 };
 

@@ -1,4 +1,4 @@
-/** Rules that relate keys of different sections. */
+/** Cross-section validation of the configuration. */
 import { formatHostPort, type HostPort, isLoopbackHost, isWildcardHost, parseHostPort } from "../host-port.ts";
 import type { KeyPath, Problem } from "../yaml/problem.ts";
 import type { NodeConfig } from "./sections.ts";

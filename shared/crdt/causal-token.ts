@@ -1,11 +1,11 @@
 /**
- * What a client has seen, as a short text for a header. The response to every write carries such a token in
- * `Meridian-Version`. A read that sends it back in `Meridian-Min-Version` is answered only by a node that holds at
- * least as much.
+ * A read-your-writes token, short enough for a header. The response to every write carries such a token in
+ * `Meridian-Version`. A read that sends it back in `Meridian-Min-Version` is answered only by a node that has applied
+ * those writes.
  *
- * A token names the last op seen of each of some origins, and stands for everything up to it. It is base64url of a
+ * A token names the last op seen per origin, and covers all earlier ones. It is base64url of a
  * format byte, the dots in order, and a checksum of four bytes, so that a token truncated by a proxy is refused instead
- * of read as an older one. It is neither a secret nor a proof: a client that invents one only has to wait longer.
+ * of read as an older one. It is neither a secret nor a proof: forging one only delays the client's own read.
  */
 import type { Brand } from "../brand.ts";
 import { isOrigin } from "../cluster/identity.ts";
@@ -71,8 +71,8 @@ function checksumOf(body: Uint8Array): Uint8Array {
 function decode(text: string): readonly Dot[] | undefined {
   if (text.length > CAUSAL_TOKEN_LENGTH_MAX) return undefined;
   const bytes = Buffer.from(text, "base64url");
-  // `Buffer.from` skips characters that are not base64url and ignores left-over bits, but a token has only one
-  // spelling.
+  // `Buffer.from` skips characters that are not base64url and ignores left-over bits, so require the canonical
+  // encoding.
   if (bytes.toString("base64url") !== text) return undefined;
   const body = bytes.subarray(0, -CHECKSUM_BYTES);
   if (!bytes.subarray(-CHECKSUM_BYTES).equals(checksumOf(body))) return undefined;

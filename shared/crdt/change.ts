@@ -1,5 +1,5 @@
 /**
- * What nodes send to each other and what `Metadata.applyRemote` takes: the state of one register as its sender knows it,
+ * A *change* is the unit of replication: the state of one register as its sender knows it,
  * perhaps with the bytes of a manifest. An *op* is the smallest change: one version that its origin has just written,
  * with the causal context that the writer had seen. In a catch-up session nodes also send whole registers. Both are
  * merged in the same way.

@@ -1,6 +1,6 @@
 /**
  * Cluster-wide JSON documents, each a register named by a collection and a name. Readers get every concurrent version,
- * because the latest is not always the safe one: a restriction must hold even if it lost by the clock.
+ * because the latest is not always the safe one: a restriction must hold even if its timestamp is older.
  */
 
 import type { Static, TSchema } from "typebox";

@@ -20,7 +20,7 @@ export type HistoryGaps = {
   readonly skipped: VersionVector;
   /** No move after this Unix time is missing. */
   readonly untilMs: number;
-  /** The `untilMs` from an older release. It may cover former tags that no node recorded, so it outlives `skipped`. */
+  /** An older release's `untilMs`. That history may be missing on all nodes, so this stays when `skipped` empties. */
   readonly inheritedMs: number;
   /** Incremented whenever `skipped` grows. A history copy that began in an earlier round does not close the gaps. */
   readonly round: number;
@@ -40,9 +40,9 @@ export function hasSkipped({ skipped }: HistoryGaps): boolean {
   return skipped.entries().length > 0;
 }
 
-export function withSkipped(gaps: HistoryGaps, more: VersionVector, untilMs: number): HistoryGaps {
+export function withSkipped(gaps: HistoryGaps, added: VersionVector, untilMs: number): HistoryGaps {
   const skipped = gaps.skipped.clone();
-  skipped.merge(more);
+  skipped.merge(added);
   return { ...gaps, skipped, untilMs: Math.max(gaps.untilMs, untilMs), round: gaps.round + 1, copiedFrom: [] };
 }
 

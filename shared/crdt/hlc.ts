@@ -43,7 +43,7 @@ export function nextHlc(last: Hlc, wallMs: number): Hlc {
 }
 
 /**
- * Returns the own clock after seeing `remote`. A time that is more than `aheadMsMax` ahead of `wallMs` is ignored, so
+ * Returns the local clock after seeing `remote`. A time that is more than `aheadMsMax` ahead of `wallMs` is ignored, so
  * that one wrong clock does not drag the others along.
  */
 export function absorbHlc(last: Hlc, remote: Hlc, wallMs: number, aheadMsMax: number): Hlc {

@@ -1,5 +1,5 @@
 /**
- * The version of a tag or manifest as a Meridian lists it to followers: the timestamp of the write that is shown, and
+ * The version of a tag or manifest as the API reports it to followers: the timestamp of the visible write, and
  * the register's causal context, as `HLC ORIGIN:SEQ ORIGIN:SEQ…` with the timestamp in 16 hex digits. The context
  * distinguishes a lagging node from a rollback without any clock. As within a cluster, the timestamp only ranks
  * concurrent writes.

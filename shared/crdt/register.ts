@@ -26,8 +26,8 @@ export type RegisterKey =
   /** Whether a manifest belongs to a repository. */
   | { readonly kind: "manifest"; readonly repo: RepositoryName; readonly digest: Digest }
   /**
-   * Whether a blob belongs to a repository. Written only when a blob is deleted from the repository or comes back, and
-   * for layers that need not be held.
+   * Whether a blob belongs to a repository. Written only when a blob is deleted from the repository or restored, and
+   * for layers that need not be stored.
    */
   | { readonly kind: "blob"; readonly repo: RepositoryName; readonly digest: Digest }
   /** Cluster-wide JSON, such as the policy: see `document.ts`. */
@@ -57,14 +57,14 @@ export type Version = {
   readonly value: RegisterValue;
 };
 
-/** For each origin, the highest known number of its writes to this register. */
+/** For each origin, the highest known sequence number of its writes to this register. */
 export type Context = ReadonlyMap<Origin, number>;
 
 export type Register = { readonly versions: readonly Version[]; readonly context: Context };
 
 export const EMPTY_REGISTER: Register = { versions: [], context: new Map() };
 
-/** Returns the register of one version that has seen nothing before it. */
+/** Returns the register of one version with no causal predecessors. */
 export function registerOf(version: Version): Register {
   return { versions: [version], context: new Map([[version.dot.origin, version.dot.seq]]) };
 }
@@ -85,12 +85,12 @@ export function joinContexts(left: Context, right: Context): Context {
 
 /**
  * Returns the least upper bound of two states of one register: commutative, associative, idempotent. A version stays
- * when the other side holds it too or has never heard of it. Applying an op is the same merge, with a register that
+ * when the other side holds it too or has not seen its dot. Applying an op is the same merge, with a register that
  * holds the op's one version. Versions come out in dot order, so equal states are equal values.
  *
  * One dot should have one content. A node that finds a second one quarantines the origin's changes until an operator
- * releases them. After that all nodes must still converge, so the greater of the two contents stays: for each dot,
- * unknown < either < overwritten.
+ * releases them. After that all nodes must still converge, so the greater of the two contents stays: a dot's states are
+ * ordered unseen < lesser content < greater content < overwritten.
  */
 export function mergeRegisters(left: Register, right: Register): Register {
   if (left === EMPTY_REGISTER) return right;

@@ -1,7 +1,7 @@
 /**
- * A sparse manifest names parts that its repository does not have. Every node lets a repository read what its manifests
- * name, so the link of a sparse manifest lists the exceptions. They are part of the link's value, and not registers of
- * their own, because no node may ever see the manifest without them.
+ * A sparse manifest names parts that its repository does not have. A manifest normally grants its repository access to
+ * every part that it references, so the link of a sparse manifest lists the exceptions. They are part of the link's
+ * value, and not registers of their own, because no node may ever see the manifest without them.
  */
 import { MANIFEST_INLINE_BYTES_MAX, OP_BATCH_BYTES_MAX } from "../limits.ts";
 import type { Digest } from "../oci/digest.ts";
@@ -16,7 +16,7 @@ const OP_ENVELOPE_BYTES = 4_096;
 
 /**
  * Returns the value that links a manifest.
- * @throws {RegistryError} `MANIFEST_INVALID` for more absent parts than `absentMax`, by default than fit in a batch.
+ * @throws {RegistryError} `MANIFEST_INVALID` above `absentMax` absent parts (default: as many as fit in an op batch).
  */
 export function linkValue(
   { mediaType, size }: { readonly mediaType: string; readonly size: number },

@@ -1,13 +1,13 @@
-/** The documents of undelete. Timestamps are decimal text, because JSON has no integers of that size. */
+/** Documents that support undelete. Hybrid logical clock timestamps are decimal strings, as they exceed 2^53. */
 import { Type } from "typebox";
 import { defineCollection } from "./document.ts";
 
 const HLC = Type.String({ pattern: "^[0-9]{1,19}$" });
 
-/** Undelete markers, by `NAME:TAG` or `NAME@DIGEST`. Without the timestamp `written`, one marks the next write. */
+/** By `NAME:TAG` or `NAME@DIGEST`. `pushed`: the original push. `written`: the restore (default: the next write). */
 export const RESTORES = defineCollection("restores", Type.Object({ written: Type.Optional(HLC), pushed: HLC }));
 
-/** Repository deletes, by name. `began`, the first write's timestamp, is set at the end. `earlier` is latest first. */
+/** By repository. `began`: the delete's first write, stored on completion. `earlier`: past deletes, newest first. */
 export const REPOSITORY_DELETES = defineCollection(
   "repository-deletes",
   Type.Object({

@@ -1,5 +1,5 @@
 import { Type } from "typebox";
 import { defineCollection } from "./document.ts";
 
-/** The platform images of cached OCI indexes that are in use, by `REPOSITORY@DIGEST` (see `platform-use.ts`). */
+/** In-use platform images of cached indexes, by `REPOSITORY@DIGEST`. `isRead`: a client pulled one of its layers. */
 export const USED_PLATFORMS = defineCollection("used-platforms", Type.Object({ isRead: Type.Boolean() }));

@@ -1,8 +1,8 @@
 /**
  * Which ops a node holds: for each origin everything up to `upto`, its *head*, and single dots beyond it. Dots appear
- * beyond the head during a catch-up session, whose entries may be applied at once although only its end moves the
- * heads. A vector must include them: if it forgot them and the source died, the node would ask for, and offer, the
- * wrong things. See docs/internals/architecture.md, rules R1 and R2.
+ * beyond the head during a catch-up session, which applies entries immediately but advances the heads only when it
+ * completes. A vector must include them: if it forgot them and the source died, the node would request and advertise
+ * the wrong ops. See docs/internals/architecture.md, rules R1 and R2.
  */
 
 import { isOrigin, type Origin } from "../cluster/identity.ts";
@@ -17,7 +17,7 @@ import { VECTOR_ORIGINS_MAX, VECTOR_RANGES_SENT_MAX } from "../limits.ts";
  */
 export const VECTOR_RANGES_MAX = 1_000_000;
 
-/** Permanent name of one op: the origin that made it and its number there, from 1. */
+/** The ID of an op: its origin and its 1-based sequence number. */
 export type Dot = { readonly origin: Origin; readonly seq: number };
 
 /** Both ends inclusive. */
@@ -50,7 +50,7 @@ export class VersionVector {
     return VersionVector.from(Array.from(heads, ([origin, upto]) => ({ origin, upto, beyond: [] })));
   }
 
-  /** Whether it has more origins or ranges than a vector that is decoded may have. */
+  /** Whether it has more origins or ranges than `decodeVersionVector` accepts. */
   get isOversized(): boolean {
     let ranges = 0;
     for (const { beyond } of this.#progress.values()) ranges += beyond.length;
@@ -270,7 +270,7 @@ export function encodeVersionVector(vector: VersionVector): Uint8Array {
 
 export const VECTOR_HASH_BYTES = 16;
 
-/** Returns a hash that is equal for two vectors exactly when they hold the same. */
+/** Returns a hash that is equal for two vectors exactly when they contain the same dots. */
 export function vectorHash(vector: VersionVector): Uint8Array {
   return Uint8Array.from(sha256(encodeVersionVector(vector)).subarray(0, VECTOR_HASH_BYTES));
 }

@@ -15,7 +15,7 @@ const DesiredStateSchema = Type.Object({
   url: Type.Optional(Type.String()),
   /** Set for a referrer. */
   subject: Type.Optional(DIGEST),
-  /** A client pulled the tag before it was copied, so it is exempt from the `newest` limit. */
+  /** A client pulled the tag before it was copied, so it is exempt from the rule's limit of the `newest` N tags. */
   isPulled: Type.Optional(Type.Boolean()),
   /** A rollback moved the tag away before the image was fully copied. */
   isWithdrawn: Type.Optional(Type.Boolean()),

@@ -19,7 +19,7 @@ export const NO_BYTES: Uint8Array = new Uint8Array();
  */
 const SHORT_TEXT_MAX = 127;
 
-/** Bytes that do not decode to what they should be: damage on disk, or a peer that is broken or lies. */
+/** A decoding failure: disk corruption, or a faulty or malicious peer. */
 export class MalformedBytesError extends Error {
   override readonly name: string = "MalformedBytesError";
 }

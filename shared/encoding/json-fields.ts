@@ -14,7 +14,7 @@ export class MalformedFieldError extends Error {
 
 /**
  * Names of the fields that this registry reads in a JSON document. Go ignores case when it matches field names, and
- * takes the last match. So a field whose name differs only in case means something to some clients and nothing here.
+ * takes the last match. So a field whose name differs only in case is read by some clients but ignored here.
  */
 export class FieldNames {
   readonly #names: ReadonlySet<string>;

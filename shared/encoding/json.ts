@@ -26,7 +26,7 @@ const SHORT_STRING_BYTES = 100;
 const FNV_PRIME = 0x01000193;
 
 /**
- * Skips a byte order mark. Of two equal keys the last counts, as in every client.
+ * Skips a byte order mark. For duplicate keys the last wins, as in every client.
  * @throws {SyntaxError} when `bytes` are not UTF-8, not JSON, nested deeper than `depthMax`, or have more than about
  * `valuesMax` values.
  */

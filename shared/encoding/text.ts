@@ -4,7 +4,7 @@ export function decodeText(source: Uint8Array | string): string {
   return text.replace(/^\uFEFF+/, "").replaceAll(/\r\n?/g, "\n");
 }
 
-/** By the byte order mark, or the zero byte of a first ASCII character. Source: YAML 1.2, "Character Encodings". */
+/** Detects it from the BOM, or the zero byte of a leading ASCII character. Source: YAML 1.2, "Character Encodings". */
 function encodingOf([first, second]: Uint8Array): string {
   if ((first === 0xfe && second === 0xff) || first === 0) return "utf-16be";
   return (first === 0xff && second === 0xfe) || second === 0 ? "utf-16le" : "utf-8";

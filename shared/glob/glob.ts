@@ -1,7 +1,7 @@
 /**
  * Globs on repository names and tags: see "Matching" in docs/reference/policy.md. picomatch translates them, so stored
- * ones keep their meaning, and its version must stay pinned. A new glob has to pass `globProblem` as well as the fields
- * below.
+ * ones keep their meaning, and its version must stay pinned. A new glob has to pass `globProblem` as well as the
+ * schemas below.
  */
 import picomatch from "picomatch";
 import type { TString } from "typebox";

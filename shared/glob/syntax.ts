@@ -9,7 +9,7 @@ import { quoted } from "../yaml/problem.ts";
 export type GlobKind = "repository" | "tag";
 
 /** `spellings` are candidate corrections. The valid ones are suggested to the user. */
-type Fault = { readonly why: string; readonly spellings?: readonly string[] };
+type GlobError = { readonly why: string; readonly spellings?: readonly string[] };
 
 export const GLOB_CHARACTERS = {
   repository: /^(?!\/)[a-z0-9._/*?{},[\]!^-]{1,255}(?<!\/)$/,
@@ -27,23 +27,23 @@ const NONEMPTY_GLOBSTAR = /(?<=[{,])\*\*|\*\*(?=[{},])|(?<=(?<!\*)\*\/)\*\*(?=(?
 /** Marks such a `**` while braces are expanded. */
 const NONEMPTY = "%";
 
-/** Returns why the glob is refused and how to write it, as the rest of a sentence about its key. */
+/** Returns why the glob is refused and how to write it, worded to follow the YAML key's name. */
 export function globProblem(pattern: string, kind: GlobKind): string | undefined {
   const fault = faultOf(pattern, kind);
   if (fault === undefined) return undefined;
-  const spellings = [...new Set(acceptedSpellings(fault, kind, CORRECTIONS_MAX))].map((one) => `"${one}"`);
+  const spellings = [...new Set(validCorrections(fault, kind, CORRECTIONS_MAX))].map((one) => `"${one}"`);
   return `is ${quoted(pattern)}, but ${fault.why}${spellings.length === 0 ? "" : `; write ${spellings.join(" or ")}`}`;
 }
 
-function acceptedSpellings({ spellings = [] }: Fault, kind: GlobKind, correctionsLeft: number): readonly string[] {
+function validCorrections({ spellings = [] }: GlobError, kind: GlobKind, correctionsLeft: number): readonly string[] {
   return spellings.flatMap((spelling) => {
     const fault = faultOf(spelling, kind);
     if (fault === undefined) return [spelling];
-    return correctionsLeft > 1 ? acceptedSpellings(fault, kind, correctionsLeft - 1) : [];
+    return correctionsLeft > 1 ? validCorrections(fault, kind, correctionsLeft - 1) : [];
   });
 }
 
-function faultOf(pattern: string, kind: GlobKind): Fault | undefined {
+function faultOf(pattern: string, kind: GlobKind): GlobError | undefined {
   if (!GLOB_CHARACTERS[kind].test(pattern)) return { why: `no ${kind} has such a name` };
   if (!pattern.startsWith("!")) return faultOfUnnegated(pattern, kind);
   if (pattern === "!**" || (pattern === "!*" && kind === "tag")) return { why: "that matches nothing" };
@@ -51,7 +51,7 @@ function faultOf(pattern: string, kind: GlobKind): Fault | undefined {
   return fault && { ...fault, spellings: (fault.spellings ?? []).map((spelling) => `!${spelling}`) };
 }
 
-function faultOfUnnegated(glob: string, kind: GlobKind): Fault | undefined {
+function faultOfUnnegated(glob: string, kind: GlobKind): GlobError | undefined {
   const fault = classFault(glob, kind) ?? punctuationFault(glob);
   if (fault !== undefined) return fault;
   const alternatives = expandBraces(kind === "tag" ? glob : glob.replaceAll(NONEMPTY_GLOBSTAR, NONEMPTY));
@@ -59,7 +59,7 @@ function faultOfUnnegated(glob: string, kind: GlobKind): Fault | undefined {
   return noMatchFault(glob, alternatives, kind) ?? (kind === "tag" ? undefined : globstarFault(glob, alternatives));
 }
 
-function classFault(glob: string, kind: GlobKind): Fault | undefined {
+function classFault(glob: string, kind: GlobKind): GlobError | undefined {
   if (glob.includes("[!")) return { why: "a class is negated with ^", spellings: [glob.replaceAll("[!", "[^")] };
   if ((glob.match(CLASS) ?? []).every((one) => sampleOfClass(one, kind) !== undefined)) return undefined;
   return {
@@ -68,14 +68,14 @@ function classFault(glob: string, kind: GlobKind): Fault | undefined {
   };
 }
 
-/** Returns a character that a well-formed class matches, if possible one that may stand anywhere in a name. */
+/** Returns a character that a well-formed class matches, if possible one that is valid anywhere in a name. */
 function sampleOfClass(characterClass: string, kind: GlobKind): string | undefined {
   const isAscending = characterClass.matchAll(/(\w)-(\w)/g).every(([, low = "", high = ""]) => low <= high);
   if (!isAscending || !CLASS_MEMBERS.test(characterClass)) return undefined;
   return new RegExp(characterClass).exec(NAME_CHARACTERS[kind])?.[0];
 }
 
-function punctuationFault(glob: string): Fault | undefined {
+function punctuationFault(glob: string): GlobError | undefined {
   const masked = glob.replaceAll(CLASS, "?");
   if (masked.includes("^")) return regexFault(glob);
   if (masked.includes("!")) return { why: '! negates only a whole glob, as in "!{a,b}"' };
@@ -98,7 +98,7 @@ function punctuationFault(glob: string): Fault | undefined {
   return commas.length > 0 || /[[\]]/.test(masked) ? { why: "a brace or bracket has no partner" } : undefined;
 }
 
-function regexFault(glob: string): Fault {
+function regexFault(glob: string): GlobError {
   return { why: "a glob is not a regular expression", spellings: [glob.replace(/^\^/, "").replaceAll(".*", "*")] };
 }
 
@@ -118,7 +118,7 @@ export function expandBraces(glob: string): readonly string[] | undefined {
   return current;
 }
 
-function noMatchFault(glob: string, alternatives: readonly string[], kind: GlobKind): Fault | undefined {
+function noMatchFault(glob: string, alternatives: readonly string[], kind: GlobKind): GlobError | undefined {
   const isName = kind === "tag" ? isTag : isRepositoryName;
   const samples = new Map(glob.match(CLASS)?.map((one) => [one, sampleOfClass(one, kind)]));
   const unmatchable = alternatives.find(
@@ -132,7 +132,7 @@ function noMatchFault(glob: string, alternatives: readonly string[], kind: GlobK
   };
 }
 
-function globstarFault(glob: string, alternatives: readonly string[]): Fault | undefined {
+function globstarFault(glob: string, alternatives: readonly string[]): GlobError | undefined {
   const isPartial = (one: string): boolean => /[^/](?:\*\*|%)|(?:\*\*|%)[^/]/.test(one);
   if (alternatives.some(isPartial) || glob.includes("}**")) {
     const multiComponent = glob.replaceAll(/(?<=[^/{,])\*\*/g, "*{,/**}").replaceAll(/\*\*(?=[^/},])/g, "**/*");

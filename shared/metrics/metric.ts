@@ -1,8 +1,8 @@
-/** Buckets in seconds, from a cached read to a push on a slow line. */
+/** Buckets in seconds, from a cached read to a push on a slow link. */
 export const REQUEST_BUCKETS = [
   0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60,
 ] as const;
-/** Buckets in seconds for one synced write, from a fast disk to one that is about to fail. */
+/** Buckets in seconds for one fsync, from a fast disk to one that is about to fail. */
 export const FSYNC_BUCKETS = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5] as const;
 /** Buckets in seconds, from one hop between neighbours to a healed partition. */
 export const REPLICATION_BUCKETS = [0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1800, 7200, 43200] as const;

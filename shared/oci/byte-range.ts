@@ -66,7 +66,7 @@ export function formatUnsatisfiedRange(size: number): string {
   return `bytes */${size}`;
 }
 
-/** Offsets in bytes, both inclusive, as the header writes them. */
+/** Offsets in bytes, both inclusive, as in the header. */
 export type UploadRange = { readonly start: number; readonly end: number };
 
 /** Matches `a-b`, which the specification requires, and the usual HTTP forms `bytes a-b/*` and `bytes a-b/total`. */

@@ -1,4 +1,4 @@
-/** The tags under which cosign attaches to an image, such as `sha256-<hex>.sig`. */
+/** The tags under which cosign stores an image's attachments, such as `sha256-<hex>.sig`. */
 import type { Digest } from "./digest.ts";
 import { readManifest } from "./manifest.ts";
 import type { Tag } from "./reference.ts";

@@ -2,7 +2,7 @@
  * How a manifest names a piece of content: by media type, digest and size. Source: image-spec, descriptor.md.
  *
  * Image-spec requires registries to accept descriptors whose digest algorithm is unregistered. Such a digest, which
- * this registry cannot compute, has a type of its own that nothing that reads or fetches blobs accepts.
+ * this registry cannot compute, has a separate type, so it cannot be passed to code that reads or fetches blobs.
  */
 import type { Brand } from "../brand.ts";
 import { isJsonArray, isJsonObject, type JsonObject } from "../encoding/json.ts";
@@ -52,11 +52,11 @@ const QUOTED_KEY_LENGTH_MAX = 80;
  * Grammar of any digest. Source: image-spec descriptor.md, "Digests". No separator is a letter or a digit, so a text
  * can match in only one way, and matching takes linear time.
  */
-const GRAMMATICAL_DIGEST = /^([a-z0-9]+(?:[+._-][a-z0-9]+)*):[a-zA-Z0-9=_-]+$/;
+const DIGEST_GRAMMAR = /^([a-z0-9]+(?:[+._-][a-z0-9]+)*):[a-zA-Z0-9=_-]+$/;
 
 function isUnsupportedDigest(text: string): text is UnsupportedDigest {
   if (text.length > DESCRIPTOR_DIGEST_LENGTH_MAX) return false;
-  const algorithm = GRAMMATICAL_DIGEST.exec(text)?.[1];
+  const algorithm = DIGEST_GRAMMAR.exec(text)?.[1];
   return algorithm !== undefined && !isDigestAlgorithm(algorithm);
 }
 

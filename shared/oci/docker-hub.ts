@@ -1,4 +1,4 @@
-/** Where Docker Hub's registry API answers. */
+/** The host of Docker Hub's registry API. */
 export const DOCKER_HUB = "registry-1.docker.io";
 
 const ALIASES: readonly string[] = ["docker.io", "index.docker.io", DOCKER_HUB];

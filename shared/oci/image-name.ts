@@ -1,7 +1,7 @@
 /**
  * Image names as people write them: `127.0.0.1:5001/team/app:1.2`, `registry.example.com/app@sha256:…`. The part before
  * the first slash is a registry when it looks like a host (a dot, a colon, or `localhost`), by Docker's rule. Unlike
- * Docker, Meridian has no default registry: for a name without one the caller must know where to ask.
+ * Docker, Meridian has no default registry: for a name without one the caller must supply it.
  */
 
 import { parseHostPort } from "../host-port.ts";
@@ -16,7 +16,7 @@ export type ImageName = {
   readonly digest: Digest | undefined;
 };
 
-/** A text is not an image name. The message is for the person who typed it. */
+/** An invalid image name. The message is user-facing. */
 export class ImageNameError extends Error {
   override readonly name = "ImageNameError";
 }

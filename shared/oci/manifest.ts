@@ -6,9 +6,9 @@
  * The hard part is that all clients must read a document in the same way. CVE-2021-41190: bytes that hold both `layers`
  * and `manifests` are an image to one client and an index to another, under the same digest and signature. So a
  * document that could be read both ways is refused, whatever its type. A field that differs from a known one only in
- * case is refused, because Go reads it as that field and others do not. And a document that does not name its type is
- * accepted only as what its fields show it to be. Everything else is lenient, as image-spec demands: unknown fields,
- * types and digest algorithms are accepted.
+ * case is refused, because Go reads it as that field and others do not. Without `mediaType`, a document's fields must
+ * match its `Content-Type`. Everything else is lenient, as image-spec demands: unknown fields, types and digest
+ * algorithms are accepted.
  *
  * Source: image-spec manifest.md, image-index.md; distribution-spec, "Pushing Manifests".
  */
@@ -115,7 +115,7 @@ export function referrerDescriptorOf(manifest: Manifest, digest: Digest, size: n
 
 /**
  * Reads `bytes` as the manifest that `contentType` (with or without parameters), or the document itself, says it is.
- * @throws {RegistryError} `SIZE_INVALID` (413) beyond 4 MiB, else `MANIFEST_INVALID` with the place in `detail.at`.
+ * @throws {RegistryError} `SIZE_INVALID` (413) beyond 4 MiB, else `MANIFEST_INVALID` with the JSON path in `detail.at`.
  */
 export function parseManifest(bytes: Uint8Array, contentType: string | undefined): Manifest {
   if (bytes.length > MANIFEST_BYTES_MAX) {

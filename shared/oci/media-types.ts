@@ -17,9 +17,7 @@ const IMAGE_TYPES: ReadonlySet<string> = new Set([OCI_IMAGE_MANIFEST, DOCKER_MAN
 const INDEX_TYPES: ReadonlySet<string> = new Set([OCI_IMAGE_INDEX, DOCKER_MANIFEST_LIST]);
 const DOCKER_TYPES: ReadonlySet<string> = new Set([DOCKER_MANIFEST, DOCKER_MANIFEST_LIST]);
 
-/**
- * Docker's first manifest format carried its own signature and no digests of its parts; every client has dropped it.
- */
+/** Docker's obsolete schema 1, which no client supports any more. */
 const SCHEMA1_TYPES: ReadonlySet<string> = new Set([
   "application/vnd.docker.distribution.manifest.v1+json",
   "application/vnd.docker.distribution.manifest.v1+prettyjws",

@@ -17,7 +17,7 @@ const FAMILIES: ReadonlyMap<string, { readonly baseline: string; readonly alsoRu
   ["arm", { baseline: "v7" }],
 ]);
 /** Distance penalty for another architecture: more than for any variant of the same one. */
-const OTHER_ARCHITECTURE = 100;
+const OTHER_ARCHITECTURE_PENALTY = 100;
 /** Armv9.0 includes Armv8.5, 9.1 includes 8.6, and so on. */
 const ARM9_MINOR_OFFSET = 5;
 
@@ -29,7 +29,7 @@ export function platformDistance(machine: Platform, image: Platform): number {
   if (wanted.architecture !== offered.architecture) {
     return family?.alsoRuns === undefined
       ? Infinity
-      : OTHER_ARCHITECTURE + platformDistance({ ...wanted, ...family.alsoRuns }, offered);
+      : OTHER_ARCHITECTURE_PENALTY + platformDistance({ ...wanted, ...family.alsoRuns }, offered);
   }
   if (wanted.variant === offered.variant) return 0;
   const [ours, theirs] = [versionOf(wanted), versionOf(offered)];

@@ -4,7 +4,7 @@
  *
  *   - is refused while a member is too old (`registry/policy/apply-policy.ts`),
  *   - keeps older nodes out while it is in force (`cluster/policy/guard-policy.ts`), and
- *   - is stored where they do not look, beside a text for each older protocol (`storedTextOf`). No peer can stop an
+ *   - is stored in a field they ignore, with a reduced text per older protocol (`storedTextOf`). No peer can stop an
  *     older release from being started on a data directory or a backup.
  */
 
@@ -37,7 +37,7 @@ export const ADDED_KEYS: Readonly<Record<string, number>> = {
 const UPSTREAM_PATH = { name: "a path in upstreams[].url", protocol: FIRST_PROTOCOL_WITH.upstreamPaths };
 
 /**
- * What older nodes are shown in place of an identity that they cannot obey, so that they go on requiring a signature.
+ * Replaces a signer identity that older nodes do not support, so that they still require a signature.
  * Nobody can sign with it: it is the point of Ed25519 with y = 3, which was not made from a private key.
  */
 const UNUSABLE_KEY =
@@ -65,7 +65,7 @@ export function storedTextOf(text: string, document: object): Pick<StoredPolicy,
 
 function reducedText(document: object, protocol: number): string {
   const known = withoutAddedKeys(document, "", { protocol, dropped: new Map() });
-  // A key that is left out may be the one that keeps an image, so an older node deletes nothing.
+  // Drop retention entirely: an omitted key may be the one that protects an image.
   const json = JSON.stringify({ ...known, retention: undefined });
   // The YAML reader treats an unescaped U+FFFD as an encoding error.
   return `${REDUCED_NOTE}${json.replaceAll("\uFFFD", String.raw`\uFFFD`)}\n`;

@@ -29,13 +29,13 @@ export function* exportProblems({ exports }: Policy): Generator<Problem> {
 
 /** Returns `false` only if no tag at a target can come from two repositories. */
 function mayCollide(one: ExportRule, other: ExportRule): boolean {
-  if (registryOf(one.to) !== registryOf(other.to) || renamesAlike(one, other) || renamesAlike(other, one)) return false;
+  if (registryOf(one.to) !== registryOf(other.to) || sameMapping(one, other) || sameMapping(other, one)) return false;
   if (one.tags !== undefined && other.tags !== undefined && !mayOverlap(one.tags, other.tags)) return false;
   return mayOverlap(namesAtTarget(one), namesAtTarget(other));
 }
 
 /** Whether `inner` renames a prefix just as `outer` does, so that equal names at the target have one source. */
-function renamesAlike(outer: ExportRule, inner: ExportRule): boolean {
+function sameMapping(outer: ExportRule, inner: ExportRule): boolean {
   const [wide, narrow] = [renamingOf(outer), renamingOf(inner)];
   return narrow.added.startsWith(wide.added) && narrow.removed === wide.removed + narrow.added.slice(wide.added.length);
 }

@@ -3,10 +3,10 @@ import type { ExportPlanJson, PolicyPlanJson, RetentionPlanJson, RuleCoverageJso
 import { formatDuration, formatSize, pluralize } from "../format.ts";
 import { NOT_MEASURED } from "../status/throughput.ts";
 
-type OfKeptImages = NonNullable<RetentionPlanJson["rules"][number]["ofKeptImages"]>;
+type DeletedTags = NonNullable<RetentionPlanJson["rules"][number]["ofKeptImages"]>;
 
 /** Describes the tags that retention deletes from images that it keeps. The caller prefixes the rule's name. */
-export function describeDeletedTags({ tags, first: { name, tag, keptAs }, byKeepLast }: OfKeptImages): string {
+export function describeDeletedTags({ tags, first: { name, tag, keptAs }, byKeepLast }: DeletedTags): string {
   const remedy = byKeepLast ? "; keepLast counts tags, and keepImages keeps an image with all its tags" : "";
   return `takes ${pluralize(tags, "tag")} from images that stay, such as ${name}:${tag}, which is also ${keptAs}${remedy}`;
 }
@@ -32,7 +32,7 @@ export function describeExport({ to, images, toCopy, bytes, blocked, barred, pro
   ].join("; ");
 }
 
-/** Says how long the copies to a region would take, and what decides that. Empty if nothing comes from other regions. */
+/** Formats a region's copy time, and whether a limit or measured throughput bounds it. Empty if nothing is copied. */
 export function describeEstimate(
   { bytes, durationMs, estimatedMs }: Pick<PolicyPlanJson["regions"][number], "bytes" | "durationMs" | "estimatedMs">,
   format: (ms: number) => string,

@@ -53,7 +53,7 @@ export type Policy = {
   readonly immutable: readonly Rule[];
   readonly retention: readonly RetentionRule[];
   readonly quotas: readonly QuotaRule[];
-  /** The section of each conflicting version that has one. An image must pass them all. */
+  /** One rule list per concurrent version of the policy. An image must pass them all. */
   readonly security: readonly (readonly SecurityRule[])[];
   /** In a conflict, the winner's upstreams. They allow a name only if every version with that prefix does. */
   readonly upstreams: readonly UpstreamRule[];
@@ -111,7 +111,7 @@ export function expectKnown({ isUnknown }: Policy): void {
 
 export type UnreadablePolicy = { readonly problem: string; readonly fallback: "last-readable" | "none" };
 
-/** Returns what is enforced while concurrent edits are unsettled: the winner, with the prohibitions of every version. */
+/** Returns what is enforced while concurrent edits conflict: the winner, with the prohibitions of every version. */
 export function mergeConflicting(winner: Policy, losers: readonly Policy[]): Policy {
   const all = [winner, ...losers];
   return {
@@ -138,7 +138,7 @@ export type PolicyView = {
   /** Why nothing may be deleted or evicted by `current()`: edits conflict, or one cannot be read. */
   readonly whyUnsettled: () => string | undefined;
   readonly unreadable: () => UnreadablePolicy | undefined;
-  /** One sentence for each glob in force that a new policy may not have. */
+  /** A message for each glob in the current policy that would be rejected in a new one. */
   readonly refusedGlobs: () => readonly string[];
   /** The lowest peer protocol version that understands all keys of the current policy; 0 if every version does. */
   readonly protocolMin: () => number;

@@ -22,9 +22,9 @@ const POLICY_BYTES_MAX = 100 * 1024;
 /** The size limit after YAML aliases are expanded. */
 const EXPANDED_SIZE_MAX = 16 * POLICY_BYTES_MAX;
 
-/** `regions` are those that have members. Mistakes are in the order of their lines. */
-export function readPolicy(source: string, regions: readonly Region[], past: PolicyContext = {}): YamlResult<Policy> {
-  const { isStored = false } = past;
+/** `regions` are those that have members. Errors are sorted by line. */
+export function readPolicy(source: string, regions: readonly Region[], ctx: PolicyContext = {}): YamlResult<Policy> {
+  const { isStored = false } = ctx;
   if (Buffer.byteLength(source) > POLICY_BYTES_MAX) {
     return invalid([{ line: undefined, message: `the policy is larger than ${formatSize(POLICY_BYTES_MAX)}` }]);
   }
@@ -36,7 +36,7 @@ export function readPolicy(source: string, regions: readonly Region[], past: Pol
     ...policy.replication.flatMap(replicationProblems),
     ...policy.bandwidth.flatMap(bandwidthProblems),
     ...policy.security.flat().flatMap(securityProblems),
-    ...regionProblems(policy, regions, past).take(PROBLEMS_MAX),
+    ...regionProblems(policy, regions, ctx).take(PROBLEMS_MAX),
     ...upstreamProblems(policy),
     ...exportProblems(policy).take(PROBLEMS_MAX),
   ];

@@ -1,6 +1,6 @@
 /**
- * Checks the regions that a policy names. A region without members may be named if it had some, or if it is barred: a
- * `never` must be in force before the region's first node joins.
+ * Checks the regions that a policy names. A region without members may be named if it once had members, or in a `never`
+ * rule: a `never` must be in force before the region's first node joins.
  */
 
 import type { PolicyWarningJson } from "../api/policies.ts";

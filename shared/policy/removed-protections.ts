@@ -24,20 +24,20 @@ import { upstreamLosses } from "./upstream-checks.ts";
 /** The protections lost when `next`, or no rule, applies instead of `old`. `isWider`: no old rule includes `next`. */
 type Losses<Kind> = (old: Kind, next: Kind | undefined, isWider: boolean) => readonly (string | false)[];
 
-/** Comparing costs the square of the length of a section's globs. This is enough for some 200 rules. */
+/** Comparison is quadratic in the total length of a section's globs. This limit allows about 200 rules. */
 const COMPARISON_STEPS_MAX = 100_000_000;
-const RULE_WEIGHT = 8;
+const RULE_BASE_COST = 8;
 
 export function removedProtections(before: Policy, after: Policy, regions: readonly string[]): RemovedProtectionJson[] {
   if (before.isUnknown) return [{ section: "policy", message: "any rule of the policy that this node cannot read" }];
-  const barring = ({ neverRules }: Policy, region: string): readonly Rule[] =>
+  const neverRulesFor = ({ neverRules }: Policy, region: string): readonly Rule[] =>
     neverRules.filter((rule) => modeInRule(rule, region) === "never");
   const compare = boundedComparison();
   const named = new Set([...regions, ...namedRegions(before), ...namedRegions(after)]);
   named.delete(OTHER_REGIONS);
   const removed = [
     ...[...named, OTHER_REGIONS].flatMap((region) =>
-      compare("replication", barring(before, region), barring(after, region), (_, next) => [
+      compare("replication", neverRulesFor(before, region), neverRulesFor(after, region), (_, next) => [
         next === undefined && `its layers may go to ${region === OTHER_REGIONS ? "regions that join later" : region}`,
       ]),
     ),
@@ -63,7 +63,7 @@ export function removedProtections(before: Policy, after: Policy, regions: reado
   return [...new Map(removed.map((one) => [one.message, one])).values()];
 }
 
-/** Returns `compareRules` with one budget for all calls, so that no policy can block the node. */
+/** Returns `compareRules` with a step limit shared by all calls, so that no policy can block the event loop. */
 function boundedComparison(): typeof compareRules {
   let stepsLeft = COMPARISON_STEPS_MAX;
   return (section, before, after, lossesOf) => {
@@ -71,7 +71,7 @@ function boundedComparison(): typeof compareRules {
       (old, index) => hasSameGlobs(old, after[index]) && !lossesOf(old, after[index], false).some(Boolean),
     );
     if (isKept) return [];
-    const steps = [...before, ...after].reduce((sum, rule) => sum + weightOf(rule), 0) ** 2;
+    const steps = [...before, ...after].reduce((sum, rule) => sum + costOf(rule), 0) ** 2;
     if (steps > stepsLeft) {
       return [{ section, message: `${section} has too many rules to compare: any of its protections may be gone` }];
     }
@@ -84,8 +84,8 @@ function hasSameGlobs({ match, tags }: Rule, other: Rule | undefined): boolean {
   return match.pattern === other?.match.pattern && tags?.pattern === other.tags?.pattern;
 }
 
-function weightOf({ match, tags }: Rule): number {
-  return RULE_WEIGHT + match.pattern.length + (tags?.pattern.length ?? 0);
+function costOf({ match, tags }: Rule): number {
+  return RULE_BASE_COST + match.pattern.length + (tags?.pattern.length ?? 0);
 }
 
 function compareRules<Kind extends Rule>(

@@ -1,4 +1,4 @@
-/** What the rules of all sections that select images have in common. */
+/** The base type and matching of policy rules that select images by glob. */
 import type { RuleJson } from "../api/policies.ts";
 import type { Glob } from "../glob/glob.ts";
 import { compileGlob } from "../glob/glob.ts";

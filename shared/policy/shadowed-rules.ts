@@ -1,6 +1,6 @@
 /**
- * Finds the rules that can never apply, because earlier ones match all that they do. Globs are compared by their text, so
- * an intricate case may be missed, but no rule is named wrongly.
+ * Finds the rules that can never apply, because earlier ones match all that they do. Globs are compared by their text,
+ * so an intricate case may be missed, but there are no false positives.
  */
 import type { PolicyWarningJson } from "../api/policies.ts";
 import { covers, mayOverlap } from "../glob/compare.ts";
@@ -13,7 +13,7 @@ import { OTHER_REGIONS } from "./sections/replication.ts";
 
 /** Work budget per section. A comparison costs the product of two lengths; this covers 500 rules with short globs. */
 const STEPS_MAX = 60_000_000;
-const GLOB_WEIGHT = 8;
+const GLOB_BASE_COST = 8;
 const ALTERNATIVES_MAX = 16;
 const LISTED_RULES_MAX = 5;
 
@@ -73,7 +73,7 @@ class EarlierRules {
     return [];
   }
 
-  /** A rule without `tags` is also about untagged images, which no glob matches. */
+  /** A rule without `tags` also covers untagged images, which no glob matches. */
   #coversTag(outer: Alternatives["tags"], inner: Glob | undefined): boolean {
     if (outer === undefined || inner === undefined) return outer === undefined;
     return outer[0]?.pattern === "*" || this.#anyCovers(outer, inner);
@@ -81,7 +81,7 @@ class EarlierRules {
 
   #anyCovers(outers: readonly Glob[], inner: Glob): boolean {
     return outers.some((outer) => {
-      this.#stepsLeft -= (GLOB_WEIGHT + outer.pattern.length) * (GLOB_WEIGHT + inner.pattern.length);
+      this.#stepsLeft -= (GLOB_BASE_COST + outer.pattern.length) * (GLOB_BASE_COST + inner.pattern.length);
       return !this.isExhausted && mayOverlap(outer, inner) && (covers(outer, inner) || coversStars(outer, inner));
     });
   }

@@ -1,6 +1,7 @@
 /**
- * How the policy is stored: one document for what is in force, whose siblings are the conflicting edits, and one for
- * each version. A catch-up skips superseded writes, so a history derived from the first would differ between nodes.
+ * Policy storage: one document for the current policy, whose concurrent versions are the conflicting edits,
+ * and one for each version. A catch-up skips superseded writes, so a history derived from the first would differ
+ * between nodes.
  */
 import { type Static, Type } from "typebox";
 import type { ClusterDocument } from "../crdt/document.ts";
@@ -8,7 +9,7 @@ import { defineCollection } from "../crdt/document.ts";
 import type { Version } from "../crdt/register.ts";
 import { PROTOCOL_VERSION_MAX } from "../limits.ts";
 
-/** The text for nodes of `protocol`, and the `keys` that they are the first to obey: see `added-keys.ts`. */
+/** The policy text for nodes of `protocol`, and the `keys` which that version introduced: see `added-keys.ts`. */
 const EXTENSION = Type.Object({ text: Type.String(), keys: Type.Array(Type.String()), protocol: Type.Integer() });
 export type Extension = Static<typeof EXTENSION>;
 

@@ -41,7 +41,7 @@ export function canonicalName(rules: readonly Upstream[], name: string, selected
   const upstream = selected ?? rules.find((rule) => isBelow(rule, name));
   if (upstream === undefined) return name;
   const { prefix } = upstream;
-  // With `override_path`, containerd sends both the prefix and `ns`. But quay.io has repositories below `quay/`.
+  // With `override_path`, containerd sends the prefix as well as `?ns=`. But quay.io has repositories below `quay/`.
   const hasPrefix = selected === undefined || (isHostName(prefix) && isBelow(upstream, name));
   const remote = hasPrefix ? name.slice(prefix.length + 1) : name;
   return !remote.includes("/") && servesDockerHub(upstream) ? `${prefix}/library/${remote}` : `${prefix}/${remote}`;

@@ -42,7 +42,7 @@ const StatementSchema = Type.Object({
 });
 
 /** The parsed, still unverified content of a signature layer. */
-type Claim = {
+type Signature = {
   readonly isForImage: boolean;
   readonly message: Uint8Array;
   /** In base64. */
@@ -76,20 +76,20 @@ export async function checkSignature(
   image: Digest,
   signers: Signers,
 ): Promise<SignatureCheck> {
-  const claim = layer.mediaType === SIMPLE_SIGNING ? simpleClaim(layer, bytes, image) : bundleClaim(bytes, image);
+  const claim = layer.mediaType === SIMPLE_SIGNING ? parseSimple(layer, bytes, image) : parseBundle(bytes, image);
   if ("isValid" in claim) return claim;
   if (!claim.isForImage) return { isValid: false, fault: "is for another digest" };
   if (await isValid(claim.message, claim.signature, signers.keys)) return { isValid: true };
   if (claim.keyless === undefined || signers.identities.length === 0) {
     return { isValid: false, fault: "is by a key that is not trusted" };
   }
-  // Loaded late, so that a node without a keyless rule starts without the library.
+  // Loaded lazily, so that a node without a keyless rule starts without the library.
   const { keylessFault } = await import("./keyless.ts");
   const fault = keylessFault(claim.keyless, signers);
   return fault === undefined ? { isValid: true } : { isValid: false, fault };
 }
 
-function simpleClaim({ annotations }: Descriptor, payload: Uint8Array, image: Digest): Claim | SignatureCheck {
+function parseSimple({ annotations }: Descriptor, payload: Uint8Array, image: Digest): Signature | SignatureCheck {
   const signed = readSmallJson(SimpleSigningSchema, payload)?.critical.image["docker-manifest-digest"];
   if (signed === undefined) return NO_SIGNATURE;
   const signature = annotations?.[SIGNATURE_ANNOTATION] ?? "";
@@ -106,7 +106,7 @@ function simpleClaim({ annotations }: Descriptor, payload: Uint8Array, image: Di
   };
 }
 
-function bundleClaim(bytes: Uint8Array, image: Digest): Claim | SignatureCheck {
+function parseBundle(bytes: Uint8Array, image: Digest): Signature | SignatureCheck {
   const read = readSmallJson(BundleSchema, bytes);
   if (read === undefined) return NO_SIGNATURE;
   const { mediaType, verificationMaterial, dsseEnvelope } = read;

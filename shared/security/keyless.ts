@@ -1,7 +1,7 @@
 /**
- * Verifies keyless signatures from what they carry and a trusted root: the certificate's chain, the entry in the
- * transparency log, and that the certificate was valid when the log or a timestamp authority saw the signature. It uses
- * no network and no clock, so every node comes to the same result, also years later.
+ * Verifies keyless signatures from their embedded material and a trusted root: the certificate's chain, the entry in
+ * the transparency log, and that the certificate was valid when the log or a timestamp authority saw the signature. It
+ * uses no network and no clock, so every node comes to the same result, also years later.
  */
 import { X509Certificate } from "node:crypto";
 import { BUNDLE_V01_MEDIA_TYPE, type Bundle, bundleFromJSON } from "@sigstore/bundle";
@@ -80,7 +80,7 @@ function verifiedSigner(signature: KeylessSignature, root: TrustedRoot): SignerI
     const fault = materialFault(bundle, trust);
     if (fault !== undefined) return fault;
     const payload = signature.format === "simple" ? Buffer.from(signature.payload) : undefined;
-    const entity = toSignedEntity(withFewTimestamps(bundle), payload);
+    const entity = toSignedEntity(limitTimestamps(bundle), payload);
     const verifier = verifierFor(trust.material, bundle);
     const { subjectAlternativeName: identity, extensions } = verify(verifier, entity).identity ?? {};
     const issuer = extensions?.issuer;
@@ -116,7 +116,7 @@ function parseCertificate(encoded: string | Buffer): X509Certificate {
   return new X509Certificate(encoded);
 }
 
-function withFewTimestamps(bundle: Bundle): Bundle {
+function limitTimestamps(bundle: Bundle): Bundle {
   const { verificationMaterial } = bundle;
   const all = verificationMaterial.timestampVerificationData?.rfc3161Timestamps ?? [];
   let bytes = 0;
@@ -143,8 +143,8 @@ function verify(verifier: Verifier, entity: SignedEntity): Signer {
 }
 
 function verifierFor(material: TrustMaterial, { verificationMaterial }: Bundle): Verifier {
-  // The library looks for the name in a checkpoint within the log's URL, but a private Rekor calls itself by its
-  // machine's name. As for cosign, the log's key alone decides.
+  // The library looks for the name in a checkpoint within the log's URL, but a private Rekor uses its hostname there.
+  // As in cosign, only the log's key is checked.
   const baseURL = verificationMaterial.tlogEntries.map((entry) => entry.inclusionProof?.checkpoint?.envelope).join();
   const tlogs = material.tlogs.map((log) => ({ ...log, baseURL }));
   // A private Sigstore may have no certificate transparency log.

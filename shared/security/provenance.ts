@@ -1,4 +1,4 @@
-/** Detects build provenance, which users mistake for a signature. Annotations suffice, as only a message changes. */
+/** Detects build provenance, which users mistake for a signature. It only affects a message, so annotations suffice. */
 import type { Manifest } from "../oci/manifest.ts";
 
 /** Where a Sigstore bundle's manifest, BuildKit's layers and those of `cosign attest` name the type of a statement. */

@@ -3,7 +3,7 @@
 import type { AffectedImageJson, ListedFinding, VulnerabilitiesJson } from "../api/vulnerabilities.ts";
 import { pluralize } from "../format.ts";
 
-const SHORTCOMINGS = [
+const COVERAGE_WARNINGS = [
   ["unscanned", "not scanned"],
   ["outdated", "not scanned with the newest database yet"],
   ["withGaps", "scanned only in part, or of an unsupported or expired system"],
@@ -16,7 +16,7 @@ export function searchWarnings({ coverage, isIndexing, isStale }: Vulnerabilitie
   return [
     ...(isIndexing ? ["this node is still indexing, so images may be missing"] : []),
     ...(isStale ? ["this node is behind other members, so their latest pushes and scans may be missing"] : []),
-    ...SHORTCOMINGS.flatMap(([key, text]) =>
+    ...COVERAGE_WARNINGS.flatMap(([key, text]) =>
       coverage === undefined || coverage[key] === 0
         ? []
         : `${coverage[key]} of ${pluralize(coverage.images, "image")}: ${text}`,

@@ -1,6 +1,6 @@
 /**
- * Turns a trusted root into what the verifying library works with. cosign accepts more in a root than that library
- * does, so whatever would make signatures fail later is a mistake in the policy.
+ * Converts a trusted root to Sigstore's `TrustMaterial`. That library is stricter than cosign, so a root that would
+ * make verification fail later is reported as a policy error.
  */
 import { X509Certificate } from "node:crypto";
 import { TrustedRoot as RootMessage } from "@sigstore/protobuf-specs";

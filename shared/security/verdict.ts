@@ -56,7 +56,7 @@ const VerdictSchema = Type.Object({
   /** The last successful scan. A later failure keeps it, so that a vulnerable image stays blocked. */
   result: Type.Optional(ResultSchema),
   failure: Type.Optional(Type.Object({ ...ATTEMPT, cause: Type.String(), attempts: Type.Integer({ minimum: 1 }) })),
-  /** A scanner has read the content, and no runtime can run it. Other nodes need not fetch it to know. */
+  /** A scanner has read the content, and it is not a runnable image. Saves other nodes from fetching it. */
   isNoImage: Type.Optional(Type.Boolean()),
   /** ID of a pending request to rescan the layers. Only a scan that started after the request clears it. */
   request: Type.Optional(Type.String()),

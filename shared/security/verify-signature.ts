@@ -27,7 +27,7 @@ export async function isSignedBy(key: KeyObject, message: Uint8Array, signature:
 /** cosign 3 signs with this pre-hashed variant (RFC 8032, section 5.1), which Node lacks. */
 async function isEd25519ph(key: KeyObject, message: Uint8Array, signature: Uint8Array): Promise<boolean> {
   if (signature.length !== ED25519_SIGNATURE_BYTES) return false;
-  // Loaded late: few policies have such a key.
+  // Loaded lazily: few policies have such a key.
   const { ed25519ph } = await import("@noble/curves/ed25519.js");
   const point = Buffer.from(key.export({ format: "jwk" }).x ?? "", "base64url");
   return ed25519ph.verify(signature, message, point, { zip215: false });

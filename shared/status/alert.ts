@@ -2,7 +2,7 @@
 export type Alert = AlertDetails & {
   /** `critical`: clients or data are affected now. */
   readonly severity: "critical" | "warning";
-  /** For scripts, which cannot rely on the wording. */
+  /** A stable identifier for scripts. */
   readonly kind: string;
   readonly summary: string;
 };
@@ -11,7 +11,7 @@ type AlertDetails = {
   readonly node?: string | undefined;
   readonly cause?: string | undefined;
   readonly advice?: string | undefined;
-  /** The first few that are affected, of `imageCount` if that is known. */
+  /** The first few affected images. `imageCount` is their total, if known. */
   readonly images?: readonly { readonly image: string; readonly cause?: string }[];
   readonly imageCount?: number;
 };

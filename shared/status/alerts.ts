@@ -1,6 +1,6 @@
 /**
- * The one list of alerts, for `status`, its JSON and the console. The client derives it from the node's facts, so a new
- * command line also warns of what a node of an earlier release reports.
+ * The one list of alerts, for `status`, its JSON and the console. The client derives it from the node's status, so a
+ * new CLI also raises its alerts for nodes of earlier releases.
  */
 import type { ClusterJson, LagJson } from "../api/cluster.ts";
 import type { ConflictsJson } from "../api/repositories.ts";
@@ -25,15 +25,15 @@ export type ClusterFacts = {
 
 /** Returns the critical alerts first. */
 export function alertsOf({ cluster, lag, conflicts, observed = [] }: ClusterFacts): readonly Alert[] {
-  const held = cluster.members.flatMap(({ node = "", certificates = [] }) =>
+  const memberCertificates = cluster.members.flatMap(({ node = "", certificates = [] }) =>
     certificates.map((one) => ({ ...one, holder: node })),
   );
   const proxyCertificates = observed.filter(
-    (one) => !held.some(({ subject, expires }) => subject === one.subject && expires === one.expires),
+    (one) => !memberCertificates.some(({ subject, expires }) => subject === one.subject && expires === one.expires),
   );
   return [
     ...memberAlerts(cluster, lag),
-    ...certificateAlerts([...held, ...proxyCertificates]),
+    ...certificateAlerts([...memberCertificates, ...proxyCertificates]),
     ...renewalAlerts(cluster.members),
     ...balancerAlerts(cluster.members),
     ...copyAlerts(cluster.copies),

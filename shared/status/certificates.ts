@@ -19,7 +19,7 @@ const ADVICE = {
 export type CertificateDates = Pick<CertificateJson, "listener" | "role" | "subject"> & {
   readonly startMs: number;
   readonly expiryMs: number;
-  /** Set if the node renews the certificate itself, which then needs no minimum notice. */
+  /** Set if the node renews the certificate itself, which then needs no minimum warning period. */
   readonly issuedMs?: number;
 };
 
@@ -28,7 +28,7 @@ export type HeldCertificate = CertificateJson & { readonly holder: string };
 
 /**
  * Certbot and cert-manager renew when a third of the lifetime is left, so a warning in the last quarter means that they
- * have failed. `meridian cert` backdates by a day, which must not shorten the notice of a certificate for one day.
+ * have failed. `meridian cert` backdates by a day, which must not shorten the warning period of a one-day certificate.
  */
 export function renewalDueMs({ role, startMs, expiryMs, issuedMs }: CertificateDates): number {
   if (issuedMs !== undefined) return expiryMs - Math.min((expiryMs - issuedMs) / 4, LEAF_NOTICE_MS_MAX);

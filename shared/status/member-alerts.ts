@@ -65,7 +65,7 @@ function* linkAlerts(member: MemberJson, self: string, lag: LagJson["entries"]):
   }
 }
 
-/** What a member says of its own health. */
+/** Alerts from a member's own health report. */
 function* reportAlerts({ node, writeRefusal: cause, failing = [], drained }: MemberJson): Iterable<Alert> {
   if (cause !== undefined) yield critical("refuses-pushes", `${node} refuses pushes`, { node, cause });
   for (const { operation, reason, needsRestart } of failing) {

@@ -11,7 +11,7 @@ export function isGone({ status }: MemberJson): boolean {
   return status !== undefined && !isInCluster(status);
 }
 
-/** Without its report, nothing is known of a member's health. */
+/** Whether the member sent a status report. Without one, its health is unknown. */
 export function hasReported({ uptimeMs }: MemberJson): boolean {
   return uptimeMs !== undefined;
 }

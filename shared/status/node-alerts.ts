@@ -8,7 +8,7 @@ import { RENEWAL_WORKER } from "./certificates.ts";
 /** Fewer consecutive failures raise no alert, because a retry may succeed. */
 const WORKER_FAILURES_MIN = 3;
 const ROBOTS_LISTED_MAX = 5;
-const UNAPPLIED = {
+const UNAPPLIED_ALERTS = {
   unknown: { cause: "a later version wrote them", advice: "upgrade this node, and it applies them when it starts" },
   unreadable: {
     cause: "they are not valid for this version",
@@ -30,7 +30,7 @@ export function* changeAlerts({ node, parked = [], unapplied = [] }: ClusterJson
   for (const { changes, origin, first, reason } of unapplied) {
     const whose = origin === undefined ? "" : ` of origin ${origin}, the first of them number ${first},`;
     const summary = `${changes} changes${whose} are stored but not applied`;
-    yield critical("changes-not-applied", summary, { node, ...UNAPPLIED[reason] });
+    yield critical("changes-not-applied", summary, { node, ...UNAPPLIED_ALERTS[reason] });
   }
 }
 

@@ -1,6 +1,6 @@
 /**
- * Validates a value with typebox and words its errors for people. typebox reports at most eight errors, in the order of
- * the schema; asking it about one key at a time gives all of them, in the order of the file.
+ * Validates a value with typebox and produces readable error messages. typebox reports at most eight errors, in the
+ * order of the schema; validating one key at a time gives all of them, in the order of the file.
  */
 import type { Static, TSchema } from "typebox";
 import type { TLocalizedValidationError } from "typebox/error";

@@ -5,7 +5,7 @@ import { NODE_NAME_LENGTH_MAX } from "../limits.ts";
 import { parseDuration, parseSize } from "../units.ts";
 import { quoted } from "./problem.ts";
 
-/** A mapping in which an unknown key is a mistake. */
+/** A mapping in which an unknown key is an error. */
 export function closedObject<Keys extends TProperties>(keys: Keys, options: TSchemaOptions = {}): TObject<Keys> {
   return Type.Object(keys, { additionalProperties: false, ...options });
 }

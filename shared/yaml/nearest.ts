@@ -8,8 +8,8 @@ import { distance } from "fastest-levenshtein";
 const WORD_LENGTH_MAX = 64;
 
 /**
- * Returns the candidate that the fewest edits turn into `word`, the first of equals, or `undefined` when none is near.
- * Ignores case.
+ * Returns the candidate with the smallest edit distance to `word` (the first, in a tie), or `undefined` if none is
+ * close. Ignores case.
  */
 export function nearestTo(word: string, candidates: Iterable<string>): string | undefined {
   if (word.length > WORD_LENGTH_MAX) return undefined;
@@ -23,7 +23,7 @@ export function nearestTo(word: string, candidates: Iterable<string>): string | 
   return nearest;
 }
 
-/** Counts the letters to insert, delete or replace. A mere swap of neighbours, as in `psuh`, is one edit. */
+/** Levenshtein distance, except that a single transposition, as in `psuh`, is one edit. */
 export function editsBetween(left: string, right: string): number {
   const at = left.split("").findIndex((letter, index) => letter !== right[index]);
   const swapped = left.slice(0, at) + left.charAt(at + 1) + left.charAt(at) + left.slice(at + 2);

@@ -1,4 +1,4 @@
-/** Rewrites spellings that can mean only one thing into the form that the schema expects. */
+/** Coerces unambiguous values into the form that the schema expects. */
 import { IsEnum, IsItemsUnsized, IsType, type XSchema } from "typebox/schema";
 
 import { isJsonArray, isJsonObject } from "../encoding/json.ts";

@@ -1,4 +1,4 @@
-/** What is wrong in a file, and how it is shown. */
+/** Validation errors in YAML files, and their formatting. */
 import { isJsonArray } from "../encoding/json.ts";
 
 /** Keys and indexes from the root to a value. */
@@ -12,7 +12,7 @@ export type Problem = {
   readonly nearest?: string | undefined;
 };
 
-/** A problem or a syntax error, as a whole sentence with its place in the file. */
+/** A problem or a syntax error, as a complete message with its line number. */
 export type Mistake = { readonly line: number | undefined; readonly message: string };
 
 export function describeProblem({ path, message, nearest }: Problem): string {

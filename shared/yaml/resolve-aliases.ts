@@ -4,7 +4,7 @@
  */
 import { type Alias, type Document, isAlias, isCollection, isNode, isPair, isScalar } from "yaml";
 
-type TreeMistake = { readonly offset: number | undefined; readonly message: string };
+type AstError = { readonly offset: number | undefined; readonly message: string };
 type Target = NonNullable<ReturnType<Alias["resolve"]>>;
 /** `size` is the node's size with its aliases expanded. */
 type Resolved = { readonly node?: Target; readonly size: number };
@@ -13,8 +13,8 @@ type Resolved = { readonly node?: Target; readonly size: number };
 const NODE_SIZE = 8;
 const EXPANSION_FACTOR_MAX = 100;
 
-/** The document may be converted to values only if this finds no mistake. */
-export function resolveAliases(document: Document, sizeMax: number): readonly TreeMistake[] {
+/** The document may be converted to values only if this returns no errors. */
+export function resolveAliases(document: Document, sizeMax: number): readonly AstError[] {
   const resolver = new AliasResolver();
   const { size } = resolver.resolve(document.contents);
   if (size <= Math.min(sizeMax, EXPANSION_FACTOR_MAX * resolver.writtenSize)) return resolver.mistakes;
@@ -31,7 +31,7 @@ function bind(alias: Alias, target: Target): void {
 }
 
 class AliasResolver {
-  readonly mistakes: TreeMistake[] = [];
+  readonly mistakes: AstError[] = [];
   writtenSize = 0;
   /** Resolved nodes by anchor name. An entry is `undefined` while the anchor's own node is being visited. */
   readonly #anchors = new Map<string, Required<Resolved> | undefined>();

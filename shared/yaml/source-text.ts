@@ -16,7 +16,7 @@ const LOOKALIKES: readonly (readonly [RegExp, string])[] = [
   [/^[“„‘].*[”“’]$/, "has typographic quotes, which YAML does not treat as quotes; type straight ones"],
 ];
 
-/** Returns the first mistake only: the parser's complaints after it would be its consequences. */
+/** Returns only the first error, because later ones would cascade from it. */
 export function findSourceMistake(text: string): Mistake | undefined {
   const parser = new Parser();
   let previous = "";

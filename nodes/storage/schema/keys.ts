@@ -1,7 +1,7 @@
 /**
- * The key space of the metadata store: every table is declared here, once. A key is a one-letter prefix, then its parts.
- * Text parts end in a zero byte, which no name, tag or digest can contain, so keys sort by their parts, and the rows of a
- * repository never mix with those of another whose name begins alike. Numbers are eight bytes, big-endian.
+ * The key space of the metadata store: every table is declared here, once. A key is a one-letter prefix, then its
+ * parts. Text parts end in a zero byte, which no name, tag or digest can contain, so keys sort by their parts, and the
+ * rows of a repository never mix with those of another with the same name prefix. Numbers are eight bytes, big-endian.
  */
 import { isOrigin, type NodeId, type Origin } from "../../../shared/cluster/identity.ts";
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
@@ -22,7 +22,7 @@ export type Key = string;
 export type KeySpan = { readonly from: Key; readonly to: Key };
 
 const NOT_ASCII = /[\u0080-\uffff]/;
-const WORD = 2 ** 32;
+const UINT32_RANGE = 2 ** 32;
 
 // Replicated registers. `registerRow` picks the table by kind.
 
@@ -59,11 +59,11 @@ export const COUNTERS: Key = "C";
 
 /** The version vector entry and hash chain of each origin. */
 export const ORIGINS = table<[Origin]>("v", 1);
-/** Runs of ops, each under the dot of its last op. */
+/** Batches of consecutive ops, each under the dot of its last op. */
 export const OP_LOG = tableByDot("q");
 /** Maps the dot of each op that is not superseded to its register's key. */
 export const LIVE_INDEX = tableByDot("o");
-/** Dots beyond an origin's head. `seq` is the page number. */
+/** Dots applied out of order, past an origin's contiguous prefix. `seq` is the page number. */
 export const DOT_PAGES = tableByDot("d");
 export const DOT_PAGE_COUNTS = table<[Origin]>("D", 1);
 export const QUARANTINED_ORIGINS = table<[Origin]>("P", 1);
@@ -91,7 +91,7 @@ export const RUNNING_TIME: Key = "K";
 export const CLOCK_JUMPS: Key = "Kjumps\0";
 /** Present when acknowledged rows may be missing. The value says why. */
 export const SUSPECTED_LOSS: Key = "S";
-/** The highest reserved incarnation number. */
+/** The highest reserved SWIM incarnation number. */
 export const INCARNATIONS: Key = "N";
 export const MEMBERS = table<[node: NodeId]>("n", 1);
 /** Whether the cluster was upgraded from a release without policies. */
@@ -100,7 +100,7 @@ export const LAST_READABLE_POLICY: Key = "Lpolicy\0";
 /** Whether accounts are on, and this node has caught up with them. */
 export const ACCOUNTS_PHASE: Key = "Q";
 export const TRUST_DOMAIN: Key = "Qdomain\0";
-/** What a periodic job saves for the next start, or a membership mark. */
+/** Checkpoints of periodic jobs, and persistent membership flags. */
 export const SAVED_STATES = table<[name: string]>("&", 1);
 /** At a hub: the last report of each edge. */
 export const EDGES = table<[id: string]>("&edge\0", 1);
@@ -133,7 +133,7 @@ export const BLOB_TIMESTAMPS = table<[digest: Digest, time: BlobTime]>("G", 2);
 export const PURGE_NOTICES = table<[Digest]>("F", 1);
 /** The last link of a deleted manifest, for undelete. */
 export const LAST_LINKS = table<[RepositoryName, Digest]>("h", 2);
-/** Since when no tag reaches a manifest. */
+/** When a manifest became unreachable from any tag. */
 export const UNTAGGED_MARKS = table<[RepositoryName, Digest]>("a", 2);
 /** Tags that no history shows any more. Scans also return `FIRST_PUSHES`. */
 export const FORMER_TAGS = table<[RepositoryName, Digest, Tag]>("i", 3);
@@ -174,7 +174,7 @@ export const QUOTA_MANIFESTS = table<[ledger: string, repo: RepositoryName, dige
 export const VULNERABILITY_BLOCKS = table<[lastName: string]>("%", 1);
 export const VULNERABILITY_GENERATION: Key = "Ovulnerabilities\0";
 
-/** How much of the journal is in this store. In bytes, because it is read below the views. */
+/** The journal position applied to this store. In bytes, because it is read directly from the key-value store. */
 export const JOURNAL_MARK: Uint8Array = bytesOf("J");
 
 /** Spans every row of the store, also in bytes. */
@@ -232,7 +232,7 @@ function utf8(key: string): Key {
 }
 
 function number(value: number): Key {
-  return words(Math.floor(value / WORD), value % WORD);
+  return words(Math.floor(value / UINT32_RANGE), value % UINT32_RANGE);
 }
 
 function words(high: number, low: number): Key {
@@ -281,15 +281,15 @@ export function afterRepository(all: KeySpan, repo: RepositoryName | undefined):
   return repo === undefined ? all : { from: under(`${all.from}${repo}\0`).to, to: all.to };
 }
 
-/** Letters of rows that are scanned by the thousand, and whose keys have no numbers. */
-const TEXT_LETTERS: ReadonlySet<string> = new Set(["t", "m", "x", "R", "f", "+", "="]);
+/** Prefixes of tables that are scanned in bulk, and whose keys have no numbers. */
+const TEXT_KEY_PREFIXES: ReadonlySet<string> = new Set(["t", "m", "x", "R", "f", "+", "="]);
 
-/** Like `KvRange.hasTextKeys`, for a span that this file made. */
+/** Reports whether the span's keys can be read as strings (`KvRange.hasTextKeys`). */
 export function hasTextKeys({ from }: KeySpan): boolean {
-  return TEXT_LETTERS.has(from.charAt(0));
+  return TEXT_KEY_PREFIXES.has(from.charAt(0));
 }
 
-/** Returns the parts of text that follow the letter. */
+/** Returns the text parts that follow the table prefix. */
 export function partsOf(key: Uint8Array): readonly string[] {
   return bufferOf(key).toString("utf8", 1).split("\0").slice(0, -1);
 }
@@ -330,7 +330,7 @@ export function originPart(key: Uint8Array, index: number): Origin {
   return part;
 }
 
-/** The number at the end of a log or live key. */
+/** The number at the end of a key of a log or of `LIVE_INDEX`. */
 export function seqOf(key: Uint8Array): number {
   return Number(bufferOf(key).readBigUInt64BE(key.byteLength - 8));
 }
@@ -341,7 +341,7 @@ const REGISTERS: Readonly<Record<RegisterKind, KeySpan>> = {
   blob: BLOB_REGISTERS.all,
   document: DOCUMENTS.all,
 };
-const KINDS_BY_LETTER = new Map(
+const KINDS_BY_PREFIX = new Map(
   Object.values(REGISTER_KINDS).map((entry) => [REGISTERS[entry.kind].from.charCodeAt(0), entry]),
 );
 
@@ -356,7 +356,7 @@ export function allRegisters(): readonly KeySpan[] {
 
 export function registerOfRow(key: Uint8Array): RegisterKey {
   const [scope = "", name = ""] = partsOf(key);
-  const register = isRepositoryName(scope) ? KINDS_BY_LETTER.get(key[0] ?? 0)?.keyOf(scope, name) : undefined;
+  const register = isRepositoryName(scope) ? KINDS_BY_PREFIX.get(key[0] ?? 0)?.keyOf(scope, name) : undefined;
   invariant(register !== undefined, "a register's row names a register");
   return register;
 }
@@ -438,10 +438,10 @@ export function changesBetween(start: number, end: number): KeySpan {
   return { from: CHANGES.row(start + 1), to: CHANGES.row(end + 1) };
 }
 
-/** Letters of the live index and the logs. Their rows are many, and no cached answer depends on a scan of them. */
+/** Prefixes of the live index and the logs. Their rows are many, and no cached answer depends on a scan of them. */
 const UNGROUPED = ["o", "q", "V", "#", "$", "%", "?", "@"];
 
-/** Returns the letter and the first part of a key. */
+/** Returns a key's table prefix and first part: the unit by which cached scans are invalidated. */
 export function groupOf(name: Key): string | undefined {
   if (UNGROUPED.includes(name.charAt(0))) return undefined;
   return throughPartAt(name, 0);

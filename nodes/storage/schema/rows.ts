@@ -89,7 +89,7 @@ export function encodedRegisterIn(key: RegisterKey, row: Uint8Array): Uint8Array
   return key.kind === "tag" ? new ByteReader(row).readBytes() : row;
 }
 
-/** A manifest's bytes. `isComplete`: they and those of every manifest below it are here. */
+/** A manifest's bytes. `isComplete`: all its descendant manifests are stored locally too. */
 export type ContentRow = { readonly bytes: Uint8Array; readonly mediaType: string; readonly isComplete: boolean };
 
 export function encodeContent({ bytes, mediaType, isComplete }: ContentRow): Uint8Array {
@@ -109,7 +109,7 @@ export function isCompleteContent(firstByte: number | undefined): boolean {
   return firstByte === 1;
 }
 
-/** One referrer as a list shows it, in the form in which it is sent: a page of a thousand then reads no manifest. */
+/** A pre-serialized entry of a referrers list, so that serving a page reads no manifest. */
 export type ReferrerRow = {
   /** Empty when the manifest references none. */
   readonly artifactType: string;
@@ -137,7 +137,7 @@ export type OriginRow = {
   readonly upto: number;
   /** Ranges of ops after `upto`. More may be stored in pages: see `rows/origins.ts`. */
   readonly beyond: readonly SeqRange[];
-  /** The origin's hash chain at `upto`; empty when the ops up to there did not come one by one. */
+  /** The origin's hash chain at `upto`; empty when the ops up to there were not applied in sequence. */
   readonly chain: Uint8Array;
   /** The log holds every op from here to `upto`. */
   readonly logFrom: number;
@@ -261,9 +261,9 @@ export type MoveRow = {
   /** The tag's local target when the write arrived. The write that it really replaced may arrive later. */
   readonly from: Digest | undefined;
   readonly to: Digest | undefined;
-  /** The timestamp of the move that this push has only repeated. */
+  /** For a re-push of the same digest, the timestamp of the original move. */
   readonly repeats: Hlc | undefined;
-  /** What the writer had seen of the tag; `undefined` in rows of earlier versions. */
+  /** The causal context of the write; `undefined` in rows of earlier versions. */
   readonly seen: Context | undefined;
   /** Set only in rows of earlier releases: the write lost a conflict to a concurrent one. */
   readonly hasLost: boolean;

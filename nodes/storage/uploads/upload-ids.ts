@@ -1,14 +1,14 @@
 /**
  * Upload session ids. An id encodes which boot of which node has issued it, when, and for which repository, and it is
- * signed. So a session needs no row before it has a byte. Most sessions are permission checks that are never continued,
- * or one small blob that the next request brings; a synced write for each would be half of what a push costs. A session
- * without a row that an earlier boot has opened is simply continued, empty.
+ * signed. So a session is not persisted until it receives data. Most sessions are permission probes or upload one small
+ * blob in a single request; an fsync for each would be half the cost of a push. After a restart, a session that was
+ * never persisted resumes at offset 0.
  *
- *   random (10) · owner (6) · boot (4) · wall-clock milliseconds (6) · signature (16), in hex, a dot, the node
+ *   random (10) · account hash (6) · boot (4) · wall-clock milliseconds (6) · signature (16), in hex, a dot, the node
  *
- * The price: after a restart, the id of an ended session opens an empty one, for as long as an empty one lives. That
- * allows nothing that a new session would not. The signature, with a secret of the data directory, makes sure that ids
- * which were never issued are unknown, and that an id for one repository is unknown to another.
+ * Trade-off: after a restart, a finished session's ID can be replayed until the empty-session TTL expires. That grants
+ * no more than a new session would. The HMAC, keyed by a secret of the data directory, rejects forged IDs and IDs
+ * issued for another repository.
  */
 import { createHmac, timingSafeEqual } from "node:crypto";
 
@@ -20,14 +20,14 @@ export const UPLOAD_SECRET_BYTES = 32;
 
 const RANDOM_BYTES = 16;
 /** From this offset, the random bytes are replaced by a hash of the earlier ones and of the session's account. */
-const OWNER_AT = 10;
+const ACCOUNT_HASH_OFFSET = 10;
 const BOOT_BYTES = 4;
 const TIME_BYTES = 6;
 const SIGNATURE_BYTES = 16;
 const CLAIM_BYTES = RANDOM_BYTES + BOOT_BYTES + TIME_BYTES;
 /** Randomness for this many ids costs hardly more than for one, so it is drawn in batches. */
 const IDS_PER_RANDOM_BATCH = 64;
-/** Ids of earlier releases have only the random bytes. Their sessions always have rows. */
+/** Ids of earlier releases have only the random bytes. Their sessions are always persisted. */
 const ID = /^[0-9a-f]{32}(?:[0-9a-f]{52})?\.(.+)$/;
 const SIGNED = /^[0-9a-f]{84}\./;
 
@@ -48,14 +48,14 @@ export function keyOfUpload(id: string): string {
 /** Whether `actor` opened the session. Any node can check this; an id that was altered to pass matches no session. */
 export function isUploadOf(id: string, actor: string): boolean {
   const key = Buffer.from(keyOfUpload(id), "hex");
-  return ownerHash(key, actor).equals(key.subarray(OWNER_AT));
+  return accountHash(key, actor).equals(key.subarray(ACCOUNT_HASH_OFFSET));
 }
 
-function ownerHash(key: Buffer, actor: string): Buffer {
-  return createHmac("sha256", key.subarray(0, OWNER_AT))
+function accountHash(key: Buffer, actor: string): Buffer {
+  return createHmac("sha256", key.subarray(0, ACCOUNT_HASH_OFFSET))
     .update(actor)
     .digest()
-    .subarray(0, RANDOM_BYTES - OWNER_AT);
+    .subarray(0, RANDOM_BYTES - ACCOUNT_HASH_OFFSET);
 }
 
 export class UploadIds {
@@ -71,14 +71,14 @@ export class UploadIds {
 
   issue(repo: RepositoryName, { boot, startedMs }: UploadClaim, random: Random, actor: string): string {
     const claim = Buffer.alloc(CLAIM_BYTES);
-    claim.set(this.#draw(random));
-    claim.set(ownerHash(claim, actor), OWNER_AT);
+    claim.set(this.#nextRandomBytes(random));
+    claim.set(accountHash(claim, actor), ACCOUNT_HASH_OFFSET);
     claim.writeUInt32BE(boot, RANDOM_BYTES);
     claim.writeUIntBE(startedMs, RANDOM_BYTES + BOOT_BYTES, TIME_BYTES);
     return `${claim.toString("hex")}${this.#signature(repo, claim).toString("hex")}.${this.#node}`;
   }
 
-  #draw(random: Random): Uint8Array {
+  #nextRandomBytes(random: Random): Uint8Array {
     if (this.#randomness.length === 0) this.#randomness = random.bytes(IDS_PER_RANDOM_BATCH * RANDOM_BYTES);
     const drawn = this.#randomness.subarray(0, RANDOM_BYTES);
     this.#randomness = this.#randomness.subarray(RANDOM_BYTES);

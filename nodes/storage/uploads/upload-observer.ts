@@ -12,7 +12,7 @@ export type UploadName = {
 
 /** Limits the size of an upload during one request. Its methods throw to refuse the request. */
 export type UploadMeter = {
-  /** Called first, with the size that the client states. */
+  /** Called first, with the size that the client declares. */
   readonly expectStated: (size: number) => Promise<void>;
   /** Called before each chunk is written, with the size that the upload will have and its first bytes. */
   readonly expectGrown: (size: number, beginning: string) => Promise<void>;

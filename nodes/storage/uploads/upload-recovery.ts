@@ -1,6 +1,6 @@
 /**
  * A session outlives the process. Before its first byte is acknowledged it is only a signed id (`upload-ids.ts`), and
- * opening it writes nothing. From then on it has a row. Its bytes are in the staging area and are not synced before
+ * opening it writes nothing. From then on it is persisted. Its bytes are in the staging area and are not synced before
  * they are committed. So after a crash the offset is what the disk has kept, and after a power failure some of that may
  * be wrong. The final digest check catches that.
  */
@@ -30,7 +30,7 @@ export class UploadRecovery {
   #ids: UploadIds | undefined;
   #loading: Promise<void> | undefined;
   /** Settles when the sweep has removed its current file. */
-  #freeing: Promise<void> = Promise.resolve();
+  #pendingRemoval: Promise<void> = Promise.resolve();
 
   constructor(deps: UploadRecoveryDeps, sessions: UploadSessions) {
     this.#deps = deps;
@@ -42,7 +42,7 @@ export class UploadRecovery {
     return this.#ids;
   }
 
-  /** Resumes a session of an earlier boot that has no row, which means that none of its bytes was acknowledged. */
+  /** Resumes a session of an earlier boot that was never persisted, so none of its bytes was acknowledged. */
   resume(repo: RepositoryName, id: string): UploadSession | undefined {
     const { clock, metadata } = this.#deps;
     const claim = this.#ids?.claimOf(repo, id);
@@ -62,8 +62,8 @@ export class UploadRecovery {
   /** Opens the session's staging file, if it may have one that is not open. */
   async reopen({ row, mayHaveFile }: UploadSession): Promise<Staging | undefined> {
     if (!mayHaveFile) return undefined;
-    // The sweep may be removing this very file, if the session was continued a moment too late to keep it.
-    await this.#freeing;
+    // The sweep may be removing this very file, if the session was resumed just after the sweep checked it.
+    await this.#pendingRemoval;
     return await this.#deps.disk.resume(stagingNameOf(row.id));
   }
 
@@ -75,13 +75,13 @@ export class UploadRecovery {
       if (!isAbandoned(name, metadata.self, this.#sessions.stagingNames)) continue;
       const freeing = disk.resume(name).then(async (staging) => await staging?.discard());
       // Waiters only need to know that the removal has ended.
-      this.#freeing = freeing.catch(() => undefined);
+      this.#pendingRemoval = freeing.catch(() => undefined);
       await freeing;
       telemetry.log("info", "removed the bytes of an abandoned upload", { name, size });
     }
   }
 
-  /** Loads what earlier processes have left, once. After a failure, the next caller tries again. */
+  /** Loads the persisted sessions and the signing secret, once. After a failure, the next caller tries again. */
   async load(): Promise<void> {
     this.#loading ??= this.#loadRows().catch((cause: unknown) => {
       this.#loading = undefined;

@@ -35,13 +35,13 @@ export type UploadSession = {
   isEnded: boolean;
   /** Whether its last request was refused for lack of disk space. */
   isOutOfSpace: boolean;
-  /** The upload's first bytes as text, recorded only for an `UploadMeter`. */
+  /** The upload's first bytes as text, by which the size limiter tells layers apart. */
   beginning: string;
   /** The client whose limit the session counts towards; `undefined` after a restart. */
   readonly client: string | undefined;
 };
 
-type KnownSession = { readonly offset: number; readonly idleSinceMs: number; readonly client?: string | undefined };
+type InitialState = { readonly offset: number; readonly idleSinceMs: number; readonly client?: string | undefined };
 
 type UploadSessionsDeps = { readonly telemetry: Telemetry; readonly sessionsPerClientMax?: number };
 
@@ -76,7 +76,7 @@ export class UploadSessions {
     if (count >= sessionsPerClientMax) throw tooManyRequests({ sessionsPerClientMax });
   }
 
-  add(row: UploadRow, { offset, idleSinceMs, client }: KnownSession): UploadSession {
+  add(row: UploadRow, { offset, idleSinceMs, client }: InitialState): UploadSession {
     const queue = new Mutex();
     const flags = { isRecorded: false, mayHaveFile: false, isEnded: false, isOutOfSpace: false };
     const session: UploadSession = {
@@ -114,7 +114,7 @@ export function stagingNameOf(id: string): string {
   return uploadName(keyOfUpload(id));
 }
 
-/** Removes what a failed request has left behind. */
+/** Truncates the staging file to the last acknowledged offset. */
 export async function rollBack({ staging, offset }: UploadSession): Promise<void> {
   if (staging !== undefined && staging.size() > offset) await staging.truncate(offset);
 }

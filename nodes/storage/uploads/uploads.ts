@@ -47,7 +47,7 @@ import {
 } from "./upload-sessions.ts";
 
 /** How many leading bytes the size limiter (`UploadMeter`) gets: enough to tell most layers apart. */
-const BEGINNING_BYTES = 512;
+const PREFIX_BYTES = 512;
 
 export type UploadsDeps = UploadRecoveryDeps & {
   readonly blobs: Blobs;
@@ -110,7 +110,7 @@ export class Uploads {
     this.#recovery = new UploadRecovery(deps, this.#sessions);
   }
 
-  /** Resolves when expired sessions and bytes without a session are gone, or the log says why they are not. */
+  /** Removes expired sessions and orphaned staging files before it resolves. Failures are only logged. */
   static async open(deps: UploadsDeps, isReadOnly = false): Promise<Uploads> {
     const uploads = new Uploads(deps);
     if (!isReadOnly) await uploads.#sweepAndRepeat();
@@ -160,7 +160,7 @@ export class Uploads {
   async append(request: AppendRequest): Promise<UploadStatus> {
     return await this.#atomically(request, async (session) => {
       const staging = await this.#receive(session, request);
-      // What is acknowledged has to outlive the process.
+      // Flush to the staging file: acknowledged bytes must survive a process restart.
       await staging.settle();
       if (staging.size() > 0) await this.#touch(session);
       session.offset = staging.size();
@@ -354,8 +354,8 @@ export class Uploads {
       signal.throwIfAborted();
       if (end !== undefined && staging.size() + bytes.length > end) throw outOfOrder(offset);
       if (meter !== undefined) {
-        if (session.beginning.length === staging.size() && staging.size() < BEGINNING_BYTES) {
-          session.beginning += bufferOf(bytes).toString("latin1", 0, BEGINNING_BYTES - staging.size());
+        if (session.beginning.length === staging.size() && staging.size() < PREFIX_BYTES) {
+          session.beginning += bufferOf(bytes).toString("latin1", 0, PREFIX_BYTES - staging.size());
         }
         await meter.expectGrown(staging.size() + bytes.length, session.beginning);
       }
@@ -376,12 +376,12 @@ export class Uploads {
     const { blobs } = this.#deps;
     const file = await this.#recovery.reopen(session);
     session.mayHaveFile = false;
-    // Bytes without a row were never acknowledged.
+    // The bytes of an unpersisted session were never acknowledged.
     session.offset = session.isRecorded ? (file?.size() ?? 0) : 0;
     return file === undefined ? blobs.newStaging(stagingNameOf(session.row.id)) : blobs.resumeStaging(file);
   }
 
-  /** Gives the session a row, and renews its time periodically: a synced write for every request costs too much. */
+  /** Persists the session, and refreshes its timestamp only periodically: an fsync per request costs too much. */
   async #touch(session: UploadSession): Promise<void> {
     const { clock, metadata } = this.#deps;
     const touchedMs = clock.wallMs();
@@ -405,9 +405,9 @@ export class Uploads {
   /** Ends the session if it was unused for too long, and reports whether it did. */
   async #expireIfIdle(session: UploadSession): Promise<boolean> {
     const idleMs = this.#deps.clock.monotonicMs() - session.idleSinceMs;
-    const isOver = idleMs > (session.offset === 0 ? UPLOAD_EMPTY_IDLE_MS_MAX : UPLOAD_IDLE_MS_MAX);
-    if (isOver) await this.#drop(session, "expired");
-    return isOver;
+    const isExpired = idleMs > (session.offset === 0 ? UPLOAD_EMPTY_IDLE_MS_MAX : UPLOAD_IDLE_MS_MAX);
+    if (isExpired) await this.#drop(session, "expired");
+    return isExpired;
   }
 
   /** Never rejects: a failed sweep is logged, and fences the node if the disk is to blame. The next may succeed. */

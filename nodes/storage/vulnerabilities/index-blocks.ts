@@ -1,7 +1,7 @@
 /**
  * The rows of the vulnerability index: one small entry for each image, in the order of their names. A row for each
- * finding would make tens of millions, so a search reads all entries instead. Reading costs more by the row than by the
- * byte, so neighbours share a *block*. Its key is the last name that it may hold.
+ * finding would make tens of millions, so a search reads all entries instead. Per-row overhead dominates reads, so
+ * adjacent entries share a *block*. Its key is the last name that it may hold.
  */
 import { ByteReader, ByteWriter, bufferOf } from "../../../shared/encoding/bytes.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";

@@ -38,7 +38,7 @@ export class ClosedClock {
 
   /** Advances and returns the watermark: every future op of this node will have a later timestamp. */
   closedHlc(): Hlc {
-    // No ceiling can be raised any more, and the ops of a batch that has failed may turn up at the next start.
+    // A fenced node cannot raise the ceiling, and the ops of a failed batch may reappear at the next start.
     if (this.#isFenced) return this.#closed.promised;
     const { state, writer, clock } = this.#deps;
     const wallMs = clock.wallMs();
@@ -47,7 +47,7 @@ export class ClosedClock {
     const closed = writer.hasTransactionsInFlight || now < state.lastHlc ? state.lastHlc : now;
     const promised = this.#closed.promise(closed, state.lastHlc);
     const ceiling = this.#closed.nextCeiling(wallMs, clock.monotonicMs());
-    if (ceiling !== undefined) this.#raise(ceiling);
+    if (ceiling !== undefined) this.#raiseCeiling(ceiling);
     return promised;
   }
 
@@ -77,7 +77,7 @@ export class ClosedClock {
   }
 
   /** Persists a higher ceiling. Until that succeeds, the closed timestamp cannot pass the old one. */
-  #raise(ceiling: Hlc): void {
+  #raiseCeiling(ceiling: Hlc): void {
     const raising = this.#deps.writer.run(async (rows) => {
       rows.put(keys.CLOSED_CEILING, encodeHlc(ceiling));
       return await Promise.resolve();

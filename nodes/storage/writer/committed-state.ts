@@ -82,13 +82,13 @@ export class CommittedState {
     return this.#vector.clone(rangesMax);
   }
 
-  /** Returns the number up to which everything of `origin` is durable here. */
+  /** Returns the sequence number up to which all ops of `origin` are durable here. */
   upto(origin: Origin): number {
     return this.#vector.upto(origin);
   }
 
   /**
-   * Returns the number of the last own op that a peer may hold. That can be more than `upto`: the store shows a batch
+   * Returns the number of the last own op that a peer may hold. That can be more than `upto`: a batch is readable
    * before its commit ends, and peers are served meanwhile.
    */
   ownHead(origin: Origin): number {
@@ -123,8 +123,8 @@ export class CommittedState {
   }
 
   /**
-   * Calls `listener` after each durable batch, with the heads of the origins that it has advanced and at least their
-   * new dots. Returns an unsubscribe function.
+   * Calls `listener` after each durable batch, with the latest sequence numbers of the origins that it has advanced and
+   * at least their new dots. Returns an unsubscribe function.
    */
   onCommitted(listener: (newOps: VersionVector) => void): () => void {
     this.#listeners.add(listener);
@@ -211,7 +211,7 @@ export async function readHlc(view: View, key: keys.Key): Promise<Hlc> {
 
 /**
  * A batch whose commit has fenced the node. Nothing of it was acknowledged or is in the version vector. Yet the store
- * may show it, now or after the next start.
+ * may contain it, now or after the next start.
  */
 type FailedBatch = {
   /** For each origin that the batch changed, all ops up to the batch's last. */

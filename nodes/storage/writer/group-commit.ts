@@ -1,7 +1,7 @@
 /**
  * The single writer. Transactions run one at a time, so a check and the write that relies on it cannot be separated.
- * All that arrive while a batch is being synced share the next one. They run at once, on top of the batch in flight, so
- * that the processor works while the disk does. A caller gets its result, even a refusal, only when everything that its
+ * All that arrive while a batch is being synced share the next one. They run immediately, on top of the batch in
+ * flight, so that CPU work overlaps disk I/O. A caller gets its result, even a refusal, only when everything that its
  * transaction has seen is durable.
  *
  * After a failed batch it is unknown what the disk holds, and retrying has lost data in other stores. So the node is
@@ -24,7 +24,7 @@ type QueuedTransaction = {
   readonly reads: readonly keys.Key[];
   readonly run: (rows: Overlay) => Promise<() => void>;
   readonly refuse: (cause: unknown) => void;
-  /** Whether the transaction reads the store itself, so that no batch may be in progress. */
+  /** Whether the transaction reads the store directly, so that no batch may be in progress. */
   readonly needsIdleStore: boolean;
 };
 
@@ -126,10 +126,10 @@ export class GroupCommit {
     this.#isWriting = false;
   }
 
-  /** Runs all waiting transactions, and those that come while `before` is being written. @returns why `before` was refused. */
+  /** Runs all waiting transactions, including any queued while `before` commits. @returns `before`'s disk error. */
   async #fill(batch: Batch, before: InFlightBatch | undefined): Promise<DiskFullError | undefined> {
     while (true) {
-      const transactions = this.#next(TRANSACTIONS_PER_COMMIT_MAX - batch.entries.length, before?.isOver !== false);
+      const transactions = this.#dequeue(TRANSACTIONS_PER_COMMIT_MAX - batch.entries.length, before?.isOver !== false);
       const woken = new Promise<void>((resolve) => {
         this.#wake = resolve;
       });
@@ -148,7 +148,7 @@ export class GroupCommit {
   }
 
   /** Takes waiting transactions in the order of their arrival. Stops at one that needs the store to be idle, unless it is. */
-  #next(countMax: number, isIdle: boolean): readonly QueuedTransaction[] {
+  #dequeue(countMax: number, isIdle: boolean): readonly QueuedTransaction[] {
     const blocked = isIdle ? -1 : this.#waiting.findIndex((transaction) => transaction.needsIdleStore);
     return this.#waiting.splice(0, blocked === -1 ? countMax : Math.min(countMax, blocked));
   }

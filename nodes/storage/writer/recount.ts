@@ -21,7 +21,7 @@ import {
   sumOfKind,
 } from "../schema/rows.ts";
 
-const PAUSE_ROWS = 1_000;
+const ROWS_PER_YIELD = 1_000;
 
 /** Recounts `stored`, and writes the counters to `rows`, an overlay on it. Does nothing if a register is unreadable. */
 export async function recount(stored: View, rows: Overlay): Promise<void> {
@@ -55,7 +55,7 @@ async function compare(stored: View, pause: () => Promise<void>): Promise<readon
     if (key === keys.COUNTERS) recorded = decodeCounters(row.value);
     else if (registers.some(({ from, to }) => from <= key && key < to)) tally.add(row);
     rows += 1;
-    if (rows % PAUSE_ROWS === 0) await pause();
+    if (rows % ROWS_PER_YIELD === 0) await pause();
   }
   return (["repositories", "tags", "stateSum", "documentSum"] as const).filter(
     (name) => recorded[name] !== tally[name],

@@ -27,8 +27,8 @@ export type NodeName = { readonly cluster: ClusterId; readonly node: NodeId; rea
  * Records a start; an empty store gets a new origin. The boot counter is one higher than at the last
  * start. It is durable when this resolves, as is the nonce of this start.
  *
- * A store that may have lost acknowledged writes gets a new origin too: under the old one, the node could write an op
- * a second time with other contents. What was lost comes back from peers, like the ops of any node. A store that
+ * A store that may have lost acknowledged writes gets a new origin too: under the old one, the node could reuse a
+ * sequence number for a different op. Replication restores the lost ops. A store that
  * another node has written also gets a new origin, because that node may be alive beside this copy.
  */
 export async function recordStart(
@@ -94,7 +94,7 @@ export class StoredIdentity {
    * Retires the current origin `retired` and durably stores a new one. The retired origin's ops are then treated like
    * another node's.
    * @returns the new origin; `undefined` if this process has already written an op under the retired one. The new
-   * origin then takes effect at the next start, even if no peer reports the other history again.
+   * origin then takes effect at the next start, even if no peer reports the rollback again.
    */
   async rotateOrigin(retired: Origin): Promise<Origin | undefined> {
     const origin = newOrigin(this.#deps.random);

@@ -76,7 +76,7 @@ export class Transaction extends MetadataReader {
     return this.#dots;
   }
 
-  /** Lets the following writes use the disk's reserve, as deletes do. For the few that cannot wait for free space. */
+  /** Lets the following writes use reserved disk space, as deletes do. For writes that must work on a full disk. */
   async useReserve(): Promise<void> {
     await this.#deps.writeGate.releaseReserve();
     this.#mayUseReserve = true;
@@ -86,7 +86,7 @@ export class Transaction extends MetadataReader {
    * Writes a register: makes an op with the next dot that replaces all known versions. Writing the current value makes
    * no op, unless `isRenewed`: the new op then also wins over deletes that are not known here yet. `content` are the
    * bytes of a manifest; they travel inside the op if they are small.
-   * @throws {RegistryError} `UNAVAILABLE` when an op is needed and writes are on hold; `TOOMANYREQUESTS` when the
+   * @throws {RegistryError} `UNAVAILABLE` when an op is needed and writes are suspended; `TOOMANYREQUESTS` when the
    * transaction's first op would exceed the rate.
    */
   async set(key: RegisterKey, value: RegisterValue, content?: Uint8Array, isRenewed = false): Promise<void> {
@@ -163,7 +163,7 @@ export class Transaction extends MetadataReader {
     this.#deps.rows.delete(keys.LOST_BLOBS.row(digest));
   }
 
-  /** Replaces the rows of a blob by the mark that its bytes have to be removed. For `BlobRemoval` only. */
+  /** Replaces the rows of a blob with a pending-removal marker. For `BlobRemoval` only. */
   removeBlob(digest: Digest): void {
     const { rows } = this.#deps;
     for (const row of [keys.BLOBS.row, keys.INLINE_BLOBS.row, keys.LOST_BLOBS.row]) rows.delete(row(digest));
@@ -235,7 +235,7 @@ export class Transaction extends MetadataReader {
     this.#deps.rows.delete(keys.UPLOADS.row(id));
   }
 
-  /** Reserves the incarnations up to `upto`, so that no other process ever uses them. */
+  /** Reserves the SWIM incarnation numbers up to `upto`, so that no other process ever uses them. */
   reserveIncarnations(upto: number): void {
     this.#deps.rows.put(keys.INCARNATIONS, encodeNumber(upto));
   }

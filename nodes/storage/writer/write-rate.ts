@@ -1,8 +1,8 @@
 /**
  * Rate-limits the ops (replicated writes) that this node makes for its clients. Every op goes to every node of the
- * cluster, so one client that writes in a loop burdens the links and disks of all regions. The place to stop it is the
- * node that it talks to, which can still refuse. A transaction that has begun to write is not stopped; the next one has to
- * wait.
+ * cluster, so one client that writes in a loop burdens the links and disks of all regions. Only the node that receives
+ * the write can still reject it. The limit is checked at a transaction's first write, so any excess delays the next
+ * transaction.
  *
  * Source: Fly.io, "A Global State Store" (2025), whose retry loop filled every uplink, and their fix.
  */

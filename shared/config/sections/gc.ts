@@ -39,8 +39,8 @@ export const GC = section({
   },
   read: ({ gc = {} }, report) => {
     const graceMs = millisecondsOf(gc.grace ?? GRACE_DEFAULT);
-    const usualIntervalMs = Math.min(HOUR_MS, Math.max(PERIOD_MS_MIN, Math.round(graceMs / 4)));
-    const intervalMs = gc.interval === undefined ? usualIntervalMs : millisecondsOf(gc.interval);
+    const defaultIntervalMs = Math.min(HOUR_MS, Math.max(PERIOD_MS_MIN, Math.round(graceMs / 4)));
+    const intervalMs = gc.interval === undefined ? defaultIntervalMs : millisecondsOf(gc.interval);
     if (graceMs < PERIOD_MS_MIN) report({ path: ["gc", "grace"], message: "must be at least 1s" });
     if (intervalMs === 0) report({ path: ["gc", "interval"], message: "must be more than 0" });
     return { gc: { enabled: gc.enabled, graceMs, trashMs: millisecondsOf(gc.trash ?? TRASH_DEFAULT), intervalMs } };

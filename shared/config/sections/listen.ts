@@ -54,7 +54,7 @@ export const LISTEN = section({
     const mirror = parseHostPort(listen?.mirror ?? "");
     return {
       listen: { registry: address("registry"), peer: address("peer"), ops: address("ops"), ...(mirror && { mirror }) },
-      /** `registry` and `peer` are `undefined` where they follow from the listener's address: see `advertisedBy`. */
+      /** `registry` and `peer` are `undefined` where they default to the listener's address: see `advertisedBy`. */
       advertise: {
         registry: originOf(advertise?.registry ?? ""),
         shared: originOf(advertise?.shared ?? ""),
@@ -74,10 +74,10 @@ export const LISTEN = section({
 
 function listener(address: string | undefined, description: string) {
   const field = Type.String({ ...(address === undefined ? {} : { default: address }), description });
-  return Type.Optional(Type.Refine(field, (text) => parseHostPort(text) !== undefined, notAnAddress));
+  return Type.Optional(Type.Refine(field, (text) => parseHostPort(text) !== undefined, invalidAddressMessage));
 }
 
-function notAnAddress(text: string): string {
+function invalidAddressMessage(text: string): string {
   const hint = text.startsWith(":") ? `; to listen on every address write 0.0.0.0${text.slice(0, 8)}` : "";
   return `must be host:port, such as 127.0.0.1:5000, not ${quoted(text)}${hint}`;
 }

@@ -1,4 +1,4 @@
-/** The keys below `storage.s3`. Credentials are not among them: the AWS SDK finds those in its usual places. */
+/** The keys below `storage.s3`. Credentials are not among them: the AWS SDK uses its default provider chain. */
 import { type Static, Type } from "typebox";
 
 import { bytesOf, checkedString, closedObject, sizeField } from "../../yaml/fields.ts";

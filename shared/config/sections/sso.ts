@@ -6,7 +6,7 @@ import { checkedString, closedObject } from "../../yaml/fields.ts";
 export const SSO_DEFAULTS = { groupsClaim: "groups", session: "8h" } as const;
 const SESSION_MS = { min: 60_000, max: 30 * 86_400_000 } as const;
 
-function isSession(text: string): boolean {
+function isSessionDuration(text: string): boolean {
   const sessionMs = parseDuration(text) ?? 0;
   return sessionMs >= SESSION_MS.min && sessionMs <= SESSION_MS.max;
 }
@@ -61,7 +61,7 @@ export const SSO = closedObject({
     }),
   ),
   session: Type.Optional(
-    checkedString(isSession, "a duration from 1m to 30d", {
+    checkedString(isSessionDuration, "a duration from 1m to 30d", {
       default: SSO_DEFAULTS.session,
       description: "How long a login lasts, and so how long a person who is removed at the provider keeps access.",
     }),

@@ -48,7 +48,7 @@ export function bandwidthLimitAt(
   )?.bytesPerSecond;
 }
 
-/** Returns one bit for each minute of the day in which the rule holds. */
+/** Returns a bitmask of the minutes of the day during which the rule applies. */
 export function minutesOf({ window }: BandwidthRule): bigint {
   const { start = 0, end = MINUTES_PER_DAY } = window ?? {};
   const wrapped = start < end ? 0n : (1n << BigInt(MINUTES_PER_DAY)) - 1n;

@@ -22,7 +22,7 @@ export const EXPORT_RULE = closedObject({
 });
 
 export type ExportRule = Rule & {
-  /** An origin and perhaps a path, without a slash at the end. */
+  /** The target's base URL, with an optional path and no trailing slash. */
   readonly to: string;
   /** Complete path components, without a trailing slash. */
   readonly stripPrefix: string | undefined;
@@ -52,7 +52,7 @@ export function registryOf(address: string): string {
   return isDockerHub(host) ? "docker.io" : host;
 }
 
-/** A cached repository is not sent back to its upstream, from where it could come again under a longer name. */
+/** A cached repository is not sent back to its upstream, which could loop, with a longer name each time. */
 export function isExported(rule: ExportRule, upstreams: readonly UpstreamRule[], repo: RepositoryName): boolean {
   if (!rule.match.matches(repo)) return false;
   const source = upstreamOf(upstreams, repo)?.rule.url;

@@ -55,7 +55,7 @@ export function namesIn(pattern: string): readonly RepositoryName[] | undefined 
   return alternatives?.every(isRepositoryName) === true ? [...new Set(alternatives)] : undefined;
 }
 
-/** At Docker Hub a name of one part is below `library/`. A glob with a wildcard stays as it is. */
+/** Adds Docker Hub's implicit `library/` to single-component names. Globs with wildcards are unchanged. */
 function withLibrary(match: string): string {
   const names = namesIn(match)?.map((name) => (name.includes("/") ? name : `library/${name}`));
   if (names === undefined) return match;

@@ -1,4 +1,4 @@
-/** The `quotas` section: how much the repositories of a rule may hold together. */
+/** The `quotas` section: limits on the combined size of the repositories that match a rule. */
 import type { Static } from "typebox";
 import { repositoryGlobField } from "../../glob/glob.ts";
 import { bytesOf, closedObject, sizeField } from "../../yaml/fields.ts";

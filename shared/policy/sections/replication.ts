@@ -8,7 +8,7 @@ import { parseRule } from "../rule.ts";
 const MODES = ["eager", "lazy", "never"] as const;
 export type ReplicationMode = (typeof MODES)[number];
 
-/** In place of a region's name: every region that is not named. */
+/** Wildcard for every region that a rule does not name. */
 export const OTHER_REGIONS = "*";
 
 export const REPLICATION_RULE = closedObject({
@@ -63,7 +63,7 @@ export function parseReplicationRule(rule: Static<typeof REPLICATION_RULE>, inde
 /** Applies to every image that no rule matches. */
 export const DEFAULT_RULE = parseReplicationRule({ match: "**" }, -1);
 
-/** Returns what this one rule says. Another rule's `never` may override it: see `placementOf`. */
+/** Returns the region's mode in this rule alone. Another rule's `never` may override it: see `placementOf`. */
 export function modeInRule({ regions }: ReplicationRule, region: string): ReplicationMode {
   return regions.get(region) ?? regions.get(OTHER_REGIONS) ?? "lazy";
 }

@@ -1,4 +1,4 @@
-/** The `security` section: which images may be pulled. It has no `tags`, because a pull by digest would avoid them. */
+/** The `security` section: which images may be pulled. It has no `tags`, because a pull by digest would bypass them. */
 import { type Static, Type } from "typebox";
 import { SEVERITIES, type Severity } from "../../api/scans.ts";
 import { repositoryGlobField } from "../../glob/glob.ts";

@@ -38,7 +38,7 @@ export const UPSTREAM_RULE = closedObject({
 export type UpstreamRule = Rule & {
   /** Empty only for the hub of an edge, which covers every name and comes last. */
   readonly prefix: string;
-  /** An origin and perhaps the path of a project, without a slash at the end. */
+  /** The base URL, with an optional project path and no trailing slash. */
   readonly url: string;
   /** Matched against the repository name at the upstream. */
   readonly allow: Glob;
@@ -54,7 +54,7 @@ export type ExpiringUpstream = UpstreamRule & { readonly unusedForMs: number };
 export type UpstreamRepository = {
   readonly rule: UpstreamRule;
   readonly repo: RepositoryName;
-  /** The name at the upstream, below the path of its `url`. */
+  /** The repository's name at the upstream, below the path of its `url`. */
   readonly remote: RepositoryName;
 };
 
@@ -127,7 +127,7 @@ export function upstreamJson({ prefix, url, isDefault, tagTtlMs, unusedForMs }: 
   return { prefix, url, default: isDefault, tagTtlMs, ...(unusedForMs === undefined ? {} : { unusedForMs }) };
 }
 
-/** Returns what an upstream's `url` puts before the names of its repositories, or "". */
+/** Returns the URL's project path, which prefixes repository names at the upstream, or "". */
 export function projectOf({ pathname }: URL): string {
   return pathname.slice(1).replace(/\/$/, "");
 }
@@ -151,7 +151,7 @@ function problemOfUrl(text: string): string | undefined {
   }
   const project = projectOf(url);
   // The mirror settings of containerd have these forms, which lead to the API and not to a project.
-  const isOfApi = /^(?:v2|artifactory\/api)(?:\/|$)/.test(project);
-  if (url.pathname === "/" || (isRepositoryName(project) && !isOfApi)) return undefined;
+  const isApiPath = /^(?:v2|artifactory\/api)(?:\/|$)/.test(project);
+  if (url.pathname === "/" || (isRepositoryName(project) && !isApiPath)) return undefined;
   return 'must have its path as in the name of an image, such as "https://harbor.example.com/hub": lower case, without /v2 or /artifactory/api/docker';
 }
