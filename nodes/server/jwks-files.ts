@@ -8,9 +8,9 @@ import { StartError } from "./start-error.ts";
 const RELOAD_MS = 2_000;
 
 /**
- * Loads the JWKS files of the OIDC rules, and reloads them periodically. An invalid file keeps its previous keys. The
- * file's worker reports that, and any skipped keys, as a failure.
- * @throws {StartError} when a file is unreadable or not a key set at the start.
+ * Loads the JWKS files of the OIDC rules, and reloads them periodically. If a reload fails, the previous keys stay in
+ * use. The reload worker reports a failure then, and also when keys are skipped. @throws {StartError} when a file is
+ * unreadable or not a key set at the start.
  */
 export async function loadJwksFiles({ auth }: NodeConfig, { operations, workers }: Node): Promise<void> {
   const files = new Set(auth?.oidc?.flatMap(({ jwksFile }) => jwksFile ?? []));

@@ -11,14 +11,14 @@ import type { Telemetry } from "../ports/telemetry.ts";
 import type { SendWebhook } from "../ports/webhooks.ts";
 import { StartError } from "./start-error.ts";
 
-type Opened = {
+type OutboundClients = {
   readonly upstreams: ClosableUpstreams;
   readonly exportTargets: ClosableExportTargets;
   readonly authFile: AuthFile | undefined;
 };
 
 /** @throws {StartError} when `upstreamAuthFile` is unusable. */
-export async function openUpstreams({ upstreamAuthFile: path, isRescue }: RunConfig): Promise<Opened> {
+export async function openUpstreams({ upstreamAuthFile: path, isRescue }: RunConfig): Promise<OutboundClients> {
   const authFile = path === undefined || isRescue === true ? undefined : await openAuthFile(path);
   return {
     upstreams: lazyUpstreams({ environment: process.env, authFile }),
@@ -39,7 +39,7 @@ async function openAuthFile(path: string): Promise<AuthFile> {
   return file;
 }
 
-/** Loads the sender only if there is an endpoint. @throws {StartError} */
+/** Imports the webhook sender only if a webhook is configured. @throws {StartError} */
 export async function openWebhooks({ webhooks }: NodeConfig, { log }: Telemetry): Promise<SendWebhook | undefined> {
   if (webhooks.length === 0) return undefined;
   const { openWebhookSender } = await import("../platform/outbound/webhook-sender.ts");

@@ -18,7 +18,7 @@ export const NO_PEERS: Ports["peers"] = () => ({
   },
 });
 
-/** Makes a live node's configuration safe to use beside that node. @throws {StartError} without a data directory. */
+/** Adapts a live node's configuration so a rescue node can run beside it. @throws {StartError} without data. */
 export async function rescueConfig({ scanner: _unused, joinFile: _unread, ...config }: RunConfig): Promise<RunConfig> {
   if ((await listIfExists(config.data))?.includes("journal") !== true) {
     throw new StartError({

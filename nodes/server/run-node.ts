@@ -1,6 +1,6 @@
 /**
  * Runs a node as a process: gives it this machine's clock, disk and network, opens its two HTTP listeners and the one
- * for peers, and closes everything in order. Requests are accepted only after recovery, and shut out before anything
+ * for peers, and closes everything in order. Requests are accepted only after recovery, and drained before anything
  * else is closed. The lock of the data directory is released only when the node has stopped.
  */
 
@@ -66,7 +66,7 @@ export type RunningNode = {
   };
   /** The configuration in use: with a free port in place of each port 0, and the limits that this machine allows. */
   readonly config: RunConfig;
-  /** Resolves when the node must be restarted: its store is damaged, and can only be repaired while it is closed. */
+  /** Resolves when the metadata store is corrupt. Repair needs the store closed, so the node must restart. */
   readonly needsRestart: Promise<void>;
   /** Lets in-flight pushes and requests finish, then shuts down. Everything acknowledged is on the disk already. */
   readonly stop: () => Promise<void>;
@@ -87,11 +87,11 @@ const FREE_PORT_TRIES_MAX = 5;
  * @throws {StartError} when it cannot start; all its resources are then released.
  */
 export async function runNode(configured: RunConfig, log: Log, overrides: RunOverrides = {}): Promise<RunningNode> {
-  const { others, ...fitted } = await limitsOnThisMachine(configured, log);
+  const { others, ...cappedLimits } = await capLimitsByUlimit(configured, log);
   const join = await readSeeds(configured);
   for (let triesLeft = FREE_PORT_TRIES_MAX - 1; ; triesLeft -= 1) {
     try {
-      return await tryToRun(await withFreePorts({ ...configured, ...fitted, join }), { others, log, overrides });
+      return await tryToRun(await withFreePorts({ ...configured, ...cappedLimits, join }), { others, log, overrides });
     } catch (cause) {
       if (triesLeft === 0 || !lostPortRace(configured, cause)) throw cause;
     }
@@ -100,10 +100,10 @@ export async function runNode(configured: RunConfig, log: Log, overrides: RunOve
 
 type MachineLimits = Pick<NodeConfig, "limits" | "peers"> & { readonly others: OtherConnections };
 
-async function limitsOnThisMachine({ limits, peers }: NodeConfig, { log }: Log): Promise<MachineLimits> {
+async function capLimitsByUlimit({ limits, peers }: NodeConfig, { log }: Log): Promise<MachineLimits> {
   const filesMax = await openFilesMax();
-  const fitted = withinOpenFiles(limits, filesMax);
-  const { connections, connectionsPerClient } = fitted;
+  const cappedLimits = withinOpenFiles(limits, filesMax);
+  const { connections, connectionsPerClient } = cappedLimits;
   const others = otherConnections(filesMax);
   const maxConnections = poolConnections(filesMax, peers?.maxConnections);
   if (connections < limits.connections || others.peer < PEER_CONNECTIONS_MAX) {
@@ -116,7 +116,7 @@ async function limitsOnThisMachine({ limits, peers }: NodeConfig, { log }: Log):
       opsConnections: others.ops,
     });
   }
-  return { limits: fitted, peers: { ...peers, maxConnections }, others };
+  return { limits: cappedLimits, peers: { ...peers, maxConnections }, others };
 }
 
 async function tryToRun(config: RunConfig, deps: StartDeps): Promise<RunningNode> {
@@ -224,7 +224,7 @@ function hasPeers({ isRescue, follow }: RunConfig): boolean {
   return isRescue !== true && follow === undefined;
 }
 
-/** A member's data has its cluster's secrets, and that cluster would wait for the node indefinitely. */
+/** An edge must not reuse a member's data: it holds the cluster's secrets, and the cluster would wait forever. */
 function expectNoMembers({ operations }: Node, data: string): void {
   if (operations.clusterView.members().every(({ isSelf }) => isSelf)) return;
   const what = "the data directory belongs to a member of a cluster, and an edge has no peers";
@@ -300,7 +300,7 @@ async function openListeners(
   return { http, peers };
 }
 
-/** Starts the process's background tasks: monitoring the metadata store, and returning freed memory. */
+/** Starts the process's background tasks: monitoring the metadata store, and releasing memory to the OS. */
 function startMaintenance(
   { disk, kv, tables }: DataDirectory,
   world: Pick<Ports, "clock" | "timers" | "telemetry">,
@@ -357,7 +357,7 @@ async function explainListenFailure<Listening>(address: string, listening: Promi
   }
 }
 
-/** Returns the first cause: the errors around it only repeat the address. */
+/** Returns the innermost cause: its wrappers only repeat the address. */
 function rootCause(cause: unknown): unknown {
   return cause instanceof Error && cause.cause !== undefined ? rootCause(cause.cause) : cause;
 }

@@ -2,7 +2,7 @@ type StartFailure = {
   readonly kind: "failed" | "usage" | "notFound" | "conflict";
   /** What happened, as a sentence without a full stop. */
   readonly what: string;
-  /** The address, file or key that it happened at. */
+  /** The address, file or configuration key involved. */
   readonly where: string | undefined;
   readonly hint: string;
   readonly cause?: unknown;

@@ -13,9 +13,9 @@ import type { PeerServer } from "../rpc/server/server.ts";
 /** The share of the grace period that load balancers get to detect the shutdown. */
 const DEREGISTRATION_SHARE = 1 / 4;
 const DEREGISTRATION_MS_MAX = 30_000;
-/** Time left to short in-flight requests even if a push has used up the grace period. */
-const REQUESTS_MS_MIN = 1_000;
-/** Peers fail over at once; this is for the calls that they have just started. */
+/** Minimum drain time for in-flight requests, even if a push has used up the grace period. */
+const DRAIN_MS_MIN = 1_000;
+/** Drain time for in-flight peer calls. It is short because peers fail over immediately. */
 const PEER_GRACE_MS = 5_000;
 
 type Serving = {
@@ -27,21 +27,21 @@ type Serving = {
 
 export async function stopServing({ node, http, peers, store }: Serving, graceMs: number): Promise<void> {
   const endMs = performance.now() + graceMs;
-  const leftMs = (): number => Math.max(0, Math.ceil(endMs - performance.now()));
-  const withinGrace = async (sent: Promise<void> | undefined): Promise<void> =>
-    await Promise.race([sent, sleep(leftMs(), undefined, { ref: false })]);
+  const remainingMs = (): number => Math.max(0, Math.ceil(endMs - performance.now()));
+  const withinGrace = async (task: Promise<void> | undefined): Promise<void> =>
+    await Promise.race([task, sleep(remainingMs(), undefined, { ref: false })]);
   http.announceStop();
   node.announceStop();
   const hasPeers = node.operations.clusterView
     .members()
     .some(({ isSelf, reachability }) => !isSelf && reachability === "reachable");
   if (hasPeers) await sleep(http.noticeLeftMs(Math.min(DEREGISTRATION_MS_MAX, graceMs * DEREGISTRATION_SHARE)));
-  await node.finishPushes(leftMs());
+  await node.finishPushes(remainingMs());
   await withinGrace(http.waitForRangedDownloads());
-  const requestsMs = Math.max(REQUESTS_MS_MIN, leftMs());
+  const drainMs = Math.max(DRAIN_MS_MIN, remainingMs());
   // A write outlives its client, and would wait beyond the grace period for an S3 bucket that is down.
-  using _ = setTimeout(() => store.disconnect?.(), requestsMs);
-  await http.stop(requestsMs);
+  using _ = setTimeout(() => store.disconnect?.(), drainMs);
+  await http.stop(drainMs);
   await withinGrace(peers?.blobsSent());
   await peers?.stop(PEER_GRACE_MS);
   store.disconnect?.();

@@ -7,10 +7,10 @@
 import { MalformedMessageError } from "../../codec/fields.ts";
 
 const PREFIX_BYTES = 5;
-/** Minimum size of memory that is worth keeping for later messages. */
-const KEPT_BYTES_MIN = 4 * 1024;
-/** Maximum number of buffers kept for later messages: one is being read, one is complete, one is being filled. */
-const SPARES_MAX = 3;
+/** Smaller buffers are not pooled. */
+const POOLED_BYTES_MIN = 4 * 1024;
+/** Size of the buffer pool: one message is being read, one is queued, one is being filled. */
+const POOL_SIZE = 3;
 
 export class MessageAssembler {
   readonly #bytesMax: number;
@@ -19,8 +19,8 @@ export class MessageAssembler {
   #message: Buffer | undefined;
   #filled = 0;
   readonly #complete: Buffer[] = [];
-  readonly #spare: Buffer[] = [];
-  #taken: Buffer | undefined;
+  readonly #pool: Buffer[] = [];
+  #lastReturned: Buffer | undefined;
 
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
@@ -38,14 +38,14 @@ export class MessageAssembler {
   add(piece: Buffer): void {
     for (let at = 0; at < piece.length; ) {
       if (this.#message === undefined) {
-        const taken = piece.copy(this.#prefix, this.#prefixFilled, at);
-        this.#prefixFilled += taken;
-        at += taken;
+        const copied = piece.copy(this.#prefix, this.#prefixFilled, at);
+        this.#prefixFilled += copied;
+        at += copied;
         if (this.#prefixFilled === PREFIX_BYTES) this.#begin();
       } else {
-        const taken = piece.copy(this.#message, this.#filled, at);
-        this.#filled += taken;
-        at += taken;
+        const copied = piece.copy(this.#message, this.#filled, at);
+        this.#filled += copied;
+        at += copied;
         if (this.#filled === this.#message.length) this.#end(this.#message);
       }
     }
@@ -53,9 +53,9 @@ export class MessageAssembler {
 
   /** The next message, valid until the one after it is requested. */
   next(): Buffer | undefined {
-    this.#reuse(this.#taken);
-    this.#taken = this.#complete.shift();
-    return this.#taken;
+    this.#recycle(this.#lastReturned);
+    this.#lastReturned = this.#complete.shift();
+    return this.#lastReturned;
   }
 
   #begin(): void {
@@ -63,7 +63,7 @@ export class MessageAssembler {
     const length = this.#prefix.readUInt32BE(1);
     if (length > this.#bytesMax) throw new MalformedMessageError(`a message has more than ${this.#bytesMax} bytes`);
     this.#filled = 0;
-    this.#message = this.#memoryFor(length);
+    this.#message = this.#allocate(length);
     if (length === 0) this.#end(this.#message);
   }
 
@@ -73,15 +73,15 @@ export class MessageAssembler {
     this.#prefixFilled = 0;
   }
 
-  #memoryFor(length: number): Buffer {
-    if (length < KEPT_BYTES_MIN) return Buffer.allocUnsafeSlow(length);
-    const spare = this.#spare.pop();
+  #allocate(length: number): Buffer {
+    if (length < POOLED_BYTES_MIN) return Buffer.allocUnsafeSlow(length);
+    const spare = this.#pool.pop();
     return spare !== undefined && spare.length >= length ? spare.subarray(0, length) : Buffer.allocUnsafeSlow(length);
   }
 
-  #reuse(message: Buffer | undefined): void {
-    if (message === undefined || message.length < KEPT_BYTES_MIN || this.#spare.length >= SPARES_MAX) return;
-    this.#spare.push(Buffer.from(message.buffer));
+  #recycle(message: Buffer | undefined): void {
+    if (message === undefined || message.length < POOLED_BYTES_MIN || this.#pool.length >= POOL_SIZE) return;
+    this.#pool.push(Buffer.from(message.buffer));
   }
 }
 

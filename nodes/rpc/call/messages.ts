@@ -13,7 +13,7 @@ export type MessageSink<Message> = {
   readonly retainsBuffer?: true;
 };
 
-/** The serialiser and deserialiser for grpc-js: `nodes/codec` does the real work. */
+/** Identity codec for grpc-js: messages are encoded and decoded in `nodes/codec`. */
 export function passThrough(message: Buffer): Buffer {
   return message;
 }
@@ -28,13 +28,10 @@ export function readMessages<Message>(stream: MessageSource<Message>): AsyncIter
 
 /**
  * Writes what `messages` yields, in order, until it ends or `stop` aborts, and then closes the iterator. The caller
- * ends the sink.
- *
- * While one message is being sent, only the next is requested. By then the first has been serialised, so that a
- * producer may reuse its buffer. If the sink uses the message's memory (`retainsBuffer`), the next is read only when
- * the first was taken.
- *
- * @throws whatever `messages` throws. A sink that breaks is not reported here: its owner aborts `stop`.
+ * ends the sink. While one message is being sent, only the next is requested. By then the first has been serialised, so
+ * that a producer may reuse its buffer. If the sink uses the message's memory (`retainsBuffer`), the next is read only
+ * after the first is flushed. @throws whatever `messages` throws. A sink that breaks is not reported here: its owner
+ * aborts `stop`.
  */
 export async function writeMessages<Message>(
   messages: AsyncIterable<Message>,

@@ -96,7 +96,7 @@ export function isMalformed(error: unknown): error is MalformedMessageError | Ma
 }
 
 function kindOf(code: status): PeerErrorKind {
-  // This node did not cancel the call, so its connection has broken.
+  // Local cancellation is handled earlier, so CANCELLED here means a broken connection.
   if (code === status.UNAVAILABLE || code === status.CANCELLED) return "unreachable";
   return REFUSALS.has(code) ? "refused" : "failed";
 }
@@ -125,7 +125,7 @@ function isRegistryErrorCode(text: string): text is RegistryErrorCode {
   return Object.hasOwn(REGISTRY_ERRORS, text);
 }
 
-/** Returns the status under which a failed call is counted. */
+/** Returns the status that labels a failed call in the metrics. */
 export function statusOf(error: PeerError): status {
   const received = statusIn(error.cause);
   if (error.kind !== "cancelled" && received !== undefined) return received.code;

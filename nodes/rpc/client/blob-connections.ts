@@ -3,7 +3,7 @@ import type { Http2Calls } from "./http2-calls.ts";
 
 type Pooled = { readonly calls: Http2Calls; streams: number; idleTimer: NodeJS.Timeout | undefined };
 
-/** The numbered connections for blobs to one peer. The first stays open; the others close when they are idle. */
+/** Pool of blob connections to one peer, by index. Connection 0 stays open; the others close when idle. */
 export class BlobConnections {
   readonly first: Http2Calls;
   readonly #create: () => Http2Calls;

@@ -20,7 +20,7 @@ const RETRY_PAUSE_MS = 200;
 export type PeerTransport = {
   /** Settles once, within `OPEN_TIMEOUT_MS`. */
   readonly opened: Promise<void>;
-  /** Whether the connection is open, as far as this side can know, and takes calls. */
+  /** Whether the connection appears open and accepts calls. */
   readonly isReady: () => boolean;
   /** Stops accepting calls. Running ones may finish. */
   readonly drain: () => void;

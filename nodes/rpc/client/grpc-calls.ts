@@ -1,4 +1,4 @@
-/** Calls over one connection: each ends with a response or with a `PeerError`, and is counted. */
+/** Makes gRPC calls over one connection, records metrics for them, and converts failures to `PeerError`. */
 import type { Client, ClientReadableStream, Metadata } from "@grpc/grpc-js";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";

@@ -9,9 +9,9 @@ import { OPEN_TIMEOUT_MS, type PeerTransport } from "./connection.ts";
 
 const PING_PERIOD_MS = 10_000;
 const PING_TIMEOUT_MS = 5_000;
-const FAR_ROUND_TRIP_MS = 100;
-/** Slow pings in a row that mark a peer as far. A single one may only mean that either process was busy. */
-const FAR_PINGS = 3;
+const HIGH_RTT_MS = 100;
+/** Consecutive slow pings before the window grows. A single one may only mean that either process was busy. */
+const HIGH_RTT_PINGS = 3;
 export const FAR_WINDOW_BYTES = 2 * RPC_WINDOW_BYTES;
 
 export type Http2Transport = PeerTransport & { readonly session: ClientHttp2Session };
@@ -34,7 +34,7 @@ export function openHttp2Transport(address: PeerAddress, resolved = address, sta
     // The setting above widens only the windows of the streams. The connection has one of its own, for everything that
     // its streams have not read.
     session.setLocalWindowSize(RPC_WINDOW_BYTES);
-    widenIfFar(session, FAR_PINGS);
+    growWindowIfHighRtt(session, HIGH_RTT_PINGS);
     keepAlive(session, socket);
   });
   return {
@@ -50,7 +50,7 @@ export function openHttp2Transport(address: PeerAddress, resolved = address, sta
  * Node replenishes a window only when half of it is used, so a link stays full only if that half lasts a round trip.
  * Near peers keep the smaller window: they can outrun the disk, and each stream then holds its whole window in memory.
  */
-function widenIfFar(session: ClientHttp2Session, pingsLeft: number): void {
+function growWindowIfHighRtt(session: ClientHttp2Session, pingsLeft: number): void {
   if (session.destroyed || session.closed) return;
   if (pingsLeft === 0) {
     session.settings({ initialWindowSize: FAR_WINDOW_BYTES });
@@ -58,7 +58,7 @@ function widenIfFar(session: ClientHttp2Session, pingsLeft: number): void {
     return;
   }
   session.ping((error, roundTripMs) => {
-    if (error === null && roundTripMs > FAR_ROUND_TRIP_MS) widenIfFar(session, pingsLeft - 1);
+    if (error === null && roundTripMs > HIGH_RTT_MS) growWindowIfHighRtt(session, pingsLeft - 1);
   });
 }
 
@@ -87,7 +87,7 @@ async function waitForSettings(session: ClientHttp2Session): Promise<void> {
 
 /** Any received byte counts as a ping reply: on a slow link the real one queues behind blob chunks. */
 function keepAlive(session: ClientHttp2Session, socket: Socket): void {
-  const period = setInterval(() => {
+  const pingTimer = setInterval(() => {
     // A session throws when it is used after its end, which may be before the event that reports the end. One that is
     // closing sends no pings.
     if (session.destroyed || session.closed) return;
@@ -98,6 +98,6 @@ function keepAlive(session: ClientHttp2Session, socket: Socket): void {
     };
     setTimeout(expectAnswer, PING_TIMEOUT_MS).unref();
   }, PING_PERIOD_MS);
-  period.unref();
-  session.once("close", () => clearInterval(period));
+  pingTimer.unref();
+  session.once("close", () => clearInterval(pingTimer));
 }

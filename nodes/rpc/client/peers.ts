@@ -1,14 +1,12 @@
 /**
- * The peers port over gRPC: the calls that a node can make to another.
- *
- * There are three connections to each peer, because the HTTP/2 streams of one connection share its bandwidth: behind a
- * layer of a gigabyte a probe would wait for seconds, and the peer would look dead. A fourth is opened when a manifest
- * is too large for its op, because a tag waits for it, and further ones for blobs as `cluster/transfer/pool/` asks.
- * grpc-js joins channels of equal address and options into one connection unless each has its own subchannel pool.
- *
- * The connections for bulk data announce a flow-control window as large as the bandwidth-delay product of a long link.
- * The window belongs to the connection as well as to each stream, so a stream that nobody reads takes it from the
- * others: a caller that pulls must keep reading, or cancel.
+ * Implements `Peers` over gRPC: the calls that a node can make to another. There are three connections to each peer,
+ * because the HTTP/2 streams of one connection share its bandwidth: behind a layer of a gigabyte a probe would wait for
+ * seconds, and the peer would look dead. A fourth is opened when a manifest is too large for its op, because a tag
+ * waits for it, and further ones for blobs as `cluster/transfer/pool/` asks. grpc-js joins channels of equal address
+ * and options into one connection unless each has its own subchannel pool. The connections for bulk data announce a
+ * flow-control window as large as the bandwidth-delay product of a long link. The window belongs to the connection as
+ * well as to each stream, so a stream that nobody reads takes it from the others: a caller that pulls must keep
+ * reading, or cancel.
  */
 
 import { type ClientOptions, Metadata } from "@grpc/grpc-js";
@@ -61,7 +59,7 @@ export type GrpcPeersDeps = {
   readonly tls?: PeerTls | undefined;
 };
 
-/** Returns a function that creates the port. To be called once for the process, because of `SocketOwners`. */
+/** Returns a factory for `Peers`. Call it once per process, because `SocketOwners` must be a singleton. */
 export function createGrpcPeers(deps: GrpcPeersDeps): (ownInfo: () => NodeInfo) => Peers {
   const owners = new SocketOwners();
   const resolver = new HostResolver();

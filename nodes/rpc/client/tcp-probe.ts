@@ -25,7 +25,7 @@ export async function tcpProbe(address: PeerAddress, signal: AbortSignal): Promi
   });
   socket.on("error", () => resolve(false));
   socket.once("close", () => resolve(false));
-  // Unless the socket is read, the other side's end is never noticed.
+  // A socket that is not read never reports the peer's FIN.
   socket.resume();
   try {
     return await promise;

@@ -9,7 +9,7 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { type ConnectionLimits, clientOf } from "../../../shared/collections/client-connections.ts";
 
 /** Fraction of each connection limit above which pools are shrunk. The rest is headroom for new connections. */
-const HIGH_WATERMARK = 3 / 4;
+const SHED_THRESHOLD = 3 / 4;
 /** Connections of each peer that are never closed: one for blobs and one for large manifests. */
 const KEPT_PER_PEER = 2;
 
@@ -56,7 +56,7 @@ export class AcceptedSockets {
   }
 
   #shrinkLargestPool(sockets: readonly OpenSocket[], limit: number): void {
-    if (sockets.length <= HIGH_WATERMARK * limit) return;
+    if (sockets.length <= SHED_THRESHOLD * limit) return;
     const pools = Map.groupBy(sockets, ({ reader }) => reader);
     pools.delete(undefined);
     const [largest = []] = [...pools.values()].toSorted((left, right) => right.length - left.length);

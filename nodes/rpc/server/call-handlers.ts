@@ -96,7 +96,7 @@ export class CallHandlers {
     };
   }
 
-  /** Ends the calls that would never end by themselves; the others may finish. */
+  /** Aborts the bidirectional streams, which never end by themselves. Other calls may finish. */
   endAll(): void {
     for (const cancellation of this.#duplexCalls) {
       cancellation.abort(new StatusError(status.UNAVAILABLE, `${this.#deps.self.node} is stopping`));

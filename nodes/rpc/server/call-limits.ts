@@ -86,7 +86,7 @@ export class CallLimits {
     if (retained.bytes <= SMALL_BYTES) this.#release(stream);
   }
 
-  /** Resets the stream. Sending a status would leave it half open, with the buffers of grpc-js. */
+  /** Resets the stream. Sending a status would leave it half open, and grpc-js would keep its buffers. */
   #reset(stream: ServerHttp2Stream): void {
     this.#release(stream);
     this.#telemetry.count("meridian_peer_calls_refused_total", { reason: "memory" });

@@ -38,7 +38,7 @@ const OPTIONS: ServerOptions = {
 };
 
 export function createGrpcServer({ proto, isReady = () => true, ...deps }: GrpcServerDeps): GrpcServer {
-  // grpc-js also throws what it would print, and a line that is not JSON breaks programs that read the log.
+  // Silences grpc-js: it also throws the errors that it prints, and non-JSON lines break log parsers.
   setLogVerbosity(logVerbosity.NONE);
   const readNodeInfo = proto.control.Greet.requestType.deserialize;
   const reads = new RunningReads((delayMs, callback) => setTimeout(callback, delayMs).unref());

@@ -20,20 +20,20 @@ import { AcceptedSockets } from "./accepted-sockets.ts";
 import type { GrpcServerDeps } from "./grpc-server.ts";
 
 export type PeerServerDeps = Omit<GrpcServerDeps, "proto" | "isAuthenticated" | "onBlobRead"> & {
-  /** `host:port`; port 0 takes a free one. */
+  /** `host:port`; port 0 selects an ephemeral port. */
   readonly listen: PeerAddress;
   readonly grpc: Grpc;
-  /** Takes the verified connections on which other nodes forward requests of clients. */
+  /** Handles authenticated connections on which peers forward client requests. */
   readonly serveForwarded?: (socket: TLSSocket) => void;
   readonly reissue?: Reissue | undefined;
-  /** `PEER_CONNECTIONS_MAX` by default. One address may have half of them, because many nodes may share it. */
+  /** Connection limit, by default `PEER_CONNECTIONS_MAX`. One IP address may use half, as nodes may share it. */
   readonly connections?: number;
 };
 
 export type PeerServer = {
   /** The bound address, with the actual port. */
   readonly address: PeerAddress;
-  /** Resolves when peers have the blobs that they are reading now, perhaps for their own clients. */
+  /** Resolves when the blob reads that peers have in progress have ended. */
   readonly blobsSent: () => Promise<void>;
   /**
    * Takes no new call, ends subscriptions at once and everything else after `graceMs`. Resolves when the port is free.
@@ -60,7 +60,7 @@ export async function startPeerServer({
     else if (reissue === undefined) socket.destroy();
     else serveRenewal(socket, reissue).catch(() => socket.destroy());
   };
-  const handshakes = grpc.tls?.createListener(route);
+  const tlsListener = grpc.tls?.createListener(route);
   const listener = createServer({ noDelay: true }, (socket) => {
     if (callers.admit(socket) !== "serve") {
       deps.telemetry.count("meridian_peer_connections_refused_total", {});
@@ -68,8 +68,8 @@ export async function startPeerServer({
       return;
     }
     sockets.add(socket);
-    if (handshakes === undefined) server.serve(socket);
-    else handshakes.emit("connection", socket);
+    if (tlsListener === undefined) server.serve(socket);
+    else tlsListener.emit("connection", socket);
   });
   const address = await startListening(listener, listen);
 

@@ -5,7 +5,7 @@ import { type CertificateNames, certifiedNode } from "../../../shared/cluster/ce
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { StatusError } from "../call/status.ts";
 
-/** By these calls an evicted node learns that it is evicted, or admitted again. Their answers describe only members. */
+/** Calls that let an evicted node learn of its eviction or readmission. They expose only membership data. */
 const OPEN_TO_EVICTED: ReadonlySet<string> = new Set([
   "Control/Greet",
   "Control/Probe",
@@ -13,7 +13,7 @@ const OPEN_TO_EVICTED: ReadonlySet<string> = new Set([
   "Control/CompareMembers",
 ]);
 
-/** @throws {StatusError} when the caller's certificate names another node than the caller does. */
+/** @throws {StatusError} when the claimed node name does not match the caller's certificate. */
 export function expectCertified(claimed: NodeId, certificate: CertificateNames | undefined): void {
   const node = certifiedNode(certificate);
   if (node === claimed) return;

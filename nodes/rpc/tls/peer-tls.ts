@@ -27,7 +27,7 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import type { TlsOptions, TlsSource } from "../../ports/tls.ts";
 import { withTrustAnchors } from "./trust-anchors.ts";
 
-/** See `renewal-protocol.ts`. */
+/** ALPN protocol ID for certificate renewal: see `renewal-protocol.ts`. */
 export const RENEWAL_ALPN = "meridian-renew/1";
 const REVOKED = "its key was revoked when the node was replaced";
 const HANDSHAKE_TIMEOUT_MS = 10_000;
@@ -155,7 +155,7 @@ export function peerCertificateOf(socket: TLSSocket): NodeCertificate {
   return describeCertificate(new X509Certificate(socket.getPeerCertificate().raw));
 }
 
-/** The function returns the same object until a CA expires or becomes valid. */
+/** Returns a getter that caches the credentials until a CA expires or becomes valid. */
 function credentialsOf(material: TlsOptions): () => Credentials {
   const casAt = material.ca === undefined ? undefined : withTrustAnchors(material.ca);
   let last: Credentials | undefined;

@@ -17,14 +17,14 @@ const TRUSTED_USES = "3016301406082b0601050507030106082b06010505070302";
  */
 export function withTrustAnchors(pem: string): (nowMs: number) => string {
   const all = (pem.match(CERTIFICATE) ?? []).map((block) => [block, new X509Certificate(block)] as const);
-  const issuers = new Map(all.map(([block, one]) => [block, all.filter(([, issuer]) => one.checkIssued(issuer))]));
+  const issuers = new Map(all.map(([block, cert]) => [block, all.filter(([, issuer]) => cert.checkIssued(issuer))]));
   return (nowMs) => {
-    const valid = new Map(all.filter(([, one]) => isValidAt(one, nowMs)));
+    const valid = new Map(all.filter(([, cert]) => isValidAt(cert, nowMs)));
     if (valid.size === 0) return pem;
     return pem.replaceAll(CERTIFICATE, (block) => {
-      const one = valid.get(block);
-      if (one === undefined) return "";
-      return one.ca && issuers.get(block)?.some(([issuer]) => valid.has(issuer)) !== true ? markTrusted(one) : block;
+      const cert = valid.get(block);
+      if (cert === undefined) return "";
+      return cert.ca && issuers.get(block)?.some(([issuer]) => valid.has(issuer)) !== true ? markTrusted(cert) : block;
     });
   };
 }

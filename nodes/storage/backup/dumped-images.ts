@@ -46,7 +46,7 @@ export class DumpedImages {
     );
   }
 
-  /** Returns the images that cannot be pulled from the dump and the blobs in `files`. An attachment is listed by itself. */
+  /** Returns the images that cannot be pulled from the dump and `files`. Attachments count as separate images. */
   async incomplete(files: BlobFiles): Promise<readonly IncompleteImage[]> {
     const images: IncompleteImage[] = [];
     for await (const { repo, digest, graph } of this.#manifests()) {
@@ -57,7 +57,7 @@ export class DumpedImages {
       // An untagged child is covered by the entry of its index.
       if (tags.length > 0 || !(await isChild(graph, digest))) images.push({ repository: repo, digest, tags, lacks });
     }
-    for await (const { repo, digest } of this.#taggedOnly()) {
+    for await (const { repo, digest } of this.#taggedWithoutLink()) {
       const tags = await this.reader.tagsAt(repo, digest);
       if (tags.length > 0) images.push({ repository: repo, digest, tags, lacks: [awaitedPart(digest)] });
     }
@@ -98,12 +98,12 @@ export class DumpedImages {
 
   async #missingParts(
     graph: RepositoryGraph,
-    { repo, digest: top }: ManifestName,
+    { repo, digest: root }: ManifestName,
     files: BlobFiles,
   ): Promise<readonly MissingPart[]> {
-    if ((await graph.linked(top)) === undefined) return [awaitedPart(top)];
+    if ((await graph.linked(root)) === undefined) return [awaitedPart(root)];
     const lacks: MissingPart[] = [];
-    for await (const { kind, digest, state } of graph.partsOf(top)) {
+    for await (const { kind, digest, state } of graph.partsOf(root)) {
       if (state !== "linked") {
         lacks.push({ kind, digest, reason: state });
         continue;
@@ -128,8 +128,8 @@ export class DumpedImages {
     }
   }
 
-  /** Yields manifests whose tag has arrived but not their link, as when different nodes took the tag and the push. */
-  async *#taggedOnly(): AsyncGenerator<ManifestName, void> {
+  /** Yields manifests whose tag has replicated before their link, as when different nodes accepted the two. */
+  async *#taggedWithoutLink(): AsyncGenerator<ManifestName, void> {
     for await (const { key } of this.reader.view.rows(keys.MANIFEST_WAITS.all)) {
       const waiter = keys.waiterOf(key);
       if (waiter.kind !== "tags") continue;
@@ -143,7 +143,7 @@ function awaitedPart(digest: Digest): MissingPart {
   return { kind: "manifest", digest, reason: "awaited" };
 }
 
-/** A manifest may also name these bytes as a layer, which does not make them its child. */
+/** Whether an index lists `digest` as a child manifest. A reference to it as a layer does not count. */
 async function isChild(graph: RepositoryGraph, digest: Digest): Promise<boolean> {
   for await (const parent of graph.parentsOf(digest)) {
     if ((await graph.childrenOf(parent)).some((child) => child.digest === digest)) return true;

@@ -78,7 +78,7 @@ async function* restoredRows(
     yield put(keys.BLOBS.row(digest), encodeBlob({ size, isInline: false }));
     yield { kind: "delete", key: keys.bytesOf(keys.LOST_BLOBS.row(digest)) };
   }
-  // The node may have written more after the backup. This makes it take a new origin, so no op number is used twice.
+  // The node may have written more after the backup. This forces a new origin, so no sequence number is reused.
   yield put(keys.SUSPECTED_LOSS, Buffer.from(RESTORED));
 }
 

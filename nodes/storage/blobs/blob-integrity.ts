@@ -29,16 +29,16 @@ import { watchReads } from "./watch-reads.ts";
 /** Where corrupt bytes were found: in a row, or in the file version `stamp`, which is `undefined` for a missing file. */
 type Location = "row" | { readonly stamp: string | undefined };
 
-type Finding = { readonly size?: number; readonly found: number | string };
+type CorruptionDetails = { readonly size?: number; readonly found: number | string };
 
-/** Retry time in `unreadable` for a missing file whose loss is about to be recorded. No peer should wait for a retry. */
+/** Sentinel retry time for a missing file that is about to be marked lost, so no peer request waits for a retry. */
 const NO_RETRY = Number.POSITIVE_INFINITY;
 
 export class BlobIntegrity {
   readonly #state: BlobState;
   readonly #removal: BlobRemoval;
   /** Stamps of corrupt blobs that could not be quarantined. Without them, each pull would download one again. */
-  readonly #leftInPlace = new Map<Digest, string>();
+  readonly #unquarantined = new Map<Digest, string>();
 
   constructor(state: BlobState, removal: BlobRemoval) {
     this.#state = state;
@@ -53,9 +53,9 @@ export class BlobIntegrity {
   }
 
   /**
-   * Merge-joins the rows with the store's listing, in digest order, and records orphaned blobs. With a `tally` it also
-   * sums the rows, and skips blobs modified since startup, which the two lists show at different times. The remaining
-   * blobs are then certainly missing, and stop counting as copies at once.
+   * Merge-joins the rows with the store's listing, in digest order, and records orphaned blobs. With `tally`, a
+   * checksum of digests, it adds each row to it and skips blobs modified since startup, which race with the listing.
+   * The remaining blobs are then certainly missing, and stop counting as copies at once.
    */
   async findMissing(signal?: AbortSignal, tally?: ListingSum): Promise<readonly Digest[]> {
     const { store, metadata } = this.#state;
@@ -97,7 +97,7 @@ export class BlobIntegrity {
       if (this.#removal.isPending(digest)) return await this.#removal.finish(digest);
       const blob = await this.openStored(digest);
       if (blob === "unreadable") return;
-      const isKnownCorrupt = lost.has(digest) && this.#leftInPlace.get(digest) === blob?.stamp;
+      const isKnownCorrupt = lost.has(digest) && this.#unquarantined.get(digest) === blob?.stamp;
       const check = blob === undefined || isKnownCorrupt ? "gone" : await verified.check(digest, blob);
       await blob?.close();
       if (check === "unreadable") return;
@@ -142,7 +142,7 @@ export class BlobIntegrity {
 
   /** Must be called when valid bytes have been stored under `digest`. */
   async markRecovered(digest: Digest): Promise<void> {
-    this.#leftInPlace.delete(digest);
+    this.#unquarantined.delete(digest);
     if (!this.#state.isSuspect(digest)) return;
     await this.#clearLost(digest);
     this.#state.telemetry.log("info", "a lost blob was recovered", { digest });
@@ -179,7 +179,7 @@ export class BlobIntegrity {
   }
 
   /** Marks the blob as lost, unless the bytes at `location` have been replaced or removed since. */
-  async markLost(digest: Digest, location: Location, finding: Finding): Promise<undefined> {
+  async markLost(digest: Digest, location: Location, finding: CorruptionDetails): Promise<undefined> {
     const { metadata, verified, unreadable } = this.#state;
     // This comes first, because the remaining steps need a writable disk.
     verified.distrust(digest);
@@ -195,14 +195,14 @@ export class BlobIntegrity {
         if (location !== "row" && location.stamp !== undefined) await this.#quarantine(digest, location.stamp);
         await this.#state.write((transaction) => transaction.loseBlob(digest));
       } catch (cause) {
-        const refusal = this.#state.handleDiskError(cause);
-        if (!(refusal instanceof Error && refusal.cause instanceof DiskFullError)) throw refusal;
+        const mappedError = this.#state.handleDiskError(cause);
+        if (!(mappedError instanceof Error && mappedError.cause instanceof DiskFullError)) throw mappedError;
         // The disk is full, but the blob must still stop counting as a copy.
         return this.#state.addUnreadable(digest);
       }
-      const isAnnounced = unreadable.get(digest) === NO_RETRY;
+      const isAlreadyLost = unreadable.get(digest) === NO_RETRY;
       unreadable.delete(digest);
-      if (!isAnnounced) this.#state.addLost(digest);
+      if (!isAlreadyLost) this.#state.addLost(digest);
     });
   }
 
@@ -211,7 +211,7 @@ export class BlobIntegrity {
       await this.#state.store.quarantine(digest);
     } catch (cause) {
       this.#logOrThrow(digest, "a corrupt blob could not be quarantined", cause);
-      this.#leftInPlace.set(digest, stamp);
+      this.#unquarantined.set(digest, stamp);
     }
   }
 
@@ -220,7 +220,7 @@ export class BlobIntegrity {
     const { store } = this.#state;
     this.#state.deleteLost(digest);
     try {
-      if (this.#leftInPlace.delete(digest)) await store.remove(digest);
+      if (this.#unquarantined.delete(digest)) await store.remove(digest);
       await store.release(digest);
     } catch (cause) {
       this.#logOrThrow(digest, "the corrupt copy of a blob could not be removed", cause);
@@ -229,8 +229,8 @@ export class BlobIntegrity {
 
   /** Logs an error of the store. @throws errors that affect the whole node: a bug, or a full or failing disk. */
   #logOrThrow(digest: Digest, event: string, cause: unknown): void {
-    const refusal = this.#state.handleDiskError(cause);
-    if (refusal !== cause || cause instanceof InvariantError) throw refusal;
+    const mappedError = this.#state.handleDiskError(cause);
+    if (mappedError !== cause || cause instanceof InvariantError) throw mappedError;
     this.#state.telemetry.log("warn", event, { digest, problem: String(cause) });
   }
 
@@ -242,7 +242,7 @@ export class BlobIntegrity {
     return bytes === undefined || !hasDigest(bytes, digest);
   }
 
-  #report(digest: Digest, finding: Finding): void {
+  #report(digest: Digest, finding: CorruptionDetails): void {
     const { telemetry } = this.#state;
     telemetry.count("meridian_storage_errors_total", { operation: "open-blob" });
     telemetry.log("error", "a blob on disk is corrupt", { digest, ...finding });

@@ -1,10 +1,9 @@
 /**
  * Opens blobs and verifies them. On every open the stored size is compared with the metadata, and `verified-blobs.ts`
- * decides when the bytes are hashed. A blob that fails either check is lost (`blob-integrity.ts`).
- *
- * A remote store keeps its own checksums, and every byte read from it takes time and may be billed. So its blobs are
- * hashed only while they are served whole, and the scrubber only checks their sizes. Clients' pulls go through the disk
- * cache; every other reader needs to know what the store has, or would evict what clients pull.
+ * decides when the bytes are hashed. A blob that fails either check is lost (`blob-integrity.ts`). A remote store keeps
+ * its own checksums, and every byte read from it takes time and may be billed. So its blobs are hashed only while they
+ * are served whole, and the scrubber only checks their sizes. Only client pulls use the disk cache: other readers
+ * either need the store's true state, or would pollute the cache.
  */
 import { HASHED_FIRST_BYTES_MAX, SMALL_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
@@ -41,7 +40,7 @@ export type ReadPlan = {
   readonly isPull?: boolean;
   /** Whether to open only what is in memory, in a row or in the disk cache. */
   readonly isCachedOnly?: boolean;
-  /** Whether the bytes go to a node that hashes the whole blob, so that a large file need not be hashed here. */
+  /** Whether the receiving node verifies the digest, so that a large file need not be hashed here. */
   readonly isHashedByReader?: boolean;
   /** Aborts when the client disconnects, so that it does not keep a shared download alive. */
   readonly signal?: AbortSignal;
@@ -72,7 +71,7 @@ export class BlobReader {
     // Only small blobs: a stalled reader keeps its blob in memory after the cache has dropped it.
     const cached = row.size <= SMALL_BLOB_BYTES_MAX ? cache.get(digest) : undefined;
     if (cached !== undefined) return inMemory(cached);
-    if (row.isInline) return await this.#openRow(digest, row.size);
+    if (row.isInline) return await this.#openInline(digest, row.size);
     if (plan?.isCachedOnly === true) return await this.#state.diskCache?.open(digest);
     // A file that has failed once is hashed completely before it is served, or counts as a copy again.
     if (!store.isRemote && plan !== undefined && row.size > HASHED_FIRST_BYTES_MAX && !this.#state.isSuspect(digest)) {
@@ -93,7 +92,11 @@ export class BlobReader {
       return (await this.#readVerifiedRow(digest, row.size)) === undefined ? "corrupt" : "valid";
     }
     this.#state.diskCache?.distrust(digest);
-    const blob = await this.#openSized(digest, row.size, depth === "full" ? { span: wholeSpan(row.size) } : undefined);
+    const blob = await this.#openChecked(
+      digest,
+      row.size,
+      depth === "full" ? { span: wholeSpan(row.size) } : undefined,
+    );
     if (typeof blob === "string") return blob;
     try {
       if (depth === "full" || !this.#state.store.isRemote) return await this.#check(digest, blob, pace);
@@ -110,7 +113,7 @@ export class BlobReader {
     const row = await metadata.reader.blob(digest);
     if (row === undefined) return false;
     if (row.isInline) return depth === "size" || (await this.#readVerifiedRow(digest, row.size)) !== undefined;
-    const blob = await this.#openSized(digest, row.size);
+    const blob = await this.#openChecked(digest, row.size);
     if (typeof blob === "string") return false;
     try {
       if (depth === "size" || store.isRemote || verified.isTrusted(digest, blob.stamp)) return true;
@@ -120,7 +123,7 @@ export class BlobReader {
     }
   }
 
-  async #openRow(digest: Digest, size: number): Promise<StoredBlob | undefined> {
+  async #openInline(digest: Digest, size: number): Promise<StoredBlob | undefined> {
     const bytes = await this.#readVerifiedRow(digest, size);
     if (bytes === undefined) return undefined;
     this.#state.cache.putVerified(digest, bytes);
@@ -138,7 +141,7 @@ export class BlobReader {
 
   async #openLargeFile(digest: Digest, size: number, plan: ReadPlan): Promise<StoredBlob | undefined> {
     const { verified } = this.#state;
-    const blob = await this.#openSized(digest, size);
+    const blob = await this.#openChecked(digest, size);
     if (typeof blob === "string") return undefined;
     if (plan.isHashedByReader === true || verified.isTrusted(digest, blob.stamp)) return blob;
     return verified.checkWhileRead(digest, blob, async (result) => {
@@ -178,7 +181,7 @@ export class BlobReader {
       download: async () => {
         // The blob may have been removed before the cache registered this download.
         if ((await metadata.reader.blob(digest)) === undefined) return undefined;
-        const blob = await this.#openSized(digest, size, { span: wholeSpan(size) });
+        const blob = await this.#openChecked(digest, size, { span: wholeSpan(size) });
         return typeof blob === "string" ? undefined : blob;
       },
       bypass: async (span) => await this.open(digest, { firstSpan: () => span }),
@@ -191,13 +194,13 @@ export class BlobReader {
     };
   }
 
-  async #openStored(digest: Digest, size: number, first?: FirstRead): Promise<StoredBlob | undefined> {
+  async #openStored(digest: Digest, size: number, firstRead?: FirstRead): Promise<StoredBlob | undefined> {
     const { store, cache, verified } = this.#state;
-    const isWanted = cache.shouldLoad(digest, size);
-    const blob = await this.#openSized(digest, size, isWanted ? { span: wholeSpan(size) } : first);
+    const shouldCache = cache.shouldLoad(digest, size);
+    const blob = await this.#openChecked(digest, size, shouldCache ? { span: wholeSpan(size) } : firstRead);
     if (typeof blob === "string") return undefined;
     // Checked again, because other loads may have begun meanwhile.
-    if (isWanted && cache.shouldLoad(digest, size)) return await this.#load(digest, blob);
+    if (shouldCache && cache.shouldLoad(digest, size)) return await this.#load(digest, blob);
     if (verified.isTrusted(digest, blob.stamp)) return blob;
     if (!store.isRemote) return (await this.#isValid(digest, blob)) ? blob : undefined;
     return verifyReads(blob, digest, async (isValid) => {
@@ -206,8 +209,12 @@ export class BlobReader {
     });
   }
 
-  async #openSized(digest: Digest, size: number, first?: FirstRead): Promise<StoredBlob | "corrupt" | "unreadable"> {
-    const blob = await this.#integrity.openStored(digest, first);
+  async #openChecked(
+    digest: Digest,
+    size: number,
+    firstRead?: FirstRead,
+  ): Promise<StoredBlob | "corrupt" | "unreadable"> {
+    const blob = await this.#integrity.openStored(digest, firstRead);
     if (blob === "unreadable" || blob?.size === size) return blob;
     await blob?.close();
     await this.#integrity.markLost(digest, { stamp: blob?.stamp }, { size, found: blob?.size ?? "nothing" });
@@ -231,7 +238,7 @@ export class BlobReader {
     return check;
   }
 
-  /** Loads `blob` into the cache, and returns what to read it from. Closes it unless that is `blob` itself. */
+  /** Caches `blob` and returns a readable handle. Closes `blob` unless that handle still reads from it. */
   async #load(digest: Digest, blob: StoredBlob): Promise<StoredBlob | undefined> {
     const { cache, store } = this.#state;
     const loading = cache.load(digest, blob);

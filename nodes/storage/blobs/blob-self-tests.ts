@@ -1,9 +1,8 @@
 /**
- * Health self-tests for storing and reading layers. They get their own view of the ports, so that their calls are
- * tracked separately from those of clients, and bypass the caches in memory.
- *
- * A *sample* is a few random bytes, stored without a row and removed at once. No client can have a blob of that digest.
- * One that a crash leaves is adopted and collected like any other orphaned blob.
+ * Health self-tests for storing and reading layers. They use their own storage wrappers, so that their calls are
+ * tracked separately from those of clients, and bypass the caches in memory. A *sample* is a few random bytes, stored
+ * without a row and removed at once. No client can have a blob of that digest. One that a crash leaves is adopted and
+ * collected like any other orphaned blob.
  */
 import { InvariantError } from "../../../shared/invariant.ts";
 import { algorithmOf, type Digest, digestOf } from "../../../shared/oci/digest.ts";
@@ -27,7 +26,7 @@ type BlobPorts = Omit<TrackedPorts, "kv">;
 export class BlobSelfTests {
   readonly #state: BlobState;
   readonly #random: Random;
-  /** Blobs that an earlier test still waits for. Each such read holds a thread. */
+  /** Blobs with a read still pending from an earlier test. Each such read blocks a thread. */
   readonly #reading = new Set<Digest>();
   /** The next test continues after this blob, so that a few damaged ones do not fail every test. */
   #lastTried: Digest | undefined;
@@ -60,9 +59,9 @@ export class BlobSelfTests {
     });
   }
 
-  /** Failing to store the sample says nothing about reads, so it rejects only if other blobs can decide the test. */
-  async #readSample(ports: BlobPorts, hasOthers: boolean): Promise<void> {
-    // A store must be able to report a blob as absent. A bucket that has lost its marker object cannot.
+  /** Failing to store the sample is not a read failure, so it is ignored unless other blobs are being read too. */
+  async #readSample(ports: BlobPorts, hasOtherBlobs: boolean): Promise<void> {
+    // Checks that the store can report a blob as absent. A bucket that has lost its identifying marker object throws.
     await ports.blobStore.open(digestOf(this.#random.bytes(SAMPLE_BYTES)));
     const sample = { isStored: false };
     const reading = this.#withSample(ports, async (digest) => {
@@ -70,7 +69,7 @@ export class BlobSelfTests {
       await readFirstByte(ports, digest);
     });
     await reading.catch((cause: unknown) => {
-      if (sample.isStored || hasOthers || cause instanceof InvariantError) throw cause;
+      if (sample.isStored || hasOtherBlobs || cause instanceof InvariantError) throw cause;
     });
   }
 
@@ -99,7 +98,7 @@ export class BlobSelfTests {
     };
     const test = async (): Promise<void> => {
       await storeAndUse().finally(() => {
-        // No client needs a removal, so the test does not wait for it. A bucket may forbid it.
+        // Client requests never depend on removal, and a bucket may forbid it, so it is not part of the test.
         const removing = this.#state.withLock(digest, async () => await ports.blobStore.remove(digest), NO_ROW);
         removing.catch((cause: unknown) => void this.#state.handleDiskError(cause));
       });

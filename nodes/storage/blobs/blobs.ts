@@ -108,7 +108,7 @@ export class Blobs {
     return blobs;
   }
 
-  /** Records a clean stop. Orphaned blobs are known in memory only, so with any the next `open` has to compare. */
+  /** Records a clean stop, unless there are orphaned blobs: they are not persisted, so startup must rescan. */
   async close(): Promise<void> {
     if (this.orphaned.size === 0) await this.#state.fileSum?.save();
   }
@@ -157,7 +157,7 @@ export class Blobs {
     return this.#state.orphaned;
   }
 
-  /** Whether `remove` declines for now, because a backup is running. */
+  /** Whether blob removal is suspended for a running backup. */
   get isRemovalSuspended(): boolean {
     return this.#removal.isSuspended;
   }
@@ -187,7 +187,7 @@ export class Blobs {
     return await this.#deps.metadata.reader.blobSize(digest);
   }
 
-  /** Like `size`, for peers that will rely on the answer: a lost blob counts only if it can be opened after all. */
+  /** Like `size`, for peers that rely on this copy: an unreadable blob counts only if a retry opens it. */
   async readableSize(digest: Digest): Promise<number | undefined> {
     const { unreadable } = this.#state;
     if (!this.#state.isSuspect(digest)) return await this.size(digest);
@@ -236,7 +236,7 @@ export class Blobs {
     if (this.#state.store.isRemote) await this.#integrity.compareWithStore(signal);
   }
 
-  /** Gives an orphaned blob its row again, or completes its removal if that was interrupted. */
+  /** Recreates an orphaned blob's row, or completes its removal if that was interrupted. */
   async adopt(digest: Digest): Promise<void> {
     await this.#integrity.adopt(digest);
   }
@@ -247,8 +247,8 @@ export class Blobs {
   }
 
   /**
-   * Removes the blob durably if `mayRemove` agrees and removal is not suspended, and reports whether it did. Once the
-   * row is gone the bytes follow, even after a crash or a rejection. Links of repositories are left to `mayRemove`.
+   * Removes the blob durably if `mayRemove` agrees and removal is not suspended, and reports whether it did. After the
+   * row is deleted, the bytes are eventually removed despite any crash or error. `mayRemove` handles the links.
    */
   async remove(digest: Digest, mayRemove: RemovalCheck): Promise<boolean> {
     return await this.#removal.remove(digest, mayRemove);
@@ -259,16 +259,15 @@ export class Blobs {
     await this.#state.withDiskErrors(async () => await this.#state.store.release(digest));
   }
 
-  /** Keeps every blob that is here when this resolves, until the result is disposed of. */
+  /** Waits for running removals, and blocks new ones until the result is disposed of. */
   async suspendRemoval(): Promise<Disposable> {
     return await this.#removal.suspend();
   }
 
   /**
-   * Opens a staging for about `bytes` incoming bytes, which do not outlive this process. The caller commits or discards
-   * it.
-   * @throws {RegistryError} `UNAVAILABLE` when the bytes would take the space that the metadata store needs, or the
-   * node is fenced.
+   * Opens temporary storage for about `bytes` incoming bytes; it does not survive a restart. The caller commits or
+   * discards it. @throws {RegistryError} `UNAVAILABLE` when the bytes would take the space that the metadata store
+   * needs, or the node is fenced.
    */
   async stage(bytes = 0): Promise<IncomingBytes> {
     const { metadata, random } = this.#deps;
@@ -289,7 +288,7 @@ export class Blobs {
     await this.space.reserve(BLOB_INLINE_COPIES * bytes);
   }
 
-  /** Returns a staging for incoming bytes. No file may have its name yet. */
+  /** Creates temporary storage for an incoming blob. `name` must be unused. */
   newStaging(name: StagingName): IncomingBytes {
     return new IncomingBytes(name, { disk: this.#deps.disk, space: this.space }, this.#inlineBytesMax);
   }
@@ -357,9 +356,9 @@ export class Blobs {
       if (repo !== undefined) this.pins.pinIn(transaction, digest);
       also?.(transaction);
     };
-    // These rows are read together with those that the other transactions of the batch need.
-    const expected = repo === undefined ? [] : [{ kind: "blob", repo, digest } as const];
-    return (await this.#deps.metadata.transact(actor, name, expected)).token;
+    // Prefetched in one read with the rows of the batch's other transactions.
+    const prefetch = repo === undefined ? [] : [{ kind: "blob", repo, digest } as const];
+    return (await this.#deps.metadata.transact(actor, name, prefetch)).token;
   }
 
   async #makeDurable(staging: IncomingBytes, digest: Digest): Promise<void> {

@@ -19,7 +19,6 @@ export class ListingSum {
   sum = 0n;
   #last = "";
 
-  /** Begins another listing. */
   restart(): void {
     this.#last = "";
     this.sum = 0n;
@@ -65,7 +64,7 @@ export class FileSum {
     try {
       await this.#metadata.transact(node, async (transaction) => transaction.putLocal(keys.BLOB_FILE_SUM, row));
     } catch (cause) {
-      // The node is fenced or full, and will start as after a crash.
+      // The node is fenced or its disk is full. The next start then does a full comparison, as after a crash.
       if (!(cause instanceof RegistryError)) throw cause;
     }
   }

@@ -1,6 +1,6 @@
 /**
- * The row that says since when a blob or manifest is garbage. Only the collector writes it. Every pin, and every change
- * that links or unlinks the digest, erases it in the same batch, which is also how a blob leaves the trash.
+ * A garbage mark records when a blob or manifest entered its GC stage: the grace period, then the trash. Only GC writes
+ * it. Any pin, link or unlink of the digest deletes it in the same batch, which restores the blob from the trash.
  */
 import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";

@@ -16,7 +16,7 @@ import type { Sendable } from "../../ports/sendable.ts";
 import type { Staging, StagingName } from "../../ports/staging.ts";
 import type { UploadSpace } from "./upload-space.ts";
 
-const NOTHING = new Uint8Array();
+const EMPTY = new Uint8Array();
 
 type IncomingDeps = { readonly disk: Pick<Disk, "stage">; readonly space: Pick<UploadSpace, "append"> };
 
@@ -26,7 +26,7 @@ export class IncomingBytes implements Staging {
   readonly #inlineBytesMax: number;
   readonly #mutex = new Mutex();
   /** All bytes, while they fit inline. If there is a file, it holds them too. */
-  #inline: Uint8Array | undefined = NOTHING;
+  #inline: Uint8Array | undefined = EMPTY;
   #file: Staging | undefined;
   #hasEnded = false;
 
@@ -82,7 +82,7 @@ export class IncomingBytes implements Staging {
       await this.#onFile(async (file) => await file.truncate(size));
       // The remainder may fit inline again, but once spilled it is only in the file.
       this.#inline = this.#inline?.subarray(0, size);
-      if (size === 0) this.#inline = NOTHING;
+      if (size === 0) this.#inline = EMPTY;
     });
   }
 
@@ -93,7 +93,7 @@ export class IncomingBytes implements Staging {
     });
   }
 
-  /** Readers that have started continue after the staging has ended; none can start then. */
+  /** Reads in progress survive a commit, discard or close; new reads then throw. */
   async *read(span: ByteSpan): AsyncGenerator<Uint8Array, void> {
     this.#expectOpen();
     invariant(span.end <= this.size(), "what is read has been written");
@@ -120,7 +120,7 @@ export class IncomingBytes implements Staging {
     });
   }
 
-  /** Ends the staging, and keeps only bytes that are in a file. */
+  /** Closes the staging file without deleting it. Bytes that are only in memory are dropped. */
   async close(): Promise<void> {
     await this.#mutex.run(async () => {
       this.#hasEnded = true;
@@ -144,7 +144,7 @@ export class IncomingBytes implements Staging {
     if (this.#file !== undefined) return this.#file;
     const file = await this.#deps.disk.stage(this.name);
     try {
-      await this.#deps.space.append(file, this.#inline ?? NOTHING);
+      await this.#deps.space.append(file, this.#inline ?? EMPTY);
     } catch (cause) {
       await file.discard();
       throw cause;

@@ -12,7 +12,7 @@ export async function findMountSource(
   digest: Digest,
   isEligible: (repo: RepositoryName) => boolean,
 ): Promise<RepositoryName | undefined> {
-  // A repository *grants* a blob if its readers may get the bytes.
+  // First try the indexed repositories that give their readers access to the blob.
   for await (const repo of reader.repositoriesGranting(digest)) if (isEligible(repo)) return repo;
 
   let repo: RepositoryName | undefined;

@@ -1,5 +1,5 @@
 /**
- * Keeps the bytes of interrupted background copies, so that the next attempt resumes, also after a restart. They are
+ * Keeps the bytes of interrupted blob replications, so that the next attempt resumes, also after a restart. They are
  * staged under a name derived from the digest. Nothing here is synced: the digest is verified at the end.
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -13,7 +13,7 @@ import { isPartialName, partialName } from "./staging-names.ts";
 
 /** Downloads of smaller blobs restart from the beginning. */
 const RESUMABLE_BYTES_MIN = 1024 * 1024;
-const KEPT_MAX = 64;
+const IDLE_FILES_MAX = 64;
 export const PARTIAL_KEPT_MS = 6 * 60 * 60 * 1000;
 
 export type PartialBlobsDeps = {
@@ -24,13 +24,13 @@ export type PartialBlobsDeps = {
 };
 
 export class PartialBlobs {
-  /** Called with the size that the source node states for a background copy. May throw to reject the copy. */
+  /** Called with the size that the source node declares when a blob is replicated here. May throw to reject it. */
   onCopy: (blob: SizedBlob) => void = () => {};
   readonly #deps: PartialBlobsDeps;
   readonly #inUse = new Set<StagingName>();
-  readonly #kept = new Map<StagingName, { readonly size: number; readonly expiry: Timer }>();
+  readonly #idle = new Map<StagingName, { readonly size: number; readonly expiry: Timer }>();
   readonly #arrivals = new Map<Digest, Promise<unknown>>();
-  #housekeeping = Promise.resolve();
+  #taskQueue = Promise.resolve();
 
   constructor(deps: PartialBlobsDeps) {
     this.#deps = deps;
@@ -45,22 +45,22 @@ export class PartialBlobs {
 
   /** To be called after the last `release`. */
   async stop(): Promise<void> {
-    await this.#housekeeping;
-    for (const { expiry } of this.#kept.values()) expiry.cancel();
+    await this.#taskQueue;
+    for (const { expiry } of this.#idle.values()) expiry.cancel();
   }
 
-  /** Like `Blobs.stage`, but the staging may already hold fewer than `size` bytes. The caller releases it. */
+  /** Like `Blobs.stage`, but resumes from a saved prefix of the blob if there is one. The caller must `release` it. */
   async stage(digest: Digest, size: number, isResumable: boolean): Promise<IncomingBytes> {
     const { disk, blobs } = this.#deps;
     const name = partialName(digest);
     if (isResumable) this.onCopy({ digest, size });
     // This checks the fence and the free space, and creates no file yet.
-    const temporary = await blobs.stage(Math.max(0, size - (this.#kept.get(name)?.size ?? 0)));
-    if (size < RESUMABLE_BYTES_MIN || this.#inUse.has(name) || !(isResumable || this.#kept.has(name))) return temporary;
+    const temporary = await blobs.stage(Math.max(0, size - (this.#idle.get(name)?.size ?? 0)));
+    if (size < RESUMABLE_BYTES_MIN || this.#inUse.has(name) || !(isResumable || this.#idle.has(name))) return temporary;
 
     this.#inUse.add(name);
     try {
-      await this.#housekeeping;
+      await this.#taskQueue;
       const file = await disk.resume(name);
       this.#forget(name);
       if (file === undefined) return blobs.newStaging(name);
@@ -72,17 +72,17 @@ export class PartialBlobs {
     }
   }
 
-  /** Like `stage`, but the staging is empty, and is never kept. */
+  /** Like `stage`, but always starts empty and cannot be resumed. */
   async stageFresh(digest: Digest, size: number, isCopy: boolean): Promise<IncomingBytes> {
     if (isCopy) this.onCopy({ digest, size });
     return await this.#deps.blobs.stage(size);
   }
 
-  /** Ends a staging, and keeps its bytes if `isInterrupted` and it can be resumed. */
+  /** Closes the staging file if it was interrupted and is resumable; otherwise deletes it. */
   async release(staging: IncomingBytes, isInterrupted: boolean): Promise<void> {
     const { name } = staging;
     try {
-      if (!isInterrupted || !isPartialName(name) || this.#kept.size >= KEPT_MAX) return await staging.discard();
+      if (!isInterrupted || !isPartialName(name) || this.#idle.size >= IDLE_FILES_MAX) return await staging.discard();
       this.#keep(name, staging.size());
       await staging.close();
     } finally {
@@ -90,22 +90,22 @@ export class PartialBlobs {
     }
   }
 
-  /** Keeps the beginning of a blob that was staged before its digest was known. The caller discards `staging` afterwards. */
+  /** Saves a blob prefix that was staged before its digest was known. The caller discards `staging` afterwards. */
   async adopt(staging: IncomingBytes, digest: Digest): Promise<void> {
     const name = partialName(digest);
     this.#inBackground(async () => {
-      const isWorthIt = staging.size() >= (this.#kept.get(name)?.size ?? RESUMABLE_BYTES_MIN);
-      if (!isWorthIt || this.#inUse.has(name) || this.#kept.size >= KEPT_MAX) return;
+      const isLargeEnough = staging.size() >= (this.#idle.get(name)?.size ?? RESUMABLE_BYTES_MIN);
+      if (!isLargeEnough || this.#inUse.has(name) || this.#idle.size >= IDLE_FILES_MAX) return;
       // Flushed before closing, so that the caller can still discard the staging if a write has failed.
       await staging.settle();
       await staging.close();
       await this.#deps.disk.rename(staging.name, name);
       this.#keep(name, staging.size());
     });
-    await this.#housekeeping;
+    await this.#taskQueue;
   }
 
-  /** Records that the blob, or its beginning, is about to arrive without a transfer. `ended` must resolve soon. */
+  /** Announces that the blob, or a prefix, is arriving other than by a peer transfer. `ended` must resolve soon. */
   expect(digest: Digest, ended: Promise<void>): void {
     const all = Promise.all([this.#arrivals.get(digest), ended]).finally(() => {
       if (this.#arrivals.get(digest) === all) this.#arrivals.delete(digest);
@@ -119,28 +119,28 @@ export class PartialBlobs {
   }
 
   has(digest: Digest): boolean {
-    return this.#arrivals.has(digest) || this.#kept.has(partialName(digest));
+    return this.#arrivals.has(digest) || this.#idle.has(partialName(digest));
   }
 
   /** Removes the partial copy of the blob. If that fails, `has` stays true. */
   async discard(digest: Digest): Promise<void> {
     await this.arrival(digest);
     this.#inBackground(async () => await this.#discard(partialName(digest)));
-    await this.#housekeeping;
+    await this.#taskQueue;
   }
 
   /** Returns the total size of the partial blobs that are not in use. */
   reclaimableBytes(): number {
-    return [...this.#kept].reduce((sum, [name, { size }]) => sum + (this.#inUse.has(name) ? 0 : size), 0);
+    return [...this.#idle].reduce((sum, [name, { size }]) => sum + (this.#inUse.has(name) ? 0 : size), 0);
   }
 
   /** Removes all unused partial blobs, if that frees at least `shortfallBytes`. Reports whether any was removed. */
   async reclaim(shortfallBytes: number): Promise<boolean> {
-    const kept = [...this.#kept].filter(([name]) => !this.#inUse.has(name));
+    const kept = [...this.#idle].filter(([name]) => !this.#inUse.has(name));
     if (this.reclaimableBytes() < shortfallBytes) return false;
     for (const [name] of kept) this.#inBackground(async () => await this.#discard(name));
-    await this.#housekeeping;
-    return kept.some(([name]) => !this.#kept.has(name));
+    await this.#taskQueue;
+    return kept.some(([name]) => !this.#idle.has(name));
   }
 
   async #discard(name: StagingName): Promise<void> {
@@ -152,16 +152,16 @@ export class PartialBlobs {
   #keep(name: StagingName, size: number): void {
     const discard = async (): Promise<void> => await this.#discard(name);
     this.#forget(name);
-    this.#kept.set(name, { size, expiry: this.#deps.timers.after(PARTIAL_KEPT_MS, () => this.#inBackground(discard)) });
+    this.#idle.set(name, { size, expiry: this.#deps.timers.after(PARTIAL_KEPT_MS, () => this.#inBackground(discard)) });
   }
 
   #forget(name: StagingName): void {
-    this.#kept.get(name)?.expiry.cancel();
-    this.#kept.delete(name);
+    this.#idle.get(name)?.expiry.cancel();
+    this.#idle.delete(name);
   }
 
   #inBackground(work: () => Promise<void>): void {
-    this.#housekeeping = this.#housekeeping.then(work).catch((error: unknown) => {
+    this.#taskQueue = this.#taskQueue.then(work).catch((error: unknown) => {
       this.#deps.blobs.handleDiskError(error);
       this.#deps.telemetry.log("warn", "could not clean up interrupted transfers", { error });
     });

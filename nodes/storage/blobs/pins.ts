@@ -32,11 +32,11 @@ export type PinsDeps = {
 type PinOwner = Exclude<keys.BlobTime, "used" | "lease">;
 
 export class Pins {
-  /** How long this node asks other nodes to pin. */
+  /** Duration of the pins that this node requests from peers. */
   readonly remoteMs: number;
   readonly #deps: PinsDeps;
   readonly #durableClientPins = new LRUCache<Digest, number>(CACHE_OPTIONS);
-  readonly #uses = new LRUCache<Digest, number>(CACHE_OPTIONS);
+  readonly #lastUsedMs = new LRUCache<Digest, number>(CACHE_OPTIONS);
   #usesSavedMs = 0;
 
   constructor(deps: PinsDeps) {
@@ -52,7 +52,7 @@ export class Pins {
     this.#deps.ageClock.saveRunningTime(transaction);
   }
 
-  /** Reports, without a read, whether a durable client pin still lasts for a full grace period. */
+  /** Whether the cache shows a durable client pin with at least a full grace period left. */
   coversClient(digest: Digest): boolean {
     return (this.#durableClientPins.get(digest) ?? 0) >= this.nowMs() + this.#deps.graceMs;
   }
@@ -72,16 +72,16 @@ export class Pins {
   }
 
   /** Pins durably; returns false if the blob is not here. @throws {RegistryError} when the store accepts no writes. */
-  async pin(digest: Digest, owner: PinOwner, forMs: number): Promise<boolean> {
+  async pin(digest: Digest, owner: PinOwner, ttlMs: number): Promise<boolean> {
     const { metadata } = this.#deps;
-    const untilMs = this.nowMs() + forMs;
-    // A purge ignores pins and checks only the garbage mark. The mark is read first, because a removal deletes both.
+    const untilMs = this.nowMs() + ttlMs;
+    // Check the garbage mark too, since a purge (forced GC) ignores pins. Read it first: a removal deletes both rows.
     const isMarked = owner === "peer" && (await readMark(metadata.reader.view, digest)) !== undefined;
     if (!isMarked && (await this.expiry(digest, owner)) > untilMs) return true;
     const { result } = await metadata.transact(metadata.self.node, async (transaction) => {
       if (!(await isStored(transaction, digest))) return false;
       if ((await this.expiry(digest, owner, transaction.view)) <= untilMs) {
-        this.#write(transaction, digest, owner, forMs);
+        this.#write(transaction, digest, owner, ttlMs);
       }
       transaction.deleteLocal(keys.GARBAGE_MARKS.row(digest));
       return true;
@@ -89,10 +89,10 @@ export class Pins {
     return result;
   }
 
-  /** Like `pin`, but a node that cannot write still succeeds for a blob whose grace period has not begun. */
-  async pinOrTrustGrace(digest: Digest, owner: PinOwner, forMs: number): Promise<boolean> {
+  /** Like `pin`, but if the write fails, still succeeds for a stored blob that is not marked as garbage. */
+  async pinOrTrustGrace(digest: Digest, owner: PinOwner, ttlMs: number): Promise<boolean> {
     try {
-      return await this.pin(digest, owner, forMs);
+      return await this.pin(digest, owner, ttlMs);
     } catch (cause) {
       if (!(cause instanceof RegistryError)) throw cause;
       const { reader } = this.#deps.metadata;
@@ -101,26 +101,26 @@ export class Pins {
   }
 
   /** Leases the blobs durably, and returns those that are still stored. A node that cannot write leases nothing. */
-  async lease(digests: ReadonlySet<Digest>, forMs: number): Promise<ReadonlySet<Digest>> {
+  async lease(digests: ReadonlySet<Digest>, ttlMs: number): Promise<ReadonlySet<Digest>> {
     const { metadata } = this.#deps;
-    const untilMs = this.nowMs() + forMs;
-    const due: Digest[] = [];
-    for (const digest of digests) if ((await this.expiry(digest, "lease")) <= untilMs) due.push(digest);
-    if (due.length === 0) return digests;
-    const gone = new Set<Digest>();
+    const untilMs = this.nowMs() + ttlMs;
+    const toRenew: Digest[] = [];
+    for (const digest of digests) if ((await this.expiry(digest, "lease")) <= untilMs) toRenew.push(digest);
+    if (toRenew.length === 0) return digests;
+    const missing = new Set<Digest>();
     try {
       await metadata.transact(metadata.self.node, async (transaction) => {
-        for (const digest of due) {
+        for (const digest of toRenew) {
           const row = keys.BLOB_TIMESTAMPS.row(digest, "lease");
-          if (await isStored(transaction, digest)) transaction.putLocal(row, this.#encodeExpiry(forMs));
-          else gone.add(digest);
+          if (await isStored(transaction, digest)) transaction.putLocal(row, this.#encodeExpiry(ttlMs));
+          else missing.add(digest);
         }
         this.saveTime(transaction);
       });
     } catch (cause) {
       if (!(cause instanceof RegistryError)) throw cause;
     }
-    return digests.difference(gone);
+    return digests.difference(missing);
   }
 
   /** Returns when the pin or lease expires, in running time; 0 if there is none. */
@@ -136,27 +136,27 @@ export class Pins {
   forget(transaction: Transaction, digest: Digest): void {
     for (const time of keys.BLOB_TIMES) transaction.deleteLocal(keys.BLOB_TIMESTAMPS.row(digest, time));
     this.#durableClientPins.delete(digest);
-    this.#uses.delete(digest);
+    this.#lastUsedMs.delete(digest);
   }
 
   touch(digest: Digest): void {
-    this.#uses.set(digest, this.nowMs());
+    this.#lastUsedMs.set(digest, this.nowMs());
   }
 
   async lastUse(digest: Digest): Promise<number> {
     return (
-      this.#uses.peek(digest) ??
+      this.#lastUsedMs.peek(digest) ??
       (await readTime(this.#deps.metadata.reader.view, keys.BLOB_TIMESTAMPS.row(digest, "used")))
     );
   }
 
-  /** Saves the running time and recent uses. Reads stay free of writes, and a crash only blurs the order of evictions. */
+  /** Flushes the uptime and last-use times. Batching keeps reads write-free; a crash only affects eviction order. */
   async save(): Promise<void> {
     const { metadata } = this.#deps;
     const startedMs = this.nowMs();
     await metadata.transact(metadata.self.node, async (transaction) => {
       this.#deps.ageClock.saveIn(transaction);
-      for (const [digest, usedMs] of this.#uses) {
+      for (const [digest, usedMs] of this.#lastUsedMs) {
         if (usedMs < this.#usesSavedMs) break;
         transaction.putLocal(keys.BLOB_TIMESTAMPS.row(digest, "used"), encodeNumber(usedMs));
       }
@@ -164,14 +164,14 @@ export class Pins {
     this.#usesSavedMs = startedMs;
   }
 
-  #write(transaction: Transaction, digest: Digest, owner: PinOwner, forMs: number): void {
-    transaction.putLocal(keys.BLOB_TIMESTAMPS.row(digest, owner), this.#encodeExpiry(forMs));
+  #write(transaction: Transaction, digest: Digest, owner: PinOwner, ttlMs: number): void {
+    transaction.putLocal(keys.BLOB_TIMESTAMPS.row(digest, owner), this.#encodeExpiry(ttlMs));
     transaction.deleteLocal(keys.GARBAGE_MARKS.row(digest));
     this.saveTime(transaction);
   }
 
-  #encodeExpiry(forMs: number): Uint8Array {
-    return encodeNumber(this.nowMs() + Math.ceil(forMs * (1 + PIN_SLACK)));
+  #encodeExpiry(ttlMs: number): Uint8Array {
+    return encodeNumber(this.nowMs() + Math.ceil(ttlMs * (1 + PIN_SLACK)));
   }
 }
 

@@ -1,8 +1,7 @@
 /**
- * Reads a file that is not verified yet. No read comes to a clean end before the whole file has matched its digest.
- *
- * A range has no digest of its own, and may be the part that completes a download. So it is sent at once too, but its
- * end waits until the rest of the file is hashed. That can take minutes, and proxies close a silent connection, so the
+ * Reads a file that is not verified yet. No read completes successfully until the whole file has matched its digest. A
+ * range has no digest of its own, and may be the part that completes a download. So it is sent at once too, but its end
+ * waits until the rest of the file is hashed. That can take minutes, and proxies close a silent connection, so the
  * withheld bytes trickle out as the hash advances, the last one after it. Checksums for each block would avoid the
  * wait, but files that are already stored have none.
  */

@@ -61,7 +61,7 @@ export class RunningCheck {
     return await this.#finishing;
   }
 
-  /** Resolves about once a second while bytes are hashed, and at the result. */
+  /** Resolves at the next progress tick (about once a second), or when the check completes. */
   async progress(): Promise<void> {
     if (this.#result === undefined) await this.#progress.promise;
   }

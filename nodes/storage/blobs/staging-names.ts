@@ -35,7 +35,7 @@ export function uploadName(key: string): StagingName {
   return `upload-${key}`;
 }
 
-/** Returns the name under which `PartialBlobs` keeps the beginning of a blob. */
+/** Returns the staging name of a partially downloaded blob. */
 export function partialName(digest: Digest): StagingName {
   return PARTIAL_PREFIX + digest.slice(-48);
 }

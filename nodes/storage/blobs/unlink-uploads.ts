@@ -4,8 +4,8 @@ import * as keys from "../schema/keys.ts";
 const BATCH_LINKS = 1_000;
 
 /**
- * Takes all uploaded blobs out of their repositories, and leaves the bytes to garbage collection. Does nothing at a node
- * that holds a manifest, because a sparse one depends on these links.
+ * Unlinks all uploaded blobs from their repositories, and leaves the bytes to garbage collection. Does nothing if this
+ * node stores any manifest, because sparse manifests depend on these links.
  */
 export async function unlinkUploads(metadata: Metadata): Promise<void> {
   for await (const _ of metadata.reader.view.rows(keys.CONTENTS.all, { limit: 1 })) return;

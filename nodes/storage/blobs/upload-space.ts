@@ -12,12 +12,12 @@ import { diskFull } from "../writer/disk-full.ts";
 
 /** How long a measurement of the free space is cached. Bytes reserved since then are subtracted from it. */
 export const DISK_SPACE_CACHED_MS_MAX = 100;
-/** The most that staging files may have buffered and not yet written, which no measurement shows. */
+/** Upper bound on buffered staging writes, which the free-space measurement does not reflect yet. */
 const UNWRITTEN_BYTES_MAX = UPLOAD_SLOTS_MAX * UPLOAD_SLOT_BYTES;
 /** Rejecting a larger upload than this is not reported as a shortage of disk space. */
-const ORDINARY_BYTES_MAX = 1024 ** 3;
+const TYPICAL_BLOB_BYTES_MAX = 1024 ** 3;
 /** How long a rejection is reported as a shortage while smaller uploads still fit. */
-const REFUSAL_KEPT_MS = 5 * 60_000;
+const SHORTAGE_TTL_MS = 5 * 60_000;
 
 /**
  * Admits uploads by free disk space, leaving a safety margin that the metadata store needs to finish its writes. Every
@@ -87,7 +87,7 @@ export class UploadSpace {
     if (this.#refusal === undefined) return undefined;
     await this.#refresh();
     const { neededBytes, atMs } = this.#refusal;
-    const isOld = this.#clock.monotonicMs() - atMs > REFUSAL_KEPT_MS;
+    const isOld = this.#clock.monotonicMs() - atMs > SHORTAGE_TTL_MS;
     if (this.#freeBytes < (isOld ? UPLOAD_FREE_BYTES_MIN : neededBytes)) {
       return `${formatSize(this.#freeBytes)} free, which was too little for a blob`;
     }
@@ -97,7 +97,7 @@ export class UploadSpace {
 
   #refuse(bytes: number): Error {
     const neededBytes = this.#freeBytes + this.#shortfallFor(bytes);
-    if (bytes <= ORDINARY_BYTES_MAX) this.#refusal = { neededBytes, atMs: this.#clock.monotonicMs() };
+    if (bytes <= TYPICAL_BLOB_BYTES_MAX) this.#refusal = { neededBytes, atMs: this.#clock.monotonicMs() };
     this.onShortage();
     return diskFull(this.#freeBytes);
   }

@@ -36,7 +36,6 @@ export class VerifiedBlobs {
     this.#clock = clock;
   }
 
-  /** Records that the bytes with this stamp have just been hashed. */
   trust(digest: Digest, stamp: string): void {
     this.#verified.set(digest, { stamp, atMs: this.#clock.monotonicMs() });
   }
@@ -60,8 +59,8 @@ export class VerifiedBlobs {
   }
 
   /**
-   * Wraps `blob` so that it is hashed while it is read, which rules out `sendTo`. If it is invalid, `onFailed` is
-   * called once, and reads throw its error. `close` lets a hash finish that a read was waiting for, so a client that
+   * Wraps `blob` so that it is hashed while it is read, so it has no zero-copy `sendTo`. If it is invalid, `onFailed`
+   * is called once, and reads throw its error. `close` lets a hash finish that a read was waiting for, so a client that
    * timed out finds the blob verified when it retries.
    */
   checkWhileRead(digest: Digest, blob: StoredBlob, onFailed: (result: BlobCheck) => Promise<never>): StoredBlob {

@@ -8,7 +8,7 @@ import type { Replacement } from "../rows/view.ts";
 
 type DocumentSource = Pick<Metadata, "reader" | "onReplaced" | "onCommitted">;
 
-/** Shows what is durable. A write is visible here before its transaction resolves. */
+/** Reflects committed state only. A write is visible here before its transaction resolves. */
 export class DocumentView<Value> {
   readonly #collection: Collection<Value>;
   readonly #documents = new Map<string, ClusterDocument<Value>>();
@@ -23,20 +23,20 @@ export class DocumentView<Value> {
     const view = new DocumentView(collection);
     metadata.onReplaced((replacement) => view.#replace(replacement));
     metadata.onCommitted(() => view.#notify());
-    // What is committed during the scan is at least as new as what the scan finds.
+    // Do not overwrite: a document committed during the scan is at least as new as the scanned one.
     for await (const document of metadata.reader.documents(collection)) {
       view.#documents.getOrInsert(document.name, document);
     }
     return view;
   }
 
-  /** Returns the same object until the document changes; `undefined` when no version of it is live. */
+  /** Returns the same object until the document changes; `undefined` if it is absent or deleted. */
   get(name: string): ClusterDocument<Value> | undefined {
     const document = this.#documents.get(name);
     return document !== undefined && hasLiveVersion(document) ? document : undefined;
   }
 
-  /** Lists the documents that have a live version, by name. */
+  /** Lists the non-deleted documents, sorted by name. */
   all(): readonly ClusterDocument<Value>[] {
     return [...this.#documents.keys()].toSorted().flatMap((name) => this.get(name) ?? []);
   }

@@ -60,7 +60,7 @@ export class EventWriter {
     this.#wallMs = wallMs;
   }
 
-  /** Call inside `Overlay.decide` (a synchronous step). Skips expired events, as most of a new node's catch-up are. */
+  /** Must run inside the synchronous `Overlay.decide`. Skips expired events, which dominate a new node's catch-up. */
   append(event: RegistryEvent): void {
     if (event.timeMs < this.#wallMs - EVENT_RETENTION_MS) return;
     const head = decodeHead(this.#rows.at(keys.EVENTS_HEAD));

@@ -14,7 +14,7 @@ import * as keys from "../schema/keys.ts";
 import { decodeHlc, decodeNumber, encodeNumber } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
 
-/** After a crash, the running time that was not saved looks like a jump. */
+/** Save interval. After a crash, unsaved running time looks like a wall-clock jump. */
 export const AGE_CLOCK_SAVE_MS = 10 * 60_000;
 /** The two clocks are not read at the same instant. Smaller drifts accumulate until they reach this. */
 const JUMP_MS_MIN = 1_000;
@@ -37,12 +37,12 @@ export class AgeClock {
     this.#last = this.#read();
   }
 
-  /** Continues from earlier processes. Must precede the writes of this one, whose clock may be wrong. */
+  /** Loads the saved state. Must run before this process writes anything, because its wall clock may be wrong. */
   async recover(): Promise<void> {
     const { view } = this.#deps.metadata.reader;
     // A timestamp written while the clock is behind looks old after the correction, so every write checks for a jump.
     this.#deps.metadata.rowSource().onWritten(() => void this.#observe());
-    // Starting from zero only makes pins and periods last longer.
+    // If the row is damaged, restarting from zero is safe: pins and grace periods only last longer.
     const running = await unlessDamaged(view.get(keys.RUNNING_TIME));
     if (running !== undefined) this.#runningOffsetMs += decodeNumber(running);
 
@@ -86,7 +86,7 @@ export class AgeClock {
     transaction.putLocal(keys.RUNNING_TIME, encodeNumber(this.runningMs()));
   }
 
-  /** A jump that is not saved is detected again at the next start, which restarts its waiting period. */
+  /** Saves the clock state. An unsaved jump is detected again at the next start, which only delays expiry. */
   saveIn(transaction: Transaction): void {
     this.#observe();
     const row = new ByteWriter().writeVarint(this.#last.wallMs).writeVarint(this.#last.runningMs);
@@ -102,9 +102,9 @@ export class AgeClock {
 
   #observe(): ClockReading {
     const reading = this.#read();
-    const gainMs = reading.wallMs - this.#last.wallMs - (reading.runningMs - this.#last.runningMs);
-    if (Math.abs(gainMs) >= JUMP_MS_MIN) {
-      this.#jumps = jumpsAfter(this.#jumps, gainMs, reading);
+    const driftMs = reading.wallMs - this.#last.wallMs - (reading.runningMs - this.#last.runningMs);
+    if (Math.abs(driftMs) >= JUMP_MS_MIN) {
+      this.#jumps = jumpsAfter(this.#jumps, driftMs, reading);
       this.#last = reading;
     }
     return reading;

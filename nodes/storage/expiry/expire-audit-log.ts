@@ -19,7 +19,7 @@ export async function expireAuditLog(
   const expired = page.filter(({ value }) => {
     const entry = winnerOf(decodeRegister(value));
     if (entry?.value.kind !== "document") return false;
-    // Each origin's first entry stays: admission uses them to tell the cluster's age and its past members.
+    // Keep each origin's first entry: trust-domain admission derives the cluster's age and past members from them.
     const isFirstOfOrigin = from === undefined && origins.size < origins.add(entry.dot.origin).size;
     return !isFirstOfOrigin && wallMsOf(entry.hlc) < beforeMs;
   });

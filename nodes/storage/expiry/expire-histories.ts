@@ -1,9 +1,8 @@
 /**
  * Drops the histories of tags that were removed long ago. All *moves* (tag writes) before the removal are deleted: with
- * a hole in it, a history would name the wrong manifest for that time. Nothing replicated changes.
- *
- * A peer may supply the moves again after a gap. So they are also deleted if the tag has been pushed since, provided
- * that it had stayed removed for the whole age.
+ * a hole in it, a history would name the wrong manifest for that time. Nothing replicated changes. A peer may supply
+ * the moves again after a gap. So they are also deleted if the tag has been pushed since, provided that it had stayed
+ * removed for at least `ageMs`.
  */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { isCovered, targetOf } from "../../../shared/crdt/register.ts";
@@ -57,12 +56,12 @@ async function expireHistory(transaction: Transaction, { repo, tag }: TagName, a
   const isRemoved = versions.every(
     (version) => targetOf(version) === undefined && wallMsOf(version.hlc) < age.beforeMs,
   );
-  // The register of a removed tag implies the removal, so that needs no row either.
+  // A removed tag's register already records the removal, so that history row can be deleted too.
   const expired = isRemoved ? moves : moves.slice(0, Math.max(0, lastLongRemoval(moves, age)));
   const removal = moves[expired.length];
   if (expired.length === 0) return;
 
-  // Only the history tells retention that moves of this tag may be missing, through trimming or a gap.
+  // Keep a history that was trimmed or spans a gap: it is retention's only evidence that moves may be missing.
   const gapMs = await movesCompleteSinceMs(view);
   const kept = removal === undefined ? versions.map(({ hlc }) => hlc) : [removal.at];
   const spansGap = expired.some(({ at }) => wallMsOf(at) <= gapMs) && kept.every((at) => wallMsOf(at) > gapMs);
@@ -77,7 +76,7 @@ async function expireHistory(transaction: Transaction, { repo, tag }: TagName, a
   transaction.putLocal(keys.registerRow(name), encodeTagRow({ ...row, moves: moves.length - expired.length }));
 }
 
-/** Returns the index of the last removal after which nothing happened for the whole age, or -1. `moves` are oldest first. */
+/** Returns the index of the last removal followed by no move for `ageMs`, or -1. `moves` are oldest first. */
 function lastLongRemoval(moves: readonly MoveRow[], { ageMs, beforeMs }: Age): number {
   return moves.findLastIndex(({ to, at, dot }, index) => {
     const later = moves.slice(index + 1);

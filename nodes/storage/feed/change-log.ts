@@ -13,9 +13,9 @@ import { changesIn, type ImageChange } from "./image-changes.ts";
 const ROW_CHANGES_MAX = 256;
 /** Pages are large, to amortize a subscriber's fixed cost for each: most changes concern blobs, and are cheap. */
 const PAGE_CHANGES_MAX = 4_096;
-/** The most manifest changes in a page. Must be at least the size of a row. */
+/** Maximum manifest changes per page. Must be at least `ROW_CHANGES_MAX`. */
 const PAGE_MANIFESTS_MAX = ROW_CHANGES_MAX;
-/** The latest changes stay in memory, where all subscribers that keep up read them. */
+/** Size of the in-memory tail of the log, which serves subscribers that are caught up. */
 const RECENT_CHANGES_MAX = 8_192;
 
 export type ChangePage = { readonly changes: readonly ImageChange[]; readonly end: number };
@@ -23,7 +23,7 @@ export type ChangePage = { readonly changes: readonly ImageChange[]; readonly en
 export class ChangeLog {
   readonly #store: View;
   readonly #listeners = new Set<(changes: readonly ImageChange[]) => void>();
-  /** The latest rows, by the position before each. */
+  /** The latest rows, keyed by start position. */
   readonly #recent = new Map<number, readonly ImageChange[]>();
   #head: number;
 
@@ -46,26 +46,26 @@ export class ChangeLog {
     this.#listeners.add(listener);
   }
 
-  /** Adds the changes of a batch to it. Returns the function to call once it is durable. */
+  /** Adds log rows for the batch's changes to the batch itself. Returns a callback to run after the commit. */
   append(batch: Overlay): () => void {
     const changes = changesIn(batch.written());
     if (changes.length === 0) return () => {};
-    const parts = new Map<number, readonly ImageChange[]>();
+    const chunks = new Map<number, readonly ImageChange[]>();
     for (let at = 0; at < changes.length; at += ROW_CHANGES_MAX) {
-      const part = changes.slice(at, at + ROW_CHANGES_MAX);
-      parts.set(this.#head + at, part);
-      batch.put(keys.CHANGES.row(this.#head + at + part.length), Buffer.from(JSON.stringify(part)));
+      const chunk = changes.slice(at, at + ROW_CHANGES_MAX);
+      chunks.set(this.#head + at, chunk);
+      batch.put(keys.CHANGES.row(this.#head + at + chunk.length), Buffer.from(JSON.stringify(chunk)));
     }
     batch.put(keys.FEED_HEAD, encodeNumber(this.#head + changes.length));
     return () => {
       this.#head += changes.length;
-      for (const [position, part] of parts) this.#recent.set(position, part);
+      for (const [position, chunk] of chunks) this.#recent.set(position, chunk);
       this.forgetBefore(this.#head - RECENT_CHANGES_MAX);
       for (const listener of this.#listeners) listener(changes);
     };
   }
 
-  /** Frees the memory of earlier changes. Their rows stay. */
+  /** Evicts earlier changes from memory, but not from the store. */
   forgetBefore(position: number): void {
     for (const start of this.#recent.keys()) {
       if (start >= position) return;
@@ -73,39 +73,39 @@ export class ChangeLog {
     }
   }
 
-  /** Reads on from a position before the head. Returns `undefined` when the next changes are missing or damaged. */
+  /** Reads a page from `position`, which precedes the head. Returns `undefined` if its rows are missing or damaged. */
   async read(position: number): Promise<ChangePage | undefined> {
     const upto = Math.min(this.#head, position + PAGE_CHANGES_MAX);
-    const changes = await unlessDamaged(pageOf(this.#partsBetween(position, upto)));
+    const changes = await unlessDamaged(pageOf(this.#chunksBetween(position, upto)));
     return changes === undefined || changes.length === 0 ? undefined : { changes, end: position + changes.length };
   }
 
   /** Yields the changes of each row, and ends at a gap. */
-  async *#partsBetween(from: number, upto: number): AsyncGenerator<readonly ImageChange[], void> {
+  async *#chunksBetween(from: number, upto: number): AsyncGenerator<readonly ImageChange[], void> {
     let position = from;
-    for (let part = this.#recent.get(position); part !== undefined; part = this.#recent.get(position)) {
-      position += part.length;
+    for (let chunk = this.#recent.get(position); chunk !== undefined; chunk = this.#recent.get(position)) {
+      position += chunk.length;
       if (position > upto) return;
-      yield part;
+      yield chunk;
     }
     if (position > from) return;
     for await (const { key, value } of this.#store.rows(keys.changesBetween(position, upto))) {
-      const part: unknown = JSON.parse(bufferOf(value).toString("utf8"));
-      invariant(isChangeList(part), "a row of the change log holds changes");
-      position += part.length;
+      const chunk: unknown = JSON.parse(bufferOf(value).toString("utf8"));
+      invariant(isChangeList(chunk), "a row of the change log holds changes");
+      position += chunk.length;
       if (keys.seqOf(key) !== position) return;
-      yield part;
+      yield chunk;
     }
   }
 }
 
-async function pageOf(parts: AsyncIterable<readonly ImageChange[]>): Promise<readonly ImageChange[]> {
+async function pageOf(chunks: AsyncIterable<readonly ImageChange[]>): Promise<readonly ImageChange[]> {
   const changes: ImageChange[] = [];
   let manifests = 0;
-  for await (const part of parts) {
-    manifests += part.filter(({ kind }) => kind === "manifest" || kind === "verdict").length;
+  for await (const chunk of chunks) {
+    manifests += chunk.filter(({ kind }) => kind === "manifest" || kind === "verdict").length;
     if (manifests > PAGE_MANIFESTS_MAX) break;
-    changes.push(...part);
+    changes.push(...chunk);
   }
   return changes;
 }

@@ -43,7 +43,7 @@ export type Cursor = {
   readonly position: number;
   /** An ID that is replaced whenever the subscriber skips entries of the change log. */
   readonly epoch: string;
-  /** Identifies the settings under which the subscriber has seen the images. Absent if it has seen none. */
+  /** Identifies the subscriber's settings when it processed the images. Absent if it has processed none. */
   readonly fingerprint?: Fingerprint | undefined;
   readonly sweep?: SweepProgress | undefined;
   /** Wall-clock time at which the last daily sweep began. */
@@ -57,7 +57,7 @@ export type Checkpoint = {
   /** The boot number, if this checkpoint was written at a clean stop. */
   readonly stoppedBoot?: number | undefined;
   readonly kept?: Readonly<Record<string, KeptValues>>;
-  /** The log has no rows up to this position. */
+  /** The log has been truncated up to this position. */
   readonly tail: number;
   readonly cursors: Readonly<Record<string, Cursor & { readonly pending: number }>>;
 };

@@ -13,12 +13,11 @@ import * as keys from "../schema/keys.ts";
 import { decodeTagRow } from "../schema/rows.ts";
 
 /**
- * `manifest`: it was pushed, deleted, completed, tagged, untagged, has lost a parent, or has come into use.
- * `verdict`: its vulnerability scan result has changed.
- * `blob-linked`, `blob-deleted`: a repository has gained or lost the blob without a change to any manifest.
- * `upload-linked`: the blob was uploaded or mounted to the repository at this node.
- * `blob-stored`, `blob-removed`: this node has gained or lost its bytes. A verification (`SENT_BLOBS`) also counts as
- * `blob-stored`, since it may complete a cached image; the bytes need not be here then.
+ * `manifest`: it was pushed, deleted, completed, tagged, untagged, has lost a parent, or its usage marker has changed.
+ * `verdict`: its vulnerability scan result has changed. `blob-linked`, `blob-deleted`: a repository has gained or lost
+ * the blob without a change to any manifest. `upload-linked`: the blob was uploaded or mounted to the repository at
+ * this node. `blob-stored`, `blob-removed`: this node has gained or lost its bytes. A verification (`SENT_BLOBS`) also
+ * counts as `blob-stored`, since it may complete a cached image; the bytes need not be here then.
  */
 export type ImageChange =
   | {
@@ -31,7 +30,7 @@ export type ImageChange =
 const VERDICT_PREFIX = keys.documentsOf(VERDICTS.name, {}).from;
 const PLATFORM_PREFIX = keys.documentsOf(USED_PLATFORMS.name, {}).from;
 const DEFERRED_PREFIX = keys.documentsOf(DEFERRED_IMAGES.name, {}).from;
-const SENT_PREFIX = keys.documentsOf(SENT_BLOBS.name, {}).from;
+const VERIFICATION_PREFIX = keys.documentsOf(SENT_BLOBS.name, {}).from;
 
 /** Returns each change once. */
 export function changesIn(rows: readonly Write[]): readonly ImageChange[] {
@@ -49,39 +48,39 @@ function changesOf({ key, value }: Write): readonly ImageChange[] {
     return image === undefined ? [] : [{ kind: "verdict", ...image }];
   }
   if (key.startsWith(PLATFORM_PREFIX) || key.startsWith(DEFERRED_PREFIX)) {
-    return platformsOf(keys.registerOfRow(keys.bytesOf(key)));
+    return usageChanges(keys.registerOfRow(keys.bytesOf(key)));
   }
-  if (key.startsWith(SENT_PREFIX)) return sentBlobsOf(keys.registerOfRow(keys.bytesOf(key)));
-  const letter = key.charAt(0);
-  if (!"blxmTtr".includes(letter)) return [];
+  if (key.startsWith(VERIFICATION_PREFIX)) return verificationChanges(keys.registerOfRow(keys.bytesOf(key)));
+  const table = key.charAt(0);
+  if (!"blxmTtr".includes(table)) return [];
   const bytes = keys.bytesOf(key);
-  if (letter === "b") {
+  if (table === "b") {
     return [{ kind: value === undefined ? "blob-removed" : "blob-stored", digest: keys.digestPart(bytes, 0) }];
   }
-  const repo = keys.repositoryPart(bytes, letter === "r" ? 1 : 0);
-  if (letter === "l") {
+  const repo = keys.repositoryPart(bytes, table === "r" ? 1 : 0);
+  if (table === "l") {
     return value === undefined ? [] : [{ kind: "upload-linked", repo, digest: keys.digestPart(bytes, 1) }];
   }
-  if (letter !== "x") return manifestsOf(letter, bytes, value).map((digest) => ({ kind: "manifest", repo, digest }));
+  if (table !== "x") return manifestsOf(table, bytes, value).map((digest) => ({ kind: "manifest", repo, digest }));
   const isDeleted = value !== undefined && winnerOf(decodeRegister(value))?.value.kind === "removed";
   return [{ kind: isDeleted ? "blob-deleted" : "blob-linked", repo, digest: keys.digestPart(bytes, 1) }];
 }
 
-function platformsOf(key: RegisterKey): readonly ImageChange[] {
+function usageChanges(key: RegisterKey): readonly ImageChange[] {
   const [repo = "", digest = ""] = key.kind === "document" ? key.name.split("@") : [];
   return isRepositoryName(repo) && isDigest(digest) ? [{ kind: "manifest", repo, digest }] : [];
 }
 
-function sentBlobsOf(key: RegisterKey): readonly ImageChange[] {
+function verificationChanges(key: RegisterKey): readonly ImageChange[] {
   const [, digest = ""] = key.kind === "document" ? key.name.split(" ") : [];
   return isDigest(digest) ? [{ kind: "blob-stored", digest }] : [];
 }
 
-function manifestsOf(letter: string, key: Uint8Array, value: Uint8Array | undefined): readonly Digest[] {
-  if (letter === "t") {
+function manifestsOf(table: string, key: Uint8Array, value: Uint8Array | undefined): readonly Digest[] {
+  if (table === "t") {
     return value === undefined ? [] : decodeTagRow(value).register.versions.flatMap((one) => targetOf(one) ?? []);
   }
-  if (letter !== "r") return [keys.digestPart(key, 1)];
+  if (table !== "r") return [keys.digestPart(key, 1)];
   // A new reference row means that the manifest has become complete. A deleted one may leave a child without its index.
   // The digest may also be a blob's, which readers then simply do not find among the manifests.
   const digest = keys.partsOf(key)[value === undefined ? 0 : 2] ?? "";

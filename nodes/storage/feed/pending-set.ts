@@ -1,6 +1,6 @@
 /**
- * The manifests that a subscriber of the image feed has seen and is not done with. They are rows, so there may be any
- * number. Edits stay in memory until the next checkpoint, and become durable together with the cursor that has passed them.
+ * The manifests that a feed subscriber has received but not finished processing. They are stored on disk, so the set is
+ * unbounded. Edits are buffered until the next checkpoint, and commit atomically with the subscriber's cursor.
  */
 import type { Kv } from "../../ports/kv.ts";
 import * as keys from "../schema/keys.ts";
@@ -51,7 +51,7 @@ export class PendingSet {
     if (this.#storedSize !== 0 || this.#edits.has(key)) this.#edits.set(key, { isPending: false });
   }
 
-  /** Returns some members in order, perhaps none, and where the next page begins unless this is the last. */
+  /** Returns a sorted, possibly empty page, and the cursor of the next page if there is one. */
   async page(
     after: ManifestPosition | undefined,
     limit: number,

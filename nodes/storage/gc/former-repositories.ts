@@ -12,7 +12,7 @@ import type { TableScan } from "../rows/table-scan.ts";
 import * as keys from "../schema/keys.ts";
 import { manifestNames, uploadLinks } from "./tables.ts";
 
-/** The set is empty for a blob of which this node has no trace. Reads whole tables, so ask about many blobs at once. */
+/** Maps a blob with no known repository to an empty set. Scans whole tables, so callers should batch blobs. */
 export async function formerRepositories(
   tableScan: TableScan,
   reader: MetadataReader,

@@ -9,7 +9,7 @@ import * as keys from "../schema/keys.ts";
 import { decodeNumber } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
 
-/** Reports whether the digest is still marked as garbage, and no manifest has referenced it since the scan. */
+/** Whether the digest is still marked as garbage, and no manifest has referenced it since GC scanned for references. */
 export async function isStillGarbage({ view }: Transaction, digest: Digest): Promise<boolean> {
   for await (const { key } of view.rows(keys.REFERENCES.under(digest))) {
     if (keys.digestPart(key, 2) !== digest) return false;
@@ -42,7 +42,7 @@ export async function dropLastLink(transaction: Transaction, repo: RepositoryNam
   if ((await transaction.contentRow(digest)) !== undefined) return;
   transaction.deleteLocal(keys.LAST_LINKS.row(repo, digest));
   const firstPush = await view.get(keys.FIRST_PUSHES.row(repo, digest));
-  // If the manifest is pushed again, retention only asks whether its first push predates a gap in the tag histories.
+  // After a re-push, retention needs the first-push time only if it predates a gap in the tag histories.
   if (firstPush !== undefined && decodeNumber(firstPush) > (await movesCompleteSinceMs(view))) {
     transaction.deleteLocal(keys.FIRST_PUSHES.row(repo, digest));
   }

@@ -28,7 +28,7 @@ type Context = {
 type Tree = ReadonlyMap<Digest, readonly Digest[]>;
 type AddKeeper = (digest: Digest, keeper: string) => void;
 
-/** Returns nothing if this node does not store the manifest, or the blob, for that repository. */
+/** Returns an empty list unless this node stores the digest, as a manifest or blob, for that repository. */
 export async function listImage(
   tableScan: TableScan,
   reader: MetadataReader,
@@ -39,12 +39,12 @@ export async function listImage(
   const tree = await readTree(context, digest);
 
   const keepers = new Map<Digest, Set<string>>();
-  const keep: AddKeeper = (top, keeper) => {
-    const queue = new Set([top]);
+  const keep: AddKeeper = (root, keeper) => {
+    const queue = new Set([root]);
     for (const next of queue) {
       const known = keepers.getOrInsertComputed(next, () => new Set());
       if (known.size < KEEPERS_MAX) known.add(keeper);
-      for (const below of tree.get(next) ?? []) queue.add(below);
+      for (const child of tree.get(next) ?? []) queue.add(child);
     }
   };
   await keepManifestsInUse(context, tree, digest, keep);
@@ -53,18 +53,18 @@ export async function listImage(
 }
 
 async function isStoredFor(reader: MetadataReader, { repo, digest }: ManifestName): Promise<boolean> {
-  const wasWritten = async (kind: "manifest" | "blob"): Promise<boolean> =>
+  const hasRegister = async (kind: "manifest" | "blob"): Promise<boolean> =>
     (await reader.register({ kind, repo, digest })).versions.length > 0;
-  if (await wasWritten("manifest")) return (await reader.contentRow(digest)) !== undefined;
-  const isOfRepository = (await wasWritten("blob")) || (await reader.linksBlob(repo, digest));
+  if (await hasRegister("manifest")) return (await reader.contentRow(digest)) !== undefined;
+  const isOfRepository = (await hasRegister("blob")) || (await reader.linksBlob(repo, digest));
   return isOfRepository && (await reader.blob(digest)) !== undefined;
 }
 
-async function readTree(context: Context, top: Digest): Promise<Tree> {
+async function readTree(context: Context, root: Digest): Promise<Tree> {
   const { graph, reader, repo } = context;
   const referrers = await deletedReferrers(context);
   const tree = new Map<Digest, readonly Digest[]>();
-  const manifests = new Set([top]);
+  const manifests = new Set([root]);
   for (const digest of manifests) {
     const absent = await neverPushed(reader, { repo, digest });
     const parts = await graph.directPartsOf({ manifest: await storedManifest(reader, digest), absent });
@@ -110,11 +110,11 @@ async function formerlyAttachedByTag({ reader, repo }: Context, subject: Digest)
   return histories.flat().flatMap(({ to }) => to ?? []);
 }
 
-/** Keeps what has a tag of its own, is attached to another image, or is served by another repository. */
-async function keepManifestsInUse(context: Context, tree: Tree, top: Digest, keep: AddKeeper): Promise<void> {
+/** Adds keepers for manifests that are tagged, attached to another image, or served by another repository. */
+async function keepManifestsInUse(context: Context, tree: Tree, root: Digest, keep: AddKeeper): Promise<void> {
   const { tableScan, graph, repo } = context;
   await eachLiveManifest(tableScan, (other, digest) => {
-    if (tree.has(digest) && (other !== repo || digest === top)) keep(digest, `${other}@${digest}`);
+    if (tree.has(digest) && (other !== repo || digest === root)) keep(digest, `${other}@${digest}`);
   });
   for (const digest of tree.keys()) {
     for (const { tags } of await graph.asRoot(digest)) for (const tag of tags) keep(digest, `${repo}:${tag}`);

@@ -1,7 +1,7 @@
 /**
  * Lists a batch of this node's garbage for `gc purge --trash`, whether in its grace period or in the trash. Two kinds
  * are listed as kept. A pinned blob that no deleted manifest references may belong to a push in progress, unless that
- * push is known to be abandoned. A deleted index whose children are still served is all that leads a purge to them.
+ * push is known to be abandoned. A deleted index whose children are still served is a purge's only way to find them.
  */
 import { PURGE_LISTED_MAX } from "../../../shared/api/purge.ts";
 import type { PurgeAnswer, PurgeItem } from "../../../shared/cluster/purge-step.ts";
@@ -23,20 +23,20 @@ const BATCH_DIGESTS = 4_000;
 
 type TrashDeps = Pick<Blobs, "pins" | "lost" | "orphaned"> & { readonly isAbandoned: (digest: Digest) => boolean };
 
-/** Lists the garbage and the first kept items. With `among`, lists only the kept items among those digests. */
+/** Lists the garbage and up to `PURGE_LISTED_MAX` kept items. With `keptFilter`, only the kept items in that set. */
 export async function listTrash(
   tableScan: TableScan,
   reader: MetadataReader,
   { pins, lost, orphaned, isAbandoned }: TrashDeps,
-  among?: ReadonlySet<Digest>,
+  keptFilter?: ReadonlySet<Digest>,
 ): Promise<PurgeAnswer> {
   const { needed, live } = await findReferences(tableScan);
   const deletedParts = new FingerprintSet();
   // A removal that was interrupted has left bytes without a row.
   const batch = new Set((await reader.removedBlobs()).filter((digest) => !needed.has(digest)));
   const kept: PurgeItem[] = [];
-  const keep = (digest: Digest, keeper: string): void => {
-    if (among?.has(digest) ?? kept.length < PURGE_LISTED_MAX) kept.push({ digest, bytes: 0, keptBy: [keeper] });
+  const keep = (digest: Digest, reason: string): void => {
+    if (keptFilter?.has(digest) ?? kept.length < PURGE_LISTED_MAX) kept.push({ digest, bytes: 0, keptBy: [reason] });
   };
   const servedChildren = await findServedChildren(tableScan, reader, live);
   for (const [index, child] of servedChildren) {
@@ -53,7 +53,7 @@ export async function listTrash(
     if (needed.has(digest) || servedChildren.has(digest) || batch.size >= BATCH_DIGESTS) continue;
     batch.add(digest);
     maybeNeverPushed.delete(digest);
-    // Includes parts that only peers hold: once every node has removed the manifest, its parts would look like uploads.
+    // Include parts that only peers store: without the manifest, they would look like uploads in progress.
     for (const part of parts.filter((one) => !batch.has(one))) {
       batch.add(part);
       if (!lost.has(part) && !orphaned.has(part) && (await reader.blob(part)) === undefined) maybeNeverPushed.add(part);
@@ -66,7 +66,7 @@ export async function listTrash(
       if (batch.size < BATCH_DIGESTS) batch.add(digest);
     } else keep(digest, "a push that may be in progress");
   }
-  if (among !== undefined) return { items: kept };
+  if (keptFilter !== undefined) return { items: kept };
   const hasMore = hasIndex || batch.size >= BATCH_DIGESTS;
   // Leaves out the parts that a sparse manifest was pushed without: their purge would block a new push of it.
   for await (const name of manifestNames(tableScan)) {

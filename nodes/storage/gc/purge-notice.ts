@@ -10,7 +10,7 @@ import * as keys from "../schema/keys.ts";
 import { decodeNumber, encodeNumber } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
 
-/** A notice stays as long as the pins that it revokes, and at least this long, to outlast the purge itself. */
+/** Minimum TTL of a notice, so that it outlasts the purge. It also lasts as long as the pins that it revokes. */
 const NOTICE_MS_MIN = 3_600_000;
 
 /** Returns when the last notice for the digest arrived, in this node's cumulative uptime. */

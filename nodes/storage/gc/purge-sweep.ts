@@ -1,7 +1,7 @@
 /**
  * Removes given digests from this node for a purge, without waiting for pins, the grace period or the trash. As in
  * `sweep.ts`, a digest is removed only if it was marked before a barrier, a scan after the barrier finds it unreferenced,
- * and the mark is still there in the removing transaction. The caller passes the barrier between `mark` and the removal.
+ * and the mark is still there in the removing transaction. The caller runs the barrier between `mark` and the removal.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -45,7 +45,7 @@ export class PurgeSweep {
     });
   }
 
-  /** Also removes blobs without a row: a crash may have left their bytes in the store, or a scrub in the quarantine. */
+  /** Also removes blobs without a row: a crash may have orphaned their bytes, or the scrubber quarantined them. */
   async removeBlobs(mayRemove: (digest: Digest) => boolean = () => true): Promise<void> {
     const { blobs, tableScan, onRemoved } = this.#deps;
     const links = new Map((await this.#unreferenced()).map((digest): [Digest, keys.Key[]] => [digest, []]));
@@ -68,7 +68,7 @@ export class PurgeSweep {
     });
   }
 
-  /** Uses one transaction: an index must not outlast its children, yet after a crash only the index leads to them. */
+  /** One transaction: a crash must leave neither an index without children, nor children with no index to find them. */
   async removeManifests(): Promise<void> {
     const { metadata, blobs, onRemoved } = this.#deps;
     const unreferenced = new Set(await this.#unreferenced());
@@ -88,13 +88,13 @@ export class PurgeSweep {
   }
 
   async #findRetained(transaction: Transaction, unreferenced: ReadonlySet<Digest>): Promise<ReadonlySet<Digest>> {
-    const staying = this.#digests.difference(unreferenced);
-    for (const digest of unreferenced) if (!(await isStillGarbage(transaction, digest))) staying.add(digest);
-    for (const digest of staying) {
+    const retained = this.#digests.difference(unreferenced);
+    for (const digest of unreferenced) if (!(await isStillGarbage(transaction, digest))) retained.add(digest);
+    for (const digest of retained) {
       const content = await transaction.contentRow(digest);
-      if (content !== undefined) for (const child of referencedBy(content, false)) staying.add(child);
+      if (content !== undefined) for (const child of referencedBy(content, false)) retained.add(child);
     }
-    return staying;
+    return retained;
   }
 
   async #unreferenced(): Promise<readonly Digest[]> {

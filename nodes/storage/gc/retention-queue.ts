@@ -28,7 +28,7 @@ export async function enqueue(transaction: Transaction, { repo, dueMs }: QueueEn
   transaction.putLocal(keys.RETENTION_DUE.row(repo), encodeNumber(dueMs));
 }
 
-/** Removes the given entry, and the repository's current entry if that is another. */
+/** Removes the given entry, and the repository's current entry if its due time differs. */
 export async function dequeue(transaction: Transaction, { repo, dueMs }: QueueEntry): Promise<void> {
   const row = await unlessDamaged(transaction.view.get(keys.RETENTION_DUE.row(repo)));
   if (row !== undefined) transaction.deleteLocal(keys.retentionQueueRow(decodeNumber(row), repo));

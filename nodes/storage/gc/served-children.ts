@@ -13,7 +13,7 @@ import type { FingerprintSet } from "./fingerprint-set.ts";
 import { referencedBy } from "./references.ts";
 import { manifestNames, storedManifests } from "./tables.ts";
 
-/** Returns, by deleted index, one manifest below it that is still served although no tag or other index needs it. */
+/** Maps each deleted index to one descendant that is still served although no tag or other index references it. */
 export async function findServedChildren(
   tableScan: TableScan,
   reader: MetadataReader,
@@ -40,7 +40,7 @@ export async function findServedChildren(
   return served;
 }
 
-/** Guesses the children of a deleted manifest whose bytes are gone: the untagged images from before its delete. */
+/** Guesses the children of a deleted manifest whose bytes were collected: untagged images that predate the delete. */
 export async function possibleChildren(reader: MetadataReader, name: ManifestName): Promise<readonly Digest[]> {
   const tombstone = winnerOf(await reader.register({ kind: "manifest", ...name }));
   if (tombstone?.value.kind !== "removed") return [];

@@ -26,7 +26,7 @@ export type SweepDeps = {
   readonly blobs: Pick<Blobs, "pins" | "remove">;
   readonly periods: GarbagePeriods;
   readonly tableScan: TableScan;
-  /** When the last barrier began. Garbage ages only up to this time. 0 if it failed; then garbage is only marked. */
+  /** Start of the last barrier, against which garbage is aged. 0 if it failed: garbage is then only marked. */
   readonly stableAtMs: number;
   /** Whether the policy keeps the repository out of this region. */
   readonly isBarred: IsBarred;
@@ -135,7 +135,7 @@ export class Sweep {
     );
   }
 
-  /** Drops links of uploads and mounts that no manifest of their repository references. Garbage keeps its links to the end. */
+  /** Drops upload and mount links that no manifest in their repository references. Garbage keeps them until removed. */
   async #dropStaleLinks({ needed }: References): Promise<void> {
     const { metadata, blobs, stableAtMs, periods } = this.#deps;
     // Links from a release without pins get one grace period.
@@ -185,14 +185,14 @@ export class Sweep {
   /** Works on the rows of a page together, so that their transactions share a commit. */
   async #forRows(
     span: keys.KeySpan,
-    isChosen: (key: Uint8Array) => boolean,
+    shouldProcess: (key: Uint8Array) => boolean,
     work: (row: Row) => Promise<void>,
   ): Promise<void> {
     for await (const page of this.#deps.tableScan.pages(span)) {
-      const working = page.filter(({ key }) => isChosen(key)).map(work);
-      // Even after a failure, nothing of this pass may run when the next begins.
-      await Promise.allSettled(working);
-      await Promise.all(working);
+      const tasks = page.filter(({ key }) => shouldProcess(key)).map(work);
+      // Wait for all rows even after a failure, so that this pass cannot overlap the next.
+      await Promise.allSettled(tasks);
+      await Promise.all(tasks);
     }
   }
 

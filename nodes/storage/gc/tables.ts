@@ -1,4 +1,4 @@
-/** Iterates over the whole tables that collection and purges read. `TableScan` pauses, so the node stays responsive. */
+/** Full-table iterators for garbage collection and purges. `TableScan` yields periodically to the event loop. */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { SizedBlob } from "../images/repository-graph.ts";
@@ -6,7 +6,7 @@ import type { TableScan } from "../rows/table-scan.ts";
 import * as keys from "../schema/keys.ts";
 import { type ContentRow, decodeBlob, decodeContent } from "../schema/rows.ts";
 
-type InRepository = { readonly repo: RepositoryName; readonly digest: Digest };
+type RepoDigest = { readonly repo: RepositoryName; readonly digest: Digest };
 
 export async function* storedBlobs(tableScan: TableScan): AsyncGenerator<SizedBlob, void> {
   for await (const page of tableScan.pages(keys.BLOBS.all)) {
@@ -21,21 +21,21 @@ export async function* storedManifests(tableScan: TableScan): AsyncGenerator<rea
   }
 }
 
-/** Yields what was uploaded or mounted at this node. These rows outlive a delete of the blob. */
-export function uploadLinks(tableScan: TableScan): AsyncGenerator<InRepository, void> {
+/** Yields the links of blobs that were uploaded or mounted at this node. These rows outlive a delete of the blob. */
+export function uploadLinks(tableScan: TableScan): AsyncGenerator<RepoDigest, void> {
   return namesIn(tableScan, keys.BLOB_LINKS.all);
 }
 
 /** Yields the repository and digest of each manifest, including deleted ones. */
-export function manifestNames(tableScan: TableScan): AsyncGenerator<InRepository, void> {
+export function manifestNames(tableScan: TableScan): AsyncGenerator<RepoDigest, void> {
   return namesIn(tableScan, keys.MANIFESTS.all);
 }
 
-export function blobRegisterNames(tableScan: TableScan): AsyncGenerator<InRepository, void> {
+export function blobRegisterNames(tableScan: TableScan): AsyncGenerator<RepoDigest, void> {
   return namesIn(tableScan, keys.BLOB_REGISTERS.all);
 }
 
-async function* namesIn(tableScan: TableScan, span: keys.KeySpan): AsyncGenerator<InRepository, void> {
+async function* namesIn(tableScan: TableScan, span: keys.KeySpan): AsyncGenerator<RepoDigest, void> {
   for await (const page of tableScan.pages(span)) {
     for (const { key } of page) yield { repo: keys.repositoryPart(key, 0), digest: keys.digestPart(key, 1) };
   }

@@ -1,4 +1,4 @@
-/** Distinguishes cached from pushed content, and reads the inputs of `unusedFor`, which expires cached images. */
+/** Distinguishes cached from pushed content, and reads the inputs of the `unusedFor` rule for cache expiry. */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { hasConflict, isFromUpstream, targetOf, type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -27,7 +27,7 @@ export async function isPushedManifest(view: View, { repo, digest }: ManifestNam
   return false;
 }
 
-/** Returns `undefined` while a manifest has not arrived completely: what it keeps alive is unknown. */
+/** Returns `undefined` while any manifest is not fully replicated, because its references are unknown. */
 export async function readCacheFacts(
   store: Store,
   repo: RepositoryName,

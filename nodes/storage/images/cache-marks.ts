@@ -10,7 +10,7 @@ import type { ManifestName } from "./repository-graph.ts";
 /** Per-manifest records: attachments that the upstream lacks, images cached by HEAD only, and platforms in use. */
 const MARKS: readonly Collection<unknown>[] = [ABSENT_ATTACHMENTS, DEFERRED_IMAGES, USED_PLATFORMS];
 
-/** Deletes the pull-through cache's records of a manifest that is being deleted. They would be stale if it returned. */
+/** Deletes the pull-through cache's records of a manifest being deleted. They would be stale if it were re-cached. */
 export async function deleteCacheMarks(transaction: Transaction, manifest: ManifestName): Promise<void> {
   const { versions } = await transaction.register({ kind: "manifest", ...manifest });
   if (!versions.some(isFromUpstream)) return;

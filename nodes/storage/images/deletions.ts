@@ -21,7 +21,7 @@ export type TagRemoval = Pick<Version, "hlc" | "author"> & {
   readonly tag: Tag;
   /** Whether the tag has not been written since. */
   readonly isLast: boolean;
-  /** The tag's target before the removal; `undefined` if this node never saw it, or may have missed a write. */
+  /** The previous target, when it was tagged, and its original push time. `undefined` if unknown or after a gap. */
   readonly from: { readonly digest: Digest; readonly written: Hlc; readonly pushed: Hlc } | undefined;
 };
 
@@ -45,7 +45,7 @@ export async function* tagRemovalsIn(reader: MetadataReader, repo: RepositoryNam
   }
 }
 
-/** Answers a peer's request for what the given deleted manifests and tags last held. */
+/** Returns, for a peer, the values that the given manifests and tags had before they were deleted. */
 export async function lastValues(
   reader: MetadataReader,
   { repo, digests, tags }: LastValuesQuery,

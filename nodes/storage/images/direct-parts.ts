@@ -2,9 +2,9 @@
  * Decides which descriptors of one manifest are parts of its image, and whether each is a manifest or a blob. It uses
  * only the repository's registers, never the bytes that this node happens to hold, so all nodes decide alike.
  *
- * - Config, layers and entries are *required*. An entry of an unknown type is a manifest if it was pushed as one.
+ * - Config, layers and entries are *required*. An entry of unknown type (`others`) is a manifest if pushed as one.
  * - Foreign layers, and whatever a manifest of an unknown type lists, are *optional*: parts only if they were pushed.
- * - What a sparse manifest was pushed without is no part, except for a child that was pushed later.
+ * - Descriptors absent when a sparse manifest was pushed are not parts, except children that were pushed later.
  */
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { isSupported } from "../../../shared/oci/descriptor.ts";
@@ -18,7 +18,7 @@ export type Part = {
   readonly digest: Digest;
   /** The size that the parent manifest declares. */
   readonly size: number;
-  /** `awaited`: a manifest that has not arrived. A blob is `linked` wherever its bytes are. */
+  /** `awaited`: a manifest that has not replicated yet. A blob can be `linked` without being stored on this node. */
   readonly state: "linked" | "deleted" | "awaited";
 };
 
@@ -46,7 +46,7 @@ export async function directParts(
   }
   for (const ref of manifest.external.filter(isSupported)) {
     const part = (manifest.kind === "image" ? undefined : await asManifest(scope, ref)) ?? (await asBlob(scope, ref));
-    // A client gets a deleted foreign layer from its URL.
+    // A deleted foreign layer does not break the image: clients download it from its URL.
     if (part !== undefined && (part.state === "linked" || ref.urls.length === 0)) parts.push(part);
   }
   return parts.filter(

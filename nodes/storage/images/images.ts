@@ -13,7 +13,7 @@ import { type ImageContents, type ImageRoot, type ManifestName, RepositoryGraph 
 
 export type Image = ImageRoot & ImageContents;
 
-/** Which images are loaded for a manifest: the one whose root it is, or all that a change of it may have altered. */
+/** Which images to load for a manifest: the one rooted at it, or all that a change to it may affect. */
 export type Relation = "root" | "affected";
 
 /** Maximum number of concurrent reads. More would delay those of clients, which share the store's threads. */
@@ -23,7 +23,7 @@ const READ_CONCURRENCY = 8;
 export class Images {
   readonly #store: Store;
 
-  /** `store` should add nothing to the row cache, which a pass over all images would flush. */
+  /** `store` should bypass the row cache, or a scan of all images would evict its hot rows. */
   constructor(store: Store) {
     this.#store = store;
   }
@@ -102,13 +102,13 @@ export class Images {
   /** Yields the images that contain the blob, perhaps more than once. A base layer has very many: stop early. */
   async *containing(blob: Digest): AsyncGenerator<ImageRoot, void> {
     const reader = new MetadataReader(this.#store);
-    let kept: { readonly repo: RepositoryName; readonly graph: RepositoryGraph } | undefined;
+    let last: { readonly repo: RepositoryName; readonly graph: RepositoryGraph } | undefined;
     for await (const { repo, digest } of this.manifestsReferencing(blob)) {
       if (!(await reader.linksBlob(repo, blob))) continue;
-      const graph = kept?.repo === repo ? kept.graph : this.graphOf(repo);
+      const graph = last?.repo === repo ? last.graph : this.graphOf(repo);
       const roots = await graph.rootsOf(digest);
       // Reuse the graph: to find the index of a cached platform, it has read all links of the repository.
-      if (roots.some(({ authors }) => authors.some((author) => isFromUpstream({ author })))) kept = { repo, graph };
+      if (roots.some(({ authors }) => authors.some((author) => isFromUpstream({ author })))) last = { repo, graph };
       yield* roots;
     }
   }
@@ -121,7 +121,7 @@ export class Images {
     }
   }
 
-  /** Leaves out the images for which this node has recorded `image.resident`. */
+  /** Filters out the images for which this node has already emitted an `image.resident` event. */
   async unannounced<Named extends ManifestName>(images: readonly Named[]): Promise<readonly Named[]> {
     const rows = await this.#store.getMany(images.map(({ repo, digest }) => keys.ANNOUNCED.row(repo, digest)));
     return images.filter((_, index) => rows[index] === undefined);
@@ -131,7 +131,7 @@ export class Images {
     return await Array.fromAsync(new MetadataReader(this.#store).repositoriesOfBlob(blob));
   }
 
-  /** Returns the blobs that the upstream of a cached image has yet to send. No copy of them counts for that image. */
+  /** Returns the blobs of a cached image that are unverified at its upstream. Their copies do not count for it. */
   async unverifiedBlobs({ repo, blobs, cachedAtMs }: Image): Promise<ReadonlySet<Digest>> {
     if (cachedAtMs === undefined) return new Set();
     const digests = blobs.map(({ digest }) => digest);
@@ -181,7 +181,7 @@ export function formatManifestName({ repo, digest }: ManifestName): string {
   return `${repo}@${digest}`;
 }
 
-/** Says why no node can serve all of the image, wherever its bytes are. */
+/** Describes a deleted or missing part that makes the image incomplete on every node, if there is one. */
 export function defectOf({ unserved: [own], unservedAttached: [attached] }: ImageContents): string | undefined {
   if (own !== undefined) return describeUnserved(own);
   return attached === undefined ? undefined : `the blob ${attached.digest} of one of its attachments was deleted`;

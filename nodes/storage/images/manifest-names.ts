@@ -22,7 +22,7 @@ export type ManifestPage = { readonly names: readonly ManifestName[]; readonly n
 
 type Table = typeof keys.MANIFESTS;
 
-/** Lists the manifests that are not deleted, in key order. Reads none of an unwanted repository. */
+/** Lists non-deleted manifests in key order. Skips repositories that fail `isWanted` without reading them. */
 export async function manifestsAfter(
   store: Store,
   after: ManifestName | undefined,
@@ -48,12 +48,12 @@ export async function manifestsAfter(
 
   const registerKeys = names.map(({ repo, digest }) => keys.MANIFESTS.row(repo, digest));
   const registers = indexed === undefined ? rows : await Array.fromAsync(rowsAt(store, registerKeys));
-  const isListed = ({ value }: Row): boolean => {
+  const matchesFilter = ({ value }: Row): boolean => {
     const register = decodeRegister(value);
     const isRecent = register.versions.some(({ hlc }) => wallMsOf(hlc) >= pushedSinceMs);
     return isRecent && winnerOf(register)?.value.kind === "manifest";
   };
-  return { names: registers.filter(isListed).map(nameOf), next };
+  return { names: registers.filter(matchesFilter).map(nameOf), next };
 }
 
 function nameOf({ key }: Row): ManifestName {

@@ -15,7 +15,7 @@ type Links = AsyncIterable<{ readonly digest: Digest; readonly register: Registe
 
 export type NonDeletedRows = {
   readonly links: Links;
-  /** The tags' rows, including removed tags of the linked manifests. For `withUnknownTags` those are not recorded. */
+  /** Tag rows, including removed tags of live manifests. Manifests in `withUnknownTags` have no removed-tag record. */
   readonly tags: AsyncIterable<Row>;
   readonly withUnknownTags: ReadonlySet<Digest>;
   readonly lastDeleteMs: number;

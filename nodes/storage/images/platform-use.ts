@@ -10,7 +10,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { MetadataReader } from "../reader/metadata-reader.ts";
 
-/** `read`: a client has read one of its own layers. `expected`: it replaces a platform in use, or needs no mark. */
+/** `read`: a client pulled one of its layers. `expected`: it replaces a used platform, or needs no usage record. */
 export type PlatformUse = "read" | "expected" | "idle";
 
 export async function platformUse(reader: MetadataReader, repo: RepositoryName, digest: Digest): Promise<PlatformUse> {

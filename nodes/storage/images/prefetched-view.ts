@@ -5,7 +5,7 @@ import type { Row, RowsOptions, Store, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import type { ManifestName } from "./repository-graph.ts";
 
-/** A range with more rows than this for each manifest mostly covers other manifests, and is not prefetched. */
+/** A key range with more rows per manifest than this mostly covers other manifests, and is not prefetched. */
 const ROWS_PER_MANIFEST_MAX = 4;
 
 type Range = keys.KeySpan & { readonly rows: readonly (Row & { readonly name: keys.Key })[] };

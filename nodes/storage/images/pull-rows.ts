@@ -11,7 +11,7 @@ import { decodeNumber, encodeNumber } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
 
 export type Pull = {
-  /** `push`: a client skipped its push, because a HEAD found the image. `wait`: `meridian wait` asked for it. */
+  /** `push`: a client skipped its push because a HEAD found the image. `wait`: a `meridian wait` command named it. */
   readonly kind: "pull" | "push" | "wait";
   readonly repo: RepositoryName;
   readonly name: Tag | Digest;
@@ -59,7 +59,7 @@ export async function readRepositoryPulls(
   return { pulledMs, next: undefined };
 }
 
-/** Leaves out the kinds `push` and `wait`. */
+/** Yields only records of kind `pull`. */
 export async function* readAllPulls(view: View): AsyncGenerator<Pull> {
   for await (const { key, value } of view.rows(keys.PULLS.all)) {
     const [, name = "", otherKind] = keys.partsOf(key);

@@ -25,7 +25,7 @@ export async function repositoryDeletes(
   ];
 }
 
-/** Does nothing if an interrupted delete is still open, which the caller then continues. */
+/** No-op if an interrupted delete is unfinished. May use the reserved disk space, so it works on a full disk. */
 export async function beginRepositoryDelete(transaction: Transaction, repo: RepositoryName): Promise<void> {
   const earlier = await repositoryDeletes(transaction, repo);
   if (earlier.some(({ ended }) => ended === undefined)) return;

@@ -51,7 +51,7 @@ export type ImageContents = {
   readonly unserved: readonly Part[];
   /** Deleted blobs of attachments. Deleted children of attachments are no defect: a referrers list may be outdated. */
   readonly unservedAttached: readonly Part[];
-  /** When the last of its manifests came from an upstream, if any did. The bytes of their blobs follow later. */
+  /** When its newest manifest was cached from an upstream, if any was. The blobs are fetched later. */
   readonly cachedAtMs?: number;
 };
 
@@ -122,8 +122,8 @@ export class RepositoryGraph {
     const unservedAttached: Part[] = [];
     const visited = new Set<string>();
     const cachedAtMs: number[] = [];
-    const tops = new Set([digest]);
-    for (const top of tops) {
+    const pendingRoots = new Set([digest]);
+    for (const top of pendingRoots) {
       for await (const part of this.#walkParts(top, visited)) {
         if (part.state !== "linked") {
           if (top === digest) unserved.push(part);
@@ -133,7 +133,7 @@ export class RepositoryGraph {
         } else {
           const pushes = this.#getCached(part.digest)?.pushes ?? [];
           for (const { hlc } of pushes.filter(isFromUpstream)) cachedAtMs.push(wallMsOf(hlc));
-          for (const attachment of await this.attachmentsOf(part.digest)) tops.add(attachment);
+          for (const attachment of await this.attachmentsOf(part.digest)) pendingRoots.add(attachment);
         }
       }
       if (top === digest) for (const blob of blobs.values()) ownBlobs.push(blob);
@@ -157,8 +157,8 @@ export class RepositoryGraph {
   }
 
   /**
-   * Returns the blobs that a manifest lists and this node serves, but that are no parts: they were uploaded after it, or
-   * to a release that did not mark them. Unlike all else here, the answer differs between nodes.
+   * Returns the blobs that a manifest lists and this node serves, but that are not parts: they were uploaded after it,
+   * or under a release that did not record the link. This is the only query here whose result differs between nodes.
    */
   async lateBlobsOf(digest: Digest): Promise<readonly Digest[]> {
     const linked = await this.linked(digest);
@@ -195,7 +195,7 @@ export class RepositoryGraph {
     return (await this.#rows(keys.REFERRERS.under(this.#repo, digest))).map(({ key }) => keys.digestPart(key, 2));
   }
 
-  /** Returns the tags that resolve to the manifest or may come to, including attachment tags. */
+  /** Returns the tags with any concurrent version that points to the manifest, including attachment tags. */
   async tagsOf(digest: Digest): Promise<readonly Tag[]> {
     // Decoded while they are read, because there may be a hundred thousand.
     const tags: Tag[] = [];
@@ -272,7 +272,7 @@ export class RepositoryGraph {
     );
   }
 
-  /** Returns the manifests whose bytes must arrive before this one is served. It may be among them. */
+  /** Returns the manifests, possibly including `top`, whose bytes must replicate before `top` can be served. */
   async awaitedBelow(top: Digest): Promise<readonly Part[]> {
     const awaited: Part[] = [];
     const visited = new Set([top]);
@@ -289,11 +289,11 @@ export class RepositoryGraph {
 
   async *#walkParts(top: Digest, visited: Set<string>): AsyncGenerator<Part, void> {
     // The same bytes may be a manifest in one place and a layer in another, and are stored once as each.
-    const isFirst = ({ kind, digest }: Part): boolean => visited.size < visited.add(`${kind} ${digest}`).size;
+    const markVisited = ({ kind, digest }: Part): boolean => visited.size < visited.add(`${kind} ${digest}`).size;
     const size = (await this.linked(top))?.size;
-    const open: Part[] = size === undefined ? [] : [{ kind: "manifest", digest: top, size, state: "linked" }];
-    for (let part = open.pop(); part !== undefined; part = open.pop()) {
-      if (!isFirst(part)) continue;
+    const stack: Part[] = size === undefined ? [] : [{ kind: "manifest", digest: top, size, state: "linked" }];
+    for (let part = stack.pop(); part !== undefined; part = stack.pop()) {
+      if (!markVisited(part)) continue;
       if (part.kind === "blob" || part.state !== "linked") {
         yield part;
         continue;
@@ -301,11 +301,11 @@ export class RepositoryGraph {
       const linked = await this.linked(part.digest);
       yield linked === undefined ? { ...part, state: "awaited" } : part;
       if (linked === undefined || (part.digest !== top && (await this.#isIdlePlatform(part.digest, linked)))) continue;
-      for (const below of (await this.directPartsOf(linked)).toReversed()) open.push(below);
+      for (const directPart of (await this.directPartsOf(linked)).toReversed()) stack.push(directPart);
     }
   }
 
-  /** An attachment is never idle: it is fetched completely, even if an index lists it. */
+  /** Whether this is a cached platform image that no client uses. Never true of an attachment, even in an index. */
   async #isIdlePlatform(digest: Digest, { manifest, pushes }: LinkedManifest): Promise<boolean> {
     if (manifest?.kind !== "image" || manifest.subject !== undefined || manifest.layers.length === 0) return false;
     return pushes.some(isFromUpstream) && (await platformUse(this.#reader, this.#repo, digest)) === "idle";
@@ -382,7 +382,7 @@ export class RepositoryGraph {
     return await this.#hasRows.getOrInsertComputed(span.from, probe);
   }
 
-  /** No scan stays open between pages, so the caller may take its time. */
+  /** No iterator stays open between pages, so the caller may be slow. */
   async *#scanInPages(span: keys.KeySpan): AsyncGenerator<Row, void> {
     for (let { from } = span; ; ) {
       const rows = await Array.fromAsync(this.#reader.view.rows({ ...span, from }, { limit: PAGE_ROWS }));

@@ -12,7 +12,7 @@ export type RepositoryTotal = {
   pushedMs: number;
 };
 
-/** Adds up each repository from `first` up to and including `last`. Leaves out those that serve nothing. */
+/** Computes totals for the repositories from `first` to `last`, inclusive. Omits empty repositories. */
 export async function readTotals(
   store: Store,
   first: RepositoryName,

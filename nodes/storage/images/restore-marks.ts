@@ -18,7 +18,7 @@ export async function markRestored(transaction: Transaction, name: ManifestName,
   await transaction.putDocument(RESTORES, nameOf(name), { written, pushed: String(pushed) });
 }
 
-/** The mark comes first: a peer may get a part of a transaction, and its retention must not see the tag alone. */
+/** Writes the mark first: a transaction may replicate partially, and retention must not see an unmarked tag. */
 export async function restoreTag(transaction: Transaction, name: TagName, digest: Digest, pushed: Hlc): Promise<void> {
   const mark = documentValue(RESTORES, { pushed: String(pushed) });
   await transaction.set(documentKey(RESTORES, nameOf(name)), mark, undefined, true);

@@ -12,7 +12,7 @@ import { RepositoryGraph } from "./repository-graph.ts";
 import { hasRestores, originalPush } from "./restore-marks.ts";
 
 /** How long a restored image is exempt, so that the user can change the rule or add a tag that is retained. */
-const RESTORED_KEPT_MS = 7 * 24 * 60 * 60 * 1000;
+const RESTORE_EXEMPTION_MS = 7 * 24 * 60 * 60 * 1000;
 
 /** A restored tag is exempt at first, and then ages from its original push. `exemptUntilMs`: when the next exemption ends. */
 export async function withExemptions(
@@ -27,22 +27,22 @@ export async function withExemptions(
   let exemptUntilMs = Number.POSITIVE_INFINITY;
   if (exempt.size === 0 && !(await hasRestores(reader, repo))) return { ...facts, exemptUntilMs };
 
-  const isRecent = (written: Hlc): boolean => !ages.hasAge(wallMsOf(written), RESTORED_KEPT_MS);
+  const isRecent = (written: Hlc): boolean => !ages.hasAge(wallMsOf(written), RESTORE_EXEMPTION_MS);
   const addExemption = ({ hlc }: { readonly hlc: Hlc }, digest: Digest): void => {
     exempt.add(digest);
-    exemptUntilMs = Math.min(exemptUntilMs, ages.dueMs(wallMsOf(hlc), RESTORED_KEPT_MS));
+    exemptUntilMs = Math.min(exemptUntilMs, ages.dueMs(wallMsOf(hlc), RESTORE_EXEMPTION_MS));
   };
   const tags: TagFacts[] = [];
-  for (const one of facts.tags) {
-    const pushed = await originalPush(reader, { repo, tag: one.tag }, one.hlc);
-    if (pushed !== undefined && isRecent(one.hlc)) addExemption(one, one.digest);
-    else tags.push({ ...one, hlc: pushed ?? one.hlc });
+  for (const entry of facts.tags) {
+    const pushed = await originalPush(reader, { repo, tag: entry.tag }, entry.hlc);
+    if (pushed !== undefined && isRecent(entry.hlc)) addExemption(entry, entry.digest);
+    else tags.push({ ...entry, hlc: pushed ?? entry.hlc });
   }
   const manifests = new Map(facts.manifests);
-  for (const [digest, one] of facts.manifests) {
-    const isRestored = isRecent(one.hlc) && (await originalPush(reader, { repo, digest }, one.hlc)) !== undefined;
-    if (isRestored) addExemption(one, digest);
-    if (exempt.has(digest)) manifests.set(digest, { ...one, isProtected: true });
+  for (const [digest, entry] of facts.manifests) {
+    const isRestored = isRecent(entry.hlc) && (await originalPush(reader, { repo, digest }, entry.hlc)) !== undefined;
+    if (isRestored) addExemption(entry, digest);
+    if (exempt.has(digest)) manifests.set(digest, { ...entry, isProtected: true });
   }
   return { ...facts, tags, manifests, exemptUntilMs };
 }

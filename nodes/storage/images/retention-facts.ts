@@ -49,8 +49,8 @@ type Entry = {
 type Source = { readonly view: Store; readonly origin: Origin; readonly ages: Ages };
 
 /**
- * Reads no tombstones, unless the decision about a manifest depends on removed tags that the index does not list.
- * Returns `undefined` while a manifest has not arrived completely: what it keeps alive is unknown.
+ * Avoids reading tombstones, unless a decision depends on removed tags that the non-deleted index does not list.
+ * Returns `undefined` while any manifest is not fully replicated, because its references are unknown.
  */
 export async function readRetentionFacts(
   { view, origin, ages }: Source,
@@ -71,16 +71,16 @@ export async function readRetentionFacts(
   if (nonDeleted === undefined || facts === undefined) return facts;
 
   const { withUnknownTags } = nonDeleted;
-  const doubtful = [...facts.manifests].filter(
+  const withPartialHistory = [...facts.manifests].filter(
     ([digest, { firstPushMs }]) => firstPushMs <= facts.gaps.untilMs || withUnknownTags.has(digest),
   );
-  if (doubtful.length === 0) return facts;
+  if (withPartialHistory.length === 0) return facts;
   const { unreachable } = decideRetention(policy, await withExemptions(view, policy, facts, ages), NO_PULLS, ages);
-  for (const [digest, entry] of doubtful) {
+  for (const [digest, entry] of withPartialHistory) {
     // Unknown former tags can only lengthen retention, except for a manifest that seems never to have been tagged.
     const seemsNeverTagged = withUnknownTags.has(digest) && entry.formerTags.length + entry.parents.length === 0;
     if (unreachable.has(digest) || seemsNeverTagged) return await read();
-    // The manifest's tag may expire before the caller decides.
+    // Its former tags are unknown, so protect it in case its current tag expires before the caller decides.
     entry.isProtected = true;
   }
   return facts;
@@ -165,8 +165,8 @@ class RepositoryScan {
       const digest = targetOf(winner);
       this.#noteChange(winner);
       const moves = await readHistory(this.#reader.view, { repo, tag }, row);
-      if (row.moves > 0) this.#noteMoves(moves);
-      if (subjectOfTag(tag) === undefined) await this.#noteTargets(tag, row, moves, origin);
+      if (row.moves > 0) this.#recordUntagTimes(moves);
+      if (subjectOfTag(tag) === undefined) await this.#recordFormerTags(tag, row, moves, origin);
       if (hasConflict(row.register) || targetOf(row.visible) !== digest) {
         for (const version of [...row.register.versions, row.visible]) this.#protect(targetOf(version));
       } else if (winner !== undefined && digest !== undefined) {
@@ -201,7 +201,7 @@ class RepositoryScan {
     return marks;
   }
 
-  /** A signature of an image that was never here belongs to another repository, which may still need it. */
+  /** Protects an attachment whose subject was never in this repository: it may sign an image in another one. */
   async #attach(subject: Digest, attachment: Digest): Promise<void> {
     if (this.manifests.has(subject)) return this.#link(subject, attachment);
     const link = winnerOf(await this.#reader.register({ kind: "manifest", repo: this.#repo, digest: subject }));
@@ -217,23 +217,23 @@ class RepositoryScan {
     if (entry !== undefined) entry.isProtected = true;
   }
 
-  async #noteTargets(tag: Tag, { register }: TagRow, moves: readonly Move[], origin: Origin): Promise<void> {
+  async #recordFormerTags(tag: Tag, { register }: TagRow, moves: readonly Move[], origin: Origin): Promise<void> {
     const isFull = moves.length === TAG_HISTORY_MOVES_MAX;
     const targets = isFull
       ? await Array.fromAsync(targetsOfMoves(this.#reader.view, this.#repo, tag))
       : moves.flatMap(({ to }) => to ?? []);
     for (const digest of new Set(targets)) this.manifests.get(digest)?.formerTags.push(tag);
-    // A node misses no move of a tag that it alone has written.
-    const isOwn = register.context.size === 1 && register.context.has(origin);
-    if (isFull || (!isOwn && moves.some(({ at }) => wallMsOf(at) <= this.gaps.untilMs))) this.gaps.tags.push(tag);
+    // If only this node has written the tag, its history has no gaps.
+    const isLocalOnly = register.context.size === 1 && register.context.has(origin);
+    if (isFull || (!isLocalOnly && moves.some(({ at }) => wallMsOf(at) <= this.gaps.untilMs))) this.gaps.tags.push(tag);
   }
 
   #noteChange(version: Version | undefined): void {
     if (version !== undefined) this.#changedMs = Math.max(this.#changedMs, wallMsOf(version.hlc));
   }
 
-  /** `moves` are newest first. Around a conflict, the next move in time is not the one that ended a move. */
-  #noteMoves(moves: readonly Move[]): void {
+  /** `moves` are newest first. After a conflict, a move was not necessarily superseded by the next one in time. */
+  #recordUntagTimes(moves: readonly Move[]): void {
     const hadConflict = moves.some(({ outcome }) => outcome === "conflict-lost");
     for (const [index, { to, at }] of moves.entries()) {
       if (index === TAG_HISTORY_MOVES_MAX - 1) this.#trimmedMs = Math.max(this.#trimmedMs, wallMsOf(at));

@@ -4,7 +4,7 @@ import * as keys from "../schema/keys.ts";
 import { decodeBlob, decodeContent } from "../schema/rows.ts";
 
 /** Manifests are read in small batches, because each may be several mebibytes. */
-const MANIFESTS_AT_ONCE = 32;
+const MANIFEST_BATCH_SIZE = 32;
 
 /** Returns the sizes of the locally stored blobs and manifests among `digests`. Batches its reads, and caches nothing. */
 export async function storedSizes(
@@ -24,9 +24,9 @@ export async function storedSizes(
     }
   };
   await read(digests, keys.BLOBS.row, (row) => decodeBlob(row).size);
-  const others = digests.filter((digest) => !sizes.has(digest));
-  for (let at = 0; at < others.length; at += MANIFESTS_AT_ONCE) {
-    await read(others.slice(at, at + MANIFESTS_AT_ONCE), keys.CONTENTS.row, (row) => decodeContent(row).bytes.length);
+  const rest = digests.filter((digest) => !sizes.has(digest));
+  for (let at = 0; at < rest.length; at += MANIFEST_BATCH_SIZE) {
+    await read(rest.slice(at, at + MANIFEST_BATCH_SIZE), keys.CONTENTS.row, (row) => decodeContent(row).bytes.length);
   }
   return sizes;
 }

@@ -7,7 +7,7 @@ import { servedManifests } from "./served-manifests.ts";
 
 type ManifestPush = { readonly digest: Digest; readonly hlc: Hlc };
 
-/** Returns the manifests that have no tag, and are neither listed by another nor attached to one. Reads them all. */
+/** Scans the repository for untagged manifests that are neither a child nor an attachment of another. */
 export async function untaggedManifests(store: Store, repo: RepositoryName): Promise<readonly ManifestPush[]> {
   const all = new Map<string, ManifestPush & { readonly subject: string }>();
   const inUse = new Set<string>();

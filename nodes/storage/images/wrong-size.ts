@@ -4,7 +4,7 @@ import type { Manifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { MetadataReader } from "../reader/metadata-reader.ts";
 
-/** Returns an error message for the first descriptor whose size differs from the stored one or `remoteBlobs`. */
+/** Describes the first descriptor whose size differs from the actual one, as stored here or given in `remoteBlobs`. */
 export async function findWrongSize(
   reader: MetadataReader,
   repo: RepositoryName,

@@ -4,7 +4,7 @@ import { inGroups } from "./journal.ts";
 
 const COMMIT_BYTES = 1024 * 1024;
 
-/** Commits any number of writes in order, about a mebibyte at a time, so not atomically. @returns how many. */
+/** Commits writes in order, in batches of about 1 MiB, so not atomically. Returns the number of writes. */
 export async function commitInGroups(kv: Pick<Kv, "commit">, writes: AsyncIterable<KvWrite>): Promise<number> {
   let count = 0;
   const singly = mapAsync(writes, (write) => [write]);

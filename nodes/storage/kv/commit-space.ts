@@ -22,7 +22,7 @@ export class CommitSpace {
     this.#reserve = reserve;
   }
 
-  /** Resolves when a batch may begin. @throws {DiskFullError} when it may not: nothing was written. */
+  /** Releases all of the reserve but the share kept for deletes, if the batch needs it. @throws {DiskFullError} */
   async expectSpaceForBatch(writes: readonly KvWrite[]): Promise<void> {
     const bytes = sizeOf(writes);
     if (await this.#hasSpaceFor(bytes)) return;
@@ -47,8 +47,8 @@ export class CommitSpace {
   }
 
   /**
-   * Runs `write`. On `DiskFullError`, after which an `undone` write has left nothing behind, releases the reserve and
-   * retries. A `repeatable` write is retried after any error while the disk is full, which may have caused it.
+   * Runs `write`; if the disk is full, releases the reserve and retries once. An `undone` write rolls itself back on
+   * `DiskFullError`, and is retried only then. A `repeatable` write is idempotent, and is retried after any error.
    */
   async writeWithRetry(kind: "undone" | "repeatable", write: () => Promise<void>): Promise<void> {
     try {

@@ -28,11 +28,11 @@ export const HASH_BYTES = 16;
 export const HEADER_BYTES = 29;
 export const JOURNAL_ID_BYTES = 16;
 
-const LENGTH_AT = 0;
-const HEADER_SUM_AT = 4;
-const PAYLOAD_SUM_AT = 8;
-const KIND_AT = 12;
-const PREVIOUS_AT = 13;
+const LENGTH_OFFSET = 0;
+const HEADER_CRC_OFFSET = 4;
+const PAYLOAD_CRC_OFFSET = 8;
+const KIND_OFFSET = 12;
+const PREVIOUS_HASH_OFFSET = 13;
 
 /** `start` opens every file; `batch` is one commit; `rows` are part of a checkpoint, and `end` is the end of one. */
 const KINDS = ["start", "batch", "rows", "end"] as const;
@@ -51,11 +51,11 @@ export function chainHashAfter({ kind, previous, payload }: JournalRecord): Uint
 export function encodeRecord({ kind, previous, payload }: JournalRecord, id: Uint8Array): Uint8Array {
   invariant(previous.length === HASH_BYTES, "a link has its length");
   const bytes = Buffer.allocUnsafe(HEADER_BYTES + payload.length);
-  bytes.writeUInt32BE(payload.length, LENGTH_AT);
-  bytes.writeUInt32BE(crc32(payload, saltOf(kind, id)), PAYLOAD_SUM_AT);
-  bytes.writeUInt8(KINDS.indexOf(kind), KIND_AT);
-  bytes.set(previous, PREVIOUS_AT);
-  bytes.writeUInt32BE(headerSum(bytes, kind, id), HEADER_SUM_AT);
+  bytes.writeUInt32BE(payload.length, LENGTH_OFFSET);
+  bytes.writeUInt32BE(crc32(payload, saltOf(kind, id)), PAYLOAD_CRC_OFFSET);
+  bytes.writeUInt8(KINDS.indexOf(kind), KIND_OFFSET);
+  bytes.set(previous, PREVIOUS_HASH_OFFSET);
+  bytes.writeUInt32BE(headerCrc(bytes, kind, id), HEADER_CRC_OFFSET);
   bytes.set(payload, HEADER_BYTES);
   return bytes;
 }
@@ -65,11 +65,11 @@ export type RecordHeader = { readonly kind: RecordKind; readonly length: number 
 /** Returns the record header at offset `at`; `undefined` when there is no valid header of this journal. */
 export function headerAt(bytes: Buffer, at: number, id: Uint8Array): RecordHeader | undefined {
   if (at + HEADER_BYTES > bytes.length) return undefined;
-  const kind = KINDS[bytes.readUInt8(at + KIND_AT)];
+  const kind = KINDS[bytes.readUInt8(at + KIND_OFFSET)];
   if (kind === undefined) return undefined;
   const header = bytes.subarray(at, at + HEADER_BYTES);
-  if (header.readUInt32BE(HEADER_SUM_AT) !== headerSum(header, kind, id)) return undefined;
-  return { kind, length: header.readUInt32BE(LENGTH_AT) };
+  if (header.readUInt32BE(HEADER_CRC_OFFSET) !== headerCrc(header, kind, id)) return undefined;
+  return { kind, length: header.readUInt32BE(LENGTH_OFFSET) };
 }
 
 /** Returns the record whose header `headerAt` has read; `undefined` when its payload is truncated or corrupt. */
@@ -81,14 +81,14 @@ export function recordAt(
 ): JournalRecord | undefined {
   const payload = bytes.subarray(at + HEADER_BYTES, at + HEADER_BYTES + length);
   if (payload.length !== length) return undefined;
-  if (bytes.readUInt32BE(at + PAYLOAD_SUM_AT) !== crc32(payload, saltOf(kind, id))) return undefined;
-  return { kind, previous: bytes.subarray(at + PREVIOUS_AT, at + HEADER_BYTES), payload };
+  if (bytes.readUInt32BE(at + PAYLOAD_CRC_OFFSET) !== crc32(payload, saltOf(kind, id))) return undefined;
+  return { kind, previous: bytes.subarray(at + PREVIOUS_HASH_OFFSET, at + HEADER_BYTES), payload };
 }
 
-function headerSum(header: Uint8Array, kind: RecordKind, id: Uint8Array): number {
+function headerCrc(header: Uint8Array, kind: RecordKind, id: Uint8Array): number {
   return crc32(
-    header.subarray(PAYLOAD_SUM_AT, HEADER_BYTES),
-    crc32(header.subarray(0, HEADER_SUM_AT), saltOf(kind, id)),
+    header.subarray(PAYLOAD_CRC_OFFSET, HEADER_BYTES),
+    crc32(header.subarray(0, HEADER_CRC_OFFSET), saltOf(kind, id)),
   );
 }
 
@@ -122,8 +122,8 @@ export type Batch = { readonly seq: number; readonly writes: readonly KvWrite[] 
 
 const DELETED = 0;
 const PUT = 1;
-/** Size of the kind of a write and its two lengths. */
-const WRITE_BYTES = 9;
+/** Kind (1), key length (4) and value length (4). */
+const WRITE_HEADER_BYTES = 9;
 const SEQ_BYTES = 8;
 
 export function encodeBatch({ seq, writes }: Batch): Uint8Array {
@@ -142,18 +142,18 @@ export function encodeBatch({ seq, writes }: Batch): Uint8Array {
   return bytes;
 }
 
-/** @throws {MalformedBytesError} when `payload` is no batch. */
+/** @throws {MalformedBytesError} when `payload` is not a valid batch. */
 export function decodeBatch(payload: Uint8Array): Batch {
   const bytes = bufferOf(payload);
   if (bytes.length < SEQ_BYTES) throw new MalformedBytesError("a batch has a number");
   const writes: KvWrite[] = [];
   for (let at = SEQ_BYTES; at < bytes.length; ) {
-    if (at + WRITE_BYTES > bytes.length) throw new MalformedBytesError("a batch ends within a write");
+    if (at + WRITE_HEADER_BYTES > bytes.length) throw new MalformedBytesError("a batch ends within a write");
     const isPut = bytes.readUInt8(at) === PUT;
-    const keyEnd = at + WRITE_BYTES + bytes.readUInt32BE(at + 1);
+    const keyEnd = at + WRITE_HEADER_BYTES + bytes.readUInt32BE(at + 1);
     const end = keyEnd + bytes.readUInt32BE(at + 5);
     if (end > bytes.length) throw new MalformedBytesError("a batch ends within a write");
-    const key = bytes.subarray(at + WRITE_BYTES, keyEnd);
+    const key = bytes.subarray(at + WRITE_HEADER_BYTES, keyEnd);
     writes.push(isPut ? { kind: "put", key, value: bytes.subarray(keyEnd, end) } : { kind: "delete", key });
     at = end;
   }
@@ -161,5 +161,5 @@ export function decodeBatch(payload: Uint8Array): Batch {
 }
 
 export function sizeOfWrite(write: KvWrite): number {
-  return WRITE_BYTES + write.key.length + (write.kind === "put" ? write.value.length : 0);
+  return WRITE_HEADER_BYTES + write.key.length + (write.kind === "put" ? write.value.length : 0);
 }

@@ -103,10 +103,10 @@ async function recover(
   // If no journal file has a readable id, the one in the store's mark is used.
   const id = checkpoint?.id ?? parts.find((part) => part.id !== undefined)?.id ?? mark?.id ?? newId;
   const newReplayer = (): Replayer => new Replayer(files, parts, id);
-  const why = whyRebuild(opened, mark, newReplayer());
+  const reason = rebuildReason(opened, mark, newReplayer());
   const store =
-    opened !== undefined && (why === undefined || (await isEmpty(opened))) ? opened : await directory.replace();
-  const trustedMark = why === undefined ? mark : undefined;
+    opened !== undefined && (reason === undefined || (await isEmpty(opened))) ? opened : await directory.replace();
+  const trustedMark = reason === undefined ? mark : undefined;
   const { replayer, gap } = await bringUpToDate(store, trustedMark, newReplayer);
   await replayer.truncateTornAppend();
 
@@ -121,8 +121,13 @@ async function recover(
       .map(({ kind, number, name, size }) => ({ kind, number, name, size: replayer.sizeOf(name) ?? size }))
       .filter(({ size }) => size > 0),
     startsFresh,
-    isMarked: why === undefined && !startsFresh,
-    report: { replayed: replayer.replayed, rebuilt: why, lost, journalDamage: lost === undefined ? damage : undefined },
+    isMarked: reason === undefined && !startsFresh,
+    report: {
+      replayed: replayer.replayed,
+      rebuilt: reason,
+      lost,
+      journalDamage: lost === undefined ? damage : undefined,
+    },
   };
 }
 
@@ -156,7 +161,7 @@ async function bringUpToDate(
   }
   await first.replay(DRY_RUN, mark.flushed);
   const gap = first.outcome(mark).lost;
-  // After a regular stop nothing is left to write, and reading the last segment again would double the wait.
+  // After a clean stop there is nothing to replay, so skip the second read of the last segment.
   if (gap === undefined && first.replayed === 0) return { replayer: first };
   const replayer = newReplayer();
   await replayer.replay(store, gap === undefined ? mark.flushed : mark.applied);
@@ -171,7 +176,7 @@ async function startJournal(
 ): Promise<Recovered> {
   const store = opened ?? (await directory.replace());
   const isGone = isUsed && mark === undefined && (await isEmpty(store));
-  const lost = whyLost(opened, mark) ?? (isGone ? "the store and its journal are gone" : undefined);
+  const lost = lossReason(opened, mark) ?? (isGone ? "the store and its journal are gone" : undefined);
   const hadJournal = mark !== undefined && mark.applied > 0;
   return {
     store,
@@ -189,13 +194,13 @@ async function startJournal(
 }
 
 /** Returns why rows may be missing when there is no journal. */
-function whyLost(opened: RowStore | undefined, mark: JournalMark | undefined): string | undefined {
+function lossReason(opened: RowStore | undefined, mark: JournalMark | undefined): string | undefined {
   if (opened === undefined) return "the store is damaged, and there is no journal to rebuild it from";
   if (mark === undefined || mark.flushed === mark.applied) return undefined;
   return "the journal is gone, and the store had not been flushed";
 }
 
-function whyRebuild(
+function rebuildReason(
   opened: RowStore | undefined,
   mark: JournalMark | undefined,
   replayer: Replayer,
@@ -233,7 +238,7 @@ function isForeign(part: OpenedPart, id: Uint8Array): boolean {
 }
 
 async function startOf(files: JournalFiles, { name }: JournalPart): Promise<JournalRecord | undefined> {
-  // Only the beginning: if it is damaged, the reader would search the whole file, in vain without the identity.
+  // Read only the start record. If it is damaged, searching the rest is futile without the journal ID.
   for await (const found of readRecords(beginningOf(files.read(name), START_BYTES_MAX), new Uint8Array())) {
     return found.kind === "record" && found.record.kind === "start" ? found.record : undefined;
   }
@@ -263,13 +268,13 @@ class Replayer {
   readonly #files: JournalFiles;
   readonly #checkpoint: OpenedPart | undefined;
   readonly #segments: readonly OpenedPart[];
-  /** Number of the last batch that the store has without the segments. */
+  /** Replay starts after this batch. */
   #from = 0;
   /** Number of the last batch in the store. */
   #seq = 0;
   /** Number of the last batch that was read from the files. */
-  #read = 0;
-  /** The hash chain after batch `#read`; `undefined` until it has been read from a file. */
+  #lastReadSeq = 0;
+  /** The hash chain after batch `#lastReadSeq`; `undefined` until it has been read from a file. */
   #hash: Uint8Array | undefined;
   #torn: { readonly name: string; readonly at: number } | undefined;
   #lost: string | undefined;
@@ -282,7 +287,7 @@ class Replayer {
     this.#segments = parts.filter((part) => part.kind === "segment" && !isForeign(part, id));
   }
 
-  /** Reports whether the segments reach back to the batch after `seq`. True without a checkpoint: no rebuild is better. */
+  /** Whether the segments go back to batch `seq + 1`. Always true without a checkpoint, as a rebuild would not help. */
   reaches(seq: number): boolean {
     if (this.#checkpoint === undefined) return true;
     const first = this.#segments[0]?.number ?? this.#checkpoint.number + 1;
@@ -302,7 +307,7 @@ class Replayer {
   async replay(store: StoreWriter, from: number): Promise<void> {
     this.#from = from;
     this.#seq = from;
-    this.#read = this.#checkpoint?.number ?? 0;
+    this.#lastReadSeq = this.#checkpoint?.number ?? 0;
     this.#hash = this.#checkpoint?.hash;
     // The rest of the checkpoint is read only when the store is rebuilt.
     if (this.#checkpoint !== undefined && this.#checkpoint.id === undefined) {
@@ -329,9 +334,9 @@ class Replayer {
   } {
     const seq = Math.max(this.#seq, mark?.applied ?? 0);
     const end = { id: this.id, seq, hash: this.#hash ?? FIRST_HASH };
-    if (mark === undefined || mark.applied <= this.#read) return { end, lost: this.#lost, damage: this.#damage };
+    if (mark === undefined || mark.applied <= this.#lastReadSeq) return { end, lost: this.#lost, damage: this.#damage };
 
-    const missing = `it ends at batch ${this.#read}, and the store has batch ${mark.applied}`;
+    const missing = `it ends at batch ${this.#lastReadSeq}, and the store has batch ${mark.applied}`;
     const isInStore = mark.flushed >= mark.applied;
     return { end, lost: this.#lost ?? (isInStore ? undefined : missing), damage: missing };
   }
@@ -359,9 +364,9 @@ class Replayer {
     for await (const found of readRecords(this.#files.read(name), this.id)) {
       if (found.kind === "damaged") broken ??= `${name} is damaged at byte ${found.at}`;
       else if (found.kind === "torn") {
-        // A start record was synced before what follows it, and bytes that the disk lost may have been acknowledged.
-        const isAppend = isLast && !this.#files.hasGaps(name) && (found.at > 0 || size <= START_BYTES_MAX);
-        if (isAppend) this.#torn = { name, at: found.at };
+        // Not a torn append if sectors were unreadable, or if data follows a bad start record (it is synced first).
+        const isTornAppend = isLast && !this.#files.hasGaps(name) && (found.at > 0 || size <= START_BYTES_MAX);
+        if (isTornAppend) this.#torn = { name, at: found.at };
         else broken ??= `${name} is damaged at byte ${found.at}`;
       } else if (found.record.kind === "start") this.#continueChain(found.record.previous, number - 1);
       else {
@@ -376,7 +381,7 @@ class Replayer {
         next = seq + 1;
         if (seq > this.#from) await this.#write(store, writes);
         this.#seq = Math.max(this.#seq, seq);
-        this.#read = seq;
+        this.#lastReadSeq = seq;
         this.#hash = chainHashAfter(found.record);
       }
     }
@@ -385,10 +390,10 @@ class Replayer {
 
   /** Verifies and adopts the hash chain value with which a segment continues after batch `seq`. */
   #continueChain(hash: Uint8Array, seq: number): void {
-    if (this.#hash !== undefined && seq === this.#read && Buffer.compare(this.#hash, hash) !== 0) {
+    if (this.#hash !== undefined && seq === this.#lastReadSeq && Buffer.compare(this.#hash, hash) !== 0) {
       this.#recordMissing(seq, `batch ${seq} is not the one that the next segment follows`);
     }
-    this.#read = seq;
+    this.#lastReadSeq = seq;
     this.#hash = hash;
   }
 
@@ -397,8 +402,8 @@ class Replayer {
     this.replayed += 1;
   }
 
-  #recordMissing(seq: number, why: string): void {
-    if (seq > this.#from) this.#lost ??= why;
-    else this.#damage ??= why;
+  #recordMissing(seq: number, reason: string): void {
+    if (seq > this.#from) this.#lost ??= reason;
+    else this.#damage ??= reason;
   }
 }

@@ -33,11 +33,11 @@ import {
 } from "./journal-record.ts";
 
 const NAME = /^(segment|checkpoint)-(\d{16})$/;
-/** A checkpoint that is being written. If the process dies meanwhile, what it leaves is useless. */
+/** Temporary file of a checkpoint in progress. Safe to delete after a crash. */
 export const CHECKPOINT_DRAFT = "checkpoint.new";
 /** Bytes of a checkpoint that are appended and synced at a time. */
 const CHECKPOINT_APPEND_BYTES = 1024 * 1024;
-const PAUSE_BYTES = 1024 * 1024;
+const PAUSE_EVERY_BYTES = 1024 * 1024;
 
 /** A file of the journal. `number` is the first batch of a segment, and the last batch that a checkpoint covers. */
 export type JournalPart = {
@@ -164,7 +164,7 @@ export class Journal {
     try {
       for await (const found of readRecords(this.#files.read(name), this.id)) {
         if (found.kind !== "record" || !found.isChained) break;
-        if (Math.floor(found.end / PAUSE_BYTES) > Math.floor(intact.bytes / PAUSE_BYTES)) await pause();
+        if (Math.floor(found.end / PAUSE_EVERY_BYTES) > Math.floor(intact.bytes / PAUSE_EVERY_BYTES)) await pause();
         intact.bytes = found.end;
         if (found.record.kind === "batch") intact.batches += 1;
       }
@@ -229,11 +229,11 @@ export class Journal {
     const name = nameOf("checkpoint", end.seq);
     await this.#files.rename(CHECKPOINT_DRAFT, name);
     const others = this.#parts.filter((part) => part.name !== name);
-    const made: JournalPart = { kind: "checkpoint", number: end.seq, name, size };
-    this.#parts = [...others, made].toSorted(byNumber);
+    const newCheckpoint: JournalPart = { kind: "checkpoint", number: end.seq, name, size };
+    this.#parts = [...others, newCheckpoint].toSorted(byNumber);
   }
 
-  /** Removes every file but the last checkpoint, which needs none of them: they are damaged, or of a replaced journal. */
+  /** Removes every file but the last checkpoint. Used when the others are damaged or belong to a replaced journal. */
   async dropOthers(): Promise<void> {
     const checkpoint = this.#checkpoint;
     const others = this.#parts.filter((part) => part !== checkpoint);
@@ -241,11 +241,11 @@ export class Journal {
     for (const { name } of others) await this.#files.remove(name);
   }
 
-  /** Removes what the last checkpoint has replaced, except for batches after `kept`, which the store may still need. */
-  async prune(kept: number): Promise<void> {
+  /** Removes files that the last checkpoint replaces, but not batches after `flushedSeq`, which the store may need. */
+  async prune(flushedSeq: number): Promise<void> {
     const checkpoint = this.#checkpoint;
     if (checkpoint === undefined) return;
-    const needed = Math.min(checkpoint.number, kept);
+    const needed = Math.min(checkpoint.number, flushedSeq);
     const segments = this.#segments;
     for (const part of this.#parts) {
       const next = segments[segments.indexOf(part) + 1];
@@ -290,8 +290,8 @@ export class Journal {
     }
     this.#file = file;
     const others = this.#parts.filter((part) => part.name !== name);
-    const begun: JournalPart = { kind: "segment", number, name, size: bytes.length };
-    this.#parts = [...others, begun].toSorted(byNumber);
+    const newSegment: JournalPart = { kind: "segment", number, name, size: bytes.length };
+    this.#parts = [...others, newSegment].toSorted(byNumber);
     return file;
   }
 

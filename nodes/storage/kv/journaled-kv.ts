@@ -1,5 +1,5 @@
 /**
- * The key-value port, made of a journal and a store. A commit is appended to the journal, which is synced, and then
+ * Implements `Kv` with a journal and a store. A commit is appended to the journal, which is synced, and then
  * written to the store, which is not, so it costs one sync. The journal has to come first, and the two writes must not
  * run at once: a store ahead of its journal could show what was never acknowledged.
  *
@@ -42,7 +42,7 @@ import { JOURNAL_ID_BYTES } from "./journal-record.ts";
 import { type Recovered, type RecoveryReport, recoverStore } from "./journal-recovery.ts";
 import { LiveBytes } from "./live-bytes.ts";
 
-const SEARCHED_BYTES_MAX = 2 * MANIFEST_BYTES_MAX;
+const SEARCH_CACHE_BYTES = 2 * MANIFEST_BYTES_MAX;
 /** Rows in the sample of `LiveBytes` when a first checkpoint may be due: its estimate is then off by about 6 %. */
 const SAMPLED_ROWS = 256;
 
@@ -61,13 +61,13 @@ export type JournaledKvDeps = Pick<Ports, "random" | "telemetry"> & {
   readonly isUsed?: boolean;
   /** Verifies a stored value. Defaults to `hasValidChecksum`, since all metadata is checksummed. */
   readonly isValid?: (key: Uint8Array, value: Uint8Array) => boolean;
-  /** Called when the store has returned a damaged row: others may be gone from it without a trace. */
+  /** Called when the store returns a damaged row, since other rows may have been silently lost. */
   readonly onDamaged?: () => void;
   /** `JOURNAL_SEGMENT_BYTES`, unless a simulation picks another size. */
   readonly segmentBytes?: number;
   /** Minimum bytes of batches for a checkpoint; `JOURNAL_CHECKPOINT_BYTES_MIN` unless a simulation picks another. */
   readonly checkpointBytesMin?: number;
-  /** `JOURNAL_OUTDATED_PERCENT`, unless a simulation wants checkpoints of a store that only grows. */
+  /** Share of obsolete journal bytes that triggers compaction. Defaults to `JOURNAL_OUTDATED_PERCENT`. */
   readonly outdatedPercent?: number;
 };
 
@@ -87,7 +87,7 @@ export class JournaledKv implements Kv {
   /** Runs one search at a time, because each reads the whole journal. */
   readonly #searchMutex = new Mutex();
   /** Journal searches by key: those in progress, and a negative cache of those that found nothing. */
-  readonly #searches = new LRUCache<string, Search>({ maxSize: SEARCHED_BYTES_MAX });
+  readonly #searches = new LRUCache<string, Search>({ maxSize: SEARCH_CACHE_BYTES });
   /** Number of the last batch that has been written to the store. */
   #applied: number;
   /** Number of the last batch that is durable in the store, as are all before it. */
@@ -165,8 +165,8 @@ export class JournaledKv implements Kv {
   readonly entries = (range: KvRange): KvEntries => this.#repairEntries(this.#rowsIn(range));
 
   #rowsIn(range: KvRange): KvEntries {
-    const isMarkAmong = Buffer.compare(range.from, JOURNAL_MARK) <= 0 && Buffer.compare(JOURNAL_MARK, range.to) < 0;
-    if (!isMarkAmong) return this.#store.entries(range);
+    const includesMark = Buffer.compare(range.from, JOURNAL_MARK) <= 0 && Buffer.compare(JOURNAL_MARK, range.to) < 0;
+    if (!includesMark) return this.#store.entries(range);
     const limit = range.limit ?? Number.POSITIVE_INFINITY;
     return withoutMark(this.#store.entries(range.limit === undefined ? range : { ...range, limit: limit + 1 }), limit);
   }
@@ -213,7 +213,7 @@ export class JournaledKv implements Kv {
   async #recoverRow(key: Uint8Array, damaged: Damage): Promise<Uint8Array | undefined> {
     const name = keyOf(key);
     const known = this.#searches.get(name);
-    if (known !== undefined && isSame(damaged, known.damaged)) return throwIfDamaged(await known.found);
+    if (known !== undefined && isSameDamage(damaged, known.damaged)) return throwIfDamaged(await known.found);
     const found = this.#search(key, damaged);
     const bytes = damaged instanceof DamagedRowError ? 0 : damaged.length;
     this.#searches.set(name, { damaged, found }, { size: name.length + bytes });
@@ -237,8 +237,8 @@ export class JournaledKv implements Kv {
       if (!isKnown) return damaged;
       this.#onDamaged();
       await this.#writeMutex.run(async () => {
-        const isAsBefore = isSame(await this.#store.get(key).catch(damageIn), damaged);
-        if (isAsBefore && this.#failure === undefined && last !== undefined) await this.#store.write([last]);
+        const isStillDamaged = isSameDamage(await this.#store.get(key).catch(damageIn), damaged);
+        if (isStillDamaged && this.#failure === undefined && last !== undefined) await this.#store.write([last]);
       });
       return value;
     });
@@ -327,7 +327,7 @@ export class JournaledKv implements Kv {
       await this.#journal.checkpoint(this.#journal.end(), putsOf(this.#store.entries(ALL)));
     } else await this.#journal.resume();
     await this.#store.write([this.#mark()]);
-    // There is no older mark to fall back to: without this one the next start would have to do everything again.
+    // Sync the first mark (the store's journal position), or a crash would force another full rebuild.
     if (!isMarked) await this.#store.flush();
     // The old journal is kept until here, because a start after a crash would still need it.
     if (startsFresh) await this.#journal.dropOthers();
@@ -373,7 +373,7 @@ export class JournaledKv implements Kv {
       // A power failure may lose this flush's mark, so the batches since the previous flush must stay in the journal.
       const needed = this.#flushed;
       await this.#space.expectSpaceForBatch([]);
-      await this.#flushMarked();
+      await this.#flushAndMark();
       await (this.#isJournalDamaged ? this.#rewrite() : this.#compact(needed));
     } catch (cause) {
       this.#logFailure("could not flush the metadata store", cause);
@@ -383,7 +383,7 @@ export class JournaledKv implements Kv {
   }
 
   /** @throws {DurabilityError} for any failure, even a full disk: the store accepts no writes until it is reopened. */
-  async #flushMarked(): Promise<void> {
+  async #flushAndMark(): Promise<void> {
     try {
       await this.#flush();
       await this.#writeMutex.run(async () => await this.#store.write([this.#mark()]));
@@ -411,7 +411,7 @@ export class JournaledKv implements Kv {
       await this.#store.write([this.#mark()]);
       await this.#store.flush();
       // Damaged rows are copied too, as during recovery.
-      await this.#journal.checkpoint(this.#journal.end(), putsOf(this.#whileSpaceLasts(this.#store.entries(ALL))));
+      await this.#journal.checkpoint(this.#journal.end(), putsOf(this.#withSpaceChecks(this.#store.entries(ALL))));
       await this.#journal.dropOthers();
     });
     this.#isJournalDamaged = false;
@@ -454,7 +454,7 @@ export class JournaledKv implements Kv {
       return { end: this.#journal.end(), rows: this.#store.entries(ALL) };
     });
     try {
-      await this.#journal.checkpoint(end, putsOf(verifyEntries(this.#whileSpaceLasts(rows))));
+      await this.#journal.checkpoint(end, putsOf(verifyEntries(this.#withSpaceChecks(rows))));
     } catch (cause) {
       // If nothing of the scan was read, it still holds its snapshot. An error from closing it is not the cause.
       await closeScans([rows]).catch(() => undefined);
@@ -463,7 +463,7 @@ export class JournaledKv implements Kv {
   }
 
   /** Passes `entries` on while checking the free space. @throws {DiskFullError} before commits would run out of it. */
-  async *#whileSpaceLasts(entries: KvEntries): KvEntries {
+  async *#withSpaceChecks(entries: KvEntries): KvEntries {
     try {
       for await (const group of entries) {
         await this.#space.expectSpaceForCheckpoint(0);
@@ -480,7 +480,7 @@ export class JournaledKv implements Kv {
   }
 }
 
-/** Yields the store that was set aside, if there is one, and then the spares. */
+/** Yields rows from the damaged store that was moved aside, if any, and then from `spares`. */
 async function* salvageSources({ place, spares }: JournaledKvDeps): AsyncGenerator<SalvagedRows, void> {
   const remains = await place.remains();
   if (remains !== undefined) yield remains;
@@ -505,7 +505,7 @@ function throwIfDamaged(value: Damage | undefined): Uint8Array | undefined {
 }
 
 /** Reports whether a row still shows the same damage. A row that was overwritten since is readable again. */
-function isSame(present: Damage | undefined, before: Damage): boolean {
+function isSameDamage(present: Damage | undefined, before: Damage): boolean {
   if (present instanceof DamagedRowError) return before instanceof DamagedRowError;
   return present !== undefined && !(before instanceof DamagedRowError) && Buffer.compare(present, before) === 0;
 }
@@ -519,7 +519,7 @@ async function* verifyEntries(entries: KvEntries): KvEntries {
 }
 
 async function* putsOf(entries: KvEntries): AsyncGenerator<readonly KvWrite[], void> {
-  // The mark says how much of the journal is in one store, and is not part of what the store holds.
+  // The journal position is bookkeeping of this store, not data, so checkpoints omit it.
   for await (const group of withoutMark(entries, Number.POSITIVE_INFINITY)) {
     yield group.map(({ key, value }) => ({ kind: "put", key, value }));
   }

@@ -11,18 +11,18 @@ import type { KvWrite } from "../../ports/kv.ts";
 import { sizeOfWrite } from "./journal-record.ts";
 
 /** Hashes have 30 bits, which V8 keeps as small integers. */
-const HASHES = 2 ** 30;
+const HASH_RANGE = 2 ** 30;
 /** 2^32 divided by the golden ratio: multiplying by it scatters the checksums of similar keys. */
 const SCATTER = 0x9e37_79b9;
 
 export class LiveBytes {
   readonly #thresholdBytes: number;
   readonly #salt: number;
-  /** Bytes that each row of the sample stands for, by the hash of its key. */
+  /** The weight in bytes of each sampled row, by key hash. */
   readonly #sample = new Map<number, number>();
   #estimate = 0;
 
-  /** The sample has one row for about `thresholdBytes`. `salt` keeps clients from choosing names that are all in it. */
+  /** Samples about one row per `thresholdBytes`. `salt` stops clients from crafting keys that are always sampled. */
   constructor(thresholdBytes: number, salt: Uint8Array) {
     this.#thresholdBytes = thresholdBytes;
     this.#salt = crc32(salt);
@@ -37,7 +37,7 @@ export class LiveBytes {
     for (const write of writes) {
       const hash = Math.imul(crc32(write.key, this.#salt), SCATTER) >>> 2;
       const bytes = write.kind === "put" ? sizeOfWrite(write) : 0;
-      const weight = hash / HASHES < bytes / this.#thresholdBytes ? Math.max(bytes, this.#thresholdBytes) : 0;
+      const weight = hash / HASH_RANGE < bytes / this.#thresholdBytes ? Math.max(bytes, this.#thresholdBytes) : 0;
       const before = this.#sample.get(hash) ?? 0;
       this.#estimate += weight - before;
       if (weight > 0) this.#sample.set(hash, weight);

@@ -43,7 +43,7 @@ export type MetadataDeps = Pick<Ports, "kv" | "clock" | "random" | "telemetry"> 
   readonly read?: (bytes: Uint8Array) => Change;
   /** Without timers, reads from memory never yield to the event loop. */
   readonly timers?: Ports["timers"];
-  /** How many ops clients may make; unlimited when left out. */
+  /** Rate limit on client ops; unlimited by default. */
   readonly writeRate?: Rate;
   /** Records each attempt to apply a peer's changes, for health checks. */
   readonly outcomes?: Pick<OperationOutcomes, "begin" | "end">;
@@ -51,11 +51,11 @@ export type MetadataDeps = Pick<Ports, "kv" | "clock" | "random" | "telemetry"> 
 
 export type Recorded<Result> = {
   readonly result: Result;
-  /** Identifies what was written, for `Meridian-Version`; `undefined` when no register was written. */
+  /** Causal token for the `Meridian-Version` response header; `undefined` when no register was written. */
   readonly token: CausalToken | undefined;
 };
 
-type Parts = {
+type Components = {
   readonly state: CommittedState;
   readonly writer: GroupCommit;
   readonly closed: ClosedClock;
@@ -70,7 +70,7 @@ export class Metadata {
   readonly writeGate: WriteGate;
   /** Whether this is the data directory's first boot, so that no peer can have ops of its origin. */
   readonly isNew: boolean;
-  /** Reads what is durable. */
+  /** Reads committed state only. */
   readonly reader: MetadataReader;
   readonly lists: Lists;
   /** Reads durable rows without filling the cache, for background scans. */
@@ -114,10 +114,10 @@ export class Metadata {
   readonly release: RemoteApplier["release"] = async (...args) => await this.#parts.remote.release(...args);
 
   readonly #deps: MetadataDeps;
-  readonly #parts: Parts;
+  readonly #parts: Components;
   readonly #writeRate: WriteRate;
 
-  private constructor(deps: MetadataDeps, parts: Parts) {
+  private constructor(deps: MetadataDeps, parts: Components) {
     this.#deps = deps;
     this.#parts = parts;
     this.#writeRate = new WriteRate({ clock: deps.clock, telemetry: deps.telemetry, rate: deps.writeRate });
@@ -130,7 +130,7 @@ export class Metadata {
     this.unapplied = parts.remote.unapplied;
   }
 
-  /** Opens what `deps.kv` holds. The identity of this start is durable when it resolves: see `recordStart`. */
+  /** Opens the metadata in `deps.kv`, and durably records this boot's identity: see `recordStart`. */
   static async open(deps: MetadataDeps, name: NodeName): Promise<Metadata> {
     const { kv, opLogOpsMax = OP_LOG_OPS_MAX, read = decodeChange } = deps;
     const { self, formerCeiling } = await recordStart(deps, name);
@@ -160,10 +160,10 @@ export class Metadata {
   }
 
   /**
-   * Gives `decide` a transaction on behalf of `actor`. If it throws, only this call is refused, and its writes are
+   * Runs `decide` in a transaction on behalf of `actor`. If it throws, only this call is refused, and its writes are
    * undone. Resolves when everything that the transaction wrote is durable. The rows of the `expected` registers are
-   * prefetched, together with those of all transactions that share its batch.
-   * @throws {RegistryError} `UNAVAILABLE` when the node is fenced.
+   * prefetched, together with those of all transactions that share its batch. @throws {RegistryError} `UNAVAILABLE`
+   * when the node is fenced.
    */
   async transact<Result>(
     actor: string,
@@ -208,9 +208,9 @@ export class Metadata {
   }
 
   /**
-   * Fails early if linking the blob to `repo` would be rejected, before a commit consumes the upload's bytes.
-   * @throws {RegistryError} `UNAVAILABLE` while the node leaves the cluster. Restoring a deleted blob needs an op, so
-   * that also fails during any other write hold, and with `TOOMANYREQUESTS`.
+   * Fails early if linking the blob to `repo` would be rejected, before a commit consumes the upload's bytes. @throws
+   * {RegistryError} `UNAVAILABLE` while the node leaves the cluster. Restoring a deleted blob needs an op, so that also
+   * fails whenever `writeGate` blocks writes, and with `TOOMANYREQUESTS`.
    */
   async expectLinkable(repo: RepositoryName, digest: Digest): Promise<void> {
     this.writeGate.expectNoHold("leaving");

@@ -1,4 +1,4 @@
-/** Durable flags and times (*marks*) of this node's membership. They survive a new origin. `solo` is standalone. */
+/** Durable membership flags and timestamps of this node. They survive an origin change. `solo` means standalone. */
 
 import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";

@@ -1,4 +1,4 @@
-/** Runs the transactions that merge what peers send, and tracks what they could not merge: quarantined and unapplied ops. */
+/** Applies replicated changes from peers, and tracks those that could not be merged: quarantined and unapplied ops. */
 
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { Change } from "../../../shared/crdt/change.ts";
@@ -38,7 +38,7 @@ export class RemoteApplier {
   readonly #quarantineListeners = new Set<() => void>();
   #releases = 0;
   readonly #releasedAt = new Map<Origin, number>();
-  /** The last ops that this node failed to apply. Only ops are safe to apply at any later time. */
+  /** The last batch of ops that failed, for the self-test to retry. Other frames are not safe to replay later. */
   #failed: RemoteData | undefined;
 
   constructor(deps: RemoteApplierDeps, quarantined: readonly QuarantinedOrigin[]) {
@@ -54,37 +54,37 @@ export class RemoteApplier {
    * @throws {MalformedBytesError} when the peer's data is wrong, {OwnPastError} when it contains ops of this node that
    * are missing here; nothing of it is kept then.
    */
-  async applyRemote(arrived: RemoteData): Promise<void> {
+  async applyRemote(incoming: RemoteData): Promise<void> {
     const { outcomes } = this.#deps;
     const attempt = outcomes?.begin(APPLY);
-    let isOwnFault = false;
+    let isLocalFailure = false;
     try {
-      await this.#apply(arrived);
+      await this.#apply(incoming);
     } catch (cause) {
-      isOwnFault = !isInputError(cause);
-      if (isOwnFault && arrived.kind === "ops") this.#failed = arrived;
+      isLocalFailure = !isInputError(cause);
+      if (isLocalFailure && incoming.kind === "ops") this.#failed = incoming;
       throw cause;
     } finally {
-      if (attempt !== undefined) outcomes?.end(attempt, !isOwnFault);
+      if (attempt !== undefined) outcomes?.end(attempt, !isLocalFailure);
     }
   }
 
-  /** The self-test of `applyRemote`. It repeats the ops that have failed last, if any. */
+  /** Health self-test for `applyRemote`. Retries the last failed ops, if any. */
   async testApply(): Promise<void> {
-    const arrived = this.#failed;
-    await this.#apply(arrived ?? NO_CHANGES).catch((cause: unknown) => {
+    const incoming = this.#failed;
+    await this.#apply(incoming ?? NO_CHANGES).catch((cause: unknown) => {
       if (!isInputError(cause)) throw cause;
     });
-    if (this.#failed === arrived) this.#failed = undefined;
+    if (this.#failed === incoming) this.#failed = undefined;
   }
 
-  async #apply(arrived: RemoteData): Promise<void> {
+  async #apply(incoming: RemoteData): Promise<void> {
     try {
-      await this.#runMerge(async (merger) => await merger.merge(arrived));
+      await this.#runMerge(async (merger) => await merger.merge(incoming));
     } catch (cause) {
-      if (!(cause instanceof EquivocationError) || arrived.kind !== "ops") throw cause;
+      if (!(cause instanceof EquivocationError) || incoming.kind !== "ops") throw cause;
       // The transaction that detected the forked history was rolled back, so quarantining needs a new one.
-      await this.#runMerge(async (merger) => await merger.quarantineFork(cause, arrived.batch));
+      await this.#runMerge(async (merger) => await merger.quarantineFork(cause, incoming.batch));
     }
     await this.#reloadQuarantine();
   }
@@ -128,12 +128,12 @@ export class RemoteApplier {
   async release(origin: Origin, isForced: boolean): Promise<boolean> {
     const quarantined = this.#quarantined.get(origin);
     if (quarantined === undefined) return false;
-    const releaseSome = async (merger: MergeRemote): Promise<boolean> => {
+    const releaseBatch = async (merger: MergeRemote): Promise<boolean> => {
       this.#releases += 1;
       this.#releasedAt.set(origin, this.#releases);
       return await merger.release(origin, isForced);
     };
-    while (await this.#runMerge(releaseSome));
+    while (await this.#runMerge(releaseBatch));
     await this.#reloadQuarantine();
     return true;
   }

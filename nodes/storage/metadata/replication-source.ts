@@ -1,4 +1,4 @@
-/** What peers read of this node's metadata: ops, catch-up sessions, and whole registers. */
+/** Serves this node's metadata to peers: ops, catch-up sessions, and whole registers. */
 
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import { encodeChange, inlineContent } from "../../../shared/crdt/change.ts";
@@ -48,8 +48,8 @@ export class ReplicationSource {
   }
 
   /**
-   * Yields everything that this node has beyond `have`: ops if the log still has them, otherwise the live index, and
-   * last the end frame, which lets the caller advance its version vector. All frames come from one snapshot.
+   * Yields everything that this node has beyond `have`: ops if the log still has them, otherwise current register
+   * state, and last the end frame, which lets the caller advance its version vector. All frames come from one snapshot.
    */
   async *missing(have: VersionVector): AsyncGenerator<PullFrame, void> {
     const scans = await this.#deps.writer.runReadOnly(async () => await scanMissing(this.#deps.stored, have));
@@ -62,7 +62,7 @@ export class ReplicationSource {
     return await lookUp(this.#deps.reader, repo, reference);
   }
 
-  /** Lists the manifests that are linked here while their bytes are elsewhere, with those who pushed them. */
+  /** Lists the linked manifests whose bytes have not replicated here yet, with their authors. */
   async wantedContents(): Promise<readonly WantedContent[]> {
     const wanted = new Map<Digest, Author[]>();
     for await (const { key } of this.#deps.stored.rows(keys.MANIFEST_WAITS.all)) {
@@ -89,7 +89,7 @@ export class ReplicationSource {
     });
   }
 
-  /** Encodes a whole register for a peer, a manifest's with its bytes if they are small. */
+  /** Encodes a whole register for a peer. Small manifests are inlined. */
   async changeOf({ key, register }: RegisterRow): Promise<Uint8Array> {
     const content = key.kind === "manifest" ? await this.#deps.reader.content(key.digest) : undefined;
     return encodeChange({ key, register, content: inlineContent(content) });

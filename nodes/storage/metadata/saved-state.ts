@@ -13,7 +13,7 @@ import type { Metadata } from "./metadata.ts";
 /** The state of each job. `atMs` is the Unix time of its last pass. */
 type States = {
   readonly collection: { readonly atMs: number; readonly cycle?: GcCycle };
-  /** The cache limit and placement version at the last pass, and how many more bytes fit before the next. */
+  /** `version`: cache limit and placement at the last pass. `roomBytes`: headroom until the next pass is needed. */
   readonly eviction: { readonly version: string; readonly roomBytes: number };
   readonly audit: { readonly atMs: number; readonly stateHash: string; readonly sums: readonly string[] };
   /** Uploaded blobs that no manifest references yet. */

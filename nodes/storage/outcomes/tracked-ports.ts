@@ -1,9 +1,8 @@
 /**
  * Wraps the storage ports so that health checks see the outcome of each call, by operation. Such a call waits for
- * nothing but the disk or the bucket, so a slow client, peer or upstream never shows here.
- *
- * The self-test of an operation has to call every method that is listed for it here, or it would pass while clients fail.
- * Methods for which no client waits are passed on as they are.
+ * nothing but the disk or the bucket, so a slow client, peer or upstream never shows here. An operation's self-test
+ * must call every method tracked under it, or it could pass while clients fail. Background-only methods are not
+ * tracked.
  */
 import type { CheckedOperation } from "../../../shared/cluster/checked-operations.ts";
 import type { BlobStore, StoredBlob } from "../../ports/blob-store.ts";
@@ -23,14 +22,14 @@ function callsOf(operation: CheckedOperation, isRemote = false): (method: string
   return (method) => ({ operation, method, isRemote });
 }
 
-const [committing, readingRows, storing] = [
+const [commitCall, kvReadCall, storeCall] = [
   callsOf("commit-metadata"),
   callsOf("read-metadata"),
   callsOf("store-layer"),
 ];
-export const KV_COMMIT = committing("kv.commit");
-export const KV_ENTRIES = readingRows("kv.entries");
-const [KV_GET, KV_GET_MANY, APPEND] = [readingRows("kv.get"), readingRows("kv.getMany"), storing("staging.append")];
+export const KV_COMMIT = commitCall("kv.commit");
+export const KV_ENTRIES = kvReadCall("kv.entries");
+const [KV_GET, KV_GET_MANY, APPEND] = [kvReadCall("kv.get"), kvReadCall("kv.getMany"), storeCall("staging.append")];
 
 export function trackedPorts({ kv, disk, blobStore, diskCache }: StoragePorts, track: Track): TrackedPorts {
   const local = trackedDisk(disk, track);
@@ -56,13 +55,13 @@ function trackedKv(kv: Kv, track: Track): Kv {
 function trackedDisk(disk: Disk, track: Track): Disk {
   return {
     ...trackedStore(disk, track),
-    stage: async (name) => trackedStaging(await track(storing("disk.stage"), disk.stage(name)), track),
+    stage: async (name) => trackedStaging(await track(storeCall("disk.stage"), disk.stage(name)), track),
     resume: async (name) => {
-      const staging = await track(storing("disk.resume"), disk.resume(name));
+      const staging = await track(storeCall("disk.resume"), disk.resume(name));
       return staging && trackedStaging(staging, track);
     },
-    rename: (from, to) => track(storing("disk.rename"), disk.rename(from, to)),
-    freeBytes: () => track(storing("disk.freeBytes"), disk.freeBytes()),
+    rename: (from, to) => track(storeCall("disk.rename"), disk.rename(from, to)),
+    freeBytes: () => track(storeCall("disk.freeBytes"), disk.freeBytes()),
     staged: () => disk.staged(),
     reserve: trackedReserve(disk.reserve, track),
   };
@@ -70,7 +69,7 @@ function trackedDisk(disk: Disk, track: Track): Disk {
 
 function trackedReserve(reserve: DiskReserve, track: Track): DiskReserve {
   const { freeBytes, totalBytes, heldBytes, isFullyAllocated, release, take } = reserve;
-  const measure = (): Promise<void> => track(committing("reserve.measure"), reserve.measure());
+  const measure = (): Promise<void> => track(commitCall("reserve.measure"), reserve.measure());
   return { freeBytes, totalBytes, heldBytes, isFullyAllocated, release, take, measure };
 }
 
@@ -80,27 +79,27 @@ function trackedStaging(staging: Staging, track: Track): Staging {
     name: staging.name,
     size: () => staging.size(),
     append: (bytes) => track(APPEND, staging.append(bytes)),
-    settle: () => track(storing("staging.settle"), staging.settle()),
-    truncate: (size) => track(storing("staging.truncate"), staging.truncate(size)),
-    digest: (algorithm) => track(storing("staging.digest"), staging.digest(algorithm)),
-    read: (span) => trackEach(track, storing("staging.read"), staging.read(span)),
-    ...(fileUpTo && { fileUpTo: (end) => track(storing("staging.fileUpTo"), fileUpTo(end)) }),
-    commit: (digest) => track(storing("staging.commit"), staging.commit(digest)),
-    discard: () => track(storing("staging.discard"), staging.discard()),
-    close: () => track(storing("staging.close"), staging.close()),
+    settle: () => track(storeCall("staging.settle"), staging.settle()),
+    truncate: (size) => track(storeCall("staging.truncate"), staging.truncate(size)),
+    digest: (algorithm) => track(storeCall("staging.digest"), staging.digest(algorithm)),
+    read: (span) => trackEach(track, storeCall("staging.read"), staging.read(span)),
+    ...(fileUpTo && { fileUpTo: (end) => track(storeCall("staging.fileUpTo"), fileUpTo(end)) }),
+    commit: (digest) => track(storeCall("staging.commit"), staging.commit(digest)),
+    discard: () => track(storeCall("staging.discard"), staging.discard()),
+    close: () => track(storeCall("staging.close"), staging.close()),
   };
 }
 
 function trackedStore(store: BlobStore, track: Track): BlobStore {
   const { isRemote } = store;
-  const [writing, reading] = [callsOf("store-layer", isRemote), callsOf("read-layer", isRemote)];
+  const [writeCall, readCall] = [callsOf("store-layer", isRemote), callsOf("read-layer", isRemote)];
   return {
     isRemote,
-    put: (digest, staging) => track(writing("store.put"), store.put(digest, staging)),
-    stamp: (digest) => track(writing("store.stamp"), store.stamp(digest)),
+    put: (digest, staging) => track(writeCall("store.put"), store.put(digest, staging)),
+    stamp: (digest) => track(writeCall("store.stamp"), store.stamp(digest)),
     open: async (digest, first) => {
-      const blob = await track(reading("store.open"), store.open(digest, first));
-      return blob && trackedBlob(blob, (method) => reading(`blob.${method}`), track);
+      const blob = await track(readCall("store.open"), store.open(digest, first));
+      return blob && trackedBlob(blob, (method) => readCall(`blob.${method}`), track);
     },
     stat: (digest) => store.stat(digest),
     blobs: () => store.blobs(),
@@ -112,7 +111,7 @@ function trackedStore(store: BlobStore, track: Track): BlobStore {
 
 /** `fill` is not tracked: it aborts when its client disconnects, and its reads of the store are tracked anyway. */
 function trackedCache(cache: DiskCache, track: Track): DiskCache {
-  const reading = callsOf("read-layer");
+  const readCall = callsOf("read-layer");
   const { bytes, fill, distrust, remove } = cache;
   return {
     bytes,
@@ -120,10 +119,10 @@ function trackedCache(cache: DiskCache, track: Track): DiskCache {
     distrust,
     remove,
     open: async (digest) => {
-      const copy = await track(reading("cache.open"), cache.open(digest));
-      return copy && trackedBlob(copy, (method) => reading(`copy.${method}`), track);
+      const copy = await track(readCall("cache.open"), cache.open(digest));
+      return copy && trackedBlob(copy, (method) => readCall(`copy.${method}`), track);
     },
-    trim: () => track(storing("cache.trim"), cache.trim()),
+    trim: () => track(storeCall("cache.trim"), cache.trim()),
   };
 }
 

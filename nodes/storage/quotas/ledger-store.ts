@@ -8,7 +8,7 @@ import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { type LedgerSummary, QuotaLedger } from "./quota-ledger.ts";
 
-const STALE_ROWS_AT_ONCE = 2_000;
+const CLEANUP_BATCH_ROWS = 2_000;
 const NO_LEDGERS = "[]";
 
 export class LedgerStore implements SubscriberRows {
@@ -16,9 +16,9 @@ export class LedgerStore implements SubscriberRows {
   readonly #rows: Store;
   readonly #nonce: string;
   #ledgers: readonly QuotaLedger[];
-  #saved: string;
+  #savedJson: string;
   #created = 0;
-  /** Where the search for rows without a ledger continues. */
+  /** Cursor of the scan for rows of dropped ledgers; `undefined` when it is done. */
   #cleanup: { readonly from: keys.Key } | undefined = keys.QUOTA_PARTS.all;
 
   private constructor(kv: Kv, rows: Store, nonce: string, saved: string) {
@@ -27,7 +27,7 @@ export class LedgerStore implements SubscriberRows {
     this.#kv = kv;
     this.#rows = rows;
     this.#nonce = nonce;
-    this.#saved = saved;
+    this.#savedJson = saved;
     this.#ledgers = summaries.map((summary) => new QuotaLedger(rows, summary));
   }
 
@@ -62,12 +62,12 @@ export class LedgerStore implements SubscriberRows {
     const [ledgers, cleanup] = [this.#ledgers, this.#cleanup];
     const summaries = JSON.stringify(ledgers, ["id", "scope", "usedBytes", "isBuilt"]);
     const rows = ledgers.flatMap(({ edits }) => Array.from(edits, ([key, text]) => ({ edits, key, text })));
-    const stale = cleanup === undefined ? [] : await this.#rowsOutside(ledgers, cleanup.from);
-    const last = stale[STALE_ROWS_AT_ONCE - 1];
+    const stale = cleanup === undefined ? [] : await this.#findStaleRows(ledgers, cleanup.from);
+    const last = stale[CLEANUP_BATCH_ROWS - 1];
     return {
       hasMore: last !== undefined,
       write: (writer) => {
-        if (summaries !== this.#saved) writer.putLocal(keys.QUOTA_LEDGERS, Buffer.from(summaries));
+        if (summaries !== this.#savedJson) writer.putLocal(keys.QUOTA_LEDGERS, Buffer.from(summaries));
         for (const key of stale) writer.deleteLocal(key);
         for (const { key, text } of rows) {
           if (text === "") writer.deleteLocal(key);
@@ -75,7 +75,7 @@ export class LedgerStore implements SubscriberRows {
         }
       },
       confirm: () => {
-        this.#saved = summaries;
+        this.#savedJson = summaries;
         if (this.#cleanup === cleanup) this.#cleanup = last === undefined ? undefined : { from: last };
         for (const { edits, key, text } of rows) if (edits.get(key) === text) edits.delete(key);
       },
@@ -83,7 +83,7 @@ export class LedgerStore implements SubscriberRows {
   }
 
   /** Reads only the gaps between the ledgers, and no checksums: a ledger may have been dropped for a damaged row. */
-  async #rowsOutside(ledgers: readonly QuotaLedger[], start: keys.Key): Promise<readonly keys.Key[]> {
+  async #findStaleRows(ledgers: readonly QuotaLedger[], start: keys.Key): Promise<readonly keys.Key[]> {
     const spans = ledgers
       .map(({ id }) => id)
       .toSorted()
@@ -92,7 +92,7 @@ export class LedgerStore implements SubscriberRows {
     const found: keys.Key[] = [];
     let from = start;
     for (const kept of [...spans, { from: end, to: end }]) {
-      const limit = STALE_ROWS_AT_ONCE - found.length;
+      const limit = CLEANUP_BATCH_ROWS - found.length;
       if (limit === 0 || kept.from < from) continue;
       for await (const group of this.#kv.entries({ from: keys.bytesOf(from), to: keys.bytesOf(kept.from), limit })) {
         for (const { key } of group) found.push(keys.keyOf(key));

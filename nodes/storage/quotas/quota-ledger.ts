@@ -1,8 +1,7 @@
 /**
  * The bytes that count against one quota: every digest once, however many manifests reference it. A row for each
- * manifest lists what it was counted with, which makes counting idempotent, and outlasts the manifest's bytes.
- *
- * Edits stay in memory until the image feed saves them with its cursor, so a push waits for no further write.
+ * manifest lists the digests and sizes charged for it, which makes counting idempotent, and outlasts the manifest's
+ * bytes. Edits stay in memory until the image feed saves them with its cursor, so a push waits for no further write.
  */
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
@@ -27,7 +26,7 @@ export type LedgerSummary = {
 type RefCount = {
   /** The size of the stored bytes, once it is known. */
   measured: number | undefined;
-  /** Reference counts by declared size, oldest first. Manifests may disagree; a wrong size goes with its last reference. */
+  /** Reference counts by declared size, oldest first. A wrong size is dropped with the last manifest declaring it. */
   readonly references: Map<number, number>;
 };
 
@@ -42,7 +41,7 @@ export class QuotaLedger {
   isBuilt: boolean;
   /** Set when a row could not be read. The ledger must then be rebuilt. */
   isDamaged = false;
-  /** The change log position up to which requests have updated the ledger, ahead of the feed. */
+  /** Change log position up to which request handlers have updated the ledger; it may be ahead of the feed. */
   position = 0;
   readonly #store: Store;
 
@@ -93,7 +92,7 @@ export class QuotaLedger {
     }
   }
 
-  /** Like `measure` for the blobs whose stated size is right, whichever repository has them. Returns the others. */
+  /** Marks as measured the blobs whose declared size matches the stored one, in any repository. Returns mismatches. */
   async confirmSizes(digests: readonly Digest[]): Promise<readonly Digest[]> {
     const misstated: Digest[] = [];
     for (const { digest, count, measured } of await this.#measurable(digests)) {
@@ -148,19 +147,19 @@ function addReferences({ references }: RefCount, size: number, added: number): v
 }
 
 function sizeOf({ measured, references }: RefCount): number {
-  const stated = references.entries().find(([, number]) => number > 0)?.[0];
-  return stated === undefined ? 0 : (measured ?? stated);
+  const declared = references.entries().find(([, number]) => number > 0)?.[0];
+  return declared === undefined ? 0 : (measured ?? declared);
 }
 
-/** `MEASURED SIZE=REFERENCES …`, where the first may be empty. */
+/** Format: `<measured size> <declared size>=<reference count> …`. The measured size may be empty. */
 function formatCount({ measured, references }: RefCount): string {
-  const stated = [...references].filter(([, number]) => number > 0).map((pair) => pair.join("="));
-  return stated.length === 0 ? "" : [measured ?? "", ...stated].join(" ");
+  const declared = [...references].filter(([, number]) => number > 0).map((pair) => pair.join("="));
+  return declared.length === 0 ? "" : [measured ?? "", ...declared].join(" ");
 }
 
 function parseCount(text: string): RefCount {
-  const [measured = "", ...stated] = text.split(" ");
-  const pairs = stated.map((pair) => pair.split("="));
+  const [measured = "", ...declared] = text.split(" ");
+  const pairs = declared.map((pair) => pair.split("="));
   return {
     measured: measured === "" ? undefined : Number(measured),
     references: new Map(pairs.map(([size, number]) => [Number(size), Number(number)])),

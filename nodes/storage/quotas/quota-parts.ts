@@ -14,9 +14,9 @@ import * as keys from "../schema/keys.ts";
 import { decodeBlob } from "../schema/rows.ts";
 
 /** Manifests are read in small batches, because each may be several mebibytes. */
-const MANIFESTS_AT_ONCE = 16;
+const MANIFEST_BATCH_SIZE = 16;
 
-/** `isMeasured`: the size is that of stored bytes, not what a manifest says. */
+/** `isMeasured`: the size comes from the stored bytes, not from a descriptor. */
 export type QuotaPart = SizedBlob & { readonly isMeasured: boolean };
 export type SizedManifest = ManifestName & Pick<LinkedManifest, "size" | "manifest">;
 
@@ -29,9 +29,9 @@ export async function partsOf(
   const foreign = (manifest?.external ?? [])
     .filter(isSupported)
     .map(async (blob) => ((await reader.linksBlob(repo, blob.digest)) ? blob : { ...blob, size: 0 }));
-  const named = manifest === undefined ? [] : [...manifest.blobs, ...manifest.others, ...(await Promise.all(foreign))];
-  const rows = await store.getMany(named.map((blob) => keys.BLOBS.row(blob.digest)));
-  const blobs = named.map(async (blob, index) => {
+  const refs = manifest === undefined ? [] : [...manifest.blobs, ...manifest.others, ...(await Promise.all(foreign))];
+  const rows = await store.getMany(refs.map((blob) => keys.BLOBS.row(blob.digest)));
+  const blobs = refs.map(async (blob, index) => {
     const row = rows[index];
     const real = row === undefined ? undefined : decodeBlob(row).size;
     const isMeasured = real !== undefined && (real === blob.size || (await reader.linksBlob(repo, blob.digest)));
@@ -51,7 +51,7 @@ export async function storedParts(store: Store, names: readonly ManifestName[]):
 }
 
 export function* batchesOf(names: readonly ManifestName[]): Generator<readonly ManifestName[], void> {
-  for (let at = 0; at < names.length; at += MANIFESTS_AT_ONCE) yield names.slice(at, at + MANIFESTS_AT_ONCE);
+  for (let at = 0; at < names.length; at += MANIFEST_BATCH_SIZE) yield names.slice(at, at + MANIFEST_BATCH_SIZE);
 }
 
 /** Sums the usage of repositories that have no stored total, by reading all of their manifests. */

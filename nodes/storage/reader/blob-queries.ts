@@ -66,7 +66,7 @@ export class BlobQueries extends ImageQueries {
     return lost;
   }
 
-  /** Lists the blobs whose removal has begun and not ended. */
+  /** Lists the blobs with an unfinished removal. */
   async removedBlobs(): Promise<readonly Digest[]> {
     return await Array.fromAsync(this.view.rows(keys.REMOVED_BLOBS.all), ({ key }) => keys.digestPart(key, 0));
   }
@@ -101,7 +101,7 @@ export class BlobQueries extends ImageQueries {
   async accessTo(repo: RepositoryName, digest: Digest): Promise<BlobAccess> {
     if (!(await this.linksBlob(repo, digest))) return "none";
     if ((await this.view.get(keys.BLOB_LINKS.row(repo, digest))) !== undefined) return "granted";
-    // Cheapest first: one reference decides for a pushed repository, and the verification mark for most cached ones.
+    // Cheapest first: one reference decides for a pushed repository, and the verification record for most caches.
     const isGranted =
       (await this.#isGrantedByReference(repo, digest, { limit: 1 })) ||
       (await this.isVerified(repo, digest)) ||
@@ -115,7 +115,7 @@ export class BlobQueries extends ImageQueries {
     return unverified;
   }
 
-  /** Reports whether the upstream of `repo` has sent the blob, or the blob is the well-known empty JSON object. */
+  /** Whether the blob has a verification record for the upstream of `repo`, or is the OCI empty JSON blob. */
   async isVerified(repo: RepositoryName, digest: Digest): Promise<boolean> {
     if (digest === EMPTY_JSON) return true;
     for (const name of markNamesFor(repo, digest)) {
@@ -125,7 +125,7 @@ export class BlobQueries extends ImageQueries {
     return false;
   }
 
-  /** Reports whether the blob has no verification mark, but is granted by a manifest that release 0.2.0 cached in `repo`. */
+  /** Whether the blob is accessible without a verification record, through a manifest that release 0.2.0 cached. */
   async isCachedWithoutMark(repo: RepositoryName, digest: Digest): Promise<boolean> {
     if (await this.isVerified(repo, digest)) return false;
     for await (const { key } of this.view.rows(keys.REFERENCES.under(digest, repo))) {
@@ -144,14 +144,14 @@ export class BlobQueries extends ImageQueries {
 
   async #isGrantedByReference(repo: RepositoryName, digest: Digest, options?: RowsOptions): Promise<boolean> {
     for await (const { key } of this.view.rows(keys.REFERENCES.under(digest, repo), options)) {
-      const by = keys.digestPart(key, 2);
-      if (by === digest || grantsBlobs(await this.register({ kind: "manifest", repo, digest: by }))) return true;
+      const owner = keys.digestPart(key, 2);
+      if (owner === digest || grantsBlobs(await this.register({ kind: "manifest", repo, digest: owner }))) return true;
     }
     return false;
   }
 
   async referencesBlob(repo: RepositoryName, digest: Digest): Promise<boolean> {
-    // One row may be the blob's link to itself.
+    // Reads two rows, because an explicit link is stored as a self-reference.
     const rows = await Array.fromAsync(this.view.rows(keys.REFERENCES.under(digest, repo), { limit: 2 }));
     return rows.some(({ key }) => keys.digestPart(key, 2) !== digest);
   }
@@ -190,8 +190,8 @@ export class BlobQueries extends ImageQueries {
     options?: RowsOptions,
   ): AsyncGenerator<Version, void, void> {
     for await (const { key } of this.view.rows(keys.REFERENCES.under(digest, repo), options)) {
-      const by = keys.digestPart(key, 2);
-      yield* (await this.register({ kind: by === digest ? "blob" : "manifest", repo, digest: by })).versions;
+      const owner = keys.digestPart(key, 2);
+      yield* (await this.register({ kind: owner === digest ? "blob" : "manifest", repo, digest: owner })).versions;
     }
   }
 }

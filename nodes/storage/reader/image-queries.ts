@@ -66,7 +66,7 @@ export class ImageQueries {
 
   /**
    * Reports whether listings of `repo` may omit a write of a relevant origin, because a manifest has not arrived. The
-   * waiting write's sequence number is ignored: it may have replaced earlier writes that were never visible here.
+   * pending write's sequence number is ignored: it may have replaced earlier writes that were never visible here.
    */
   async listingsMayOmit(repo: RepositoryName, isRelevant: (origin: Origin) => boolean): Promise<boolean> {
     const isWrittenBy = ({ context }: Register): boolean => context.keys().some(isRelevant);
@@ -102,7 +102,7 @@ export class ImageQueries {
     return absentPartsOf(await this.register({ kind: "manifest", repo, digest }));
   }
 
-  /** Parses a manifest of `repo`, without its absent parts. Children that were pushed after it count. */
+  /** Parses a manifest of `repo`, omitting the parts it was pushed without, except children that were pushed since. */
   async presentParts(
     repo: RepositoryName,
     { digest, bytes, mediaType }: ManifestRecord,
@@ -123,14 +123,14 @@ export class ImageQueries {
     };
   }
 
-  /** A manifest's bytes, whichever repository has it. */
+  /** Returns a manifest's bytes, regardless of repository. */
   async content(digest: Digest): Promise<Uint8Array | undefined> {
     return (await this.contentRow(digest))?.bytes;
   }
 
   /**
-   * Lists the manifests of more than `bytesMin` bytes that are here and that a repository has or an index names. Ops do
-   * not carry their bytes. Reads every link to a manifest; one that several repositories have is listed once for each.
+   * Lists stored manifests larger than `bytesMin` that a repository links or an index references. Ops do not carry
+   * their bytes. Scans all manifest links, and yields a manifest once for each repository.
    */
   async *largeManifests(bytesMin: number): AsyncIterable<{ readonly digest: Digest; readonly size: number }> {
     for await (const { key, value } of this.view.rows(keys.MANIFESTS.all)) {

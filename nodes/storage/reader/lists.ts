@@ -70,7 +70,7 @@ export class Lists {
     );
   }
 
-  /** Yields the manifests of `repo` that name `subject`, after `after`, in groups and in byte order of their digests. */
+  /** Yields batches of the referrers of `subject` in `repo`, in digest order, starting after the digest `after`. */
   async *referrers(repo: RepositoryName, subject: string, after?: string): AsyncIterable<readonly Referrer[]> {
     for await (const rows of this.#view.groups(keys.after(keys.REFERRERS.under(repo, subject), after))) {
       yield rows.map(({ key, value }) => {

@@ -14,7 +14,7 @@ export class NodeState {
     this.#view = view;
   }
 
-  /** Returns how far accounts are enabled; 0 for a missing or damaged row, as the signing key and peers show it. */
+  /** Returns the phase of account setup. 0 if missing or damaged: it is rederived from the signing key and peers. */
   async accountsPhase(): Promise<number> {
     try {
       const row = await this.#view.get(keys.ACCOUNTS_PHASE);
@@ -41,7 +41,7 @@ export class NodeState {
     return await this.#view.get(keys.UPLOAD_SECRET);
   }
 
-  /** Yields every session. Skips damaged rows, and reports them to `onDamaged`. */
+  /** Yields every upload session. Skips damaged rows, and reports them to `onDamaged`. */
   async *uploads(onDamaged: (error: DamagedRowError) => void): AsyncIterable<UploadRow> {
     for await (const { value } of this.#validRows(keys.UPLOADS.all, onDamaged)) yield decodeUpload(value);
   }

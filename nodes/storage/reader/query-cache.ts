@@ -13,44 +13,44 @@ import type { Write } from "../rows/writes.ts";
 import { groupOf, type Key, type KeySpan } from "../schema/keys.ts";
 import { MetadataReader } from "./metadata-reader.ts";
 
-export type QueryCacheOptions<Answer> = {
-  /** Maximum size of all answers together. */
+export type QueryCacheOptions<Result> = {
+  /** Maximum total size of the cached results. */
   readonly bytesMax: number;
-  readonly bytesOf: (answer: Answer) => number;
+  readonly bytesOf: (answer: Result) => number;
 };
 
-type CacheEntry<Answer> = { readonly answer: Answer; readonly readSet: ReadSet };
+type CacheEntry<Result> = { readonly answer: Result; readonly readSet: ReadSet };
 
-/** Approximate size of an answer and its bookkeeping without its bytes. */
+/** Approximate memory overhead per cache entry. */
 const ENTRY_BYTES = 1_024;
 
-export class QueryCache<Answer> {
+export class QueryCache<Result> {
   readonly #view: View;
-  readonly #options: QueryCacheOptions<Answer>;
-  readonly #answers: LRUCache<string, CacheEntry<Answer>>;
+  readonly #options: QueryCacheOptions<Result>;
+  readonly #entries: LRUCache<string, CacheEntry<Result>>;
   readonly #inFlight = new Set<ReadSet>();
   readonly #byRow = new Map<string, Set<string>>();
   readonly #byGroup = new Map<string, Set<string>>();
 
-  constructor(source: RowSource, options: QueryCacheOptions<Answer>) {
+  constructor(source: RowSource, options: QueryCacheOptions<Result>) {
     this.#view = source.view;
     this.#options = options;
-    this.#answers = new LRUCache({
+    this.#entries = new LRUCache({
       maxSize: options.bytesMax,
       dispose: ({ readSet }, name) => this.#unindex(name, readSet),
     });
     source.onWritten((rows) => this.#invalidate(rows));
   }
 
-  peek(name: string): Answer | undefined {
-    return this.#answers.get(name)?.answer;
+  peek(name: string): Result | undefined {
+    return this.#entries.get(name)?.answer;
   }
 
   /** Returns the cached result, or that of `compute`, which may depend on nothing but the rows and `name`. */
   async get(
     name: string,
-    compute: (reader: MetadataReader) => Promise<Answer | undefined>,
-  ): Promise<Answer | undefined> {
+    compute: (reader: MetadataReader) => Promise<Result | undefined>,
+  ): Promise<Result | undefined> {
     const cached = this.peek(name);
     if (cached !== undefined) return cached;
 
@@ -65,9 +65,9 @@ export class QueryCache<Answer> {
     }
   }
 
-  #store(name: string, answer: Answer, readSet: ReadSet): void {
+  #store(name: string, answer: Result, readSet: ReadSet): void {
     const bytes = ENTRY_BYTES + name.length + this.#options.bytesOf(answer);
-    if (!this.#answers.set(name, { answer, readSet }, { size: bytes }).has(name)) return;
+    if (!this.#entries.set(name, { answer, readSet }, { size: bytes }).has(name)) return;
     for (const row of readSet.rowNames) addTo(this.#byRow, row, name);
     for (const group of readSet.groups) addTo(this.#byGroup, group, name);
   }
@@ -77,9 +77,9 @@ export class QueryCache<Answer> {
     for (const { key: row } of rows) {
       const group = groupOf(row);
       for (const readSet of this.#inFlight) readSet.invalidateIfRead(row, group);
-      for (const name of this.#byRow.get(row) ?? []) this.#answers.delete(name);
+      for (const name of this.#byRow.get(row) ?? []) this.#entries.delete(name);
       if (group === undefined) continue;
-      for (const name of this.#byGroup.get(group) ?? []) this.#answers.delete(name);
+      for (const name of this.#byGroup.get(group) ?? []) this.#entries.delete(name);
     }
   }
 
@@ -89,15 +89,15 @@ export class QueryCache<Answer> {
   }
 }
 
-/** A view that records which rows and key groups were read through it. */
+/** A view that records the keys that were read, and the key prefixes (*groups*) that were scanned. */
 class ReadSet implements View {
   readonly rowNames = new Set<string>();
   readonly groups = new Set<string>();
-  readonly #below: View;
+  readonly #inner: View;
   #isValid = true;
 
   constructor(below: View) {
-    this.#below = below;
+    this.#inner = below;
   }
 
   /** Whether nothing that was read has changed since, and every scan stayed within one key group, which can be tracked. */
@@ -107,7 +107,7 @@ class ReadSet implements View {
 
   async get(key: Key): Promise<Uint8Array | undefined> {
     this.rowNames.add(key);
-    return await this.#below.get(key);
+    return await this.#inner.get(key);
   }
 
   rows(span: KeySpan, options?: RowsOptions): AsyncIterable<Row> {
@@ -115,7 +115,7 @@ class ReadSet implements View {
     const isInOneGroup = group !== undefined && groupOf(span.to) === group;
     if (isInOneGroup) this.groups.add(group);
     else this.#isValid = false;
-    return this.#below.rows(span, options);
+    return this.#inner.rows(span, options);
   }
 
   invalidateIfRead(row: string, group: string | undefined): void {

@@ -55,7 +55,7 @@ export class Counters {
     const row = this.#rows.at(keys.COUNTERS);
     const before = row === undefined ? NO_COUNTERS : decodeCounters(row);
     let { repositories } = before;
-    for (const [repo, own] of byRepository) repositories += this.#writeRepository(repo, own);
+    for (const [repo, repoDeltas] of byRepository) repositories += this.#writeRepository(repo, repoDeltas);
     const tags = additions.reduce((sum, addition) => sum + addition.tags, before.tags);
     const stateSum = BigInt.asUintN(SUM_BITS, before.stateSum + delta.stateSum);
     const documentSum = BigInt.asUintN(SUM_BITS, before.documentSum + delta.documentSum);
@@ -67,7 +67,7 @@ export class Counters {
     });
   }
 
-  /** @returns 1 when the repository was created, -1 when it is gone, and 0 otherwise. */
+  /** @returns the change in the repository count: 1 if created, -1 if removed, otherwise 0. */
   #writeRepository(repo: RepositoryName, additions: readonly CounterDelta[]): number {
     const key = keys.REPOSITORIES.row(repo);
     const row = this.#rows.at(key);

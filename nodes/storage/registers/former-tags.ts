@@ -29,7 +29,7 @@ export function recordFirstPush(
   if (rows.at(row) === undefined) rows.put(row, encodeNumber(wallMsOf(earlier.hlc)));
 }
 
-/** Yields the manifests of all stored moves, which may be more than a history shows. */
+/** Yields the target of every stored move, including moves that the displayed history omits. */
 export async function* targetsOfMoves(view: View, repo: RepositoryName, tag: Tag): AsyncGenerator<Digest, void> {
   for await (const { value } of view.rows(keys.MOVES.under(repo, tag))) {
     const { to } = decodeMove(value);
@@ -37,7 +37,7 @@ export async function* targetsOfMoves(view: View, repo: RepositoryName, tag: Tag
   }
 }
 
-/** Yields former tags and first pushes of at least `digests`. One scan, unless deleted manifests have left many rows. */
+/** Yields former tags and first-push times of `digests`, and perhaps of others. Uses one scan if rows are few. */
 export async function* readFormerTags(
   view: View,
   repo: RepositoryName,

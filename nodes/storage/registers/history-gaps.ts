@@ -1,6 +1,6 @@
 /**
  * Stores the gaps of this node's tag histories: ops that it never applied one by one (`shared/crdt/history-gaps.ts`).
- * The time up to which there are gaps has a row of its own, the only one that earlier releases read and write.
+ * The end time of the last gap is stored in a separate row, the only one that earlier releases read and write.
  */
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { Change } from "../../../shared/crdt/change.ts";
@@ -41,7 +41,7 @@ export async function movesCompleteSinceMs(view: View): Promise<number> {
   return row === undefined ? Number.MAX_SAFE_INTEGER : decodeNumber(row);
 }
 
-type Start = {
+type StartupState = {
   /** The store's condition at startup. `whole`: intact. `damaged`: any row may be lost. */
   readonly store: "new" | "whole" | "damaged";
   /** The origin that last wrote the store, which has skipped none of its own ops. */
@@ -50,7 +50,7 @@ type Start = {
 };
 
 /** Records gaps that arose while this release was not running: by damage, or under an earlier release. */
-export async function recordGapsAtStart(rows: Overlay, { store, origin, wallMs }: Start): Promise<void> {
+export async function recordGapsAtStart(rows: Overlay, { store, origin, wallMs }: StartupState): Promise<void> {
   if (store === "new") return rows.put(keys.MOVES_COMPLETE_SINCE, encodeNumber(0));
   const stored = await unlessDamaged(readGaps(rows));
   const row = await unlessDamaged(rows.get(keys.MOVES_COMPLETE_SINCE));
@@ -66,15 +66,15 @@ export async function recordGapsAtStart(rows: Overlay, { store, origin, wallMs }
   );
   const inheritedMs = isUpToDate ? gaps.inheritedMs : sinceMs;
   const untilMs = isDamaged ? Math.max(sinceMs, Math.ceil(wallMs)) : sinceMs;
-  putGaps(rows, { ...withSkipped(gaps, VersionVector.from(skipped.map(withoutHoles)), 0), inheritedMs, untilMs });
+  putGaps(rows, { ...withSkipped(gaps, VersionVector.from(skipped.map(coalesceRanges)), 0), inheritedMs, untilMs });
 }
 
-/** Call before the end of a catch-up session adds `claims` to the version vector. */
+/** Records ops that a catch-up skipped. Call before its final entries, `claims`, join the version vector. */
 export async function recordSkippedOps(rows: Overlay, claims: readonly VectorEntry[]): Promise<void> {
   const skipped: VectorEntry[] = [];
   for (const claim of claims) {
     const held = { origin: claim.origin, ...(await readOrigin(rows, claim.origin)) };
-    skipped.push(withoutHoles(entryWithout(claim, rangesOf(held))));
+    skipped.push(coalesceRanges(entryWithout(claim, rangesOf(held))));
   }
   await recordMissing(rows, VersionVector.from(skipped));
 }
@@ -94,9 +94,9 @@ export async function recordSiblings(rows: Overlay, changes: readonly Change[]):
     key.kind === "tag" && versions.length > 1 ? versions.map(({ dot }) => dot) : [],
   );
   const inexact = new VersionVector();
-  for (const [origin, own] of Map.groupBy(dots, (dot) => dot.origin)) {
+  for (const [origin, originDots] of Map.groupBy(dots, (dot) => dot.origin)) {
     const held = VersionVector.from([{ origin, ...(await readOrigin(rows, origin)) }]);
-    for (const dot of own) if (!held.includes(dot)) inexact.add(dot);
+    for (const dot of originDots) if (!held.includes(dot)) inexact.add(dot);
   }
   if (inexact.entries().length > 0) putGaps(rows, withSkipped(await readGaps(rows), inexact, 0));
 }
@@ -108,7 +108,7 @@ async function recordMissing(rows: Overlay, missing: VersionVector): Promise<voi
 }
 
 /** Coalesces the ranges into one: a catch-up session leaves a range for each superseded op, far too many to store. */
-function withoutHoles(entry: VectorEntry): VectorEntry {
+function coalesceRanges(entry: VectorEntry): VectorEntry {
   const ranges = rangesOf(entry);
   const [first, last] = [ranges[0], ranges.at(-1)];
   const beyond = first === undefined || last === undefined ? [] : [{ from: first.from, to: last.to }];

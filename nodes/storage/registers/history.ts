@@ -52,7 +52,7 @@ export type Move = {
 /** `followsGap`: moves just before this one may be missing, so `from` may be wrong. */
 export type CheckedMove = Move & { readonly followsGap: boolean };
 
-/** Returns the last moves of the tag that has this row, newest first. */
+/** Returns the tag's latest moves, newest first. */
 export async function readHistory(view: View, name: TagName, row: TagRow): Promise<readonly Move[]> {
   return movesIn(await readMoves(view, name, row), winnerOf(row.register)).slice(0, TAG_HISTORY_MOVES_MAX);
 }
@@ -66,27 +66,27 @@ export async function readCheckedHistory(view: View, name: TagName, row: TagRow)
   return movesIn(rows, winnerOf(row.register))
     .slice(0, TAG_HISTORY_MOVES_MAX)
     .map((move, index) =>
-      replacedTrimmed(rows, index)
+      isPredecessorTrimmed(rows, index)
         ? { ...move, from: undefined, followsGap: true }
         : { ...move, followsGap: gaps.has(index) },
     );
 }
 
 /** After a long conflict, a move may have replaced one that is no longer kept. Its `from` then differs between nodes. */
-function replacedTrimmed(rows: readonly MoveRow[], index: number): boolean {
+function isPredecessorTrimmed(rows: readonly MoveRow[], index: number): boolean {
   const seen = rows[index]?.seen;
   if (rows.length < MOVES_KEPT || seen === undefined) return false;
   return !rows.slice(index + 1).some(({ dot }) => isCovered(dot, seen));
 }
 
-/** Returns the moves as they are kept, newest first. */
+/** Returns the stored or implied moves, deduplicated and newest first. */
 export async function readMoves(view: View, { repo, tag }: TagName, row: TagRow): Promise<readonly MoveRow[]> {
   if (row.moves === 0) return impliedMoves(row);
   const stored = view.rows(keys.MOVES.under(repo, tag), { reverse: true });
   return withoutEarlierRepeats(await Array.fromAsync(stored, ({ value }) => decodeMove(value))).slice(0, MOVES_KEPT);
 }
 
-/** `moves` are newest first. The result does not depend on which earlier repeats a node has, so all nodes show the same. */
+/** Keeps only the latest of identical re-pushes, so all nodes show the same history. `moves` are newest first. */
 export function withoutEarlierRepeats(moves: readonly MoveRow[]): readonly MoveRow[] {
   return moves.filter(
     (move) => move.repeats === undefined || moves.find((other) => isSameRepeat(other, move)) === move,
@@ -98,34 +98,34 @@ function isSameRepeat(one: Pick<MoveRow, "to" | "repeats">, other: Pick<MoveRow,
 }
 
 /**
- * Inside `Overlay.decide`: adds the versions that are new here to the history of the tag that had this row.
- * @returns how many rows the history has then; `undefined` when it has not changed.
+ * Adds the new versions in `incoming` to the tag's history. `row` is the tag before the merge. Call inside
+ * `Overlay.decide`. @returns the history's new row count; `undefined` if it is unchanged.
  */
-export function recordMoves(rows: Overlay, name: TagName, row: TagRow, arrived: Register): number | undefined {
+export function recordMoves(rows: Overlay, name: TagName, row: TagRow, incoming: Register): number | undefined {
   const { register: before } = row;
   if (before.context.size === 0) return undefined;
-  if (row.moves === 0 && Buffer.compare(encodeRegister(before), encodeRegister(arrived)) === 0) return undefined;
+  if (row.moves === 0 && Buffer.compare(encodeRegister(before), encodeRegister(incoming)) === 0) return undefined;
   const rowOf = ({ at, dot }: MoveRow): keys.Key => keys.moveRow(name.repo, name.tag, at, dot);
   const implied = impliedMoves(row);
   for (const move of implied) rows.put(rowOf(move), encodeMove(move));
   // A version that is new to this node is not in its history either.
   const isNew = (move: MoveRow): boolean => !isCovered(move.dot, before.context) || rows.at(rowOf(move)) === undefined;
-  const added = movesOf(before, arrived).filter(isNew);
+  const added = movesOf(before, incoming).filter(isNew);
   for (const move of added) rows.put(rowOf(move), encodeMove(move));
-  const more = implied.length + added.length;
-  return more === 0 ? undefined : trimHistory(rows, name, row.moves + more);
+  const addedCount = implied.length + added.length;
+  return addedCount === 0 ? undefined : trimHistory(rows, name, row.moves + addedCount);
 }
 
 export function impliedMoves({ register, moves }: TagRow): readonly MoveRow[] {
   return moves === 0 ? movesOf(EMPTY_REGISTER, register) : [];
 }
 
-/** Returns one move for each version that has arrived, newest first. */
-function movesOf(before: Register, arrived: Register): readonly MoveRow[] {
-  const seen = seenBefore(arrived);
+/** Returns one move for each incoming version, newest first. */
+function movesOf(before: Register, incoming: Register): readonly MoveRow[] {
+  const seen = seenBefore(incoming);
   const replaced = before.versions.filter(({ dot }) => isCovered(dot, seen));
   const from = targetOf(winnerOf({ versions: replaced, context: before.context }));
-  return latestFirst(arrived).map((version) => ({
+  return latestFirst(incoming).map((version) => ({
     dot: version.dot,
     at: version.hlc,
     author: version.author,

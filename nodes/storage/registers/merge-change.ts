@@ -128,9 +128,9 @@ export class MergeChange {
   }
 
   /**
-   * Stores a manifest's bytes, and makes visible what waited for them. Does nothing if they are here already.
-   * `linkedAs` is the media type of a link that is about to be written.
-   * @throws {MalformedBytesError} when `bytes` do not hash to `digest`.
+   * Stores a manifest's bytes, and makes visible the tags and indexes that were waiting for them. Does nothing if they
+   * are here already. `linkedAs` is the media type of a link that is about to be written. @throws {MalformedBytesError}
+   * when `bytes` do not hash to `digest`.
    */
   storeContent(digest: Digest, bytes: Uint8Array, linkedAs?: string): void {
     if (this.#reader.contentRow(digest) !== undefined) return;
@@ -159,7 +159,7 @@ export class MergeChange {
     return absentPartsOf(this.#reader.register({ kind: "manifest", repo, digest }));
   }
 
-  /** A new write of a link may have other absent parts than the last. */
+  /** Reindexes a re-pushed sparse manifest, whose set of absent parts may have changed. */
   #updateSparseLink(repo: RepositoryName, digest: Digest): void {
     if (!this.#reader.hasManifest(repo, digest)) return this.#propagateCompleteness(digest);
     for (const part of this.#absentParts(repo, digest)) this.#rows.delete(keys.REFERENCES.row(part, repo, digest));
@@ -185,7 +185,7 @@ export class MergeChange {
     }
   }
 
-  /** Reports whether all children are complete, and leaves a waiter at each that is not. */
+  /** Whether all children are complete. Writes a waiter row for each that is not, to recheck when it arrives. */
   #hasAllChildren(digest: Digest): boolean {
     const children = (this.#manifest(digest)?.children ?? []).map((child) => child.digest);
     for (const child of children) this.#unmarkGarbage(child);
@@ -228,7 +228,7 @@ export class MergeChange {
     else this.#stopServing(repo, digest);
   }
 
-  /** An undelete needs the media type and the absent parts. The link may arrive after its delete. */
+  /** Saves the deleted link, whose media type and absent parts an undelete needs. It may arrive after its delete. */
   #keepLastLink(repo: RepositoryName, digest: Digest, after: Register, merged: readonly Register[]): void {
     if (winnerOf(after)?.value.kind !== "removed") return;
     const link = merged.find((register) => winnerOf(register)?.value.kind === "manifest");
@@ -239,9 +239,9 @@ export class MergeChange {
   #writeBlobRegister(repo: RepositoryName, digest: Digest, after: Register): void {
     this.#rows.put(keys.registerRow({ kind: "blob", repo, digest }), encodeRegister(after));
     this.#unmarkGarbage(digest);
-    const own = keys.REFERENCES.row(digest, repo, digest);
-    if (winnerOf(after)?.value.kind === "linked") this.#rows.put(own, NO_BYTES);
-    else this.#rows.delete(own);
+    const selfReference = keys.REFERENCES.row(digest, repo, digest);
+    if (winnerOf(after)?.value.kind === "linked") this.#rows.put(selfReference, NO_BYTES);
+    else this.#rows.delete(selfReference);
   }
 
   /** Garbage collection relies on this: a surviving mark proves that no reference was added or removed since. */
@@ -252,8 +252,8 @@ export class MergeChange {
   #startServing(repo: RepositoryName, digest: Digest): void {
     const manifest = this.#manifest(digest);
     const absent = this.#absentParts(repo, digest);
-    for (const named of referencesOf(manifest)) {
-      if (!absent.includes(named)) this.#rows.put(keys.REFERENCES.row(named, repo, digest), NO_BYTES);
+    for (const referenced of referencesOf(manifest)) {
+      if (!absent.includes(referenced)) this.#rows.put(keys.REFERENCES.row(referenced, repo, digest), NO_BYTES);
     }
     if (manifest?.subject !== undefined) {
       const size = this.#reader.contentRow(digest)?.bytes.length ?? 0;
@@ -266,9 +266,9 @@ export class MergeChange {
   #stopServing(repo: RepositoryName, digest: Digest): void {
     this.#rows.delete(keys.ANNOUNCED.row(repo, digest));
     const manifest = this.#manifest(digest);
-    for (const named of referencesOf(manifest)) {
-      this.#rows.delete(keys.REFERENCES.row(named, repo, digest));
-      this.#unmarkGarbage(named);
+    for (const referenced of referencesOf(manifest)) {
+      this.#rows.delete(keys.REFERENCES.row(referenced, repo, digest));
+      this.#unmarkGarbage(referenced);
     }
     if (manifest?.subject !== undefined) this.#rows.delete(keys.REFERRERS.row(repo, manifest.subject.digest, digest));
     this.#refreshTagsAt(repo, digest);
@@ -384,8 +384,8 @@ export class MergeChange {
 
 function referencesOf(manifest: Manifest | undefined): ReadonlySet<Digest> {
   if (manifest === undefined) return new Set();
-  const named = [...manifest.blobs, ...manifest.children, ...manifest.others];
-  return new Set(named.map(({ digest }) => digest));
+  const referenced = [...manifest.blobs, ...manifest.children, ...manifest.others];
+  return new Set(referenced.map(({ digest }) => digest));
 }
 
 function digestsOf({ register, visible }: TagRow): readonly Digest[] {
@@ -404,16 +404,16 @@ function digestsOf({ register, visible }: TagRow): readonly Digest[] {
  */
 export function rowsReadFor(changes: readonly KeyedChange[]): readonly keys.Key[] {
   const rows: keys.Key[] = changes.length === 0 ? [] : [keys.EVENTS_HEAD];
-  const named = new Map<RepositoryName, Set<Digest>>();
+  const referenced = new Map<RepositoryName, Set<Digest>>();
   for (const { change, rowKey } of changes) {
     const { key, register } = change;
     rows.push(rowKey);
     if (key.kind === "blob" || key.kind === "document") continue;
     if (key.kind === "manifest") rows.push(keys.CONTENTS.row(key.digest));
-    const digests = named.getOrInsertComputed(key.repo, () => new Set());
+    const digests = referenced.getOrInsertComputed(key.repo, () => new Set());
     for (const { value } of register.versions) if (value.kind === "tag") digests.add(value.digest);
   }
-  for (const [repo, digests] of named) {
+  for (const [repo, digests] of referenced) {
     rows.push(keys.REPOSITORIES.row(repo));
     for (const digest of digests) {
       rows.push(keys.MANIFESTS.row(repo, digest), keys.CONTENTS.row(digest));

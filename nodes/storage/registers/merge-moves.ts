@@ -9,7 +9,7 @@ import { impliedMoves, trimHistory } from "./history.ts";
 import { type Coverage, gapsAmong } from "./missing-moves.ts";
 import { indexTag } from "./non-deleted-index.ts";
 
-/** Inside `Overlay.decide`: changes a history without its register. @returns whether `change` has changed it. */
+/** Updates a tag's history but not its register. Call inside `Overlay.decide`. @returns whether it changed. */
 export function changeHistory(rows: Overlay, name: TagName, change: (row: TagRow) => number | undefined): boolean {
   const rowKey = keys.registerRow({ kind: "tag", ...name });
   const before = new RowReader(rows).tagRow(rowKey);
@@ -23,7 +23,7 @@ export function changeHistory(rows: Overlay, name: TagName, change: (row: TagRow
 /** This node's version vector and history gaps, before and after copying a peer's histories. */
 export type CopyCoverage = { readonly before: Coverage; readonly after: Coverage };
 
-/** Merges a peer's moves (newest first), except those whose ops are yet to come. @returns the row count if changed. */
+/** Merges a peer's moves (newest first), except those not yet applied as ops. @returns the row count if changed. */
 export function mergeMoves(
   rows: Overlay,
   { row, ...name }: TagName & { readonly row: TagRow },

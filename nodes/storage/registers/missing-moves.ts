@@ -19,7 +19,7 @@ export type Coverage = { readonly held: VersionVector; readonly gaps: HistoryGap
 export function gapsAmong(moves: readonly MoveRow[], context: Context, coverage: Coverage): ReadonlySet<number> {
   const gaps = new Set<number>();
   for (const [index, move] of moves.entries()) {
-    // Rows of earlier releases do not say what their writers had seen.
+    // Rows from earlier releases have no causal context (`seen`).
     const seen = move.seen ?? new Map(context).set(move.dot.origin, move.dot.seq - 1);
     const older = moves.slice(index + 1);
     const replaced = older.find(({ dot }) => isCovered(dot, seen));

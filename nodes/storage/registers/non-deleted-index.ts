@@ -50,7 +50,7 @@ export async function readIndexState(view: View): Promise<keys.Key> {
   return keys.keyOf((await unlessDamaged(view.get(keys.NON_DELETED_STATE))) ?? NO_BYTES);
 }
 
-/** Returns `undefined` if the caller has to read the registers. */
+/** Runs `read` if the index is usable. `undefined` (incomplete or damaged): fall back to the registers. */
 export async function fromIndex<Result>(view: View, read: () => Promise<Result>): Promise<Result | undefined> {
   return (await readIndexState(view)) === INDEX_COMPLETE ? await unlessDamaged(read()) : undefined;
 }
@@ -59,13 +59,13 @@ export function isVisibleTag(indexRow: Uint8Array): boolean {
   return indexRow.length === 0;
 }
 
-/** Returns `undefined` if only the histories of all tags can tell. */
+/** Returns the manifest's removed tags; `undefined` if they are unknown and the tag histories must be scanned. */
 export function removedTagsIn(indexRow: Uint8Array): readonly Tag[] | undefined {
   const text = keys.keyOf(indexRow);
   return text === UNKNOWN_TAGS ? undefined : text.split(" ").filter(isTag);
 }
 
-/** Reads what `indexTag` usually needs when these tags are removed, so that no merge has to be repeated for it. */
+/** Prefetches the rows that `indexTag` usually needs for these removals, so that the merge need not retry. */
 export async function fetchForRemovals(rows: Overlay, tags: readonly TagName[]): Promise<void> {
   const wanted: keys.Key[] = [];
   for (const { repo, tag } of tags) {

@@ -31,7 +31,7 @@ export type PendingDelete = {
   readonly key: PartKey;
   /** This node's own writes up to this timestamp were made before the delete arrived. */
   readonly arrived: Hlc;
-  /** How many searches for the bytes that a repair needs have failed. */
+  /** Number of failed attempts to locate the bytes needed to restore the deleted item. */
   readonly misses: number;
 };
 
@@ -61,7 +61,7 @@ export function notePending(rows: Overlay, key: PartKey, before: Register, after
   }
 }
 
-/** Call after the delete, in the same transaction. */
+/** Records the `OwnDelete` of a local delete. Call after the delete, in the same transaction. */
 export async function noteOwnDelete(rows: Overlay, key: PartKey, version: Version, seen: VersionVector): Promise<void> {
   const parents = key.kind === "tag" ? [] : rows.rows(keys.REFERENCES.under(key.digest, key.repo), { limit: 1 });
   // Retention never means to delete what a tag needs, so any such tag counts as concurrent with its delete.

@@ -42,7 +42,7 @@ export class LaneSums {
   }
 
   laneOf(scope: string): number {
-    // Writes that come together mostly concern one repository.
+    // Memoized, because consecutive writes mostly concern one repository.
     if (this.#last?.scope !== scope) {
       this.#last = { scope, lane: sha256(this.#secret, Buffer.from(scope)).readUInt32BE(0) % ANTI_ENTROPY_LANES };
     }

@@ -22,13 +22,13 @@ type Rows = Pick<Kv, "get">;
 /** Limits the length of the log line that lists lost tags. */
 const TAGS_LOGGED_MAX = 100;
 
-/** Yields the writes that `store`, already rebuilt from the journal, is missing. Closes each damaged store in `all`. */
+/** Yields the writes that `store`, already rebuilt from the journal, is missing. Closes each damaged store. */
 export async function* salvageRows(
-  all: AsyncIterable<SalvagedRows>,
+  damagedStores: AsyncIterable<SalvagedRows>,
   store: Rows,
   telemetry: Pick<Telemetry, "log">,
 ): AsyncGenerator<KvWrite, void> {
-  for await (const damaged of all) {
+  for await (const damaged of damagedStores) {
     try {
       yield* missingRows(damaged, store);
       await logLostTags(damaged, store, telemetry);
@@ -46,7 +46,7 @@ async function logLostTags(damaged: SalvagedRows, store: Rows, telemetry: Pick<T
   telemetry.log("error", event, { files, tags: tags.slice(0, TAGS_LOGGED_MAX), tagCount: tags.length });
 }
 
-/** Finds the tags whose own row is unreadable, while another row shows a change of them that the journal lacks. */
+/** Finds tags whose register is unreadable, but whose index or history rows show a write missing from the journal. */
 async function lostTags(damaged: SalvagedRows, store: Rows): Promise<ReadonlySet<string>> {
   const lost = new Set<string>();
   for (const span of [keys.NON_DELETED_TAGS.all, keys.MOVES.all]) {

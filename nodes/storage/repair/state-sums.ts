@@ -28,7 +28,7 @@ export class StateSums {
   #lanes: LaneSums | undefined;
   #unsubscribe: (() => void) | undefined;
 
-  /** `registersMax` is the most fingerprints in one request to a peer; a simulation may choose fewer. */
+  /** `registersMax` limits the fingerprints in one request to a peer. Simulations lower it. */
   constructor(metadata: Metadata, registersMax: number = LANE_REGISTERS_MAX) {
     this.#metadata = metadata;
     this.#registersMax = registersMax;
@@ -61,10 +61,7 @@ export class StateSums {
     return saved.atMs;
   }
 
-  /**
-   * Computes the sums from the store. The former ones stay in use meanwhile.
-   * @throws {DamagedRowError} when a register is not what was written.
-   */
+  /** Recomputes the sums from the store. The previous sums stay in use meanwhile. @throws {DamagedRowError} */
   async sum(pause: Pause): Promise<void> {
     const lanes = new LaneSums(this.#metadata.self.cluster);
     let unsubscribe: (() => void) | undefined;
@@ -95,7 +92,7 @@ export class StateSums {
     return { keys, isWhole: true };
   }
 
-  /** Yields the lane's registers that are not in `known`, then the fingerprints that only `known` has. One snapshot. */
+  /** From one snapshot, yields the lane's registers that are not in `known`, then the fingerprints missing here. */
   async *diffLane(lane: number, known: readonly bigint[], pause: Pause): AsyncGenerator<LaneFrame, void, void> {
     const unknown = new Set(known);
     let changes: Uint8Array[] = [];

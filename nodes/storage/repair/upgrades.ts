@@ -14,20 +14,20 @@ import { validRow, validRows } from "./salvage.ts";
 type Upgrade = (kv: Kv) => AsyncIterable<KvWrite>;
 
 /** The step at index `i` migrates from format `i + 1` to format `i + 2`. */
-export const UPGRADES: readonly Upgrade[] = [describeReferrers, keepRows, keepRows];
+export const UPGRADES: readonly Upgrade[] = [backfillReferrers, noOpUpgrade, noOpUpgrade];
 
 /** The format that this version writes. */
 export const DATA_FORMAT = UPGRADES.length + 1;
 
-/** In format 1 the row of a referrer may be empty, and a list had to read the manifest. */
-async function* describeReferrers(kv: Kv): AsyncGenerator<KvWrite, void> {
+/** Backfills referrer descriptors. In format 1 these rows may be empty, so listings had to read the manifests. */
+async function* backfillReferrers(kv: Kv): AsyncGenerator<KvWrite, void> {
   for await (const { key, value } of validRows(kv, keys.REFERRERS.all)) {
-    if (verifyChecksum(key, value).length === 0) yield await describeReferrer(kv, key);
+    if (verifyChecksum(key, value).length === 0) yield await backfillReferrer(kv, key);
   }
 }
 
 /** Fills a referrer's row from its manifest, or deletes the row if the manifest is lost. */
-async function describeReferrer(kv: Kv, key: Uint8Array): Promise<KvWrite> {
+async function backfillReferrer(kv: Kv, key: Uint8Array): Promise<KvWrite> {
   const digest = keys.digestPart(key, 2);
   const content = await validRow(kv, keys.bytesOf(keys.CONTENTS.row(digest)));
   if (content === undefined) return { kind: "delete", key };
@@ -40,4 +40,4 @@ async function describeReferrer(kv: Kv, key: Uint8Array): Promise<KvWrite> {
  * Formats 3 and 4 change no existing row. They add encodings that older releases would misread: rows with several ops
  * or dots, tag rows with implied fields (3), and replicated documents (4).
  */
-async function* keepRows(): AsyncGenerator<KvWrite, void> {}
+async function* noOpUpgrade(): AsyncGenerator<KvWrite, void> {}

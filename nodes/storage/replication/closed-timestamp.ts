@@ -4,7 +4,7 @@
  * back then. That is why the store holds a *ceiling*, a little ahead of the clock: no promise goes beyond what is
  * durable, and after a start all ops are stamped later than the ceiling that was found.
  *
- * The ceiling is raised at most once a second, and only on demand: an idle node without followers writes nothing.
+ * The ceiling is raised at most once a second, and only on demand: an idle node without peers writes nothing.
  * Between two raises the promise may stall for half a second, which shows as that much staleness. A ceiling further
  * ahead would cost fewer writes, but after a crash the node's ops would be further ahead of its clock than the allowed
  * skew (`CLOCK_AHEAD_MS_MAX`). While the disk accepts no writes, the promise stalls; `Metadata.closedAgoMs` keeps that
@@ -27,7 +27,7 @@ export class ClosedTimestamp {
   #raisedAtMs = Number.NEGATIVE_INFINITY;
   #isStuck = false;
 
-  /** `promised` may have been promised by an earlier process; `ceiling` is durable. */
+  /** `promised` bounds the watermark that an earlier process may have published; `ceiling` is already durable. */
   constructor(promised: Hlc, ceiling: Hlc) {
     this.#promised = promised;
     this.#ceiling = ceiling;

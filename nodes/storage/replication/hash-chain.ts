@@ -24,8 +24,8 @@ export function chainAfter(chain: Uint8Array, op: Uint8Array): Uint8Array {
 }
 
 /**
- * Returns the chain after op `seq` of the batch; for the number before its first op, the chain that it follows.
- * @throws {ChainError} when the batch comes without a chain, or does not hash to it.
+ * Returns the chain after op `seq` of the batch; for `batch.from - 1`, the batch's base chain. @throws {ChainError}
+ * when the batch comes without a chain, or does not hash to it.
  */
 export function chainWithin(batch: OpBatch, seq: number): Uint8Array {
   let chain = batch.base;

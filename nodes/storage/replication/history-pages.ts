@@ -41,7 +41,7 @@ export async function readHistoriesPage(view: View, { skipped, from }: Histories
   return { ...page, next: NO_BYTES };
 }
 
-/** Returns the size that the page has grown by. */
+/** Adds the row to the page if the peer may need it. Returns the number of bytes added. */
 async function addRow(page: Page, view: View, { key, value }: Row, skipped: VersionVector): Promise<number> {
   const repo = keys.repositoryPart(key, 0);
   if (keys.keyOf(key) >= keys.TAGS.all.from) {
@@ -96,7 +96,7 @@ async function mergeTags(rows: Overlay, tags: HistoriesPage["tags"], coverage: C
     const theirs = encoded.map(decodeMove).toReversed();
     await rows.decide(() => {
       if (!changeHistory(rows, name, (row) => mergeMoves(rows, { ...name, row }, theirs, coverage))) return;
-      // Without these moves, retention may have recorded too late a time since which the manifest is untagged.
+      // Reset the untagged-since time, which retention may have overestimated without these moves.
       for (const { to } of theirs) if (to !== undefined) rows.delete(keys.UNTAGGED_MARKS.row(name.repo, to));
     });
   }

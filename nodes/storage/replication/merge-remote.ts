@@ -39,7 +39,7 @@ export type RemoteData =
   /** A peer has reported the hash chain `told` at `dot`, which differs from this node's. */
   | { readonly kind: "dispute"; readonly dot: Dot; readonly told: Uint8Array }
   | (Extract<PullFrame, { readonly kind: "end" }> & {
-      /** The count of releases from quarantine when the session began; omitted if it began just now. */
+      /** Value of the quarantine release counter when the session began; omitted for a session that just began. */
       readonly begunAt?: number;
     })
   /** Whole registers in which anti-entropy found a difference. */
@@ -62,7 +62,7 @@ export type MergeRemoteDeps = {
   readonly ownHead: number;
   readonly wallMs: number;
   readonly telemetry: Pick<Telemetry, "count">;
-  /** Whether the origin left quarantine after the counter stood at `releases`. A session that old may have skipped its ops. */
+  /** Whether the origin left quarantine since the release counter was `releases`, so a session may have skipped ops. */
   readonly isReleasedSince: (origin: Origin, releases: number) => boolean;
   /** Decodes a change, like `decodeChange`. */
   readonly read: (bytes: Uint8Array) => Change;
@@ -75,8 +75,8 @@ export type MergeRemoteDeps = {
 /** A change, and what it was read from: an op, or a whole register. */
 type DecodedChange = { readonly change: Change; readonly dot: Dot | undefined; readonly bytes: Uint8Array };
 
-/** Changes that are merged at a time: a catch-up brings thousands, and other work must run in between. */
-const CHANGES_AT_ONCE = 500;
+/** Merge batch size. A catch-up delivers thousands of changes, and must not starve other work. */
+const MERGE_BATCH_SIZE = 500;
 
 export class MergeRemote {
   readonly #deps: MergeRemoteDeps;
@@ -96,26 +96,26 @@ export class MergeRemote {
   }
 
   /** @throws as `Metadata.applyRemote` does, {EquivocationError}, and {ApplyError} unless `isolatesChanges` is set. */
-  async merge(arrived: RemoteData): Promise<void> {
-    switch (arrived.kind) {
+  async merge(incoming: RemoteData): Promise<void> {
+    switch (incoming.kind) {
       case "ops":
-        return await this.#mergeOps(arrived.batch);
+        return await this.#mergeOps(incoming.batch);
       case "live":
-        await this.#mergeLive(arrived.changes);
+        await this.#mergeLive(incoming.changes);
         return;
       case "repairs":
-        return await recordRepairs(this.#deps.rows, await this.#mergeLive(arrived.changes));
+        return await recordRepairs(this.#deps.rows, await this.#mergeLive(incoming.changes));
       case "histories":
-        return await mergeHistoriesPage(this.#deps.rows, arrived.page, arrived.left);
+        return await mergeHistoriesPage(this.#deps.rows, incoming.page, incoming.left);
       case "unapplied":
-        return await this.#mergeUnapplied(arrived);
+        return await this.#mergeUnapplied(incoming);
       case "dispute":
-        return await this.#checkForFork(arrived.dot, arrived.told);
+        return await this.#checkForFork(incoming.dot, incoming.told);
       case "end":
-        return await this.#endSession(arrived);
+        return await this.#endSession(incoming);
       case "content":
         return await this.#deps.rows.decide(() => {
-          this.#merge.storeContent(arrived.digest, arrived.bytes);
+          this.#merge.storeContent(incoming.digest, incoming.bytes);
           this.#merge.finish();
         });
     }
@@ -176,7 +176,7 @@ export class MergeRemote {
   async #mergeOps(batch: OpBatch): Promise<void> {
     const { origin, from, ops } = batch;
     // An origin is the only source of its own ops, so any that come back are an echo.
-    if (origin === this.#deps.self) return this.#expectEcho(from + ops.length - 1);
+    if (origin === this.#deps.self) return this.#expectOwnOpKnown(from + ops.length - 1);
     if ((await this.#quarantine.get(origin)) !== undefined) return await this.#quarantine.storeOps(batch);
 
     const isExempt = await this.#quarantine.isExempt(origin, this.#deps.wallMs);
@@ -259,7 +259,7 @@ export class MergeRemote {
   }
 
   async #addDots(dots: readonly Dot[]): Promise<void> {
-    for (const { origin, seq } of dots) if (origin === this.#deps.self) this.#expectEcho(seq);
+    for (const { origin, seq } of dots) if (origin === this.#deps.self) this.#expectOwnOpKnown(seq);
     await this.#deps.log.addDots(dots.filter(({ origin }) => origin !== this.#deps.self));
   }
 
@@ -310,7 +310,7 @@ export class MergeRemote {
     for (const entry of held.entries()) {
       const { origin } = entry;
       if (origin === this.#deps.self) {
-        this.#expectEcho(entry.beyond.at(-1)?.to ?? entry.upto);
+        this.#expectOwnOpKnown(entry.beyond.at(-1)?.to ?? entry.upto);
         continue;
       }
       const chain = chains.get(origin);
@@ -330,12 +330,12 @@ export class MergeRemote {
   async #mergeAll(readable: readonly DecodedChange[]): Promise<void> {
     await this.#deps.rows.fetch([keys.CLOCK, keys.COUNTERS]);
     await this.#absorbClock(readable.map(({ change }) => change));
-    for (let at = 0; at < readable.length; at += CHANGES_AT_ONCE) {
-      await this.#mergeSome(readable.slice(at, at + CHANGES_AT_ONCE));
+    for (let at = 0; at < readable.length; at += MERGE_BATCH_SIZE) {
+      await this.#mergeBatch(readable.slice(at, at + MERGE_BATCH_SIZE));
     }
   }
 
-  async #mergeSome(readable: readonly DecodedChange[]): Promise<void> {
+  async #mergeBatch(readable: readonly DecodedChange[]): Promise<void> {
     const changes = readable.map(({ change }) => withRowKey(change));
     await this.#deps.rows.fetch(rowsReadFor(changes));
     if (this.#deps.isolatesChanges) {
@@ -390,7 +390,7 @@ export class MergeRemote {
    * @throws {OwnPastError} when the own op `seq` is beyond `ownHead`. A session that brings such ops must not end as
    * if they had been stored; it is repeated under the node's next origin.
    */
-  #expectEcho(seq: number): void {
+  #expectOwnOpKnown(seq: number): void {
     if (seq <= this.#deps.ownHead) return;
     throw new OwnPastError(`a peer holds change ${seq} of this node, which is missing here`);
   }

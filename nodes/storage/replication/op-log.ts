@@ -8,7 +8,7 @@
  * delivers is recorded separately.
  *
  * Ops that come together share a row, a *run*, whose key has the number of its last op. A row for each op, written and
- * later deleted, was a third of all that a follower wrote.
+ * later deleted, was a third of all that a replica wrote.
  */
 
 import type { Origin } from "../../../shared/cluster/identity.ts";
@@ -30,7 +30,7 @@ import { decodeRun, encodeRun, type LogEntry, type OriginRow } from "../schema/r
 import { chainAfter, chainWithin, expectChain, genesis } from "./hash-chain.ts";
 import type { ForkProof } from "./quarantine.ts";
 
-/** Maximum number of ops in a run: a follower that needs only the last one makes this node read them all. */
+/** Maximum number of ops in a run: a peer that needs only the last one makes this node read them all. */
 const RUN_OPS_MAX = 64;
 /** Trimming a remote origin's ring takes a scan, so it happens only this many times for each full ring of ops. */
 const TRIMS_PER_ROUND = 20;
@@ -111,7 +111,6 @@ export async function* batchesOf(
   if (ops.length > 0) yield { origin, from: next - ops.length, ops, chain, base };
 }
 
-/** Writes to the log inside one transaction. */
 export class OpLog {
   readonly #rows: Overlay;
   readonly #opsMax: number;
@@ -134,12 +133,12 @@ export class OpLog {
     const chain = chainAfter(row.upto === 0 ? genesis(origin) : row.chain, op);
     this.#rows.put(keys.OP_LOG.row(dot), encodeRun([{ chain, op }]));
     const logFrom = Math.max(row.logFrom, seq - this.#opsMax + 1);
-    // Own ops come one by one, so each has a row.
+    // Local ops are appended individually, so each has its own row.
     for (const key of rowsBefore(origin, row, logFrom)) this.#rows.delete(key);
     putOrigin(this.#rows, origin, withRingFrom({ ...row, upto: seq, chain }, logFrom));
   }
 
-  /** A node has all of its own ops, so its origin has no pages of dots (`rows/origins.ts`). */
+  /** Reads the local origin's row. It has no gaps, and so no overflow pages of dots (`rows/origins.ts`). */
   #originAt(origin: Origin): HeldOrigin {
     return { ...originIn(this.#rows.at(keys.ORIGINS.row(origin))), pages: 0 };
   }

@@ -37,14 +37,14 @@ type ExemptionRow = QuarantineState & { readonly reason: "pardon" };
 type QuarantineState = {
   /** Wall-clock time at which the origin was quarantined. */
   readonly sinceMs: number;
-  /** Number of the first op that is not merged. */
+  /** Sequence number of the first unmerged op. */
   readonly at: number;
-  /** Number of the last op that is kept; `at - 1` when none is. */
+  /** Sequence number of the last stored op; `at - 1` if there is none. */
   readonly upto: number;
   /** Wall-clock time of the automatic release; 0 for never. */
   readonly untilMs: number;
   readonly proof: ForkProof | undefined;
-  /** Hash chains of what is kept: before op `at`, and after `upto`. Empty while nothing is kept and none is known. */
+  /** Hash chain values before op `at` and after op `upto`. Empty while no op is stored and the chain is unknown. */
   readonly base: Uint8Array;
   readonly chain: Uint8Array;
 };
@@ -111,7 +111,6 @@ function isQuarantined(row: QuarantineRow | ExemptionRow): row is QuarantineRow 
   return row.reason !== "pardon";
 }
 
-/** Reads and changes the quarantine inside one transaction. */
 export class Quarantine {
   readonly #rows: Overlay;
 
@@ -198,7 +197,7 @@ export class Quarantine {
     this.put(origin, { ...quarantined, ...kept, at: Math.max(quarantined.at, seq + 1), base: chain });
   }
 
-  /** Releases the origin, and removes everything that was kept of it. */
+  /** Releases the origin and deletes its quarantined ops. `isExempt` leaves an exemption row. */
   async release(origin: Origin, isExempt: boolean): Promise<void> {
     const quarantined = await this.get(origin);
     if (quarantined === undefined) return;

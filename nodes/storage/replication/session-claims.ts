@@ -30,7 +30,7 @@ import { unappliedReason } from "./unapplied.ts";
 /** Ranges of ops by origin. They are in no order, and may overlap. */
 export type Holes = ReadonlyMap<Origin, readonly SeqRange[]>;
 
-/** What the source knows of an origin that is quarantined here, or was when the session began. */
+/** The source's version vector entry for an origin that is quarantined here, or was when the session began. */
 export type Untrusted = {
   readonly entry: VectorEntry;
   /** Hash chain at the end of the entry; `undefined` when the source does not know it. */
@@ -38,7 +38,6 @@ export type Untrusted = {
   readonly quarantined: QuarantineRow | undefined;
 };
 
-/** Reads the quarantined ops inside one transaction. */
 export class SessionClaims {
   readonly #rows: View;
   readonly #reader: MetadataReader;
@@ -50,7 +49,7 @@ export class SessionClaims {
     this.#read = read;
   }
 
-  /** Returns what has to be left out of `claims`; `undefined` when none of them may be made. */
+  /** Returns the op ranges to exclude from `claims`; `undefined` if nothing may be claimed. */
   async holesIn(claims: readonly VectorEntry[], untrusted: readonly Untrusted[]): Promise<Holes | undefined> {
     const holes = new Map<Origin, SeqRange[]>();
     for (const entry of claims) if (!(await this.#isHeld(entry))) holes.set(entry.origin, []);

@@ -3,11 +3,11 @@
  * older one gets ops of kinds that it does not know. A node may also fail at an op: what was valid where it was written
  * is refused here, or a bug of ours throws. Refusing such an op would stop its origin permanently, because everything
  * after it builds on it. Letting the exception end the process would end every process of the cluster, one after the
- * other, as each receives the op. So the op is *held*: its bytes stay as they came, it counts in the version vector,
+ * other, as each receives the op. So the op is *unapplied*: it is stored verbatim, it counts in the version vector,
  * peers get it byte for byte, and an operator is alerted. Every start tries it once more, so the first version that
  * knows it applies it.
  *
- * This does not weaken verification: an op is held only if it matches its origin's hash chain. Whole registers come in
+ * This does not weaken verification: an op is kept only if it matches its origin's hash chain. Whole registers come in
  * catch-up sessions from newer peers. An unreadable register has no known dot, and is keyed by its hash.
  *
  * What such an op has superseded enters the version vector too. Its causal context can't be read here, and otherwise,
@@ -38,14 +38,14 @@ export const UNAPPLIED_REASONS = ["unknown", "unreadable", "failed"] as const;
 export type UnappliedReason = (typeof UNAPPLIED_REASONS)[number];
 
 export type Unapplied = {
-  /** Names the op; `undefined` for a register that came whole. */
+  /** `undefined` for a whole register, which is not an op. */
   readonly dot: Dot | undefined;
   readonly reason: UnappliedReason;
   readonly sinceMs: number;
   readonly bytes: Uint8Array;
 };
 
-/** A held change without its bytes, which may be large. */
+/** An unapplied change without its bytes, which may be large. */
 export type UnappliedSummary = Omit<Unapplied, "bytes">;
 
 /** Classifies the error that applying a change threw; `undefined` when the change itself did not cause it. */
@@ -101,7 +101,7 @@ export async function* readUnapplied(rows: AsyncIterable<Row>): AsyncGenerator<U
 export class UnappliedChanges {
   readonly #telemetry: Pick<Telemetry, "set" | "log">;
   readonly #summaries = new Map<keys.Key, UnappliedSummary>();
-  /** Those that change a tag or a manifest, by their repository. */
+  /** Unapplied tag and manifest changes, by repository. */
   readonly #byRepo = new Map<RepositoryName, { readonly key: RegisterKey; readonly dot: Dot | undefined }[]>();
 
   constructor(telemetry: Pick<Telemetry, "set" | "log">) {
@@ -125,9 +125,9 @@ export class UnappliedChanges {
    * if its origin `isRelevant`. Changes with undecodable keys affect nothing that this release can serve.
    */
   affects(repo: RepositoryName, tag: Tag | undefined, isRelevant: (origin: Origin) => boolean = () => true): boolean {
-    const isRead = (key: RegisterKey): boolean => tag === undefined || (key.kind === "tag" && key.tag === tag);
+    const isMatch = (key: RegisterKey): boolean => tag === undefined || (key.kind === "tag" && key.tag === tag);
     return (
-      this.#byRepo.get(repo)?.some(({ key, dot }) => isRead(key) && (dot === undefined || isRelevant(dot.origin))) ??
+      this.#byRepo.get(repo)?.some(({ key, dot }) => isMatch(key) && (dot === undefined || isRelevant(dot.origin))) ??
       false
     );
   }
@@ -135,10 +135,10 @@ export class UnappliedChanges {
   /** Adds changes that are durable. */
   add(changes: readonly Unapplied[]): void {
     for (const change of changes) {
-      const { bytes, ...held } = change;
+      const { bytes, ...summary } = change;
       if (this.#summaries.has(rowOf(change))) continue;
-      this.#summaries.set(rowOf(change), held);
-      const { dot, reason } = held;
+      this.#summaries.set(rowOf(change), summary);
+      const { dot, reason } = summary;
       const key = keyOfChange(bytes);
       if (key?.kind === "tag" || key?.kind === "manifest") this.#byRepo.getOrInsert(key.repo, []).push({ key, dot });
       const event = "this version cannot apply a change: it is stored, passed on, and tried again at each start";

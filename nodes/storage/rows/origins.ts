@@ -28,7 +28,7 @@ const PAGES_MAX = 1_000;
 /** An origin's row with its pages merged into `beyond`. `pages` is their number. */
 export type HeldOrigin = OriginRow & { readonly pages: number };
 
-/** Reads several rows, so nothing may be written meanwhile. */
+/** Reads several rows without a snapshot, so the caller must exclude concurrent writes. */
 export async function readOrigin(view: View, origin: Origin): Promise<HeldOrigin> {
   const row = originIn(await view.get(keys.ORIGINS.row(origin)));
   const hasPages = (await pagesOf(view, origin)) > 0;
@@ -63,7 +63,7 @@ export function putOrigin(rows: Overlay, origin: Origin, row: HeldOrigin): void 
   for (let page = 1; page <= row.pages; page += 1) rows.delete(keys.DOT_PAGES.row({ origin, seq: page }));
 }
 
-/** Adds the dots as a page. @returns false, and writes nothing, when they belong into the origin's row. */
+/** Appends the dots as a page. @returns false, without writing, if the origin's row must be rewritten instead. */
 export async function addPage(rows: Overlay, dots: VectorEntry): Promise<boolean> {
   const { origin } = dots;
   const row = await rows.get(keys.ORIGINS.row(origin));

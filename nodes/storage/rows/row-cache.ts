@@ -19,7 +19,7 @@ const ROW_MEMORY_BYTES_MAX = 16 * 1024 * 1024;
 /** `keys.MANIFEST_WAITS` has a *waiter* row for each dependent of a missing manifest. Up to this many are cached. */
 const WAITERS_CACHED_MAX = 20_000;
 
-/** Approximate size of an entry without its bytes; half of it is the cost of a buffer of its own. */
+/** Approximate memory overhead per entry; half of it is the Buffer object. */
 const ENTRY_BYTES = 320;
 
 /**
@@ -30,12 +30,12 @@ const ENTRY_BYTES = 320;
 const UNCACHED_TABLES = new Set(["q", "o", "c", "T", "r", "f", "B", "#", "$", "%", "?", "@", "+", "="]);
 
 /** A larger batch comes from a catch-up, and only updates rows that are already cached. */
-const ROWS_KEPT_MAX = 1_000;
+const CACHED_BATCH_ROWS_MAX = 1_000;
 
 /** Prefix of `keys.MANIFEST_WAITS`. Every push looks up several such rows, which hardly ever exist. */
-const WAITER = "w";
+const WAITER_PREFIX = "w";
 /** Prefix of `keys.CONTENTS`: the bytes of manifests, which may be mebibytes. */
-const CONTENT = "M";
+const CONTENT_PREFIX = "M";
 
 export class RowCache implements Store {
   /** Reads through the cache without filling it, for scans over all images. */
@@ -88,7 +88,7 @@ export class RowCache implements Store {
     const pause = this.yieldIfDue();
     if (pause !== undefined) await pause;
     // In a rollout many clients read one manifest at once. The reads are serialized, so all but the first hit the cache.
-    const isCostly = key.startsWith(CONTENT) && !this.#rows.has(key);
+    const isCostly = key.startsWith(CONTENT_PREFIX) && !this.#rows.has(key);
     return await (isCostly ? this.#contentReads.run(key, async () => await this.#get(key)) : this.#get(key));
   }
 
@@ -131,12 +131,12 @@ export class RowCache implements Store {
   }
 
   peekRows(span: KeySpan): readonly Row[] | undefined {
-    if (this.#waiters === undefined || !span.from.startsWith(WAITER)) return undefined;
+    if (this.#waiters === undefined || !span.from.startsWith(WAITER_PREFIX)) return undefined;
     const group = keys.groupOf(span.from);
     if (group !== undefined && keys.groupOf(span.to) === group) return rowsOf(this.#waiters.get(group) ?? [], span);
     const all = keys.MANIFEST_WAITS.all;
-    const isOfAll = span.from === all.from && span.to === all.to;
-    return isOfAll
+    const isWholeTable = span.from === all.from && span.to === all.to;
+    return isWholeTable
       ? rowsOf(
           [...this.#waiters.values()].flatMap((of) => [...of]),
           span,
@@ -146,11 +146,11 @@ export class RowCache implements Store {
 
   /** Must be called when the rows are durable, before any listener or caller is notified. */
   applyCommitted(rows: readonly Write[]): void {
-    const isLarge = rows.length > ROWS_KEPT_MAX;
+    const isLarge = rows.length > CACHED_BATCH_ROWS_MAX;
     for (const { key: name, value } of rows) {
       if (this.#reading.size > 0) this.#reading.delete(name);
       const letter = name.charAt(0);
-      if (letter === WAITER) this.#cacheWaiter(name, value);
+      if (letter === WAITER_PREFIX) this.#cacheWaiter(name, value);
       if (!UNCACHED_TABLES.has(letter) && (!isLarge || this.#rows.has(name))) this.#cacheRow(name, value);
     }
   }
@@ -160,12 +160,12 @@ export class RowCache implements Store {
     for (const { key } of rows) {
       this.#reading.delete(key);
       this.#rows.delete(key);
-      if (key.startsWith(WAITER)) this.#waiters = undefined;
+      if (key.startsWith(WAITER_PREFIX)) this.#waiters = undefined;
     }
   }
 
   peek(name: Key): Uint8Array | typeof ABSENT | undefined {
-    if (this.#waiters === undefined || !name.startsWith(WAITER)) return this.#rows.get(name);
+    if (this.#waiters === undefined || !name.startsWith(WAITER_PREFIX)) return this.#rows.get(name);
     return this.#waiters.get(keys.groupOf(name) ?? name)?.get(name) ?? ABSENT;
   }
 

@@ -29,7 +29,7 @@ export class TableScan {
     this.#signal = signal;
   }
 
-  /** @throws when a row is damaged or the signal aborts: a partial scan proves nothing. */
+  /** @throws when a row is damaged or the signal aborts, so that a partial scan is never taken as complete. */
   async *pages(span: KeySpan): AsyncGenerator<readonly Row[]> {
     const { store, clock, timers, sliceMs = SLICE_MS, onRead } = this.#deps;
     for await (const group of store.groups(span)) {

@@ -22,7 +22,7 @@ export type Row = { readonly key: Uint8Array; readonly value: Uint8Array };
 export type RowsOptions = { readonly reverse?: boolean; readonly limit?: number };
 
 /** Overlays cache rows up to this size, which covers those that transactions share: counters, clocks, origins, registers. */
-const READ_BYTES_KEPT_MAX = 1024;
+const CACHED_ROW_BYTES_MAX = 1024;
 
 export type View = {
   readonly get: (key: Key) => Promise<Uint8Array | undefined>;
@@ -149,7 +149,7 @@ class ReadCache {
   async get(key: Key): Promise<Uint8Array | undefined> {
     if (this.#rows.has(key)) return this.#rows.get(key);
     const value = await this.store.get(key);
-    if (value === undefined || value.length <= READ_BYTES_KEPT_MAX) this.#rows.set(key, value);
+    if (value === undefined || value.length <= CACHED_ROW_BYTES_MAX) this.#rows.set(key, value);
     return value;
   }
 
@@ -297,7 +297,7 @@ export class Overlay implements View {
     }
   }
 
-  /** Inside `decide`: `undo` reverts a change that belongs to the writes but is kept elsewhere. */
+  /** Inside `decide`: registers a rollback callback for state that is kept outside the overlay. */
   onUndone(undo: () => void): void {
     this.#undo?.steps.push(undo);
   }
@@ -346,7 +346,7 @@ export class Overlay implements View {
     this.#write({ key, value: undefined });
   }
 
-  /** Records that a written row holds another register than before. */
+  /** Records a register change, for listeners to receive after the commit. */
   replaced(replacement: Replacement): void {
     this.#replaced.push(replacement);
   }
@@ -371,7 +371,7 @@ export class Overlay implements View {
     return this.#writes.in(span);
   }
 
-  /** Returns the writes, as `Writes.all` does. Equal transactions make equal lists. */
+  /** Returns the writes in a deterministic order, as `Writes.all` does. */
   written(): readonly Write[] {
     return this.#writes.all();
   }

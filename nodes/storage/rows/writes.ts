@@ -74,7 +74,7 @@ class Section {
   /** For each indexed write, the earlier write to the same key, which `undo` restores. */
   readonly #replaced: (Write | undefined)[] = [];
   #index: Map<Key, Write> | undefined;
-  /** The indexed keys by `writeGroupOf`, from the first scan on: a scan of one repository skips the others. */
+  /** Indexed keys by prefix (`writeGroupOf`), built at the first scan, so a scan of one repository skips the others. */
   #groups: Map<string | undefined, Set<Key>> | undefined;
 
   get isEmpty(): boolean {
