@@ -13,7 +13,7 @@ import {
   type UpstreamRule,
   upstreamOf,
 } from "../../../shared/policy/sections/upstreams.ts";
-import { unlessAborted, within } from "../../cluster/runtime/limit.ts";
+import { unlessAborted, within } from "../../cluster/runtime/deadline.ts";
 import { visitAll } from "../../cluster/runtime/visit-all.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
 import type { Timers } from "../../ports/timers.ts";
