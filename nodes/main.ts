@@ -1,4 +1,4 @@
-/** The process: its streams, signals and exit code. `nodes/cli` reads the arguments and does the work. */
+/** Process entry point: sets up streams, signals and the exit code, and runs the CLI. */
 import { setTimeout as pause } from "node:timers/promises";
 
 import { runCli } from "./cli/run-cli.ts";
@@ -9,7 +9,7 @@ import { codeOf } from "./platform/system/system-error.ts";
 const COLUMNS_DEFAULT = 100;
 const STDERR_FLUSH_MS_MAX = 1_000;
 
-/** A reader that closes the pipe early, such as `head`, changes no exit code; a result that cannot be written does. */
+/** Ignores EPIPE, as when piped to `head`. Any other failure to write stdout fails the command. */
 process.stdout.on("error", (cause) => {
   if (codeOf(cause) === "EPIPE") return;
   process.stderr.write(`meridian: the result could not be written: ${codeOf(cause) ?? cause.message}\n`);

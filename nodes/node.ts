@@ -1,5 +1,5 @@
 /**
- * Builds one regional node from the parts in `wiring/`, and starts and stops them. Production and the simulator both call
+ * Builds, starts and stops a node from the components (`Parts`) in `wiring/`. Production and the simulator both call
  * `createNode` and differ only in the ports and tunables that they pass.
  */
 
@@ -16,7 +16,7 @@ import type { Metadata } from "./storage/metadata/metadata.ts";
 import { createOperations, type Operations } from "./wiring/operations.ts";
 import { type Advertised, openParts, type Parts, type RunConfig, type Tunables } from "./wiring/parts.ts";
 
-/** The kv port of production, a journal in front of a store. The simulator opens it on simulated files. */
+/** The production key-value store, exported so that the simulator can run it on simulated files. */
 export type { RecoveryReport } from "./storage/kv/journal-recovery.ts";
 export { JournaledKv } from "./storage/kv/journaled-kv.ts";
 
@@ -31,7 +31,7 @@ export type Node = {
   readonly health: () => Health;
   /** Lets other code of this process that uses the same disk fence the node (stop its writes), or check for that. */
   readonly writes: Pick<Metadata, "fence" | "fenceReason">;
-  /** Schedules periodic work for such code. */
+  /** Lets code outside the node schedule periodic work on its workers. */
   readonly workers: Pick<Workers, "every">;
   readonly isEvicted: Membership["isEvicted"];
   /** Returns the other members' peer addresses; `undefined` while this node may not know them yet. */
@@ -40,11 +40,11 @@ export type Node = {
   readonly start: () => void;
   /** Announces the shutdown, so that degraded members stay ready instead of shedding their clients to this node. */
   readonly announceStop: () => void;
-  /** Resolves when no push needs this node any more, or after `graceMs`, which is `shutdownGrace` by default. */
+  /** Waits for pushes in progress to finish, for at most `graceMs` (default: `shutdownGrace`). */
   readonly finishPushes: (graceMs?: number) => Promise<void>;
   /**
-   * Ends the background work, then the work with the disk and the store, and closes the store. The caller must have
-   * stopped taking requests before. Uploads under way can be resumed after the next start.
+   * Stops the background workers, then closes the blob and metadata stores. The caller must already have stopped
+   * accepting requests. Uploads in progress can be resumed after a restart.
    */
   readonly stop: () => Promise<void>;
 };
@@ -59,7 +59,7 @@ export async function createNode(
   return nodeOf(await openParts(config, advertise, ports, tunables));
 }
 
-/** The second half of `createNode`, for tests that also look at the parts. */
+/** Builds a node from opened components. Exported for tests that inspect them. */
 export function nodeOf(parts: Parts): Node {
   const { isRescue, runtime, storage, members, policy, baseInfo, newNode, replicate, watchDisk } = parts;
   const { drain, pushes, accounts, transfers, impairments, departures } = parts;
@@ -67,7 +67,7 @@ export function nodeOf(parts: Parts): Node {
   const { directory, membership } = members;
   const { workers } = runtime;
   const background = [replicate, parts.rollbackCheck, workers, transfers.fetchBlob];
-  const checked = { metadata, membership, policy, watchDisk, drain, departures };
+  const healthDeps = { metadata, membership, policy, watchDisk, drain, departures };
   let isStarted = false;
   return {
     get self() {
@@ -80,7 +80,7 @@ export function nodeOf(parts: Parts): Node {
       checks: isRescue
         ? [RESCUE_CHECK]
         : [
-            ...healthChecks(checked),
+            ...healthChecks(healthDeps),
             ...accounts.checks(),
             ...parts.isolation.checks(),
             ...parts.watchOutcomes.checks(),

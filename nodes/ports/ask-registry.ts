@@ -1,7 +1,7 @@
 import type { NodeId, Region } from "../../shared/cluster/identity.ts";
 
 export type RegistryAnswer = {
-  /** The node that answered. Behind a load balancer that may be any, even the one that asks. */
+  /** The responding node. Behind a load balancer it may be any node, including the caller. */
   readonly node: NodeId;
   readonly region: Region;
   /** Whether the responding node serves clients and can reach another member. */
@@ -9,7 +9,7 @@ export type RegistryAnswer = {
 };
 
 /**
- * Asks the node at the registry `url` whether it reaches a member, on a new connection and without credentials. Never
- * rejects: `undefined` means no answer until `signal` aborted, or that of an older node or of another server.
+ * Asks the node at `url`, anonymously and on a new connection, whether it can reach another cluster member. Never
+ * rejects: resolves with `undefined` on failure or abort, or if the server does not support this probe.
  */
 export type AskRegistry = (url: string, signal: AbortSignal) => Promise<RegistryAnswer | undefined>;

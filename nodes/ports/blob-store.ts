@@ -1,5 +1,5 @@
 /**
- * Durable bytes by their digest: files, or objects in a bucket.
+ * Durable content-addressed blob storage, on the file system or in a bucket.
  *
  * Ordering: `put` resolves only when the whole blob is durable under its digest; only then may metadata name it.
  */
@@ -11,18 +11,18 @@ import type { Staging } from "./staging.ts";
 export type StoredBlob = Sendable & {
   readonly size: number;
   /**
-   * Changes when the bytes are written to, or replaced, through the file system. Bytes that were hashed need not be
+   * A version token that changes when the file or object is modified or replaced. A verified blob need not be
    * hashed again while their stamp is the same. It does not reveal bit rot.
    */
   readonly stamp: string;
-  /** Reads `span`, in chunks as `Staging.read` gives them. */
+  /** Streams `span`. Each chunk is valid only until the next is requested. */
   readonly read: (span: ByteSpan) => AsyncIterable<Uint8Array>;
-  /** Returns a URL from which a client can fetch the bytes for a while. Absent unless clients are to be redirected. */
+  /** Returns a presigned download URL. Absent unless client redirects are enabled. */
   readonly url?: () => Promise<string>;
   readonly close: () => Promise<void>;
 };
 
-/** What the caller will read first. A remote store then opens the blob with the request that brings these bytes. */
+/** A hint of the first range to be read, so that a remote store can open the blob and fetch it in one request. */
 export type FirstRead = {
   readonly span: ByteSpan;
   /** Whether the caller uses `url` instead, if there is one. */
@@ -40,8 +40,8 @@ export type BlobStore = {
   /** Opens a blob. In a local store it stays readable until closed, even when it is removed or replaced. */
   readonly open: (digest: Digest, first?: FirstRead) => Promise<StoredBlob | undefined>;
   /**
-   * Returns the size in bytes. An earlier process may have died before the blob's name was durable; the name is durable
-   * when this resolves.
+   * Returns the size in bytes. Also syncs the blob's directory entry, which a crashed process may have left
+   * unsynced.
    */
   readonly stat: (digest: Digest) => Promise<number | undefined>;
   /** Returns the stamp that `open` would give. */
@@ -49,7 +49,7 @@ export type BlobStore = {
   /** Lists every blob once, in the order of their digests. */
   readonly blobs: () => AsyncIterable<Digest>;
   /**
-   * Durably removes the blob, but keeps its bytes for manual inspection, in place of any that were kept for it before.
+   * Durably moves a corrupt blob aside for manual inspection, replacing any earlier such copy.
    */
   readonly quarantine: (digest: Digest) => Promise<void>;
   /** Deletes the corrupt copy that `quarantine` has kept. */

@@ -1,4 +1,4 @@
-/** The time. Nothing below `nodes/platform` and `nodes/rpc` has another way to read a clock. */
+/** The only time source for the node's core. Only adapters (`nodes/platform`, `nodes/rpc`) read the system clock. */
 export type Clock = {
   /** Milliseconds since the epoch. May jump either way, so only the hybrid logical clock and displayed times use it. */
   readonly wallMs: () => number;

@@ -1,6 +1,6 @@
 /**
- * Verified copies, on the local disk, of blobs that clients have pulled from a remote store. They are not durable and
- * say nothing about the store, so only pulls may read them. Disk failures are never reported as such, because a cache
+ * A local disk cache of verified blobs from a remote blob store. It is not durable and does not prove that the store
+ * has a blob, so only pulls may read it. Its disk errors are never propagated as disk failures, because a cache
  * must not fence the node.
  */
 import type { ByteSpan } from "../../shared/oci/byte-range.ts";
@@ -11,13 +11,13 @@ import type { StagingName } from "./staging.ts";
 /** A blob in the remote store. `download` and `bypass` return `undefined` once it is missing or removed. */
 export type CacheSource = {
   readonly size: number;
-  /** An unused name for the copy. */
+  /** A unique staging file name for the cached copy. */
   readonly name: StagingName;
   /** Opens the blob for the cache, which hashes it. */
   readonly download: () => Promise<StoredBlob | undefined>;
   /** Opens the blob for a client that the cache cannot serve. */
   readonly bypass: (span: ByteSpan) => Promise<StoredBlob | undefined>;
-  /** Called with whether the download matched the digest, before any client gets its last bytes. */
+  /** Reports the digest check before any client gets the last bytes. `stamp` is the remote object's version. */
   readonly onHashed: (isValid: boolean, stamp: string) => Promise<void>;
 };
 
@@ -33,7 +33,7 @@ export type DiskCache = {
   readonly fill: (digest: Digest, source: CacheSource, signal?: AbortSignal) => Promise<StoredBlob | undefined>;
   /** Marks the copy to be hashed again before it is next served. */
   readonly distrust: (digest: Digest) => void;
-  /** Stops serving or filling the copy at once, and resolves with whether its file is gone. */
+  /** Evicts the blob at once, aborting any download. Resolves with true if no file of it remains. */
   readonly remove: (digest: Digest) => Promise<boolean>;
   /** Removes copies if the disk has less free space than before. */
   readonly trim: () => Promise<void>;

@@ -13,8 +13,8 @@ export type ExportedBlob = {
 };
 
 /**
- * Writes to other registries, and has no way to delete. Their failures are `UpstreamError`s; those of `open` pass
- * through. No call waits for a rate limit to end.
+ * Pushes to other registries; it cannot delete. Registry failures throw `UpstreamError`, while errors from a blob's
+ * `open` propagate unchanged. Rate-limited calls fail instead of waiting.
  */
 export type ExportTargets = {
   /**
@@ -23,11 +23,11 @@ export type ExportTargets = {
    */
   readonly resolve: (
     target: ExportTarget,
-    asked: { readonly reference: Reference; readonly beforePush?: Digest },
+    query: { readonly reference: Reference; readonly beforePush?: Digest },
     signal: AbortSignal,
   ) => Promise<Digest | "withheld" | undefined>;
   readonly manifest: (target: ExportTarget, digest: Digest, signal: AbortSignal) => Promise<UpstreamManifest>;
-  /** Uploads the blob unless the target has it. Only then is it opened. */
+  /** Uploads the blob unless the target already has it, in which case `open` is not called. */
   readonly putBlob: (target: ExportTarget, blob: ExportedBlob, signal: AbortSignal) => Promise<void>;
   readonly putManifest: (
     target: ExportTarget,

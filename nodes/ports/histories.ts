@@ -19,9 +19,9 @@ type ManifestName = { readonly repo: RepositoryName; readonly digest: Digest };
 export type HistoriesPage = {
   /** Complete histories, as encoded tag changes, oldest first. */
   readonly tags: readonly (TagName & { readonly moves: readonly Uint8Array[] })[];
-  /** The last links of deleted manifests, as encoded registers. */
+  /** For each deleted manifest, its repository link before the delete, as an encoded register. */
   readonly lastLinks: readonly (ManifestName & { readonly link: Uint8Array })[];
-  /** Tags that manifests have had, and that no history shows any more. */
+  /** Tags that once pointed to a manifest, where no tag history still records it. */
   readonly formerTags: readonly (ManifestName & { readonly tag: Tag })[];
   /** Unix time of the first push, for manifests that were pushed again. */
   readonly firstPushes: readonly (ManifestName & { readonly atMs: number })[];

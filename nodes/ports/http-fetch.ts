@@ -6,7 +6,7 @@ type FetchOptions = {
   readonly signal: AbortSignal;
 };
 
-/** Like `HttpGet`, with any method. @throws when no complete response arrives. */
+/** Sends an HTTP request outside the cluster and buffers the response. @throws when no complete response arrives. */
 export type HttpFetch = (
   url: string,
   options: FetchOptions,

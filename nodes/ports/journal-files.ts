@@ -2,9 +2,8 @@
  * Append-only files in a directory of their own, which hold the journal of the metadata. `nodes/storage/kv/journal.ts`
  * describes their contents.
  *
- * Ordering: whatever a call changes, bytes or names, is durable when it resolves. A crash within `append` may leave any
- * part of the appended bytes, even a later part without an earlier one, which then reads as zeros. It never touches
- * what was there before.
+ * Durability: every change to file contents or names is synced before its call resolves. A crash in `append` may leave
+ * any subset of the appended bytes, with holes that read as zeros. It never modifies previously appended data.
  */
 export type JournalFileEntry = { readonly name: string; readonly size: number };
 
@@ -24,7 +23,7 @@ export type JournalFiles = {
   readonly list: () => Promise<readonly JournalFileEntry[]>;
   /** Opens `name` for appending, and creates it when it does not exist. */
   readonly open: (name: string) => Promise<JournalFile>;
-  /** Reads a file from the beginning, in chunks that stay valid. */
+  /** Streams a file from the beginning. The chunks' buffers are never reused. */
   readonly read: (name: string) => AsyncIterable<Uint8Array>;
   /** Reports whether a read of `name` hit unreadable parts, and returned zeros for them. */
   readonly hasGaps: (name: string) => boolean;

@@ -1,6 +1,6 @@
 /**
  * An ordered key-value store. Keys and values are bytes; the order is that of the bytes, unsigned.
- * Damage is not this port's concern: `nodes/storage/schema/envelope.ts` puts a checksum around every value.
+ * It does not detect corruption: `nodes/storage/schema/envelope.ts` adds a checksum to every value.
  */
 export type KvWrite =
   | { readonly kind: "put"; readonly key: Uint8Array; readonly value: Uint8Array }
@@ -12,7 +12,7 @@ export type KvRange = {
   readonly to: Uint8Array;
   readonly reverse?: boolean;
   readonly limit?: number;
-  /** Promises that both ends and all keys between them are UTF-8, which a store may read faster. */
+  /** A hint that both bounds and all keys between them are valid UTF-8, which lets a store read faster. */
   readonly hasTextKeys?: boolean;
 };
 
@@ -28,8 +28,8 @@ export type Kv = {
   /** Reads the entries of the range as they were when the call was made; later writes do not show. */
   readonly entries: (range: KvRange) => KvEntries;
   /**
-   * Performs all of `writes` or none, in order; they are durable (synced to the disk) when it resolves. After a
-   * rejection it is unknown which of the two happened, and the caller must not write again.
+   * Applies `writes` atomically and in order, and fsyncs them. After a rejection it is unknown whether they were
+   * applied, and the caller must not write again.
    * @throws {DiskFullError} when there was no space: then none of `writes` happened, and a later try may succeed.
    */
   readonly commit: (writes: readonly KvWrite[]) => Promise<void>;

@@ -1,5 +1,5 @@
 /**
- * The values before a delete. A node that joined or caught up after a delete has only the tombstone, and asks peers.
+ * Peer query for the pre-delete values of manifests and tags. A node that caught up after a delete has only tombstones.
  */
 import type { Hlc } from "../../shared/crdt/hlc.ts";
 import type { Digest } from "../../shared/oci/digest.ts";

@@ -56,7 +56,7 @@ export type OpBatch = {
   readonly chain: Uint8Array;
   /**
    * The hash chain before the first op. If the receiver has another one there, the two histories differ in earlier ops.
-   * If only `chain` does not match, the batch was not passed on as its origin wrote it.
+   * If only `chain` does not match, the batch was altered after its origin wrote it.
    */
   readonly base: Uint8Array;
 };
@@ -65,7 +65,7 @@ export type OpBatch = {
 export type WantedOrigin = { readonly origin: Origin; readonly after: number };
 
 export type SubscriberFrame =
-  /** What is durable at the subscriber, of the wanted origins. The publisher sends nothing before the first `ack`. */
+  /** Acknowledges the subscribed origins' durable ops. The publisher sends nothing before the first `ack`. */
   | { readonly kind: "ack"; readonly held: VersionVector }
   /** Sets the origins whose ops the publisher sends. Before the first `want`, it sends only its own. */
   | { readonly kind: "want"; readonly wanted: readonly WantedOrigin[] }
@@ -77,8 +77,8 @@ export type SubscriberFrame =
 export type PublisherFrame =
   | { readonly kind: "ops"; readonly batch: OpBatch }
   /**
-   * What is durable at the publisher and was not yet reported on this stream. It also promises that no more ops of the
-   * publisher's own will have a timestamp up to `closed`. The first frame of a stream, and the answer to each `ask`.
+   * The publisher's version vector entries not yet reported on this stream. `closed` is its watermark: it will create
+   * no more ops with a timestamp up to that. Sent as the first frame of a stream, and in reply to each `ask`.
    */
   | {
       readonly kind: "heads";
@@ -86,7 +86,7 @@ export type PublisherFrame =
       /** The hash chains at the heads of `held`, where they are known. */
       readonly chains: ReadonlyMap<Origin, Uint8Array>;
       readonly closed: Hlc;
-      /** `held` has every op that the publisher acknowledged longer ago; `undefined` from an older version. */
+      /** Watermark age: `held` has every op acknowledged more than this long ago. `undefined` from older releases. */
       readonly closedAgoMs: number | undefined;
       readonly wallMs: number;
       /** When the frame was sent, by the publisher's monotonic clock; `undefined` from an older version. */
@@ -94,7 +94,7 @@ export type PublisherFrame =
     }
   | {
       readonly kind: "heartbeat";
-      /** `vectorHash` of everything that is durable at the publisher; sent to a few followers at a time. */
+      /** Hash of the publisher's durable version vector; sent to a few subscribers at a time. */
       readonly hash: Uint8Array | undefined;
       /** All ops of the wanted origins older than this have been sent; `undefined` if the publisher cannot tell. */
       readonly closedAgoMs: number | undefined;
@@ -107,7 +107,7 @@ export type PublisherFrame =
 export type PullFrame =
   | { readonly kind: "ops"; readonly batch: OpBatch }
   /**
-   * Whole registers of the live index, as encoded changes. They may be applied at once, but do not move the heads of
+   * A snapshot of current registers, as encoded changes. They may be applied at once, but do not advance
    * the caller's version vector.
    */
   | { readonly kind: "live"; readonly changes: readonly Uint8Array[] }
@@ -151,7 +151,7 @@ export type StoreCheckPage = {
   readonly faults: number;
 };
 
-/** The counters start at 0 with the process. They tell other nodes when their count of copies is out of date. */
+/** Per-process counters that tell other nodes when their census is out of date. */
 export type PlacementReport = {
   /** Blobs stored or removed. */
   readonly blobChanges: number;
@@ -167,7 +167,7 @@ export type PlacementReport = {
 
 /** Selects the connection for a read. Not sent to the callee. */
 export type PooledRead = {
-  /** Number of a connection for blobs, which is opened if necessary. All but 0, the default, close when idle. */
+  /** Index into the pool of blob connections, opened on demand. All but 0, the default, close when idle. */
   readonly connection: number;
   /** May be called with the bytes that have arrived, before they make a whole chunk. */
   readonly onProgress: (bytes: number) => void;
@@ -255,7 +255,7 @@ export type NodeReport = {
   readonly held: VersionVector;
   /**
    * For each origin, the ops up to the last that is stored but not applied: quarantined, or in a batch that has failed.
-   * Their numbers are taken, like those of `held`.
+   * Their sequence numbers are in use, like those of `held`.
    */
   readonly parked: VersionVector;
   /** Whether the node is leaving the cluster, or has left: nobody may rely on what it holds. */
@@ -329,7 +329,7 @@ export type LagFrom = {
  * Requests anti-entropy checksums of the registers, by lane (hash bucket): see `nodes/storage/repair/lane-sums.ts`.
  */
 export type AuditQuery =
-  /** The sums of all groups of lanes, unless the callee's total is `root`. With `isRoutine`, those from before a restart will do. */
+  /** Checksums of all lane groups, unless the total equals `root`. `isRoutine` accepts ones from before a restart. */
   | { readonly kind: "groups"; readonly root: bigint; readonly isRoutine?: true }
   /** The sums of all lanes of these groups, in their order. */
   | { readonly kind: "lanes"; readonly groups: readonly number[] };
@@ -351,9 +351,9 @@ export type LaneFrame =
   | { readonly kind: "changes"; readonly changes: readonly Uint8Array[] }
   | { readonly kind: "unknown"; readonly fingerprints: readonly bigint[] };
 
-/** Asks a node whether it is alive. Wall clocks are in ms since the epoch, each that of the node that read it. */
+/** A SWIM ping. `news` are piggybacked membership updates; wall times are Unix ms on the node that recorded them. */
 export type Probe = {
-  /** Name of the node that is meant; another one at the address refuses. */
+  /** The intended recipient. A different node at that address rejects the probe. */
   readonly target: NodeId;
   readonly sentWallMs: number;
   readonly news: readonly MemberUpdate[];
@@ -398,10 +398,10 @@ export type PeerCalls = {
    * not know it. Used when a client asks for a reference that this node does not have.
    */
   readonly lookup: (repo: RepositoryName, reference: Reference, signal: AbortSignal) => Promise<readonly Uint8Array[]>;
-  readonly lastValues: (question: LastValuesQuery, signal: AbortSignal) => Promise<LastValues>;
+  readonly lastValues: (query: LastValuesQuery, signal: AbortSignal) => Promise<LastValues>;
   /** Returns which ops the callee's tag histories cover. Since protocol 4, like `histories`. */
   readonly historyCoverage: (signal: AbortSignal) => Promise<HistoryCoverage>;
-  readonly histories: (question: HistoriesQuery, signal: AbortSignal) => Promise<HistoriesPage>;
+  readonly histories: (query: HistoriesQuery, signal: AbortSignal) => Promise<HistoriesPage>;
   /** A callee before protocol 5 ignores `lease`. */
   readonly describeImage: (
     repo: RepositoryName,
@@ -417,13 +417,13 @@ export type PeerCalls = {
   ) => Promise<PullTimes>;
   /** Returns when clients last pulled from each repository at the callee. Since protocol 4. */
   readonly repositoryPulls: (after: RepositoryName | undefined, signal: AbortSignal) => Promise<RepositoryPullTimes>;
-  /** See `cluster/edges/edge-exchange.ts`. Since protocol 5. */
+  /** Returns a page of the callee's records of edges. See `cluster/edges/edge-exchange.ts`. Since protocol 5. */
   readonly edgeRecords: (request: EdgeRecordsRequest, signal: AbortSignal) => Promise<EdgeRecordsPage>;
   /** Resolves with `undefined` when the callee has left or rejoined, which may take minutes. Since protocol 3. */
   readonly depart: (request: DepartureRequest, signal: AbortSignal) => Promise<DepartureRefusal | undefined>;
   /** A brief report omits `lag` and `stateHash`, whose cost grows with the cluster. Before protocol 4 none is brief. */
   readonly report: (signal: AbortSignal, detail?: "brief") => Promise<NodeReport>;
-  readonly audit: (question: AuditQuery, signal: AbortSignal) => Promise<AuditAnswer>;
+  readonly audit: (query: AuditQuery, signal: AbortSignal) => Promise<AuditAnswer>;
   /**
    * Returns the differences in one lane. The callee reads its whole state for this, so call it only when the sums of
    * the lane differ although both nodes hold the same ops. Registers that did not fit into `known` are returned too.
@@ -475,7 +475,7 @@ export type PeerCalls = {
   /** Returns the node that is to fetch a blob from its upstream: the first that was proposed. Since protocol 3. */
   readonly chooseFetcher: (digest: Digest, proposed: NodeId, signal: AbortSignal) => Promise<NodeId>;
   /** Relays a request to an upstream that the caller cannot reach. The callee never relays it on. Since protocol 4. */
-  readonly askUpstream: (question: RelayedQuery, signal: AbortSignal) => Promise<UpstreamResult>;
+  readonly askUpstream: (query: RelayedQuery, signal: AbortSignal) => Promise<UpstreamResult>;
   /** Reserves the next slot of the bandwidth from the callee's region to `target`. Returns the ms until it begins. */
   readonly reserveBandwidth: (target: Region, signal: AbortSignal) => Promise<number>;
 };
@@ -492,7 +492,7 @@ export type PeerLink = PeerCalls & {
 
 export type Peers = {
   readonly dial: (address: PeerAddress) => PeerLink;
-  /** Returns the addresses behind a host name, within about a second. A network without names leaves it out. */
+  /** Resolves a host name to its addresses, within about a second. Absent on networks without DNS. */
   readonly resolve?: (address: PeerAddress) => Promise<readonly PeerAddress[]>;
 };
 

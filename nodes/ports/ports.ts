@@ -16,7 +16,7 @@ import type { Upstreams } from "./upstreams.ts";
 import type { SendWebhook } from "./webhooks.ts";
 
 /**
- * Everything a node needs from the world. Production passes `nodes/platform` and `nodes/rpc`, the simulator its own.
+ * A node's external dependencies. Production uses `nodes/platform` and `nodes/rpc`; the simulator provides fakes.
  */
 export type Ports = {
   readonly clock: Clock;
@@ -38,7 +38,7 @@ export type Ports = {
   readonly kv: Kv;
   /** Called once the node knows its identity; every call carries `ownInfo()`, of which only the origin may change. */
   readonly peers: (ownInfo: () => NodeInfo) => Peers;
-  /** Without this port, an isolated node keeps reporting itself as healthy. */
+  /** Probes another node's registry port. Without it, an isolated node keeps reporting itself as healthy. */
   readonly askRegistry?: AskRegistry | undefined;
   /** Needed only if webhooks are configured. */
   readonly sendWebhook?: SendWebhook | undefined;

@@ -1,8 +1,8 @@
 /**
- * The ordered store behind a journal. It is like `Kv`, but faster, because its writes are not synced.
+ * The ordered key-value store behind the write-ahead journal. Unlike those of `Kv`, its writes are not synced.
  *
  * Ordering: a batch is atomically applied and readable when `write` resolves. But a power cut may lose any of the
- * batches that were written since the last `flush` began, even one without the next.
+ * batches written since the last `flush` began, not necessarily the newest ones.
  */
 import type { Kv, KvWrite } from "./kv.ts";
 
@@ -24,12 +24,12 @@ export type RowStoreDirectory = {
   /** Opens the store, which is empty when there was none. Returns `undefined` when it is too damaged to be opened. */
   readonly open: () => Promise<RowStore | undefined>;
   /**
-   * Closes the store, moves it aside for manual inspection, and returns an empty one. A store that has itself replaced
-   * another since the last `forget` is removed instead.
+   * Closes the damaged store, moves it aside for salvage and inspection, and returns an empty one. If an earlier store
+   * still awaits salvage, the current one is deleted instead.
    */
   readonly replace: () => Promise<RowStore>;
   /**
-   * Opens what can still be read of the first store that was moved aside since the last `forget`, perhaps by an earlier
+   * Opens the readable rows of the damaged store that awaits salvage, which may have been moved aside by an earlier
    * process; the caller closes it. Returns `undefined` when there is none. Rows may be missing, damaged, or older than
    * their last write.
    */

@@ -8,7 +8,7 @@ export type ScannedImage = {
   readonly layers: readonly Pick<Descriptor, "digest" | "size">[];
   /** Digests of the layers that are hosted elsewhere, or were not pushed. */
   readonly absentLayers: readonly string[];
-  /** The config and the other layers. */
+  /** The config and all layers that are not in `absentLayers`. */
   readonly blobs: readonly Digest[];
   /** Each chunk is valid until the next is requested. */
   readonly read: (blob: Digest) => AsyncIterable<Uint8Array>;
@@ -20,7 +20,7 @@ export type SbomScan = { readonly report: Uint8Array; readonly gaps: readonly Sc
 export type ImageScan = SbomScan & {
   /** The image's packages as CycloneDX JSON. */
   readonly sbom: Uint8Array;
-  /** Whether a scan of the SBOM equals one of the image, with any database. */
+  /** Whether rescans can use the SBOM alone, because it yields the same findings as the image with any database. */
   readonly sbomSuffices: boolean;
 };
 

@@ -7,8 +7,8 @@ import type { Sendable } from "./sendable.ts";
 export type StagingName = string;
 
 /**
- * Bytes that are being received. One writer; any number of readers. They can't be read under their digest before
- * `commit`.
+ * A temporary file for an incoming blob, with one writer and any number of readers. It is not addressable by digest
+ * until `commit`.
  */
 export type Staging = {
   readonly name: StagingName;
@@ -16,11 +16,11 @@ export type Staging = {
   readonly size: () => number;
   /**
    * Appends `bytes`; calls resolve in order. The caller may then reuse `bytes`, although they may not be written yet:
-   * if writing fails later, the next call rejects and the bytes from the failed ones on are gone. So a rejection leaves
+   * if a write fails later, the next call rejects and everything from that offset on is dropped. So a rejection leaves
    * the size as it was, or smaller.
    */
   readonly append: (bytes: Uint8Array) => Promise<void>;
-  /** Waits for all writes. The bytes then outlive the process, though not yet a power cut. */
+  /** Flushes buffered writes to the OS, without an fsync: they survive a process crash, but not a power failure. */
   readonly settle: () => Promise<void>;
   /** Truncates to `size`, which must not exceed the present one; `digest` then covers what is left. */
   readonly truncate: (size: number) => Promise<void>;
@@ -32,11 +32,11 @@ export type Staging = {
    */
   readonly read: (span: ByteSpan) => AsyncIterable<Uint8Array>;
   /**
-   * Waits until the first `end` bytes are in a file, and returns it if it is still open. It must be used at once. Absent
-   * where there are no files.
+   * Waits until the first `end` bytes are written, and returns the file for an immediate sendfile if it is still open.
+   * Absent in implementations without real files.
    */
   readonly fileUpTo?: (end: number) => Promise<Sendable | undefined>;
-  /** Moves the bytes into the blob store of the same disk, and ends the staging. It is that store's `put`. */
+  /** Moves the file into the local blob store and closes it. The local store's `put` calls this. */
   readonly commit: (digest: Digest) => Promise<void>;
   /**
    * Ends the staging and frees its space. If it rejects, the staging has ended anyway, and its bytes may be left for a
@@ -61,6 +61,6 @@ export type StagingArea = {
   readonly rename: (from: StagingName, to: StagingName) => Promise<void>;
   /** Lists what was staged and neither committed nor discarded, in name order. */
   readonly staged: () => Promise<readonly StagedEntry[]>;
-  /** Bytes that may still be written. */
+  /** Free disk space in bytes. */
   readonly freeBytes: () => Promise<number>;
 };

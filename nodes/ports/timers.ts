@@ -3,7 +3,7 @@ export type Timer = {
   readonly cancel: () => void;
 };
 
-/** Timers. Of two that are due at different times the earlier runs first; of two due at once, the one set first. */
+/** Timers fire in order of their due time, and in creation order on a tie. */
 export type Timers = {
   /** Runs `callback` once, at least `delayMs` from now, and never within this call. A negative delay counts as 0. */
   readonly after: (delayMs: number, callback: () => void) => Timer;

@@ -5,14 +5,14 @@ import type { Digest } from "../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, Tag } from "../../shared/oci/reference.ts";
 import type { UpstreamManifest } from "./upstreams.ts";
 
-/** `method` names a method of the `Upstreams` port. `isFollowing` marks a follower's request, which is no pull. */
+/** `method` names a method of `Upstreams`. `isFollowing` marks background mirroring, which is not counted as a pull. */
 export type UpstreamQuery =
   | { readonly method: "resolve" | "manifest"; readonly reference: Reference; readonly isFollowing?: boolean }
   | { readonly method: "tags" }
   | { readonly method: "catalog" }
   | { readonly method: "referrers"; readonly subject: Digest; readonly isFollowing?: boolean };
 
-/** `repo` includes the upstream's prefix; `catalog` uses only that. The callee only compares `url` with its policy. */
+/** Sent via a peer, which checks `url` against its policy. `repo` has the upstream prefix; `catalog` uses only that. */
 export type RelayedQuery = UpstreamQuery & { readonly repo: RepositoryName; readonly url: string };
 
 /** Has the field for the request's method, or `failure`, or no field if the upstream answered "not found". */

@@ -6,7 +6,7 @@ import type { ByteSpan } from "../../shared/oci/byte-range.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, Tag } from "../../shared/oci/reference.ts";
 
-/** A repository at another registry. `url` is the scheme, host and port; `remote` is the repository's name there. */
+/** A repository at another registry. `url` is the scheme, host and port; `repo` is the repository's name there. */
 export type UpstreamSource = {
   readonly url: string;
   readonly remote: RepositoryName;
@@ -43,7 +43,7 @@ export type UpstreamChange = {
   readonly removed?: Digest;
 };
 
-/** `digest` is that of `bytes`, and is the one that was requested. */
+/** A manifest whose `bytes` were verified against `digest`, and against the requested digest if any. */
 export type UpstreamManifest = { readonly digest: Digest; readonly mediaType: string; readonly bytes: Uint8Array };
 
 export type UpstreamBlobRead = { readonly digest: Digest; readonly size: number; readonly offset: number };
@@ -57,8 +57,8 @@ export type UpstreamRangeRead = Omit<UpstreamBlobRead, "offset"> & {
 export type RateLimit = { readonly limit: number | undefined; readonly remaining: number };
 
 /**
- * Reads from other registries. `undefined` means that the registry answered that it has no such thing; any other failure
- * is an `UpstreamError`. No call waits for a rate limit to end.
+ * Client for upstream registries. A result of `undefined` means "not found"; any other failure throws
+ * `UpstreamError`. Rate-limited calls fail instead of waiting.
  */
 export type Upstreams = {
   /** Resolves a reference by HEAD, which does not count against rate limits. */
@@ -81,11 +81,11 @@ export type Upstreams = {
   readonly referrers: (source: UpstreamSource, subject: Digest, signal: AbortSignal) => Promise<readonly JsonObject[]>;
   /** The repositories that the credentials may list. */
   readonly catalog: (root: UpstreamRoot, signal: AbortSignal) => Promise<readonly RepositoryName[] | undefined>;
-  /** Known after the registry's first response. Only Meridian supports the calls from `readRange` to `report`. */
+  /** Whether the upstream runs Meridian, known after its first response. Required for `readRange` through `report`. */
   readonly isMeridian: (url: string) => boolean;
   /**
-   * One request, which is not resumed. Fails as `missing` unless the node that answers stores the blob, and as `invalid`
-   * when the answer is not that range.
+   * Reads a byte range in one request, without resuming. Fails as `missing` unless the responding node stores the blob,
+   * and as `invalid` if it returns a different range.
    */
   readonly readRange: (
     source: UpstreamSource,
@@ -107,10 +107,10 @@ export type Upstreams = {
   readonly changes: (root: UpstreamRoot, agoMs: number, signal: AbortSignal) => AsyncIterable<UpstreamEvent>;
   /** Sends an edge's report to its hub, a Meridian; `undefined` if the hub accepts no reports. */
   readonly report: (root: UpstreamRoot, report: EdgeReport, signal: AbortSignal) => Promise<EdgeReceipt | undefined>;
-  /** The rate limit that the registry last reported. With `remote`: `undefined` if that repository has none. */
-  readonly rateLimit: (url: string, remote?: RepositoryName) => RateLimit | undefined;
+  /** The rate limit that the registry last reported. With `repo`: `undefined` if that repository has none. */
+  readonly rateLimit: (url: string, repo?: RepositoryName) => RateLimit | undefined;
   /**
-   * Names the entry or credential helper of `upstreamAuthFile` that the last call has used, if any. It is no secret.
+   * Returns the name of the `upstreamAuthFile` entry or credential helper last used, if any. Safe to log.
    */
   readonly loginFor: (source: UpstreamSource) => string | undefined;
 };

@@ -24,14 +24,14 @@ export type AdmissionFacts = {
   readonly isOtherOlder: boolean;
   /** Whether an administrator here has admitted the untrusted node's domain. */
   readonly hasConsent: boolean;
-  /** Whether this node knows no other member, and its configuration tells it to join some. */
+  /** Whether this node knows no other member yet, but is configured to join a cluster. */
   readonly isNewcomer: boolean;
 };
 
 /** Whether a ready node drops its own accounts, and waits to join the other's domain. At most one of the two does. */
 export function mustDropAccounts({ own, other, isOtherOlder, hasConsent, isNewcomer }: AdmissionFacts): boolean {
   if (!other.isReady) return false;
-  // A member that has forgotten the other lost its disk. Two that know each other enabled accounts in a partition.
+  // If only the other node lists this one, this one lost its disk. If both do, they enabled accounts in a partition.
   const hasLostDisk = own.isListed && !other.isListed;
   if (isOtherOlder) return hasLostDisk || !own.hasChanges || (hasConsent && own.isAdmitted);
   return !own.hasChanges && other.hasChanges && (own.isListed || (isNewcomer && !other.isListed));
@@ -42,7 +42,7 @@ export function mayJoin({ own, other }: AdmissionFacts): boolean {
 }
 
 /**
- * Decides about an untrusted node of a release without trust domains, which checks nothing itself and cannot be
+ * Decides how to treat an untrusted node whose release predates trust domains, so that it runs no checks and cannot be
  * admitted. `give-way`: this node yields to the other's accounts. `hasSharedHistory`: it holds part of this node's
  * audit log, so it has been inside the domain.
  */

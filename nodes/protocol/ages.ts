@@ -15,16 +15,16 @@
  */
 
 const HOUR_MS = 60 * 60 * 1000;
-const JUMP_PER_PROBATION = 7;
+const PROBATION_DIVISOR = 7;
 const PROBATION_MS_MIN = HOUR_MS;
 /** A new data directory has no earlier clock reading, so its whole first reading counts as a jump. */
 const FIRST_PROBATION_MS = 24 * HOUR_MS;
 const JUMPS_MAX = 32;
-/** Smaller jumps are everyday restarts. */
+/** Smaller jumps are attributed to routine restarts. */
 const LARGE_JUMP_MS_MIN = HOUR_MS;
 
 export type Jump = {
-  /** What the wall clock showed before; 0 for the first reading of a data directory. */
+  /** Wall time before the jump; 0 for a data directory's first clock reading. */
   readonly fromMs: number;
   readonly byMs: number;
   /** Running time at which it was noticed. */
@@ -39,7 +39,7 @@ export function jumpsAfter(
   byMs: number,
   { wallMs, runningMs }: ClockReading,
 ): readonly Jump[] {
-  // The running time starts over if its row is damaged.
+  // Clamp `atMs`, because the stored running time restarts from zero if it is corrupted.
   const jumps = before
     .map((jump) => ({ ...jump, atMs: Math.min(jump.atMs, runningMs) }))
     .filter((jump) => runningMs < jump.atMs + probationMs(jump));
@@ -55,10 +55,10 @@ export function jumpsAfter(
 }
 
 function probationMs({ fromMs, byMs }: Jump): number {
-  return fromMs === 0 ? FIRST_PROBATION_MS : Math.max(PROBATION_MS_MIN, Math.ceil(byMs / JUMP_PER_PROBATION));
+  return fromMs === 0 ? FIRST_PROBATION_MS : Math.max(PROBATION_MS_MIN, Math.ceil(byMs / PROBATION_DIVISOR));
 }
 
-/** Ages at one moment. All times are Unix times. */
+/** Computes timestamp ages at one instant, discounting the jumps on probation. All times are Unix ms. */
 export class Ages {
   readonly nowMs: number;
   /** The jumps on probation, with the running time since each. */
@@ -87,11 +87,11 @@ export class Ages {
         ? { byMs: jump.byMs, endMs: this.nowMs + Math.min(ageMs, probationMs(jump)) - jump.agoMs }
         : [],
     );
-    let lateMs = this.nowMs - this.cutoffMs(ageMs);
-    let dueMs = stampMs + lateMs;
+    let requiredAgeMs = this.nowMs - this.cutoffMs(ageMs);
+    let dueMs = stampMs + requiredAgeMs;
     for (const { byMs, endMs } of probations.toSorted((left, right) => left.endMs - right.endMs)) {
-      lateMs -= byMs;
-      dueMs = Math.min(dueMs, Math.max(endMs, stampMs + lateMs));
+      requiredAgeMs -= byMs;
+      dueMs = Math.min(dueMs, Math.max(endMs, stampMs + requiredAgeMs));
     }
     return dueMs;
   }

@@ -66,7 +66,7 @@ export type AntiEntropyInput = { readonly nowMs: number } & (
       readonly chance: number;
     }
   | { readonly kind: "compared"; readonly peer: PeerKey; readonly observation: Observation }
-  /** The peer did not answer, or has no sums yet. */
+  /** The peer did not respond, or has not computed its checksums yet. */
   | { readonly kind: "failed"; readonly peer: PeerKey }
 );
 
@@ -78,7 +78,7 @@ export type AntiEntropyEffect =
   /** Feed `woke` to the machine at that time. Replaces an earlier `wake`. */
   | { readonly kind: "wake"; readonly atMs: number };
 
-type Suspicion = {
+type SuspectedDivergence = {
   readonly peer: PeerKey;
   /** First observation of the difference, reduced to the lanes that have differed in the same way ever since. */
   readonly first: Observation;
@@ -90,7 +90,7 @@ export class AntiEntropyMachine implements Machine<AntiEntropyInput, AntiEntropy
   readonly #periodMs: number;
   readonly #recheckMs: number;
   #pendingPeer: PeerKey | undefined;
-  #suspicion: Suspicion | undefined;
+  #suspicion: SuspectedDivergence | undefined;
 
   /** Compares with one peer every `periodMs`. A difference is checked again sooner, after `AUDIT_RECHECK_MS`. */
   constructor(periodMs = ANTI_ENTROPY_PERIOD_MS) {

@@ -18,8 +18,8 @@
  * this node interrupts itself blames nobody and counts as no round; that happens when priorities change, and a few
  * times for a faster holder.
  *
- * When no holder is left to try, the driver may have *fallbacks*: routes to an upstream registry. It supplies one at a
- * time, which is treated like a holder but forgotten when it fails. The driver limits their number.
+ * When no holder is left, the driver (the code that performs this state machine's effects) may supply a limited number
+ * of *fallbacks*, one at a time: routes to an upstream registry, treated like holders but dropped when they fail.
  */
 
 import { backoffMs } from "../../shared/backoff.ts";
@@ -57,7 +57,7 @@ export type Holder = {
 };
 
 /**
- * `nowMs` is from one monotonic clock. `read` is the number in the effect `read`; inputs about an earlier read are
+ * `nowMs` is monotonic time. `read` is the ID assigned by a `read` effect; inputs for a superseded read are
  * ignored.
  */
 export type BlobFetchInput = { readonly nowMs: number } & (
@@ -116,7 +116,7 @@ export type BlobFetchEffect =
    * Report the senders. `isSplit`: the copy was partly read in parallel ranges, so the next one must use one stream.
    */
   | { readonly kind: "blame"; readonly nodes: readonly HolderName[]; readonly fault: Fault; readonly isSplit?: true }
-  /** All bytes are kept: compare the digest, and store them if they are right; `finished` follows. */
+  /** The download is complete: verify its digest and commit it if it matches. The input `finished` follows. */
   | { readonly kind: "finish" }
   /** The last effect of a transfer that has succeeded. */
   | { readonly kind: "done" }
@@ -167,7 +167,7 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
   #received = 0;
   readonly #senders = new Set<HolderName>();
   /** Offset at which progress was last noted, over all copies. */
-  #furthest = 0;
+  #progressOffset = 0;
   #isMixingAllowed = true;
   /** The copy begins with bytes of unknown origin, so nobody is blamed if it is wrong. */
   #isResumed = false;
@@ -275,8 +275,8 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
     this.#phase = { ...this.#phase, ...pace, waitingSinceMs: undefined };
     this.#received = received;
     this.#senders.add(node);
-    if (received >= this.#furthest + BLOB_FETCH_PROGRESS_BYTES) {
-      this.#furthest = received;
+    if (received >= this.#progressOffset + BLOB_FETCH_PROGRESS_BYTES) {
+      this.#progressOffset = received;
       this.#round = 1;
       this.#tried.clear();
     }

@@ -1,7 +1,7 @@
 /**
  * Decides whether this node's wall clock is accurate enough to timestamp writes.
  *
- * A timestamp only ranks writes that did not see each other, so a wrong clock hides no write for ever. But a node whose
+ * Timestamps only order concurrent writes, so a wrong clock cannot mask later writes forever. But a node whose
  * clock is ahead wins every conflict, and if it is far ahead the others quarantine its changes. Each probe carries four
  * timestamps, as in NTP, and shows how far the peer's clock is from this one, give or take half the round trip. The
  * median over all nodes, with 0 for this one, counts as the right time: a minority of wrong clocks does not move it.
@@ -40,7 +40,7 @@ export type ClockWatchInput =
       readonly wallMs: number;
       readonly nowMs: number;
     }
-  /** The driver sends this every second. */
+  /** A periodic tick, sent every second. */
   | { readonly kind: "round"; readonly wallMs: number; readonly nowMs: number };
 
 /** Writes are refused from `refuse` until `take` (accept again). `aheadMs` is this clock's lead over the median. */
@@ -52,7 +52,7 @@ export type ClockWatchEffect =
   | { readonly kind: "take" };
 
 const SAMPLES_KEPT = 4;
-const SAMPLE_MS_MAX = 10 * 60 * 1000;
+const SAMPLE_AGE_MS_MAX = 10 * 60 * 1000;
 /** Minimum number of peers to compare with: a median needs three clocks, this node's included. */
 const PEERS_MIN = 2;
 
@@ -79,7 +79,7 @@ export class ClockWatch implements Machine<ClockWatchInput, ClockWatchEffect> {
       case "probed": {
         const { peer, offsetMs, errorMs, wallMs, nowMs } = input;
         const lead = wallMs + offsetMs - nowMs;
-        const isSameClock = (one: Sample): boolean => Math.abs(one.lead - lead) <= one.errorMs + errorMs;
+        const isSameClock = (sample: Sample): boolean => Math.abs(sample.lead - lead) <= sample.errorMs + errorMs;
         const before = this.#samples.get(peer)?.filter(isSameClock) ?? [];
         this.#samples.set(peer, [...before, { lead, errorMs, atMs: nowMs }].slice(-SAMPLES_KEPT));
         return [];
@@ -126,7 +126,7 @@ export class ClockWatch implements Machine<ClockWatchInput, ClockWatchEffect> {
 
   /** Returns how far this clock is ahead of the median; `undefined` when there are too few peers to compare with. */
   #aheadMs(wallMs: number, nowMs: number): number | undefined {
-    const recent = this.#aheadOfOthers(wallMs, nowMs, SAMPLE_MS_MAX);
+    const recent = this.#aheadOfOthers(wallMs, nowMs, SAMPLE_AGE_MS_MAX);
     const others =
       this.#isRefusing && recent.length < PEERS_MIN
         ? this.#aheadOfOthers(wallMs, nowMs, Number.POSITIVE_INFINITY)

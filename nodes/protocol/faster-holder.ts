@@ -2,8 +2,8 @@
 
 /** Assumed speed of a holder without a recent measurement. Without it, that holder would never be tried. */
 const UNMEASURED_BYTES_PER_MS = 20_000;
-/** A transfer switches from the local region to another only below this speed: it costs a second copy over the WAN. */
-const NEAR_BYTES_PER_MS_MIN = 1_000;
+/** A transfer leaves the local region (`isNear`) only below this speed, since that costs a second copy over the WAN. */
+const LOCAL_BYTES_PER_MS_MIN = 1_000;
 /** The cost of a switch: handshakes, slow start and dropped bytes. */
 const SWITCH_COST = { ms: 1_000, roundTrips: 10 };
 const SPEEDUP_MIN = 2;
@@ -21,12 +21,12 @@ export function fasterHolder<Holder extends HolderStats>(
   bytesLeft: number,
 ): Holder | undefined {
   if (current.bytesPerMs === undefined) return undefined;
-  const stayMs = bytesLeft / current.bytesPerMs;
-  const mayLeaveRegion = !current.isNear || current.bytesPerMs < NEAR_BYTES_PER_MS_MIN;
+  const currentEtaMs = bytesLeft / current.bytesPerMs;
+  const mayLeaveRegion = !current.isNear || current.bytesPerMs < LOCAL_BYTES_PER_MS_MIN;
   const expectedMs = ({ roundTripMs = 0, bytesPerMs = UNMEASURED_BYTES_PER_MS }: Holder): number =>
     SWITCH_COST.ms + SWITCH_COST.roundTrips * roundTripMs + bytesLeft / bytesPerMs;
   return others
-    .filter((other) => (other.isNear || mayLeaveRegion) && SPEEDUP_MIN * expectedMs(other) < stayMs)
+    .filter((other) => (other.isNear || mayLeaveRegion) && SPEEDUP_MIN * expectedMs(other) < currentEtaMs)
     .toSorted((left, right) =>
       left.isNear === right.isNear ? expectedMs(left) - expectedMs(right) : Number(right.isNear) - Number(left.isNear),
     )

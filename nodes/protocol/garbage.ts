@@ -5,8 +5,8 @@ export type GarbageMark = { readonly stage: "grace" | "trash"; readonly sinceMs:
 export type GarbagePeriods = { readonly graceMs: number; readonly trashMs: number };
 
 /**
- * `stableAtMs` is when the last barrier began: every member has seen the deletes from before then, and this node has
- * every manifest that they accepted until then. Only time before it counts.
+ * Returns the stage reached at `stableAtMs`, the start of the last barrier. Later time is not counted: only up to then
+ * has every member seen all deletes, and this node every manifest that they accepted.
  */
 export function stageAt(
   stableAtMs: number,

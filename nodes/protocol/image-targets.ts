@@ -17,7 +17,7 @@ export type ImageTargets = {
   readonly allowed: readonly Region[];
   /** Regions that copy the image right after its push, instead of at the first pull. */
   readonly eager: readonly Region[];
-  /** Regions that must have a copy. Dead ones count towards what is possible, so an outage does not lower it. */
+  /** Required number of regions, capped at the allowed ones including dead ones, so an outage does not lower it. */
   readonly minRegions: number;
   /** For each allowed region, the number of replicas of each blob if it stores the image. At most its node count. */
   readonly copies: ReadonlyMap<Region, number>;
@@ -37,7 +37,7 @@ export function targetsOf(policy: Policy, ring: Ring, image: PlacedImage): Image
   return targetsByRules(policy, ring, image, rulesOf(policy, image));
 }
 
-/** Returns the targets that an image will have with any tag, or without one. */
+/** Returns the placement that applies regardless of the image's tags: the minimum over all possible rules. */
 export function certainTargetsOf(policy: Policy, ring: Ring, image: UntaggedImage): BlobTargets {
   const each = possibleRules(policy, image.repo).map((rule) => targetsByRules(policy, ring, image, [rule]));
   const regions = ring.regions.filter((region) => each.every((targets) => targets.regions.includes(region)));
@@ -104,7 +104,7 @@ export type CopyCount = {
 
 type Holder = { readonly node: NodeId; readonly region: Region };
 
-/** Reports whether the holders of a blob are enough nodes of the region, in as many zones as they can be. */
+/** Whether a blob has enough replicas in `region`, spread over as many zones as possible. */
 export function hasEnoughIn(ring: Ring, targets: ImageTargets, region: Region, holders: readonly Holder[]): boolean {
   const copies = targets.copies.get(region) ?? 0;
   const inRegion = holders.filter((holder) => holder.region === region);

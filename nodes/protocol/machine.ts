@@ -1,12 +1,12 @@
 /**
- * Decide, then perform. Every subtle decision of a node (whether a peer can be reached, what to request from which
+ * Sans-IO state machines. Each subtle decision of a node (whether a peer can be reached, what to request from which
  * peer, when to retry) is made by a state machine: a plain object that takes an input and returns effects. It owns no
  * clock, promise, socket or randomness. Time comes as a number inside an input, randomness as a fraction. So a whole
  * cluster of machines runs in a simulator as it runs in production, a test is a table of inputs and effects, and a
  * schedule that failed once can be replayed.
  *
- * The alternative, code that awaits in the middle of a decision, reads shorter. But at each `await` the state may
- * change, and none of those places can be listed or replayed.
+ * The alternative, code that awaits in the middle of a decision, is shorter. But at each `await` the state may
+ * change, and those interleavings cannot be enumerated or replayed.
  *
  * Source: the `Ready` structure of etcd's raft; "sans-IO" of the Python network community.
  */

@@ -1,6 +1,6 @@
 /**
  * Reads the body of a request at the client's pace. The total time of an upload is not bounded, since 2 GB on a slow
- * line is legitimate, but a client that sends next to nothing while the node waits for it is timed out. Only the time
+ * link is legitimate, but a client that stalls or falls below a minimum rate is timed out. Only the time
  * spent waiting for the client counts: a busy disk causes no timeout.
  *
  * Nothing is read before a handler asks for it. A client that sent `Expect: 100-continue` gets its 100 only then, so a
@@ -19,7 +19,7 @@ import type { Timer } from "../../ports/timers.ts";
 import type { LoopBudget } from "../limits/loop-budget.ts";
 import type { MemoryBudget } from "../limits/memory-budget.ts";
 
-/** Bytes within `BODY_IDLE_MS_MAX` that count as progress: a byte a minute must not hold a connection. */
+/** Minimum bytes per `BODY_IDLE_MS_MAX`, so that a client cannot hold a connection open by trickling data. */
 export const BODY_PROGRESS_BYTES_MIN = 1024;
 
 /** The client disconnected mid-request, so no response can be sent. */
@@ -30,14 +30,14 @@ export class ClientGoneError extends Error {
 export type RequestBodyDeps = Pick<Ports, "clock" | "timers"> & {
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
-  /** Milliseconds of waiting for `BODY_PROGRESS_BYTES_MIN` more bytes, or the end. */
+  /** Timeout for receiving another `BODY_PROGRESS_BYTES_MIN` bytes or the end of the body. */
   readonly idleMs: number;
   readonly isContinueExpected: boolean;
   readonly budget: MemoryBudget;
   readonly loopBudget: LoopBudget;
 };
 
-/** A body that has arrived, and counts towards the budget until it is taken. */
+/** A fully received body. It counts against the server's memory budget until `take` is called. */
 export type BufferedBody = {
   /** Resolves when the event loop has time to parse it. @throws {RegistryError} `TOOMANYREQUESTS` if evicted. */
   readonly take: () => Promise<Uint8Array>;
@@ -46,7 +46,7 @@ export type BufferedBody = {
 export class RequestBody {
   readonly #deps: RequestBodyDeps;
   #receivedBytes = 0;
-  #hasBegun = false;
+  #hasStartedReading = false;
   #abortReason: RegistryError | undefined;
   #idleTimer: IdleTimer | undefined;
 
@@ -71,11 +71,11 @@ export class RequestBody {
   /** Whether the headers announce a body that no handler has started to read. */
   get isUnread(): boolean {
     const isAnnounced = (this.declaredBytes ?? 0) > 0 || this.#deps.request.headers["transfer-encoding"] !== undefined;
-    return isAnnounced && !this.#hasBegun;
+    return isAnnounced && !this.#hasStartedReading;
   }
 
   /**
-   * Reads and drops a body that nobody needs. Until its end, the request may still be refused as malformed.
+   * Reads and discards an unused body, because the parser can still reject the request until the body ends.
    * @throws as `chunks` does.
    */
   async skip(): Promise<void> {
@@ -118,9 +118,9 @@ export class RequestBody {
   }
 
   /**
-   * Like `chunks`, at a third of the cost for a large body, but each chunk is only valid until the next is asked for.
-   * Chunks are joined until they have `bytesMin`: each costs an upload a write buffer and a message to a thread,
-   * however short.
+   * Like `chunks`, at a third of the cost for a large body, but each chunk is valid only until the next read.
+   * Chunks are coalesced to at least `bytesMin`, because in an upload even a tiny chunk costs a write buffer and a
+   * message to the writer thread.
    */
   async *borrowedChunks(bytesMin = BODY_PROGRESS_BYTES_MIN): AsyncGenerator<Uint8Array> {
     let pending: Uint8Array | undefined;
@@ -148,25 +148,25 @@ export class RequestBody {
   async buffer(bytesMax: number): Promise<BufferedBody> {
     if ((this.declaredBytes ?? 0) > bytesMax) throw tooLargeError(bytesMax);
     const { budget, loopBudget } = this.#deps;
-    const held: { writer: ByteWriter | undefined } = { writer: new ByteWriter() };
+    const reservation: { writer: ByteWriter | undefined } = { writer: new ByteWriter() };
     const evict = (): void => {
-      held.writer = undefined;
+      reservation.writer = undefined;
       this.#idleTimer?.abort(evictedError());
     };
     try {
       for await (const chunk of this.borrowedChunks(0)) {
         if (this.#receivedBytes > bytesMax) throw tooLargeError(bytesMax);
-        if (held.writer !== undefined) budget.hold(held, held.writer.append(chunk).length, evict);
+        if (reservation.writer !== undefined) budget.hold(reservation, reservation.writer.append(chunk).length, evict);
       }
     } catch (cause) {
-      budget.release(held, evict);
+      budget.release(reservation, evict);
       throw cause;
     }
     const take = async (): Promise<Uint8Array> => {
       await loopBudget.enter();
-      budget.release(held, evict);
-      if (held.writer === undefined) throw evictedError();
-      return held.writer.finish();
+      budget.release(reservation, evict);
+      if (reservation.writer === undefined) throw evictedError();
+      return reservation.writer.finish();
     };
     return { take };
   }
@@ -196,13 +196,13 @@ export class RequestBody {
         if (bytes > DRAIN_BYTES_MAX) return;
       }
     } catch {
-      // The client left, so nothing more will come.
+      // The client disconnected, so there is nothing left to drain.
     }
   }
 
   #begin(): void {
-    if (this.#hasBegun) return;
-    this.#hasBegun = true;
+    if (this.#hasStartedReading) return;
+    this.#hasStartedReading = true;
     if (this.#deps.isContinueExpected) this.#deps.response.writeContinue();
   }
 
@@ -255,7 +255,7 @@ class IdleTimer {
     this.#waitingSinceMs = this.#deps.clock.monotonicMs();
     work.then(resolve, reject);
     const result = await promise;
-    this.#waitedMs += this.#waitingNowMs();
+    this.#waitedMs += this.#currentWaitMs();
     this.#waitingSinceMs = undefined;
     return result;
   }
@@ -276,16 +276,16 @@ class IdleTimer {
   }
 
   #check(): void {
-    const leftMs = this.#deps.idleMs - this.#waitedMs - this.#waitingNowMs();
-    if (leftMs > 0 || this.#waitingSinceMs === undefined) {
-      this.#timer = this.#deps.timers.after(Math.max(1, leftMs), () => this.#check());
+    const remainingMs = this.#deps.idleMs - this.#waitedMs - this.#currentWaitMs();
+    if (remainingMs > 0 || this.#waitingSinceMs === undefined) {
+      this.#timer = this.#deps.timers.after(Math.max(1, remainingMs), () => this.#check());
       return;
     }
     const options = { status: 408, message: "the request body stopped arriving" };
     this.abort(new RegistryError("BLOB_UPLOAD_INVALID", undefined, options));
   }
 
-  #waitingNowMs(): number {
+  #currentWaitMs(): number {
     return this.#waitingSinceMs === undefined ? 0 : this.#deps.clock.monotonicMs() - this.#waitingSinceMs;
   }
 }

@@ -1,4 +1,4 @@
-/** Where a request comes from. Any client can send forwarding headers, so they count only from proxies and peers. */
+/** Identifies a request's client. Forwarding headers can be forged, so only those of proxies and peers are trusted. */
 import type { IncomingMessage } from "node:http";
 import { BlockList, isIP, type Socket } from "node:net";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
@@ -56,7 +56,7 @@ export class RequestSources {
   }
 
   of(request: IncomingMessage): RequestSource {
-    const source = this.#originOf(request);
+    const source = this.#resolveSource(request);
     return this.#isMirror(request, source) ? { ...source, isMirror: true } : source;
   }
 
@@ -70,7 +70,7 @@ export class RequestSources {
     );
   }
 
-  #originOf({ socket, headers }: IncomingMessage): RequestSource {
+  #resolveSource({ socket, headers }: IncomingMessage): RequestSource {
     const peer = this.#peerSockets.get(socket);
     const forwardedBy = this.#peers === undefined ? headers[FORWARDED_BY]?.toString() : peer;
     const direct = { address: socket.remoteAddress, isHttps: "encrypted" in socket, forwardedBy };
@@ -80,7 +80,7 @@ export class RequestSources {
     return {
       address: this.#findClientAddress(splitHeader(headers["x-forwarded-for"])) ?? direct.address,
       isHttps: protocol === undefined ? direct.isHttps : protocol === "https",
-      forwardedHost: forwardedHostIn(headers),
+      forwardedHost: parseForwardedHost(headers),
       forwardedBy,
     };
   }
@@ -110,7 +110,7 @@ export class RequestSources {
  * Each proxy appends the host that it was asked for, so the client's is the first. `X-Forwarded-Port` is not read: it
  * names the proxy's listener, which behind a port mapping is not what the client dials.
  */
-function forwardedHostIn(headers: IncomingMessage["headers"]): string | undefined {
+function parseForwardedHost(headers: IncomingMessage["headers"]): string | undefined {
   const [host] = splitHeader(headers["x-forwarded-host"]);
   if (host === undefined || (parseHostPort(host) ?? parseHostPort(`${host}:0`)) === undefined) return undefined;
   // A proxy may keep the port in `Host` and drop it here, as nginx's `$host` does.

@@ -40,12 +40,12 @@ export type PreconditionResult = "proceed" | "not-modified" | "failed";
 /** Applies the conditions of a read to content that exists. Source: RFC 9110, section 13.2.2. */
 export function evaluateConditions(headers: IncomingHttpHeaders, digest: Digest): PreconditionResult {
   const ifMatch = parseEntityTags(headers["if-match"]);
-  if (ifMatch !== undefined && !isAmong(strongDigestsOf(ifMatch), digest)) return "failed";
+  if (ifMatch !== undefined && !matchesDigest(strongDigestsOf(ifMatch), digest)) return "failed";
   const ifNoneMatch = parseEntityTags(headers["if-none-match"]);
-  return ifNoneMatch !== undefined && isAmong(weakDigestsOf(ifNoneMatch), digest) ? "not-modified" : "proceed";
+  return ifNoneMatch !== undefined && matchesDigest(weakDigestsOf(ifNoneMatch), digest) ? "not-modified" : "proceed";
 }
 
-function isAmong(digests: "any" | readonly string[], digest: Digest): boolean {
+function matchesDigest(digests: "any" | readonly string[], digest: Digest): boolean {
   return digests === "any" || digests.includes(digest);
 }
 
@@ -63,7 +63,7 @@ export function weakDigestsOf(tags: EntityTags): "any" | readonly string[] {
   return tags.kind === "any" ? "any" : tags.tags.map(({ value }) => value);
 }
 
-/** Reports whether `Range` counts: `If-Range` is absent or names this digest. No date matches, because none is sent. */
+/** Whether to honor `Range`: `If-Range` is absent or has this digest. Dates never match: we send no `Last-Modified`. */
 export function allowsRange(ifRange: string | undefined, digest: Digest): boolean {
   if (ifRange === undefined) return true;
   const { value, isWeak } = parseEntityTag(ifRange.trim());

@@ -3,14 +3,14 @@ import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reply } from "./reply.ts";
 
 const LENGTH_MAX = 1_024;
-const ERRORS_MAX = 6;
+const CAUSE_DEPTH_MAX = 6;
 /** The credentials and the query of a URL, which may be signed. */
 const URL_SECRETS = /(https?:\/\/)(?:[^\s/@]*@)?([^\s?"]*)(?:\?[^\s"]*)?/g;
 
 /** Returns the messages from the outermost error to the innermost, and the detail of a `RegistryError`. */
 export function causeOfError(error: unknown): string {
   const messages: string[] = [];
-  for (let inner = error, count = 0; inner !== undefined && count < ERRORS_MAX; count += 1) {
+  for (let inner = error, count = 0; inner !== undefined && count < CAUSE_DEPTH_MAX; count += 1) {
     const message = messageOf(inner);
     if (!messages.some((outer) => outer.includes(message))) messages.push(message);
     inner = inner instanceof Error ? inner.cause : undefined;

@@ -7,21 +7,21 @@ import { isInternalError, replyToError } from "./reply-error.ts";
 const PERIOD_MS = 250;
 
 /** A call that fails before the first event gets an ordinary error response. */
-export function progressReply(work: (onRead: OnRead) => Promise<unknown>): Reply {
+export function progressReply(work: (onProgress: OnRead) => Promise<unknown>): Reply {
   const headers = { "Content-Type": PROGRESS_TYPE, "Cache-Control": "no-store", "X-Accel-Buffering": "no" };
   return streamReply(headers, async function* events() {
-    const read: Partial<Record<ProgressUnit, number>> = {};
-    const ended = Promise.allSettled([
+    const counts: Partial<Record<ProgressUnit, number>> = {};
+    const settled = Promise.allSettled([
       work((unit, count) => {
-        read[unit] = (read[unit] ?? 0) + count;
+        counts[unit] = (counts[unit] ?? 0) + count;
       }),
     ]);
     for (let isFirst = true; ; isFirst = false) {
-      const [outcome] = (await Promise.race([ended, sleep(PERIOD_MS, undefined, { ref: false })])) ?? [];
+      const [outcome] = (await Promise.race([settled, sleep(PERIOD_MS, undefined, { ref: false })])) ?? [];
       if (outcome?.status === "rejected" && isFirst) throw outcome.reason;
-      yield event("progress", read);
+      yield encodeEvent("progress", counts);
       if (outcome === undefined) continue;
-      yield outcome.status === "fulfilled" ? event("result", outcome.value) : errorEvent(outcome.reason);
+      yield outcome.status === "fulfilled" ? encodeEvent("result", outcome.value) : errorEvent(outcome.reason);
       // Rethrow an internal error, so that `Responder` logs it.
       if (outcome.status === "rejected" && isInternalError(outcome.reason)) throw outcome.reason;
       return;
@@ -32,9 +32,9 @@ export function progressReply(work: (onRead: OnRead) => Promise<unknown>): Reply
 function errorEvent(cause: unknown): Uint8Array {
   const { status, body } = replyToError(cause);
   const document: unknown = body.kind === "bytes" ? JSON.parse(Buffer.from(body.bytes).toString()) : undefined;
-  return event("error", { status, body: document });
+  return encodeEvent("error", { status, body: document });
 }
 
-function event(name: string, data: unknown): Uint8Array {
+function encodeEvent(name: string, data: unknown): Uint8Array {
   return Buffer.from(`event: ${name}\ndata: ${JSON.stringify(data)}\n\n`);
 }

@@ -15,7 +15,7 @@ export type Body =
   | { readonly kind: "described"; readonly length: number }
   | {
       readonly kind: "stream";
-      /** Bytes; `chunks` yields exactly this many, less those that go by sendfile, or throws. */
+      /** Total bytes. `chunks` must yield exactly this many, minus those sent with sendfile, or throw. */
       readonly length: number;
       /** Each chunk is only valid until the next is asked for. */
       readonly chunks: (signal: AbortSignal, sendfile: Sendfile) => AsyncIterable<Uint8Array>;
@@ -66,7 +66,7 @@ export function bytesReply(status: number, headers: Headers, bytes: Uint8Array):
   return { status, headers, body: { kind: "bytes", bytes } };
 }
 
-/** The headers are sent with the first chunk; an error before it is still answered as one. */
+/** Headers are sent with the first chunk, so an earlier failure still produces a normal error response. */
 export function streamReply(
   headers: Headers,
   chunks: (signal: AbortSignal) => AsyncIterable<Uint8Array>,

@@ -21,7 +21,7 @@ export type RequestOutcome = {
   readonly isCached?: boolean;
 };
 
-/** The status that nginx logs for a client that left before its answer. It is never sent. */
+/** nginx's log-only status for a client that disconnected before the response. */
 export const CLIENT_GONE = 499;
 
 const EDGE_REPORT_PATH = pathOf(EDGES_API.report);

@@ -9,7 +9,7 @@ import { ClientGoneError } from "../request/request-body.ts";
 export type BodyWriterDeps = {
   readonly response: ServerResponse;
   readonly timers: Timers;
-  /** Milliseconds that a reader may take for one chunk. */
+  /** Write timeout per chunk. */
   readonly idleMs: number;
   readonly signal: AbortSignal;
 };
@@ -82,7 +82,7 @@ export class BodyWriter {
   }
 }
 
-/** Returns a socket's file descriptor, which Node does not expose; `undefined` also when bytes have to be encrypted. */
+/** Reads a socket's file descriptor from Node's internals. Returns `undefined` if unavailable, or for a TLS socket. */
 export function fileDescriptorOf(socket: Socket | null): number | undefined {
   if (socket === null || "encrypted" in socket || !("_handle" in socket)) return undefined;
   const { _handle: handle } = socket;

@@ -27,14 +27,14 @@ const MIRROR_PATHS: ReadonlySet<string> = new Set(["/v2/", "/token", ...PROBE_PA
 
 export type Renaming = { readonly requested: string; readonly name: string; readonly namespace: string | undefined };
 
-/** @throws {RegistryError} for what the mirror address does not serve. */
+/** @throws {RegistryError} if the request came to the mirror address and its route or upstream is not served there. */
 export function canonicalRequest(
   routed: Routed,
   { isMirror = false }: RequestSource,
   { policy: view, hubUpstreams }: Pick<Operations, "policy" | "hubUpstreams">,
 ): Routed & { readonly renaming?: Renaming } {
   const { route, target, params } = routed;
-  if (isMirror) expectMirrored(route);
+  if (isMirror) expectMirrorRoute(route);
   const requested = params.get("name");
   if (requested === undefined) return routed;
   const policy = view.current();
@@ -47,8 +47,8 @@ export function canonicalRequest(
   if (name === requested || !isRepositoryName(requested)) return routed;
 
   const renamed = new Map(params).set("name", name);
-  const path = route.path.replaceAll(/<(\w+)>/g, (_, word: string) =>
-    word === "name" ? name : encodeURIComponent(params.get(word) ?? "").replace("%3A", ":"),
+  const path = route.path.replaceAll(/<(\w+)>/g, (_, param: string) =>
+    param === "name" ? name : encodeURIComponent(params.get(param) ?? "").replace("%3A", ":"),
   );
   // Drop `ns`, or a node to which the request is forwarded would add the upstream's prefix again.
   const pairs = target.raw.slice(target.path.length + 1).split("&");
@@ -57,7 +57,7 @@ export function canonicalRequest(
   return { route, target: canonical, params: renamed, renaming: { requested, name, namespace } };
 }
 
-/** Turns the links of a reply back to the name that the client uses, and has a token for. */
+/** Rewrites `Link` and `Location` to the repository name that the client requested, which its token is scoped to. */
 export function withRequestedName(reply: Reply, renaming: Renaming | undefined): Reply {
   if (renaming === undefined) return reply;
   const { requested, name, namespace } = renaming;
@@ -95,7 +95,7 @@ function selectHubUpstream(
   throw new RegistryError("NAME_UNKNOWN", undefined, { message });
 }
 
-function expectMirrored({ method, path, access }: Route): void {
+function expectMirrorRoute({ method, path, access }: Route): void {
   if (MIRROR_PATHS.has(path) || (access === "pull" && path.startsWith("/v2/"))) return;
   const message = "this is the mirror address, which only serves pulls from upstreams; use the registry's own address";
   if (method === "GET" || method === "HEAD") {

@@ -2,7 +2,7 @@ import type { HandlerDeps } from "../request/call.ts";
 import type { Target } from "../request/target.ts";
 import { type Headers, type Reply, withHeaders } from "../response/reply.ts";
 
-const IS_BELOW_V2 = /^\/v2(?:[/?]|$)/;
+const V2_PATH = /^\/v2(?:[/?]|$)/;
 
 /** A valid `ns` parameter is a host with an optional port. No other value is echoed in a header. */
 const NAMESPACE = /^[A-Za-z0-9._:[\]-]{1,255}$/;
@@ -14,7 +14,7 @@ export function commonHeaders({ node, region }: HandlerDeps["self"], rawTarget: 
     "Meridian-Region": region,
     "X-Content-Type-Options": "nosniff",
     "Content-Security-Policy": "default-src 'none'; sandbox",
-    ...(IS_BELOW_V2.test(rawTarget) ? { "Docker-Distribution-API-Version": "registry/2.0" } : {}),
+    ...(V2_PATH.test(rawTarget) ? { "Docker-Distribution-API-Version": "registry/2.0" } : {}),
   };
 }
 

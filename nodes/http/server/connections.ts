@@ -77,7 +77,7 @@ export function servePeer(server: Server, sources: RequestSources, socket: TLSSo
   server.emit(server instanceof TlsServer ? "secureConnection" : "connection", socket);
 }
 
-/** Gives `server` the connections of a second address. They share its certificate, its limits and its memory. */
+/** Listens on a second address and passes its connections to `server`, sharing its certificate and resource limits. */
 export async function listenOnSecondAddress(
   server: Server,
   { host, port }: HostPort,

@@ -1,7 +1,7 @@
 /**
  * The cache step of the pipeline: an authorized read whose response is in memory is answered synchronously. Most
  * requests of a registry are such reads, and a promise, an abort signal and a timer for each would cost more than the
- * response. A request with a body, a range, a version to wait for or a query other than `ns` goes on to its handler.
+ * response. Requests with a body, a range, a consistency header or a query other than `ns` go to their handler.
  */
 
 import type { ServerResponse } from "node:http";
@@ -35,17 +35,17 @@ const ONLY_NAMESPACE = /^[^?]*\?ns=[^&]*$/;
 export class FastPath {
   readonly #deps: ResponderDeps;
   /** Headers of every response, names and values alternating. */
-  readonly #commonFields: readonly string[];
-  /** Responses that the kernel has not taken in full. Each keeps its bytes in memory, even if the cache drops them. */
+  readonly #commonRawHeaders: readonly string[];
+  /** Responses not yet flushed to the kernel. Each keeps its bytes in memory, even if the cache evicts them. */
   readonly #unsent = new Set<Promise<undefined>>();
   readonly #batch = new WriteBatch((exchange) => this.#releaseWhenSent(exchange));
 
   constructor(deps: ResponderDeps) {
     this.#deps = deps;
-    this.#commonFields = Object.entries(commonHeaders(deps.handlerDeps.self, "/v2/")).flat();
+    this.#commonRawHeaders = Object.entries(commonHeaders(deps.handlerDeps.self, "/v2/")).flat();
   }
 
-  /** Returns whether it has answered. @throws {RegistryError} as the route's handler would. */
+  /** Returns true if the response was served from the cache. @throws {RegistryError} as the route's handler would. */
   tryRespond(exchange: Exchange, { route, params, target }: Routed, caller: Principal): boolean {
     const { request, response, rawTarget } = exchange;
     const { headers } = request;
@@ -62,7 +62,7 @@ export class FastPath {
     const sentBytes = bytes?.length ?? 0;
     if (sentBytes > bytesMax) return false;
 
-    response.writeHead(reply.status, this.#fieldsOf(withNamespace(reply, target)));
+    response.writeHead(reply.status, this.#rawHeadersOf(withNamespace(reply, target)));
     if (sentBytes <= BUFFERED_SMALL_BYTES) this.#batch.add(exchange, bytes);
     else {
       response.end(bytes);
@@ -81,7 +81,7 @@ export class FastPath {
     return true;
   }
 
-  /** Resolves when the kernel has taken all responses; before that Node mistakes their connections for idle. */
+  /** Waits until all responses are flushed to the kernel. Node would otherwise mistake their connections for idle. */
   async flush(): Promise<void> {
     this.#batch.flush();
     await Promise.all(this.#unsent);
@@ -92,8 +92,8 @@ export class FastPath {
     else this.#waitUntilSent(socket, response);
   }
 
-  #fieldsOf({ status, headers, body }: Reply): string[] {
-    const fields = [...this.#commonFields];
+  #rawHeadersOf({ status, headers, body }: Reply): string[] {
+    const fields = [...this.#commonRawHeaders];
     for (const name of Object.keys(headers)) fields.push(name, headers[name] ?? "");
     if (status !== 304) fields.push("Content-Length", String(lengthOf(body)));
     return fields;

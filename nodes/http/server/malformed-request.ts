@@ -56,9 +56,9 @@ export function rejectMalformed(error: ParseError, socket: Socket, deps: Malform
   const { pipelining, timers, telemetry } = deps;
   // Bytes that arrive after the error response cause further parse errors, which need no response.
   if (socket.writableEnded) return;
-  const isGone = error.code === "ECONNRESET" || !socket.writable;
-  if (!isGone && pipelining.deferUntilResponded(socket, () => rejectMalformed(error, socket, deps))) return;
-  if (isGone || pipelining.isResponding(socket)) {
+  const isClosed = error.code === "ECONNRESET" || !socket.writable;
+  if (!isClosed && pipelining.deferUntilResponded(socket, () => rejectMalformed(error, socket, deps))) return;
+  if (isClosed || pipelining.isResponding(socket)) {
     socket.destroy();
     return;
   }

@@ -24,7 +24,7 @@ type Connection = {
 export class Pipelining {
   readonly #connections = new WeakMap<Socket, Connection>();
   /** Responses that already have a `deferUntilResponded` callback. */
-  readonly #awaited = new WeakSet<ServerResponse>();
+  readonly #withCallback = new WeakSet<ServerResponse>();
   /** Requests that wait behind another waiting one, on all connections. */
   #pipelined = 0;
 
@@ -66,7 +66,7 @@ export class Pipelining {
     });
   }
 
-  /** Whether bytes of an unfinished response are on their way through `socket`. */
+  /** Whether a response is partially written to `socket`. */
   isResponding(socket: Socket): boolean {
     const connection = this.#connections.get(socket);
     if (connection === undefined || connection.latest.writableFinished) return false;
@@ -75,13 +75,13 @@ export class Pipelining {
 
   /**
    * Returns whether a complete request on `socket` still awaits its response, which must precede the error for any
-   * malformed bytes after it. If so, `then` runs once after that response, however often this is called meanwhile.
+   * malformed bytes after it. If so, `callback` runs once after that response, however often this is called meanwhile.
    */
-  deferUntilResponded(socket: Socket, then: () => void): boolean {
+  deferUntilResponded(socket: Socket, callback: () => void): boolean {
     const response = this.#connections.get(socket)?.latest;
     if (response?.req.complete !== true || response.writableFinished) return false;
-    if (!this.#awaited.has(response)) response.once("close", then);
-    this.#awaited.add(response);
+    if (!this.#withCallback.has(response)) response.once("close", callback);
+    this.#withCallback.add(response);
     return true;
   }
 }

@@ -3,9 +3,9 @@
  *
  *   onRequest    wait for earlier requests of the connection, validate, route, authenticate, authorize, try the cache
  *   parsing      read a JSON body; fastify validates it and the query against the route's schemas
- *   handler      wait for the end of a body that nobody reads, because a malformed request must change nothing;
- *                at a new node, wait for its first catch-up; forward what names another node, or a read that this one
- *                is too far behind for, else call the route's handler
+ *   handler      drain an unused body first, so that a malformed request has no effect; on a new node, wait for the
+ *                initial catch-up; forward the request if it targets another node or needs fresher data than this
+ *                node has; otherwise call the route's handler
  *
  * `Responder` writes the response instead of `reply.send`, which has no sendfile and no limits for slow readers.
  */
@@ -164,8 +164,8 @@ export class RequestPipeline {
     const { authenticator } = this.#deps.handlerDeps;
     const { raw } = request;
     const { address } = exchangeOf(request).source;
-    const known = routed.route.access === "none" ? authenticator.anonymous : authenticator.getCached(raw, address);
-    if (known !== undefined) return this.#admit(request, routed, known, next);
+    const cached = routed.route.access === "none" ? authenticator.anonymous : authenticator.getCached(raw, address);
+    if (cached !== undefined) return this.#admit(request, routed, cached, next);
     const fail = (error: unknown): void => next(asError(error));
     authenticator
       .authenticate(raw, address)
@@ -208,7 +208,7 @@ export class RequestPipeline {
       json: undefined,
     };
     if (route.schema?.querystring !== undefined) request.query = target.query.toObject();
-    // fastify refuses a malformed type, but a registry has to ignore it. Handlers see the headers as they were sent.
+    // fastify rejects a malformed Content-Type, which a registry must ignore. Handlers still see the original headers.
     request.headers = { "content-type": OCTET_STREAM };
     // After Node's parser has returned, a short body is complete and can be read without waiting.
     queueMicrotask(next);
@@ -218,15 +218,15 @@ export class RequestPipeline {
     const { handlerDeps: deps, telemetry } = this.#deps;
     const { route, call: admitted } = admittedOf(request);
     let call: Call = { ...admitted, query: request.query, json: request.body };
-    const isSkipped = route.readsBody !== true && call.body.isUnread;
-    if (isSkipped) await call.body.skip();
+    const discardsBody = route.readsBody !== true && call.body.isUnread;
+    if (discardsBody) await call.body.skip();
     const hasWaited = deps.operations.newNode.isNew && needsCatchUp(route);
     if (hasWaited) await deps.operations.newNode.awaitCatchUp(call.signal);
     if (route.image !== undefined) {
       const image = await resolveImage(route.image(call) ?? "", call, deps);
       authorize(call.caller, route.access, image.repo);
       call = { ...call, image };
-    } else if (isSkipped || hasWaited || call.json !== undefined) {
+    } else if (discardsBody || hasWaited || call.json !== undefined) {
       // Authorize again: a client can delay its body until after its permissions were revoked.
       authorize(call.caller, route.access, call.params.get("name"));
     }

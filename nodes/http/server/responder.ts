@@ -32,7 +32,7 @@ export type ResponderDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly heldBytesMax?: number;
 };
 
-type Delivered = Pick<RequestOutcome, "status" | "code" | "cause" | "source" | "sentBytes">;
+type SendResult = Pick<RequestOutcome, "status" | "code" | "cause" | "source" | "sentBytes">;
 
 const EXPECTS_CONTINUE = /\b100-continue\b/i;
 
@@ -61,7 +61,7 @@ export class Responder {
     return this.#inFlight.size > 0;
   }
 
-  /** From now on every response is the last on its connection. */
+  /** Disables keep-alive for all further responses and aborts endless streams. */
   close(): void {
     this.#isClosing = true;
     for (const response of this.#endlessStreams) response.destroy();
@@ -145,7 +145,7 @@ export class Responder {
     }
   }
 
-  async #deliver(exchange: Exchange, context: ResponseContext, reply: Reply, error: unknown): Promise<Delivered> {
+  async #deliver(exchange: Exchange, context: ResponseContext, reply: Reply, error: unknown): Promise<SendResult> {
     if (isClientGone(error, context)) return await abandon(reply, context);
     const isInternal = error !== undefined && isInternalError(error);
     if (isInternal) this.#logError("a request failed", exchange, error);
@@ -185,7 +185,7 @@ function isClientGone(error: unknown, { signal }: ResponseContext): boolean {
   return error instanceof ClientGoneError || signal.aborted;
 }
 
-async function abandon({ body }: Reply, { response }: ResponseContext): Promise<Delivered> {
+async function abandon({ body }: Reply, { response }: ResponseContext): Promise<SendResult> {
   response.destroy();
   if (body.kind === "stream") await body.close();
   return { status: CLIENT_GONE, code: undefined, sentBytes: 0 };

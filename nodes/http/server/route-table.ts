@@ -21,22 +21,22 @@ export type PathMatch = {
   readonly params: ReadonlyMap<string, string>;
 };
 
-/** One segment of a pattern. A negative index counts from the end of the path. */
-type Part = { readonly word: string; readonly at: number };
+/** One segment of a pattern: its text (`word`) and index (`at`). A negative index counts from the end of the path. */
+type Segment = { readonly word: string; readonly at: number };
 
 type Pattern = {
   readonly path: string;
   /** Index of the name's first segment; -1 when there is no name. */
   readonly nameAt: number;
-  readonly literals: readonly Part[];
+  readonly literals: readonly Segment[];
   /** The placeholders other than the repository name. */
-  readonly params: readonly Part[];
+  readonly params: readonly Segment[];
   readonly mayEndInSlash: boolean;
   readonly routes: readonly Route[];
 };
 
 export class RouteTable {
-  /** In the order of the routes: of two that match, the first counts. */
+  /** In declaration order; the first match wins. */
   readonly #patterns: readonly Pattern[];
 
   constructor(routes: readonly Route[]) {

@@ -6,8 +6,8 @@
  *   HEAD               the length that GET would carry; none for an error
  *
  * A body that fails half-way ends in a destroyed connection, never in a clean end: the client must not mistake a
- * partial body for a complete one. A request whose body nobody read is answered first, then drained for a moment, then
- * closed; closing at once would reset the connection, and the response would be lost.
+ * partial body for a complete one. If the request body is unread, it is briefly drained after the response and before
+ * the close: closing at once would reset the connection, and the response would be lost.
  */
 import { invariant } from "../../../shared/invariant.ts";
 import { BLOB_READ_CHUNK_BYTES } from "../../../shared/limits.ts";
@@ -19,7 +19,7 @@ import { BodyWriter, type BodyWriterDeps } from "./body-writer.ts";
 export type ResponseContext = BodyWriterDeps & {
   readonly method: string;
   readonly body: RequestBody;
-  /** Whether no further request is wanted on this connection. */
+  /** Whether to close the connection after this response. */
   readonly isLast: () => boolean;
 };
 
@@ -36,7 +36,7 @@ export async function sendReply(reply: Reply, context: ResponseContext): Promise
     if (writer !== undefined) chunks = chunksOf(reply.body, context.signal, writer.sendfile);
     let chunk = await chunks?.next();
     const isUnread = !body.isComplete;
-    response.writeHead(reply.status, headFields(reply, context, isUnread || context.isLast()));
+    response.writeHead(reply.status, responseHeaders(reply, context, isUnread || context.isLast()));
     for (; chunk !== undefined && chunk.done !== true; chunk = await chunks?.next()) await writer?.send(chunk.value);
     invariant(reply.body.kind === "chunked" || writer?.isComplete !== false, "a body is as long as it said");
     if (isUnread) {
@@ -55,8 +55,8 @@ export async function sendReply(reply: Reply, context: ResponseContext): Promise
   }
 }
 
-function headFields(reply: Reply, { method }: ResponseContext, isLast: boolean): Record<string, string> {
-  const length = lengthFor(reply, method);
+function responseHeaders(reply: Reply, { method }: ResponseContext, isLast: boolean): Record<string, string> {
+  const length = contentLengthFor(reply, method);
   return {
     ...reply.headers,
     ...(length === undefined ? {} : { "Content-Length": String(length) }),
@@ -64,7 +64,7 @@ function headFields(reply: Reply, { method }: ResponseContext, isLast: boolean):
   };
 }
 
-function lengthFor({ status, body }: Reply, method: string): number | undefined {
+function contentLengthFor({ status, body }: Reply, method: string): number | undefined {
   if (status === 204 || status === 304 || body.kind === "chunked") return undefined;
   if (method === "HEAD" && status >= 400) return undefined;
   return lengthOf(body);

@@ -1,8 +1,8 @@
 /**
- * The two HTTP listeners of a node, each a fastify instance that runs the `RequestPipeline`. What fastify leaves
- * unlimited by default is limited here and in `validate-head.ts`: the time for a request's head, and its headers.
+ * A node's two HTTP listeners: `registry` for clients, `ops` for health checks and metrics. Each is a fastify instance
+ * running the `RequestPipeline`. The header limits and timeouts that fastify lacks are here and in `validate-head.ts`.
  *
- * The total time of a request is never bounded, or an upload over a slow line would fail; the time without progress is.
+ * Requests have an idle timeout but no overall deadline, so that uploads over slow links can finish.
  */
 
 import type { IncomingMessage, ServerResponse } from "node:http";
@@ -54,7 +54,7 @@ import { Router } from "./router.ts";
 const BODY_BUFFERED_BYTES_MAX = 64 * 1024 + 1;
 
 export type HttpDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
-  /** Port 0 asks the system for a free one, except for `mirror`, whose requests are known by their port. */
+  /** Port 0 picks a free port, except for `mirror` (upstream pulls only), whose requests are recognized by port. */
   readonly listen: { readonly registry: HostPort; readonly ops: HostPort; readonly mirror?: HostPort };
   readonly mirrorHosts?: readonly string[] | undefined;
   readonly self: Pick<NodeIdentity, "node" | "region" | "cluster">;
@@ -68,7 +68,7 @@ export type HttpDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly sso?: SsoSettings | undefined;
   /** Certificate of the registry's listener. The ops listener is always plain HTTP. */
   readonly tls?: TlsSource | undefined;
-  /** Replaces `tls` for clients that ask for `JOIN_SERVER_NAME`. */
+  /** TLS context for joining nodes, which send `JOIN_SERVER_NAME` as their SNI. */
   readonly joinContext?: (() => SecureContext) | undefined;
   readonly mutualTls?: MutualTls | undefined;
   readonly trustedProxies?: readonly string[];
@@ -94,7 +94,7 @@ export type Http = {
   readonly health: () => Health;
   /** Starts draining: health checks fail, and each response closes its connection. Requests are still served. */
   readonly announceStop: () => void;
-  /** Returns how much of `noticeMs` a balancer that polls `/healthz/region` still needs to see it fail; 0 without one. */
+  /** Time left of the `noticeMs` that a load balancer gets to see `/healthz/region` fail; 0 if none is polling. */
   readonly noticeLeftMs: (noticeMs: number) => number;
   /** Resolves when the ranged blob downloads that are now in progress have ended. */
   readonly waitForRangedDownloads: () => Promise<void>;
@@ -111,7 +111,7 @@ type OpenListener = {
   readonly requestPipeline: RequestPipeline;
   readonly sources: RequestSources;
   readonly address: HostPort;
-  /** Ends all connections, also those before their TLS handshake, which the HTTP server does not know. */
+  /** Destroys all sockets, including those still in their TLS handshake, which the HTTP server does not track. */
   readonly disconnectAll: () => void;
 };
 
@@ -251,7 +251,7 @@ function createApp(
   };
   const handshake: TlsOptions = { handshakeTimeout: headersTimeoutMs };
   if (joinContext !== undefined) {
-    handshake.SNICallback = (name, use) => use(null, name === JOIN_SERVER_NAME ? joinContext() : undefined);
+    handshake.SNICallback = (name, callback) => callback(null, name === JOIN_SERVER_NAME ? joinContext() : undefined);
   }
   return fastify({
     logger: false,
@@ -295,7 +295,7 @@ async function close(
   responder.abortAll();
   disconnectAll();
   await closing;
-  // Writes go on when their clients are gone. They must finish first, because the store is closed next.
+  // Writes continue after their clients disconnect, and must finish before the store is closed.
   await waitAtMost(timers, STOP_GRACE_MS_MAX, responder.waitUntilIdle());
 }
 

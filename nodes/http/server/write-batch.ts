@@ -15,14 +15,14 @@ export class WriteBatch {
   readonly #watched = new WeakSet<Socket>();
   #isScheduled = false;
 
-  /** `onWritten` is called once for each response, when its socket shows how much the kernel has taken. */
+  /** `onWritten` is called once per response, when the socket's `writableLength` reflects what is still unsent. */
   constructor(onWritten: (exchange: Exchange) => void) {
     this.#onWritten = onWritten;
   }
 
   /** Queues the body of a response whose headers are already set. */
   add(exchange: Exchange, body: Uint8Array | undefined): void {
-    this.#watch(exchange.request.socket);
+    this.#flushOnHalfClose(exchange.request.socket);
     this.#queued.push({ exchange, body });
     if (this.#isScheduled) return;
     this.#isScheduled = true;
@@ -31,18 +31,18 @@ export class WriteBatch {
     setImmediate(() => {
       this.#isScheduled = false;
       this.#write();
-      if (this.#written.length > 0) setImmediate(() => this.#report());
+      if (this.#written.length > 0) setImmediate(() => this.#notifyWritten());
     });
   }
 
   /** Writes all queued responses and calls `onWritten` now, even if a TLS socket still counts them as buffered. */
   flush(): void {
     this.#write();
-    this.#report();
+    this.#notifyWritten();
   }
 
   /** Node ends a socket as soon as its client half-closes, so the response must be written before Node handles `end`. */
-  #watch(socket: Socket): void {
+  #flushOnHalfClose(socket: Socket): void {
     if (this.#watched.has(socket)) return;
     this.#watched.add(socket);
     socket.prependListener("end", () => this.#write());
@@ -56,7 +56,7 @@ export class WriteBatch {
     }
   }
 
-  #report(): void {
+  #notifyWritten(): void {
     for (const exchange of this.#written.splice(0)) this.#onWritten(exchange);
   }
 }

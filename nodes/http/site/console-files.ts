@@ -1,6 +1,6 @@
 /**
- * Serves what `make console` has built. The names carry no hash, so a page from one node finds its script at any other,
- * also during an upgrade; browsers revalidate by entity tag.
+ * Serves the web console's static files. File names have no content hash, so during an upgrade a page from one node
+ * can load its script from any other. Browsers revalidate by ETag.
  */
 import { hash } from "node:crypto";
 import { readFile } from "node:fs/promises";

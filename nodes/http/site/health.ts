@@ -1,10 +1,10 @@
 /**
- * Five health checks that look alike but ask different things. *Live*: should the process be kept? A node that cannot
- * write still serves reads, and a restart would not repair its disk. *Started*: has it recovered? *Ready*: is this node
- * in working order? That never depends on another node. *Region*: should a load balancer send it traffic? Not if
- * clients would do better at another node. An unreachable peer fails neither check, or one partition would fail them on
- * every node. *Serving*: should it get pulls? A node that cannot write still should, and one that has not caught up
- * should not.
+ * Health check endpoints. An unreachable peer fails neither readiness nor region, or a partition would fail all nodes.
+ * - `/livez`: the process is alive. Passes on a read-only node, since a restart would not repair its disk.
+ * - `/startupz`: startup recovery has finished.
+ * - `/readyz`: this node is in working order, regardless of other nodes.
+ * - `/healthz/region`: a load balancer should route here. Fails if another node would serve clients better.
+ * - `/healthz/serving`: the node can serve pulls. Passes if it is read-only; fails until it has caught up.
  */
 
 import { REACH_CHECK_PATH, REACHES_MEMBER_HEADER } from "../../../shared/cluster/reach-check.ts";
@@ -87,7 +87,7 @@ function regionHealth(call: Call, deps: HandlerDeps): Reply {
 function checksReply({ target }: Call, checks: readonly HealthCheck[]): Reply {
   const failing = checks.filter(({ isPassing }) => !isPassing);
   const shown = target.query.all("verbose").length > 0 ? checks : failing;
-  const lines = [...shown.map(lineOf), failing.length === 0 ? "ok" : "not ready"];
+  const lines = [...shown.map(formatCheck), failing.length === 0 ? "ok" : "not ready"];
   return textReply(failing.length === 0 ? 200 : 503, `${lines.join("\n")}\n`);
 }
 
@@ -105,7 +105,7 @@ function checksOf({ isStarted, checks }: Health): readonly HealthCheck[] {
   return [{ name: "started", isPassing: isStarted, reason }, ...checks];
 }
 
-function lineOf({ name, isPassing, reason }: HealthCheck): string {
+function formatCheck({ name, isPassing, reason }: HealthCheck): string {
   const shown = reason ?? (isPassing ? undefined : "failing");
   return `[${isPassing ? "+" : "-"}] ${name}${shown === undefined ? "" : `: ${shown}`}`;
 }

@@ -22,21 +22,21 @@ export const TOKEN_ROUTES: readonly Route[] = [
 ];
 
 async function getToken({ headers, target, client, source }: Call, deps: HandlerDeps): Promise<Reply> {
-  expectAccounts(deps);
+  expectAccountsEnabled(deps);
   const credentials =
     headers.authorization === undefined ? { name: "", password: "" } : parseBasic(headers.authorization);
   const parameters = new URLSearchParams(target.raw.slice(target.path.length));
-  return await issue(await logIn(credentials, { client, source }, deps), parameters, { headers, source }, deps);
+  return await issueToken(await logIn(credentials, { client, source }, deps), parameters, { headers, source }, deps);
 }
 
 async function postToken({ headers, body, client, source }: Call, deps: HandlerDeps): Promise<Reply> {
-  expectAccounts(deps);
+  expectAccountsEnabled(deps);
   const form = new URLSearchParams(new TextDecoder().decode(await body.read(FORM_BYTES_MAX)));
   if (form.get("grant_type") !== "password") {
     throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message: "grant_type must be password" });
   }
   const credentials = { name: form.get("username") ?? "", password: form.get("password") ?? "" };
-  return await issue(await logIn(credentials, { client, source }, deps), form, { headers, source }, deps);
+  return await issueToken(await logIn(credentials, { client, source }, deps), form, { headers, source }, deps);
 }
 
 /** Docker sends a mirror its Docker Hub credentials (moby/moby#42022), and bypasses the mirror on a 401. */
@@ -53,7 +53,7 @@ async function logIn(
   }
 }
 
-function expectAccounts({ operations }: HandlerDeps): void {
+function expectAccountsEnabled({ operations }: HandlerDeps): void {
   if (operations.accounts.phase !== "off") return;
   throw new RegistryError("UNSUPPORTED", undefined, {
     status: 404,
@@ -61,7 +61,7 @@ function expectAccounts({ operations }: HandlerDeps): void {
   });
 }
 
-async function issue(
+async function issueToken(
   principal: Principal,
   parameters: URLSearchParams,
   { headers, source: { isMirror } }: Pick<Call, "headers" | "source">,
@@ -74,9 +74,9 @@ async function issue(
     .flatMap((list) => list.split(" "))
     .filter((scope) => scope !== "");
   const { upstreams } = operations.policy.current();
-  const selected = isMirror === true ? upstreams.find(({ isDefault }) => isDefault) : undefined;
-  // Docker asks for the name that it pulls, and containerd also for the one in the challenge.
-  const aliasesOf = (name: string): readonly string[] => [...new Set([name, canonicalName(upstreams, name, selected)])];
+  const upstream = isMirror === true ? upstreams.find(({ isDefault }) => isDefault) : undefined;
+  // Grant both the requested and the canonical name: Docker requests the former, containerd both.
+  const aliasesOf = (name: string): readonly string[] => [...new Set([name, canonicalName(upstreams, name, upstream)])];
   const scopes = requested.length === 0 ? undefined : grantScopes(requested, principal, aliasesOf);
   const lifetimeMs = Math.max(TOKEN_LIFETIME_MS_MIN, Math.min(LIFETIME_MS, login.expiresMs - context.nowMs));
   const isFromCrane = isCrane(headers) ? true : undefined;

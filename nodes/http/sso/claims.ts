@@ -17,7 +17,7 @@ export function readLabel(claims: Claims): string | undefined {
   return [email, claims["preferred_username"]].find((text): text is string => typeof text === "string" && text !== "");
 }
 
-/** Whether the userinfo endpoint could add nothing that a login needs. */
+/** Whether the claims suffice for a login, so that the userinfo request can be skipped. */
 export function hasAllNeededClaims(claims: Claims, { groupsClaim, require = {} }: Rules): boolean {
   const required = Object.keys(require).filter((name) => name !== "groups");
   const needed = [groupsClaim, ...required, ...("email" in require ? ["email_verified"] : [])];
@@ -56,6 +56,6 @@ export function unmetRequirements(claims: Claims, groups: readonly string[], { r
 
 /** Sources: OpenID Connect Core 1.0, section 5.6.2; Microsoft Entra ID, "Groups overage claim". */
 function isOmittedByProvider(claims: Claims, name: string): boolean {
-  const elsewhere = claims["_claim_names"];
-  return (isJsonObject(elsewhere) && name in elsewhere) || (name === "groups" && claims["hasgroups"] === true);
+  const claimNames = claims["_claim_names"];
+  return (isJsonObject(claimNames) && name in claimNames) || (name === "groups" && claims["hasgroups"] === true);
 }

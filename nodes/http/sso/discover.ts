@@ -38,12 +38,12 @@ export function providerUnavailableError({ issuer }: SsoSettings, why: string): 
   return new RegistryError("UNAVAILABLE", { hint }, { message, retryAfterSeconds: 5 });
 }
 
-/** Providers disagree on how a secret is encoded in the header, so the body is used where it is offered. */
+/** Prefers `client_secret_post`, because providers disagree on how to encode the secret for Basic authentication. */
 function clientAuthentication(secret: string | undefined): openid.ClientAuth {
   if (secret === undefined) return openid.None();
   return (server, ...request) => {
-    const isPosted = server.token_endpoint_auth_methods_supported?.includes("client_secret_post") === true;
-    (isPosted ? openid.ClientSecretPost : openid.ClientSecretBasic)(secret)(server, ...request);
+    const supportsPost = server.token_endpoint_auth_methods_supported?.includes("client_secret_post") === true;
+    (supportsPost ? openid.ClientSecretPost : openid.ClientSecretBasic)(secret)(server, ...request);
   };
 }
 

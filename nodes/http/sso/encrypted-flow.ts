@@ -1,6 +1,6 @@
 /**
  * The client keeps the state of a login in progress, encrypted with a key of the cluster. So any node can finish it,
- * only the client that began it can, and no node stores anything for an anonymous client.
+ * only the client that started it can, and anonymous clients cost no server-side state. `begunMs` is its start time.
  */
 
 import { hkdfSync } from "node:crypto";

@@ -1,4 +1,4 @@
-/** Limits the provider calls that anonymous clients can cause. Each step has a budget, so none starves another. */
+/** Rate-limits identity provider calls made for anonymous clients, per login step so that no step starves another. */
 import { LRUCache } from "lru-cache";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -10,7 +10,7 @@ const CLIENT_RATES = {
   pollDevice: { perSecond: 2, burst: 30 },
 } as const;
 /** The node-wide rate limit is this multiple of one client's. */
-const CLIENTS_PER_NODE = 10;
+const NODE_RATE_MULTIPLIER = 10;
 
 type Step = keyof typeof CLIENT_RATES;
 
@@ -27,7 +27,7 @@ export class ProviderBudget {
   spend(step: Step, client: string): void {
     const nowMs = this.#clock.monotonicMs();
     const rate = CLIENT_RATES[step];
-    const nodeRate = { perSecond: rate.perSecond * CLIENTS_PER_NODE, burst: rate.burst * CLIENTS_PER_NODE };
+    const nodeRate = { perSecond: rate.perSecond * NODE_RATE_MULTIPLIER, burst: rate.burst * NODE_RATE_MULTIPLIER };
     const key = `${step} ${client}`;
     const clientBucket = this.#clientBuckets.get(key) ?? new TokenBucket(rate, nowMs);
     this.#clientBuckets.set(key, clientBucket);

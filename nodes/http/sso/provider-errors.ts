@@ -1,4 +1,4 @@
-/** Reads what openid-client throws: one message for the caller, and the provider's own reason for the log. */
+/** Converts openid-client errors into a message for the caller and the identity provider's description for the log. */
 
 import * as openid from "openid-client";
 import { isJsonObject } from "../../../shared/encoding/json.ts";
@@ -24,7 +24,7 @@ export function findRegistryError(error: unknown): RegistryError | undefined {
 }
 
 export function errorCodeOf(error: unknown): string | undefined {
-  return fieldOf(error, "error");
+  return oauthErrorField(error, "error");
 }
 
 /** Whether the provider, or a firewall in front of it, refused the request itself rather than the user. */
@@ -47,7 +47,7 @@ export function describeError(error: unknown): string {
 
 /** The provider's own description, without the `secrets` of the request, which it may quote. */
 export function reasonOf(error: unknown, secrets: readonly (string | null | undefined)[]): string | undefined {
-  let reason = fieldOf(error, "error_description");
+  let reason = oauthErrorField(error, "error_description");
   for (const secret of secrets) {
     if (typeof secret !== "string" || secret === "") continue;
     const encoded = new URLSearchParams({ "": secret }).toString().slice(1);
@@ -57,12 +57,12 @@ export function reasonOf(error: unknown, secrets: readonly (string | null | unde
 }
 
 /** Sources: RFC 6749, sections 4.1.2.1 and 5.2; RFC 6750, section 3. */
-function fieldOf(error: unknown, name: "error" | "error_description"): string | undefined {
+function oauthErrorField(error: unknown, name: "error" | "error_description"): string | undefined {
   if (error instanceof openid.WWWAuthenticateChallengeError) return error.cause[0]?.parameters[name];
   if (error instanceof openid.ResponseBodyError || error instanceof openid.AuthorizationResponseError) {
     return error[name];
   }
-  if (!(error instanceof ProviderFault)) return error instanceof Error ? fieldOf(error.cause, name) : undefined;
+  if (!(error instanceof ProviderFault)) return error instanceof Error ? oauthErrorField(error.cause, name) : undefined;
   const value = isJsonObject(error.body) ? error.body[name] : undefined;
   return typeof value === "string" ? value : undefined;
 }

@@ -1,4 +1,4 @@
-/** The calls to the OpenID provider. Its tokens never leave this file, and are not kept. */
+/** Client for the OpenID Connect provider. The provider's tokens are neither stored nor returned to callers. */
 
 import { LRUCache } from "lru-cache";
 import * as openid from "openid-client";
@@ -35,7 +35,7 @@ export type ProviderIdentity = {
   readonly problem: string | undefined;
 };
 
-/** Every method throws `UNAVAILABLE` when the provider cannot be used, and `DENIED` when it or its answer is refused. */
+/** Methods throw `UNAVAILABLE` if the provider is unusable, `DENIED` for a rejected login or an invalid response. */
 export class Provider {
   readonly #settings: SsoSettings;
   readonly #log: Telemetry["log"];
@@ -46,7 +46,7 @@ export class Provider {
     this.#log = log;
   }
 
-  /** `scopeChoice` is a position in `#scopeChoices`. */
+  /** Starts an authorization code flow. `scopeChoice` is an index into `#scopeChoices`. */
   async startBrowser(
     returnUrl: string,
     scopeChoice: number,
@@ -71,7 +71,7 @@ export class Provider {
     });
   }
 
-  /** If the provider has refused a scope that the login can do without, the refusal's detail has the next `scopeChoice`. */
+  /** Redeems the authorization code. On `invalid_scope`, the error's detail has the next `scopeChoice`, if any. */
   async finishBrowser(
     { returnUrl, scopeChoice = 0, ...checks }: BrowserFlow,
     returnedTo: string,

@@ -33,7 +33,7 @@ import { ProviderBudget } from "./provider-budget.ts";
 import type { SsoSettings } from "./settings.ts";
 import { checkCode, newRequest, REQUEST_LIFETIME_MS } from "./terminal-code.ts";
 
-const FLOW_MS_MAX = 15 * 60_000;
+const FLOW_TTL_MS_MAX = 15 * 60_000;
 /** Source: RFC 8628, section 3.2. */
 const POLL_SECONDS_DEFAULT = 5;
 const TERMINAL_POLL_MS = 1_000;
@@ -51,16 +51,16 @@ export class SingleSignOn {
   readonly #settings: SsoSettings;
   readonly #deps: Deps;
   readonly #provider: Provider;
-  readonly #budget: ProviderBudget;
+  readonly #limiter: ProviderBudget;
 
   constructor(settings: SsoSettings, deps: Deps) {
     this.#settings = settings;
     this.#deps = deps;
     this.#provider = new Provider(settings, deps.telemetry.log);
-    this.#budget = new ProviderBudget(deps.clock);
+    this.#limiter = new ProviderBudget(deps.clock);
   }
 
-  /** The caller only picks among the configured addresses, so no request decides where the authorization code is sent. */
+  /** `origin` must be a configured console origin, so that a request cannot redirect the authorization code. */
   async startBrowser(origin: string, scopeChoice = 0): Promise<BrowserFlowJson> {
     const { consoleOrigins } = this.#settings;
     if (!consoleOrigins.includes(origin)) {
@@ -69,19 +69,19 @@ export class SingleSignOn {
       );
     }
     const { flow, url } = await this.#provider.startBrowser(origin + SSO_RETURN_PATH, scopeChoice);
-    return { flow: await this.#encrypt(flow, FLOW_MS_MAX), url: url.href };
+    return { flow: await this.#encrypt(flow, FLOW_TTL_MS_MAX), url: url.href };
   }
 
   async finishBrowser(callback: BrowserFlowJson, client: string): Promise<BrowserLoginJson> {
-    const admitted = await this.#finish(callback, client, { label: LABELS.console });
+    const admitted = await this.#finishCodeFlow(callback, client, { label: LABELS.console });
     return { ...userJson(admitted), token: await signToken(admitted.login, admitted.context) };
   }
 
   async newPassword(callback: BrowserFlowJson & { readonly label: string }, client: string): Promise<PasswordJson> {
-    return await passwordJson(await this.#finish(callback, client, { label: callback.label }));
+    return await passwordJson(await this.#finishCodeFlow(callback, client, { label: callback.label }));
   }
 
-  /** Does not contact the provider. `origin` is the address that the terminal knows, which need not be the console's. */
+  /** Starts a CLI login for confirmation in the console. `origin`, which the CLI uses, need not be the console's. */
   async startTerminal(origin: string): Promise<DeviceFlowJson> {
     const { consoleOrigins } = this.#settings;
     const { request, code } = newRequest(this.#context());
@@ -107,7 +107,7 @@ export class SingleSignOn {
       label: LABELS.terminal,
       expiresMs: this.checkCode(callback),
     };
-    const { expires: _, ...person } = userJson(await this.#finish(callback, client, options));
+    const { expires: _, ...person } = userJson(await this.#finishCodeFlow(callback, client, options));
     return person;
   }
 
@@ -124,9 +124,9 @@ export class SingleSignOn {
   }
 
   async startDevice(client: string): Promise<DeviceFlowJson> {
-    this.#budget.spend("startDevice", client);
+    this.#limiter.spend("startDevice", client);
     const started = await this.#provider.startDevice();
-    const expiresInMs = Math.min(started.expires_in * 1000, FLOW_MS_MAX);
+    const expiresInMs = Math.min(started.expires_in * 1000, FLOW_TTL_MS_MAX);
     return {
       flow: await this.#encrypt({ deviceCode: started.device_code, scopeChoice: started.scopeChoice }, expiresInMs),
       url: started.verification_uri_complete ?? started.verification_uri,
@@ -138,7 +138,7 @@ export class SingleSignOn {
 
   async pollDevice(encrypted: string, client: string): Promise<DevicePolledJson> {
     const { flow, begunMs } = await decryptFlow(encrypted, DEVICE_FLOW, this.#context());
-    this.#budget.spend("pollDevice", client);
+    this.#limiter.spend("pollDevice", client);
     return await this.#withFailureLog(client, async () => {
       const identity = await this.#provider.pollDevice(flow.deviceCode, flow.scopeChoice ?? 0);
       if (typeof identity === "string") return { slowDown: identity === "slow_down" };
@@ -157,7 +157,7 @@ export class SingleSignOn {
     try {
       return await attempt();
     } catch (cause) {
-      if (cause instanceof RegistryError && cause.code === "DENIED" && !isRetried(cause)) {
+      if (cause instanceof RegistryError && cause.code === "DENIED" && !isScopeFallback(cause)) {
         this.#deps.telemetry.log("warn", "a login failed", { client, problem: cause.message });
         this.#deps.accounts.failedLogins.count(undefined);
       }
@@ -165,12 +165,12 @@ export class SingleSignOn {
     }
   }
 
-  async #finish(
+  async #finishCodeFlow(
     { flow: encrypted, url }: BrowserFlowJson,
     client: string,
     options: LoginOptions,
   ): Promise<AcceptedLogin> {
-    this.#budget.spend("finishBrowser", client);
+    this.#limiter.spend("finishBrowser", client);
     return await this.#withFailureLog(client, async () => {
       const { flow, begunMs } = await decryptFlow(encrypted, BROWSER_FLOW, this.#context());
       return await this.#admit(await this.#provider.finishBrowser(flow, url), client, { ...options, begunMs });
@@ -222,6 +222,6 @@ async function passwordJson(admitted: AcceptedLogin): Promise<PasswordJson> {
 }
 
 /** The console answers this refusal by asking for fewer scopes, so the login has not failed. */
-function isRetried({ detail }: RegistryError): boolean {
+function isScopeFallback({ detail }: RegistryError): boolean {
   return typeof detail === "object" && detail !== null && "scopeChoice" in detail;
 }

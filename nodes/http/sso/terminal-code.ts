@@ -22,8 +22,8 @@ export function newRequest({ keys: [key], nowMs }: TokenContext): { readonly req
 }
 
 /** Validates the typed code, and returns the request's expiry time. @throws {RegistryError} `DENIED` */
-export function checkCode(request: string, typed: string, { keys, nowMs }: TokenContext): number {
-  const code = Buffer.from(typed.toUpperCase().replaceAll(/[\s-]/g, ""));
+export function checkCode(request: string, userCode: string, { keys, nowMs }: TokenContext): number {
+  const code = Buffer.from(userCode.toUpperCase().replaceAll(/[\s-]/g, ""));
   const isCorrect =
     code.length === CODE_LENGTH &&
     keys.some(({ secret }) => timingSafeEqual(code, Buffer.from(codeOf(request, secret))));

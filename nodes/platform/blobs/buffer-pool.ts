@@ -19,8 +19,8 @@ export const LARGE_BUFFER_BYTES = 1024 * 1024;
 export const LARGE_BUFFERS_MAX = 16;
 
 export class BufferPool {
-  readonly #spare: Buffer[] = [];
-  readonly #spareLarge: Buffer[] = [];
+  readonly #free: Buffer[] = [];
+  readonly #freeLarge: Buffer[] = [];
   #bytesInUse = 0;
   #largeInUse = 0;
 
@@ -28,7 +28,7 @@ export class BufferPool {
   acquire(): Buffer {
     const size = this.#nextSize();
     this.#bytesInUse += size;
-    const spare = size === BLOB_READ_CHUNK_BYTES ? this.#spare.pop() : undefined;
+    const spare = size === BLOB_READ_CHUNK_BYTES ? this.#free.pop() : undefined;
     return spare ?? Buffer.allocUnsafeSlow(size);
   }
 
@@ -36,18 +36,18 @@ export class BufferPool {
   release(buffer: Buffer): void {
     if (buffer.length === LARGE_BUFFER_BYTES) {
       this.#largeInUse -= 1;
-      this.#spareLarge.push(buffer);
+      this.#freeLarge.push(buffer);
       return;
     }
     this.#bytesInUse -= buffer.length;
     const isFullSize = buffer.length === BLOB_READ_CHUNK_BYTES;
-    if (isFullSize && this.#spare.length < SPARE_BUFFERS_MAX) this.#spare.push(buffer);
+    if (isFullSize && this.#free.length < SPARE_BUFFERS_MAX) this.#free.push(buffer);
   }
 
   /** Leaves all buffers that are kept for reuse to the garbage collector. */
   dropSpares(): void {
-    this.#spare.length = 0;
-    this.#spareLarge.length = 0;
+    this.#free.length = 0;
+    this.#freeLarge.length = 0;
   }
 
   /** Swaps `buffer` for a larger one if that is available and worthwhile. No read or write may still be using it. */
@@ -56,7 +56,7 @@ export class BufferPool {
     if (remainingBytes > LARGE_BUFFER_BYTES && this.#largeInUse < LARGE_BUFFERS_MAX) {
       this.release(buffer);
       this.#largeInUse += 1;
-      return this.#spareLarge.pop() ?? Buffer.allocUnsafeSlow(LARGE_BUFFER_BYTES);
+      return this.#freeLarge.pop() ?? Buffer.allocUnsafeSlow(LARGE_BUFFER_BYTES);
     }
     if (buffer.length === BLOB_READ_CHUNK_BYTES || this.#nextSize() <= buffer.length) return buffer;
     this.release(buffer);

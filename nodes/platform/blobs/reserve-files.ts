@@ -13,7 +13,7 @@ import type { DiskReserve } from "../../ports/reserve.ts";
 import { makeDirectory, PRIVATE_FILE, syncDirectory } from "../files/directories.ts";
 import { withDiskErrors } from "../files/disk-failure.ts";
 
-const PART_BYTES = RESERVE_BYTES / RESERVE_PARTS;
+const BALLAST_FILE_BYTES = RESERVE_BYTES / RESERVE_PARTS;
 const WRITE_BYTES = 1024 * 1024;
 const DIRECTORY = "reserve";
 const TEMPORARY_NAME = "new";
@@ -21,16 +21,16 @@ const TEMPORARY_NAME = "new";
 export class ReserveFiles implements DiskReserve {
   readonly #root: string;
   readonly #directory: string;
-  readonly #parts: Set<string>;
+  readonly #files: Set<string>;
   /** Files that a crash has left unfinished. They are removed with the others, or when their names are needed. */
   readonly #unfinished: Set<string>;
   #freeBytes = 0;
   #totalBytes = 0;
 
-  private constructor(root: string, parts: Set<string>, unfinished: Set<string>) {
+  private constructor(root: string, ballastFiles: Set<string>, unfinished: Set<string>) {
     this.#root = root;
     this.#directory = join(root, DIRECTORY);
-    this.#parts = parts;
+    this.#files = ballastFiles;
     this.#unfinished = unfinished;
   }
 
@@ -40,18 +40,18 @@ export class ReserveFiles implements DiskReserve {
    */
   static async open(root: string): Promise<ReserveFiles> {
     const directory = join(root, DIRECTORY);
-    const parts = new Set<string>();
+    const ballastFiles = new Set<string>();
     const unfinished = new Set<string>();
     try {
       await makeDirectory(directory);
       for (const name of await readdir(directory)) {
-        const isPart = name !== TEMPORARY_NAME && (await stat(join(directory, name))).size === PART_BYTES;
-        (isPart ? parts : unfinished).add(name);
+        const isComplete = name !== TEMPORARY_NAME && (await stat(join(directory, name))).size === BALLAST_FILE_BYTES;
+        (isComplete ? ballastFiles : unfinished).add(name);
       }
     } catch {
       // A node works without a reserve. If the disk is full or failing, the next write reports that.
     }
-    const reserve = new ReserveFiles(root, parts, unfinished);
+    const reserve = new ReserveFiles(root, ballastFiles, unfinished);
     await reserve.measure();
     return reserve;
   }
@@ -67,13 +67,13 @@ export class ReserveFiles implements DiskReserve {
 
   readonly totalBytes = (): number => this.#totalBytes;
 
-  readonly heldBytes = (): number => this.#parts.size * PART_BYTES;
+  readonly heldBytes = (): number => this.#files.size * BALLAST_FILE_BYTES;
 
-  readonly isFullyAllocated = (): boolean => this.#parts.size >= RESERVE_PARTS;
+  readonly isFullyAllocated = (): boolean => this.#files.size >= RESERVE_PARTS;
 
   readonly release = async (partsKept = 0): Promise<void> => {
-    const names = [...this.#parts.values().drop(partsKept), ...this.#unfinished];
-    for (const name of names) this.#parts.delete(name);
+    const names = [...this.#files.values().drop(partsKept), ...this.#unfinished];
+    for (const name of names) this.#files.delete(name);
     this.#unfinished.clear();
     for (const name of names) {
       await withDiskErrors("releasing the reserve", () => rm(join(this.#directory, name), { force: true }));
@@ -82,7 +82,7 @@ export class ReserveFiles implements DiskReserve {
   };
 
   readonly take = async (): Promise<void> => {
-    const name = Array.from({ length: RESERVE_PARTS }, (_, index) => `${index}`).find((one) => !this.#parts.has(one));
+    const name = Array.from({ length: RESERVE_PARTS }, (_, index) => `${index}`).find((id) => !this.#files.has(id));
     if (name === undefined) return;
     const temporary = join(this.#directory, TEMPORARY_NAME);
     // This process now reuses these two file names, so they no longer count as leftovers of a crash.
@@ -100,7 +100,7 @@ export class ReserveFiles implements DiskReserve {
         await rename(temporary, join(this.#directory, name));
         await syncDirectory(this.#directory);
       });
-      this.#parts.add(name);
+      this.#files.add(name);
     } catch (cause) {
       await rm(temporary, { force: true }).catch(() => undefined);
       throw cause;
@@ -110,6 +110,6 @@ export class ReserveFiles implements DiskReserve {
 
 async function fill(handle: FileHandle): Promise<void> {
   const bytes = randomBytes(WRITE_BYTES);
-  for (let at = 0; at < PART_BYTES; at += bytes.length) await handle.writeFile(bytes);
+  for (let at = 0; at < BALLAST_FILE_BYTES; at += bytes.length) await handle.writeFile(bytes);
   await handle.datasync();
 }

@@ -59,12 +59,12 @@ export class SharedFile {
       for (let at = start; at < end; ) {
         const chunk = await readAhead;
         at += chunk.length;
-        // The chunk is in `spare` now. What was there before has been consumed.
+        // Swap buffers: `spare` now holds the current chunk, and the consumed buffer receives the read-ahead.
         [buffer, spare] = [this.#pool.grow(spare, end - at), buffer];
         readAhead = this.#fill(buffer, { start: at, end }, incoming);
         // A failed read-ahead throws when it is awaited; until then it must not be an unhandled rejection.
         readAhead.catch(() => undefined);
-        // A TLS connection keeps memory for its largest write until it closes, and readers have a time limit per chunk.
+        // Split the chunk: a TLS socket retains memory for its largest write, and the write timeout is per chunk.
         for (let from = 0; from < chunk.length; from += BLOB_READ_CHUNK_BYTES) {
           yield chunk.subarray(from, from + BLOB_READ_CHUNK_BYTES);
         }

@@ -42,7 +42,7 @@ import { restrictMetadata } from "./restrict-metadata.ts";
 export type DataDirectory = {
   readonly disk: FileDisk;
   readonly kv: JournaledKv;
-  /** Tables of the metadata store, for `watchTables`. */
+  /** The LevelDB directory, and a notifier that fires when a read hits corruption. Used by `watchTables`. */
   readonly tables: Pick<WatchTablesDeps, "directory" | "unreadable">;
   /** Must be called when the node has started. Otherwise the next start checks every table. */
   readonly started: () => Promise<void>;
@@ -61,7 +61,7 @@ type StoreDeps = Required<Pick<JournaledKvDeps, "reserve" | "telemetry" | "isUse
   readonly unreadable: Notifier;
 };
 
-/** Opens the data directory at `path`, and creates it if necessary, for its user alone. @throws {DataDirectoryError} */
+/** Opens the data directory, creating it with owner-only permissions if needed. @throws {DataDirectoryError} */
 export async function openDataDirectory(
   path: string,
   telemetry: Telemetry,

@@ -1,4 +1,4 @@
-/** The disk port on a directory of the local file system. `blob-directories.ts` describes the layout of the files. */
+/** Implements `Disk` (blob store and staging files) on the local file system. See `blob-directories.ts` for layout. */
 import { type BigIntStats, constants, type Stats } from "node:fs";
 import { type FileHandle, lstat, open, readdir, rename, rm, statfs } from "node:fs/promises";
 import { join } from "node:path";
@@ -27,7 +27,7 @@ export class FileDisk implements Disk {
   readonly #directories: BlobDirectories;
   readonly #pool = new BufferPool();
   readonly #slotPool = new SlotPool();
-  readonly #writeLanes = new WriteLanes();
+  readonly #writerThreads = new WriteLanes();
   readonly #sender = new FileSender();
   /** Names of the open staging files. Each has one writer, because a writer tracks the file's size in memory. */
   readonly #openNames = new Set<StagingName>();
@@ -37,7 +37,7 @@ export class FileDisk implements Disk {
     this.reserve = reserve;
   }
 
-  /** Creates what is missing below `root`. The caller holds the lock of the data directory. */
+  /** Creates any missing directories under `root`. The caller must hold the data directory lock. */
   static async open(root: string, reserve?: DiskReserve): Promise<FileDisk> {
     return new FileDisk(await BlobDirectories.open(root), reserve ?? (await ReserveFiles.open(root)));
   }
@@ -46,7 +46,7 @@ export class FileDisk implements Disk {
     const path = this.#directories.stagingPath(name);
     const flags = constants.O_RDWR | constants.O_CREAT | constants.O_EXCL | constants.O_NOFOLLOW;
     const handle = await withDiskErrors("a new upload", () => open(path, flags, PRIVATE_FILE));
-    return this.#stagingOf(name, handle, 0);
+    return this.#createStaging(name, handle, 0);
   };
 
   readonly resume = async (name: StagingName): Promise<Staging | undefined> => {
@@ -55,7 +55,7 @@ export class FileDisk implements Disk {
     const handle = await withDiskErrors("an upload", () => openExisting(path, constants.O_RDWR));
     if (handle === undefined) return undefined;
     const { size } = await statOrClose(handle);
-    return this.#stagingOf(name, handle, Number(size));
+    return this.#createStaging(name, handle, Number(size));
   };
 
   readonly rename = async (from: StagingName, to: StagingName): Promise<void> => {
@@ -127,12 +127,12 @@ export class FileDisk implements Disk {
   dropSpareBuffers(): void {
     this.#pool.dropSpares();
     this.#sender.stopIfIdle();
-    if (this.#writeLanes.stopIfIdle()) this.#slotPool.dropSpares();
+    if (this.#writerThreads.stopIfIdle()) this.#slotPool.dropSpares();
   }
 
   /** Stops the worker threads. All staging files must be closed. */
   async close(): Promise<void> {
-    await Promise.all([this.#writeLanes.stop(), this.#sender.stop()]);
+    await Promise.all([this.#writerThreads.stop(), this.#sender.stop()]);
   }
 
   readonly freeBytes = async (): Promise<number> => {
@@ -160,10 +160,10 @@ export class FileDisk implements Disk {
     };
   }
 
-  #stagingOf(name: StagingName, handle: FileHandle, size: number): Staging {
+  #createStaging(name: StagingName, handle: FileHandle, size: number): Staging {
     this.#openNames.add(name);
     const onEnd = (): void => void this.#openNames.delete(name);
-    const deps = { directories: this.#directories, slots: this.#slotPool, lanes: this.#writeLanes, onEnd };
+    const deps = { directories: this.#directories, slots: this.#slotPool, lanes: this.#writerThreads, onEnd };
     return new FileStaging(name, new SharedFile(handle, this.#pool, this.#sender), deps, size);
   }
 }

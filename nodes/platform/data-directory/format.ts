@@ -23,7 +23,7 @@ import { readJson, writeJson } from "../files/json-files.ts";
 const FILE = "format.json";
 const JOURNAL = "journal";
 
-/** `isBackedUp`: an upgrade from this format has begun. */
+/** `isBackedUp` means that an interrupted upgrade from this format has already made its backup. */
 export type Format = { readonly number: number; readonly isBackedUp: boolean };
 
 /**

@@ -18,7 +18,7 @@ export const LEGACY_SPARES = join("blobs", "spares");
 const LEGACY_JOURNAL = join("blobs", "journal");
 const SPARE_NAME = /^[0-9a-f]{64}$/;
 
-/** Copies back the journal's files that are left only as hard links, and removes the links. */
+/** Restores journal files that survive only in `blobs/journal/`, then removes that directory. */
 export async function migrateJournalLinks(root: string, telemetry: Telemetry): Promise<void> {
   const links = await listIfExists(join(root, LEGACY_JOURNAL));
   if (links === undefined) return;
@@ -40,9 +40,9 @@ export async function migrateJournalLinks(root: string, telemetry: Telemetry): P
 export async function* legacySpares(root: string): AsyncGenerator<SalvagedRows, void> {
   for (const name of (await listIfExists(join(root, LEGACY_SPARES))) ?? []) {
     if (!SPARE_NAME.test(name)) continue;
-    const rows = rowsOf(await readFile(join(root, LEGACY_SPARES, name)));
+    const rows = decodeRows(await readFile(join(root, LEGACY_SPARES, name)));
     yield {
-      get: async (wanted) => rows.find(({ key }) => Buffer.compare(key, wanted) === 0)?.value,
+      get: async (lookupKey) => rows.find(({ key }) => Buffer.compare(key, lookupKey) === 0)?.value,
       async *entries({ from, to }) {
         const found = rows.filter(({ key }) => Buffer.compare(from, key) <= 0 && Buffer.compare(key, to) < 0);
         if (found.length > 0) yield found;
@@ -58,7 +58,7 @@ export async function removeLegacyCopy(root: string, directory: string): Promise
 }
 
 /** Returns no rows of a damaged file, because the intact ones could refer to missing ones. */
-function rowsOf(spare: Uint8Array): readonly KvEntry[] {
+function decodeRows(spare: Uint8Array): readonly KvEntry[] {
   try {
     const { seq: count, writes } = decodeBatch(spare);
     const rows = writes.flatMap((write) =>

@@ -34,7 +34,7 @@ export type OpenedBlobStore = {
   readonly close: () => Promise<void>;
 };
 
-/** The caller holds the lock of the data directory, whose own store is `files`. @throws {DataDirectoryError} */
+/** `files` is the local blob store. The caller must hold the data directory lock. @throws {DataDirectoryError} */
 export async function openBlobStore(
   config: BlobStoreConfig,
   files: BlobStore & CacheFiles,
@@ -43,14 +43,14 @@ export async function openBlobStore(
 ): Promise<OpenedBlobStore> {
   const { s3 } = config.storage;
   if (s3 === undefined) {
-    await isRecorded(config.data, "the file system");
+    await checkRecordedLocation(config.data, "the file system");
     return { blobStore: isReadOnly ? readOnlyBlobStore(files) : files, close: async () => undefined };
   }
 
   const prefix = `${[s3.prefix, config.cluster, config.node].filter((part) => part !== "").join("/")}/`;
   const location = `s3://${s3.bucket}/${prefix}`;
-  // With `isMarked`, the store only checks its marker object in the bucket, and never writes it.
-  const isMarked = (await isRecorded(config.data, location)) || isReadOnly;
+  // On first use the store writes a marker object to the bucket. With `isMarked`, it only checks that marker.
+  const isMarked = (await checkRecordedLocation(config.data, location)) || isReadOnly;
   const onMarked = async (): Promise<void> =>
     await withDiskErrors(FILE, () => writeJson(config.data, FILE, { location }));
   // Imported lazily, because the AWS SDK is slow to load.
@@ -91,8 +91,8 @@ export async function openBlobStore(
   };
 }
 
-/** Reports whether the data directory names `location`. @throws {DataDirectoryError} when it names another. */
-async function isRecorded(root: string, location: string): Promise<boolean> {
+/** Returns whether `blob-store.json` exists. @throws {DataDirectoryError} if it records a different location. */
+async function checkRecordedLocation(root: string, location: string): Promise<boolean> {
   const record = await readJson(root, FILE);
   if (record === undefined) return false;
   const recorded = record === "damaged" ? undefined : record["location"];

@@ -1,6 +1,6 @@
 /**
- * Keeps other users out of the directories that hold password hashes and the key that signs tokens. The data
- * directory's own mode is the operator's: it may be a volume that the node does not own.
+ * Removes group and other permissions from the directories that hold password hashes and the token signing key. The
+ * mode of the data directory itself is left to the operator: it may be a volume that the node does not own.
  */
 import { chmod, readdir, stat } from "node:fs/promises";
 import { join } from "node:path";

@@ -57,10 +57,10 @@ export async function listIfExists(directory: string): Promise<readonly string[]
 
 /** Creates `path` and its missing parents, durably and with mode 0700. @returns whether `path` is new. */
 export async function makeDurableDirectory(path: string): Promise<boolean> {
-  const made = await makeDirectories(path, PRIVATE_DIRECTORY);
-  if (made === undefined) return false;
+  const created = await makeDirectories(path, PRIVATE_DIRECTORY);
+  if (created === undefined) return false;
   // Sync the parent of each new directory.
-  for (let child = path; child !== dirname(made); child = dirname(child)) await syncDirectory(dirname(child));
+  for (let child = path; child !== dirname(created); child = dirname(child)) await syncDirectory(dirname(child));
   return true;
 }
 
@@ -89,9 +89,9 @@ export async function makeDirectories(path: string, mode?: number): Promise<stri
   } catch (cause) {
     if (codeOf(cause) !== "ENOENT" || dirname(path) === path) throw cause;
   }
-  const highest = await makeDirectories(dirname(path), mode);
-  const made = await makeIfMissing(path, mode);
-  return highest ?? made;
+  const firstCreated = await makeDirectories(dirname(path), mode);
+  const created = await makeIfMissing(path, mode);
+  return firstCreated ?? created;
 }
 
 /** @returns `path`; `undefined` when the directory existed. */

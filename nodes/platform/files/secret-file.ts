@@ -42,7 +42,7 @@ export function whyUnreadable(cause: unknown): string {
   return READ_FAILURES.get(codeOf(cause)) ?? messageOf(cause);
 }
 
-/** Drops a byte order mark and the line ends after the secret. Returns `undefined` for bytes that are no text. */
+/** Strips a byte order mark and trailing newlines. Returns `undefined` unless the bytes are UTF-8 or UTF-16. */
 export function decodeSecret(bytes: Uint8Array): string | undefined {
   const encoding = ENCODINGS_BY_BOM.get(bytes.subarray(0, 2).toHex());
   try {
@@ -58,8 +58,8 @@ export function describeHiddenCharacters(secret: string): string | undefined {
 }
 
 /**
- * Puts each marker on a line of its own, for files that were joined without a line end. Drops empty lines and trims the
- * others, which also removes the byte order marks within joined files.
+ * Puts each BEGIN and END marker on its own line, for files concatenated without a newline. Drops empty lines and trims
+ * the others, which also removes the byte order marks inside concatenated files.
  */
 export function decodePem(bytes: Uint8Array): string {
   const text = decodeText(bytes).replaceAll(/-----(?:BEGIN|END) [A-Z\d ]+-----/g, "\n$&\n");

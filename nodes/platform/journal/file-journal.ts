@@ -1,8 +1,7 @@
 /**
- * The journal's files in a directory. An append is one write and one `fdatasync`, which also makes the file's new
- * length durable. Opening the file with `O_DSYNC` would save a call, but was slower here. Allocating a segment in
- * advance would halve the work of the file system's own journal, but leave bytes at the end that only look like a torn
- * append.
+ * File-backed storage for the journal (write-ahead log). An append is one write and one `fdatasync`, which also
+ * persists the file's length. `O_DSYNC` would save a system call, but measured slower. Preallocating segments would
+ * halve the file system's own journaling, but leave trailing bytes that look like a torn append.
  */
 import { constants } from "node:fs";
 import { type FileHandle, open, readdir, rename, rm, stat, truncate } from "node:fs/promises";

@@ -22,7 +22,7 @@ function buildTables(): Int32Array {
   return tables;
 }
 
-/** Returns an unsigned number. */
+/** Returns the checksum as an unsigned 32-bit integer. */
 export function crc32c(bytes: Uint8Array): number {
   const table = TABLE;
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);

@@ -5,7 +5,7 @@
  * In a write-ahead log that is harmless, because the rows are replayed from our journal. In `MANIFEST` it is not:
  * LevelDB deletes an unlisted table, while our flush marker, in a later log, still says that its rows are stored. The
  * two cases can be distinguished. Each `MANIFEST` record names the oldest log still needed, and LevelDB removes that
- * log only after syncing a later record. So if the last valid record's log is gone, a synced record was lost.
+ * log only after syncing a later record. So if the last valid record's log is missing, a synced record was lost.
  *
  *   masked CRC-32C (4) · length (2) · type (1) · payload      in blocks of 32 KiB, which split long records
  *
@@ -29,7 +29,7 @@ export const LOG = /^\d+\.log$/;
 const UNREADABLE: ReadonlySet<string> = new Set(["ENOENT", "EIO"]);
 
 export type LogsChecked = {
-  /** Names of the files that hold anything but valid records. */
+  /** Names of the files with torn or corrupt records. */
   readonly torn: readonly string[];
   /** Whether `MANIFEST` has lost a synced record. */
   readonly isManifestTruncated: boolean;

@@ -1,6 +1,6 @@
 /**
- * Reads which tables a store uses from the records of its `MANIFEST`. Each is a sequence of tagged fields, made of
- * varints and of strings that follow their length. Source: LevelDB, db/version_edit.cc.
+ * Parses LevelDB's `MANIFEST` to find the live tables. Each record is a sequence of tagged fields, made of
+ * varints and length-prefixed strings. Source: LevelDB, db/version_edit.cc.
  */
 import { VarintReader } from "./level-tables.ts";
 

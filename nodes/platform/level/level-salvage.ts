@@ -36,14 +36,14 @@ export async function copyIntact(source: string, target: string): Promise<readon
       if (entries === "all") await linkOrCopy(path, join(target, name));
       else {
         damaged.push(name);
-        await writeLog(name, entries.map(batchOf));
+        await writeLog(name, entries.map(encodeWriteBatch));
       }
     }
   }
   return damaged;
 }
 
-function batchOf({ key, value }: TableEntry): Uint8Array {
+function encodeWriteBatch({ key, value }: TableEntry): Uint8Array {
   const suffix = key.subarray(-SUFFIX_BYTES);
   const head = Buffer.alloc(13);
   suffix.copy(head, 0, 1);

@@ -65,11 +65,11 @@ const AS_TEXT = {
   encode: (key: Uint8Array): string => bufferOf(key).toString(),
   decode: (key: string): Uint8Array => Buffer.from(key),
 } as const;
-/** Number of rows that a scan without a limit reads first. Most scans end within them. */
-const FIRST_ROWS = 16;
-const ROWS_GROWTH = 8;
+/** Size of the first batch of a scan without a limit. Most scans need no second batch. */
+const FIRST_BATCH = 16;
+const BATCH_GROWTH = 8;
 /** Maximum rows per read, which together take `READ_BYTES_MAX` at most unless one row is longer. */
-const ROWS_MAX = 256;
+const BATCH_ROWS_MAX = 256;
 const READ_BYTES_MAX = 256 * 1024;
 const NEW_SUFFIX = ".new";
 /** Marker file in a damaged store whose rows have not been salvaged yet. LevelDB ignores it. */
@@ -104,7 +104,7 @@ export function levelStoreAt(
     },
     replace: async () => {
       // The store's lock moves with its directory, so a second lock is held until the new store is open.
-      const guard = await openGuard(`${path}.guard`);
+      const lockStore = await openLockStore(`${path}.guard`);
       try {
         await current?.close();
         // Another process may have just replaced the store, and be using it.
@@ -118,7 +118,7 @@ export function levelStoreAt(
         current = await LevelStore.open(path, onUnreadable);
         return current;
       } finally {
-        await guard.close();
+        await lockStore.close();
         await rm(`${path}.guard`, { recursive: true, force: true });
       }
     },
@@ -209,7 +209,7 @@ export class LevelStore implements RowStore {
     return opened;
   }
 
-  /** Returns `undefined` if the store is damaged, as far as a limited check shows. @throws {StoreInUseError} */
+  /** Returns `undefined` if the size-limited startup check finds corruption. @throws {StoreInUseError} */
   static async openIfIntact(
     directory: string,
     onUnreadable = IGNORE,
@@ -220,7 +220,7 @@ export class LevelStore implements RowStore {
       const { torn, isManifestTruncated, tables } = await checkLogs(directory);
       // Opening would delete the tables that `MANIFEST` no longer lists, and hide the loss.
       if (isManifestTruncated) return await expectUnlocked(directory);
-      // A table marked as damaged counts even if it is gone: a compaction has copied its corrupt rows.
+      // A table marked as damaged counts even after its deletion: a compaction has copied its corrupt rows.
       const marked = await readMarkedTables(directory);
       const damaged = await damagedTablesAt(directory);
       // Opening may start a compaction, which gives corrupt rows valid checksums, or aborts the process.
@@ -247,7 +247,7 @@ export class LevelStore implements RowStore {
     const nextv: RowIterator["nextv"] = async (size) =>
       await this.#withReadErrors(from, async () => await iterator.nextv(size));
     const seek: RowIterator["seek"] = (key) => iterator.seek(key);
-    return entriesOf({ nextv, seek, close: async () => await iterator.close() }, limit < 0 ? FIRST_ROWS : limit);
+    return entriesOf({ nextv, seek, close: async () => await iterator.close() }, limit < 0 ? FIRST_BATCH : limit);
   };
 
   /** @throws {DamagedRowError} when the files can't be read at `key`, or near it; {TooManyFilesError}. */
@@ -315,33 +315,33 @@ async function flushMemtable(store: Store): Promise<void> {
 /**
  * Yields the rows of a scan. Iterating to the end, or leaving the loop, closes the iterator and releases the snapshot.
  *
- * It reads `rows` rows first, and more each time. The iterator's own loop reads one and then allocates space for a
- * thousand, which only a full garbage collection frees. A push scans a dozen times and finds next to nothing, so a node
- * under load grew by mebibytes a second.
+ * Batches start at `rows` rows and grow. The built-in iterator reads one row and then allocates space for a thousand,
+ * which only a full garbage collection frees. A push makes a dozen nearly empty scans, so under load that
+ * grows memory by several MiB per second.
  */
 async function* entriesOf(iterator: RowIterator, rows: number): KvEntries {
-  let last: readonly KvEntry[] = [];
+  let lastBatch: readonly KvEntry[] = [];
   try {
-    for (let size = Math.min(rows, ROWS_MAX); ; size = Math.min(ROWS_GROWTH * size, ROWS_MAX)) {
+    for (let size = Math.min(rows, BATCH_ROWS_MAX); ; size = Math.min(BATCH_GROWTH * size, BATCH_ROWS_MAX)) {
       const entries = await iterator.nextv(size);
       if (entries.length === 0) return;
-      last = entries.map(([key, value]) => ({ key, value }));
-      yield last;
+      lastBatch = entries.map(([key, value]) => ({ key, value }));
+      yield lastBatch;
     }
   } finally {
-    await release(iterator, last);
+    await closeIterator(iterator, lastBatch);
   }
 }
 
 /**
- * Closes the iterator. A closed iterator keeps a native copy of its `last` batch, invisible to V8, until the next full
+ * A closed iterator keeps a native copy of its last batch, invisible to V8, until the next full
  * GC: 150 MiB accumulated while a client paged through tags. Re-reading one row replaces that copy.
  */
-async function release(iterator: RowIterator, last: readonly KvEntry[]): Promise<void> {
-  const known = last[FIRST_ROWS];
+async function closeIterator(iterator: RowIterator, lastBatch: readonly KvEntry[]): Promise<void> {
+  const rowToReread = lastBatch[FIRST_BATCH];
   try {
-    if (known === undefined) return;
-    iterator.seek(known.key);
+    if (rowToReread === undefined) return;
+    iterator.seek(rowToReread.key);
     await iterator.nextv(1);
   } catch {
     // The store was closed meanwhile, or has failed. The scan itself is already complete.
@@ -377,7 +377,7 @@ async function create(directory: string): Promise<void> {
 }
 
 /** Opens an empty store that serves only as a lock. Recreates it if a power failure has left it incomplete. */
-async function openGuard(directory: string): Promise<Store> {
+async function openLockStore(directory: string): Promise<Store> {
   try {
     return await openStore(directory, { createIfMissing: true });
   } catch (cause) {
@@ -398,9 +398,9 @@ async function expectUnlocked(directory: string): Promise<undefined> {
 
 async function openStore(
   directory: string,
-  opening: { readonly createIfMissing: boolean; readonly errorIfExists?: true },
+  openOptions: { readonly createIfMissing: boolean; readonly errorIfExists?: true },
 ): Promise<Store> {
-  const store: Store = new Level(directory, { ...OPTIONS, ...opening });
+  const store: Store = new Level(directory, { ...OPTIONS, ...openOptions });
   try {
     await store.open();
   } catch (error) {
@@ -413,7 +413,7 @@ async function openStore(
   return store;
 }
 
-/** Returns none when the store does not exist, or is in use and changes while it is read. */
+/** Returns no tables if the store does not exist, or if another process changes it during the check. */
 async function damagedTablesAt(directory: string): Promise<readonly string[]> {
   const bytesMax = (await hasStarted(directory)) ? TABLES_CHECKED_BYTES_MAX : Number.POSITIVE_INFINITY;
   return (await unlessMissing(damagedTables(directory, bytesMax))) ?? [];

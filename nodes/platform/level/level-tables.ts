@@ -43,7 +43,7 @@ export async function damagedTables(
   const names = (await readdir(directory)).filter((name) => TABLE.test(name));
   const damaged: string[] = [];
   let left = bytesMax;
-  for (const name of names.toSorted((one, other) => numberOf(other) - numberOf(one))) {
+  for (const name of names.toSorted((one, other) => fileNumberOf(other) - fileNumberOf(one))) {
     const bytes = await readTable(join(directory, name), left);
     if (bytes === "too long") break;
     if (bytes === "gone") continue;
@@ -62,7 +62,7 @@ export async function validEntries(path: string): Promise<readonly TableEntry[] 
   if (!Buffer.isBuffer(bytes) || bytes.length < FOOTER_BYTES) return [];
   if (await isIntactTable(bytes)) return "all";
   const footer = new VarintReader(bytes.subarray(bytes.length - FOOTER_BYTES));
-  const [, index] = [handleOf(footer), handleOf(footer)];
+  const [, index] = [readBlockHandle(footer), readBlockHandle(footer)];
   return (handlesAt(bytes, index) ?? []).flatMap((block) => entriesAt(bytes, block) ?? []);
 }
 
@@ -91,13 +91,13 @@ export async function readMarkedTables(directory: string): Promise<readonly stri
   return (marker?.toString().split("\n") ?? []).filter((name) => TABLE.test(name));
 }
 
-function numberOf(name: string): number {
+function fileNumberOf(name: string): number {
   return Number.parseInt(name, 10);
 }
 
 /**
- * Reads all of a table. Most have about two megabytes; one that was just flushed has a whole segment of the journal,
- * compressed. Returns `undefined` when the disk can't return everything.
+ * Reads a table file: usually about 2 MB, though a newly flushed one holds an entire compressed journal segment.
+ * Returns `undefined` on an I/O error or a short read.
  */
 async function readTable(path: string, bytesMax: number): Promise<Buffer | "too long" | "gone" | undefined> {
   const file = await unlessMissing(open(path, "r"));
@@ -126,13 +126,13 @@ async function isIntactTable(bytes: Buffer): Promise<boolean> {
   const footer = bytes.subarray(bytes.length - FOOTER_BYTES);
   if (footer.subarray(FOOTER_BYTES - 8).toString("hex") !== MAGIC) return false;
   const reader = new VarintReader(footer);
-  const indexes = [handleOf(reader), handleOf(reader)];
+  const indexes = [readBlockHandle(reader), readBlockHandle(reader)];
   if (!reader.rest.subarray(0, -8).every((byte) => byte === 0)) return false;
   const [meta, data] = indexes.map((top) => handlesAt(bytes, top));
   if (meta === undefined || data === undefined) return false;
   const blocks = [...meta, ...data, ...indexes];
   for (const [index, block] of blocks.entries()) {
-    if (!isValid(bytes, block)) return false;
+    if (!hasValidChecksum(bytes, block)) return false;
     if (index % BLOCKS_PER_YIELD === BLOCKS_PER_YIELD - 1) await nextTurn();
   }
   return isGapless(blocks, bytes.length - FOOTER_BYTES);
@@ -148,7 +148,7 @@ function isGapless(blocks: readonly BlockHandle[], end: number): boolean {
   return next === end;
 }
 
-function isValid(bytes: Buffer, { offset, size }: BlockHandle): boolean {
+function hasValidChecksum(bytes: Buffer, { offset, size }: BlockHandle): boolean {
   const end = offset + size + 1;
   if (end + 4 > bytes.length) return false;
   return bytes.readUInt32LE(end) === maskCrc(crc32c(bytes.subarray(offset, end)));
@@ -156,15 +156,15 @@ function isValid(bytes: Buffer, { offset, size }: BlockHandle): boolean {
 
 /** Returns `undefined` for a damaged block, which may have been malformed before it got its checksum. */
 function entriesAt(bytes: Buffer, block: BlockHandle): readonly TableEntry[] | undefined {
-  if (!isValid(bytes, block)) return undefined;
+  if (!hasValidChecksum(bytes, block)) return undefined;
   const content = bytes.subarray(block.offset, block.offset + block.size);
   return unlessInvalid(() =>
-    entriesIn(bytes[block.offset + block.size] === UNCOMPRESSED ? content : decompressSnappy(content)),
+    parseBlock(bytes[block.offset + block.size] === UNCOMPRESSED ? content : decompressSnappy(content)),
   );
 }
 
-/** A block holds entries, each key without the bytes that it shares with the last, then the offsets of restart points. */
-function entriesIn(block: Buffer): readonly TableEntry[] {
+/** A block holds entries with prefix-compressed keys, followed by the offsets of its restart points. */
+function parseBlock(block: Buffer): readonly TableEntry[] {
   const restarts = block.readUInt32LE(block.length - 4);
   const reader = new VarintReader(block.subarray(0, block.length - 4 * (restarts + 1)));
   const entries: TableEntry[] = [];
@@ -177,10 +177,10 @@ function entriesIn(block: Buffer): readonly TableEntry[] {
 }
 
 function handlesAt(bytes: Buffer, index: BlockHandle): readonly BlockHandle[] | undefined {
-  return entriesAt(bytes, index)?.map(({ value }) => handleOf(new VarintReader(value)));
+  return entriesAt(bytes, index)?.map(({ value }) => readBlockHandle(new VarintReader(value)));
 }
 
-function handleOf(reader: VarintReader): BlockHandle {
+function readBlockHandle(reader: VarintReader): BlockHandle {
   return { offset: reader.next(), size: reader.next() };
 }
 

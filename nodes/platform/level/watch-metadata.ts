@@ -27,7 +27,7 @@ export function watchMetadata({ kv, workers, timers, telemetry }: WatchMetadataD
     retryMs: () => METADATA_CHECK_MS,
     work: async (signal) => {
       const pause = async (): Promise<void> => await timers.sleep(METADATA_CHECK_PAUSE_MS, signal);
-      // Check rows first: reads repair them from the journal, before that is rewritten from the store.
+      // Scan rows first: corrupt ones are repaired from the journal, which `checkJournal` may then rewrite.
       const wrong = await wrongCounters(new StoredView(kv), pause);
       if (wrong.length === 0) await kv.checkJournal(pause);
       else reportWrongCounters(wrong, telemetry);

@@ -78,7 +78,7 @@ export class Agents {
   #proxyAgent(proxy: URL, url: URL, options: Pool.Options): Dispatcher {
     const tls = { requestTls: this.#tlsFor(url), proxyTls: this.#tlsFor(proxy) };
     // For plain HTTP, undici does not pass the options on to its pool.
-    const factory = (origin: string | URL, given: object): Pool => new Pool(origin, { ...options, ...given });
+    const factory = (origin: string | URL, overrides: object): Pool => new Pool(origin, { ...options, ...overrides });
     return new ProxyAgent({ ...options, ...tls, factory, uri: proxy.href });
   }
 

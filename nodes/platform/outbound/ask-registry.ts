@@ -17,7 +17,7 @@ export const askRegistry: AskRegistry = async (registry, signal) => {
   try {
     const { protocol, origin } = new URL(registry);
     const headers = { "user-agent": `meridian/${VERSION}` };
-    // Without an agent each request has its own connection, so a load balancer chooses a node anew.
+    // Use a new connection per probe, so that a load balancer can pick a different node each time.
     const options = { headers, signal, agent: false, rejectUnauthorized: false, blockList: linkLocalAddresses() };
     const get = protocol === "https:" ? httpsGet : httpGet;
     const { promise, resolve } = Promise.withResolvers<RegistryAnswer | undefined>();

@@ -1,24 +1,24 @@
 /**
  * Chooses a proxy by `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`, as Docker and other Go programs do. undici's own
- * choice differs: it sends loopback through the proxy, and knows no address ranges.
+ * logic differs: it proxies loopback addresses and does not support CIDR ranges.
  */
 import { BlockList, isIP } from "node:net";
 import { hostnameOf, isLoopbackHost, parseHostPort } from "../../../shared/host-port.ts";
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-/** Returns the proxy for `url`, `undefined` to connect directly, or the name of a variable that holds no address. */
+/** Returns the proxy for `url`, `undefined` to connect directly, or the name of an invalid proxy variable. */
 export function chooseProxy(url: URL, environment: Environment): URL | { readonly invalid: string } | undefined {
   const read = (key: string): string | undefined =>
     [environment[key], environment[key.toLowerCase()]].find((text) => text !== undefined && text !== "");
   const name = url.protocol === "https:" ? "HTTPS_PROXY" : "HTTP_PROXY";
   const value = read(name);
   if (value === undefined || isLoopbackHost(hostnameOf(url))) return undefined;
-  const exceptions =
+  const noProxyEntries =
     read("NO_PROXY")
       ?.toLowerCase()
       .match(/[^\s,]+/g) ?? [];
-  if (exceptions.some((exception) => matches(exception, url))) return undefined;
+  if (noProxyEntries.some((entry) => matches(entry, url))) return undefined;
 
   const proxy = URL.parse(value.includes("://") ? value : `http://${value}`);
   return proxy !== null && isUsable(proxy) ? proxy : { invalid: name };
@@ -34,12 +34,11 @@ function isUsable({ protocol, username, password }: URL): boolean {
   return /^(?:https?|socks5?):$/.test(protocol);
 }
 
-function matches(exception: string, url: URL): boolean {
+function matches(entry: string, url: URL): boolean {
   const hostname = hostnameOf(url);
-  if (exception === "*") return true;
-  if (exception.includes("/")) return isInRange(hostname, exception);
-  const [, pattern = exception, port] =
-    isIP(exception) === 0 ? (/^\[?(.*?)\]?(?::([0-9]+))?$/.exec(exception) ?? []) : [];
+  if (entry === "*") return true;
+  if (entry.includes("/")) return isInRange(hostname, entry);
+  const [, pattern = entry, port] = isIP(entry) === 0 ? (/^\[?(.*?)\]?(?::([0-9]+))?$/.exec(entry) ?? []) : [];
   const defaultPort = url.protocol === "https:" ? 443 : 80;
   if (port !== undefined && Number(port) !== (parseHostPort(url.host)?.port ?? defaultPort)) return false;
   return hostname === pattern || hostname.endsWith(`.${pattern.replace(/^\*?\./, "")}`);

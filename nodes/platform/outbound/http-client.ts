@@ -32,7 +32,7 @@ export class HttpClient {
   async #fetch(url: string, options: Parameters<HttpGet | HttpFetch>[1]): ReturnType<HttpFetch> {
     const { fetch } = await import("undici");
     const headers = { ...USER_AGENT, ...options.headers };
-    const response = await fetch(url, { ...options, headers, dispatcher: await this.#open() });
+    const response = await fetch(url, { ...options, headers, dispatcher: await this.#getDispatcher() });
     const body = new Uint8Array(await response.arrayBuffer());
     return { status: response.status, headers: Object.fromEntries(response.headers), body };
   }
@@ -40,14 +40,14 @@ export class HttpClient {
   /** Follows no redirect. Avoids `fetch`, which refuses ports such as 10080. */
   async post(url: string, { headers, body }: Post, signal: AbortSignal): Promise<WebhookAnswer> {
     const { request } = await import("undici");
-    const options = { headers: { ...USER_AGENT, ...headers }, body, signal, dispatcher: await this.#open() };
+    const options = { headers: { ...USER_AGENT, ...headers }, body, signal, dispatcher: await this.#getDispatcher() };
     const response = await request(url, { ...options, method: "POST" });
     await response.body.dump();
     const header = (name: string): string | undefined => response.headers[name]?.toString();
     return { status: response.statusCode, retryAfterMs: retryAfterMs({ header }) };
   }
 
-  async #open(): Promise<Dispatcher> {
+  async #getDispatcher(): Promise<Dispatcher> {
     this.#dispatcher ??= createDispatcher(this.#environment);
     return await this.#dispatcher;
   }

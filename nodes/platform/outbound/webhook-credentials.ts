@@ -26,7 +26,7 @@ export async function readAuthorization(file: string): Promise<string> {
 }
 
 /**
- * Earlier releases read any file as UTF-8, and a receiver may do the same. So a UTF-16 file yields two signers.
+ * A UTF-16 key file yields two signers: earlier releases read every file as UTF-8, and a receiver may do the same.
  * @throws with the cause and the path.
  */
 export async function readSigners(file: string, log: Telemetry["log"]): Promise<readonly Webhook[]> {

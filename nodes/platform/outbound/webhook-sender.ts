@@ -10,7 +10,7 @@ import { readAuthorization, readSigners } from "./webhook-credentials.ts";
 
 type Credentials = { readonly signers: readonly Webhook[]; readonly authorizationFile: string | undefined };
 
-/** @throws when a file is unusable. */
+/** @throws if a secret or authorization file is unreadable or invalid. */
 export async function openWebhookSender(
   webhooks: readonly WebhookConfig[],
   environment: Environment,
@@ -41,7 +41,7 @@ export async function openWebhookSender(
   };
 }
 
-/** For backward compatibility: lower case wins, `HTTP_PROXY` also serves https, and `.a.b` also exempts `a.b`. */
+/** Legacy proxy rules: lower-case variables win, HTTPS falls back to `HTTP_PROXY`, and `.a.b` also exempts `a.b`. */
 function withWebhookDefaults(environment: Environment): Environment {
   const read = (key: string): string => environment[key.toLowerCase()] ?? environment[key] ?? "";
   return {

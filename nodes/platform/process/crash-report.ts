@@ -14,7 +14,7 @@ export function writeCrashReport(path: string, cause: unknown): void {
     const flag = constants.O_WRONLY | constants.O_CREAT | constants.O_TRUNC | constants.O_NOFOLLOW;
     writeFileSync(openSync(path, flag, PRIVATE_FILE), JSON.stringify(report, withoutEnvironment, 2));
   } catch {
-    // The disk may be why the process ends. The log has the error.
+    // A disk failure may have caused the crash. The original error is in the log.
   }
 }
 

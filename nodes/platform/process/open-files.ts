@@ -12,8 +12,8 @@ const RESERVED_FILES = 128;
 /** The socket, a blob, an open upload, and one set aside for peer, monitoring and rejected connections. */
 const FILES_PER_CONNECTION = 4;
 const CONNECTIONS_MIN = 8;
-/** A peer's pool gets one connection per this many client connections, which seldom use all their descriptors. */
-const CONNECTIONS_PER_POOLED = 14;
+/** Client connections per pooled outbound connection to a peer. Pools use the descriptors that clients leave idle. */
+const CLIENT_TO_POOL_RATIO = 14;
 
 type Limits = NodeConfig["limits"];
 
@@ -44,7 +44,7 @@ export function otherConnections(filesMax: number): OtherConnections {
 
 /** Returns the size of the pool of blob connections to one peer. 1,024 descriptors suffice for the default. */
 export function poolConnections(filesMax: number, wanted = POOL_CONNECTIONS_DEFAULT): number {
-  return Math.min(wanted, Math.ceil(connectionsFor(filesMax) / CONNECTIONS_PER_POOLED));
+  return Math.min(wanted, Math.ceil(connectionsFor(filesMax) / CLIENT_TO_POOL_RATIO));
 }
 
 function connectionsFor(filesMax: number): number {

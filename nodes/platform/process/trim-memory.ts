@@ -1,5 +1,5 @@
 /**
- * Returns freed memory to the system. glibc keeps what was freed between two blocks in use, separately for each thread:
+ * Returns freed memory to the OS. glibc retains free blocks in its fragmented per-thread arenas:
  * two thousand connections leave some 60 MiB. `malloc_trim` releases it, in under a millisecond if called often.
  */
 import { performance } from "node:perf_hooks";

@@ -11,7 +11,7 @@ import { isWatchdogData } from "./watchdog-protocol.ts";
 /** Timeout for the last log line, which a full disk or an unread pipe may block. */
 const LOG_TIMEOUT_MS = 100;
 
-/** What a shell reports for a process that SIGKILL has ended. */
+/** 128 + SIGKILL. */
 const KILLED_EXIT_CODE = 137;
 
 /** The kernel ignores a SIGKILL that PID 1 of a container sends to itself, and `process.exit` ends only this thread. */

@@ -2,7 +2,7 @@
  * Kills the process if its event loop is blocked for too long. A hung node still accepts TCP connections and locks its
  * data directory, its clients wait, and no code on the same loop can notice. So a separate thread watches a heartbeat
  * counter, and kills the process when it has not changed for `blockedMsMax`. That is as safe as any crash, and the
- * supervisor restarts the node. Only failing health checks would rely on something acting on them.
+ * supervisor restarts the node. Failing the health checks would not suffice, since nothing may be polling them.
  *
  * The thread counts its own ticks instead of elapsed time, so that a stopped process or a suspended machine does not
  * trigger it.
@@ -15,7 +15,7 @@ import type { WatchdogData } from "./watchdog-protocol.ts";
 export type Watchdog = { readonly stop: () => Promise<void> };
 
 export type WatchdogOptions = {
-  /** Milliseconds without progress after which the process is ended, measured in steps of an eighth. */
+  /** How long the event loop may be blocked before the process is killed. Checked every eighth of this time. */
   readonly blockedMsMax: number;
   readonly log: Telemetry["log"];
 };

@@ -1,4 +1,4 @@
-/** Whether a registry's address means HTTP or HTTPS. */
+/** Converts between a registry address as typed by a user and its base URL. */
 import { isLoopbackHost, parseHostPort } from "../../../shared/host-port.ts";
 
 /** Returns the URL of `host` (`host` or `host:port`): HTTP for loopback or with `isPlainHttp`, else HTTPS. */

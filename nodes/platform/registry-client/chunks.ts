@@ -18,7 +18,7 @@ export function chunkBytesFor(startResponse: HttpResponse, refusedBytes: number)
   return bytes < refusedBytes && bytes <= CHUNK_BYTES.most ? bytes : undefined;
 }
 
-/** Yields chunks of `chunkBytes`, and then the rest. */
+/** Regroups `source` into chunks of `chunkBytes`. The last one may be shorter. */
 export async function* inChunks(source: AsyncIterable<Uint8Array>, chunkBytes: number): AsyncGenerator<Uint8Array> {
   let [chunk, filled] = [Buffer.alloc(chunkBytes), 0];
   for await (const piece of source) {

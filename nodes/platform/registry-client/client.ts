@@ -26,7 +26,7 @@ export type HttpClientOptions = TransportOptions & {
   readonly credentials?: FindCredentials;
   /** The default for requests without their own `attemptsMax`. */
   readonly attemptsMax?: number;
-  /** Timeout of a shared login. It replaces the first caller's signal, so that one caller cannot abort it for all. */
+  /** Timeout for token requests, which callers share. It replaces the first caller's signal, which would abort all. */
   readonly loginMsMax?: number;
   /** Receives lines for the user, such as that a server is busy. */
   readonly onNotice?: (line: string) => void;
@@ -72,7 +72,7 @@ export class RegistryHttpClient {
     const { attemptsMax = this.#options.attemptsMax ?? ATTEMPTS_MAX } = request;
     for (let attempt = 1; ; attempt += 1) {
       const response = await this.#followRedirects(request, signal);
-      if (!isWorthRetrying(request, response, attempt) || attempt >= attemptsMax) return response;
+      if (!shouldRetry(request, response, attempt) || attempt >= attemptsMax) return response;
       const waitMs = retryAfterMs(response) ?? exhaustedWindowMs(response) ?? backoffMs(RETRY, attempt);
       if (waitMs > Math.max(WAIT_MS_MAX, this.#options.idleMs)) return response;
       response.discard();
@@ -99,7 +99,7 @@ export class RegistryHttpClient {
   }
 }
 
-function isWorthRetrying(request: HttpRequest, response: HttpResponse, attempt: number): boolean {
+function shouldRetry(request: HttpRequest, response: HttpResponse, attempt: number): boolean {
   // A load balancer also answers 503 when a node has died while handling the request.
   if (BUSY_STATUSES.includes(response.status)) return request.isAtMostOnce !== true || isFromMeridian(response);
   if (request.isRepeatable !== true) return false;

@@ -1,4 +1,4 @@
-/** What is read from a registry and written to one. */
+/** Manifest and blob types of the registry client. */
 import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 

@@ -26,19 +26,19 @@ type Download = DownloadOptions & {
   readonly get: (headers: Readonly<Record<string, string>>, statuses: readonly number[]) => Promise<HttpResponse>;
 };
 
-/** Yields the bytes without checking them. */
+/** Streams the blob without verifying its digest. */
 export async function* download(
   { size, get, onResume, from = 0, failuresMax = FAILURES_MAX }: Download,
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array> {
-  let first: OpenResponse | undefined = await reopen(get, from);
+  let first: OpenResponse | undefined = await openAt(get, from);
   const { url } = first.response;
   let [offset, failures] = [from, 0];
   while (true) {
     let connectionError: UnreachableError | undefined;
     failures += 1;
     try {
-      const { response, start } = first ?? (await reopen(get, offset));
+      const { response, start } = first ?? (await openAt(get, offset));
       first = undefined;
       for await (const chunk of skipBytes(offset - start, response.body)) {
         offset += chunk.length;
@@ -61,7 +61,7 @@ export async function* download(
 }
 
 /** Returns a response that starts at `offset` or before it. */
-async function reopen(get: Download["get"], offset: number): Promise<OpenResponse> {
+async function openAt(get: Download["get"], offset: number): Promise<OpenResponse> {
   if (offset > 0) {
     const response = await get({ range: `bytes=${offset}-` }, [200, 206, 400, 416, 501]);
     const [, first, last] = /^bytes (\d+)-(\d+)\//i.exec(response.header("content-range") ?? "") ?? [];

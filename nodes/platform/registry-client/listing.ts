@@ -6,7 +6,7 @@ import { readLists } from "./http/read-lists.ts";
 
 const PAGE_ENTRIES = 1000;
 /** A page whose length is a multiple of this may have been cut at the registry's own limit, so more may follow. */
-const ROUND_ENTRIES = 10;
+const PAGE_SIZE_MULTIPLE = 10;
 
 /** @throws {RemoteError} unless the response has one of `statuses`. */
 type Get = (url: URL, statuses: readonly number[]) => Promise<HttpResponse>;
@@ -35,7 +35,7 @@ export async function* listNames(url: URL, field: string, get: Get): AsyncGenera
   }
   const [names, visited] = [new Set<string>(), new Set<string>()];
   let usesLinks = false;
-  let longest = 0;
+  let longestPage = 0;
   let repository: unknown;
   while (true) {
     const added: string[] = [];
@@ -54,8 +54,8 @@ export async function* listNames(url: URL, field: string, get: Get): AsyncGenera
     }
 
     usesLinks ||= page.next !== undefined;
-    longest = Math.max(longest, length);
-    const mayBeFull = !usesLinks && length === longest && isRound(length);
+    longestPage = Math.max(longestPage, length);
+    const mayBeFull = !usesLinks && length === longestPage && isLikelyPageLimit(length);
     // A registry that repeats its page ignores `last`, and may send everything when it is given no `n`.
     const guessed = added.length === 0 ? url : pageUrl(url, last);
     const next = mayBeFull ? guessed : page.next;
@@ -74,8 +74,8 @@ export async function* listNames(url: URL, field: string, get: Get): AsyncGenera
   }
 }
 
-function isRound(length: number): boolean {
-  return length > 0 && length <= PAGE_ENTRIES && length % ROUND_ENTRIES === 0;
+function isLikelyPageLimit(length: number): boolean {
+  return length > 0 && length <= PAGE_ENTRIES && length % PAGE_SIZE_MULTIPLE === 0;
 }
 
 function pageUrl(url: URL, last: string | undefined): URL {

@@ -63,13 +63,13 @@ export async function listAsReferrer(
   const subject = readManifest(content.bytes, content.mediaType)?.subject?.digest ?? "";
   if (!isDigest(subject)) return;
   // Quay indexes referrers, but sends no `OCI-Subject` header.
-  const listed = await listedByRegistry(repository, subject, signal);
+  const listed = await queryReferrersApi(repository, subject, signal);
   if (listed?.some(({ digest }) => digest === content.digest) === true) return;
-  await updateTaggedList(repository, content, "add", signal);
+  await updateFallbackIndex(repository, content, "add", signal);
 }
 
 /** Treats a denied referrers API, as behind a firewall, as missing. The caller then uses the fallback tag. */
-async function listedByRegistry(
+async function queryReferrersApi(
   { client, repo }: Repository,
   subject: Digest,
   signal: AbortSignal,
@@ -77,23 +77,23 @@ async function listedByRegistry(
   return await unlessRemoteFails(client.isMeridian ? [] : ["denied"], client.referrers(repo, subject, signal));
 }
 
-/** Removes a tag, or a manifest with its entry in a list of referrers that clients keep. */
+/** Deletes a tag or a manifest. A manifest is also removed from its subject's fallback referrers index. */
 export async function removeManifest(
   repository: Repository,
   reference: Reference,
   signal: AbortSignal,
 ): Promise<Removal> {
   const { client, repo } = repository;
-  const readIfListedByClients = async (): Promise<ManifestContent | undefined> => {
-    if (reference.kind === "tag" || (await listedByRegistry(repository, reference.digest, signal)) !== undefined) {
+  const readIfNoReferrersApi = async (): Promise<ManifestContent | undefined> => {
+    if (reference.kind === "tag" || (await queryReferrersApi(repository, reference.digest, signal)) !== undefined) {
       return undefined;
     }
     return await client.manifest(repo, reference, signal);
   };
   // Delete permission does not imply pull permission.
-  const content = await unlessRemoteFails(["denied", "notFound"], readIfListedByClients());
+  const content = await unlessRemoteFails(["denied", "notFound"], readIfNoReferrersApi());
   const removal = await client.remove(repo, reference, signal);
-  if (content !== undefined) await updateTaggedList(repository, content, "remove", signal);
+  if (content !== undefined) await updateFallbackIndex(repository, content, "remove", signal);
   return removal;
 }
 
@@ -106,7 +106,7 @@ export function entriesOf(index: ManifestContent | undefined, subject: Digest): 
   return isJsonArray(document["manifests"]) ? document["manifests"].filter(isJsonObject) : [];
 }
 
-async function updateTaggedList(
+async function updateFallbackIndex(
   repository: Repository,
   referrer: ManifestContent,
   change: "add" | "remove",

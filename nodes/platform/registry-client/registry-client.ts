@@ -44,9 +44,9 @@ const REFUSED_ROUTE_STATUS = 401;
  * Harbor's response to the GET and HEAD of a manifest that it has, but that a project's policy blocks as vulnerable,
  * unscanned or unsigned. Source: goharbor/harbor, src/server/registry/route.go and middleware/vulnerable/vulnerable.go.
  */
-const WITHHELD_STATUS = 412;
+const POLICY_BLOCKED_STATUS = 412;
 const ACCEPT = [OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST, DOCKER_MANIFEST_LIST, DOCKER_MANIFEST, "*/*"].join(", ");
-/** A Meridian counts only `pull`, and `follow` of a new image, as a pull, and contacts no upstream for `inspect`. */
+/** Meridian counts only `pull`, and `follow` of a new image, in pull statistics. `inspect` contacts no upstream. */
 const PURPOSE_HEADERS = {
   pull: {},
   follow: { "meridian-purpose": "follow" },
@@ -73,7 +73,7 @@ export class RegistryClient {
   #isMeridian = false;
   #isMetered = false;
 
-  /** `base` is scheme, host and port. `explainsMisses` spends a request on a better hint when a manifest is not there. */
+  /** `base` is the origin URL. With `explainsMisses`, a manifest 404 costs an extra request for a better hint. */
   constructor(base: URL, http: HttpSender, { explainsMisses = true, bodyLimit = new BodyLimit() } = {}) {
     this.#bodyLimit = bodyLimit;
     this.#explainsMisses = explainsMisses;
@@ -85,7 +85,7 @@ export class RegistryClient {
     return this.base.host;
   }
 
-  /** Known after the first response. */
+  /** Whether the server is a Meridian node. Valid after the first response. */
   get isMeridian(): boolean {
     return this.#isMeridian;
   }
@@ -129,7 +129,7 @@ export class RegistryClient {
 
   /**
    * Like `resolve`, but returns `undefined` for a missing manifest. `beforePush` is the digest that the caller is about
-   * to push: a Meridian reports it missing while its write concern is unmet, and otherwise records a push.
+   * to push: a Meridian server reports it missing while its write concern is unmet, and otherwise records a push.
    */
   async find(
     repo: RepositoryName,
@@ -166,7 +166,7 @@ export class RegistryClient {
     try {
       return (await this.find(repo, reference, signal, why))?.digest;
     } catch (cause) {
-      if (!(cause instanceof RemoteError) || cause.status !== WITHHELD_STATUS) throw cause;
+      if (!(cause instanceof RemoteError) || cause.status !== POLICY_BLOCKED_STATUS) throw cause;
       return reference.kind === "digest" ? reference.digest : "withheld";
     }
   }
@@ -205,13 +205,13 @@ export class RegistryClient {
     }: ManifestContent & { readonly condition?: Readonly<Record<string, string>> },
     signal: AbortSignal,
   ): Promise<{ readonly isSubjectIndexed: boolean }> {
-    // What is put under a tag gets a SHA-256 digest. Another digest is kept by naming the tag in the query instead.
+    // A PUT by tag implies SHA-256. For other algorithms, PUT by digest and pass the tag in the query.
     const isTagInQuery = reference.kind === "tag" && algorithmOf(digest) !== "sha256";
     const url = isTagInQuery
       ? this.#url(repo, `manifests/${digest}?tag=${reference.tag}`)
       : this.#manifestUrl(repo, reference);
     const [headers, body] = [{ "content-type": mediaType, ...condition }, { kind: "bytes", bytes } as const];
-    // A condition would no longer hold if the first attempt had been executed.
+    // A conditional PUT is not retried: if the first attempt succeeded, the precondition would fail.
     const isRepeatable = condition === undefined;
     const response = await this.#request(repo, { method: "PUT", url, headers, body, isRepeatable }, [201], signal);
     response.discard();
@@ -247,7 +247,7 @@ export class RegistryClient {
     return size;
   }
 
-  /** Yields the bytes without checking them, and resumes when the connection breaks. */
+  /** Streams a blob without verifying its digest, and resumes if the connection breaks. */
   async *blob(
     repo: RepositoryName,
     { digest, size }: Pick<SupportedDescriptor, "digest" | "size">,
@@ -338,25 +338,25 @@ export class RegistryClient {
     entriesMax = Number.POSITIVE_INFINITY,
   ): Promise<readonly JsonObject[] | undefined> {
     const url = this.#url(repo, `referrers/${subject}`);
-    // An API that has answered before is not missing. Quay's answers 400 or 404 when it does not know the subject.
-    const isKnown = this.#isMeridian || this.#withReferrersApi.has(repo);
-    const missing = isKnown ? [400, 404] : [...UNKNOWN_ROUTE_STATUSES, REFUSED_ROUTE_STATUS];
+    // Once the API is known to exist, only 400 and 404 are tolerated: Quay sends them for an unknown subject.
+    const hasApi = this.#isMeridian || this.#withReferrersApi.has(repo);
+    const missing = hasApi ? [400, 404] : [...UNKNOWN_ROUTE_STATUSES, REFUSED_ROUTE_STATUS];
     const first = await this.#request(repo, { method: "GET", url }, [200, ...missing], signal);
     if (first.status !== 200 || isWebPage(first)) {
       first.discard();
-      if (isKnown && isWebPage(first)) throw protocolFailure(url, "the answer is a web page, not a list of referrers");
-      if (isKnown || !UNKNOWN_ROUTE_STATUSES.includes(first.status)) {
+      if (hasApi && isWebPage(first)) throw protocolFailure(url, "the answer is a web page, not a list of referrers");
+      if (hasApi || !UNKNOWN_ROUTE_STATUSES.includes(first.status)) {
         this.#referrersRefusals.set(repo, first.status === 200 ? "a web page" : String(first.status));
       }
       return undefined;
     }
     const entries: JsonObject[] = [];
-    const keep = (entry: unknown): void => {
+    const addEntry = (entry: unknown): void => {
       if (isJsonObject(entry) && entries.push(entry) > entriesMax) {
         throw protocolFailure(url, `the list has more than ${entriesMax} referrers`);
       }
     };
-    let page = await readPage(first, "manifests", keep);
+    let page = await readPage(first, "manifests", addEntry);
     this.#withReferrersApi.add(repo);
     const visited = new Set<string>();
     while (page.next !== undefined) {
@@ -365,7 +365,7 @@ export class RegistryClient {
       page = await readPage(
         await this.#request(repo, { method: "GET", url: page.next }, [200], signal),
         "manifests",
-        keep,
+        addEntry,
       );
     }
     return entries;

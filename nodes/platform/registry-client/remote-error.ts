@@ -35,7 +35,7 @@ export class RemoteError extends Error {
   }
 }
 
-/** Resolves with `undefined` when `action` fails in one of these ways. */
+/** Resolves with `undefined` if `action` throws a `RemoteError` of one of `kinds`. */
 export async function unlessRemoteFails<Value>(
   kinds: readonly FailureKind[],
   action: Promise<Value>,

@@ -1,5 +1,5 @@
 /**
- * Puts a blob: in one request, which every registry takes, and in chunks only if that is refused as too large.
+ * Uploads a blob monolithically, which every registry supports, and falls back to chunks if the body is too large.
  * Source: distribution-spec, "POST then PUT", "Pushing a blob in chunks" and "Mounting a blob from another repository".
  */
 import { setTimeout as sleep } from "node:timers/promises";
@@ -23,10 +23,10 @@ import { isConnectionReset, UnreachableError } from "./http/network-failure.ts";
 import { failureOf } from "./http/response-failure.ts";
 import { FAILURE_KINDS, type RemoteError, unlessRemoteFails } from "./remote-error.ts";
 
-/** After a failure only the blob is sent again, not the whole image. */
+/** Attempts per blob, so that one failure does not restart the push of the entire image. */
 const ATTEMPTS_MAX = 3;
 const RETRY = { firstMs: 500 };
-/** A registry that will not mount should start an upload instead. Harbor, for one, refuses the request. */
+/** Statuses of a rejected mount. The spec says to start an upload instead, but Harbor, for example, fails. */
 const NO_MOUNT_STATUSES = [400, 401, 403, 404, 405];
 const TOO_LARGE = 413;
 /** nginx's default `client_max_body_size`. */
@@ -40,59 +40,59 @@ type Upload = BlobOffer & {
   readonly limit: BodyLimit;
 };
 
-/** `fault`: a status after which another attempt may succeed. */
+/** `fault` is a retryable error status. */
 type Outcome = "sent" | "fault" | TooLarge;
 type TooLarge = { readonly refusedBytes: number; readonly failure: RemoteError };
 
 export async function uploadBlob(upload: Upload, signal: AbortSignal): Promise<BlobArrival> {
   if (await blobExists(upload)) return "already there";
   try {
-    return await send(upload, signal);
+    return await sendWithRetries(upload, signal);
   } catch (cause) {
     // A proxy that refuses a body without reading it resets the connection, and its 413 is lost.
     const isReset = cause instanceof UnreachableError && isConnectionReset(cause.cause);
     if (!isReset || upload.descriptor.size <= COMMON_LIMIT_BYTES || signal.aborted) throw cause;
     // The network may be at fault instead, so other uploads do not learn this limit.
     const limit = { refusedBytes: Math.min(upload.limit.refusedBytes, COMMON_LIMIT_BYTES + 1) };
-    const arrival = await unlessRemoteFails(FAILURE_KINDS, send({ ...upload, limit }, signal));
+    const arrival = await unlessRemoteFails(FAILURE_KINDS, sendWithRetries({ ...upload, limit }, signal));
     if (arrival === undefined) throw cause;
     return arrival;
   }
 }
 
 /** Each attempt opens a new upload session, because the previous one may hold partial data or be closed. */
-async function send(upload: Upload, signal: AbortSignal): Promise<BlobArrival> {
+async function sendWithRetries(upload: Upload, signal: AbortSignal): Promise<BlobArrival> {
   const { descriptor, limit } = upload;
   let tooLarge: TooLarge | undefined;
   for (let attempt = 1; ; attempt += 1) {
-    const isLast = attempt === ATTEMPTS_MAX;
+    const isLastAttempt = attempt === ATTEMPTS_MAX;
     try {
-      const started = await start(upload);
-      if (started.status === 201) return "mounted";
+      const session = await startOrMount(upload);
+      if (session.status === 201) return "mounted";
       const { refusedBytes } = tooLarge ?? limit;
-      const chunkBytes = descriptor.size < refusedBytes ? undefined : chunkBytesFor(started, refusedBytes);
+      const chunkBytes = descriptor.size < refusedBytes ? undefined : chunkBytesFor(session, refusedBytes);
       if (chunkBytes === undefined && tooLarge !== undefined) {
-        await cancelSession(upload, started);
+        await cancelSession(upload, session);
         throw tooLarge.failure;
       }
       const outcome = await (chunkBytes === undefined
-        ? sendMonolithic(upload, started, isLast)
-        : sendChunks(upload, started, chunkBytes, isLast));
+        ? sendMonolithic(upload, session, isLastAttempt)
+        : sendChunks(upload, session, chunkBytes, isLastAttempt));
       if (outcome === "sent") {
         limit.refusedBytes = Math.min(limit.refusedBytes, refusedBytes);
         return "sent";
       }
       if (outcome !== "fault") {
-        await cancelSession(upload, started);
+        await cancelSession(upload, session);
         // A 413 does not count as an attempt: the chunks shrink each time, down to the minimum size.
         [tooLarge, attempt] = [outcome, attempt - 1];
         continue;
       }
       await sleep(backoffMs(RETRY, attempt), undefined, { signal });
-      // A gateway may have timed out while the registry was still storing a large layer.
+      // A reverse proxy may have timed out while the registry was still storing a large layer.
       if (await blobExists(upload)) return "sent";
     } catch (cause) {
-      if (!(cause instanceof UnreachableError) || isLast || signal.aborted) throw cause;
+      if (!(cause instanceof UnreachableError) || isLastAttempt || signal.aborted) throw cause;
     }
   }
 }
@@ -106,7 +106,7 @@ async function blobExists({ blobs, descriptor, expect }: Upload): Promise<boolea
   return response.status === 200 && !isWebPage(response);
 }
 
-async function start({ blobs, descriptor, from, expect }: Upload): Promise<HttpResponse> {
+async function startOrMount({ blobs, descriptor, from, expect }: Upload): Promise<HttpResponse> {
   const request = { method: "POST", url: new URL("uploads/", blobs), isRepeatable: true } as const;
   if (from !== undefined) {
     const url = new URL(`?${new URLSearchParams({ mount: descriptor.digest, from }).toString()}`, request.url);
@@ -118,45 +118,45 @@ async function start({ blobs, descriptor, from, expect }: Upload): Promise<HttpR
     mounted.discard();
     if (mounted.status < 300) return mounted;
   }
-  const started = await expect(request, [202]);
-  started.discard();
-  return started;
+  const session = await expect(request, [202]);
+  session.discard();
+  return session;
 }
 
 /** Best effort: some registries cannot cancel an upload, and let it expire. */
-async function cancelSession({ expect }: Upload, started: HttpResponse): Promise<void> {
-  const cancelling = expect({ method: "DELETE", url: sessionUrl(started) }, [200, 202, 204]);
+async function cancelSession({ expect }: Upload, session: HttpResponse): Promise<void> {
+  const cancelling = expect({ method: "DELETE", url: sessionUrl(session) }, [200, 202, 204]);
   (await unlessRemoteFails(FAILURE_KINDS, cancelling))?.discard();
 }
 
-async function sendMonolithic(upload: Upload, started: HttpResponse, isLast: boolean): Promise<Outcome> {
+async function sendMonolithic(upload: Upload, session: HttpResponse, isLastAttempt: boolean): Promise<Outcome> {
   const { descriptor, open, expect } = upload;
   const body = { kind: "stream", length: descriptor.size, open } as const;
-  const request = { ...finalRequest(upload, started), body };
-  const response = await expect(request, [201, 204, TOO_LARGE, ...(isLast ? [] : FAULT_STATUSES)]);
+  const request = { ...finalRequest(upload, session), body };
+  const response = await expect(request, [201, 204, TOO_LARGE, ...(isLastAttempt ? [] : FAULT_STATUSES)]);
   return await outcomeOf(request, response, descriptor.size);
 }
 
 async function sendChunks(
   upload: Upload,
-  started: HttpResponse,
+  session: HttpResponse,
   chunkBytes: number,
-  isLast: boolean,
+  isLastAttempt: boolean,
 ): Promise<Outcome> {
   const { open, expect } = upload;
   // A chunk gets 416 if it is sent again after its response was lost.
-  const tolerated = isLast ? [] : [...FAULT_STATUSES, 416];
-  let [last, offset] = [started, 0];
+  const tolerated = isLastAttempt ? [] : [...FAULT_STATUSES, 416];
+  let [previous, offset] = [session, 0];
   for await (const bytes of inChunks(open(), chunkBytes)) {
     const headers = { "content-type": OCTET_STREAM, "content-range": `${offset}-${offset + bytes.length - 1}` };
-    const request = { method: "PATCH", url: sessionUrl(last), headers, body: { kind: "bytes", bytes } } as const;
+    const request = { method: "PATCH", url: sessionUrl(previous), headers, body: { kind: "bytes", bytes } } as const;
     // A 413 after the first chunk is about the whole blob, so smaller chunks would not help.
-    last = await expect(request, [201, 202, 204, ...(offset === 0 ? [TOO_LARGE] : []), ...tolerated]);
-    const outcome = await outcomeOf(request, last, bytes.length);
+    previous = await expect(request, [201, 202, 204, ...(offset === 0 ? [TOO_LARGE] : []), ...tolerated]);
+    const outcome = await outcomeOf(request, previous, bytes.length);
     if (outcome !== "sent") return outcome;
     offset += bytes.length;
   }
-  const request = finalRequest(upload, last);
+  const request = finalRequest(upload, previous);
   return await outcomeOf(request, await expect(request, [201, 204, ...tolerated]), 0);
 }
 
@@ -166,19 +166,19 @@ async function outcomeOf(request: HttpRequest, response: HttpResponse, bodyBytes
     return response.status < 300 ? "sent" : "fault";
   }
   const failure = await failureOf(request, response);
-  // A node limits the size of blobs, and not that of requests.
+  // Meridian's 413 refers to the blob size, not the request size, so chunking would not help.
   if (isFromMeridian(response)) throw failure;
   return { refusedBytes: bodyBytes, failure };
 }
 
-function finalRequest({ descriptor }: Upload, last: HttpResponse): HttpRequest {
-  const url = sessionUrl(last);
+function finalRequest({ descriptor }: Upload, previous: HttpResponse): HttpRequest {
+  const url = sessionUrl(previous);
   url.searchParams.append("digest", descriptor.digest);
   return { method: "PUT", url, headers: { "content-type": OCTET_STREAM } };
 }
 
-function sessionUrl(last: HttpResponse): URL {
-  const location = last.header("location");
-  if (location === undefined) throw protocolFailure(last.url, "the answer does not say where to upload the blob");
-  return resolveLink(last, location);
+function sessionUrl(previous: HttpResponse): URL {
+  const location = previous.header("location");
+  if (location === undefined) throw protocolFailure(previous.url, "the answer does not say where to upload the blob");
+  return resolveLink(previous, location);
 }

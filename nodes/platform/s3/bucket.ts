@@ -1,4 +1,4 @@
-/** The connection to a bucket: the client's settings, retries, and one kind of error for every failure. */
+/** Wraps the S3 client for one bucket, adding retries and mapping all failures to `BlobStoreUnavailableError`. */
 import { setMaxListeners } from "node:events";
 import { env } from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -25,7 +25,7 @@ export class Bucket {
   readonly #client: S3;
   readonly #telemetry: Telemetry;
   readonly #closing = new AbortController();
-  #loggedMs = Number.NEGATIVE_INFINITY;
+  #lastLoggedMs = Number.NEGATIVE_INFINITY;
 
   constructor({ bucket, endpoint, region, forcePathStyle }: S3Config, telemetry: Telemetry) {
     this.name = bucket;
@@ -85,8 +85,8 @@ export class Bucket {
 
   /** Returns the error for clients. Only the log gets `cause`, which may name internal addresses. */
   unavailable(reason: string, cause: unknown): BlobStoreUnavailableError {
-    if (!this.#closing.signal.aborted && performance.now() - this.#loggedMs >= LOG_INTERVAL_MS) {
-      this.#loggedMs = performance.now();
+    if (!this.#closing.signal.aborted && performance.now() - this.#lastLoggedMs >= LOG_INTERVAL_MS) {
+      this.#lastLoggedMs = performance.now();
       this.#telemetry.log("error", "the blob store is unavailable", {
         bucket: this.name,
         reason,

@@ -42,7 +42,7 @@ export class CachedCopy {
   #starting: Promise<Fill | "no file" | undefined> | undefined;
   #state: "filling" | "complete" | "discarded" = "filling";
   /**
-   * The file's stamp (see `file-stamp.ts`) at the end of the download. The bytes were hashed in memory, not read back
+   * The file's stamp (inode, size and times) at the end of the download. The bytes were hashed in memory, not read back
    * from the file, so only readers that joined during the download trust this stamp.
    */
   #filledStamp: string | undefined;
@@ -71,7 +71,7 @@ export class CachedCopy {
     return this.isComplete && this.#readers === 0;
   }
 
-  /** Opens the complete file, and verifies its digest unless its stamp is trusted. Evicts the copy on any failure. */
+  /** Opens the cached file, and verifies its digest unless it is unchanged since last verified. Evicts on failure. */
   async open(trustedStamp?: string): Promise<StoredBlob | undefined> {
     const { files, verified } = this.#deps;
     await using reader = this.#addReader();
@@ -80,16 +80,16 @@ export class CachedCopy {
       if (file === undefined) throw new Error("its file is missing");
       reader.defer(async () => await file.close().catch(this.#deps.onFailed));
       const isTrusted = file.stamp === trustedStamp || verified.isTrusted(this.digest, file.stamp);
-      const isHashedFirst = !isTrusted && file.size <= HASHED_FIRST_BYTES_MAX;
+      const verifiesUpFront = !isTrusted && file.size <= HASHED_FIRST_BYTES_MAX;
       if (file.size !== this.size) throw new Error("its file has another size");
-      const check = isHashedFirst ? await verified.check(this.digest, file) : "valid";
+      const check = verifiesUpFront ? await verified.check(this.digest, file) : "valid";
       if (check !== "valid") throw new Error(`its file is ${check}`);
       const watched = watchReads(file, (cause) => {
         this.#evictAfterFailure(cause).catch(this.#deps.onFailed);
         throw this.#unavailable("the cached copy of the blob cannot be read");
       });
       const opened = { ...watched, close: closerOf(reader.move()) };
-      if (isTrusted || isHashedFirst) return opened;
+      if (isTrusted || verifiesUpFront) return opened;
       return verified.checkWhileRead(this.digest, opened, async (result) => {
         await this.#evictAfterFailure(new Error(`its file is ${result}`));
         throw failedCheckError(this.digest, result);

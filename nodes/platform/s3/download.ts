@@ -1,4 +1,4 @@
-/** One GET of a span of an object. */
+/** Streams one ranged GET of an S3 object. */
 import { Readable } from "node:stream";
 import type { HeadObjectOutput } from "@aws-sdk/client-s3";
 import { freeMemory } from "../../../shared/free-memory.ts";
@@ -19,18 +19,18 @@ export class Download {
   /** Size and version of the entire object; `undefined` if the server does not report the size. */
   readonly head: ObjectHead | undefined;
   readonly #body: Readable;
-  readonly #pieces: AsyncIterator<Buffer>;
+  readonly #bodyIterator: AsyncIterator<Buffer>;
   readonly #end: number;
   #offset: number;
-  #piece: Buffer = Buffer.alloc(0);
-  #pieceOffset = 0;
-  #chunk: Buffer | undefined;
+  #received: Buffer = Buffer.alloc(0);
+  #receivedOffset = 0;
+  #coalesceBuffer: Buffer | undefined;
 
   private constructor(body: Readable, { start, end }: ByteSpan, head: ObjectHead | undefined) {
     this.head = head;
     // An error that comes before the first read is thrown by that read.
     this.#body = body.on("error", () => undefined);
-    this.#pieces = body[Symbol.asyncIterator]();
+    this.#bodyIterator = body[Symbol.asyncIterator]();
     this.#offset = start;
     this.#end = end;
   }
@@ -58,27 +58,27 @@ export class Download {
    * because forwarding each costs more than copying it. Large pieces are forwarded without a copy.
    */
   async next(end: number): Promise<Uint8Array> {
-    if (this.#pieceOffset === this.#piece.length) await this.#nextPiece();
-    const bytes = Math.min(this.#piece.length - this.#pieceOffset, end - this.#offset, BLOB_READ_CHUNK_BYTES);
+    if (this.#receivedOffset === this.#received.length) await this.#receive();
+    const bytes = Math.min(this.#received.length - this.#receivedOffset, end - this.#offset, BLOB_READ_CHUNK_BYTES);
     if (bytes < ZERO_COPY_BYTES_MIN) return await this.#coalesce(end);
-    this.#pieceOffset += bytes;
+    this.#receivedOffset += bytes;
     this.#offset += bytes;
-    return this.#piece.subarray(this.#pieceOffset - bytes, this.#pieceOffset);
+    return this.#received.subarray(this.#receivedOffset - bytes, this.#receivedOffset);
   }
 
   /** Stops at a multiple of the chunk size, so that chunk boundaries do not depend on network timing. */
   async #coalesce(end: number): Promise<Uint8Array> {
-    this.#chunk ??= Buffer.allocUnsafeSlow(Math.min(BLOB_READ_CHUNK_BYTES, this.#end - this.#offset));
-    const chunk = this.#chunk.subarray(
+    this.#coalesceBuffer ??= Buffer.allocUnsafeSlow(Math.min(BLOB_READ_CHUNK_BYTES, this.#end - this.#offset));
+    const chunk = this.#coalesceBuffer.subarray(
       0,
       Math.min(end - this.#offset, BLOB_READ_CHUNK_BYTES - (this.#offset % BLOB_READ_CHUNK_BYTES)),
     );
     let filled = 0;
     try {
       while (filled < chunk.length) {
-        if (this.#pieceOffset === this.#piece.length) await this.#nextPiece();
-        const copied = this.#piece.copy(chunk, filled, this.#pieceOffset);
-        this.#pieceOffset += copied;
+        if (this.#receivedOffset === this.#received.length) await this.#receive();
+        const copied = this.#received.copy(chunk, filled, this.#receivedOffset);
+        this.#receivedOffset += copied;
         filled += copied;
       }
     } catch (cause) {
@@ -91,17 +91,17 @@ export class Download {
 
   close(): void {
     // Reading the body to its end lets the connection be reused.
-    if (this.#offset === this.#end) this.#pieces.next().catch(() => undefined);
+    if (this.#offset === this.#end) this.#bodyIterator.next().catch(() => undefined);
     else this.#body.destroy();
   }
 
-  async #nextPiece(): Promise<void> {
+  async #receive(): Promise<void> {
     // Free the buffer only if no other piece shares it.
-    if (this.#piece.length === this.#piece.buffer.byteLength) freeMemory(this.#piece.buffer);
-    this.#pieceOffset = this.#piece.length;
-    const next = await this.#pieces.next();
+    if (this.#received.length === this.#received.buffer.byteLength) freeMemory(this.#received.buffer);
+    this.#receivedOffset = this.#received.length;
+    const next = await this.#bodyIterator.next();
     if (next.done === true) throw new Error("the response ended early");
-    this.#piece = next.value;
-    this.#pieceOffset = 0;
+    this.#received = next.value;
+    this.#receivedOffset = 0;
   }
 }

@@ -2,7 +2,7 @@
  * The LRU disk cache of a node on S3: admission and eviction.
  *
  * The copies are staging files that are never committed, and do not survive a restart. So no power failure, resize or
- * restore can leave a wrong one, and an older release without the cache removes them as abandoned uploads, instead of
+ * restore can leave a stale one, and an older release without the cache removes them as abandoned uploads, instead of
  * keeping the bytes of purged images. The price is one download per hot layer after a restart.
  */
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
@@ -39,7 +39,7 @@ export class FileCache implements DiskCache {
   /** The least recently used comes first. */
   readonly #copies = new Map<Digest, CachedCopy>();
   /** Evicted copies whose files are not removed yet. */
-  readonly #dropped = new Set<CachedCopy>();
+  readonly #evicted = new Set<CachedCopy>();
   readonly #mutex = new Mutex();
   #bytesMax: number;
 
@@ -67,9 +67,9 @@ export class FileCache implements DiskCache {
     signal?: AbortSignal,
   ): Promise<StoredBlob | undefined> => {
     const copy = await this.#mutex.run(async () => {
-      const known = this.#copies.get(digest);
-      if (known !== undefined) this.#countPull("joined");
-      return known ?? (await this.#admit(digest, source));
+      const existing = this.#copies.get(digest);
+      if (existing !== undefined) this.#countPull("joined");
+      return existing ?? (await this.#admit(digest, source));
     });
     return await (copy?.follow(signal) ?? source.bypass({ start: 0, end: source.size }));
   };
@@ -77,17 +77,17 @@ export class FileCache implements DiskCache {
   readonly distrust = (digest: Digest): void => this.#verified.distrust(digest);
 
   readonly remove = async (digest: Digest): Promise<boolean> => {
-    const copies = [this.#copies.get(digest), ...this.#dropped];
+    const copies = [this.#copies.get(digest), ...this.#evicted];
     for (const copy of copies) if (copy?.digest === digest) await this.#drop(copy);
-    return !this.#dropped.values().some((copy) => copy.digest === digest);
+    return !this.#evicted.values().some((copy) => copy.digest === digest);
   };
 
   readonly trim = async (): Promise<void> => {
-    if (this.#copies.size + this.#dropped.size === 0) return;
+    if (this.#copies.size + this.#evicted.size === 0) return;
     await this.#mutex.run(async () => {
-      for (const copy of new Set(this.#dropped)) await this.#drop(copy);
-      const budget = await this.#budget();
-      // A file that is being read keeps its space until it is closed, so those go last.
+      for (const copy of new Set(this.#evicted)) await this.#drop(copy);
+      const budget = await this.#capacityBytes();
+      // Evict busy files last: their space is not freed until their readers close them.
       const { idle, busy } = this.#groupByUse();
       await this.#shrink([...idle, ...busy], budget, COPIES_MAX);
     });
@@ -101,7 +101,7 @@ export class FileCache implements DiskCache {
   }
 
   async #admit(digest: Digest, source: CacheSource): Promise<CachedCopy | undefined> {
-    const bytesLeft = (await this.#budget()) - source.size;
+    const bytesLeft = (await this.#capacityBytes()) - source.size;
     const { idle, busy } = this.#groupByUse();
     const fits = totalSize(busy) <= bytesLeft && busy.filter((copy) => !copy.isComplete).length < FILLS_MAX;
     this.#countPull(fits ? "filled" : "bypassed");
@@ -120,11 +120,11 @@ export class FileCache implements DiskCache {
   }
 
   /** Returns the byte budget for all copies. Downloads in progress count at their full size. */
-  async #budget(): Promise<number> {
+  async #capacityBytes(): Promise<number> {
     // Read before the free space, so that bytes which are written meanwhile do not count twice.
     const ownBytes = this.bytes();
     const freeBytes = await this.#deps.files.freeBytes().catch(() => Number.NEGATIVE_INFINITY);
-    return Math.min(this.#bytesMax, (freeBytes + ownBytes - CACHE_FREE_BYTES_MIN) / 2) - totalSize(this.#dropped);
+    return Math.min(this.#bytesMax, (freeBytes + ownBytes - CACHE_FREE_BYTES_MIN) / 2) - totalSize(this.#evicted);
   }
 
   #groupByUse(): Record<"idle" | "busy", readonly CachedCopy[]> {
@@ -142,12 +142,12 @@ export class FileCache implements DiskCache {
   /** Never rejects: `trim` tries again. */
   async #drop(copy: CachedCopy): Promise<void> {
     if (this.#copies.get(copy.digest) === copy) this.#copies.delete(copy.digest);
-    const isRetry = this.#dropped.has(copy);
-    this.#dropped.add(copy);
+    const isRetry = this.#evicted.has(copy);
+    this.#evicted.add(copy);
     this.#updateSizeGauge();
     try {
       await copy.discard();
-      this.#dropped.delete(copy);
+      this.#evicted.delete(copy);
     } catch (cause) {
       if (!isRetry) this.#reportFailure(copy.digest, cause);
     }

@@ -49,7 +49,7 @@ export class MigratingBlobStore implements BlobStore {
   readonly open = async (digest: Digest, first?: FirstRead): Promise<StoredBlob | undefined> => {
     const file = await this.#files.open(digest);
     if (file === undefined) return await this.#bucket.open(digest, first);
-    // Without `sendTo`, because the blobs of a remote store are hashed while they are read.
+    // Omit `sendTo` (sendfile), because blobs from a remote store must be hashed while they are read.
     const { size, stamp, read, close } = file;
     return { size, stamp, read, close };
   };
@@ -63,8 +63,8 @@ export class MigratingBlobStore implements BlobStore {
   readonly blobs = (): AsyncIterable<Digest> => this.#list();
 
   readonly quarantine = async (digest: Digest): Promise<void> => {
-    const holder = (await this.#files.stamp(digest)) === undefined ? this.#bucket : this.#files;
-    await holder.quarantine(digest);
+    const owningStore = (await this.#files.stamp(digest)) === undefined ? this.#bucket : this.#files;
+    await owningStore.quarantine(digest);
   };
 
   readonly release = async (digest: Digest): Promise<void> => {

@@ -67,14 +67,14 @@ export class ObjectWriter {
     const CopySource = `${source.Bucket}/${source.Key}`;
     if (size <= COPY_BYTES_MAX) {
       await this.#bucket.request("copy", async (client) =>
-        expectWritten((await client.copyObject({ ...target, CopySource })).CopyObjectResult),
+        expectETag((await client.copyObject({ ...target, CopySource })).CopyObjectResult),
       );
       return;
     }
     await this.#multipart(target, size, async (part, { start, end }) => {
       const input = { ...part, CopySource, CopySourceRange: `bytes=${start}-${end - 1}` };
       return await this.#bucket.request("copy", async (client) =>
-        expectWritten((await client.uploadPartCopy(input)).CopyPartResult),
+        expectETag((await client.uploadPartCopy(input)).CopyPartResult),
       );
     });
   }
@@ -121,7 +121,7 @@ export class ObjectWriter {
     const input = { ...upload, MultipartUpload: { Parts } };
     const completed = await this.#bucket.request(
       "multipart",
-      async (client) => await client.completeMultipartUpload(input).then(expectWritten, ifNotFound),
+      async (client) => await client.completeMultipartUpload(input).then(expectETag, ifNotFound),
       "long",
     );
     if (completed !== undefined) return;
@@ -144,34 +144,34 @@ export class ObjectWriter {
   }
 
   async #stream(source: ObjectSource, span: ByteSpan, ContentMD5: string, send: SendContent): Promise<Written> {
-    let unreadable: Error | undefined;
+    let sourceError: Error | undefined;
     const attempt = async (client: S3): Promise<Written> => {
-      const ending = new AbortController();
+      const controller = new AbortController();
       const Body = new RequestBody(source.read(span));
       // The SDK does not watch the body for errors.
       Body.on("error", (error) => {
-        unreadable = error;
-        ending.abort();
+        sourceError = error;
+        controller.abort();
       });
       try {
         const content = { Body, ContentLength: span.end - span.start, ContentMD5 };
-        return await send(client, content, { abortSignal: ending.signal });
+        return await send(client, content, { abortSignal: controller.signal });
       } catch (cause) {
         // After an early refusal, the connection would wait for the rest of the body.
-        ending.abort();
+        controller.abort();
         throw cause;
       } finally {
         Body.destroy();
       }
     };
     return await this.#bucket.request("put", attempt, "long").catch((cause: unknown) => {
-      throw unreadable ?? cause;
+      throw sourceError ?? cause;
     });
   }
 }
 
 /** A copy or a completion can fail after its 200. The SDK notices that only if the body ends exactly in `</Error>`. */
-function expectWritten(result: Written | undefined): Written {
+function expectETag(result: Written | undefined): Written {
   if (result?.ETag !== undefined) return result;
   const message = "the answer names no object";
   throw new S3ServiceException({ name: "NoResult", message, $fault: "server", $metadata: { httpStatusCode: 200 } });

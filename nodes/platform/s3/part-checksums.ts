@@ -1,8 +1,8 @@
 /**
- * Computes `Content-MD5` for the parts of a blob, by which the server rejects bytes that changed on their way. Servers
- * differ in which newer checksums they take, and MD5 is the one that they share.
+ * Computes `Content-MD5` for each part of an S3 upload, so that the server detects corruption in transit. MD5 is the
+ * only checksum that all S3-compatible servers support.
  *
- * The digest was verified on bytes in memory, and the file may hold others. So the same pass computes the digest again,
+ * The digest was verified in memory, and the file on disk may since differ. So the same pass recomputes the digest,
  * and the last part gets its checksum only if that matches.
  */
 import { createHash, type Hash } from "node:crypto";

@@ -5,18 +5,18 @@ import { Download } from "./download.ts";
 
 /** Reads an object. Sequential reads reuse the GET that is already `opened`; any other read makes a new request. */
 export function readObject(bucket: Bucket, object: ObjectName, opened?: Download): Pick<StoredBlob, "read" | "close"> {
-  let unused = opened;
+  let reusable = opened;
   let isClosed = false;
 
   async function* read(span: ByteSpan): AsyncGenerator<Uint8Array, void> {
     let at = span.start;
-    const download = unused;
+    const download = reusable;
     if (download?.continuesWith(span) === true) {
-      unused = undefined;
+      reusable = undefined;
       try {
         ({ at } = yield* readUntilError(download, span));
       } finally {
-        if (at === span.end && !isClosed) unused = download;
+        if (at === span.end && !isClosed) reusable = download;
         else download.close();
       }
     }
@@ -25,8 +25,8 @@ export function readObject(bucket: Bucket, object: ObjectName, opened?: Download
 
   const close = async (): Promise<void> => {
     isClosed = true;
-    unused?.close();
-    unused = undefined;
+    reusable?.close();
+    reusable = undefined;
   };
   return { read, close };
 }

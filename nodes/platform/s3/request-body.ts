@@ -1,9 +1,9 @@
 import { Readable } from "node:stream";
 
 /**
- * The body of an upload to the bucket, from chunks that are only valid until the next is asked for. The SDK takes a
- * `Readable` and pipes it. A real one reads ahead and would need a copy of every chunk, and tens of mebibytes of those
- * pile up between two garbage collections. This one asks for a chunk when the connection has taken the last.
+ * A zero-copy S3 upload body, for chunks that are valid only until the next is read. The SDK pipes a `Readable`, and a
+ * standard one reads ahead, so it would need a copy of every chunk: tens of MiB between garbage collections.
+ * This one reads the next chunk only after the previous write has completed.
  */
 export class RequestBody extends Readable {
   readonly #chunks: AsyncIterable<Uint8Array>;

@@ -28,7 +28,7 @@ type SdkError = Error & {
 };
 
 export function shouldRetry(cause: unknown, budget: RetryBudget, failures: Failures): boolean {
-  const kind = cause instanceof Error ? kindOf(cause) : "final";
+  const kind = cause instanceof Error ? classifyError(cause) : "final";
   if (kind === "final") return false;
   const hasAttempts = failures.count < ATTEMPTS;
   const isBeforeDeadline = failures.sinceStartMs < DEADLINE_MS;
@@ -36,13 +36,13 @@ export function shouldRetry(cause: unknown, budget: RetryBudget, failures: Failu
   return (hasAttempts || failures.sinceFirstMs < BUSY_MS_MAX[budget]) && (isBeforeDeadline || budget === "long");
 }
 
-function kindOf(error: SdkError): "busy" | "unclear" | "final" {
+function classifyError(error: SdkError): "busy" | "unclear" | "final" {
   if (error.name === "AbortError") return "final";
   if (TRANSIENT.test(error.name) || CLOSED.has(codeOf(error))) return "busy";
   const { httpStatusCode: status, clockSkewCorrected, credentialsInvalidated } = error.$metadata ?? {};
   // After correcting clock skew or refreshing credentials, the SDK signs the retry differently.
   if (status === undefined || clockSkewCorrected === true || credentialsInvalidated === true) return "unclear";
   if (status === 501) return "final";
-  // A copy or a completion sends its 200 before it knows the outcome.
+  // CopyObject and CompleteMultipartUpload can report an error in the body of a 200.
   return status === 200 || status === 408 || status === 429 || status >= 500 ? "busy" : "final";
 }

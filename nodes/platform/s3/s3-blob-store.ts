@@ -24,7 +24,7 @@ import type { ObjectSource } from "./part-checksums.ts";
 import { readObject } from "./read-object.ts";
 
 const MARKER = "meridian-store";
-const URL_MINUTES_MAX = 20;
+const PRESIGN_MINUTES_MAX = 20;
 
 export type S3BlobStoreOptions = {
   readonly config: S3Config;
@@ -53,7 +53,7 @@ export class S3BlobStore implements BlobStore {
     this.#writer = new ObjectWriter(this.#bucket);
   }
 
-  /** Checks or writes the marker, until that has succeeded once. */
+  /** Checks or writes the marker object. Success is cached; a failure is retried by the next call. */
   async connect(): Promise<void> {
     this.#connecting ??= (this.#options.isMarked ? this.#expectMarker() : this.#mark()).catch((cause: unknown) => {
       this.#connecting = undefined;
@@ -76,9 +76,9 @@ export class S3BlobStore implements BlobStore {
   readonly open = async (digest: Digest, first?: FirstRead): Promise<StoredBlob | undefined> => {
     const { redirect } = this.#options.config;
     const object = this.#blob(digest);
-    const isRead =
+    const prefetches =
       first !== undefined && first.span.start < first.span.end && !(redirect && first.mayRedirect === true);
-    const download = isRead ? await Download.start(this.#bucket, object, first.span) : undefined;
+    const download = prefetches ? await Download.start(this.#bucket, object, first.span) : undefined;
     if (download?.head === undefined) download?.close();
     const head = download?.head ?? (await this.#find(digest));
     if (head === undefined) return undefined;
@@ -98,11 +98,11 @@ export class S3BlobStore implements BlobStore {
   readonly quarantine = async (digest: Digest): Promise<void> => {
     const head = await this.#find(digest);
     if (head === undefined) return;
-    await this.#writer.copy(this.#blob(digest), this.#quarantined(digest), head.size);
+    await this.#writer.copy(this.#blob(digest), this.#quarantineObject(digest), head.size);
     await this.remove(digest);
   };
 
-  readonly release = async (digest: Digest): Promise<void> => await this.#delete(this.#quarantined(digest));
+  readonly release = async (digest: Digest): Promise<void> => await this.#delete(this.#quarantineObject(digest));
 
   readonly remove = async (digest: Digest): Promise<void> => await this.#delete(this.#blob(digest));
 
@@ -172,7 +172,7 @@ export class S3BlobStore implements BlobStore {
     return await this.#bucket.request("presign", async (client) => {
       // A presigned URL expires with the credentials that signed it, regardless of `expiresIn`.
       const endMs = (await client.config.credentials()).expiration?.getTime() ?? Number.POSITIVE_INFINITY;
-      const minutes = Math.max(1, Math.min(URL_MINUTES_MAX, Math.floor((endMs - Date.now()) / 60_000)));
+      const minutes = Math.max(1, Math.min(PRESIGN_MINUTES_MAX, Math.floor((endMs - Date.now()) / 60_000)));
       return await getSignedUrl(client, new GetObjectCommand(object), { expiresIn: minutes * 60 });
     });
   }
@@ -181,7 +181,7 @@ export class S3BlobStore implements BlobStore {
     return this.#object(relativeBlobPath(digest));
   }
 
-  #quarantined(digest: Digest): ObjectName {
+  #quarantineObject(digest: Digest): ObjectName {
     return this.#object(`quarantine/${algorithmOf(digest)}-${hexOf(digest)}`);
   }
 

@@ -32,46 +32,46 @@ export async function scanLayers(
   { layout, run, onNoJavaIndex }: LayerScan,
 ): Promise<{ readonly report: TrivyReport; readonly log: string; readonly gaps: readonly ScanGap[] }> {
   await writeLayout(layout, image);
-  const unread = new Set(image.absentLayers);
-  let isRewritten = unread.size > 0;
+  const unreadable = new Set(image.absentLayers);
+  let isRewritten = unreadable.size > 0;
   let skipsJava = false;
   for (;;) {
-    const layers = image.layers.filter(({ digest }) => !unread.has(digest));
+    const layers = image.layers.filter(({ digest }) => !unreadable.has(digest));
     const digests = new Map<string | undefined, string>(layers.map(({ digest }) => [listedId(digest), digest]));
     if (isRewritten) await rewriteWithLayers(layout, layers);
     try {
       const { stdout, stderr } = await run(skipsJava ? [SKIP_JAVA] : []);
       const report = parseReport(stdout);
       if (isRewritten || hasReadAll(report, layers)) {
-        return { report, log: stderr.toString(), gaps: gapsOf([...unread], skipsJava) };
+        return { report, log: stderr.toString(), gaps: gapsOf([...unreadable], skipsJava) };
       }
       isRewritten = true;
     } catch (cause) {
       const message = messageOf(cause);
-      const bad = BAD_LAYER.exec(message)?.[1];
-      const badDigest = digests.get(bad);
+      const badLayerId = BAD_LAYER.exec(message)?.[1];
+      const badDigest = digests.get(badLayerId);
       if (!skipsJava && message.includes(NO_JAVA_INDEX)) {
         onNoJavaIndex();
         skipsJava = true;
-      } else if (!isRewritten && (bad !== undefined || BAD_LAYER_LIST.test(message))) isRewritten = true;
-      else if (badDigest !== undefined && digests.size > 1) unread.add(badDigest);
+      } else if (!isRewritten && (badLayerId !== undefined || BAD_LAYER_LIST.test(message))) isRewritten = true;
+      else if (badDigest !== undefined && digests.size > 1) unreadable.add(badDigest);
       else throw cause;
     }
   }
 }
 
-/** Of the layers that have the same ID, Trivy reads the first. */
+/** Whether Trivy scanned every layer. Of several layers with the same diff ID, it scans only the first. */
 function hasReadAll(report: TrivyReport, layers: ScannedImage["layers"]): boolean {
   const ids = report.Metadata?.DiffIDs ?? [];
   return ids.length === layers.length && ids.every((id, at) => layers[ids.indexOf(id)]?.digest === layers[at]?.digest);
 }
 
 function gapsOf([first, ...others]: readonly string[], skipsJava: boolean): readonly ScanGap[] {
-  const more = others.length === 0 ? "" : ` and ${others.length} more`;
+  const suffix = others.length === 0 ? "" : ` and ${others.length} more`;
   return [
     ...(first === undefined
       ? []
-      : [`layer ${first}${more} could not be read: not in the registry, or not a tar archive`]),
+      : [`layer ${first}${suffix} could not be read: not in the registry, or not a tar archive`]),
     ...(skipsJava ? ["Java archives were not read, because the scanner has no Java index"] : []),
   ].map((message) => ({ kind: "partial", message }));
 }

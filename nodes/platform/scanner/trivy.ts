@@ -37,7 +37,7 @@ const SCAN_FLAGS = [
   "--list-all-pkgs",
 ];
 /** Omitted from reports: packages are in the SBOM, and a blocked image's report must not leak its config. */
-const NOT_REPORTED = ["Packages", "ImageConfig"];
+const OMITTED_FIELDS = ["Packages", "ImageConfig"];
 /** Scans pause during a download, so a failed download of the Java index is retried rarely. */
 const JAVA_RETRY_MS = 60 * 60_000;
 
@@ -58,7 +58,7 @@ export class Trivy implements Scanner {
     this.#telemetry = telemetry;
   }
 
-  /** Removes what a crash has left in the data directory. */
+  /** Creates the scanner and removes any work directories left by a crash. */
   static async open(config: TrivyConfig, data: string, telemetry: Pick<Telemetry, "log">): Promise<Trivy> {
     const trivy = new Trivy(config, data, telemetry);
     await rm(trivy.#workDir, { recursive: true, force: true });
@@ -99,7 +99,7 @@ export class Trivy implements Scanner {
     // An SBOM that Trivy cannot read back only means that rescans need the layers.
     const sbomReport = gaps.length > 0 ? undefined : await this.#reportOf(sbom, signal).catch(() => undefined);
     return {
-      report: encodeWithout(report, ...NOT_REPORTED),
+      report: encodeWithout(report, ...OMITTED_FIELDS),
       gaps: [...gaps, ...gapsIn(report)],
       sbom,
       sbomSuffices: sbomReport !== undefined && isSbomSufficient(report, sbomReport, log),
@@ -108,7 +108,7 @@ export class Trivy implements Scanner {
 
   async scanSbom(sbom: Uint8Array, signal: AbortSignal): Promise<SbomScan> {
     const report = await this.#reportOf(sbom, signal);
-    return { report: encodeWithout(report, ...NOT_REPORTED), gaps: gapsIn(report) };
+    return { report: encodeWithout(report, ...OMITTED_FIELDS), gaps: gapsIn(report) };
   }
 
   async #reportOf(sbom: Uint8Array, signal: AbortSignal): Promise<TrivyReport> {
@@ -193,7 +193,7 @@ export class Trivy implements Scanner {
     }
   }
 
-  /** Variables rather than flags, because a version of Trivy that does not know one ignores it. */
+  /** Uses environment variables rather than flags, because older Trivy versions ignore unknown variables. */
   #environment(): Record<string, string> {
     const { dbRepository, javaDbRepository, server } = this.#config;
     return {

@@ -19,8 +19,8 @@ export async function rewriteWithLayers(directory: string, layers: ScannedImage[
   const config = Buffer.from(JSON.stringify({ rootfs }));
   await writeBlob(directory, digestOf(config), config);
   for (const { digest } of layers) {
-    const listed = pathOf(directory, listedId(digest));
-    if (!existsSync(listed)) await rename(pathOf(directory, digest), listed);
+    const target = pathOf(directory, listedId(digest));
+    if (!existsSync(target)) await rename(pathOf(directory, digest), target);
   }
   const manifest = {
     schemaVersion: 2,

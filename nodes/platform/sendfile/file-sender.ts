@@ -42,7 +42,7 @@ export class FileSender {
   #lastId = 0;
   #inFlight = 0;
 
-  /** Like `Sendable.sendTo`. The file must stay open until it resolves. */
+  /** Sends a span of `file`, which must stay open. False means a broken connection; `undefined`, nothing was sent. */
   send(file: number, span: ByteSpan, { socket, idleMs, signal }: SendTarget): Promise<boolean | undefined> | undefined {
     this.#library ??= { functions: cFunctions(SIGNATURES) };
     if (this.#library.functions === undefined || this.#inFlight >= SENDFILE_TRANSFERS_MAX) return undefined;
@@ -107,7 +107,7 @@ export class FileSender {
   #start(): Worker {
     const thread = new Worker(SEND_THREAD);
     this.#isListening = false;
-    // Only the listeners of the node keep the process alive.
+    // The thread must not keep the process alive.
     thread.unref();
     thread.on("message", (reply: unknown) => {
       if (isSendReply(reply)) this.#onReply(reply);

@@ -1,4 +1,4 @@
-/** Messages between `FileSender` and the thread that sends for it. */
+/** Messages between `FileSender` and its `sendfile` worker thread. */
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 
 /** The thread's first message. Requests wait for it, since a thread that fails to start never closes their sockets. */

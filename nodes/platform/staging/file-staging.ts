@@ -55,7 +55,7 @@ export class FileStaging implements Staging {
   /** Whether a failed write or an earlier process may have left bytes beyond `#size` in the file. */
   #mayBeLonger: boolean;
 
-  /** `file` holds `size` bytes already. `onEnd` is called once, when the name is free again. */
+  /** `size` is the file's current length. `onEnd` is called once, after a commit, discard or close. */
   constructor(name: StagingName, file: SharedFile, deps: FileStagingDeps, size: number) {
     this.name = name;
     this.#file = file;
@@ -108,7 +108,7 @@ export class FileStaging implements Staging {
     try {
       if (this.#state === "open") await this.#received.waitUntilWritten(end);
     } catch {
-      // The writer learns of a failed write by its next call.
+      // The write error is thrown to the writer on its next call.
       return undefined;
     }
     return { sendTo: (span, outlet) => (this.#state === "open" ? this.#file.sendTo(span, outlet) : undefined) };

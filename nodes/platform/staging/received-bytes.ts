@@ -1,6 +1,6 @@
 /**
  * Buffers the writes to one staging file. Bytes are collected in slots (shared buffers, see `slot-pool.ts`), which a
- * worker thread hashes and writes. A small file stays in one ordinary buffer, the head, because hashing a few kilobytes
+ * worker thread hashes and writes. A small file stays in one inline buffer, because hashing a few kilobytes
  * is cheaper than messaging a thread.
  *
  * Writes are asynchronous. If one fails, the next call throws its error, and all bytes from that offset on are dropped:
@@ -16,7 +16,7 @@ import { copyOf, RecentSlots } from "./recent-slots.ts";
 import type { Slot, SlotPool, SlotWriter } from "./slot-pool.ts";
 import type { WriteLane, WriteLanes } from "./write-lanes.ts";
 
-/** Files up to this size are hashed on the main thread. It is below one socket read, so large files skip the head. */
+/** Files up to this size are buffered inline. It is less than one socket read, so large files go straight to slots. */
 export const UPLOAD_HEAD_BYTES_MAX = 32 * 1024;
 
 export type ReceivedBytesDeps = { readonly slots: SlotPool; readonly lanes: WriteLanes };
@@ -32,20 +32,20 @@ export class ReceivedBytes implements SlotWriter {
   readonly #listener: ReceivedBytesListener;
   #size: number;
   /** The entire content while the file is small; `undefined` afterwards, and for a resumed file. */
-  #head: Buffer | undefined;
-  /** Number of bytes of the head that are in the file. */
-  #headWritten = 0;
-  #lane: WriteLane | undefined;
+  #inline: Buffer | undefined;
+  /** Bytes of the inline buffer already written to the file. */
+  #inlineWritten = 0;
+  #writer: WriteLane | undefined;
   #slot: Slot | undefined;
   /** Number of bytes in the slot that is being filled. */
   #filled = 0;
   readonly #inFlight = new Set<Promise<void>>();
   readonly #recent: RecentSlots;
   #failure: { readonly cause: unknown; readonly size: number } | undefined;
-  /** Offset up to which the file is written. Unused while `#head` holds the content. */
+  /** Offset up to which the file is written. Unused while `#inline` holds the content. */
   #writtenTo: number;
 
-  /** `handle` holds `size` bytes already. */
+  /** `size` is the file's current length. */
   constructor(handle: FileHandle, size: number, deps: ReceivedBytesDeps, listener: ReceivedBytesListener) {
     this.#handle = handle;
     this.#size = size;
@@ -53,7 +53,7 @@ export class ReceivedBytes implements SlotWriter {
     this.#deps = deps;
     this.#listener = listener;
     this.#recent = new RecentSlots(deps.slots);
-    this.#head = size === 0 ? Buffer.alloc(0) : undefined;
+    this.#inline = size === 0 ? Buffer.alloc(0) : undefined;
   }
 
   get size(): number {
@@ -65,12 +65,12 @@ export class ReceivedBytes implements SlotWriter {
   /** Copies `bytes`. Waits while too many writes are in flight. @throws the error of an earlier write. */
   async add(bytes: Uint8Array): Promise<void> {
     await this.#throwIfFailed();
-    if (this.#head !== undefined && this.#size + bytes.length <= UPLOAD_HEAD_BYTES_MAX) {
-      this.#head = Buffer.concat([this.#head, bytes]);
+    if (this.#inline !== undefined && this.#size + bytes.length <= UPLOAD_HEAD_BYTES_MAX) {
+      this.#inline = Buffer.concat([this.#inline, bytes]);
       this.#size += bytes.length;
       return;
     }
-    await this.#moveHeadToSlot();
+    await this.#moveInlineToSlot();
     await this.#fill(bytes);
   }
 
@@ -84,7 +84,7 @@ export class ReceivedBytes implements SlotWriter {
 
   /** Resolves when all bytes are in the file. @throws the error of a write. */
   async settle(): Promise<void> {
-    await this.#writeHead();
+    await this.#writeInline();
     this.flush();
     await this.#drain();
     await this.#throwIfFailed();
@@ -95,8 +95,8 @@ export class ReceivedBytes implements SlotWriter {
    * Flushes a partly filled slot if no write is in flight. @throws the error of a write.
    */
   async waitUntilWritten(end: number): Promise<void> {
-    await this.#writeHead();
-    while (this.#head === undefined && this.#writtenTo < end) {
+    await this.#writeInline();
+    while (this.#inline === undefined && this.#writtenTo < end) {
       if (this.#failure !== undefined) throw this.#failure.cause;
       if (this.#inFlight.size === 0) this.flush();
       if (this.#inFlight.size === 0) throw new Error("the bytes that were waited for are gone");
@@ -110,19 +110,19 @@ export class ReceivedBytes implements SlotWriter {
    */
   copyRecent(target: Buffer, at: number): number {
     this.#recent.follow();
-    if (this.#head !== undefined) return at < this.#head.length ? this.#head.copy(target, 0, at) : 0;
-    const filledFrom = this.#size - this.#filled;
-    if (this.#slot === undefined || at < filledFrom) return this.#recent.copyTo(target, at);
-    return copyOf(this.#slot, target, at - filledFrom, this.#filled);
+    if (this.#inline !== undefined) return at < this.#inline.length ? this.#inline.copy(target, 0, at) : 0;
+    const slotOffset = this.#size - this.#filled;
+    if (this.#slot === undefined || at < slotOffset) return this.#recent.copyTo(target, at);
+    return copyOf(this.#slot, target, at - slotOffset, this.#filled);
   }
 
   async digest(algorithm: DigestAlgorithm): Promise<Digest> {
-    if (this.#head !== undefined) return digestFromHex(algorithm, hash(algorithm, this.#head, "hex"));
+    if (this.#inline !== undefined) return digestFromHex(algorithm, hash(algorithm, this.#inline, "hex"));
     await this.settle();
-    return digestFromHex(algorithm, await this.#openLane().digest(algorithm, this.#size));
+    return digestFromHex(algorithm, await this.#getWriter().digest(algorithm, this.#size));
   }
 
-  /** Forgets everything beyond `size`, and any failure. The caller truncates the file. */
+  /** Discards all bytes beyond `size` and clears any write error. The caller truncates the file. */
   async truncate(size: number): Promise<void> {
     this.flush();
     await this.#drain();
@@ -130,9 +130,9 @@ export class ReceivedBytes implements SlotWriter {
     this.#failure = undefined;
     this.#size = size;
     this.#writtenTo = Math.min(this.#writtenTo, size);
-    this.#head = this.#head?.subarray(0, size);
-    this.#headWritten = Math.min(this.#headWritten, size);
-    this.#lane?.rewind(size);
+    this.#inline = this.#inline?.subarray(0, size);
+    this.#inlineWritten = Math.min(this.#inlineWritten, size);
+    this.#writer?.rewind(size);
   }
 
   /** Waits for the writes in flight, ignoring their errors, and releases the worker thread. */
@@ -140,8 +140,8 @@ export class ReceivedBytes implements SlotWriter {
     this.flush();
     await this.#drain();
     this.#recent.forget();
-    this.#lane?.close();
-    this.#lane = undefined;
+    this.#writer?.close();
+    this.#writer = undefined;
   }
 
   /** Passes the current slot, if any, to the worker thread. */
@@ -188,7 +188,7 @@ export class ReceivedBytes implements SlotWriter {
   async #write(slot: Slot, bytes: number, position: number): Promise<void> {
     this.#recent.sent(slot, position, position + bytes);
     try {
-      await this.#openLane().write(slot, bytes, position);
+      await this.#getWriter().write(slot, bytes, position);
       this.#recent.written(slot);
       this.#writtenTo = Math.max(this.#writtenTo, position + bytes);
       this.#listener.onWritten(bytes);
@@ -198,35 +198,35 @@ export class ReceivedBytes implements SlotWriter {
     }
   }
 
-  #openLane(): WriteLane {
+  #getWriter(): WriteLane {
     // Writes lost with a dead thread must be reported before a new thread writes past them.
     const isSettled = this.#inFlight.size === 0 && this.#failure === undefined;
-    if (isSettled && this.#lane?.hasEnded() === true) this.#lane = undefined;
-    this.#lane ??= this.#deps.lanes.open(this.#handle.fd);
-    return this.#lane;
+    if (isSettled && this.#writer?.hasEnded() === true) this.#writer = undefined;
+    this.#writer ??= this.#deps.lanes.open(this.#handle.fd);
+    return this.#writer;
   }
 
-  async #moveHeadToSlot(): Promise<void> {
-    if (this.#head === undefined) return;
+  async #moveInlineToSlot(): Promise<void> {
+    if (this.#inline === undefined) return;
     const slot = await this.#takeSlot();
-    // No `await` between here and the copy, so that a reader always finds the bytes in the head or in a slot.
+    // No `await` between here and the copy, so that a reader always finds the bytes inline or in a slot.
     this.#useSlot(slot);
-    const head = this.#head;
-    this.#head = undefined;
-    this.#size = this.#headWritten;
-    this.#writtenTo = this.#headWritten;
+    const inline = this.#inline;
+    this.#inline = undefined;
+    this.#size = this.#inlineWritten;
+    this.#writtenTo = this.#inlineWritten;
     // The thread reads back any bytes that are already in the file when it computes the digest.
-    await this.#fill(head.subarray(this.#headWritten));
+    await this.#fill(inline.subarray(this.#inlineWritten));
   }
 
-  async #writeHead(): Promise<void> {
-    const head = this.#head;
-    if (head === undefined) return;
-    while (this.#headWritten < head.length) {
+  async #writeInline(): Promise<void> {
+    const inline = this.#inline;
+    if (inline === undefined) return;
+    while (this.#inlineWritten < inline.length) {
       // Concurrent readers may write the same bytes. That is harmless, because the writes are positional.
-      const from = this.#headWritten;
-      const { bytesWritten } = await this.#handle.write(head, from, head.length - from, from);
-      this.#headWritten = Math.max(this.#headWritten, from + bytesWritten);
+      const from = this.#inlineWritten;
+      const { bytesWritten } = await this.#handle.write(inline, from, inline.length - from, from);
+      this.#inlineWritten = Math.max(this.#inlineWritten, from + bytesWritten);
     }
   }
 
@@ -239,7 +239,7 @@ export class ReceivedBytes implements SlotWriter {
     this.#recent.forget();
     this.#failure = undefined;
     this.#size = size;
-    this.#lane?.rewind(size);
+    this.#writer?.rewind(size);
     throw cause;
   }
 

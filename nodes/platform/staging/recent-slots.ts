@@ -14,12 +14,12 @@ const KEPT_SLOTS_MAX = 2;
 /** If more slots than this are in use across all files, written slots are released at once. */
 const BUSY_SLOTS = UPLOAD_SLOTS_MAX / 4;
 
-type Piece = { readonly slot: Slot; readonly start: number; readonly end: number; isWritten: boolean };
+type Extent = { readonly slot: Slot; readonly start: number; readonly end: number; isWritten: boolean };
 
 export class RecentSlots {
   readonly #pool: SlotPool;
   /** Ordered by file offset. */
-  #pieces: readonly Piece[] = [];
+  #extents: readonly Extent[] = [];
   #hasReader = false;
 
   constructor(pool: SlotPool) {
@@ -28,27 +28,27 @@ export class RecentSlots {
 
   /** Adds the bytes from `start` to `end` of the file; `slot` is about to be written. */
   sent(slot: Slot, start: number, end: number): void {
-    this.#pieces = [...this.#pieces, { slot, start, end, isWritten: false }];
+    this.#extents = [...this.#extents, { slot, start, end, isWritten: false }];
   }
 
   /** The worker thread has finished with the slot, so it is kept for readers or released. */
   written(slot: Slot): void {
-    const piece = this.#pieces.find((other) => other.slot === slot);
-    invariant(piece !== undefined, "what was written was sent");
-    piece.isWritten = true;
+    const extent = this.#extents.find((other) => other.slot === slot);
+    invariant(extent !== undefined, "what was written was sent");
+    extent.isWritten = true;
     const isKept = this.#hasReader && this.#pool.inUse <= BUSY_SLOTS;
-    const written = this.#pieces.filter((other) => other.isWritten);
+    const written = this.#extents.filter((other) => other.isWritten);
     this.#release(written.slice(0, isKept ? -KEPT_SLOTS_MAX : written.length));
   }
 
-  /** The slot could not be written: its bytes are gone. */
+  /** Releases a slot whose write failed, discarding its bytes. */
   failed(slot: Slot): void {
-    this.#release(this.#pieces.filter((other) => other.slot === slot));
+    this.#release(this.#extents.filter((other) => other.slot === slot));
   }
 
   /** Releases the written slots. Those in flight are released when their writes finish. */
   forget(): void {
-    this.#release(this.#pieces.filter(({ isWritten }) => isWritten));
+    this.#release(this.#extents.filter(({ isWritten }) => isWritten));
   }
 
   /** Records that the file has a reader, so that some written slots are kept from now on. */
@@ -58,15 +58,15 @@ export class RecentSlots {
 
   /** Copies bytes from offset `at` of the file on, at most to the end of their slot. @returns how many; 0 for none. */
   copyTo(target: Buffer, at: number): number {
-    const piece = this.#pieces.find(({ start, end }) => start <= at && at < end);
-    if (piece === undefined) return 0;
-    return copyOf(piece.slot, target, at - piece.start, piece.end - piece.start);
+    const extent = this.#extents.find(({ start, end }) => start <= at && at < end);
+    if (extent === undefined) return 0;
+    return copyOf(extent.slot, target, at - extent.start, extent.end - extent.start);
   }
 
-  #release(pieces: readonly Piece[]): void {
-    if (pieces.length === 0) return;
-    this.#pieces = this.#pieces.filter((piece) => !pieces.includes(piece));
-    for (const { slot } of pieces) this.#pool.give(slot);
+  #release(extents: readonly Extent[]): void {
+    if (extents.length === 0) return;
+    this.#extents = this.#extents.filter((extent) => !extents.includes(extent));
+    for (const { slot } of extents) this.#pool.give(slot);
   }
 }
 

@@ -1,7 +1,7 @@
 /**
  * A pool of slots: shared buffers of 1 MiB that the main thread fills and a worker thread writes, with no copy between
  * the threads. The pool is bounded: an upload that finds no free slot waits, which applies backpressure to its client.
- * Slots are freed only together with the threads, because each thread references those it has seen.
+ * Slots are freed only when the threads stop, because each thread keeps a reference to every slot it has used.
  *
  * A slow client could hold a partly filled slot indefinitely. So writers register here, and the pool flushes the slot
  * of one that has been idle for a few milliseconds.
@@ -21,7 +21,7 @@ export type SlotWriter = {
 const IDLE_CHECK_MS = 5;
 
 export class SlotPool {
-  readonly #spare: Slot[] = [];
+  readonly #free: Slot[] = [];
   readonly #waiting: ((slot: Slot) => void)[] = [];
   /** Each registered writer, with its byte count at the last idle check. */
   readonly #writers = new Map<SlotWriter, number>();
@@ -35,7 +35,7 @@ export class SlotPool {
 
   /** Resolves with a free slot. Waiting callers are served in FIFO order. */
   async take(): Promise<Slot> {
-    const spare = this.#spare.pop();
+    const spare = this.#free.pop();
     if (spare !== undefined) {
       this.#inUse += 1;
       return spare;
@@ -54,12 +54,12 @@ export class SlotPool {
     const next = this.#waiting.shift();
     if (next !== undefined) return next(slot);
     this.#inUse -= 1;
-    this.#spare.push(slot);
+    this.#free.push(slot);
   }
 
   /** Drops the free slots. Their memory is freed only once the worker threads have stopped too. */
   dropSpares(): void {
-    this.#spare.length = 0;
+    this.#free.length = 0;
   }
 
   /** Registers a writer, whose slot is flushed when it goes idle. */
@@ -76,9 +76,9 @@ export class SlotPool {
   }
 
   #flushIdle(): void {
-    for (const [writer, before] of this.#writers) {
+    for (const [writer, previousBytes] of this.#writers) {
       const filled = writer.filledBytes();
-      if (filled === before) writer.flush();
+      if (filled === previousBytes) writer.flush();
       else this.#writers.set(writer, filled);
     }
   }

@@ -27,13 +27,13 @@ class Thread {
   lanes = 0;
 
   constructor() {
-    // Only the listeners of the node keep the process alive, not a thread that waits for work.
+    // An idle thread must not keep the process alive.
     this.#worker.unref();
     this.#worker.on("message", (reply: unknown) => {
       if (isLaneReply(reply)) this.#onReply(reply);
     });
-    this.#worker.on("error", (cause) => this.#end(failureOf(cause)));
-    this.#worker.on("exit", () => this.#end(new Error("a writing thread has ended")));
+    this.#worker.on("error", (cause) => this.#failAll(failureOf(cause)));
+    this.#worker.on("exit", () => this.#failAll(new Error("a writing thread has ended")));
   }
 
   get hasEnded(): boolean {
@@ -48,9 +48,9 @@ class Thread {
   async call(request: LaneRequest & { readonly kind: "write" | "digest" }): Promise<string> {
     if (this.#failure !== undefined) throw this.#failure;
     const pending = Promise.withResolvers<string>();
-    const before = this.#pending.get(request.lane);
-    if (before === undefined) this.#pending.set(request.lane, [pending]);
-    else before.push(pending);
+    const queue = this.#pending.get(request.lane);
+    if (queue === undefined) this.#pending.set(request.lane, [pending]);
+    else queue.push(pending);
     this.post(request);
     return await pending.promise;
   }
@@ -75,7 +75,7 @@ class Thread {
     else pending?.reject(new ThreadError(code, message));
   }
 
-  #end(failure: Error): void {
+  #failAll(failure: Error): void {
     this.#failure ??= failure;
     for (const pending of this.#pending.values()) for (const { reject } of pending.splice(0)) reject(this.#failure);
   }
@@ -145,8 +145,8 @@ export class WriteLanes {
 
   #leastBusy(): Thread {
     this.#threads = this.#threads.filter(({ hasEnded }) => !hasEnded);
-    const idle = this.#threads.toSorted((left, right) => left.lanes - right.lanes)[0];
-    if (idle !== undefined && (idle.lanes === 0 || this.#threads.length >= this.#threadsMax)) return idle;
+    const best = this.#threads.toSorted((left, right) => left.lanes - right.lanes)[0];
+    if (best !== undefined && (best.lanes === 0 || this.#threads.length >= this.#threadsMax)) return best;
     const thread = new Thread();
     this.#threads = [...this.#threads, thread];
     return thread;

@@ -3,7 +3,7 @@ import type { DigestAlgorithm } from "../../../shared/oci/digest.ts";
 
 export type LaneRequest =
   | { readonly kind: "slot"; readonly slot: number; readonly memory: SharedArrayBuffer }
-  /** Opens a file, which may hold bytes already. `lane` names it from here on. */
+  /** Registers an open, possibly non-empty file. Later requests refer to it by the ID `lane`. */
   | { readonly kind: "open"; readonly lane: number; readonly fd: number }
   | {
       readonly kind: "write";

@@ -29,7 +29,7 @@ type Lane = {
   failure: Error | undefined;
 };
 
-/** Size of a catch-up read. It is larger than one write, so that a lagging hash gains on the file. */
+/** Size of a catch-up read. It is larger than one write, so that a lagging hash eventually catches up. */
 const READ_BYTES = 2 * 1024 * 1024;
 /**
  * Bytes per system call. Measured on Linux 6.18 with ext4: writing a gibibyte takes 1.0 to 2.0 s in the kernel with a

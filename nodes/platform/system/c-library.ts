@@ -1,12 +1,12 @@
 /**
- * Functions of the C library. Node reaches them by `node:ffi`, which is experimental, so nothing depends on them:
- * without that module, or with another library, everything still works.
+ * Loads glibc functions through the experimental `node:ffi`. They are all optional: callers must still work without
+ * that module or with another libc.
  */
 import type { DynamicLibraryResult, FunctionDefinitions } from "node:ffi";
 
 const LIBRARY = "libc.so.6";
 
-/** Returns `undefined` unless all functions are there. A wrong signature ends the process at the first call. */
+/** Returns `undefined` if any function is unavailable. A wrong signature crashes the process at the first call. */
 export function cFunctions<const Signatures extends FunctionDefinitions>(
   signatures: Signatures,
 ): DynamicLibraryResult<Signatures>["functions"] | undefined {

@@ -11,14 +11,14 @@ import { sleepWithTimer } from "../../../shared/sleep.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
 
 const NATIVE_DELAY_MS_MAX = 2 ** 31 - 1;
-const TURN_MS_MAX = 20;
+const TIME_SLICE_MS = 20;
 
 export class SystemTimers implements Timers {
   readonly #timerQueue = new TimerQueue<() => void>();
   /** Cancels the native timer that will run `#wake`. */
   #disarm: () => void = () => undefined;
   /** The time slice that began at this event loop iteration's first `yieldIfDue`. All callers share it. */
-  #turn: { readonly dueMs: number; readonly ended: Promise<void> } | undefined;
+  #slice: { readonly dueMs: number; readonly ended: Promise<void> } | undefined;
 
   readonly after = (delayMs: number, callback: () => void): Timer => {
     const entry = this.#timerQueue.add(performance.now() + Math.max(0, delayMs), callback);
@@ -32,11 +32,11 @@ export class SystemTimers implements Timers {
   };
 
   readonly yieldIfDue = (): Promise<void> | undefined => {
-    if (this.#turn !== undefined) return performance.now() < this.#turn.dueMs ? undefined : this.#turn.ended;
+    if (this.#slice !== undefined) return performance.now() < this.#slice.dueMs ? undefined : this.#slice.ended;
     const ended = nextTurn().then(() => {
-      this.#turn = undefined;
+      this.#slice = undefined;
     });
-    this.#turn = { dueMs: performance.now() + TURN_MS_MAX, ended };
+    this.#slice = { dueMs: performance.now() + TIME_SLICE_MS, ended };
     return undefined;
   };
 

@@ -1,8 +1,8 @@
 /**
- * The log, written by pino: one JSON object per line. What clients send ends up in logs, and logs end up on terminals,
- * so no line contains a character that a terminal or an editor acts on. JSON already escapes the first 32 characters.
- * The rest (delete, the C1 controls with their one-byte escape sequence, line separators, and the marks that
- * reorder text) are escaped here, in the same notation, so that the line parses to the same values.
+ * The JSON Lines logger, built on pino. Logs contain client input and are viewed in terminals, so all control
+ * characters are escaped to prevent log injection. JSON already escapes U+0000 to U+001F.
+ * The rest (DEL, the C1 controls with their one-byte escape sequence, line separators, and bidirectional
+ * marks) are escaped here, in the same notation, so that the line parses to the same values.
  */
 import { type Logger, pino, stdSerializers } from "pino";
 
@@ -19,7 +19,7 @@ export type LogOptions = {
 
 export type Log = {
   readonly log: Telemetry["log"];
-  /** A log whose lines carry `fields` as well. */
+  /** Returns a child logger that adds `fields` to every line. */
   readonly with: (fields: LogFields) => Log;
   /** Writes buffered lines synchronously. Call it just before the process exits. */
   readonly flush: () => void;
@@ -35,10 +35,13 @@ export function createLog({ level, bound = {}, write }: LogOptions): Log {
       base: bound,
       messageKey: "event",
       errorKey: "error",
-      formatters: { level: (label) => ({ level: label }), log: (fields) => withErrors(withoutClashes(fields, bound)) },
+      formatters: {
+        level: (label) => ({ level: label }),
+        log: (fields) => withErrors(withoutClashes(fields, bound)),
+      },
       timestamp: () => `,"time":"${new Date().toISOString()}"`,
     },
-    { write: (line: string) => output.write(withoutControls(line)) },
+    { write: (line: string) => output.write(escapeControls(line)) },
   );
   return wrapLogger(logger, () => output.flush());
 }
@@ -72,6 +75,6 @@ function withErrors(fields: { readonly [name: string]: unknown }): { readonly [n
   );
 }
 
-function withoutControls(line: string): string {
+function escapeControls(line: string): string {
   return line.replace(UNSAFE, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }

@@ -51,7 +51,7 @@ export class Metrics implements Omit<Telemetry, "log"> {
     expectDeclared(this.#histograms.get(metric), metric).observe(labels, value);
   };
 
-  /** Returns the page that Prometheus reads, in its text format. */
+  /** Renders all metrics in the Prometheus text format. */
   async render(): Promise<Page> {
     // Process metrics start observers that cannot be stopped, so they are added only at the first scrape.
     this.#eventLoop ??= this.#addProcessMetrics();
@@ -78,14 +78,14 @@ export class Metrics implements Omit<Telemetry, "log"> {
     return loop;
   }
 
-  /** The samples are times between two runs of a timer, which equal its interval when nothing is late. */
+  /** Each sample is the time between two ticks of a timer, so the lag is the sample minus the timer's interval. */
   #setEventLoopGauges(loop: EventLoopDelay): void {
-    const lateMs = (ns: number): number =>
+    const lagMs = (ns: number): number =>
       loop.count === 0 ? 0 : Math.max(0, ns / NANOSECONDS_PER_MS - EVENT_LOOP_RESOLUTION_MS);
     const [p50, p90, p99] = [loop.percentile(50), loop.percentile(90), loop.percentile(99)];
-    this.set("meridian_event_loop_lag_seconds", {}, lateMs(p99) / 1000);
+    this.set("meridian_event_loop_lag_seconds", {}, lagMs(p99) / 1000);
     for (const [statistic, ns] of Object.entries({ min: loop.min, max: loop.max, mean: loop.mean, p50, p90, p99 })) {
-      this.#gauges.get(statistic)?.set((EVENT_LOOP_RESOLUTION_MS + lateMs(ns)) / 1000);
+      this.#gauges.get(statistic)?.set((EVENT_LOOP_RESOLUTION_MS + lagMs(ns)) / 1000);
     }
     this.#gauges.get("stddev")?.set(loop.stddev / NANOSECONDS_PER_MS / 1000);
     loop.reset();

@@ -17,12 +17,12 @@ const BUFFERED_LENGTH_MAX = 16 * 1024 * 1024;
 /** Maximum duration of the last flush, because the process has to end. */
 const FLUSH_MS_MAX = 200;
 /** Pipe writes up to this size are atomic (PIPE_BUF), so no line is truncated when the process exits. */
-const PIECE_BYTES = 4096;
-/** A larger backlog is written at once: one piece per event-loop iteration cannot keep up with a busy request log. */
+const PIPE_BUF_BYTES = 4096;
+/** A larger backlog is written at once: 4 KiB per event-loop iteration cannot keep up with a busy request log. */
 const BACKLOG_BYTES_MAX = 64 * 1024;
 const ERROR_LINE = '{"level":"error"';
 const POOL_WAIT_MS = 1_000;
-const WRITE_LINES = `process.getBuiltinModule("fs").writeFileSync(${STANDARD_ERROR}, process.getBuiltinModule("worker_threads").workerData)`;
+const WORKER_SCRIPT = `process.getBuiltinModule("fs").writeFileSync(${STANDARD_ERROR}, process.getBuiltinModule("worker_threads").workerData)`;
 
 export class StandardError {
   #lines = "";
@@ -44,13 +44,13 @@ export class StandardError {
 
   /** Writes all buffered lines synchronously, retrying EAGAIN for up to `FLUSH_MS_MAX`. */
   flush(): void {
-    let left = Buffer.concat([this.#unwritten.subarray(this.#inFlightBytes), Buffer.from(this.#lines)]);
+    let remaining = Buffer.concat([this.#unwritten.subarray(this.#inFlightBytes), Buffer.from(this.#lines)]);
     this.#lines = "";
     this.#unwritten = this.#unwritten.subarray(0, this.#inFlightBytes);
     const endMs = performance.now() + FLUSH_MS_MAX;
-    while (left.length > 0 && performance.now() < endMs) {
+    while (remaining.length > 0 && performance.now() < endMs) {
       try {
-        left = left.subarray(writeSync(STANDARD_ERROR, left));
+        remaining = remaining.subarray(writeSync(STANDARD_ERROR, remaining));
       } catch (cause) {
         if (codeOf(cause) !== "EAGAIN") return;
       }
@@ -69,7 +69,7 @@ export class StandardError {
   /** One thread at a time, because the log may be on the disk that hangs. */
   #bypassPool(): void {
     if (this.#hasThread || this.#lines === "") return;
-    const thread = new Worker(WRITE_LINES, { eval: true, workerData: this.#lines, execArgv: [] });
+    const thread = new Worker(WORKER_SCRIPT, { eval: true, workerData: this.#lines, execArgv: [] });
     this.#lines = "";
     this.#hasThread = true;
     thread.unref();
@@ -87,8 +87,8 @@ export class StandardError {
     }
     if (this.#unwritten.length === 0) return;
     // End at a newline if possible, so that a worker thread's output does not land inside a line.
-    const wholeLines = this.#unwritten.lastIndexOf("\n", PIECE_BYTES - 1) + 1;
-    this.#inFlightBytes = wholeLines > 0 ? wholeLines : Math.min(this.#unwritten.length, PIECE_BYTES);
+    const wholeLines = this.#unwritten.lastIndexOf("\n", PIPE_BUF_BYTES - 1) + 1;
+    this.#inFlightBytes = wholeLines > 0 ? wholeLines : Math.min(this.#unwritten.length, PIPE_BUF_BYTES);
     if (this.#unwritten.length + this.#lines.length > BACKLOG_BYTES_MAX) this.#inFlightBytes = this.#unwritten.length;
     write(STANDARD_ERROR, this.#unwritten, 0, this.#inFlightBytes, null, (error, written) => {
       this.#inFlightBytes = 0;

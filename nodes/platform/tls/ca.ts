@@ -88,8 +88,8 @@ export async function verifyCsr(pem: string): Promise<CertificateRequest> {
   const key = createPublicKey({ key: Buffer.from(request.publicKey.rawData), type: "spki", format: "der" });
   if (key.asymmetricKeyDetails?.namedCurve !== "prime256v1") throw new Error("its key is not ECDSA P-256");
   if (!(await request.verify())) throw new Error("its signature is wrong");
-  const names = request.extensions.flatMap((one) =>
-    one instanceof SubjectAlternativeNameExtension ? one.names.items : [],
+  const names = request.extensions.flatMap((extension) =>
+    extension instanceof SubjectAlternativeNameExtension ? extension.names.items : [],
   );
   return {
     node: request.subjectName.getField("CN").join(),
@@ -98,7 +98,7 @@ export async function verifyCsr(pem: string): Promise<CertificateRequest> {
   };
 }
 
-/** The lifetime counts from now, and ends with the CA's at the latest. @throws when `ca` cannot sign. */
+/** Signs a certificate valid for `lifetimeMs` from now, capped at the CA's expiry. @throws when `ca` cannot sign. */
 export async function signNodeCertificate(
   ca: TlsMaterial,
   { node, hosts, publicKey, isServerOnly = false }: CertificateRequest & Pick<NodeSubject, "isServerOnly">,

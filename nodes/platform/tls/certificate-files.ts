@@ -102,7 +102,7 @@ export class CertificateFiles implements TlsSource {
   #dates(): readonly CertificateDates[] {
     const { dates, leaf } = this.#loaded;
     if (this.#deps.isRenewed !== true) return dates;
-    return dates.map((one) => (one.role === "leaf" ? { ...one, issuedMs: leaf.issuedMs } : one));
+    return dates.map((entry) => (entry.role === "leaf" ? { ...entry, issuedMs: leaf.issuedMs } : entry));
   }
 
   #reportLoaded(): void {

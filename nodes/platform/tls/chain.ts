@@ -23,12 +23,12 @@ export function parseCertificates(pem: string, file: string): Chain {
 
 /** Puts the leaf first: the certificate of `key`, or else the first non-CA. If it has to move, the rest is reversed. */
 export function leafFirst(all: Chain, key?: KeyObject): Chain {
-  const leaf = all.find((one) => (key === undefined ? !one.ca : one.checkPrivateKey(key))) ?? all[0];
-  return leaf === all[0] ? all : [leaf, ...all.filter((one) => one !== leaf).toReversed()];
+  const leaf = all.find((cert) => (key === undefined ? !cert.ca : cert.checkPrivateKey(key))) ?? all[0];
+  return leaf === all[0] ? all : [leaf, ...all.filter((cert) => cert !== leaf).toReversed()];
 }
 
 /**
- * Returns the dates that matter to the registry's clients. Their trust stores are unknown, so only the leaf and the
+ * Returns the validity dates that clients depend on. Their trust stores are unknown, so only the leaf and the
  * intermediate that signed it are certainly needed.
  */
 export function registryDates(chain: Chain): readonly CertificateDates[] {
@@ -55,7 +55,7 @@ export function peerDates(chain: Chain, anchors: Chain): readonly CertificateDat
 /** Follows the signatures from the leaf upwards. */
 function buildPath([leaf, ...others]: Chain): Chain {
   const issuer = isSelfSigned(leaf) ? undefined : latestIssuer(leaf, others);
-  return issuer === undefined ? [leaf] : [leaf, ...buildPath([issuer, ...others.filter((one) => one !== issuer)])];
+  return issuer === undefined ? [leaf] : [leaf, ...buildPath([issuer, ...others.filter((cert) => cert !== issuer)])];
 }
 
 export function latestIssuer(
@@ -85,7 +85,7 @@ function datesOf(
   role: CertificateJson["role"],
 ): CertificateDates {
   // Despite its type, the subject is undefined if it is empty, as it is by default with cert-manager.
-  const named: unknown = certificate.subject;
-  const subject = typeof named === "string" ? named.replaceAll("\n", ", ") : "";
+  const rawSubject: unknown = certificate.subject;
+  const subject = typeof rawSubject === "string" ? rawSubject.replaceAll("\n", ", ") : "";
   return { listener, role, subject, startMs: certificate.validFromDate.getTime(), expiryMs: expiryMsOf(certificate) };
 }

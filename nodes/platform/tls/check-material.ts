@@ -1,4 +1,4 @@
-/** Finds at load time the mistakes that would otherwise show only as failed handshakes. */
+/** Validates certificates and keys at load time, to catch errors that would otherwise appear as failed handshakes. */
 import { createPrivateKey, type KeyObject, type X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
 
@@ -22,13 +22,13 @@ export type CheckedMaterial = {
 };
 
 /** For mutual TLS, `node` is the name that the certificate must have. @throws with a message that names the file. */
-export function checkMaterial(given: TlsMaterial, files: TlsFiles, node?: string): CheckedMaterial {
-  const all = parseCertificates(given.cert, files.certFile);
-  const key = parsePrivateKey(given.key, files.keyFile);
+export function checkMaterial(loaded: TlsMaterial, files: TlsFiles, node?: string): CheckedMaterial {
+  const all = parseCertificates(loaded.cert, files.certFile);
+  const key = parsePrivateKey(loaded.key, files.keyFile);
   const chain = leafFirst(all, key);
   const [leaf] = chain;
   if (!leaf.checkPrivateKey(key)) throw new Error(`${files.keyFile} is not the key of ${files.certFile}`);
-  const material = chain === all ? given : { ...given, cert: chain.join("") };
+  const material = chain === all ? loaded : { ...loaded, cert: chain.join("") };
   try {
     createSecureContext(material);
   } catch (cause) {
@@ -48,8 +48,8 @@ export function checkChain(chain: Chain, { certFile, caFile }: TlsFiles, ca = ""
 
 function checkNodeCertificate(certificate: X509Certificate, file: string, node: string): void {
   const fields = certificate.toLegacyObject();
-  const named = certifiedNode(fields);
-  if (named !== node) throw new Error(`${file} is a certificate for ${named ?? "no node"}, and this node is ${node}`);
+  const owner = certifiedNode(fields);
+  if (owner !== node) throw new Error(`${file} is a certificate for ${owner ?? "no node"}, and this node is ${node}`);
   if (SERVER_AND_CLIENT_AUTH.some((usage) => fields.ext_key_usage?.includes(usage) === false)) {
     throw new Error(`${file} needs both extended key usages, serverAuth and clientAuth`);
   }

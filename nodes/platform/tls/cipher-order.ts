@@ -9,7 +9,7 @@ const OPTION = /--tls[-_]cipher[-_]list/;
 /** Returns Node's ciphers with the fastest first, or the operator's list as it is. */
 export function cipherOrder(): string {
   const list = tls.DEFAULT_CIPHERS;
-  // The option may also name the default list, to keep its order.
+  // Check for the flag too: an operator may pass the default list explicitly, to keep its order.
   const hasOption = [...process.execArgv, process.env["NODE_OPTIONS"] ?? ""].some((text) => OPTION.test(text));
   if (hasOption || list !== constants.defaultCoreCipherList) return list;
   const names = list.split(":");

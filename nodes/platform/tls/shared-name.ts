@@ -2,7 +2,7 @@ import { isIP } from "node:net";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { leafFirst, parseCertificates } from "./chain.ts";
 
-/** Returns a warning if the certificate `pem` is not valid for the host of `advertise.shared`. */
+/** Returns a warning if the certificate `pem` does not cover the load balancer's host (`advertise.shared`). */
 export function sharedNameWarning({ node, advertise, tls }: NodeConfig, pem: string): string | undefined {
   if (advertise.shared === undefined || tls === undefined) return undefined;
   const host = new URL(advertise.shared).hostname.replaceAll(/[[\]]/g, "");

@@ -4,15 +4,15 @@ import { keyOf } from "../registry-client/auth/docker-config.ts";
 /** `depth` counts the parts of the key's path. */
 export type AuthEntry = { readonly key: string; readonly depth: number };
 
-/** Returns the key with the longest path that covers `remote`, the repository's name at `host`. */
-export function closestEntry(keys: readonly string[], host: string, remote: string): AuthEntry | undefined {
+/** Returns the key for `host` whose path is the longest prefix of `repo`. */
+export function closestEntry(keys: readonly string[], host: string, repo: string): AuthEntry | undefined {
   const entries = keys.flatMap((key): readonly AuthEntry[] => {
     const address = key.replace(/^https?:\/\//, "");
     const isUrl = address !== key;
     const [name = "", ...parts] = address.split("/").filter((part) => part !== "");
     if (keyOf(name) !== keyOf(host)) return [];
     const path = isUrl && /^v[12]$/.test(parts[0] ?? "") ? parts.slice(1) : parts;
-    if (path.length === 0 || `${remote}/`.startsWith(`${path.join("/")}/`)) return [{ key, depth: path.length }];
+    if (path.length === 0 || `${repo}/`.startsWith(`${path.join("/")}/`)) return [{ key, depth: path.length }];
     // Docker ignores the path of a key that is a URL, so such a key matches the host with the lowest priority.
     return isUrl ? [{ key, depth: -1 }] : [];
   });

@@ -64,46 +64,49 @@ export class AuthFile {
     workers.every(RELOAD_MS, { name: "upstream-auth", work, retryMs: () => RELOAD_MS });
   }
 
-  /** `remote` is the repository at `host`. @throws {UpstreamError} when its helper fails. */
-  async find(host: string, remote: string): Promise<Credentials | undefined> {
-    return await this.#find(host, remote, RESULT_AGE_MS_MAX);
+  /** Returns the credentials for `repo` at `host`. @throws {UpstreamError} if the credential helper fails. */
+  async find(host: string, repo: string): Promise<Credentials | undefined> {
+    return await this.#find(host, repo, RESULT_AGE_MS_MAX);
   }
 
   /** Like `find`, but refreshes the credentials. Call it after the host has rejected them. */
-  async findAgain(host: string, remote: string): Promise<Credentials | undefined> {
+  async findAgain(host: string, repo: string): Promise<Credentials | undefined> {
     // The worker reports a broken file.
     await this.reload().catch(() => undefined);
-    return await this.#find(host, remote, RESULT_AGE_MS_MIN);
+    return await this.#find(host, repo, RESULT_AGE_MS_MIN);
   }
 
-  /** Names the key in `auths`, or the helper, from which `find` has last taken the credentials. */
-  entryUsedFor(host: string, remote: string): string | undefined {
-    const { key, helper } = this.#sourcesFor(host, remote);
+  /** Returns the source of the credentials that `find` last returned: a key in `auths`, or a helper's name. */
+  entryUsedFor(host: string, repo: string): string | undefined {
+    const { key, helper } = this.#sourcesFor(host, repo);
     const isFromHelper = helper !== undefined && this.#results.peek(`${helper} ${host}`)?.isEmpty === false;
     return isFromHelper ? `docker-credential-${helper}` : key;
   }
 
-  async #find(host: string, remote: string, ageMsMax: number): Promise<Credentials | undefined> {
-    const { key, helper } = this.#sourcesFor(host, remote);
+  async #find(host: string, repo: string, ageMsMax: number): Promise<Credentials | undefined> {
+    const { key, helper } = this.#sourcesFor(host, repo);
     const inline = key === undefined ? undefined : credentialsIn(objectOf(objectOf(this.#config["auths"])[key]));
     return (helper === undefined ? undefined : await this.#cachedHelperResult(helper, host, ageMsMax)) ?? inline;
   }
 
   /** A credential helper takes precedence, unless the matching key in `auths` has a longer path. */
-  #sourcesFor(host: string, remote: string): { readonly key: string | undefined; readonly helper: string | undefined } {
+  #sourcesFor(host: string, repo: string): { readonly key: string | undefined; readonly helper: string | undefined } {
     const [auths, helpers] = [objectOf(this.#config["auths"]), objectOf(this.#config["credHelpers"])];
     const usable = Object.keys(auths).filter((key) => credentialsIn(objectOf(auths[key])) !== undefined);
-    const [inline, named] = [closestEntry(usable, host, remote), closestEntry(Object.keys(helpers), host, remote)];
+    const [inline, named] = [closestEntry(usable, host, repo), closestEntry(Object.keys(helpers), host, repo)];
     const helper = named === undefined ? this.#config["credsStore"] : helpers[named.key];
-    const isFirst = (inline?.depth ?? 0) <= Math.max(0, named?.depth ?? 0);
-    return { key: inline?.key, helper: isFirst && typeof helper === "string" && helper !== "" ? helper : undefined };
+    const useHelper = (inline?.depth ?? 0) <= Math.max(0, named?.depth ?? 0);
+    return {
+      key: inline?.key,
+      helper: useHelper && typeof helper === "string" && helper !== "" ? helper : undefined,
+    };
   }
 
   async #cachedHelperResult(helper: string, host: string, ageMsMax: number): Promise<Credentials | undefined> {
     const [key, nowMs] = [`${helper} ${host}`, this.#deps.clock.monotonicMs()];
     let result = this.#results.get(key);
-    const keptMs = result?.failure === undefined ? ageMsMax : RESULT_AGE_MS_MIN;
-    if (result === undefined || nowMs - result.startedMs >= keptMs) {
+    const ttlMs = result?.failure === undefined ? ageMsMax : RESULT_AGE_MS_MIN;
+    if (result === undefined || nowMs - result.startedMs >= ttlMs) {
       result = { startedMs: nowMs, credentials: this.#runHelper(helper, host), isEmpty: result?.isEmpty ?? false };
       this.#results.set(key, result);
     }
@@ -132,12 +135,12 @@ async function readChecked(path: string): Promise<JsonObject> {
     throw new Error(`cannot use upstreamAuthFile: ${messageOf(cause)}`);
   });
   const text = decodeText(bytes);
-  const broken = (what: string, line: number): Error =>
+  const errorAt = (what: string, line: number): Error =>
     new Error(`cannot use upstreamAuthFile: ${path} ${what} (line ${line})`);
   const config = tryParseJson(Buffer.from(text.trim()));
-  if (!isJsonObject(config)) throw broken("is not a JSON object", config === undefined ? lineOfSyntaxError(text) : 1);
+  if (!isJsonObject(config)) throw errorAt("is not a JSON object", config === undefined ? lineOfSyntaxError(text) : 1);
   const problem = problemOf(config);
-  if (problem !== undefined) throw broken(problem.what, lineOfKey(text, problem.keys));
+  if (problem !== undefined) throw errorAt(problem.what, lineOfKey(text, problem.keys));
   return config;
 }
 
@@ -154,9 +157,9 @@ function problemOf(config: JsonObject): { readonly what: string; readonly keys: 
       keys: [isJsonObject(auths) ? "credHelpers" : "auths"],
     };
   }
-  const unnamed = Object.keys(credHelpers).find((key) => typeof credHelpers[key] !== "string");
-  if (unnamed !== undefined || typeof credsStore !== "string") {
-    const keys = unnamed === undefined ? ["credsStore"] : ["credHelpers", unnamed];
+  const invalidKey = Object.keys(credHelpers).find((key) => typeof credHelpers[key] !== "string");
+  if (invalidKey !== undefined || typeof credsStore !== "string") {
+    const keys = invalidKey === undefined ? ["credsStore"] : ["credHelpers", invalidKey];
     return { what: "must have names of programs in credsStore and credHelpers", keys };
   }
   const hosts = Object.keys(auths);

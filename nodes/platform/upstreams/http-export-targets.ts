@@ -1,4 +1,4 @@
-/** The `ExportTargets` port on the registry client, with the same credentials and link-local blocking as upstreams. */
+/** Pushes images to export targets, with the same credentials and link-local blocking as for upstreams. */
 import { LRUCache } from "lru-cache";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { Mutex } from "../../../shared/collections/mutex.ts";
@@ -39,7 +39,7 @@ export class HttpExportTargets implements ExportTargets {
   /** Sessions without credentials, for the other hosts to which a registry redirects an upload. */
   readonly #anonymous: LRUCache<string, UpstreamSession>;
   /** By registry and blob, a repository from which it can be mounted. */
-  readonly #locations = new LRUCache<string, RepositoryName>({ max: LOCATIONS_MAX });
+  readonly #mountSources = new LRUCache<string, RepositoryName>({ max: LOCATIONS_MAX });
   /** Serialises the read-modify-write of referrers fallback tags, per repository. */
   readonly #tagLocks = new LRUCache<string, Mutex>({ max: LOCATIONS_MAX, memoMethod: () => new Mutex() });
   readonly #bodyLimits = new LRUCache<string, BodyLimit>({
@@ -79,12 +79,12 @@ export class HttpExportTargets implements ExportTargets {
 
   async putBlob(target: ExportTarget, { digest, size, open }: ExportedBlob, signal: AbortSignal): Promise<void> {
     const key = `${target.url} ${digest}`;
-    const from = this.#locations.get(key);
+    const from = this.#mountSources.get(key);
     // Forget the mount source until this succeeds, so that a retry does not repeat a failing mount.
-    this.#locations.delete(key);
+    this.#mountSources.delete(key);
     const offer = { descriptor: { digest, size }, open };
     await this.#withClient(target, async (client) => await client.putBlob(target.remote, offer, from, signal));
-    this.#locations.set(key, target.remote);
+    this.#mountSources.set(key, target.remote);
   }
 
   async putManifest(
@@ -127,13 +127,13 @@ export class HttpExportTargets implements ExportTargets {
     } catch (cause) {
       const failure = upstreamFailure(cause, session.base.host);
       if (!(failure instanceof UpstreamError)) throw failure;
-      const detail = failure.kind === "denied" ? describeLogin(session.loginFor(remote)) : describeCode(cause);
+      const detail = failure.kind === "denied" ? describeCredentials(session.loginFor(remote)) : describeCode(cause);
       throw new UpstreamError(failure.kind, `${failure.message}${detail}`, failure.retryAfterMs);
     }
   }
 }
 
-function describeLogin(login: string | undefined): string {
+function describeCredentials(login: string | undefined): string {
   return login === undefined ? "; upstreamAuthFile has no login for it" : ` to the login from ${login}`;
 }
 

@@ -1,6 +1,6 @@
 /**
- * The `Upstreams` port on the registry client. Each call gets a new `RegistryClient`, so that what a client learns about
- * repositories does not pile up; connections and tokens belong to the upstream's session.
+ * Implements `Upstreams` over HTTP. Each call gets a new `RegistryClient`, so that per-repository state does not
+ * accumulate; connections and tokens belong to the upstream's session. `remote` is a repository's name at the upstream.
  */
 
 import { LRUCache } from "lru-cache";
@@ -55,7 +55,7 @@ export class HttpUpstreams implements Upstreams {
       withUpstreamErrors(source, this.#client(source).find(source.remote, reference, signal, purpose)),
     );
     if (!(found instanceof UpstreamError)) return found?.digest;
-    // Only a GET's body distinguishes a pull gate from missing permissions, and a Meridian does not rate-limit GETs.
+    // Retry as a GET, whose body distinguishes a pull gate from missing permissions. Meridian does not rate-limit GETs.
     if (found.kind !== "denied" || purpose !== "pull" || !this.isMeridian(source.url)) throw found;
     return (await this.manifest(source, reference, signal))?.digest;
   }
@@ -73,7 +73,7 @@ export class HttpUpstreams implements Upstreams {
     return await withUpstreamErrors(source, this.#client(source).blobSize(source.remote, digest, signal));
   }
 
-  /** Resumes a broken download for as long as each attempt brings bytes. */
+  /** Resumes an interrupted download as long as each attempt makes progress. */
   async *readBlob(source: UpstreamSource, read: UpstreamBlobRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const chunks = this.#client(source).blob(source.remote, read, signal, { from: read.offset, failuresMax: 1 });
     let bytesLeft = read.size - read.offset;
@@ -115,8 +115,8 @@ export class HttpUpstreams implements Upstreams {
 
   /** Tries the fallback tag after an empty list too: a proxy may answer the API itself, and forward only the tag. */
   async referrers(source: UpstreamSource, subject: Digest, signal: AbortSignal): Promise<readonly JsonObject[]> {
-    if (source.isFollowing === true) return (await this.#listedReferrers(source, subject, signal)) ?? [];
-    const listed = await orFailure(this.#listedReferrers(source, subject, signal));
+    if (source.isFollowing === true) return (await this.#referrersFromApi(source, subject, signal)) ?? [];
+    const listed = await orFailure(this.#referrersFromApi(source, subject, signal));
     const hasList = listed !== undefined && !(listed instanceof UpstreamError);
     if (hasList && listed.length > 0) return listed;
     const tagged = await orFailure(this.#taggedReferrers(source, subject, signal));
@@ -128,7 +128,7 @@ export class HttpUpstreams implements Upstreams {
   }
 
   /** Returns `undefined` if the upstream has no referrers API. */
-  async #listedReferrers(
+  async #referrersFromApi(
     source: UpstreamSource,
     subject: Digest,
     signal: AbortSignal,

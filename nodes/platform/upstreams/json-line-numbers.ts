@@ -1,4 +1,4 @@
-/** Finds lines in a JSON text, for messages that must not quote it. Lines count from 1. */
+/** Finds 1-based line numbers in JSON text, for error messages that must not quote its secrets. */
 
 /** `JSON.parse` gives no position for some errors, so this bisects for the first line that makes the prefix invalid. */
 export function lineOfSyntaxError(text: string): number {

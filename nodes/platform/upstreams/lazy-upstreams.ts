@@ -33,7 +33,7 @@ export function lazyUpstreams(options: HttpUpstreamsOptions): ClosableUpstreams 
       yield* (await load()).changes(...args);
     },
     report: async (...args) => await (await load()).report(...args),
-    rateLimit: (url, remote) => loaded?.rateLimit(url, remote),
+    rateLimit: (url, repo) => loaded?.rateLimit(url, repo),
     loginFor: (source) => loaded?.loginFor(source),
     close: async () => await loaded?.close(),
   };

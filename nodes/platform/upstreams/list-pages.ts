@@ -35,7 +35,7 @@ export function withListLimits(sender: HttpSender, onProgress?: () => void): Htt
 
 /** Strips the project prefix from a repository name; `undefined` for a repository outside the project. */
 export function nameBelow(project: string, name: string): RepositoryName | undefined {
-  const start = project === "" ? "" : `${project}/`;
-  const rest = name.slice(start.length);
-  return name.startsWith(start) && isRepositoryName(rest) ? rest : undefined;
+  const prefix = project === "" ? "" : `${project}/`;
+  const rest = name.slice(prefix.length);
+  return name.startsWith(prefix) && isRepositoryName(rest) ? rest : undefined;
 }

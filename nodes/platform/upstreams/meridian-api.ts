@@ -26,7 +26,7 @@ import { failureOf } from "../registry-client/http/response-failure.ts";
 import { nameBelow } from "./list-pages.ts";
 
 /** Response fields that older releases do not send. */
-const ADDED_LISTS = new Set(["manifests"]);
+const OPTIONAL_LISTS = new Set(["manifests"]);
 const PAGES_MAX = 200;
 const EVENT_LENGTH_MAX = 1024 * 1024;
 const EVENT_VALUES_MAX = 10_000;
@@ -42,11 +42,11 @@ export class MeridianApi {
     this.#sender = sender;
   }
 
-  async digests(remote: RepositoryName, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
+  async digests(repo: RepositoryName, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
     const tags: UpstreamDigests["tags"][number][] = [];
     const referrers: { readonly subject: Digest; readonly digest: Digest }[] = [];
     const manifests: ListedManifest[] = [];
-    const body = await this.#read(`/repositories/${remote}/digests?versions=true`, signal, {
+    const body = await this.#read(`/repositories/${repo}/digests?versions=true`, signal, {
       manifests: ({ digest, version, untagged }) => {
         if (isDigestText(digest) && isListedVersion(version)) {
           manifests.push({ digest, version, untagged: untagged === true });
@@ -57,18 +57,18 @@ export class MeridianApi {
         if (isDigestText(subject) && isDigestText(digest)) referrers.push({ subject, digest });
       },
     });
-    if (body === undefined) return await this.#pagedTags(remote, signal);
+    if (body === undefined) return await this.#pagedTags(repo, signal);
     return { tags, referrers, manifests: isJsonArray(body["manifests"]) ? manifests : undefined };
   }
 
-  async tombstone(remote: RepositoryName, name: Tag | Digest, signal: AbortSignal): Promise<ListedVersion | undefined> {
-    const version = (await this.#read(`/repositories/${remote}/tombstone?reference=${name}`, signal, {}))?.["version"];
+  async tombstone(repo: RepositoryName, name: Tag | Digest, signal: AbortSignal): Promise<ListedVersion | undefined> {
+    const version = (await this.#read(`/repositories/${repo}/tombstone?reference=${name}`, signal, {}))?.["version"];
     return isListedVersion(version) ? version : undefined;
   }
 
-  async history(remote: RepositoryName, tag: Tag, signal: AbortSignal): Promise<readonly UpstreamMove[]> {
+  async history(repo: RepositoryName, tag: Tag, signal: AbortSignal): Promise<readonly UpstreamMove[]> {
     const moves: UpstreamMove[] = [];
-    await this.#read(`/repositories/${remote}/tags/${tag}/history`, signal, {
+    await this.#read(`/repositories/${repo}/tags/${tag}/history`, signal, {
       moves: (move) => moves.push(parseMove(move)),
     });
     return moves;
@@ -127,15 +127,15 @@ export class MeridianApi {
   }
 
   /** The fallback for release 0.2.0, which has no `digests` endpoint. */
-  async #pagedTags(remote: RepositoryName, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
+  async #pagedTags(repo: RepositoryName, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
     const tags: UpstreamDigests["tags"][number][] = [];
-    for (let after = "", pages = 0; pages < PAGES_MAX && tags.length <= PAGES_MAX * PAGE_ENTRIES_MAX; pages += 1) {
-      const page = await this.#read(`/repositories/${remote}/tags?n=${PAGE_ENTRIES_MAX}${after}`, signal, {
+    for (let cursor = "", pages = 0; pages < PAGES_MAX && tags.length <= PAGES_MAX * PAGE_ENTRIES_MAX; pages += 1) {
+      const page = await this.#read(`/repositories/${repo}/tags?n=${PAGE_ENTRIES_MAX}${cursor}`, signal, {
         tags: (entry) => tags.push(...parseTagEntry(entry)),
       });
       if (page === undefined) return undefined;
       if (typeof page["next"] !== "string") return { tags, referrers: undefined };
-      after = `&last=${encodeURIComponent(page["next"])}`;
+      cursor = `&last=${encodeURIComponent(page["next"])}`;
     }
     throw new UpstreamError("invalid", `the list has more than ${PAGES_MAX} pages`);
   }
@@ -161,7 +161,7 @@ export class MeridianApi {
     );
     const json = await readLists(response, new Map(readers));
     if (json === undefined) throw new UpstreamError("invalid", "its answer is no JSON object");
-    const absent = Object.keys(lists).find((field) => !isJsonArray(json[field]) && !ADDED_LISTS.has(field));
+    const absent = Object.keys(lists).find((field) => !isJsonArray(json[field]) && !OPTIONAL_LISTS.has(field));
     if (absent !== undefined) throw new UpstreamError("invalid", `its answer lists no ${absent}`);
     return json;
   }
@@ -187,7 +187,7 @@ function isDigestText(value: unknown): value is Digest {
 function parseChange(event: unknown, project: string): UpstreamChange | undefined {
   if (!isJsonObject(event) || !isJsonObject(event["data"])) return undefined;
   const { repository, digest } = event["data"];
-  const remote = typeof repository === "string" ? nameBelow(project, repository) : undefined;
-  if (remote === undefined || !isDigestText(digest)) return remote && { remote };
-  return event["type"] === "image.deleted" ? { remote, removed: digest } : { remote };
+  const repo = typeof repository === "string" ? nameBelow(project, repository) : undefined;
+  if (repo === undefined || !isDigestText(digest)) return repo && { remote: repo };
+  return event["type"] === "image.deleted" ? { remote: repo, removed: digest } : { remote: repo };
 }

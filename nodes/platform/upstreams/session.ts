@@ -15,13 +15,13 @@ import type { AuthFile } from "./auth-file.ts";
 import { type Dialer, IDLE_MS_MAX } from "./dialer.ts";
 import { upstreamFailure } from "./failure.ts";
 
-const REFUSAL_BYTES_MAX = 16 * 1024;
+const ERROR_BODY_BYTES_MAX = 16 * 1024;
 const CLIENTS_MAX = 64;
 const UNMETERED_MAX = 1_000;
 const MANIFEST_PATH = /\/manifests\/[^/]+$/;
 
 export type SessionOptions = {
-  /** Where the proxy variables are read. */
+  /** Source of the proxy environment variables. */
   readonly environment: Environment;
   readonly authFile?: AuthFile | undefined;
 };
@@ -43,40 +43,40 @@ export class UpstreamSession {
     this.#options = options;
   }
 
-  senderFor(remote: string): HttpSender {
-    return { mayResume: true, send: async (request, signal) => await this.#send(remote, request, signal) };
+  senderFor(repo: string): HttpSender {
+    return { mayResume: true, send: async (request, signal) => await this.#send(repo, request, signal) };
   }
 
-  rateLimit(remote?: string): RateLimit | undefined {
-    return remote !== undefined && this.#unmetered.has(remote) ? undefined : this.#rateLimit;
+  rateLimit(repo?: string): RateLimit | undefined {
+    return repo !== undefined && this.#unmetered.has(repo) ? undefined : this.#rateLimit;
   }
 
-  loginFor(remote: string): string | undefined {
-    return this.#options.authFile?.entryUsedFor(this.base.host, remote);
+  loginFor(repo: string): string | undefined {
+    return this.#options.authFile?.entryUsedFor(this.base.host, repo);
   }
 
   /** Resolves with any status. Retries once after a 401 or 403, if the credentials have changed. */
-  async #send(remote: string, request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
+  async #send(repo: string, request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
     invariant(request.url.origin === this.base.origin, "a request starts at the upstream");
     const { authFile } = this.#options;
     const { host } = this.base;
-    const credentials = authFile && (await unlessAborted(authFile.find(host, remote), signal));
+    const credentials = authFile && (await unlessAborted(authFile.find(host, repo), signal));
     let outcome = await this.#attempt(credentials, request, signal);
     if (authFile !== undefined && isDenied(outcome)) {
       if (!(outcome instanceof UpstreamError)) outcome = await releaseConnection(outcome);
-      const latest = await unlessAborted(authFile.findAgain(host, remote), signal);
+      const latest = await unlessAborted(authFile.findAgain(host, repo), signal);
       if (!isDeepStrictEqual(latest, credentials)) outcome = await this.#attempt(latest, request, signal);
     }
     if (outcome instanceof UpstreamError) throw outcome;
     this.isMeridian ||= isFromMeridian(outcome);
-    const reported = rateLimitIn(outcome);
+    const reported = parseRateLimit(outcome);
     this.#rateLimit = reported ?? this.#rateLimit;
-    if (reported !== undefined) this.#unmetered.delete(remote);
-    else if (outcome.status === 200 && MANIFEST_PATH.test(request.url.pathname)) this.#unmetered.set(remote, true);
+    if (reported !== undefined) this.#unmetered.delete(repo);
+    else if (outcome.status === 200 && MANIFEST_PATH.test(request.url.pathname)) this.#unmetered.set(repo, true);
     return outcome;
   }
 
-  /** Returns the error of a failed login instead of throwing it. */
+  /** Sends the request once. Token service errors are returned rather than thrown. */
   async #attempt(
     credentials: Credentials | undefined,
     request: HttpRequest,
@@ -86,10 +86,10 @@ export class UpstreamSession {
       return await this.#clientFor(credentials).send(request, signal);
     } catch (cause) {
       signal.throwIfAborted();
-      const service = `the login service of ${this.base.host}`;
-      if (cause instanceof DOMException) return new UpstreamError("unreachable", `${service} does not answer`);
+      const tokenService = `the login service of ${this.base.host}`;
+      if (cause instanceof DOMException) return new UpstreamError("unreachable", `${tokenService} does not answer`);
       if (!(cause instanceof RemoteError) || cause.status === undefined) throw cause;
-      const failure = upstreamFailure(cause, service);
+      const failure = upstreamFailure(cause, tokenService);
       invariant(failure instanceof UpstreamError, "every RemoteError is translated");
       // A 404 from the token service does not mean that the image is missing.
       return failure.kind === "missing" ? new UpstreamError("invalid", failure.message) : failure;
@@ -99,8 +99,8 @@ export class UpstreamSession {
   /** Each set of credentials gets its own client, so that tokens issued for other credentials are never reused. */
   #clientFor(credentials: Credentials | undefined): RegistryHttpClient {
     const key = JSON.stringify([credentials?.username, credentials?.secret]);
-    const known = this.#clients.get(key);
-    if (known !== undefined) return known;
+    const cached = this.#clients.get(key);
+    if (cached !== undefined) return cached;
     const http = new RegistryHttpClient({
       credentials: async () => credentials,
       environment: this.#options.environment,
@@ -119,16 +119,16 @@ function isDenied(outcome: HttpResponse | UpstreamError): boolean {
   return outcome instanceof UpstreamError ? outcome.kind === "denied" : [401, 403].includes(outcome.status);
 }
 
-/** Frees the connection of a 401 or 403. Keeps only a Meridian's body, which says whether a pull gate was the cause. */
+/** Frees the connection of a 401 or 403. Buffers the body if the upstream runs Meridian: it may name a pull gate. */
 async function releaseConnection(response: HttpResponse): Promise<HttpResponse> {
   const none = new Uint8Array();
-  const body = isFromMeridian(response) ? await response.bytes(REFUSAL_BYTES_MAX).catch(() => none) : none;
+  const body = isFromMeridian(response) ? await response.bytes(ERROR_BODY_BYTES_MAX).catch(() => none) : none;
   response.discard();
   return { ...response, bytes: async () => body, discard: () => undefined };
 }
 
 /** Reads headers such as `RateLimit-Remaining: 76;w=21600`. */
-function rateLimitIn({ header }: HttpResponse): RateLimit | undefined {
+function parseRateLimit({ header }: HttpResponse): RateLimit | undefined {
   const [limit, remaining] = ["ratelimit-limit", "ratelimit-remaining"].map((name) => {
     const digits = /^[0-9]{1,15}/.exec(header(name) ?? "")?.[0];
     return digits === undefined ? undefined : Number(digits);

@@ -1,4 +1,4 @@
-/** Reads one range of a blob that a Meridian stores. Source: RFC 9110, section 14. */
+/** Reads a byte range from an upstream Meridian node that stores the blob locally. Source: RFC 9110, section 14. */
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { formatContentRange } from "../../../shared/oci/byte-range.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -24,7 +24,7 @@ export async function* readStoredRange(
     response.discard();
     throw new UpstreamError("missing", `the node at ${client.host} does not store ${digest}`);
   }
-  // A node that is shutting down closes each connection. One request for the rest then beats reconnecting per range.
+  // A node that is shutting down disables keep-alive. Fail, so that the caller reads the rest in one request.
   if (response.header("connection") === "close") {
     response.discard();
     throw new UpstreamError("missing", `the node at ${client.host} takes no further ranges`);

@@ -36,10 +36,10 @@ export class Gossip {
   }
 
   /** Gossips new updates at once, and notifies each new suspect directly. */
-  broadcast(learned: ReadonlySet<NodeId>, nowMs: number): readonly SwimEffect[] {
-    for (const node of learned) this.spread(node);
-    const accused = [...learned].filter((node) => this.#table.get(node)?.standing === "suspect");
-    const notices = accused.map((node) => ({ kind: "gossip", target: node, news: this.newsFor(node) }) as const);
+  broadcast(updatedNodes: ReadonlySet<NodeId>, nowMs: number): readonly SwimEffect[] {
+    for (const node of updatedNodes) this.spread(node);
+    const suspects = [...updatedNodes].filter((node) => this.#table.get(node)?.standing === "suspect");
+    const notices = suspects.map((node) => ({ kind: "gossip", target: node, news: this.newsFor(node) }) as const);
     return [...notices, ...this.round(nowMs)];
   }
 
@@ -52,8 +52,8 @@ export class Gossip {
       if (news.length > 0) effects.push({ kind: "gossip", target: node, news });
     }
     // Without recipients, the next round waits until another node is discovered.
-    const isOver = this.#queue.isEmpty || recipients.length === 0;
-    this.#nextMs = isOver ? Number.POSITIVE_INFINITY : nowMs + GOSSIP_PERIOD_MS;
+    const isIdle = this.#queue.isEmpty || recipients.length === 0;
+    this.#nextMs = isIdle ? Number.POSITIVE_INFINITY : nowMs + GOSSIP_PERIOD_MS;
     return effects;
   }
 
@@ -68,9 +68,9 @@ export class Gossip {
    * it, then updates about others.
    */
   newsFor(target: NodeId): readonly MemberUpdate[] {
-    const subject = this.#table.get(target);
-    const isAccused = subject !== undefined && statusOf(subject) !== "alive";
-    const news = isAccused ? [newsOf(subject, false)] : [];
+    const member = this.#table.get(target);
+    const isAccused = member !== undefined && statusOf(member) !== "alive";
+    const news = isAccused ? [newsOf(member, false)] : [];
     for (const node of this.#queue.take(UPDATES_PER_MESSAGE_MAX - news.length)) {
       const update = node === target ? undefined : this.#updateOf(node);
       if (update !== undefined) news.push(update);
@@ -81,17 +81,17 @@ export class Gossip {
   /** Returns a node's update. Only a live node's includes its description: the receiver probably knows a dead one. */
   #updateOf(node: NodeId): MemberUpdate | undefined {
     if (node === this.#own.node) return this.#own.news();
-    const subject = this.#table.get(node);
-    return subject === undefined ? undefined : newsOf(subject, subject.standing === "alive");
+    const member = this.#table.get(node);
+    return member === undefined ? undefined : newsOf(member, member.standing === "alive");
   }
 
   #recipients(nowMs: number): readonly MemberEntry[] {
-    return this.#table.all().filter((subject) => receivesGossip(subject, nowMs));
+    return this.#table.all().filter((member) => receivesGossip(member, nowMs));
   }
 }
 
 /** Reports whether a node receives gossip. A dead one does for a while, because it may only be partitioned. */
-function receivesGossip(subject: MemberEntry, nowMs: number): boolean {
-  if (subject.standing === "dead") return !isEvicted(subject) && nowMs - subject.sinceMs < GOSSIP_TO_THE_DEAD_MS;
-  return isLiveMember(subject);
+function receivesGossip(member: MemberEntry, nowMs: number): boolean {
+  if (member.standing === "dead") return !isEvicted(member) && nowMs - member.sinceMs < GOSSIP_TO_THE_DEAD_MS;
+  return isLiveMember(member);
 }

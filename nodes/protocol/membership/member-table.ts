@@ -19,7 +19,7 @@ import {
 import { MEMBER_ACCUSERS_MAX, MEMBERS_MAX, PEERS_MAX } from "../../../shared/limits.ts";
 import { CONFIRMATIONS, STALL_MS, suspicionMs, TCP_PROBE_PERIOD_MS } from "./suspicion.ts";
 
-const REGIONS_THAT_ACCUSE = 2;
+const QUORUM_REGIONS = 2;
 /**
  * Statuses of nodes that may be dropped from a full table for a live one, in this order. Within a status the oldest
  * goes first, because stale gossip about it is the least likely. A node that left or died announces itself when it
@@ -38,7 +38,7 @@ export type MemberEntry = {
   evictions: number;
   /** When the status last changed. */
   sinceMs: number;
-  /** When the suspicion began, plus the pauses of this node since then. */
+  /** When the suspicion began, shifted by any time for which the local process was paused since. */
   suspectedAtMs: number;
   /** Whether this node has probed the suspect itself, as it does shortly before the deadline. */
   hadFinalProbe: boolean;
@@ -96,10 +96,10 @@ export class MemberTable {
 
   /** Returns the node to drop from a full table for a live one; `undefined` when all others are live too. */
   nextToDrop(): MemberEntry | undefined {
-    // When there are too many members, only the dead can go: nodes that left or were evicted are not counted.
+    // At the member limit only dropping a dead node helps: those that left or were evicted do not count as members.
     const statuses = this.#members > PEERS_MAX ? (["dead"] as const) : DROP_ORDER;
-    const gone = statuses.map((status) => this.#all.filter((entry) => statusOf(entry) === status));
-    return gone
+    const candidates = statuses.map((status) => this.#all.filter((entry) => statusOf(entry) === status));
+    return candidates
       .find((entries) => entries.length > 0)
       ?.reduce((first, entry) => (entry.sinceMs < first.sinceMs ? entry : first));
   }
@@ -200,7 +200,7 @@ export class MemberTable {
   /** Reports whether `accusers` are enough to declare a node dead. */
   hasQuorum(accusers: readonly NodeId[]): boolean {
     // Called for every suspect at every wake, so nothing is allocated.
-    const needed = this.#regions > REGIONS_THAT_ACCUSE ? REGIONS_THAT_ACCUSE : 1;
+    const needed = this.#regions > QUORUM_REGIONS ? QUORUM_REGIONS : 1;
     let first: Region | undefined;
     for (const accuser of accusers) {
       const region = this.#regionOf(accuser);
@@ -222,7 +222,7 @@ export class MemberTable {
     if (accusers.length >= MEMBER_ACCUSERS_MAX) return false;
     const regions = this.#regionsOf(accusers);
     const region = this.#regionOf(accuser);
-    return regions.size < REGIONS_THAT_ACCUSE && region !== undefined && !regions.has(region);
+    return regions.size < QUORUM_REGIONS && region !== undefined && !regions.has(region);
   }
 
   #regionsOf(accusers: readonly NodeId[]): ReadonlySet<Region> {

@@ -97,14 +97,14 @@ export class OwnStatus {
       return [...effects, ...this.#raiseIncarnation(incarnation + 1)];
     }
     const { origin, nonce } = this.#description;
-    const isOther = description !== undefined && (description.origin !== origin || description.nonce !== nonce);
-    if (incarnation === this.#incarnation && !isOther) return effects;
-    // The refutation is still waiting for the store, and others repeat the old news meanwhile.
+    const isOtherProcess = description !== undefined && (description.origin !== origin || description.nonce !== nonce);
+    if (incarnation === this.#incarnation && !isOtherProcess) return effects;
+    // The refutation awaits its incarnation's reservation on disk, and peers repeat the stale update meanwhile.
     if (incarnation < this.#nextIncarnation && this.#nextIncarnation > this.#reservedUpto) return effects;
-    // The news comes from before a restart, or from another node with this name. Two such nodes would outbid each other
-    // for ever, as fast as the network is, so the second time within a period is only reported.
+    // The update predates a restart, or is from another node with this name. Two such nodes would refute each other
+    // in an endless loop, so a second conflict within one probe period is only reported.
     const withConflict: OwnEffects =
-      isOther && description.origin !== origin ? [...effects, { kind: "name-conflict" }] : effects;
+      isOtherProcess && description.origin !== origin ? [...effects, { kind: "name-conflict" }] : effects;
     const isDuplicate = nowMs - this.#duplicateAtMs < PROBE_PERIOD_MS;
     if (isDuplicate) return [...withConflict, { kind: "report", trouble: "same-name", node: this.node }];
     this.#duplicateAtMs = nowMs;

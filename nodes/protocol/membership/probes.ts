@@ -12,14 +12,14 @@ import { INDIRECT_PROBES, type LocalHealth, PROBE_PERIOD_MS, probeTimeoutMs } fr
 import type { SwimEffect } from "./swim-io.ts";
 
 /** Weight of a new round trip. Source: RFC 6298, alpha. */
-const SMOOTHING = 1 / 8;
+const RTT_SMOOTHING = 1 / 8;
 /** Fraction of the probe's remaining time that a helper gets, so that its reply arrives before the deadline. */
 const HELPER_TIME_FRACTION = 0.6;
 
 type Probe = {
   readonly number: number;
   readonly target: NodeId;
-  /** When helpers are asked, unless the target has answered. */
+  /** Deadline of the direct probe, after which the indirect probes start. */
   directUntilMs: number;
   endMs: number;
   helpersAsked: number | undefined;
@@ -64,8 +64,7 @@ export class Probes {
   }
 
   /**
-   * Begins a probe. It replaces an earlier one of the same target, whose outcome would describe the link as it was
-   * before.
+   * Starts a probe, replacing any earlier one of the same target, whose result would be stale.
    */
   begin({ node, description }: MemberEntry, news: readonly MemberUpdate[], nowMs: number): SwimEffect {
     for (const { number, target } of this.#running.values()) if (target === node) this.#running.delete(number);
@@ -87,7 +86,7 @@ export class Probes {
     const probe = this.#running.get(number);
     if (probe === undefined) return;
     const smoothed = this.#roundTrips.get(probe.target) ?? roundTripMs;
-    this.#roundTrips.set(probe.target, smoothed + SMOOTHING * (roundTripMs - smoothed));
+    this.#roundTrips.set(probe.target, smoothed + RTT_SMOOTHING * (roundTripMs - smoothed));
     this.#succeed(probe);
   }
 
@@ -119,7 +118,7 @@ export class Probes {
     return { effects, silent };
   }
 
-  /** Extends all deadlines by a pause of this node, during which it could read no answer. */
+  /** Extends all deadlines by the time for which the local process was paused and could not read responses. */
   extend(byMs: number): void {
     for (const probe of this.#running.values()) {
       probe.directUntilMs += byMs;
@@ -149,7 +148,7 @@ export class Probes {
   }
 
   #askHelpers(probe: Probe, nowMs: number): readonly SwimEffect[] {
-    const helpers = this.#drawHelpers(probe.target);
+    const helpers = this.#pickHelpers(probe.target);
     probe.helpersAsked = helpers.length;
     const withinMs = Math.max(1, Math.round((probe.endMs - nowMs) * HELPER_TIME_FRACTION));
     const { number: probeNumber, target } = probe;
@@ -160,16 +159,16 @@ export class Probes {
    * Draws three helpers, of different regions if possible. Those of the local region come last, because they share this
    * node's network paths.
    */
-  #drawHelpers(target: NodeId): readonly NodeId[] {
+  #pickHelpers(target: NodeId): readonly NodeId[] {
     const eligible = this.#table
       .all()
-      .filter((one) => isLiveMember(one) && one.standing === "alive" && one.node !== target);
+      .filter((member) => isLiveMember(member) && member.standing === "alive" && member.node !== target);
     const byRegion = new Map<Region, NodeId[]>();
     for (const { node, description } of this.#random.shuffled(eligible)) {
       byRegion.set(description.region, [...(byRegion.get(description.region) ?? []), node]);
     }
-    const elsewhere = [...byRegion].filter(([region]) => region !== this.#region).map(([, nodes]) => nodes);
-    const ranked = [...elsewhere, byRegion.get(this.#region) ?? []];
+    const remoteRegions = [...byRegion].filter(([region]) => region !== this.#region).map(([, nodes]) => nodes);
+    const ranked = [...remoteRegions, byRegion.get(this.#region) ?? []];
     const first = ranked.flatMap(([node]) => node ?? []);
     const others = ranked.flatMap(([, ...rest]) => rest);
     return [...first, ...others].slice(0, INDIRECT_PROBES);

@@ -13,8 +13,8 @@
  * apart sooner: the kernel of a stopped, starved or garbage-collecting process still accepts connections, that of a
  * dead process refuses them, and a host without power does not respond. So a node opens a TCP connection to the host of
  * a suspect. If it accepts the connection, the suspect has `STALL_MS`, whatever the size of the cluster. A host that
- * was itself stopped is silent and gets no more than the usual time. A proxy that accepts for everybody delays the news
- * of a death, but never prevents it.
+ * is itself paused does not respond, and gets the normal timeout. A proxy that accepts every connection delays failure
+ * detection, but never prevents it.
  *
  * The alternative, phi accrual, adapts to jitter, but it judges alone, without a second opinion, and has no history
  * after one long pause. Sources: Das, Gupta, Motivala, "SWIM" (DSN 2002); Dadgar, Phillips, Currey, "Lifeguard" (2017).
@@ -38,18 +38,17 @@ export const TCP_PROBE_PERIOD_MS = 1_000;
 export const CONFIRMATIONS = SUSPICION_PERIODS - 2;
 const RETRANSMIT_FACTOR = 4;
 /** Cluster size above which nodes compare their member lists less often. */
-const COMPARE_MEMBERS = 32;
+const COMPARE_SCALE_THRESHOLD = 32;
 export const HEALTH_MAX = 8;
 
-/** Returns the timeout of a direct probe for a usual round trip; the longest while that is unknown. */
+/** Returns the direct probe timeout for a smoothed RTT, or the maximum if the RTT is unknown. */
 export function probeTimeoutMs(smoothedRoundTripMs: number | undefined): number {
   if (smoothedRoundTripMs === undefined) return PROBE_TIMEOUT_MS_MAX;
   return Math.min(PROBE_TIMEOUT_MS_MAX, Math.max(PROBE_TIMEOUT_MS_MIN, 3 * smoothedRoundTripMs + 20));
 }
 
 /**
- * Returns how long a suspect has, from the first accusation, in a cluster of `members`, when `accusers` have accused
- * it.
+ * Returns the suspicion timeout, counted from the first accusation, for the given numbers of members and accusers.
  */
 export function suspicionMs(members: number, accusers: number): number {
   const shortest = SUSPICION_PERIODS * Math.max(1, Math.log10(members)) * PROBE_PERIOD_MS;
@@ -60,14 +59,14 @@ export function suspicionMs(members: number, accusers: number): number {
   return Math.max(shortest, longest - (longest - shortest) * progress);
 }
 
-/** Returns how many messages carry one rumour. */
+/** Returns how many times a membership update is retransmitted. */
 export function transmissionsOf(members: number): number {
   return RETRANSMIT_FACTOR * Math.ceil(Math.log10(members + 1));
 }
 
 export function comparePeriodMs(members: number): number {
-  if (members <= COMPARE_MEMBERS) return COMPARE_PERIOD_MS;
-  return COMPARE_PERIOD_MS * (Math.ceil(Math.log2(members) - Math.log2(COMPARE_MEMBERS)) + 1);
+  if (members <= COMPARE_SCALE_THRESHOLD) return COMPARE_PERIOD_MS;
+  return COMPARE_PERIOD_MS * (Math.ceil(Math.log2(members) - Math.log2(COMPARE_SCALE_THRESHOLD)) + 1);
 }
 
 /** Lifeguard's local health score, from 0 (healthy) to 8. At 8, this node's timeouts are nine times as long. */

@@ -16,9 +16,9 @@ export type SwimInput =
     }
   /** The direct call of a probe failed, or took too long. */
   | { readonly kind: "failed"; readonly probeNumber: number; readonly nowMs: number }
-  /** A helper has called the target, with or without success. */
+  /** The result of an indirect probe, which another node (the helper) made on this node's behalf. */
   | { readonly kind: "helped"; readonly probeNumber: number; readonly isReached: boolean; readonly nowMs: number }
-  /** Another node probes this one, and waits for the `reply` with the same number. */
+  /** An incoming probe. The sender awaits a `reply` effect with the same `callNumber`. */
   | {
       readonly kind: "probed";
       readonly callNumber: number;
@@ -41,7 +41,7 @@ export type SwimInput =
     }
   /** The host of a suspect accepted a connection. */
   | { readonly kind: "opened"; readonly node: NodeId; readonly nowMs: number }
-  /** A handshake with this node succeeded. */
+  /** A handshake with `node` succeeded. */
   | {
       readonly kind: "connected";
       readonly node: NodeId;
@@ -49,7 +49,7 @@ export type SwimInput =
       readonly boot: number;
       readonly nowMs: number;
     }
-  /** A link broke. */
+  /** The connection to `node` was lost. */
   | { readonly kind: "lost"; readonly node: NodeId; readonly nowMs: number }
   /** Incarnations up to `upto` are durably reserved for this node. */
   | { readonly kind: "reserved"; readonly upto: number; readonly nowMs: number }

@@ -90,11 +90,11 @@ export class Authenticator {
     if (credentials === undefined) return { credentials, challenge: undefined, tokens: new LRUCache(TOKEN_CACHE) };
     const ping = { method: "GET", url: new URL("/v2/", url) } as const;
     let response = await this.#deps.send({ ...ping, attemptsMax: 1 }, signal);
-    // A failed ping does not mean anonymous access. A failing Meridian gets the real request, for its better error.
-    if (isRepeatable && isFailing(response) && !isFromMeridian(response)) {
+    // Retry a failed ping rather than assume anonymous access. Not on Meridian: the real request gets a better error.
+    if (isRepeatable && isRetryableError(response) && !isFromMeridian(response)) {
       response.discard();
       response = await this.#deps.send({ ...ping, isRepeatable }, signal);
-      if (isFailing(response)) throw await failureOf(ping, response);
+      if (isRetryableError(response)) throw await failureOf(ping, response);
     }
     response.discard();
     return { credentials, challenge: challengeIn(response, url), tokens: new LRUCache(TOKEN_CACHE) };
@@ -119,8 +119,8 @@ export class Authenticator {
     if (isStale && tokens.get(key) === cached) tokens.delete(key);
 
     const allScopes = [...new Set([...(rejection?.scopes ?? []), ...scopes])];
-    const wanted: TokenRequest = { registry: url, challenge: { ...challenge, scopes: allScopes }, credentials };
-    const fetch = async (shared: AbortSignal): Promise<Token> => await fetchToken(this.#deps.send, wanted, shared);
+    const params: TokenRequest = { registry: url, challenge: { ...challenge, scopes: allScopes }, credentials };
+    const fetch = async (shared: AbortSignal): Promise<Token> => await fetchToken(this.#deps.send, params, shared);
     return (await this.#memoize(tokens, key, fetch, signal)).authorization;
   }
 
@@ -142,7 +142,7 @@ export class Authenticator {
   }
 }
 
-function isFailing({ status }: HttpResponse): boolean {
+function isRetryableError({ status }: HttpResponse): boolean {
   return BUSY_STATUSES.includes(status) || FAULT_STATUSES.includes(status);
 }
 

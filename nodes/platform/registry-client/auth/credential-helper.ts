@@ -38,7 +38,7 @@ export class CredentialHelper {
     await this.#run("erase", server);
   }
 
-  /** Returns the program's output, or `undefined` when it knows no such server. */
+  /** Returns the helper's stdout, or `undefined` if it has no credentials for the server. */
   async #run(action: string, input: string): Promise<string | undefined> {
     const { environment: env, signal } = this.#context;
     const { promise, resolve, reject } = Promise.withResolvers<string | undefined>();

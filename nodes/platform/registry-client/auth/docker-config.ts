@@ -37,7 +37,7 @@ export async function readConfig(path: string | undefined): Promise<JsonObject> 
   throw dockerConfigError(path, "is not a JSON object");
 }
 
-/** Older versions of Docker wrote URLs as keys, and all versions do so for Docker Hub. */
+/** Normalizes an address to its `config.json` key. Old Docker versions wrote URLs; all still do for Docker Hub. */
 export function keyOf(address: string): string {
   const host = address
     .replace(/^https?:\/\/([^/]*).*$/, "$1")

@@ -17,7 +17,7 @@ import { type Credentials, IDENTITY_TOKEN_USER } from "./credentials.ts";
 const RESPONSE_BYTES_MAX = 1024 * 1024;
 const RESPONSE_VALUES_MAX = 10_000;
 const LIFETIME_SECONDS_DEFAULT = 60;
-/** A token is replaced after this part of its lifetime, so that no upload starts with one that has just expired. */
+/** Fraction of its lifetime after which a token is renewed, so that no upload starts with an expired one. */
 const RENEWAL_FRACTION = 0.8;
 
 export type Token = { readonly authorization: string; readonly renewAtMs: number };

@@ -21,11 +21,11 @@ export type HttpRequest = {
   readonly scopes?: readonly string[];
   /** The request is idempotent, so it is also retried after one of `FAULT_STATUSES`. */
   readonly isRepeatable?: boolean;
-  /** Not idempotent: retried only if a Meridian has rejected it, never after a broken connection. */
+  /** Not idempotent: retried only after a Meridian node's explicit rejection, never after a broken connection. */
   readonly isAtMostOnce?: boolean;
   /** Maximum number of attempts; five when it is left out. */
   readonly attemptsMax?: number;
-  /** Requests with the same number are pipelined on one connection to each origin. Others take any that is free. */
+  /** Requests with the same number are pipelined on one connection per origin. If unset, any idle one is used. */
   readonly connection?: number | undefined;
 };
 
@@ -60,7 +60,7 @@ export function isFromMeridian({ header }: HttpResponse): boolean {
   return header("meridian-node") !== undefined;
 }
 
-/** Web interfaces, login portals and maintenance pages answer any path, often with 200. */
+/** Detects HTML responses: web UIs, login portals and maintenance pages answer any path, often with 200. */
 export function isWebPage({ header }: HttpResponse): boolean {
   return /^text\/html/i.test(header("content-type") ?? "");
 }

@@ -39,10 +39,10 @@ export function networkFailure(cause: unknown, { method, url }: HttpRequest, { i
 }
 
 function describe(cause: unknown, { host, hostname, protocol }: URL): readonly [what: string, hint: string] {
-  const orTls = protocol === "http:" ? `; if it uses TLS, write https://${host}` : "";
-  if (isConnectionReset(cause)) return ["closed the connection", `try again; the node may be restarting${orTls}`];
+  const tlsHint = protocol === "http:" ? `; if it uses TLS, write https://${host}` : "";
+  if (isConnectionReset(cause)) return ["closed the connection", `try again; the node may be restarting${tlsHint}`];
   if (cause instanceof errors.HTTPParserError) {
-    return ["does not speak HTTP", `check that ${host} is the registry's port, not the peer's${orTls}`];
+    return ["does not speak HTTP", `check that ${host} is the registry's port, not the peer's${tlsHint}`];
   }
   switch (codeOf(cause)) {
     case "ECONNREFUSED":
@@ -58,7 +58,7 @@ function describe(cause: unknown, { host, hostname, protocol }: URL): readonly [
     case "SELF_SIGNED_CERT_IN_CHAIN":
     case "UNABLE_TO_GET_ISSUER_CERT_LOCALLY":
     case "UNABLE_TO_VERIFY_LEAF_SIGNATURE":
-      // After the semicolon Node suggests one of its own options.
+      // Strip the text after the semicolon, where Node suggests one of its own command-line flags.
       return [
         `is not trusted: ${messageOf(cause).replace(/;.*/, "")}`,
         "name the certificate of its authority with --ca-file or MERIDIAN_CA_FILE",

@@ -2,7 +2,7 @@
 import { RemoteError, type RemoteFailure } from "../remote-error.ts";
 import type { HttpResponse } from "./message.ts";
 
-/** A 429 that outlasted the retries, or that lasts too long to wait for. */
+/** A 429 that persisted through all retries, or whose required wait is too long. */
 export class RateLimitError extends RemoteError {
   /** How long to wait before a retry; `undefined` if the registry does not say. */
   readonly waitMs: number | undefined;

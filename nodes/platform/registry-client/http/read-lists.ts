@@ -11,7 +11,7 @@ const BYTES_MAX = 64 * 1024 * 1024;
  * if the body is not a JSON object; the caller must then discard the entries.
  */
 export async function readLists({ url, body }: HttpResponse, readers: EntryReaders): Promise<JsonObject | undefined> {
-  const outline = new JsonOutline(readers);
+  const parser = new JsonOutline(readers);
   let bytes = 0;
   try {
     for await (const chunk of body) {
@@ -19,9 +19,9 @@ export async function readLists({ url, body }: HttpResponse, readers: EntryReade
       if (bytes > 0) await nextTurn();
       bytes += chunk.length;
       if (bytes > BYTES_MAX) throw protocolFailure(url, `the answer is larger than ${BYTES_MAX} bytes`);
-      outline.write(chunk);
+      parser.write(chunk);
     }
-    return outline.end();
+    return parser.end();
   } catch (cause) {
     if (cause instanceof SyntaxError) return undefined;
     throw cause;

@@ -34,7 +34,7 @@ export async function failureOf(
     kind,
     what: safeText(error.code === undefined ? error.message : `${error.message} (${error.code})`),
     where: `${request.method} ${displayUrl(request.url)}`,
-    hint: hintIn(error.detail) ?? hintForThirdParty(request, response) ?? hint,
+    hint: serverHintOf(error.detail) ?? hintForThirdParty(request, response) ?? hint,
     status: response.status,
     detail: error.detail,
   };
@@ -71,8 +71,8 @@ function hintForThirdParty(request: HttpRequest, response: HttpResponse): string
   return status === 401 ? `check the name, or ${loginHint(url)}` : undefined;
 }
 
-/** A Meridian sends its own hint where the status alone would mislead. */
-function hintIn(detail: unknown): string | undefined {
+/** A Meridian server includes a hint in the error detail when the status alone would mislead. */
+function serverHintOf(detail: unknown): string | undefined {
   return isJsonObject(detail) && typeof detail["hint"] === "string" ? detail["hint"] : undefined;
 }
 
@@ -88,7 +88,7 @@ async function readOciError(response: HttpResponse): Promise<OciError> {
     const first = isJsonObject(document) && isJsonArray(document["errors"]) ? document["errors"][0] : undefined;
     return isJsonObject(first) ? parseOciError(first, fallback.message) : fallback;
   } catch {
-    // A HEAD has no body and a proxy answers in HTML: the status alone has to do.
+    // HEAD responses have no body and proxies send HTML, so fall back to the status.
     return fallback;
   }
 }

@@ -15,7 +15,7 @@ import { isConnectionReset, networkFailure } from "./network-failure.ts";
 export type TransportOptions = Pick<AgentOptions, "onCertificate"> & {
   /** Connect and idle timeout. */
   readonly idleMs: number;
-  /** Certificates in PEM form to trust besides the usual ones. */
+  /** PEM certificates to trust in addition to the default CAs. */
   readonly ca?: string | undefined;
   /** Where the proxy variables are read. */
   readonly environment?: Environment;
@@ -100,7 +100,7 @@ function responseOf(url: URL, data: Dispatcher.ResponseData, mapError: (cause: u
       return typeof value === "string" ? value : value?.join(", ");
     },
     body,
-    bytes: async (bytesMax) => await collect(body, bytesMax, url),
+    bytes: async (bytesMax) => await readAll(body, bytesMax, url),
     discard: () => void data.body.dump().catch(() => undefined),
   };
 }
@@ -116,7 +116,7 @@ async function* chunksOf(
   }
 }
 
-async function collect(body: AsyncIterable<Uint8Array>, bytesMax: number, url: URL): Promise<Uint8Array> {
+async function readAll(body: AsyncIterable<Uint8Array>, bytesMax: number, url: URL): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
   let length = 0;
   for await (const chunk of body) {
