@@ -48,16 +48,16 @@ export type PeerServiceDeps = EarlyCopy & {
   readonly clusterView: Pick<ClusterView, "report" | "briefReport" | "describeImage">;
 };
 
-/** Answers other nodes' calls. Apart from small blobs inside offers, data arrives only by this node's own calls. */
+/** The peer RPC handlers. Data is pulled, never pushed, except for small blobs inlined in upload announcements. */
 export function createPeerService(deps: PeerServiceDeps): PeerService {
   return (caller: NodeInfo): PeerCalls => {
-    expectUniqueName(deps, caller);
-    return callsFor(deps, caller);
+    assertUniqueName(deps, caller);
+    return createHandlers(deps, caller);
   };
 }
 
 /** @throws {RegistryError} `DENIED` when another node has the caller's name. */
-function expectUniqueName({ directory }: PeerServiceDeps, caller: NodeInfo): void {
+function assertUniqueName({ directory }: PeerServiceDeps, caller: NodeInfo): void {
   const holder = directory.ownerOfName(caller);
   if (holder === undefined) return;
   const { node, advertise } = caller;
@@ -68,7 +68,7 @@ function expectUniqueName({ directory }: PeerServiceDeps, caller: NodeInfo): voi
   throw new RegistryError("DENIED", { node, address }, { message });
 }
 
-function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
+function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
   const { metadata, replicate, membership, placement } = deps;
   const { serveBlobs, serveBatch, limiter, fetchers } = deps.transfers;
   return {
@@ -95,9 +95,9 @@ function callsFor(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
       await Promise.resolve(detail === "brief" ? deps.clusterView.briefReport(caller.node) : deps.clusterView.report()),
     audit: async (question) => await Promise.resolve(deps.audit.answer(question)),
     auditLane: (lane, known, signal) => deps.audit.answerLane(lane, known, signal),
-    // While leaving, this node serves blobs but confirms none for a repository: its links are not handed over.
+    // A leaving node serves blobs, but does not report them as linked to a repository: those links leave with it.
     have: async (repo, digests, _, pinMs) => {
-      // Check the files for a push or fetch, which relies on the answer. A census does not, and lists too many.
+      // Check that the files exist for a push or fetch. Skip that for a census, which is large and only informational.
       if (pinMs !== undefined || digests.length === 1) await deps.blobs.confirm(digests.slice(0, DIGESTS_PER_CALL_MAX));
       const found = await serveBlobs.have(caller.region, canKeepData(metadata) ? repo : undefined, digests);
       if (repo !== undefined && pinMs !== undefined) {

@@ -24,10 +24,10 @@ import { type BlobSender, commitCopy } from "../transfer/verified-copy.ts";
 import type { UnnamedBlobs } from "../uploads/unnamed-blobs.ts";
 import { FOLLOW_FREE_BYTES_MIN, FOLLOWED_MAX, UploadFollower, type UploadFollowerDeps } from "./upload-follower.ts";
 
-/** The most blobs sent inside offers that are stored at once. Senders do not wait, so this bounds the memory. */
-const INLINE_MAX = 256;
+/** Limit on concurrent writes of blobs inlined in offers. Senders apply no backpressure, so this bounds memory. */
+const INLINE_BLOBS_MAX = 256;
 /** The most queued offers per source region. It is below the queue length at which placement pauses its scans. */
-const WAITING_MAX = 500;
+const QUEUED_MAX = 500;
 
 export type AcceptOffersDeps = UploadFollowerDeps & {
   readonly metadata: Pick<Metadata, "reader" | "transact">;
@@ -48,7 +48,7 @@ export type AcceptOffersDeps = UploadFollowerDeps & {
 /** Handles *offers*, a peer's notices of newly pushed blobs: copies those placed here, ahead of their manifest. */
 export class AcceptOffers {
   readonly #deps: AcceptOffersDeps;
-  readonly #followed = new Map<string, { readonly follower: UploadFollower; readonly ended: Promise<void> }>();
+  readonly #streamedUploads = new Map<string, { readonly follower: UploadFollower; readonly ended: Promise<void> }>();
   readonly #links: OfferedLinks;
   #inlineCount = 0;
 
@@ -62,23 +62,23 @@ export class AcceptOffers {
     const source = this.#deps.directory.reachable().find(({ nodeInfo }) => nodeInfo.node === caller.node);
     if (source === undefined) return;
     for (const offer of offers) {
-      if (offer.kind === "upload") this.#follow(source, keyOf(caller, offer.upload), offer);
+      if (offer.kind === "upload") this.#streamUpload(source, uploadKeyOf(caller, offer.upload), offer);
       else this.#accept(caller, offer);
     }
   }
 
-  #follow(source: ReachablePeer, key: string, offer: UploadOffer): void {
+  #streamUpload(source: ReachablePeer, key: string, offer: UploadOffer): void {
     const { budget, workers } = this.#deps;
     const { region } = source.nodeInfo;
-    if (this.#followed.size >= FOLLOWED_MAX || this.#followed.has(key)) return;
-    if (!this.#mayKeep(offer, region) || !budget.fits(FOLLOW_FREE_BYTES_MIN)) return;
+    if (this.#streamedUploads.size >= FOLLOWED_MAX || this.#streamedUploads.has(key)) return;
+    if (!this.#mayStore(offer, region) || !budget.fits(FOLLOW_FREE_BYTES_MIN)) return;
     const follower = new UploadFollower(this.#deps, source, offer);
     const ended = this.#receive(source.nodeInfo, async (staging) => await follower.follow(staging, workers.signal));
-    this.#followed.set(key, { follower, ended });
+    this.#streamedUploads.set(key, { follower, ended });
     workers.begin(async () => {
       using _ = follower;
       await ended;
-      this.#followed.delete(key);
+      this.#streamedUploads.delete(key);
     });
   }
 
@@ -86,30 +86,30 @@ export class AcceptOffers {
     const { followers, fetchBlob, queue, workers } = this.#deps;
     const { digest, size, followed } = offer;
     const { region } = caller;
-    if (this.#mayKeep(offer, region)) {
+    if (this.#mayStore(offer, region)) {
       workers.begin(async () => await this.#bestEffort(async () => await this.#links.add(offer)));
     }
     if (followed !== undefined) {
-      const localFollower = this.#followed.get(keyOf(caller, followed.upload));
+      const localStream = this.#streamedUploads.get(uploadKeyOf(caller, followed.upload));
       followers.set(digest, followed.by);
-      localFollower?.follower.setBlob(offer);
-      if (localFollower !== undefined) fetchBlob.partials.expect(digest, localFollower.ended);
+      localStream?.follower.setBlob(offer);
+      if (localStream !== undefined) fetchBlob.partials.expect(digest, localStream.ended);
     }
     if (bytes !== undefined) return this.#storeInline(offer, caller, bytes);
-    if (!this.#isReplica(offer, region) || queue.has(digest) || queue.backlogOf(laneOf(region)) >= WAITING_MAX) return;
+    if (!this.#isReplica(offer, region) || queue.has(digest) || queue.backlogOf(queueOf(region)) >= QUEUED_MAX) return;
     const run = async (signal: AbortSignal): Promise<boolean> => {
       await this.#bestEffort(async () => await this.#fetch(offer, region, signal));
       return true;
     };
     // Use the reconciler's key, so that its job replaces this one.
-    queue.add({ key: digest, lane: laneOf(region), bytes: size, run });
+    queue.add({ key: digest, lane: queueOf(region), bytes: size, run });
   }
 
   #storeInline(offer: StoredBlobOffer, sender: BlobSender, bytes: Uint8Array): void {
     const source = sender.region;
     const { metadata, fetchBlob, budget, workers, telemetry } = this.#deps;
     countWanBytes(telemetry, { source, target: metadata.self.region, kind: "blob" }, bytes.length);
-    if (this.#inlineCount >= INLINE_MAX || !this.#isReplica(offer, source) || !budget.fits(bytes.length)) return;
+    if (this.#inlineCount >= INLINE_BLOBS_MAX || !this.#isReplica(offer, source) || !budget.fits(bytes.length)) return;
     this.#inlineCount += 1;
     const ended = this.#receive(sender, async (staging) => {
       await staging.append(bytes);
@@ -129,7 +129,7 @@ export class AcceptOffers {
     if (!(await this.#isNeeded(digest)) || !this.#isReplica(offer, source) || !budget.fits(size)) return;
     await budget.admit(offer, async () => {
       using _ = await this.#reserveQuota(offer);
-      await fetchBlob.prefetch(digest, signal, "background", { repo, size, lane: laneOf(source) });
+      await fetchBlob.prefetch(digest, signal, "background", { repo, size, lane: queueOf(source) });
       this.#countCopy(offer, source);
     });
   }
@@ -146,7 +146,7 @@ export class AcceptOffers {
       await using cleanup = new AsyncDisposableStack();
       cleanup.defer(async () => await this.#bestEffort(async () => await staging.discard()));
       const offer = await fill(staging);
-      if (offer === undefined || !(await this.#isNeeded(offer.digest)) || !this.#mayKeep(offer, source)) return;
+      if (offer === undefined || !(await this.#isNeeded(offer.digest)) || !this.#mayStore(offer, source)) return;
       const { digest, size } = offer;
       cleanup.use(await this.#reserveQuota(offer));
       if (staging.size() < size) return await fetchBlob.partials.adopt(staging, digest);
@@ -175,7 +175,7 @@ export class AcceptOffers {
     return ((await blobs.size(digest)) ?? (await purgeNoticedAt(metadata.reader.view, digest))) === undefined;
   }
 
-  #mayKeep({ repo }: Offer, source: Region): boolean {
+  #mayStore({ repo }: Offer, source: Region): boolean {
     const { map, metadata, workers } = this.#deps;
     if (workers.signal.aborted || !canKeepData(metadata)) return false;
     return map.earlyTargets(repo, source).regions.includes(metadata.self.region);
@@ -183,7 +183,7 @@ export class AcceptOffers {
 
   #isReplica(offer: StoredBlobOffer, source: Region): boolean {
     const { map } = this.#deps;
-    return this.#mayKeep(offer, source) && map.isReplica(map.earlyTargets(offer.repo, source), offer.digest);
+    return this.#mayStore(offer, source) && map.isReplica(map.earlyTargets(offer.repo, source), offer.digest);
   }
 
   async #bestEffort(work: () => Promise<unknown>): Promise<void> {
@@ -198,10 +198,10 @@ export class AcceptOffers {
 }
 
 /** Names the queue for offered blobs. It is separate, as images must not wait for uploads without a manifest. */
-function laneOf(source: Region): string {
+function queueOf(source: Region): string {
   return `offered by ${source}`;
 }
 
-function keyOf({ node, nonce }: NodeInfo, upload: UploadNumber): string {
+function uploadKeyOf({ node, nonce }: NodeInfo, upload: UploadNumber): string {
   return `${node} ${nonce} ${upload}`;
 }

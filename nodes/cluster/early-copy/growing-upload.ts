@@ -46,16 +46,16 @@ export class GrowingUpload {
     const changed = new Notifier();
     this.#readers.add(changed);
     using _ = { [Symbol.dispose]: () => this.#readers.delete(changed) };
-    let at = 0;
+    let offset = 0;
     while (this.#state.kind === "growing") {
-      at = yield* this.#readStaged(at);
+      offset = yield* this.#readStaged(offset);
       await changed.next(signal);
       signal.throwIfAborted();
     }
     const stored = this.#state.kind === "committed" ? await this.#blobs.open(this.#state.digest) : undefined;
     if (stored === undefined) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
     try {
-      if (at < stored.size) yield* stored.read({ start: at, end: stored.size });
+      if (offset < stored.size) yield* stored.read({ start: offset, end: stored.size });
     } finally {
       await stored.close();
     }
@@ -64,17 +64,17 @@ export class GrowingUpload {
   /** Returns the offset reached. */
   async *#readStaged(start: number): AsyncGenerator<Uint8Array, number> {
     const end = this.#staged.size();
-    let at = start;
+    let offset = start;
     try {
       for await (const chunk of start < end ? this.#staged.read({ start, end }) : []) {
         if (this.#state.kind === "withdrawn") break;
-        at += chunk.length;
+        offset += chunk.length;
         yield chunk;
       }
     } catch {
       // The file is being committed, truncated or closed. The upload's next event decides how to continue.
     }
-    return at;
+    return offset;
   }
 
   #settle(state: State): void {

@@ -9,7 +9,7 @@ import type { ReachablePeer } from "../membership/peer-directory.ts";
 import type { Workers } from "../runtime/worker.ts";
 
 /** Concurrent calls to one peer. Further offers are queued for the next call. */
-const CALLS_MAX = 16;
+const CONCURRENT_CALLS_MAX = 16;
 /** The most blob bytes in flight inside offers: half of the gRPC flow-control window, which other calls share. */
 const INLINE_BYTES_MAX = 32 * 1024;
 const CALL_TIMEOUT_MS = 5_000;
@@ -38,7 +38,7 @@ export class OfferOutbox {
     const isUrgent = offer.kind === "blob" && offer.followed !== undefined;
     if (!isUrgent && queue.waiting.length >= OFFERS_PER_CALL_MAX - 1) return;
     // Inline bytes are never queued for a later call, because the policy that allowed them may change.
-    const isSentNow = queue.isBatching || queue.calls < CALLS_MAX;
+    const isSentNow = queue.isBatching || queue.calls < CONCURRENT_CALLS_MAX;
     const fits = isSentNow && queue.inlineBytes + inlineBytesOf(offer) <= INLINE_BYTES_MAX;
     if (fits) queue.inlineBytes += inlineBytesOf(offer);
     queue.waiting.push(fits || offer.kind === "upload" ? offer : { ...offer, bytes: undefined });

@@ -33,7 +33,7 @@ const FOLLOW_THRESHOLD: FollowThreshold = { bytes: 4 * 1024 * 1024, delayMs: 50 
  * The threshold for pushes that may wait for a write concern. A follower (a node that streams the upload) never catches
  * up if the client is as fast as the link, so a late start would delay the push by the same time.
  */
-const CONCERN_THRESHOLD: FollowThreshold = { bytes: 64 * 1024, delayMs: 5 };
+const WRITE_CONCERN_THRESHOLD: FollowThreshold = { bytes: 64 * 1024, delayMs: 5 };
 
 export type OfferUploadsDeps = OfferOutboxDeps & {
   readonly metadata: Pick<Metadata, "self">;
@@ -157,7 +157,7 @@ export class OfferUploads implements UploadObserver {
   #thresholdOf(repo: RepositoryName): FollowThreshold {
     const { policy, followThreshold } = this.#deps;
     const hasConcern = possibleRules(policy.current(), repo).some(({ writeConcern }) => writeConcern.regions > 1);
-    return followThreshold ?? (hasConcern ? CONCERN_THRESHOLD : FOLLOW_THRESHOLD);
+    return followThreshold ?? (hasConcern ? WRITE_CONCERN_THRESHOLD : FOLLOW_THRESHOLD);
   }
 
   #trackIfLarge({ id, repo }: UploadName, staged: UploadedBytes): LargeUpload | undefined {

@@ -14,15 +14,15 @@ import type { OpenStream } from "../transfer/pool/connection-pool.ts";
 import type { PeerPools } from "../transfer/pool/peer-pools.ts";
 import type { Residency } from "../transfer/residency.ts";
 
-/** Uploads that a node follows at once. Each takes a stream and a file. */
+/** Limit on in-progress uploads that a node streams from peers at once. Each uses an RPC stream and a file. */
 export const FOLLOWED_MAX = 16;
 const SPACE_CHECK_BYTES = 1024 * 1024;
-/** The most that all followers together can write between their checks of the free space. */
+/** The most bytes that all streams together can write between their checks of the free space. */
 export const FOLLOW_FREE_BYTES_MIN = FOLLOWED_MAX * SPACE_CHECK_BYTES;
 /** Idle timeout, after which the upload counts as abandoned. */
 export const FOLLOW_IDLE_MS = 60_000;
-/** How long the stream's end and the offer with the digest wait for each other. They use different connections. */
-const SKEW_MS_MAX = 2_000;
+/** Longest wait between the end of the stream and the peer's notice of the digest, which arrive in either order. */
+const REORDER_TIMEOUT_MS = 2_000;
 
 export type UploadFollowerDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Pick<Metadata, "self" | "fenceReason" | "writeGate">;
@@ -52,7 +52,7 @@ export class UploadFollower {
   setBlob(blob: StoredBlobOffer): void {
     this.#blob = blob;
     this.#blobKnown.notify();
-    if (!this.#reading.signal.aborted) this.#abortAfter(FOLLOW_TAIL_MS + SKEW_MS_MAX);
+    if (!this.#reading.signal.aborted) this.#abortAfter(FOLLOW_TAIL_MS + REORDER_TIMEOUT_MS);
   }
 
   /** Returns the blob that the upload became, if any. `staging` then has all or some of its bytes, not verified. */
@@ -67,8 +67,8 @@ export class UploadFollower {
       }
       await staging.append(chunk);
     }
-    // Do not wait if the upload ended before the stream began: that would occupy a follower slot.
-    if (staging.size() > 0) await this.#blobKnown.nextWithin(timers, SKEW_MS_MAX, stopping);
+    // Do not wait if the upload ended before the stream began: that would occupy a stream slot.
+    if (staging.size() > 0) await this.#blobKnown.nextWithin(timers, REORDER_TIMEOUT_MS, stopping);
     return this.#blob;
   }
 

@@ -16,7 +16,7 @@ import type { EdgeTable } from "./edge-table.ts";
 
 const PERIOD_MS = 5_000;
 const PAUSE_MS_MIN = 500;
-const ASK_TIMEOUT_MS = 2_000;
+const CALL_TIMEOUT_MS = 2_000;
 const QUESTION_TTL_MS = 10_000;
 export const EDGE_WAITS_MAX = 32;
 
@@ -37,16 +37,16 @@ export class EdgeExchange {
     this.#deps = deps;
     const { edgeTable, timers, workers } = deps;
     edgeTable.onResized(() => this.#refreshDue.notify());
-    let isNeeded = edgeTable.size > 0;
+    let shouldRefresh = edgeTable.size > 0;
     workers.add({
       name: "exchange-edges",
       work: async (signal) => {
-        if (isNeeded) await this.refresh(signal);
+        if (shouldRefresh) await this.refresh(signal);
         return "idle";
       },
       waitForWork: async (signal) => {
-        if (isNeeded) await pause(timers, PAUSE_MS_MIN, signal);
-        isNeeded = true;
+        if (shouldRefresh) await pause(timers, PAUSE_MS_MIN, signal);
+        shouldRefresh = true;
         if (this.#ownQuestions.size > 0) return;
         await (edgeTable.size === 0
           ? this.#refreshDue.next(signal)
@@ -55,10 +55,10 @@ export class EdgeExchange {
     });
   }
 
-  /** Fetches the members' changed records. Returns those that did not answer, except ones too old for this call. */
+  /** Fetches changed records. Returns the members that did not answer, except those whose version lacks this RPC. */
   async refresh(signal: AbortSignal): Promise<readonly NodeId[]> {
     const { edgeTable } = this.#deps;
-    const options = { needs: "edgeRecords", timeoutMs: ASK_TIMEOUT_MS, signal } as const;
+    const options = { needs: "edgeRecords", timeoutMs: CALL_TIMEOUT_MS, signal } as const;
     const { unanswered } = await askMembers(this.#deps, options, async (link, deadline, node) => {
       let page: EdgeRecordsPage;
       do {

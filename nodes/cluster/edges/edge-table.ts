@@ -16,7 +16,7 @@ const PAGE_RECORDS = 250;
 const SAVE_PERIOD_MS = 60_000;
 const RELAY_PERIOD_MS = 60_000;
 /** How long a removal is remembered. A member that was absent for longer resurrects the edge. */
-const TOMBSTONE_MS = 30 * 24 * 3_600_000;
+const TOMBSTONE_TTL_MS = 30 * 24 * 3_600_000;
 
 type Deps = Pick<Ports, "clock" | "timers" | "kv"> & {
   readonly metadata: Metadata;
@@ -97,8 +97,8 @@ export class EdgeTable {
     if (known === undefined) return this.#put(record, undefined);
     const { version, status } = known.record;
     if (record.version <= version) return;
-    const isRecent = Math.floor(record.version / RELAY_PERIOD_MS) === Math.floor(version / RELAY_PERIOD_MS);
-    this.#put(record, isRecent && record.status?.state === status?.state ? known.position : undefined);
+    const isSamePeriod = Math.floor(record.version / RELAY_PERIOD_MS) === Math.floor(version / RELAY_PERIOD_MS);
+    this.#put(record, isSamePeriod && record.status?.state === status?.state ? known.position : undefined);
   }
 
   changesAfter(cursor: EdgeCursor): EdgeRecordsPage {
@@ -118,7 +118,7 @@ export class EdgeTable {
 
   #put(record: EdgeRecord, keptPosition: number | undefined): void {
     const { id, agoMs } = record;
-    const added = Number(isKnown(record)) - Number(this.#entries.get(id)?.record.status !== undefined);
+    const sizeDelta = Number(isKnown(record)) - Number(this.#entries.get(id)?.record.status !== undefined);
     if (keptPosition === undefined) {
       this.#entries.delete(id);
       this.#position += 1;
@@ -126,8 +126,8 @@ export class EdgeTable {
     const contactMs = this.#deps.clock.monotonicMs() - agoMs;
     this.#entries.set(id, { record, contactMs, position: keptPosition ?? this.#position });
     this.#unsaved.add(id);
-    this.#size += added;
-    if (added !== 0) for (const listener of this.#listeners) listener();
+    this.#size += sizeDelta;
+    if (sizeDelta !== 0) for (const listener of this.#listeners) listener();
   }
 
   #recordOf({ record, contactMs }: Entry): EdgeRecord {
@@ -139,7 +139,7 @@ export class EdgeTable {
     const { metadata, clock } = this.#deps;
     if (metadata.fenceReason() !== undefined || metadata.writeGate.reason("disk") !== undefined) return;
     for (const [id, { record, contactMs }] of this.#entries) {
-      if (isKnown(record) || clock.monotonicMs() - contactMs < TOMBSTONE_MS) continue;
+      if (isKnown(record) || clock.monotonicMs() - contactMs < TOMBSTONE_TTL_MS) continue;
       this.#entries.delete(id);
       this.#unsaved.add(id);
     }

@@ -45,7 +45,7 @@ export async function* streamEvents(
   using cleanup = new DisposableStack();
   cleanup.use(store.onAppended(() => notifier.notify()));
   const cursorAt = (seq: number, timeMs: number): string => `${self.node}.${seq}.${Math.floor(Math.max(0, timeMs))}`;
-  const start = await startOf(deps, request);
+  const start = await resolveStart(deps, request);
   let { position } = start;
   let cursor = cursorAt(position, start.timeMs);
   let keepAliveAtMs = clock.monotonicMs();
@@ -69,7 +69,7 @@ export async function* streamEvents(
   }
 }
 
-async function startOf(
+async function resolveStart(
   deps: Deps,
   { cursor = "", agoMs }: StreamRequest,
 ): Promise<{ position: number; timeMs: number }> {

@@ -1,4 +1,4 @@
-/** Shows how long events have been waiting for the workers that record or deliver them. */
+/** Reports how long events have been waiting for the workers that record or deliver them. */
 import type { LateEventsJson } from "../../../shared/api/events.ts";
 import { EVENTS_LATE_MS } from "../../../shared/status/late-events.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";

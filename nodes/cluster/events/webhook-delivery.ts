@@ -22,7 +22,7 @@ const TIMEOUT_MS = 20_000;
 const RETRY = { firstMs: 500, maxMs: 30_000 };
 const RETRY_AFTER_MS_MAX = 60 * 60_000;
 /** Rejections are reported until there has been none for this long. */
-const REJECTIONS_SHOWN_MS = 24 * 60 * 60_000;
+const REJECTION_REPORT_TTL_MS = 24 * 60 * 60_000;
 const RESULTS = ["delivered", "failed", "rejected", "expired"] as const;
 export const STORE_RETRY_MS = 30_000;
 
@@ -50,7 +50,7 @@ export class WebhookDelivery {
   readonly #consumerId: string;
   readonly #isWanted: EventFilter;
   readonly #rejectOn: readonly number[] | undefined;
-  readonly #unread = new Notifier();
+  readonly #eventsPending = new Notifier();
   #position: number | undefined;
   /** When the event that is being delivered was recorded. */
   #waitingSinceMs: number | undefined;
@@ -67,11 +67,11 @@ export class WebhookDelivery {
     // Prometheus sees no increase in a series that begins at 1.
     for (const result of RESULTS) this.#count(result, 0);
     this.#setFailure(undefined);
-    deps.store.onAppended(() => this.#unread.notify());
+    deps.store.onAppended(() => this.#eventsPending.notify());
     deps.workers.add({
       name: `webhook-${index + 1}`,
       work: async (signal) => await this.#work(signal),
-      waitForWork: async (signal) => await this.#unread.next(signal),
+      waitForWork: async (signal) => await this.#eventsPending.next(signal),
       eventDelayMs: () => Math.max(0, deps.clock.wallMs() - (this.#waitingSinceMs ?? Number.POSITIVE_INFINITY)),
       retryMs: () => this.#retryMs(),
     });
@@ -95,7 +95,7 @@ export class WebhookDelivery {
     this.#rejections = await store.rejectionsOf(this.#consumerId);
     const position = Math.min(stored ?? head, head);
     this.#position = position;
-    if (position !== stored) await this.#save(position);
+    if (position !== stored) await this.#savePosition(position);
     return position;
   }
 
@@ -124,8 +124,8 @@ export class WebhookDelivery {
       return "idle";
     }
     if (await this.#deliverPage(page, signal)) {
-      // Not `busy`: the worker pauses after a busy step, which would delay the next event.
-      this.#unread.notify();
+      // Avoid returning `busy`: the worker pauses after a busy step, which would delay the next event.
+      this.#eventsPending.notify();
       return "idle";
     }
     const endpoint = this.#endpoint;
@@ -135,7 +135,7 @@ export class WebhookDelivery {
     return "done";
   }
 
-  /** @returns whether it got to the end of the page. */
+  /** @returns whether every event of the page was handled. */
   async #deliverPage(page: readonly EventRow[], signal: AbortSignal): Promise<boolean> {
     let lastHandledSeq: number | undefined;
     for (const event of page) {
@@ -145,7 +145,7 @@ export class WebhookDelivery {
       if (isWaiting) lastHandledSeq = event.seq;
       this.#position = event.seq;
     }
-    if (lastHandledSeq !== undefined) await this.#save(lastHandledSeq);
+    if (lastHandledSeq !== undefined) await this.#savePosition(lastHandledSeq);
     return this.#position === page.at(-1)?.seq;
   }
 
@@ -192,7 +192,7 @@ export class WebhookDelivery {
 
   #recentRejections(): number {
     const { count = 0, lastMs = 0 } = this.#rejections ?? {};
-    return this.#deps.clock.wallMs() - lastMs < REJECTIONS_SHOWN_MS ? count : 0;
+    return this.#deps.clock.wallMs() - lastMs < REJECTION_REPORT_TTL_MS ? count : 0;
   }
 
   /** Backs off by the event's attempts, not the worker's: a step may deliver many before one fails. Adds jitter. */
@@ -212,7 +212,7 @@ export class WebhookDelivery {
     this.#deps.telemetry.count("meridian_webhook_deliveries_total", { endpoint: this.#endpoint, result }, amount);
   }
 
-  async #save(position: number): Promise<void> {
+  async #savePosition(position: number): Promise<void> {
     const { metadata } = this.#deps;
     await metadata.transact(metadata.self.node, async ({ events }) => events.setPosition(this.#consumerId, position));
   }

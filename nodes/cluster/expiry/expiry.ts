@@ -7,7 +7,7 @@ import { type SyncBarrierDeps, syncBarrier } from "../replication/sync-barrier.t
 import { pause } from "../runtime/deadline.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 
-const PASSES_PER_AGE = 8;
+const PASSES_PER_TTL = 8;
 const PERIOD_MS_MAX = 24 * 60 * 60 * 1000;
 const BARRIER_TIMEOUT_MS = 10_000;
 const BARRIER_RETRY_MS = 30_000;
@@ -30,14 +30,14 @@ export class Expiry {
   readonly #deps: ExpiryDeps;
   readonly #table: Table;
   #pass: ExpiryPass;
-  #isStored: boolean;
+  #hasStoredPass: boolean;
   #membersBehind = 0;
 
   private constructor(deps: ExpiryDeps, table: Table, pass: ExpiryPass, isStored: boolean) {
     this.#deps = deps;
     this.#table = table;
     this.#pass = pass;
-    this.#isStored = isStored;
+    this.#hasStoredPass = isStored;
   }
 
   static async add(deps: ExpiryDeps, table: Table): Promise<void> {
@@ -56,10 +56,10 @@ export class Expiry {
   }
 
   #dueInMs(): number {
-    const periodMs = Math.min(PERIOD_MS_MAX, this.#table.ageMs / PASSES_PER_AGE);
-    const ranMs = this.#deps.ageClock.runningMs() - this.#pass.runningMs;
-    // `ranMs` is negative if the node's stored total of running time was damaged and restarted from 0.
-    return this.#isStored && ranMs >= 0 ? Math.max(0, periodMs - ranMs) : 0;
+    const periodMs = Math.min(PERIOD_MS_MAX, this.#table.ageMs / PASSES_PER_TTL);
+    const elapsedMs = this.#deps.ageClock.runningMs() - this.#pass.runningMs;
+    // `elapsedMs` is negative if the node's stored total of running time was damaged and restarted from 0.
+    return this.#hasStoredPass && elapsedMs >= 0 ? Math.max(0, periodMs - elapsedMs) : 0;
   }
 
   async #work(signal: AbortSignal): Promise<Progress> {
@@ -67,23 +67,23 @@ export class Expiry {
     const { name, ageMs, expirePage } = this.#table;
     if (this.#pass.next === undefined && this.#dueInMs() > 0) return "idle";
     metadata.writeGate.expectNoHold();
-    const pass = this.#pass.next === undefined ? await this.#begin(signal) : this.#pass;
+    const pass = this.#pass.next === undefined ? await this.#beginPass(signal) : this.#pass;
     if (pass === undefined) return "idle";
 
     const beforeMs = ageClock.now().cutoffMs(ageMs);
-    // A new node can rely only on its own clock, and must not erase the rows that it has just received.
+    // Expire nothing until total uptime reaches `ageMs`: a new node with a wrong clock would erase fresh rows.
     const next = pass.runningMs < ageMs ? undefined : await expirePage(metadata, { ageMs, beforeMs }, pass.next);
     await metadata.transact(metadata.self.node, async (transaction) => {
       putPass(transaction, name, { ...pass, next });
       ageClock.saveRunningTime(transaction);
     });
     this.#pass = { ...pass, next };
-    this.#isStored = true;
+    this.#hasStoredPass = true;
     return next === undefined ? "idle" : "busy";
   }
 
   /** Starts a pass only after a sync barrier: a late tag move would land in a history whose later moves expired. */
-  async #begin(signal: AbortSignal): Promise<ExpiryPass | undefined> {
+  async #beginPass(signal: AbortSignal): Promise<ExpiryPass | undefined> {
     this.#membersBehind = (await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, signal)).length;
     return this.#membersBehind > 0 ? undefined : { runningMs: this.#deps.ageClock.runningMs(), next: undefined };
   }

@@ -17,10 +17,10 @@ const OUTAGE_RETRY: Backoff = { firstMs: 1_000, maxMs: 30_000 };
 const REFUSAL_RETRY: Backoff = { firstMs: 5_000, maxMs: 5 * 60_000 };
 /** The backoff for an image that the policy blocks. It is long: a change that unblocks the image retries at once. */
 const BLOCK_RETRY: Backoff = { firstMs: 60 * 60_000, maxMs: 60 * 60_000 };
-const WHOLE_RULE = "";
+const RULE_SCOPE = "";
 
 /** The backoff after `count` failures. `dueMs` is a monotonic time, `sinceMs` a Unix time. */
-type Delay = { readonly failure: ExportFailure; readonly count: number; readonly sinceMs: number; dueMs: number };
+type RetryState = { readonly failure: ExportFailure; readonly count: number; readonly sinceMs: number; dueMs: number };
 
 export type ExportReason = "changed" | "compared" | "forced";
 
@@ -35,7 +35,7 @@ export type QueuedImage = ManifestName & {
   /** Whether the tags are known to be current: this node saw them move, or had just reached every member. */
   isRecent: boolean;
   deferredUntilMs: number | undefined;
-  delay: Delay | undefined;
+  delay: RetryState | undefined;
 };
 
 export class ExportBacklog {
@@ -43,8 +43,8 @@ export class ExportBacklog {
   readonly #images = new Map<string, QueuedImage>();
   readonly #changed = new Set<QueuedImage>();
   readonly #running = new Set<QueuedImage>();
-  /** Backoffs shared by several images, keyed by repository or by `WHOLE_RULE`. */
-  readonly #delays = new Map<string, Delay>();
+  /** Backoffs shared by several images, keyed by repository or by `RULE_SCOPE`. */
+  readonly #delays = new Map<string, RetryState>();
   #cursor = this.#images.values();
 
   constructor(clock: Clock) {
@@ -60,12 +60,12 @@ export class ExportBacklog {
     const isBackingOff = (scope: string): boolean => (this.#delays.get(scope)?.count ?? 0) > 1;
     if (this.#running.size > 0) return false;
     return (
-      isBackingOff(WHOLE_RULE) || this.#images.values().every(({ isUntried, repo }) => !isUntried || isBackingOff(repo))
+      isBackingOff(RULE_SCOPE) || this.#images.values().every(({ isUntried, repo }) => !isUntried || isBackingOff(repo))
     );
   }
 
   get isTargetFailing(): boolean {
-    return this.#delays.has(WHOLE_RULE);
+    return this.#delays.has(RULE_SCOPE);
   }
 
   has(name: ManifestName): boolean {
@@ -83,7 +83,7 @@ export class ExportBacklog {
     if (reason === "changed") this.#changed.add(image);
   }
 
-  /** Gives the images of some repositories another attempt, if a rule has blocked them or is about to. */
+  /** Schedules a retry of the images in `repos` that the policy has blocked, or may block in a running attempt. */
   retryBlocked(repos: ReadonlySet<RepositoryName>): void {
     for (const image of this.#images.values()) {
       const mayBeBlocked = image.delay?.failure.kind === "blocked" || this.#running.has(image);
@@ -116,7 +116,7 @@ export class ExportBacklog {
     this.#running.delete(image);
     [image.delay, image.deferredUntilMs] = [undefined, undefined];
     if (!image.isUntried) this.#images.delete(formatManifestName(image));
-    if (hasContactedTarget) for (const scope of [WHOLE_RULE, image.repo]) this.#delays.delete(scope);
+    if (hasContactedTarget) for (const scope of [RULE_SCOPE, image.repo]) this.#delays.delete(scope);
     if (this.#images.size === 0) this.#delays.clear();
   }
 
@@ -131,9 +131,9 @@ export class ExportBacklog {
     const { kind, scope } = failure;
     this.#running.delete(image);
     image.delay = this.#nextDelay(image.delay, failure, new Map(Object.entries(retries)).get(kind) ?? REFUSAL_RETRY);
-    if (scope !== "target") this.#delays.delete(WHOLE_RULE);
+    if (scope !== "target") this.#delays.delete(RULE_SCOPE);
     if (scope === "image" || kind === "blocked") return;
-    const key = scope === "target" ? WHOLE_RULE : image.repo;
+    const key = scope === "target" ? RULE_SCOPE : image.repo;
     const delay = this.#delays.get(key);
     // Concurrent failures increase the backoff only once.
     if (!this.#isInFuture(delay?.dueMs)) this.#delays.set(key, this.#nextDelay(delay, failure, OUTAGE_RETRY));
@@ -156,7 +156,7 @@ export class ExportBacklog {
         sinceMs: delay.sinceMs,
       });
     }
-    // Blocked images may be many and stay for ever, and must not hide a failure.
+    // Sort blocked images last before truncating: they can be numerous and permanent, and must not hide a failure.
     const listed = [...problems.values()]
       .toSorted(byAge)
       .toSorted((one, other) => Number(one.kind === "blocked") - Number(other.kind === "blocked"))
@@ -170,7 +170,7 @@ export class ExportBacklog {
   }
 
   #nextRoundRobin(): QueuedImage | undefined {
-    if (this.#running.size >= IMAGE_CONCURRENCY || this.#isInFuture(this.#delays.get(WHOLE_RULE)?.dueMs)) {
+    if (this.#running.size >= IMAGE_CONCURRENCY || this.#isInFuture(this.#delays.get(RULE_SCOPE)?.dueMs)) {
       return undefined;
     }
     const isNext = (image: QueuedImage): boolean =>
@@ -191,7 +191,7 @@ export class ExportBacklog {
     return dueMs !== undefined && dueMs > this.#clock.monotonicMs();
   }
 
-  #nextDelay(last: Delay | undefined, failure: ExportFailure, retry: Backoff): Delay {
+  #nextDelay(last: RetryState | undefined, failure: ExportFailure, retry: Backoff): RetryState {
     const previous = last?.failure.kind === failure.kind ? last : undefined;
     const count = (previous?.count ?? 0) + 1;
     const dueMs = this.#clock.monotonicMs() + Math.max(backoffMs(retry, count), failure.retryAfterMs ?? 0);

@@ -6,15 +6,15 @@ import type { ImageRoot } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { ExportFailure } from "./export-failure.ts";
 
-/** Detects an export loop: registries that copy to each other below a path repeat it with each round. */
-const PATH_THREE_TIMES = /(?:^|\/)((?:[^/]+\/)+)\1\1/;
+/** Detects an export loop: registries that export to each other under a prefix add it again on every round. */
+const REPEATED_PREFIX = /(?:^|\/)((?:[^/]+\/)+)\1\1/;
 
 /** @throws {ExportFailure} */
 export function targetFor(rule: ExportRule, repo: RepositoryName): ExportTarget {
   const remote = exportedName(rule, repo);
   if (remote === undefined) throw new ExportFailure("blocked", "stripPrefix leaves nothing of its name", "repository");
   if (!isRepositoryName(remote)) throw new ExportFailure("invalid", "its name would be too long", "repository");
-  if (!PATH_THREE_TIMES.test(remote)) return { url: new URL(rule.to).origin, remote };
+  if (!REPEATED_PREFIX.test(remote)) return { url: new URL(rule.to).origin, remote };
   const message = "its name repeats a path, so copies seem to come back from the target; narrow the rule's match";
   throw new ExportFailure("blocked", message, "repository");
 }

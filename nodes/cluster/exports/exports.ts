@@ -1,6 +1,6 @@
 /**
- * Carries out the policy's `exports`. Every node follows the image feed, and works on the repositories that it owns. An
- * image stays in the pending set until every rule is done with it, which survives a restart. When owners change, each
+ * Carries out the policy's `exports`. Every node watches the image feed, and works on the repositories that it owns. An
+ * image stays in the persistent pending set until every rule has processed it. When owners change, each
  * node compares its repositories with the targets, so nothing has to be handed over. It also compares once a day, which
  * restores what a target has lost.
  */
@@ -37,7 +37,7 @@ const POLL_MS = 1_000;
 const RUN_POLL_MS = 100;
 /** How long contact with all members counts as recent: enough for a failover, too short for a manual rollback. */
 const RECENT_CONTACT_MS = 30_000;
-const DEFERRAL = { leastMs: 1_000, spreadMs: 4_000 };
+const DEFER_DELAY = { leastMs: 1_000, spreadMs: 4_000 };
 
 type ExportsDeps = Omit<ImageExportDeps, "images" | "targets"> &
   Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "exportTargets"> & {
@@ -64,9 +64,9 @@ export class Exports implements SyncWork {
   readonly #deps: ExportsDeps;
   readonly #subscription: Subscription;
   readonly #ring: () => Ring;
-  readonly #woken = new Notifier();
+  readonly #wakeup = new Notifier();
   #jobs: readonly RuleJob[] = [];
-  #reachedAllMs = Number.NEGATIVE_INFINITY;
+  #lastFullContactMs = Number.NEGATIVE_INFINITY;
   /** Decides which repositories this node exports; `undefined` while nothing may be exported. */
   #owners: ExportOwners | undefined;
 
@@ -89,8 +89,8 @@ export class Exports implements SyncWork {
       work: async () => this.#step(),
       waitForWork: async (signal) =>
         await (this.#jobs.length === 0
-          ? this.#woken.next(signal)
-          : this.#woken.nextWithin(deps.timers, POLL_MS, signal)),
+          ? this.#wakeup.next(signal)
+          : this.#wakeup.nextWithin(deps.timers, POLL_MS, signal)),
       backlog: () => this.#jobs.reduce((sum, { backlog }) => sum + backlog.size, 0),
     });
   }
@@ -114,7 +114,7 @@ export class Exports implements SyncWork {
       for (const job of jobs) job.backlog.retryAll();
       for await (const images of feed.images.all({ isWanted: (repo) => this.#jobsFor(repo).length > 0 })) {
         signal.throwIfAborted();
-        for (const image of images) this.#add(image, "forced");
+        for (const image of images) this.#enqueue(image, "forced");
       }
       for (const job of jobs) job.isResyncing = true;
       this.#step();
@@ -142,7 +142,7 @@ export class Exports implements SyncWork {
     });
     for (const { removed } of unmatched) removed.abort(new Error("the rule was removed"));
     this.#subscription.revisit();
-    this.#woken.notify();
+    this.#wakeup.notify();
   }
 
   #fingerprint(): Fingerprint | "off" | "paused" {
@@ -159,17 +159,17 @@ export class Exports implements SyncWork {
     const scanned = new Set(changes.flatMap(({ kind, repo }) => (kind === "verdict" ? [repo] : [])));
     if (scanned.size > 0) for (const { backlog } of this.#jobs) backlog.retryBlocked(scanned);
     const repos = new Set(names.map(({ repo }) => repo));
-    const own = new Set(repos.values().filter((repo) => this.#jobsFor(repo).length > 0 && this.#isOwn(repo)));
-    for (const image of own.size === 0 ? [] : await images()) {
-      if (own.has(image.repo)) this.#add(image, source === "changes" ? "changed" : "compared");
+    const owned = new Set(repos.values().filter((repo) => this.#jobsFor(repo).length > 0 && this.#ownsRepo(repo)));
+    for (const image of owned.size === 0 ? [] : await images()) {
+      if (owned.has(image.repo)) this.#enqueue(image, source === "changes" ? "changed" : "compared");
     }
     if (source === "pending") for (const name of names) this.#clearPending(name);
     if (source === "sweep") for (const job of this.#jobs) job.isResyncing = true;
-    this.#woken.notify();
+    this.#wakeup.notify();
   }
 
-  #add(image: ImageRoot, why: ExportReason): void {
-    const reachedAllMembers = this.#deps.clock.monotonicMs() - this.#reachedAllMs < RECENT_CONTACT_MS;
+  #enqueue(image: ImageRoot, why: ExportReason): void {
+    const reachedAllMembers = this.#deps.clock.monotonicMs() - this.#lastFullContactMs < RECENT_CONTACT_MS;
     for (const { rule, backlog } of this.#jobsFor(image.repo).filter((job) => mayExport(job.rule, image))) {
       backlog.add(
         image,
@@ -192,7 +192,7 @@ export class Exports implements SyncWork {
     return this.#jobs.filter(({ rule }) => isExported(rule, upstreams, repo));
   }
 
-  #isOwn(repo: RepositoryName): boolean {
+  #ownsRepo(repo: RepositoryName): boolean {
     return this.#owners?.isOwn(this.#deps.policy.current(), repo) ?? true;
   }
 
@@ -215,7 +215,7 @@ export class Exports implements SyncWork {
     return "idle";
   }
 
-  /** A node that has just started, or cannot read the policy, may not know of a new `never` or gate. */
+  /** Exports pause while the node is catching up or cannot read the policy: it could miss a new region ban or gate. */
   #updateOwners(): void {
     const { policy, startCatchUp, metadata, directory, membership, clock, isRescue } = this.#deps;
     const before = this.#owners;
@@ -223,7 +223,7 @@ export class Exports implements SyncWork {
     const reached = directory.reachable().map(({ nodeInfo }) => nodeInfo);
     const names = new Set(reached.map(({ node }) => node));
     const reachesAll = otherMembers(directory, membership).every(({ node }) => names.has(node));
-    if (reachesAll) this.#reachedAllMs = clock.monotonicMs();
+    if (reachesAll) this.#lastFullContactMs = clock.monotonicMs();
     this.#owners = isReady ? new ExportOwners(this.#ring(), metadata.self, reached) : undefined;
     if (before?.fingerprint === this.#owners?.fingerprint) return;
     for (const { backlog } of this.#jobs) backlog.retryAll();
@@ -240,7 +240,7 @@ export class Exports implements SyncWork {
     const signal = AbortSignal.any([workers.signal, job.removed.signal]);
     let attempt: ImageExport | undefined;
     try {
-      const isWanted = this.#jobsFor(repo).includes(job) && (queued.isForced || this.#isOwn(repo));
+      const isWanted = this.#jobsFor(repo).includes(job) && (queued.isForced || this.#ownsRepo(repo));
       const [image] = isWanted ? await feed.images.graphOf(repo).asRoot(digest) : [];
       const request = image && {
         rule,
@@ -262,12 +262,12 @@ export class Exports implements SyncWork {
     if (attempt?.hasCopied === true) job.copied += 1;
     for (const successor of attempt?.successors ?? []) this.#subscription.addPending({ repo, digest: successor });
     this.#clearPending(queued);
-    this.#woken.notify();
+    this.#wakeup.notify();
     if (attempt?.isDeferred !== true) return;
-    const delayMs = DEFERRAL.leastMs + random.fraction() * DEFERRAL.spreadMs;
+    const delayMs = DEFER_DELAY.leastMs + random.fraction() * DEFER_DELAY.spreadMs;
     backlog.defer(queued, delayMs);
     await pause(timers, delayMs, signal);
-    this.#woken.notify();
+    this.#wakeup.notify();
   }
 }
 

@@ -2,10 +2,10 @@
  * One attempt to make the target of a rule hold an image: its parts, then its tags, then its attachments. The target is
  * asked what is missing, and nothing is recorded here, so any node can repeat it at any time.
  *
- * Moving a tag there is the only write that can do harm, in two ways:
+ * Moving a tag at the target is the only write that can do harm, in two ways:
  *
- * - A node that is partitioned or behind would set the tag back. So it first catches up with every member, unless its
- *   knowledge is recent and it replaces a digest that the tag has had here. Later, that digest may be another's rollback.
+ * - A stale node would revert the tag, so it runs a sync barrier first. It skips that only if its view is recent and
+ *   the replaced digest is in the local tag history. With an older view, that digest may be another node's rollback.
  * - Two registries that export to each other could swap two digests for ever. So a move to an image that the target
  *   had already is `deferred` once, for a random time in which the other side's move arrives.
  */
@@ -36,7 +36,7 @@ import { ExportFailure, failureOf } from "./export-failure.ts";
 import { referencesFor, targetFor } from "./exported-names.ts";
 
 const BLOB_CONCURRENCY = 3;
-const BARRIER_MS = 5_000;
+const BARRIER_TIMEOUT_MS = 5_000;
 
 type GateViolation = { readonly reason: string; readonly message: string };
 
@@ -132,7 +132,7 @@ export class ImageExport {
       if ((await this.#resolve(reference, digest)) !== digest) missing.push(reference);
     }
     if (missing.length === 0) return;
-    await this.#expectAllowed(digest);
+    await this.#assertAllowed(digest);
     const wasAtTarget = missing[0]?.kind === "tag" && (await this.#existsAtTarget(digest));
     if (!wasAtTarget) await this.#sendParts(digest);
     for (const reference of missing) {
@@ -149,13 +149,13 @@ export class ImageExport {
     if (unserved !== undefined) throw new ExportFailure("missing", describeUnserved(unserved));
     for (const child of parts.filter(({ kind }) => kind === "manifest")) {
       if (this.#sent.has(child.digest) || (await this.#existsAtTarget(child.digest))) continue;
-      await this.#expectAllowed(child.digest);
+      await this.#assertAllowed(child.digest);
       await this.#sendParts(child.digest);
       await this.#putManifest(child.digest, { kind: "digest", digest: child.digest });
     }
     const blobs = new Map(parts.filter(({ kind }) => kind === "blob").map((part) => [part.digest, part]));
     await forEachConcurrently(blobs.values(), BLOB_CONCURRENCY, async (blob) => {
-      await this.#deps.targets.putBlob(this.#target, { ...blob, open: () => this.#read(blob) }, this.#signal);
+      await this.#deps.targets.putBlob(this.#target, { ...blob, open: () => this.#readBlob(blob) }, this.#signal);
     });
   }
 
@@ -176,7 +176,7 @@ export class ImageExport {
   }
 
   /** A blob that is not local is fetched by a background transfer, which obeys the policy's `bandwidth`. */
-  async *#read({ digest, size }: Part): AsyncGenerator<Uint8Array> {
+  async *#readBlob({ digest, size }: Part): AsyncGenerator<Uint8Array> {
     const { transfers } = this.#deps;
     const { repo } = this.#image;
     await transfers.fetchBlob.prefetch(digest, this.#signal, "background", { size, repo });
@@ -191,7 +191,7 @@ export class ImageExport {
     const replaced = await this.#resolve({ kind: "tag", tag }, digest);
     if (replaced === digest || (await localDigest()) !== digest) return;
     if (replaced === "withheld" && isCosignTag(tag)) {
-      // The entries cannot be compared. If the target has this manifest, the tag pointed to it and has only grown.
+      // The target refuses to serve the tag. Cosign tags are append-only, so if it has this manifest it is up to date.
       if (wasAtTarget) return;
       throw new ExportFailure(
         "invalid",
@@ -203,7 +203,7 @@ export class ImageExport {
         this.isDeferred = true;
         return;
       }
-      await this.#expectReplaceable(tag, replaced, digest);
+      await this.#assertReplaceable(tag, replaced, digest);
       if ((await localDigest()) !== digest) return;
     }
     try {
@@ -219,7 +219,7 @@ export class ImageExport {
     }
   }
 
-  async #expectReplaceable(tag: Tag, replaced: Digest | "withheld", digest: Digest): Promise<void> {
+  async #assertReplaceable(tag: Tag, replaced: Digest | "withheld", digest: Digest): Promise<void> {
     const { metadata, targets } = this.#deps;
     if (isCosignTag(tag) && replaced !== "withheld") {
       const atTarget = await targets.manifest(this.#target, replaced, this.#signal);
@@ -228,7 +228,7 @@ export class ImageExport {
     const moves = await metadata.reader.history(this.#image.repo, tag);
     const isInLocalHistory = moves.some(({ from, to }) => from === replaced || to === replaced);
     if (isInLocalHistory && this.#isRecent) return;
-    const unresponsive = await syncBarrier(this.#deps, BARRIER_MS, this.#signal);
+    const unresponsive = await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, this.#signal);
     if (unresponsive.length > 0) {
       const message = `the tag ${tag} names an image there that may come from ${unresponsive.join(", ")}, which cannot be reached`;
       throw new ExportFailure("unreachable", message);
@@ -244,13 +244,13 @@ export class ImageExport {
 
   async #putManifest(digest: Digest, reference: Reference): Promise<void> {
     // Check the gate again: a vulnerability scan may have finished while the layers were sent.
-    await this.#expectAllowed(digest);
+    await this.#assertAllowed(digest);
     await this.#deps.targets.putManifest(this.#target, reference, await this.#manifest(digest), this.#signal);
     this.#sent.add(digest);
     this.hasCopied = true;
   }
 
-  async #expectAllowed(digest: Digest): Promise<void> {
+  async #assertAllowed(digest: Digest): Promise<void> {
     const { policy, gate } = this.#deps;
     const barred = whyBarred(this.#rule, policy.current().neverRules, this.#image.repo);
     if (barred !== undefined) throw new ExportFailure("blocked", barred, "repository");

@@ -1,9 +1,9 @@
 /**
  * Decides whether this node may remove garbage now.
  *
- * A member accepts a manifest on three grounds: it holds the blobs, it has pinned them at a holder, or it already has the
- * manifest and only tags it. The first two protect a copy by themselves. The barrier rules out the third: once a member
- * has seen the delete it cannot do that again, and whatever it accepted before is fetched before the scan begins.
+ * A member accepts a manifest if it (1) stores the blobs, (2) has pinned them at a holder, or (3) already has the
+ * manifest and only tags it. Cases 1 and 2 already protect a copy. The barrier covers case 3: a member that has seen
+ * the delete can no longer tag the manifest, and its earlier tags are replicated here before the scan begins.
  */
 import type { GcState } from "../../../shared/api/gc.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
@@ -16,7 +16,7 @@ import { syncBarrier } from "../replication/sync-barrier.ts";
 import type { GcDeps } from "./gc-deps.ts";
 
 const BARRIER_TIMEOUT_MS = 10_000;
-const ON: GcState = { state: "on", waitingFor: [] };
+const ENABLED_STATE: GcState = { state: "on", waitingFor: [] };
 
 export function waitingState(reason: string, waitingFor: readonly string[] = []): GcState {
   return { state: "waiting", reason, waitingFor: [...waitingFor] };
@@ -46,14 +46,14 @@ export function removalState(deps: GcDeps): GcState {
     return waitingState("this node is leaving, or is no member any more");
   }
   const problem = localProblem(deps);
-  return problem === undefined ? ON : waitingState(problem);
+  return problem === undefined ? ENABLED_STATE : waitingState(problem);
 }
 
 /** Returns whether collection may run, as far as this node knows without asking a peer. */
 export function collectionState(deps: GcDeps): GcState {
   const state = removalState(deps);
   const reachable = new Set(deps.directory.reachable().map(({ nodeInfo }) => nodeInfo.node));
-  const unreachable = otherNames(deps).filter((node) => !reachable.has(node));
+  const unreachable = otherMemberIds(deps).filter((node) => !reachable.has(node));
   return state.state !== "on" || unreachable.length === 0
     ? state
     : waitingState(`${unreachable.join(", ")} cannot be reached`, unreachable);
@@ -66,7 +66,7 @@ export async function passBarrier(deps: GcDeps, signal: AbortSignal): Promise<Gc
   if (before.state !== "on") return before;
 
   await metadata.writeGate.releaseReserve();
-  const members = [metadata.self.node, ...otherNames(deps)];
+  const members = [metadata.self.node, ...otherMemberIds(deps)];
   const behind = await syncBarrier(
     deps,
     BARRIER_TIMEOUT_MS,
@@ -93,20 +93,20 @@ export async function settle(
   await metadata.settled(() => {
     held = metadata.versionVector();
   });
-  const unlisted = otherNames(deps).find((node) => !members.includes(node));
+  const unlisted = otherMemberIds(deps).find((node) => !members.includes(node));
   const message =
     unlisted === undefined ? (localProblem(deps) ?? unsettled) : `the caller does not wait for the member ${unlisted}`;
   if (message !== undefined) throw new RegistryError("UNAVAILABLE", undefined, { message });
   return held;
 }
 
-function otherNames({ directory, membership }: Pick<GcDeps, "directory" | "membership">): readonly NodeId[] {
+function otherMemberIds({ directory, membership }: Pick<GcDeps, "directory" | "membership">): readonly NodeId[] {
   return otherMembers(directory, membership)
     .map(({ node }) => node)
     .toSorted();
 }
 
-/** Returns why no node may rely on this node's version vector to collect, if there is a reason. */
+/** Returns the local condition, if any, that must block garbage collection on all nodes. */
 function localProblem({ metadata, blobs }: Pick<GcDeps, "metadata" | "blobs">): string | undefined {
   // A backup also reads blobs from other nodes.
   if (blobs.isRemovalSuspended) return "a backup is running";

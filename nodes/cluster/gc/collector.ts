@@ -32,12 +32,12 @@ import { PurgeSteps } from "./purge-steps.ts";
 
 /** The timeout for a peer call that scans the node's tables. */
 export const CYCLE_TIMEOUT_MS = 3_600_000;
-/** The longest delay after a crash, which loses the running time since the last cycle, or before any cycle. */
+/** Maximum delay of the first cycle if none has run yet, or after a crash, which loses the unsaved uptime. */
 const FIRST_CYCLE_MS_MAX = 5 * 60_000;
 /** Time to connect to the other members before a cycle that is overdue. */
 const FIRST_CYCLE_MS_MIN = 30_000;
 /** How long a dry run scans before it yields to the event loop. A user waits, so it is longer than in a cycle. */
-const PLAN_SLICE_MS = 8;
+const DRY_RUN_SLICE_MS = 8;
 
 type Outcome = GcState & Pick<GcReport, "cycle" | "retention">;
 
@@ -85,7 +85,7 @@ export class Collector {
 
   async perform(action: GcAction, onRead?: OnRead): Promise<GcReport> {
     const { metadata, config } = this.#deps;
-    const outcome = await this.#outcomeOf(action, onRead);
+    const outcome = await this.#runAction(action, onRead);
     const { node, region } = metadata.self;
     const { graceMs, trashMs } = config.gc;
     const { waitReason } = this.#deps.evictor;
@@ -103,14 +103,14 @@ export class Collector {
     await this.#purgeSteps.removeAbandoned(digests, signal);
   }
 
-  async #outcomeOf(action: GcAction, onRead?: OnRead): Promise<Outcome> {
+  async #runAction(action: GcAction, onRead?: OnRead): Promise<Outcome> {
     if (action === "retain") {
       await this.#deps.metadata.writeGate.releaseReserve();
       const { waitingFor, ...deleted } = await this.#deps.retention.run(this.#deps.workers.signal, onRead);
       return { ...this.state(), retention: waitingFor === undefined ? deleted : { ...deleted, waits: waitingFor } };
     }
     if (action === "plan") {
-      const tableScan = tableScanOf(this.#deps, this.#deps.workers.signal, { sliceMs: PLAN_SLICE_MS, onRead });
+      const tableScan = tableScanOf(this.#deps, this.#deps.workers.signal, { sliceMs: DRY_RUN_SLICE_MS, onRead });
       return await this.#deps.passes.run(async () => await runCycle(this.#deps, { isDryRun: true, tableScan }));
     }
     if (action === "run") {

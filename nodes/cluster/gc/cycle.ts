@@ -36,7 +36,7 @@ type Item = GcCycle["items"][number];
 
 /** Sums up what a cycle finds, and keeps the largest items. */
 class CycleTally {
-  readonly #sums = { grace: zero(), trash: zero(), removed: zero(), evicted: zero() };
+  readonly #sums = { grace: emptyTotal(), trash: emptyTotal(), removed: emptyTotal(), evicted: emptyTotal() };
   #items: Item[] = [];
 
   add(digest: Digest, bytes: number, stage: Item["stage"]): void {
@@ -54,6 +54,6 @@ class CycleTally {
   }
 }
 
-function zero(): { count: number; bytes: number } {
+function emptyTotal(): { count: number; bytes: number } {
   return { count: 0, bytes: 0 };
 }

@@ -38,8 +38,8 @@ export async function evictCopies(
   }
 
   const pinMs = Math.min(pins.remoteMs, REPLICA_PIN_MS_MAX);
-  const askedMs = pins.nowMs();
-  const pinnedUntilMs = askedMs + pinMs;
+  const requestedAtMs = pins.nowMs();
+  const pinnedUntilMs = requestedAtMs + pinMs;
   const confirmed = await confirmAtReplicas(deps, replicas, isDryRun ? undefined : pinMs, signal);
   const safe = copies.filter(({ digest }) => confirmed.has(digest));
   if (isDryRun) return safe;
@@ -50,7 +50,7 @@ export async function evictCopies(
       if (await isProtected(deps, { digest, reason }, transaction.view)) return false;
       const isUnchanged = (await pins.lastUse(digest)) === usedMs && placement.map.version === version;
       if (!isUnchanged || pins.nowMs() >= pinnedUntilMs) return false;
-      if (((await purgeNoticedAt(transaction.view, digest)) ?? -1) >= askedMs) return false;
+      if (((await purgeNoticedAt(transaction.view, digest)) ?? -1) >= requestedAtMs) return false;
       pins.forget(transaction, digest);
       return true;
     }));
@@ -82,9 +82,9 @@ async function confirmAtReplicas(
   const confirmAt = async (peer: ReachablePeer, link: PeerLink, deadline: AbortSignal): Promise<void> => {
     const { node } = peer.nodeInfo;
     const isUnconfirmed = (digest: Digest): boolean => unconfirmed.get(digest)?.has(node) === true;
-    const asked = [...unconfirmed.keys()].filter(isUnconfirmed);
-    // Check with `have` first: `keep` would fetch missing blobs, which is the reconciler's job.
-    const { found: held } = await queryBlobs(timers, peer, { digests: asked }, deadline);
+    const requested = [...unconfirmed.keys()].filter(isUnconfirmed);
+    // Query for presence first: the `keep` RPC would fetch missing blobs, which is the reconciler's job.
+    const { found: held } = await queryBlobs(timers, peer, { digests: requested }, deadline);
     for (let remaining = held.map(({ digest }) => digest); remaining.length > 0; ) {
       const kept = pinMs === undefined ? held : await link.keep(remaining, deadline, pinMs);
       for (const { digest } of kept) unconfirmed.get(digest)?.delete(node);

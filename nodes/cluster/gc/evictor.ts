@@ -17,7 +17,7 @@ import { findSurplus, type SurplusCopy, type SurplusWindow } from "./surplus.ts"
 export const EVICTION_FREE_BYTES_MIN = 2 * COPY_FREE_BYTES_MIN;
 const BACKOFF_STEP_MS = 2_000;
 const BACKOFF_MS_MAX = 5 * 60_000;
-const CHECK_MS = 2_000;
+const POLL_MS = 2_000;
 /** After an eviction pass, the worker pauses this many times as long as the pass took. */
 const PAUSE_FACTOR = 4;
 const BATCH_COPIES = 128;
@@ -35,10 +35,10 @@ export class Evictor {
     this.#deps = deps;
     deps.workers.add({
       name: "eviction",
-      startDelayMs: CHECK_MS,
+      startDelayMs: POLL_MS,
       work: async (signal) => await deps.passes.run(async () => await this.#runIfDue(signal)),
       waitForWork: async (signal) =>
-        await pause(deps.timers, Math.max(alignDelayMs(deps.clock, CHECK_MS), PAUSE_FACTOR * this.#lastPassMs), signal),
+        await pause(deps.timers, Math.max(alignDelayMs(deps.clock, POLL_MS), PAUSE_FACTOR * this.#lastPassMs), signal),
       close: async () => await this.#save(),
     });
   }
@@ -104,7 +104,7 @@ export class Evictor {
       const { never = [], cache = [] } = Object.groupBy(copies, ({ reason }) => reason);
       forbiddenBytesLeft += totalSize(never) - (await evictInBatches(never, Number.POSITIVE_INFINITY, evict));
       if (cache.length === 0) continue;
-      // Compute the target once, after the barred copies have freed their space.
+      // Compute the target once, after the copies banned by `never` rules have freed their space.
       if (bytesToFree === 0) {
         excessBytes += cacheBytes;
         bytesToFree = Math.min(cacheBytes, Math.max(excessBytes, this.#diskShortfall()));
@@ -121,7 +121,7 @@ export class Evictor {
     this.waitReason = left === 0 ? undefined : `${formatSize(left)} of unwanted copies stay: ${why}`;
     const isStuck = version === this.#last?.version && (left > 0 || this.#diskShortfall() > 0);
     this.#backoffMs = isStuck ? Math.min(BACKOFF_MS_MAX, this.#backoffMs + BACKOFF_STEP_MS) : 0;
-    // A pushed blob becomes a lazy copy only with its manifest. The pass of the next cycle handles those.
+    // A pushed blob counts as cached only once its manifest arrives. The next GC cycle evicts any such excess.
     this.#last = {
       version,
       fullAtBytes: committedBytes + freed - excessBytes,

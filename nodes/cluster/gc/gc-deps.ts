@@ -33,7 +33,7 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "telemetry
   readonly addWins: { readonly settle: () => Promise<string | undefined> };
   readonly retention: Pick<Retention, "run">;
   readonly transfers: Pick<Transfers, "residency" | "fetchBlob">;
-  /** How many surplus copies one scan selects, if a simulation chooses that. */
+  /** Overrides how many eviction candidates one scan selects. Only simulations set it. */
   readonly evictionWindow?: number | undefined;
   readonly feed: Pick<ImageFeed, "wasStoppedCleanly">;
   readonly workers: Pick<Workers, "add" | "signal">;

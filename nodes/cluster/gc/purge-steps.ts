@@ -1,10 +1,10 @@
 /**
- * This node's part in a purge (immediate removal). It checks its own disk, so a faulty caller breaks nothing.
+ * This node's part in a purge (immediate removal). It rechecks references itself, so a faulty caller loses no data.
  *
  * A purge cannot wait for pins, so it revokes them. The node marks the digests, gives every member a *notice*, passes
  * the barrier, and removes what is still marked and unreferenced. A push that relies on a copy here has either
- * committed before its node's notice, and the barrier brings its manifest; or asked before the notice, and is refused;
- * or asked after it, and its pin has erased the mark.
+ * committed before its node's notice, so the barrier replicates its manifest; or pinned before the notice, and is
+ * refused; or pinned after the notice, which clears the mark.
  */
 import type { PurgeAnswer, PurgeItem, PurgeStep, PurgeTarget } from "../../../shared/cluster/purge-step.ts";
 import { InvariantError, unreachable } from "../../../shared/invariant.ts";
@@ -69,7 +69,7 @@ export class PurgeSteps {
       case "list-pinned":
         return await passes.run(async () => await this.#list("trash", signal, new Set(step.digests)));
       case "remove-uploads":
-        return await this.#removeSessions();
+        return await this.#removeUploadSessions();
       case "notice":
         // Without the mutex: each node sends notices from within its own pass, so waiting here would deadlock.
         return await this.#recordNotice(step.digests);
@@ -77,9 +77,9 @@ export class PurgeSteps {
       case "remove-manifests":
         return await passes.run(async () => await this.#remove(step.kind === "remove-blobs", step.digests, signal));
       case "check-blobs":
-        return await select(step.digests, async (digest) => await this.#hasBlob(digest));
+        return await filterDigests(step.digests, async (digest) => await this.#hasBlob(digest));
       case "check-manifests":
-        return await select(
+        return await filterDigests(
           step.digests,
           async (digest) => (await metadata.reader.content(digest)) !== undefined || (await this.#hasBlob(digest)),
         );
@@ -100,7 +100,7 @@ export class PurgeSteps {
     return { items: await listImage(tableScan, reader, target) };
   }
 
-  async #removeSessions(): Promise<PurgeAnswer> {
+  async #removeUploadSessions(): Promise<PurgeAnswer> {
     const { uploads, metadata } = this.#deps;
     await metadata.writeGate.releaseReserve();
     const ended = await uploads.discardAbandoned(uploads.unfinished());
@@ -134,7 +134,7 @@ export class PurgeSteps {
     return { items };
   }
 
-  /** Returns why some member may still rely on a pin, if one may. */
+  /** Sends notices and passes the barrier. Returns an error message if a member may still rely on a pin. */
   async #revokePins(digests: readonly Digest[], signal: AbortSignal): Promise<string | undefined> {
     const { directory, membership } = this.#deps;
     await this.#recordNotice(digests);
@@ -161,7 +161,7 @@ export class PurgeSteps {
   }
 }
 
-async function select(
+async function filterDigests(
   digests: readonly Digest[],
   isChosen: (digest: Digest) => Promise<boolean>,
 ): Promise<PurgeAnswer> {

@@ -1,4 +1,4 @@
-/** Finds the copies on this node that images need, but that the policy wants elsewhere. */
+/** Finds *surplus* copies: local blobs that are still referenced, but that the policy places on other nodes. */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { hasEnoughIn, replicasOf } from "../../protocol/image-targets.ts";
@@ -26,7 +26,7 @@ export async function* findSurplus(
   tableScan: TableScan,
 ): AsyncGenerator<SurplusWindow> {
   const { metadata, transfers, evictionWindow = WINDOW_COPIES } = deps;
-  const firstOf = (copies: readonly SurplusCopy[]): SurplusCopy[] =>
+  const sortAndTruncate = (copies: readonly SurplusCopy[]): SurplusCopy[] =>
     copies.toSorted(evictionOrder).slice(0, evictionWindow);
   let after: SurplusCopy | undefined;
   do {
@@ -35,12 +35,12 @@ export async function* findSurplus(
     for await (const copy of surplusCopies(deps, withCache, tableScan)) {
       if (copy.reason === "cache") cacheBytes += copy.size;
       if (after === undefined || evictionOrder(after, copy) < 0) window.push(copy);
-      if (window.length === 2 * evictionWindow) window = firstOf(window);
+      if (window.length === 2 * evictionWindow) window = sortAndTruncate(window);
     }
-    window = firstOf(window);
+    window = sortAndTruncate(window);
     after = window[evictionWindow - 1];
 
-    // A barred blob may just have been uploaded to an allowed repository, whose manifest is still to come.
+    // A blob banned in this region may just have been uploaded to an allowed repository, ahead of its manifest.
     const barred = new Set(window.flatMap(({ digest, reason }) => (reason === "never" ? digest : [])));
     for await (const { repo, digest } of barred.size === 0 ? [] : uploadLinks(tableScan)) {
       if (!barred.has(digest) || !transfers.residency.allows(repo)) continue;
@@ -65,7 +65,7 @@ async function* surplusCopies(
   }
 }
 
-/** Copies barred by a `never` rule first, then the least recently used. */
+/** Copies banned by a `never` rule first, then the least recently used. */
 function evictionOrder(left: SurplusCopy, right: SurplusCopy): number {
   if (left.reason !== right.reason) return left.reason === "never" ? -1 : 1;
   if (left.usedMs !== right.usedMs) return left.usedMs - right.usedMs;

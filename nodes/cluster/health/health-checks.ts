@@ -48,7 +48,7 @@ type HealthSources = {
 /** Write blocks ("holds") caused by peers' reports. Readiness ignores them, or a node could stall another's rollout. */
 const PEER_CAUSED_BLOCKS: ReadonlySet<HoldName> = new Set(["name", "clock", "membership", "peers"]);
 
-/** A node still passes if it only has no space for uploads (it can serve pulls), or if all members are evicted. */
+/** Two conditions only warn: no free space for uploads (pulls still work), and having evicted all other members. */
 export function healthChecks({
   metadata,
   watchDisk,

@@ -10,8 +10,8 @@
  * Neither limit may make a round late. Digests are spread evenly, so the current one says how much is left: a round
  * that would not end before the next is due goes as fast as it must, and one that is days behind ignores the load.
  *
- * The alternative, storing when each blob was verified and always taking the oldest next, costs a row and a synced
- * write for each. The order would differ only for blobs that have just been written, and hashed anyhow.
+ * The alternative, storing when each blob was verified and always taking the oldest next, costs a row and an fsync
+ * per blob. The order would differ only for blobs that have just been written, and hashed anyhow.
  */
 
 import {
@@ -39,8 +39,8 @@ const SCRUB_BLOB_COST_BYTES = 16 * 1024;
 /** Bytes after which the scrubber saves its position: at most this much is hashed again after a crash. */
 const SCRUB_SAVE_BYTES = 256 * 1024 * 1024;
 
-const LATE_MS_MAX = BLOB_VERIFIED_MS_MAX - SCRUB_ROUND_MS;
-/** The least time over which a late round's rest is spread: a node that was off for weeks has other work too. */
+const SCHEDULE_SLIP_MS_MAX = BLOB_VERIFIED_MS_MAX - SCRUB_ROUND_MS;
+/** Minimum time to finish an overdue round, so that a node that was down for weeks does not saturate its disk. */
 const REMAINING_MS_MIN = 24 * 60 * 60 * 1000;
 
 /** Values of the label `result`, which dashboards rely on. */
@@ -56,8 +56,8 @@ export type ScrubBlobsDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
 export class ScrubBlobs {
   readonly #deps: ScrubBlobsDeps;
   #isLoaded = false;
-  #row: ScrubRow = NO_SCRUB;
-  /** Bytes read since the last pause. */
+  #progress: ScrubRow = NO_SCRUB;
+  /** Bytes read since the rate limiter last slept. */
   #unthrottledBytes = 0;
   #unsavedBytes = 0;
 
@@ -80,39 +80,39 @@ export class ScrubBlobs {
 
   /** Progress of the current round, or the result of the last one. */
   get progress(): ScrubRow {
-    return this.#row;
+    return this.#progress;
   }
 
   /** If the progress is damaged, the round restarts. */
   async #load(): Promise<void> {
-    this.#row = (await unlessDamaged(this.#deps.metadata.reader.nodeState.scrub())) ?? NO_SCRUB;
+    this.#progress = (await unlessDamaged(this.#deps.metadata.reader.nodeState.scrub())) ?? NO_SCRUB;
     this.#isLoaded = true;
     this.#updateGauge();
   }
 
   /** Returns the ms until the next round begins; 0 when one is unfinished. */
   #untilNextRoundMs(): number {
-    const { startedMs, after } = this.#row;
+    const { startedMs, after } = this.#progress;
     return after !== undefined || startedMs === 0 ? 0 : untilDueMs(this.#deps.clock, startedMs, SCRUB_ROUND_MS);
   }
 
   /** Runs or resumes a round. After a failure, it resumes at the same blob. */
   async #runRound(signal: AbortSignal): Promise<void> {
     const { blobs, clock, metadata, telemetry } = this.#deps;
-    if (this.#row.after === undefined) this.#row = { ...NO_SCRUB, startedMs: Math.max(1, clock.wallMs()) };
+    if (this.#progress.after === undefined) this.#progress = { ...NO_SCRUB, startedMs: Math.max(1, clock.wallMs()) };
     const onDamaged = (error: Error): void =>
       telemetry.log("warn", "scrubbing was interrupted", { problem: String(error) });
     for (;;) {
       signal.throwIfAborted();
-      const next = await metadata.reader.blobAfter(this.#row.after, onDamaged);
+      const next = await metadata.reader.blobAfter(this.#progress.after, onDamaged);
       if (next === undefined) break;
       const check = await blobs.scrub(next.digest, async (bytes) => await this.#throttle(bytes, signal), "routine");
       await this.#recordCheck(next.digest, next.size, check);
     }
     await blobs.auditRemote(signal);
-    this.#row = { ...this.#row, after: undefined };
+    this.#progress = { ...this.#progress, after: undefined };
     await this.#save();
-    telemetry.log("info", "every blob was checked", { blobs: this.#row.blobs, rotten: this.#row.corrupt });
+    telemetry.log("info", "every blob was checked", { blobs: this.#progress.blobs, rotten: this.#progress.corrupt });
   }
 
   /** Records a check; `undefined` for a blob that was deleted meanwhile. */
@@ -120,8 +120,8 @@ export class ScrubBlobs {
     const { telemetry } = this.#deps;
     telemetry.count("meridian_scrubbed_bytes_total", {}, size);
     if (check !== undefined) telemetry.count("meridian_scrubbed_blobs_total", { result: RESULT_LABELS[check] });
-    const { startedMs, blobs, bytes, corrupt } = this.#row;
-    this.#row = {
+    const { startedMs, blobs, bytes, corrupt } = this.#progress;
+    this.#progress = {
       startedMs,
       after: digest,
       blobs: blobs + 1,
@@ -147,7 +147,7 @@ export class ScrubBlobs {
 
   /** Returns the rate that ends the round before the next one is due, estimated from the part that is done. */
   #bytesPerSecondNeeded(): number {
-    const { after, bytes } = this.#row;
+    const { after, bytes } = this.#progress;
     const fractionDone = positionOf(after);
     if (fractionDone === 0) return 0;
     const leftMs = Math.max(REMAINING_MS_MIN, SCRUB_ROUND_MS - this.#elapsedMs());
@@ -155,11 +155,11 @@ export class ScrubBlobs {
   }
 
   #isLate(): boolean {
-    return this.#elapsedMs() - positionOf(this.#row.after) * SCRUB_ROUND_MS > LATE_MS_MAX;
+    return this.#elapsedMs() - positionOf(this.#progress.after) * SCRUB_ROUND_MS > SCHEDULE_SLIP_MS_MAX;
   }
 
   #elapsedMs(): number {
-    return this.#deps.clock.wallMs() - this.#row.startedMs;
+    return this.#deps.clock.wallMs() - this.#progress.startedMs;
   }
 
   /** Stores the progress. If that fails, some blobs are hashed once more after a restart. */
@@ -168,11 +168,11 @@ export class ScrubBlobs {
     this.#unsavedBytes = 0;
     this.#updateGauge();
     if (metadata.fenceReason() !== undefined) return;
-    const row = this.#row;
+    const row = this.#progress;
     await writeIfPossible(metadata, async (transaction) => transaction.putScrub(row));
   }
 
   #updateGauge(): void {
-    this.#deps.telemetry.set("meridian_scrub_round_start_seconds", {}, this.#row.startedMs / 1000);
+    this.#deps.telemetry.set("meridian_scrub_round_start_seconds", {}, this.#progress.startedMs / 1000);
   }
 }

@@ -34,7 +34,7 @@ export class StartCatchUp {
   readonly #deps: StartCatchUpDeps;
   /** Members that this node has synced with, and does not call again. */
   readonly #synced = new Set<NodeId>();
-  #endMs: number | undefined;
+  #deadlineMs: number | undefined;
   #isDone: boolean;
 
   constructor(deps: StartCatchUpDeps) {
@@ -56,20 +56,20 @@ export class StartCatchUp {
   async #step(signal: AbortSignal): Promise<Progress> {
     const { newNode, clock } = this.#deps;
     if (newNode.isWaiting) return "idle";
-    this.#endMs ??= clock.monotonicMs() + MEMBERS_WAIT_MS;
-    const leftMs = Math.ceil(this.#endMs - clock.monotonicMs());
+    this.#deadlineMs ??= clock.monotonicMs() + MEMBERS_WAIT_MS;
+    const leftMs = Math.ceil(this.#deadlineMs - clock.monotonicMs());
     this.#isDone = leftMs <= 0 || (await this.#syncWithMembers(leftMs, signal));
     return this.#isDone ? "done" : "idle";
   }
 
   async #syncWithMembers(timeoutMs: number, signal: AbortSignal): Promise<boolean> {
     const members = otherMembers(this.#deps.directory, this.#deps.membership);
-    const behind = new Set(await syncBarrier(this.#deps, timeoutMs, signal, this.#vectorOf));
+    const behind = new Set(await syncBarrier(this.#deps, timeoutMs, signal, this.#fetchVersionVector));
     for (const { node } of members) if (!behind.has(node)) this.#synced.add(node);
     return behind.isSubsetOf(this.#synced);
   }
 
-  readonly #vectorOf: VectorOf = async (link, deadline, node) => {
+  readonly #fetchVersionVector: VectorOf = async (link, deadline, node) => {
     const { metadata, membership } = this.#deps;
     if (this.#synced.has(node)) return metadata.versionVector();
     // An older release sends the full report, with `lag` instead of `reachesCaller`.

@@ -23,12 +23,12 @@ export class WatchClock {
   readonly #deps: WatchClockDeps;
   readonly #watch = new ClockWatch();
   readonly #driver: Driver<ClockWatchInput, ClockWatchEffect>;
-  readonly #offsets: PeerGauge;
+  readonly #offsetGauge: PeerGauge;
 
   /** Checks the clock once, so that a clock that was reset is detected before anything is written. */
   constructor(deps: WatchClockDeps) {
     this.#deps = deps;
-    this.#offsets = new PeerGauge(deps.telemetry, "meridian_clock_offset_seconds");
+    this.#offsetGauge = new PeerGauge(deps.telemetry, "meridian_clock_offset_seconds");
     this.#driver = new Driver(this.#watch, (effect) => this.#perform(effect));
     this.#checkClock();
     deps.membership.driver.onProbed((sample) => this.#onProbe(sample));
@@ -44,7 +44,7 @@ export class WatchClock {
   #tick(): void {
     this.#checkClock();
     const probed = this.#deps.membership.members().filter(({ status }) => isBelievedAlive(status));
-    this.#offsets.keepOnly(new Set(probed.map(({ node }) => node)));
+    this.#offsetGauge.keepOnly(new Set(probed.map(({ node }) => node)));
     this.onRound();
   }
 
@@ -57,7 +57,7 @@ export class WatchClock {
   #onProbe({ node, sentWallMs, receivedWallMs, answeredWallMs, arrivedWallMs, roundTripMs }: ProbeSample): void {
     const { clock } = this.#deps;
     const offsetMs = (receivedWallMs - sentWallMs + answeredWallMs - arrivedWallMs) / 2;
-    this.#offsets.set(node, offsetMs / 1000);
+    this.#offsetGauge.set(node, offsetMs / 1000);
     const at = { wallMs: clock.wallMs(), nowMs: clock.monotonicMs() };
     // How far the wall clock was stepped during the probe; half of that is in the mean.
     const stepMs = Math.abs(arrivedWallMs - sentWallMs - roundTripMs);

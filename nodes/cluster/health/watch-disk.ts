@@ -1,5 +1,5 @@
 /**
- * Monitors free disk space, and preallocates a reserve, one part at a time, while space is plentiful. Once a commit has
+ * Monitors free disk space, and preallocates ballast files (the *reserve*) while space is plentiful. Once a commit has
  * needed the reserve, this node refuses local writes other than deletes. The remaining space goes to work in progress,
  * replication and garbage collection. Writes resume when there is enough free space for uploads.
  */
@@ -20,7 +20,7 @@ import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 
 export const DISK_WATCH_MS = 1_000;
-/** How long after a start a node begins to create its reserve, one part with each check of the free space. */
+/** Delay after startup before the reserve is allocated. It then grows by one file per free-space check. */
 export const RESERVE_START_MS = 10_000;
 const SPACE_FOR_DELETES_BYTES = 2 * COMMIT_SPACE_BYTES;
 
@@ -81,11 +81,11 @@ export class WatchDisk {
     telemetry.set("meridian_storage_free_bytes", {}, freeBytes);
     telemetry.set("meridian_storage_reserve_bytes", {}, heldBytes);
     this.#updateShortage(freeBytes);
-    const wasNeeded = heldBytes < this.#reservedBytes;
-    if (wasNeeded) telemetry.log("error", "the disk was full: metadata now uses the reserve", { freeBytes });
+    const wasReserveUsed = heldBytes < this.#reservedBytes;
+    if (wasReserveUsed) telemetry.log("error", "the disk was full: metadata now uses the reserve", { freeBytes });
     const isBlocked = metadata.writeGate.reason("disk") !== undefined;
     if (freeBytes >= UPLOAD_FREE_BYTES_MIN) metadata.writeGate.lift("disk");
-    else if (wasNeeded || isBlocked) {
+    else if (wasReserveUsed || isBlocked) {
       metadata.writeGate.hold("disk", `its disk is full: ${formatSize(freeBytes)} free, and the reserve is in use`);
     }
     this.#reservedBytes = heldBytes;

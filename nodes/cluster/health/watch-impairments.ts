@@ -25,13 +25,13 @@ import type { WatchDisk } from "./watch-disk.ts";
 import type { WatchOutcomes } from "./watch-outcomes.ts";
 
 const PERIOD_MS = 500;
-/** How long the check keeps failing after its cause, so that a lost report or a disk at its limit cannot flap it. */
+/** Hysteresis: the check keeps failing this long, so that a lost report or a nearly full disk cannot make it flap. */
 export const FAILURE_HOLD_MS = 5_000;
-const ASK_TIMEOUT_MS = 2_000;
+const CALL_TIMEOUT_MS = 2_000;
 /** Members queried per round. The next round continues with others. */
 const QUERIES_PER_ROUND = 3;
 /** After a start, this much replication lag behind a reachable member is an impairment. */
-const BEHIND_MS = 2_000;
+const LAG_MS_MAX = 2_000;
 
 type WatchImpairmentsDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "certificateProblem"> & {
   readonly watchOutcomes: Pick<WatchOutcomes, "impairment" | "isFailing" | "onFailing">;
@@ -56,7 +56,7 @@ export class WatchImpairments {
   #failure: { readonly reason: string; readonly untilMs: number } | undefined;
   /** The member that was last found healthy. */
   #healthyPeer: NodeId | undefined;
-  #offset = 0;
+  #peerOffset = 0;
   #isStopping = false;
 
   constructor(deps: WatchImpairmentsDeps) {
@@ -74,7 +74,7 @@ export class WatchImpairments {
     return this.#deps.certificateProblem?.();
   }
 
-  /** Whether other nodes must not count on this one to take their clients. */
+  /** Whether this node is unfit as a failover target for other nodes' clients. */
   get isImpaired(): boolean {
     const hasFault =
       this.#impairment !== undefined || this.#failure !== undefined || this.#deps.watchOutcomes.isFailing;
@@ -128,7 +128,7 @@ export class WatchImpairments {
     if (this.#hasCaughtUp) return undefined;
     // Quarantined changes may wait for hours.
     const lags = metadata.quarantined().length > 0 ? [] : replicate.lag();
-    const lag = lags.find(({ isReachable, pendingOps, lagMs }) => isReachable && pendingOps > 0 && lagMs >= BEHIND_MS);
+    const lag = lags.find(({ isReachable, pendingOps, lagMs }) => isReachable && pendingOps > 0 && lagMs >= LAG_MS_MAX);
     if (lag !== undefined) return `it still lacks ${lag.pendingOps} changes of ${lag.source}`;
     this.#hasCaughtUp = startCatchUp.check().isPassing;
     return undefined;
@@ -141,10 +141,10 @@ export class WatchImpairments {
     const peers = directory.reachable().filter(({ nodeInfo: { node } }) => !former.has(node) && !drain.isDrained(node));
     const known = peers.filter(({ nodeInfo }) => nodeInfo.node === this.#healthyPeer);
     if (known.length === 0) {
-      this.#offset = this.#offset + QUERIES_PER_ROUND < peers.length ? this.#offset + QUERIES_PER_ROUND : 0;
+      this.#peerOffset = this.#peerOffset + QUERIES_PER_ROUND < peers.length ? this.#peerOffset + QUERIES_PER_ROUND : 0;
     }
-    const asked = known.length > 0 ? known : peers.slice(this.#offset, this.#offset + QUERIES_PER_ROUND);
-    const options = { timeoutMs: ASK_TIMEOUT_MS, signal };
+    const asked = known.length > 0 ? known : peers.slice(this.#peerOffset, this.#peerOffset + QUERIES_PER_ROUND);
+    const options = { timeoutMs: CALL_TIMEOUT_MS, signal };
     const reports = await Promise.all(asked.map(async (peer) => await askReport(this.#deps, peer, options, "brief")));
     // A member that does not answer would not answer clients either.
     const answers = reports.filter((report) => report !== undefined);

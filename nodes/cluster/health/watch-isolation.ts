@@ -1,6 +1,6 @@
 /**
  * Fails the health check of a node that reaches no member while another node of its region does: it would serve old
- * tags beside a node that has the new ones.
+ * tags although a neighbor could serve current ones.
  *
  * The peer port cannot tell a node whether it is isolated or all others are down, and only the first may fail the
  * check. So it asks its region's other nodes at their registry address. That may be a load balancer, which leads to any
@@ -22,11 +22,11 @@ import type { Workers } from "../runtime/worker.ts";
 import { allowsServing, type Health, type HealthCheck } from "./health-checks.ts";
 
 const PERIOD_MS = 1_000;
-const ASK_TIMEOUT_MS = 2_000;
+const CALL_TIMEOUT_MS = 2_000;
 /** Requests in one round. The next round continues with other addresses. */
 const QUERIES_PER_ROUND = 4;
 /** How long another node must report reaching a member: nodes notice a partition, or its end, at different times. */
-const CONFIRMED_MS = 3_000;
+const DEBOUNCE_MS = 3_000;
 /** How long another node's answer is valid. After that it may be down, and stale tags beat no service. */
 export const ANSWER_TTL_MS = 15_000;
 
@@ -45,7 +45,7 @@ export class WatchIsolation {
   readonly #changed = new Notifier();
   readonly #witnesses = new Map<NodeId, Witness>();
   #reason: string | undefined;
-  #offset = 0;
+  #urlOffset = 0;
 
   constructor(deps: WatchIsolationDeps) {
     this.#deps = deps;
@@ -55,7 +55,7 @@ export class WatchIsolation {
     workers.add({
       name: "watch-isolation",
       startDelayMs: PERIOD_MS,
-      work: async (signal) => await this.#round(askRegistry, signal),
+      work: async (signal) => await this.#pollRegion(askRegistry, signal),
       waitForWork: async (signal) => {
         while (!signal.aborted && this.#addresses().length === 0) await this.#changed.next(signal);
         await pause(timers, PERIOD_MS, signal);
@@ -99,16 +99,16 @@ export class WatchIsolation {
     ];
   }
 
-  async #round(askRegistry: AskRegistry, signal: AbortSignal): Promise<"idle"> {
+  async #pollRegion(askRegistry: AskRegistry, signal: AbortSignal): Promise<"idle"> {
     const all = this.#addresses();
-    this.#offset = this.#offset + QUERIES_PER_ROUND < all.length ? this.#offset + QUERIES_PER_ROUND : 0;
-    const next = all.slice(this.#offset, this.#offset + QUERIES_PER_ROUND);
+    this.#urlOffset = this.#urlOffset + QUERIES_PER_ROUND < all.length ? this.#urlOffset + QUERIES_PER_ROUND : 0;
+    const next = all.slice(this.#urlOffset, this.#urlOffset + QUERIES_PER_ROUND);
     const [witness] = this.#witnesses.values();
     const urls = witness === undefined || next.includes(witness.url) ? next : [...next, witness.url];
     const ask = async (url: string): Promise<void> => {
       const answer = await within(
         this.#deps.timers,
-        ASK_TIMEOUT_MS,
+        CALL_TIMEOUT_MS,
         async (deadline) => await askRegistry(url, deadline),
         signal,
       );
@@ -134,7 +134,7 @@ export class WatchIsolation {
     const { clock, telemetry } = this.#deps;
     const nowMs = clock.monotonicMs();
     for (const [node, { lastMs }] of this.#witnesses) if (nowMs - lastMs > ANSWER_TTL_MS) this.#witnesses.delete(node);
-    const [node] = this.#witnesses.entries().find(([, { firstMs, lastMs }]) => lastMs - firstMs >= CONFIRMED_MS) ?? [];
+    const [node] = this.#witnesses.entries().find(([, { firstMs, lastMs }]) => lastMs - firstMs >= DEBOUNCE_MS) ?? [];
     const wasIsolated = this.#reason !== undefined;
     this.#reason = node && `it reaches no member, but ${node} does; check the peer port and the peer certificate`;
     if (wasIsolated === (node !== undefined)) return;

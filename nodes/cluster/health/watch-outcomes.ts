@@ -18,7 +18,7 @@ import type { HealthCheck } from "./health-checks.ts";
 import type { SelfTests } from "./self-tests.ts";
 import type { WatchClock } from "./watch-clock.ts";
 
-/** Errors whose cause all nodes may have at once. */
+/** Errors that can affect all nodes at once, such as an outage of a shared bucket. */
 const SHARED_ERRORS = [BlobStoreUnavailableError, DiskFullError, TooManyFilesError];
 
 type WatchOutcomesDeps = {
@@ -35,7 +35,7 @@ export class WatchOutcomes {
   onFailing: () => void = () => undefined;
   readonly #deps: WatchOutcomesDeps;
   /** The resolvers of pending `unlessStuck` calls. */
-  readonly #waiting = new Set<(nothing: undefined) => void>();
+  readonly #pendingReads = new Set<(nothing: undefined) => void>();
 
   constructor(deps: WatchOutcomesDeps) {
     this.#deps = deps;
@@ -77,14 +77,14 @@ export class WatchOutcomes {
   /** Awaits a metadata read for the status. Returns `undefined` if the metadata store hangs or fails. */
   async unlessStuck<Result>(work: Promise<Result>): Promise<Result | undefined> {
     const { promise, resolve } = Promise.withResolvers<undefined>();
-    this.#waiting.add(resolve);
+    this.#pendingReads.add(resolve);
     try {
       return await Promise.race([work, promise]);
     } catch (cause) {
       if (cause instanceof InvariantError || !this.#isStoreFailing) throw cause;
       return undefined;
     } finally {
-      this.#waiting.delete(resolve);
+      this.#pendingReads.delete(resolve);
     }
   }
 
@@ -108,7 +108,7 @@ export class WatchOutcomes {
     if (metadata.writeGate.reason("clock") !== undefined) outcomes.requestSelfTest("accept-token");
     for (const effect of outcomes.tick()) this.#perform(effect);
     if (this.isFailing) this.onFailing();
-    if (this.#isStoreFailing) for (const end of this.#waiting) end(undefined);
+    if (this.#isStoreFailing) for (const end of this.#pendingReads) end(undefined);
     for (const operation of CHECKED_OPERATIONS) {
       const { succeeded, failed, oldestPendingMs } = outcomes.takeTally(operation);
       if (succeeded > 0) telemetry.count("meridian_operation_attempts_total", { operation, result: "ok" }, succeeded);
@@ -119,7 +119,7 @@ export class WatchOutcomes {
 
   #perform(effect: OutcomeEffect): void {
     const { workers, telemetry, outcomes } = this.#deps;
-    if (effect.kind === "self-test") return workers.begin(async () => await this.#test(effect.selfTest));
+    if (effect.kind === "self-test") return workers.begin(async () => await this.#runSelfTest(effect.selfTest));
     const { operation, reason, sinceTick } = effect.failing;
     telemetry.set("meridian_operation_failing", { operation }, effect.kind === "recovered" ? 0 : 1);
     switch (effect.kind) {
@@ -135,7 +135,7 @@ export class WatchOutcomes {
     }
   }
 
-  async #test(selfTest: SelfTest): Promise<void> {
+  async #runSelfTest(selfTest: SelfTest): Promise<void> {
     const { outcomes, selfTests, workers, telemetry } = this.#deps;
     const { operation } = selfTest;
     let problem: OperationProblem | undefined;

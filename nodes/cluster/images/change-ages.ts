@@ -23,20 +23,20 @@ export class ChangeAges {
 
   /** Returns 0 when the subscriber has seen every change. */
   oldestMs(): number {
-    this.#dropRead();
+    this.#dropReadSegments();
     const [oldest] = this.#segments;
     return oldest === undefined ? 0 : this.#clock.monotonicMs() - oldest.atMs;
   }
 
   #recordAppend(end: number): void {
-    this.#dropRead();
+    this.#dropReadSegments();
     const [atMs, last] = [this.#clock.monotonicMs(), this.#segments.at(-1)];
     if (last !== undefined && (atMs - last.atMs < RESOLUTION_MS || this.#segments.length >= SEGMENTS_MAX)) {
       last.end = end;
     } else this.#segments.push({ atMs, end });
   }
 
-  #dropRead(): void {
+  #dropReadSegments(): void {
     const position = this.#position();
     while (this.#segments[0] !== undefined && this.#segments[0].end <= position) this.#segments.shift();
   }

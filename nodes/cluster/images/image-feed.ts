@@ -1,10 +1,10 @@
 /**
- * Tells background work which images to look at, so that its cost follows the changes and not the size of the registry.
+ * Delivers changed images to background workers, so that their cost scales with changes, not with registry size.
  * Each subscriber gets pages from three sources, at its own pace:
  *
  *   changes   the change log, from its cursor on
- *   sweep     all manifests when it is new, and those that a change of its fingerprint concerns
- *   pending   those that it has marked as not done
+ *   sweep     all manifests for a new subscriber; later, those affected when its rules (their *fingerprint*) change
+ *   pending   the manifests that it has marked for a retry
  *
  * Cursors, sweeps and pending sets are saved together, every few seconds and at a stop. A restart resumes from there.
  */
@@ -90,7 +90,7 @@ export class ImageFeed {
 
   /**
    * Saves values together with the cursors at a clean stop. Call it before the workers start.
-   * @returns those of the last run; none after a crash, a restore or a run of an older release.
+   * @returns the values that the previous process saved; none after a crash, a restore or a run of an older release.
    */
   persistOnStop(name: string, values: () => KeptValues): KeptValues {
     this.#valuesToPersist.set(name, values);

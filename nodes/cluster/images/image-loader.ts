@@ -5,7 +5,7 @@ import type { ChangeLog } from "../../storage/feed/change-log.ts";
 import { distinct, formatManifestName, type Image, type Images, type Relation } from "../../storage/images/images.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 
-const CACHED_MAX = 2_048;
+const CACHE_ENTRIES_MAX = 2_048;
 
 /** A cached load. `position` is the end of the change log at the time when the load began. */
 type Load = { readonly position: number; readonly images: ReturnType<Images["load"]> };
@@ -13,7 +13,7 @@ type Load = { readonly position: number; readonly images: ReturnType<Images["loa
 export class ImageLoader {
   readonly #images: Images;
   readonly #log: ChangeLog;
-  readonly #loads = new LRUCache<string, Load>({ max: CACHED_MAX });
+  readonly #loads = new LRUCache<string, Load>({ max: CACHE_ENTRIES_MAX });
   readonly #lastChanges = new Map<RepositoryName, number>();
 
   constructor(images: Images, log: ChangeLog) {
@@ -23,7 +23,7 @@ export class ImageLoader {
       for (const { kind, repo } of changes) {
         if (repo !== undefined && kind !== "upload-linked") this.#lastChanges.set(repo, log.head);
       }
-      if (this.#lastChanges.size > CACHED_MAX) this.clear();
+      if (this.#lastChanges.size > CACHE_ENTRIES_MAX) this.clear();
     });
   }
 
@@ -37,8 +37,8 @@ export class ImageLoader {
     const keyOf = (name: ManifestName): string => `${relation} ${formatManifestName(name)}`;
     const cached = names.map((name) => {
       const load = this.#loads.get(keyOf(name));
-      const needed = Math.min(position, this.#lastChanges.get(name.repo) ?? 0);
-      return load !== undefined && load.position >= needed ? load : undefined;
+      const minPosition = Math.min(position, this.#lastChanges.get(name.repo) ?? 0);
+      return load !== undefined && load.position >= minPosition ? load : undefined;
     });
     const missing = names.filter((_, index) => cached[index] === undefined);
     const fresh = { position: this.#log.head, images: this.#images.load(missing, relation) };

@@ -8,15 +8,15 @@ export type FeedPage = {
   readonly source: "changes" | "sweep" | "pending";
   /** The change log's entries. Empty for a *sweep* (a scan of all manifests) and for `pending` (unfinished) ones. */
   readonly changes: readonly ImageChange[];
-  /** The manifests to look at, each once. Except in a sweep, they may be deleted or unknown. */
+  /** The manifests to process, deduplicated. Except in a sweep, they may be deleted or unknown. */
   readonly names: readonly ManifestName[];
-  /** Loads the images that the manifests belong to; in a sweep, those whose roots they are. */
+  /** Loads the images that contain these manifests. A sweep loads only images whose top-level manifest is listed. */
   readonly images: () => Promise<readonly Image[]>;
 };
 
 /** A consumer of the image feed. Call `Subscription.wake` when the result of one of its callbacks may have changed. */
 export type Subscriber = {
-  /** Names the worker and its rows. */
+  /** The worker's name, and the key under which its state is stored. */
   readonly name: string;
   /**
    * A hash of the relevant rules. When it changes, the affected images are swept. `off` skips changes, at the price of

@@ -17,7 +17,7 @@ import type { ImageLoader } from "./image-loader.ts";
 import type { FeedPage, Subscriber } from "./subscriber.ts";
 
 /** A subscriber that is further behind gets a sweep instead, so that the log can be trimmed. */
-const LAG_MAX = 1_000_000;
+const UNREAD_CHANGES_MAX = 1_000_000;
 const IDLE_MS_MAX = 60 * 60 * 1000;
 const DAY_MS = 24 * 60 * 60 * 1000;
 
@@ -38,9 +38,9 @@ export class Subscription implements Worker {
   readonly #deps: SubscriptionDeps;
   readonly #subscriber: Subscriber;
   readonly #mutex = new Mutex();
-  readonly #woken = new Notifier();
+  readonly #wakeup = new Notifier();
   #cursor: Cursor;
-  #isSweepPageOpen = false;
+  #isSweepPageInFlight = false;
   #addedDuringPage: ManifestName[] | undefined;
   /** The pass over the pending set that is in progress. */
   #pendingPass: { readonly after: ManifestName | undefined } | undefined;
@@ -79,7 +79,7 @@ export class Subscription implements Worker {
   }
 
   wake(): void {
-    this.#woken.notify();
+    this.#wakeup.notify();
   }
 
   /** Schedules a save of `Subscriber.rows`, after an edit outside `handle`. */
@@ -110,7 +110,7 @@ export class Subscription implements Worker {
   requestSweep(scope: RepositoryScope): void {
     if (this.#subscriber.sweeps === "never") return;
     const { sweep } = this.#cursor;
-    const hasBegun = sweep !== undefined && (sweep.after !== undefined || this.#isSweepPageOpen);
+    const hasBegun = sweep !== undefined && (sweep.after !== undefined || this.#isSweepPageInFlight);
     this.#update({
       sweep: hasBegun
         ? { ...sweep, next: mergeScopes(sweep.next ?? [], scope) }
@@ -125,7 +125,7 @@ export class Subscription implements Worker {
     this.wake();
   }
 
-  /** Adds a pending manifest from outside `handle`, and revisits it. A running handler cannot undo that. */
+  /** Adds a pending manifest from outside `handle`, and revisits it. A running handler cannot remove it. */
   addPending(name: ManifestName): void {
     this.pending.add(name);
     this.#addedDuringPage?.push(name);
@@ -154,7 +154,7 @@ export class Subscription implements Worker {
     const delayMs = this.#nextPassAtMs - clock.monotonicMs();
     const hasWork =
       !this.pending.isKnownEmpty && this.#hasCapacity() && typeof this.#subscriber.fingerprint() !== "string";
-    await this.#woken.nextWithin(timers, hasWork ? Math.min(IDLE_MS_MAX, Math.max(1, delayMs)) : IDLE_MS_MAX, signal);
+    await this.#wakeup.nextWithin(timers, hasWork ? Math.min(IDLE_MS_MAX, Math.max(1, delayMs)) : IDLE_MS_MAX, signal);
   }
 
   #hasCapacity(): boolean {
@@ -164,7 +164,7 @@ export class Subscription implements Worker {
   /** Requests sweeps if the fingerprint (hash) of the subscriber's rules changed. False if it is off or paused. */
   #applyFingerprint(): boolean {
     const fingerprint = this.#subscriber.fingerprint();
-    if (this.lag > (fingerprint === "off" ? 0 : LAG_MAX)) this.#update(this.#cursorAtHead());
+    if (this.lag > (fingerprint === "off" ? 0 : UNREAD_CHANGES_MAX)) this.#update(this.#cursorAtHead());
     if (typeof fingerprint === "string") return false;
     if (this.isDailySweepDue) {
       this.#update({ sweptAtMs: this.#deps.clock.wallMs() });
@@ -209,7 +209,7 @@ export class Subscription implements Worker {
   async #readSweep({ scope, after }: SweepProgress, signal: AbortSignal): Promise<void> {
     const { sweeps } = this.#subscriber;
     const pushedSinceMs = typeof sweeps === "object" ? sweeps.sinceMs() : undefined;
-    this.#isSweepPageOpen = true;
+    this.#isSweepPageInFlight = true;
     try {
       const page = await this.#deps.images.manifestsAfter(after, { isWanted: matcherOf(scope), pushedSinceMs });
       await this.#handle({ source: "sweep", changes: [], names: page.names }, this.#cursor.position, signal);
@@ -217,7 +217,7 @@ export class Subscription implements Worker {
       if (page.next === undefined) this.#update({ sweep: next === undefined ? undefined : { scope: next } });
       else this.#update({ sweep: { scope, after: page.next, next } });
     } finally {
-      this.#isSweepPageOpen = false;
+      this.#isSweepPageInFlight = false;
     }
   }
 

@@ -19,12 +19,12 @@ import { type SyncBarrierDeps, syncBarrier } from "../replication/sync-barrier.t
 import { pause, within } from "../runtime/deadline.ts";
 
 const POLL_MS = 100;
-const ASK_TIMEOUT_MS = 2_000;
+const CALL_TIMEOUT_MS = 2_000;
 const IDLE_FRACTION = 1 / 4;
 const IDLE_MS_MAX = 30_000;
 /** A blob without a manifest that is older than this no longer counts as part of an active push. */
 const PUSH_MS_MAX = 30 * 60_000;
-const UPLOADS_KEPT_MAX = 1_024;
+const UPLOADS_MAX = 1_024;
 
 type ActivePushesDeps = SyncBarrierDeps &
   Pick<Ports, "clock" | "telemetry"> & {
@@ -43,7 +43,7 @@ export class ActivePushes {
   readonly #running = new Set<Request>();
   /** By session ID, least recently used first. */
   readonly #uploads = new Map<string, Upload>();
-  /** Blobs that clients checked for and found. Kept apart: most have a manifest already and indicate no push. */
+  /** Blobs that a client's HEAD found. Tracked separately: most already have a manifest, so they imply no push. */
   readonly #reusedBlobs = new Map<string, Upload>();
 
   constructor(deps: ActivePushesDeps) {
@@ -81,7 +81,7 @@ export class ActivePushes {
 
   /** Returns the repositories with current or recent uploads to this node. */
   repositories(): readonly RepositoryName[] {
-    return [...new Set([...this.#running, ...this.#recent()].map(({ repo }) => repo))].slice(0, UPLOADS_KEPT_MAX);
+    return [...new Set([...this.#running, ...this.#recentUploads()].map(({ repo }) => repo))].slice(0, UPLOADS_MAX);
   }
 
   /** Resolves when no push needs this node, when the grace period ends, or when `signal` aborts. */
@@ -92,7 +92,7 @@ export class ActivePushes {
         telemetry.log("info", "waiting for pushes under way", { graceMs });
         while (await this.#isNeededByPush(deadline)) await pause(timers, POLL_MS, deadline);
         // The last manifest may be only here, and its client will ask another node for it.
-        await syncBarrier(this.#deps, ASK_TIMEOUT_MS, deadline);
+        await syncBarrier(this.#deps, CALL_TIMEOUT_MS, deadline);
       }
       if (deadline.aborted && signal?.aborted !== true) {
         telemetry.log("warn", "a push outlasts shutdownGrace", { graceMs });
@@ -108,7 +108,7 @@ export class ActivePushes {
   }
 
   #isReceiving(): boolean {
-    return this.#running.size > 0 || this.#recent().some(({ digest }) => digest === undefined);
+    return this.#running.size > 0 || this.#recentUploads().some(({ digest }) => digest === undefined);
   }
 
   async #awaitsManifest(signal: AbortSignal): Promise<boolean> {
@@ -125,7 +125,7 @@ export class ActivePushes {
     return reposAtPeers.flat().some((repo) => awaited.has(repo));
   }
 
-  /** Counts the found blobs that no manifest names as finished uploads. */
+  /** Treats reused blobs that no manifest references yet as finished uploads. */
   async #trackReusedBlobs(): Promise<void> {
     const sinceMs = this.#deps.clock.monotonicMs() - PUSH_MS_MAX;
     for (const [key, found] of [...this.#reusedBlobs].filter(([, { usedMs }]) => usedMs > sinceMs)) {
@@ -141,10 +141,10 @@ export class ActivePushes {
 
   /** Returns the `repositories` of a peer; none if it does not answer. */
   async repositoriesAt(peer: ReachablePeer, signal: AbortSignal): Promise<readonly string[]> {
-    return (await askReport(this.#deps, peer, { timeoutMs: ASK_TIMEOUT_MS, signal }, "brief"))?.uploadingTo ?? [];
+    return (await askReport(this.#deps, peer, { timeoutMs: CALL_TIMEOUT_MS, signal }, "brief"))?.uploadingTo ?? [];
   }
 
-  #recent(): readonly Upload[] {
+  #recentUploads(): readonly Upload[] {
     return this.#usedWithin(Math.min(IDLE_MS_MAX, IDLE_FRACTION * this.#deps.config.shutdownGrace.ms));
   }
 
@@ -172,7 +172,7 @@ export class ActivePushes {
 function putLru(uploads: Map<string, Upload>, key: string, upload: Upload): void {
   uploads.delete(key);
   uploads.set(key, upload);
-  if (uploads.size <= UPLOADS_KEPT_MAX) return;
+  if (uploads.size <= UPLOADS_MAX) return;
   const [oldest = key] = uploads.keys();
   uploads.delete(oldest);
 }

@@ -17,7 +17,7 @@ import type { ActivePushes } from "./active-pushes.ts";
 import { LeaveCluster, type LeaveClusterDeps } from "./leave-cluster.ts";
 
 /** How long a leaving node waits for its ops, and the blobs that only it holds, to be copied to other nodes. */
-const LEAVE_MS_MAX = 60_000;
+const LEAVE_TIMEOUT_MS = 60_000;
 const HANDSHAKE_TIMEOUT_MS = 5_000;
 
 type DeparturesDeps = LeaveClusterDeps &
@@ -76,12 +76,12 @@ export class Departures {
   async #perform(action: DepartureRequest["action"], signal: AbortSignal): Promise<void> {
     const { membership, pushes } = this.#deps;
     if (action === "rejoin") return await membership.rejoin();
-    await this.#leaveCluster.expectPossible(LEAVE_MS_MAX, signal);
+    await this.#leaveCluster.expectPossible(LEAVE_TIMEOUT_MS, signal);
     this.#activeLeaves += 1;
     try {
       await pushes.waitUntilFinished(signal);
       signal.throwIfAborted();
-      await this.#leaveCluster.run(LEAVE_MS_MAX, signal);
+      await this.#leaveCluster.run(LEAVE_TIMEOUT_MS, signal);
     } finally {
       this.#activeLeaves -= 1;
     }

@@ -1,5 +1,5 @@
 /**
- * Finds nodes that keep what a leaving node holds: its blobs, and manifests too large to travel in their op. For each,
+ * Hands a leaving node's data over to peers: its blobs, and manifests too large to be inlined in their op. For each,
  * a node that stays must promise to keep it; it fetches a copy if it has none. That another node merely *has* it
  * is not enough: its copy may be corrupt, and two nodes may leave at once and each rely on the other. So a node hashes
  * what it promises, and never promises while it is leaving itself (`keep-promises.ts`).
@@ -8,7 +8,7 @@
  * is down or partitioned may have accepted a manifest because this node had its layers. `undelete` needs them as well.
  * Only those that the policy bars from all other members stay behind, once every member has answered a sync barrier.
  *
- * The bytes are not pushed. The nodes that will keep them pull them, like all bytes, so a hand-over that is not
+ * The new holders pull the bytes by ordinary transfers; this node pushes nothing. So a hand-over that is not
  * finished in time continues in the background, and the next attempt to leave finds less to do.
  */
 
@@ -26,7 +26,7 @@ import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import type { HandOverPolicy } from "./hand-over-policy.ts";
 
-const ASK_TIMEOUT_MS = 2_000;
+const CALL_TIMEOUT_MS = 2_000;
 /** Time after which a node that has promised nothing is skipped: its disk may be full. */
 const REPLICA_TIMEOUT_MS = 20_000;
 
@@ -47,7 +47,7 @@ export class HandOverBlobs {
   /** The examined blobs and manifests that no remaining node has promised to keep. */
   readonly #pending = new Map<Digest, LocalBlob>();
   /** The monotonic time from which each node is skipped, unless it promises something before. */
-  readonly #skipFromMs = new Map<NodeId, number>();
+  readonly #promiseDeadlines = new Map<NodeId, number>();
   #isScanComplete = false;
 
   constructor(deps: HandOverBlobsDeps) {
@@ -119,7 +119,7 @@ export class HandOverBlobs {
     const members = this.#deps.directory.reachable();
     if (members.length === 0) return;
 
-    const query = { digests: digestsOf(batch), timeoutMs: ASK_TIMEOUT_MS };
+    const query = { digests: digestsOf(batch), timeoutMs: CALL_TIMEOUT_MS };
     const queries = members.map(async (member) => {
       const { found, failure } = await queryBlobs(this.#deps.timers, member, query, signal);
       this.#noteFailure(member, failure);
@@ -159,12 +159,12 @@ export class HandOverBlobs {
     const holding = candidates.filter((member) => holders.includes(member));
     // Every node fetches large manifests by itself. Asked to keep one that it does not have, it would store it as a
     // blob.
-    if (holding.length > 0 || isManifest === true) return replicaAmong(holding, digest);
+    if (holding.length > 0 || isManifest === true) return pickByDigest(holding, digest);
 
     const members = this.#deps.membership.members();
     const ownRegion = members.find(({ isSelf }) => isSelf)?.region;
     const regionNodes = members.filter(({ region }) => region === ownRegion).map(({ node }) => node);
-    return replicaAmong(
+    return pickByDigest(
       preferNodes(preferNodes(candidates, await this.#deps.rules.nextReplicas(digest)), regionNodes),
       digest,
     );
@@ -173,26 +173,26 @@ export class HandOverBlobs {
   async #askToKeep(replica: ReachablePeer, digests: readonly Digest[], signal: AbortSignal): Promise<void> {
     const { node } = replica.nodeInfo;
     const keep: PeerCall<readonly BlobFound[]> = async (link, deadline) => await link.keep(digests, deadline);
-    const { answer, failure } = await askPeer(this.#deps, replica, { timeoutMs: ASK_TIMEOUT_MS, signal }, keep);
+    const { answer, failure } = await askPeer(this.#deps, replica, { timeoutMs: CALL_TIMEOUT_MS, signal }, keep);
     this.#noteFailure(replica, failure);
     const promised = digestsOf(answer ?? []);
     for (const digest of promised) this.drop(digest);
-    if (promised.length > 0) this.#skipFromMs.delete(node);
-    else this.#skipFromMs.getOrInsert(node, this.#deps.clock.monotonicMs() + REPLICA_TIMEOUT_MS);
+    if (promised.length > 0) this.#promiseDeadlines.delete(node);
+    else this.#promiseDeadlines.getOrInsert(node, this.#deps.clock.monotonicMs() + REPLICA_TIMEOUT_MS);
   }
 
   /** Returns the nodes that are not being skipped, sorted by name. If all are skipped, all are retried. */
   #candidatesAmong(members: readonly ReachablePeer[]): readonly ReachablePeer[] {
     const nowMs = this.#deps.clock.monotonicMs();
     const isCandidate = ({ nodeInfo }: ReachablePeer): boolean =>
-      nowMs < (this.#skipFromMs.get(nodeInfo.node) ?? Number.POSITIVE_INFINITY);
-    if (!members.some(isCandidate)) this.#skipFromMs.clear();
+      nowMs < (this.#promiseDeadlines.get(nodeInfo.node) ?? Number.POSITIVE_INFINITY);
+    if (!members.some(isCandidate)) this.#promiseDeadlines.clear();
     return members.filter(isCandidate).toSorted((left, right) => (left.nodeInfo.node < right.nodeInfo.node ? -1 : 1));
   }
 
   /** A node that refuses a call is skipped immediately. */
   #noteFailure({ nodeInfo }: ReachablePeer, failure: NoAnswer | undefined): void {
-    if (failure?.reason === "refused") this.#skipFromMs.set(nodeInfo.node, Number.NEGATIVE_INFINITY);
+    if (failure?.reason === "refused") this.#promiseDeadlines.set(nodeInfo.node, Number.NEGATIVE_INFINITY);
   }
 }
 
@@ -202,7 +202,7 @@ function preferNodes(members: readonly ReachablePeer[], nodes: readonly NodeId[]
 }
 
 /** Picks by digest, which spreads the work evenly and is stable from round to round. */
-function replicaAmong(members: readonly ReachablePeer[], digest: Digest): ReachablePeer | undefined {
+function pickByDigest(members: readonly ReachablePeer[], digest: Digest): ReachablePeer | undefined {
   return members[Number.parseInt(digest.slice(-4), 16) % members.length];
 }
 
@@ -212,7 +212,7 @@ function digestsOf(all: readonly { readonly digest: Digest }[]): readonly Digest
 
 async function* listLocalBlobs({ reader, blobs }: HandOverBlobsDeps): AsyncGenerator<LocalBlob, void> {
   await blobs.compare();
-  // Files without a row come first, because they get one meanwhile. Their size is not known before that.
+  // List orphaned files (no metadata row, size unknown) first, because they may be indexed during the scan.
   yield* [...blobs.orphaned].map((digest) => ({ digest, size: 0 }));
   yield* reader.blobs();
   for await (const manifest of reader.largeManifests(MANIFEST_INLINE_BYTES_MAX)) {

@@ -31,7 +31,7 @@ export class HandOverPolicy {
   readonly #images: Images;
   readonly #ringWithoutSelf: Ring;
   readonly #formerRepos = new Map<Digest, ReadonlySet<RepositoryName>>();
-  readonly #untraced = new Set<Digest>();
+  readonly #awaitingLookup = new Set<Digest>();
   readonly #replicas = new Map<Digest, Promise<readonly NodeId[]>>();
 
   constructor(deps: HandOverPolicyDeps) {
@@ -48,7 +48,7 @@ export class HandOverPolicy {
     const live = await this.#images.repositoriesWith(blob);
     const repos = live.length > 0 ? new Set(live) : this.#formerRepos.get(blob);
     if (repos === undefined) {
-      this.#untraced.add(blob);
+      this.#awaitingLookup.add(blob);
       return undefined;
     }
     return regions.filter((region) =>
@@ -60,11 +60,11 @@ export class HandOverPolicy {
 
   /** Finds, in one scan, the former repositories of the blobs that `allowedAmong` could not decide. */
   async findFormerRepos(signal: AbortSignal): Promise<void> {
-    if (this.#untraced.size === 0) return;
+    if (this.#awaitingLookup.size === 0) return;
     const { reader } = this.#deps.metadata;
-    const found = await formerRepositories(new TableScan(this.#deps, signal), reader, [...this.#untraced]);
+    const found = await formerRepositories(new TableScan(this.#deps, signal), reader, [...this.#awaitingLookup]);
     for (const [blob, repos] of found) this.#formerRepos.set(blob, repos);
-    this.#untraced.clear();
+    this.#awaitingLookup.clear();
   }
 
   /** Returns nodes that will fetch the blob anyway once this one has left. */

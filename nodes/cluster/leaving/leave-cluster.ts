@@ -27,12 +27,12 @@ import { unlessAborted, within } from "../runtime/deadline.ts";
 import { HandOverBlobs } from "./hand-over-blobs.ts";
 import { HandOverPolicy, type HandOverPolicyDeps } from "./hand-over-policy.ts";
 
-const ASK_TIMEOUT_MS = 1_000;
+const CALL_TIMEOUT_MS = 1_000;
 const BARRIER_TIMEOUT_MS = 5_000;
 const POLL_PERIOD_MS = 250;
 /** How long this node still answers probes from members that have not received the leave announcement. */
-const LEAVE_NOTICE_MS = 1_000;
-const NOBODY_REACHED = "no other node can be reached";
+const LINGER_MS = 1_000;
+const NO_PEERS_MESSAGE = "no other node can be reached";
 
 export type LeaveClusterDeps = Pick<HandOverPolicyDeps, "policy" | "store"> &
   Pick<Ports, "clock" | "timers"> & {
@@ -56,12 +56,12 @@ export class LeaveCluster {
    */
   async expectPossible(timeoutMs: number, signal: AbortSignal): Promise<void> {
     const { membership, clock, timers } = this.#deps;
-    const endMs = clock.monotonicMs() + timeoutMs;
+    const deadlineMs = clock.monotonicMs() + timeoutMs;
     while (!membership.hasLeft) {
-      this.#expectWriteConcernKept();
+      this.#assertWriteConcernSatisfiable();
       if (this.#remainingPeers().length > 0) return;
-      if (this.#unreachableMembers().length === 0 || clock.monotonicMs() >= endMs) {
-        throw retryLaterError(NOBODY_REACHED);
+      if (this.#unreachableMembers().length === 0 || clock.monotonicMs() >= deadlineMs) {
+        throw retryLaterError(NO_PEERS_MESSAGE);
       }
       await timers.sleep(POLL_PERIOD_MS, signal);
     }
@@ -91,31 +91,31 @@ export class LeaveCluster {
     const { metadata, membership, clock, timers } = this.#deps;
     if (membership.hasLeft) return;
     const { writeGate } = metadata;
-    const endMs = clock.monotonicMs() + timeoutMs;
-    this.#expectWriteConcernKept();
+    const deadlineMs = clock.monotonicMs() + timeoutMs;
+    this.#assertWriteConcernSatisfiable();
     writeGate.hold("leaving", "it is leaving the cluster");
     try {
       await this.#finishWrites(timeoutMs, signal);
       // Later ops need no hand-over: other nodes write them, and so hold them.
-      await this.#handOver(metadata.versionVector(), endMs, signal);
+      await this.#handOver(metadata.versionVector(), deadlineMs, signal);
       await membership.announceLeave();
     } catch (cause) {
       writeGate.lift("leaving");
       throw cause;
     }
     // From here on the node has left, even if its caller has aborted.
-    await timers.sleep(LEAVE_NOTICE_MS);
-    this.#expectStillLeft();
+    await timers.sleep(LINGER_MS);
+    this.#assertNotReadmitted();
   }
 
   /** A node that was admitted again takes pushes, which would be lost if its caller switched it off. */
-  #expectStillLeft(): void {
+  #assertNotReadmitted(): void {
     if (this.#deps.membership.hasLeft) return;
     const message = "this node was admitted again while it left, and stays in the cluster";
     throw new RegistryError("UNSUPPORTED", undefined, { status: 409, message });
   }
 
-  /** Waits for in-flight commits: they will be acknowledged, but enter the version vector only once synced. */
+  /** Waits for in-flight commits: they will be acknowledged, but enter the version vector only after fsync. */
   async #finishWrites(timeoutMs: number, signal: AbortSignal): Promise<void> {
     const { metadata, timers } = this.#deps;
     const finish = async (deadline: AbortSignal): Promise<void> => {
@@ -130,8 +130,8 @@ export class LeaveCluster {
     await within(timers, timeoutMs, finish, signal);
   }
 
-  /** @throws {RegistryError} `UNAVAILABLE` when some data has no other copy at `endMs`. */
-  async #handOver(requiredOps: VersionVector, endMs: number, signal: AbortSignal): Promise<void> {
+  /** @throws {RegistryError} `UNAVAILABLE` when some data has no other copy at `deadlineMs`. */
+  async #handOver(requiredOps: VersionVector, deadlineMs: number, signal: AbortSignal): Promise<void> {
     const { metadata, blobs, clock, timers } = this.#deps;
     const directory = { reachable: () => this.#remainingPeers() };
     const handOver = new HandOverBlobs({
@@ -147,7 +147,7 @@ export class LeaveCluster {
       for (let why = await this.#findBlocker(requiredOps, handOver, signal); why !== undefined; ) {
         // After an abort, the calls failed because of the signal, so `why` says nothing about the peers.
         signal.throwIfAborted();
-        if (clock.monotonicMs() >= endMs) throw retryLaterError(why);
+        if (clock.monotonicMs() >= deadlineMs) throw retryLaterError(why);
         await timers.sleep(POLL_PERIOD_MS, signal);
         why = await this.#findBlocker(requiredOps, handOver, signal);
       }
@@ -164,16 +164,16 @@ export class LeaveCluster {
   ): Promise<string | undefined> {
     const requests = this.#remainingPeers().map(async (member) => ({
       ...member.nodeInfo,
-      report: await askReport(this.#deps, member, { timeoutMs: ASK_TIMEOUT_MS, signal }, "brief"),
+      report: await askReport(this.#deps, member, { timeoutMs: CALL_TIMEOUT_MS, signal }, "brief"),
     }));
     const reachable = await Promise.all(requests);
-    if (reachable.length === 0) return NOBODY_REACHED;
+    if (reachable.length === 0) return NO_PEERS_MESSAGE;
     // Two nodes that leave concurrently must not rely on each other.
     const successors = reachable.filter(({ report }) => report?.isLeaving !== true);
     if (successors.length === 0) return "all nodes that can be reached are leaving too";
     // A node that does not answer may be leaving too.
     const possiblyLeaving = reachable.filter(({ report }) => report?.isLeaving !== false).map(({ node }) => node);
-    this.#expectWriteConcernKept();
+    this.#assertWriteConcernSatisfiable();
     const unmet = this.#writeConcernLost(possiblyLeaving);
     if (unmet !== undefined) return `other nodes may be leaving too: ${unmet}`;
     const upToDateRegions = new Set(
@@ -203,19 +203,19 @@ export class LeaveCluster {
       const note = unreachable.length === 0 ? "" : ` (${unreachable.join(", ")} cannot be reached)`;
       return `not yet verified on any other node: ${pluralize(blobs, "blob")}, ${formatSize(bytes)}${note}`;
     }
-    // Peers do not know of a delete in a failed batch, and still need a large manifest that the delete may have hidden.
+    // A delete whose commit failed was not replicated, yet may hide a large manifest that peers still need.
     const isInDoubt = this.#deps.metadata.failedBatch()?.hasDeletes === true;
     return isInDoubt ? "its disk has failed during a delete, so restart it first" : undefined;
   }
 
-  #expectWriteConcernKept(): void {
+  #assertWriteConcernSatisfiable(): void {
     const message = this.#writeConcernLost([]);
     if (message === undefined) return;
     const hint = "lower the rule's writeConcern, or add a node first; this node stays until then";
     throw new RegistryError("UNSUPPORTED", { hint }, { status: 409, message });
   }
 
-  /** Describes a write concern that needs this node once `others` have left. */
+  /** Describes a write concern that becomes unsatisfiable if this node leaves in addition to `others`. */
   #writeConcernLost(others: readonly NodeId[]): string | undefined {
     const { metadata, membership, policy } = this.#deps;
     const regionsWithout = (gone: readonly NodeId[]): readonly Region[] =>
@@ -255,8 +255,7 @@ export class LeaveCluster {
         (successor) =>
           successor.origin === origin || (reason === "clock" && (successor.report?.held.upto(origin) ?? 0) >= upto),
       );
-    return this.#deps.metadata.quarantined().find((parked) => parked.upto >= parked.at && !isReplicated(parked))
-      ?.origin;
+    return this.#deps.metadata.quarantined().find((entry) => entry.upto >= entry.at && !isReplicated(entry))?.origin;
   }
 
   /** Returns the reachable peers that stay. An evicted one may still answer, but its data will be discarded. */

@@ -17,7 +17,7 @@ export type HaveQuery = {
 };
 
 /**
- * Asks a peer which digests it holds, by `have` calls in batches. The first batch that fails, times out or is aborted
+ * Asks a peer which digests it holds, using batched `have` RPCs. The first batch that fails, times out or is aborted
  * ends the query: `failure` says why, and `found` has the earlier batches' results.
  */
 export async function queryBlobs(
@@ -27,8 +27,8 @@ export async function queryBlobs(
   signal: AbortSignal,
 ): Promise<{ readonly found: readonly BlobFound[]; readonly failure?: NoAnswer }> {
   const found: BlobFound[] = [];
-  for (let at = 0; at < digests.length; at += DIGESTS_PER_CALL_MAX) {
-    const batch = digests.slice(at, at + DIGESTS_PER_CALL_MAX);
+  for (let offset = 0; offset < digests.length; offset += DIGESTS_PER_CALL_MAX) {
+    const batch = digests.slice(offset, offset + DIGESTS_PER_CALL_MAX);
     const ask: PeerCall<readonly BlobFound[]> = async (link, deadline) => await link.have(repo, batch, deadline, pinMs);
     const { answer, failure } = await askPeer({ timers }, peer, { timeoutMs, signal }, ask);
     if (failure !== undefined) return { found, failure };

@@ -1,5 +1,5 @@
 /**
- * The one way to call other nodes, apart from protocol drivers and streams. It chooses the peers, checks their
+ * Wraps all peer RPCs except streams and those of state machine drivers. It chooses the peers, checks their
  * versions, sets the deadline, and decides what counts as no answer: a `PeerError`, or a call that was aborted by the
  * deadline or the caller's signal. Any other error is this node's own and is thrown, an `InvariantError` even after an
  * abort.
@@ -34,7 +34,7 @@ export type PeerCall<Answer> = (link: PeerLink, deadline: AbortSignal) => Promis
 export type NoAnswer = {
   /** `late` after the deadline, `cancelled` after an abort of the caller's signal. A `too-old` peer was not called. */
   readonly reason: PeerErrorKind | "late" | "too-old";
-  /** Has the message for an operator, and the code of a refusal. */
+  /** Carries an operator-facing message and, if the peer rejected the call, its error code. */
   readonly error: PeerError;
 };
 

@@ -1,6 +1,6 @@
 /**
  * Persists that this node has left. The marker stores the highest reserved SWIM incarnation, and is valid only while
- * that is unchanged. A node that has left reserves no more; an older release, which rejoins at startup, does.
+ * that is unchanged. This detects a downgrade: an older release rejoins at startup and reserves more incarnations.
  */
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -10,7 +10,7 @@ export async function hasDeparted(metadata: Metadata, reservedUpto: number): Pro
   return (await readMark(metadata, "left")) === reservedUpto;
 }
 
-/** Returns false if the node cannot write. It may still leave, since a failing disk is a common reason for leaving. */
+/** May use reserved disk space. Returns false if the write fails; a node with a failing disk must still leave. */
 export async function storeDeparture(metadata: Metadata): Promise<boolean> {
   try {
     await metadata.transact(metadata.self.node, async (transaction) => {

@@ -38,7 +38,7 @@ export class Drain {
   /** Returns whether `node` has confirmed the change. If not, it takes effect when replication reaches the node. */
   async set(node: NodeId, isDrained: boolean, actor: string): Promise<boolean> {
     const { metadata, directory, timers } = this.#deps;
-    // An outdated member must not keep a drained node out of service.
+    // Skip the version check when undraining, so that an outdated member cannot keep a node out of service.
     if (!this.isDrained(node)) expectNoOutdatedMembers(this.#deps, "drain or undrain a node");
     const { result: dots } = await metadata.transact(actor, async (transaction) => {
       if (isDrained) await transaction.putDocument(DRAINED_NODES, node, {});

@@ -6,7 +6,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Swim } from "../../protocol/membership/swim.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
-/** Stores that a member is evicted, or admitted again. Returns false if nothing changes. */
+/** Persists an eviction or readmission: an odd `evictions` count means evicted. Returns false if already so. */
 export async function storeEviction(
   metadata: Metadata,
   swim: Swim,

@@ -3,12 +3,12 @@ import type { Timers } from "../../ports/timers.ts";
 import type { AskedPeer } from "./ask-members.ts";
 import { askPeer } from "./ask-members.ts";
 
-const CONFIRM_WITHIN_MS = 3_000;
+const CONFIRM_TIMEOUT_MS = 3_000;
 const POLL_MS = 50;
 
-/** Waits until a peer reports that it holds these ops. Returns false if it fails, or does not within a few seconds. */
+/** Waits until a peer reports that it holds these ops. Returns false on an RPC error or timeout. */
 export async function hasReceived(timers: Timers, peer: AskedPeer, dots: readonly Dot[]): Promise<boolean> {
-  const { answer } = await askPeer({ timers }, peer, { timeoutMs: CONFIRM_WITHIN_MS }, async (link, deadline) => {
+  const { answer } = await askPeer({ timers }, peer, { timeoutMs: CONFIRM_TIMEOUT_MS }, async (link, deadline) => {
     for (;;) {
       const { held } = await link.report(deadline, "brief");
       if (dots.every((dot) => held.includes(dot))) return true;

@@ -60,7 +60,7 @@ export class MemberRows {
 
 type ReserveDeps = Pick<MemberRowsDeps, "node" | "metadata" | "telemetry">;
 
-/** Durably reserves incarnations up to `upto`. False if this node cannot write: it then uses those it already has. */
+/** Durably reserves incarnations up to `upto`. Returns false if the write fails; the old limit then applies. */
 export async function reserveIncarnations({ node, metadata, telemetry }: ReserveDeps, upto: number): Promise<boolean> {
   try {
     await metadata.transact(node, async (transaction) => transaction.reserveIncarnations(upto));

@@ -1,4 +1,4 @@
-/** Logs and metrics of SWIM membership. The gauge `meridian_membership_doubt` is this node's local health score. */
+/** Logs and metrics of SWIM membership. The gauge `meridian_membership_doubt` is Lifeguard's local health score. */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { MEMBER_STATUSES, type MemberStatus } from "../../../shared/cluster/member.ts";
 import type { Clock } from "../../ports/clock.ts";

@@ -37,16 +37,16 @@ export class Membership {
     const { node } = deps.ownInfo();
     const { reader } = metadata;
     const onDamaged = (error: Error): void => telemetry.log("warn", "a remembered member is damaged", { error });
-    const last = await reader.nodeState.incarnationsReserved(onDamaged);
+    const lastReserved = await reader.nodeState.incarnationsReserved(onDamaged);
     const retained = await Array.fromAsync(reader.nodeState.members(onDamaged));
-    const wantedUpto = last + INCARNATIONS_RESERVED;
-    const hasLeft = await hasDeparted(metadata, last);
+    const wantedUpto = lastReserved + INCARNATIONS_RESERVED;
+    const hasLeft = await hasDeparted(metadata, lastReserved);
     if (hasLeft) blockWritesAfterDeparture(metadata);
     const isReserved = !hasLeft && (await reserveIncarnations({ node, metadata, telemetry }, wantedUpto));
-    const reservedUpto = isReserved ? wantedUpto : last;
+    const reservedUpto = isReserved ? wantedUpto : lastReserved;
 
     const evictions = retained.find((news) => news.node === node)?.evictions ?? 0;
-    const incarnation = Math.min(last + 1, reservedUpto);
+    const incarnation = Math.min(lastReserved + 1, reservedUpto);
     const self = { node, description: descriptionOf(deps), incarnation, reservedUpto, evictions, hasLeft };
     const seed = Buffer.from(random.bytes(4)).readUInt32LE();
     return new Membership(deps, new Swim(self, retained, seed, clock.monotonicMs()));

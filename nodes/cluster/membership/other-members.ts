@@ -5,7 +5,7 @@ import type { PeerDirectory } from "./peer-directory.ts";
 
 export type OtherMember = Pick<NodeIdentity, "node" | "region" | "origin">;
 
-/** Returns each other member once, answering or not. Nodes that left or were evicted are always omitted. */
+/** Returns each other member once, reachable or not. Nodes that left or were evicted are always omitted. */
 export function otherMembers(
   directory: Pick<PeerDirectory, "peers">,
   membership: Pick<Membership, "members">,

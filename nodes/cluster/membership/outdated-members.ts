@@ -47,7 +47,7 @@ export function outdatedMembers(
 }
 
 /**
- * `action` completes "cannot …".
+ * `action` is a verb phrase for the error message, such as "drain a node".
  * @throws {RegistryError} `UNSUPPORTED` (409) while a member is outdated.
  */
 export function expectNoOutdatedMembers(sources: MemberSources, action: string, needs?: Requirement): void {

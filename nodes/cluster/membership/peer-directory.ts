@@ -51,7 +51,7 @@ export type PeerDirectoryDeps = Pick<Ports, "clock" | "timers" | "random" | "tel
   readonly accepts?: (info: NodeInfo, address: PeerAddress) => boolean;
 };
 
-/** Distances that differ by less count as equal, so that the order of sources does not flap. */
+/** Round-trip times are rounded down to this step, so that jitter does not reorder the peers. */
 const DISTANCE_STEP_MS = 2;
 
 const PROBLEM_MESSAGES: Readonly<Record<ReachabilityProblem, string>> = {
@@ -82,8 +82,8 @@ export class PeerDirectory {
   /** Whether the listeners still have to be notified of a change. */
   #hasChanged = false;
   /** When a peer last refused this node because its name is taken. */
-  #deniedAtMs = Number.NEGATIVE_INFINITY;
-  readonly #roundTrips: PeerGauge;
+  #nameRejectedAtMs = Number.NEGATIVE_INFINITY;
+  readonly #roundTripGauge: PeerGauge;
   readonly #oneWayCallers: OneWayCallers;
   readonly #tooOld: TooOldPeers;
   /** The last refusal message from each address, cleared by a successful handshake. */
@@ -95,7 +95,7 @@ export class PeerDirectory {
     this.#reachability = new Reachability(deps.handshake, deps.join, deps.clock.monotonicMs());
     this.#driver = new Driver(this.#reachability, (effect) => this.#perform(effect));
     this.#alarm = new Alarm(deps, () => this.#wake());
-    this.#roundTrips = new PeerGauge(deps.telemetry, "meridian_peer_round_trip_seconds");
+    this.#roundTripGauge = new PeerGauge(deps.telemetry, "meridian_peer_round_trip_seconds");
     this.#oneWayCallers = new OneWayCallers(deps.clock);
     this.#tooOld = new TooOldPeers(deps.clock);
     this.#links = new Map(deps.join.map((address) => [address, deps.peers.dial(address)]));
@@ -123,7 +123,7 @@ export class PeerDirectory {
     return this.#toPeers([...new Set(this.#deps.join)].flatMap((address) => this.#viewOf(address) ?? []));
   }
 
-  /** Returns each reachable node once: those of the own region first, then the nearest. */
+  /** Returns each reachable node once: those in this node's region first, then the nearest. */
   reachable(): readonly ReachablePeer[] {
     if (this.#reachable !== undefined) return this.#reachable;
     const { region } = this.#self;
@@ -206,8 +206,8 @@ export class PeerDirectory {
   reportInboundCall(info: NodeInfo): void {
     const peer = this.peer(info.node);
     // A refusal proves that the peer can be dialled.
-    const isDialled = peer?.reachability === "reachable" || this.#refusals.has(peer?.address ?? info.advertise.peer);
-    if (!isDialled && info.node !== this.#self.node) this.#oneWayCallers.recordInbound(info.node);
+    const isDialable = peer?.reachability === "reachable" || this.#refusals.has(peer?.address ?? info.advertise.peer);
+    if (!isDialable && info.node !== this.#self.node) this.#oneWayCallers.recordInbound(info.node);
     this.#dispatch({ kind: "heard", info, nowMs: this.#nowMs() });
   }
 
@@ -332,7 +332,7 @@ export class PeerDirectory {
         "name",
         `another node called ${node} answers at ${advertise.peer}; give this one its own name and address`,
       );
-    } else if (isAccepted || nowMs - this.#deniedAtMs > NAME_KEPT_MS) writeGate.lift("name");
+    } else if (isAccepted || nowMs - this.#nameRejectedAtMs > NAME_KEPT_MS) writeGate.lift("name");
   }
 
   async #probeAddress({ address, timeoutMs }: ReachabilityEffect & { readonly kind: "seek" }): Promise<void> {
@@ -350,7 +350,7 @@ export class PeerDirectory {
     if (!(cause instanceof PeerError) || cause.kind !== "refused") return;
     this.#tooOld.recordRefusal(address, cause.message);
     if (cause.code === "DENIED" && this.reachable().length === 0) {
-      this.#deniedAtMs = this.#nowMs();
+      this.#nameRejectedAtMs = this.#nowMs();
       this.#deps.writeGate.hold("name", cause.message);
     }
     if (this.#refusals.get(address) === cause.message) return;
@@ -363,7 +363,7 @@ export class PeerDirectory {
     if (view?.reachability !== "reachable" || view.info === undefined) return;
     if (view.smoothedRoundTripMs === undefined) return;
     const seconds = view.smoothedRoundTripMs / 1000;
-    this.#roundTrips.set(view.info.node, seconds);
+    this.#roundTripGauge.set(view.info.node, seconds);
   }
 
   #viewOf(address: PeerAddress): AddressView<NodeInfo> | undefined {
@@ -388,7 +388,7 @@ export class PeerDirectory {
       this.#deps.telemetry.set("meridian_peers", { reachability }, count);
     }
     const reachable = members.filter((member) => isReachable(member));
-    this.#roundTrips.keepOnly(new Set(reachable.map(({ nodeInfo }) => nodeInfo.node)));
+    this.#roundTripGauge.keepOnly(new Set(reachable.map(({ nodeInfo }) => nodeInfo.node)));
     for (const listener of this.#listeners) listener(members);
   }
 }

@@ -20,7 +20,7 @@ const PAUSE_MS_MIN = 500;
 const BACKOFF = 1.5;
 const PAUSE_MS_MAX = 30_000;
 /** The maximum backoff while no peer is reachable. */
-const ALONE_PAUSE_MS_MAX = 2_000;
+const NO_PEER_PAUSE_MS_MAX = 2_000;
 
 type SeedDiscoveryDeps = Pick<Ports, "timers" | "random"> & {
   readonly ownInfo: () => NodeInfo;
@@ -43,7 +43,7 @@ export function discoverSeeds(deps: SeedDiscoveryDeps): void {
     startDelayMs: jitteredPauseMs(),
     work: async (signal) => {
       directory.setDiscoveredAddresses(await findNodes(deps, signal));
-      pauseMs = Math.min(BACKOFF * pauseMs, directory.reachable().length === 0 ? ALONE_PAUSE_MS_MAX : PAUSE_MS_MAX);
+      pauseMs = Math.min(BACKOFF * pauseMs, directory.reachable().length === 0 ? NO_PEER_PAUSE_MS_MAX : PAUSE_MS_MAX);
       return "idle";
     },
     waitForWork: async (signal) => await pause(timers, jitteredPauseMs(), signal),

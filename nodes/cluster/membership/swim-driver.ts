@@ -72,7 +72,7 @@ export class SwimDriver {
   readonly #rows: MemberRows;
   #callCount = 0;
   /** Whether any peer has listed this node as a member. Never reset, since peers never drop a live member. */
-  #isListed = false;
+  #isInPeerMemberList = false;
   /** Whether `onChanged` still has to be called for a change. */
   #hasChanged = false;
   #stopListening: () => void = () => undefined;
@@ -187,9 +187,9 @@ export class SwimDriver {
           );
         });
       case "compare":
-        return this.#tasks.begin(async () => await this.#compare(effect));
+        return this.#tasks.begin(async () => await this.#compareMembers(effect));
       case "reserve":
-        return this.#tasks.begin(async () => await this.#reserve(effect.upto));
+        return this.#tasks.begin(async () => await this.#reserveIncarnations(effect.upto));
       case "wake":
         return this.#alarm.setTo(effect.atMs);
       case "changed":
@@ -237,7 +237,7 @@ export class SwimDriver {
     if (isUp === true) this.dispatch({ kind: "opened", node, nowMs: this.#nowMs() });
   }
 
-  async #compare({ target, digest, news }: SwimEffect & { readonly kind: "compare" }): Promise<void> {
+  async #compareMembers({ target, digest, news }: SwimEffect & { readonly kind: "compare" }): Promise<void> {
     const answer = await this.#tryCall(this.#linkTo(target), COMPARE_TIMEOUT_MS, async (calls, deadline) => {
       return { news: await calls.compareMembers({ digest, news }, deadline) };
     });
@@ -254,15 +254,15 @@ export class SwimDriver {
   #blockWritesWhileUnlisted(peerList: readonly MemberUpdate[] | undefined): void {
     const { writeGate } = this.#deps.metadata;
     const own = this.#deps.ownInfo().node;
-    this.#isListed ||= peerList === undefined || peerList.some(({ node }) => node === own);
-    if (this.#isListed) return writeGate.lift("peers");
+    this.#isInPeerMemberList ||= peerList === undefined || peerList.some(({ node }) => node === own);
+    if (this.#isInPeerMemberList) return writeGate.lift("peers");
     // A peer that is shutting down ignores this node too, although its list is not full. Its list begins with itself.
     const [, ...peers] = peerList ?? [];
     if (peers.filter((news) => isLiveMember(news)).length < PEERS_MAX) return;
     writeGate.hold("peers", `the cluster is full: no node can have more than ${PEERS_MAX} living peers`);
   }
 
-  async #reserve(upto: number): Promise<void> {
+  async #reserveIncarnations(upto: number): Promise<void> {
     const { ownInfo, metadata, telemetry } = this.#deps;
     const isReserved = await reserveIncarnations({ node: ownInfo().node, metadata, telemetry }, upto);
     if (isReserved) this.dispatch({ kind: "reserved", upto, nowMs: this.#nowMs() });
@@ -295,7 +295,7 @@ export class SwimDriver {
     if (status === undefined) this.#lastSeenPeers.delete(node);
     // A suspicion is refuted or confirmed within a minute, so it is not stored for the next start.
     if (status !== "suspect") this.#rows.save(node);
-    // The first change of a step dials for all of them: the table already holds the others.
+    // Dial once per dispatch: at the first change event, the member table already includes the later ones.
     if (!this.#hasChanged) this.#dialMembers();
     this.#hasChanged = true;
   }

@@ -1,15 +1,15 @@
 /**
  * Distinguishes a peer whose version is too old from one that is down. Both are unreachable, but the first refuses each
  * handshake, and says which versions it speaks. The member table cannot tell them apart: a node that went back to an
- * older release is still described there by what the newer one said. Every node handshakes with every member, so
+ * older release is still listed with the version it last gossiped. Every node handshakes with every member, so
  * nothing is stored or gossiped.
  */
 import { parseNoCommonProtocol } from "../../../shared/cluster/no-common-protocol.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 
-/** A peer silent for longer is simply unreachable. In the largest cluster, handshakes are 12.5 s apart. */
-const SILENCE_MS = 30_000;
+/** After this long, the peer counts as down, not too old. In the largest cluster, handshakes are 12.5 s apart. */
+const REFUSAL_TTL_MS = 30_000;
 
 export type TooOld = {
   readonly node: string;
@@ -42,10 +42,10 @@ export class TooOldPeers {
     this.#refusals.delete(address);
   }
 
-  /** Compares the versions again: the peer may have refused as too new, or the policy may have been reverted. */
+  /** Compares the versions again: the peer may be too new rather than too old, or our minimum may have dropped. */
   at(address: PeerAddress, protocolNeeded: number): TooOld | undefined {
     const refusal = this.#refusals.get(address);
-    if (refusal === undefined || this.#clock.monotonicMs() - refusal.atMs > SILENCE_MS) return undefined;
+    if (refusal === undefined || this.#clock.monotonicMs() - refusal.atMs > REFUSAL_TTL_MS) return undefined;
     const { node, protocol } = refusal;
     return protocol < protocolNeeded ? { node, protocol, protocolNeeded } : undefined;
   }

@@ -8,7 +8,7 @@ type Deps = {
   readonly telemetry: Pick<Telemetry, "log">;
 };
 
-/** Logs once if another region has this node's `advertise.registry`. No single configuration file shows that. */
+/** Logs once if another region has this node's `advertise.registry`. Config validation cannot detect that. */
 export function warnOfSharedRegistry({ config, directory, telemetry }: Deps): void {
   const { registry } = config.advertise;
   if (registry === undefined) return;

@@ -1,5 +1,5 @@
 /**
- * Chooses the signatures, SBOMs and other attachments that a write concern and `wait` cover along with an image.
+ * Chooses the signatures, SBOMs and other attachments that a write concern and `meridian wait` require with an image.
  *
  * Anybody who may push can attach anything to any image, and that must not keep a release from being tagged. So the
  * choice is bounded, takes signatures first and then the smallest, and skips what no region could fetch. One case is
@@ -38,13 +38,13 @@ export type AttachmentHold = Omit<HoldRequest, "isUrgent">;
 
 export type CoveredAttachments = {
   readonly covered: readonly AttachmentHold[];
-  /** Why some are not covered, as sentences for a person. Those with a deleted part need no mention. */
+  /** A user-facing reason for each attachment left out. Attachments with a deleted part are omitted silently. */
   readonly omissions: readonly string[];
 };
 
 type Candidate = AttachmentHold & { readonly isSignature: boolean };
 
-/** `parts` are those of the image. Attachments of its platforms count too, and so do those of attachments. */
+/** Selects the attachments of the image made of `parts`, including those of its platforms and nested ones. */
 export async function coveredAttachments(
   deps: AttachmentsDeps,
   repo: RepositoryName,
@@ -99,7 +99,7 @@ async function readCandidates(
       visited.add(manifest);
       // Yields to the event loop: manifests that are in memory are parsed without any I/O in between.
       await deps.timers.sleep(0);
-      const parts = await firstParts(graph, manifest);
+      const parts = await readPartsUpToLimit(graph, manifest);
       if (parts.some(({ state }) => state === "deleted") || (await graph.isDeleted(manifest))) continue;
       if (parts.length > ATTACHMENT_PARTS_MAX) omissions.push(`${manifest} is too large`);
       else if (parts.length === 0 || parts.some(({ state }) => state === "awaited")) {
@@ -110,7 +110,7 @@ async function readCandidates(
   return candidates;
 }
 
-async function firstParts(graph: RepositoryGraph, manifest: Digest): Promise<readonly Part[]> {
+async function readPartsUpToLimit(graph: RepositoryGraph, manifest: Digest): Promise<readonly Part[]> {
   const parts: Part[] = [];
   for await (const part of graph.partsOf(manifest)) if (parts.push(part) > ATTACHMENT_PARTS_MAX) break;
   return parts;

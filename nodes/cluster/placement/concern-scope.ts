@@ -5,7 +5,7 @@
  *
  * An attachment takes the rules of its subject's tags. A subject without a tag may get any, so every rule of the
  * repository applies. Checking only at the tag's push is not enough: if the signature's region is lost first, the node
- * that takes the tag does not know the signature, and acknowledges a release that cannot be verified.
+ * that receives the tag does not know the signature, and acknowledges a release that cannot be verified.
  */
 
 import type { Region } from "../../../shared/cluster/identity.ts";
@@ -48,7 +48,7 @@ export async function scopeOf(deps: ConcernScopeDeps, { repo, digest, tags }: Ta
   const hasOwnTag = tags.some((tag) => subjectOfTag(tag) === undefined);
   const manifest = (await graph.linked(digest))?.manifest;
   const subjectDigest = manifest?.artifactType === BUILDKIT_ATTESTATION ? undefined : manifest?.subject?.digest;
-  // Anybody can give a release one of cosign's tags, which must not make it depend on another image.
+  // Ignore cosign tags on a normally tagged image: any pusher could add one to make it depend on another image.
   const candidates = [subjectDigest, ...(hasOwnTag ? [] : tags.map(subjectOfTag))];
   const subjects = [...new Set(candidates.flatMap((text) => text ?? []))].filter(isDigest);
   if (subjects.length === 0) return unattached;

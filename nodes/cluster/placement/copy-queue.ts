@@ -1,5 +1,5 @@
 /**
- * Placement's work queue. Every blob that this node fetches without a client goes through it: for the policy, to
+ * Placement's work queue. Every blob that this node fetches in the background goes through it: for the policy, to
  * replace a lost copy, or for a node that leaves. It limits the bytes in flight, merges duplicates and retries with
  * backoff. Nothing in it is durable: after a restart the work is derived again from the pending images.
  *
@@ -95,7 +95,7 @@ export class CopyQueue {
     );
   }
 
-  /** Jobs that wait, run or will be tried again. */
+  /** The number of jobs that are queued, running or awaiting a retry. */
   get size(): number {
     return this.#entries.size;
   }
@@ -131,11 +131,11 @@ export class CopyQueue {
     const kind = `${isBackfill ? "backfill" : "new"} ${isBatched(entry.job) ? "small" : "large"}`;
     entry.waitsIn = windows.getOrInsertComputed(kind, () => ({ waiting: new TwoEndedQueue(), bytes: 0 }));
     entry.waitsIn.waiting.add(entry);
-    this.#fill(entry.waitsIn);
+    this.#startJobs(entry.waitsIn);
     this.#enqueued.notify();
   }
 
-  #fill(window: Window): void {
+  #startJobs(window: Window): void {
     const { workers } = this.#deps;
     while (window.bytes < WINDOW_BYTES && !workers.signal.aborted) {
       const entry = window.waiting.take();
@@ -146,7 +146,7 @@ export class CopyQueue {
       workers.begin(async () => {
         await this.#run(entry);
         window.bytes -= bytes;
-        this.#fill(window);
+        this.#startJobs(window);
         for (const listener of this.#listeners) listener();
       });
     }

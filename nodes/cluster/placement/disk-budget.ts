@@ -7,7 +7,7 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import { diskFull } from "../../storage/writer/disk-full.ts";
 
-/** The free space that placement's copies must leave, so that they stop well before pushes and pulls are refused. */
+/** Background replication pauses below this much free space, well before pushes and pulls are refused. */
 export const COPY_FREE_BYTES_MIN = 2 * UPLOAD_FREE_BYTES_MIN;
 
 export type DiskBudgetDeps = { readonly reserve: Pick<DiskReserve, "freeBytes">; readonly telemetry: Telemetry };
@@ -66,7 +66,7 @@ export class DiskBudget {
     throw diskFull(this.#deps.reserve.freeBytes());
   }
 
-  /** To be called when the blob no longer waits for space. */
+  /** Removes the blob from the set that is waiting for free space. */
   forget(digest: Digest): void {
     if (!this.#deferred.delete(digest) || this.#deferred.size > 0) return;
     this.#deps.telemetry.set("meridian_placement_paused", NO_LABELS, 0);

@@ -19,7 +19,7 @@ import { canKeepData } from "./keep-promises.ts";
 import { markPlatform } from "./mark-platform.ts";
 import type { ResidentEvents } from "./resident-events.ts";
 
-/** The longest that a `hold` call waits. It is short, so that the caller soon notices a failed node. */
+/** Long-poll timeout of the `hold` RPC. It is short, so that the caller soon notices a failed node. */
 export const HOLD_ANSWER_MS = 1_000;
 const FETCH_CONCURRENCY = 16;
 
@@ -50,11 +50,11 @@ export class HoldImage {
     const hold = async (deadline: AbortSignal): Promise<boolean> => {
       try {
         await this.#awaitManifest(request, deadline);
-        this.#expectReplica(request);
+        this.#assertMayStore(request);
         // A client that waits for a platform by digest, as `upstream warm` does, is about to use it.
         await markPlatform(this.#deps.metadata, { repo: request.repo, digest: request.manifest }, "read");
         await this.#fetchMissing(request, deadline);
-        this.#expectReplica(request);
+        this.#assertMayStore(request);
         // A blob may have been found damaged while the others were fetched. The caller retries.
         return !request.blobs.some((digest) => this.#deps.blobs.lost.has(digest));
       } catch (cause) {
@@ -62,14 +62,14 @@ export class HoldImage {
         return false;
       }
     };
-    this.#expectReplica(request);
+    this.#assertMayStore(request);
     if (request.blobs.length === 0 && !request.isUrgent) {
       this.#deps.residentEvents.requestCheck({ repo: request.repo, digest: request.manifest });
     }
     return await within(this.#deps.timers, HOLD_ANSWER_MS, hold, signal);
   }
 
-  #expectReplica({ repo }: HoldRequest): void {
+  #assertMayStore({ repo }: HoldRequest): void {
     const { metadata, policy } = this.#deps;
     const { region } = metadata.self;
     if (bansRegion(policy.current(), repo, region)) {
@@ -86,7 +86,7 @@ export class HoldImage {
     const committed = new Notifier();
     const stopListening = metadata.onCommitted(() => committed.notify());
     try {
-      while (!isSeen(dots, metadata.versionVector()) || !(await this.#serves(request))) {
+      while (!isSeen(dots, metadata.versionVector()) || !(await this.#hasManifest(request))) {
         await committed.next(signal);
         signal.throwIfAborted();
       }
@@ -95,8 +95,8 @@ export class HoldImage {
     }
   }
 
-  /** Whether the manifest is here, for a push with all its parts: its token omits children pushed earlier. */
-  async #serves({ repo, manifest, isUrgent }: HoldRequest): Promise<boolean> {
+  /** For a push (`isUrgent`), also requires all parts: its causal token does not cover children pushed earlier. */
+  async #hasManifest({ repo, manifest, isUrgent }: HoldRequest): Promise<boolean> {
     const graph = new RepositoryGraph(this.#deps.metadata.reader.view, repo);
     if ((await graph.linked(manifest)) === undefined) return false;
     if (isUrgent) for await (const { state } of graph.partsOf(manifest)) if (state !== "linked") return false;
@@ -110,7 +110,7 @@ export class HoldImage {
       const isUnverified = (await this.#deps.metadata.reader.accessTo(repo, digest)) === "unverified";
       if (!isUnverified && (await isStored())) return;
       await unlessAborted(this.#fetch(digest, isUrgent, isUnverified ? repo : undefined), signal);
-      // Check again: a fetch returns immediately if the blob has a row, even while its remote store is down.
+      // Check again: a fetch is a no-op for a blob that the metadata lists, even if the object store is down.
       if (!(await isStored())) {
         throw new RegistryError("UNAVAILABLE", { digest }, { message: "a blob cannot be read here" });
       }

@@ -23,20 +23,20 @@ export type Holders = (blob: Digest) => readonly Replica[];
 /** Asks the members which blobs they hold, for one pass over images. A member that fails once is not asked again. */
 export class Inventory {
   readonly #deps: InventoryDeps;
-  readonly #others: readonly NodeId[];
+  readonly #otherMembers: readonly NodeId[];
   readonly #peers: Map<NodeId, ReachablePeer>;
 
   /** The nodes in `skipped` are treated as unreachable. */
   constructor(deps: InventoryDeps, skipped: readonly NodeId[] = []) {
     this.#deps = deps;
-    this.#others = otherMembers(deps.directory, deps.membership).map(({ node }) => node);
+    this.#otherMembers = otherMembers(deps.directory, deps.membership).map(({ node }) => node);
     const peers = deps.directory.reachable().map((peer) => [peer.nodeInfo.node, peer] as const);
-    this.#peers = new Map(peers.filter(([node]) => this.#others.includes(node) && !skipped.includes(node)));
+    this.#peers = new Map(peers.filter(([node]) => this.#otherMembers.includes(node) && !skipped.includes(node)));
   }
 
   /** Members whose copies are not counted. */
   get unreachable(): readonly NodeId[] {
-    return this.#others.filter((node) => !this.#peers.has(node)).toSorted();
+    return this.#otherMembers.filter((node) => !this.#peers.has(node)).toSorted();
   }
 
   async holdersOf(digests: readonly Digest[], signal: AbortSignal): Promise<Holders> {
@@ -44,14 +44,14 @@ export class Inventory {
     const own = (await images.stored(digests)).difference(blobs.lost);
     const calls = [...this.#peers.values()].map(async (peer) => ({
       replica: peer.nodeInfo,
-      held: await this.#ask(peer, digests, signal),
+      held: await this.#queryPeer(peer, digests, signal),
     }));
     const answers = [{ replica: self, held: own }, ...(await Promise.all(calls))];
     signal.throwIfAborted();
     return (blob) => answers.filter(({ held }) => held.has(blob)).map(({ replica }) => replica);
   }
 
-  async #ask(peer: ReachablePeer, digests: readonly Digest[], signal: AbortSignal): Promise<ReadonlySet<Digest>> {
+  async #queryPeer(peer: ReachablePeer, digests: readonly Digest[], signal: AbortSignal): Promise<ReadonlySet<Digest>> {
     const { found, failure } = await queryBlobs(this.#deps.timers, peer, { digests }, signal);
     if (failure !== undefined) this.#peers.delete(peer.nodeInfo.node);
     return new Set(found.map(({ digest }) => digest));

@@ -1,5 +1,5 @@
 /**
- * Promises a leaving node to keep its blobs. The copy here may soon be the last, so it is hashed first: corruption can
+ * Takes over the blobs of a leaving node. The copy here may soon be the last, so it is hashed first: corruption can
  * still be repaired while the other node is there. What is missing is fetched. Both happen in the reconciler's queue.
  * The leaving node gets no notification of results or of a full queue: it polls.
  */
@@ -49,7 +49,7 @@ export class KeepPromises {
   /**
    * Returns those of `digests` that are durable and valid here, and queues the others for fetching and hashing.
    * @throws {RegistryError} `UNAVAILABLE` unless this node stays: two that leave together must not rely on each other.
-   * `DENIED` when an older caller offers a blob that may be barred here, so that it turns to another node.
+   * `DENIED` when an older caller offers a blob that may be banned in this region, so that it tries another node.
    */
   async promise(caller: NodeInfo, digests: readonly Digest[]): Promise<readonly BlobFound[]> {
     const valid = new Map<Digest, BlobFound>();
@@ -57,7 +57,7 @@ export class KeepPromises {
       const size = await this.#sizeIfValid(digest);
       if (size !== undefined) valid.set(digest, { digest, size, isLinked: false });
     }
-    const refused = await this.#refusedFrom(
+    const refused = await this.#digestsToReject(
       caller,
       digests.filter((digest) => !valid.has(digest)),
     );
@@ -72,15 +72,15 @@ export class KeepPromises {
     throw new RegistryError("DENIED", undefined, { message });
   }
 
-  async #refusedFrom({ region, protocol }: NodeInfo, digests: readonly Digest[]): Promise<ReadonlySet<Digest>> {
+  async #digestsToReject({ region, protocol }: NodeInfo, digests: readonly Digest[]): Promise<ReadonlySet<Digest>> {
     const refused = new Set<Digest>();
     if (supports({ protocol }, "handOverRules") || region === this.#deps.metadata.self.region) return refused;
-    for (const digest of digests) if (await this.#mayBeBarred(digest)) refused.add(digest);
+    for (const digest of digests) if (await this.#mayBeBanned(digest)) refused.add(digest);
     return refused;
   }
 
   /** Only the leaving node can tell which repository an unreferenced blob came from. */
-  async #mayBeBarred(digest: Digest): Promise<boolean> {
+  async #mayBeBanned(digest: Digest): Promise<boolean> {
     const { self, reader } = this.#deps.metadata;
     return (
       isRestricted(this.#deps.policy.current(), self.region) &&
@@ -92,7 +92,7 @@ export class KeepPromises {
   async #sizeIfValid(digest: Digest): Promise<number | undefined> {
     const { metadata, blobs } = this.#deps;
     const size = await metadata.reader.blobSize(digest);
-    // A manifest is a row, and rows are checked whenever they are read.
+    // Manifests are in the metadata store, which verifies them on every read.
     if (size === undefined) return (await metadata.reader.content(digest))?.length;
     if (!this.#verified.has(digest) || blobs.lost.has(digest)) return undefined;
     return this.#verified.get(digest) === (await blobs.stamp(digest)) ? size : undefined;
@@ -110,7 +110,7 @@ export class KeepPromises {
       const outdated = new AbortController();
       const stopListening = policy.onChange(() => outdated.abort(new Error("the policy has changed")));
       await this.#fetchAndVerify(digest, AbortSignal.any([signal, outdated.signal])).finally(stopListening);
-      if (outdated.signal.aborted && (await this.#mayBeBarred(digest))) await this.#deps.fetchBlob.discard(digest);
+      if (outdated.signal.aborted && (await this.#mayBeBanned(digest))) await this.#deps.fetchBlob.discard(digest);
       return true;
     };
     queue.add({ key, lane: "keep", run });

@@ -11,7 +11,7 @@ export type LocatedBlobs = {
   readonly isComplete: boolean;
 };
 
-/** Asks all other members for blobs, until each has a holder. It pins nothing. */
+/** Queries all other members in parallel, and stops once each blob has a holder. Takes no pins. */
 export async function locateBlobs(
   { directory, membership, timers }: AskMembersDeps,
   digests: ReadonlySet<Digest>,

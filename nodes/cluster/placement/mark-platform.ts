@@ -10,7 +10,7 @@ import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 
-/** Marks a cached image as read or expected. If this node cannot write, the next read sets the mark. */
+/** Marks a cached platform image as pulled (`read`) or likely to be. A failed write is retried by the next pull. */
 export async function markPlatform(
   metadata: Pick<Metadata, "reader" | "transact">,
   name: ManifestName,
@@ -18,12 +18,12 @@ export async function markPlatform(
 ): Promise<void> {
   const link = await metadata.reader.manifestLink(name.repo, name.digest);
   if (link === undefined || !isFromUpstream(link.version) || !isImageMediaType(link.mediaType)) return;
-  const isDue = async (reader: MetadataReader): Promise<boolean> =>
+  const needsUpdate = async (reader: MetadataReader): Promise<boolean> =>
     ![use, "read"].includes(await platformUse(reader, name.repo, name.digest));
-  if (!(await isDue(metadata.reader))) return;
+  if (!(await needsUpdate(metadata.reader))) return;
   try {
     await metadata.transact(link.version.author.actor, async (transaction) => {
-      if (!(await isDue(transaction))) return;
+      if (!(await needsUpdate(transaction))) return;
       await transaction.putDocument(USED_PLATFORMS, formatManifestName(name), { isRead: use === "read" });
     });
   } catch (cause) {
@@ -31,7 +31,7 @@ export async function markPlatform(
   }
 }
 
-/** Placement is *deferred* for an image cached by a HEAD only. Ends that; returns false if it stays deferred. */
+/** Enables placement, which is deferred for an image that only a HEAD request cached. Returns false on failure. */
 export async function endDeferral(
   metadata: Pick<Metadata, "reader" | "transact">,
   name: ManifestName,

@@ -1,6 +1,6 @@
 /**
  * Checks whether an image that was pushed earlier, at any node, meets its write concern. Confirmations are cached until
- * the image is written again or a member's store is gone. On a miss the regions are queried, but only those that have
+ * the image is written again or a member's store is lost. A cache miss queries only the regions that have
  * every blob already, so that the check moves no layer between regions.
  */
 

@@ -20,7 +20,7 @@ import { currentRing } from "../membership/current-ring.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { UpgradeState } from "../membership/upgrade-state.ts";
 
-const EARLY_TARGETS_MAX = 256;
+const TARGET_CACHE_ENTRIES = 256;
 
 type EarlyTargets = { readonly policy: Policy; readonly ring: Ring; readonly targets: BlobTargets };
 
@@ -39,7 +39,7 @@ export class PlacementMap {
   readonly #deps: PlacementMapDeps;
   readonly #fingerprints = new WeakMap<Policy, SectionFingerprint>();
   /** Caches `earlyTargets()`, which the sender and the receiver of an upload call several times per blob. */
-  readonly #earlyTargets = new LRUCache<string, EarlyTargets>({ max: EARLY_TARGETS_MAX });
+  readonly #earlyTargets = new LRUCache<string, EarlyTargets>({ max: TARGET_CACHE_ENTRIES });
   #ring: Ring;
 
   constructor(deps: PlacementMapDeps) {

@@ -1,4 +1,4 @@
-/** Wires the parts that put blobs where the policy wants them. See docs/reference/replication.md. */
+/** Wires the components that replicate blobs according to the policy. See docs/reference/replication.md. */
 
 import type { Region } from "../../../shared/cluster/identity.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
@@ -92,13 +92,13 @@ export class Placement {
     return await awaitWriteConcern(this.#deps, push, signal);
   }
 
-  /** Returns the attachments that count for a write concern and for `wait`. */
+  /** Returns the attachments that count for a write concern and for `meridian wait`. */
   async attachmentsOf({ repo, digest }: ManifestName, signal: AbortSignal): Promise<readonly AttachmentHold[]> {
     const parts = await Array.fromAsync(this.images.graphOf(repo).partsOf(digest));
     return (await coveredAttachments(this.#deps, repo, parts, signal)).covered;
   }
 
-  /** Starts to place an image that only a HEAD has cached. Does nothing for any other. */
+  /** Enables replication of an image that was cached by a HEAD request alone. A no-op for other images. */
   async endDeferral(image: ManifestName): Promise<void> {
     await endDeferral(this.#deps.metadata, image);
   }

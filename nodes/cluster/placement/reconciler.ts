@@ -2,7 +2,7 @@
  * Makes this node's disk match the policy. Each node works out its own share from the replicated metadata and pulls the
  * missing blobs, so there is no coordinator. It never removes a blob.
  *
- * It follows the image feed. An image stays pending until a later pass finds its blobs here, so a job that was dropped,
+ * It reads the image feed. An image stays pending until a later pass finds its blobs here, so a job that was dropped,
  * or lost in a restart, is recreated.
  */
 
@@ -29,13 +29,13 @@ import type { DiskBudget } from "./disk-budget.ts";
 import { canKeepData } from "./keep-promises.ts";
 import type { PlacementMap } from "./placement-map.ts";
 
-/** The queue length at which rescans pause. Backfill may double it and new pushes triple it; the rest stay pending. */
+/** Rescans pause at this queue length. Backfill is queued up to 2x and new pushes up to 3x; the rest stay pending. */
 const BACKLOG_MAX = 1_000;
 /** A change that arrives later than this, as after a partition, counts as backfill. */
-const NEW_PUSH_MS = 10_000;
+const BACKFILL_AGE_MS = 10_000;
 const BATCH_MS = 20;
 const BLOB_BATCH_MS = 250;
-const CONFIRM_DELAY_MS = 1_000;
+const RECHECK_DELAY_MS = 1_000;
 
 export type ReconcilerDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Pick<Metadata, "reader" | "fenceReason" | "writeGate">;
@@ -89,7 +89,7 @@ export class Reconciler {
       directory.onChanged(wake);
     }
     queue.onAttempted(() => {
-      if (queue.size === 0) this.#subscription.revisit(CONFIRM_DELAY_MS);
+      if (queue.size === 0) this.#subscription.revisit(RECHECK_DELAY_MS);
       else this.#subscription.wake();
     });
   }
@@ -139,7 +139,7 @@ export class Reconciler {
       const lane = `from ${image.authors[0]?.region ?? ""} ${upstream}`.trimEnd();
       // Adding a job again would reset its back-off.
       const jobs = page.source === "pending" ? missing.filter(({ key }) => !queue.has(key)) : missing;
-      const isBackfill = page.source !== "changes" || clock.wallMs() - image.writtenMs > NEW_PUSH_MS;
+      const isBackfill = page.source !== "changes" || clock.wallMs() - image.writtenMs > BACKFILL_AGE_MS;
       const hasCapacity = page.source !== "changes" || queue.backlogOf(lane) < (isBackfill ? 2 : 3) * BACKLOG_MAX;
       if (hasCapacity) this.#enqueue(image, jobs, { lane, isBackfill });
       else this.#subscription.revisit();

@@ -28,7 +28,7 @@ export type RegionFillDeps = {
 };
 
 /**
- * Makes one region hold the first request's image, and the others unless they are deleted meanwhile. Resolves with true
+ * Makes a region store every requested manifest; all but the first are skipped if deleted meanwhile. Resolves with true
  * when everything is durable there; with false when no node is left to ask, or `signal` aborts.
  */
 export async function fillRegion(
@@ -47,7 +47,7 @@ export async function fillRegion(
   return !failed.signal.aborted;
 }
 
-/** Makes a region store one manifest. Each blob goes to its first reachable, willing node on the hash ring. */
+/** Makes a region store one manifest. Each blob goes to the first reachable node on the ring that accepts it. */
 async function holdInRegion(
   deps: RegionFillDeps,
   region: Region,

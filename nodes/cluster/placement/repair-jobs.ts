@@ -28,7 +28,7 @@ export function queueRepairs(deps: RepairDeps): (digest: Digest) => void {
     telemetry.log("info", "checked blobs missing from the metadata", { blobs: adopted });
     adopted = 0;
   };
-  const replace = async (digest: Digest, signal: AbortSignal): Promise<void> => {
+  const refetch = async (digest: Digest, signal: AbortSignal): Promise<void> => {
     if ((await metadata.reader.repositoryOfBlob(digest)) === undefined) return await blobs.forgetLost(digest);
     await fetchBlob.prefetch(digest, signal);
     telemetry.count("meridian_blobs_mended_total", {});
@@ -38,7 +38,7 @@ export function queueRepairs(deps: RepairDeps): (digest: Digest) => void {
       // A fenced node stores nothing until it is restarted, which queues the repair again.
       if (metadata.fenceReason() !== undefined) return true;
       if (blobs.orphaned.has(digest)) await adopt(digest);
-      if (blobs.lost.has(digest)) await replace(digest, signal);
+      if (blobs.lost.has(digest)) await refetch(digest, signal);
       return !blobs.lost.has(digest) && !blobs.orphaned.has(digest);
     };
     queue.add({ key: `repair ${digest}`, lane: "repair", run });

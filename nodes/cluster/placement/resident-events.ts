@@ -26,13 +26,13 @@ import type { Workers } from "../runtime/worker.ts";
 import { Inventory, type InventoryDeps } from "./inventory.ts";
 import type { PlacementMap } from "./placement-map.ts";
 
-const RECENT_MS = 60 * 60 * 1000;
+const SWEEP_WINDOW_MS = 60 * 60 * 1000;
 /** Lets a node connect to its region's nodes before it decides which images it is responsible for. */
 const START_DELAY_MS = 2_000;
 const BATCH_MS = 200;
 /** If more manifests than this reference the newly stored blobs, a sweep is used instead. */
 const PARENTS_MAX = 10_000;
-/** Each read takes one event loop iteration, in which the clients of a busy node store many blobs. */
+/** Sequential reads would fall behind: each takes an event loop turn, in which a busy node stores many blobs. */
 const SEARCH_CONCURRENCY = 32;
 const NOTIFY_CONCURRENCY = 16;
 const NOTIFY_TIMEOUT_MS = 3_000;
@@ -58,7 +58,7 @@ export class ResidentEvents {
       recordsEvents: true,
       fingerprint: () => (metadata.fenceReason() === undefined ? { global: "", rules: [] } : "paused"),
       handle: async (page) => await this.#handle(page),
-      sweeps: { sinceMs: () => clock.wallMs() - RECENT_MS },
+      sweeps: { sinceMs: () => clock.wallMs() - SWEEP_WINDOW_MS },
       batchMs: BATCH_MS,
       startDelayMs: directory.peers().length === 0 && membership.members().length <= 1 ? BATCH_MS : START_DELAY_MS,
     });

@@ -1,4 +1,4 @@
-/** Counters from which each member's census sees whether this node has gained or lost blobs since its last query. */
+/** Counters that let a member's census detect whether this node gained or lost blobs since its last query. */
 import type { PlacementReport } from "../../ports/peers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";

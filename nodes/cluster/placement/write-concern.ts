@@ -1,5 +1,5 @@
 /**
- * Delays the response to a push until enough regions have all that `concern-scope.ts` names. The push is committed
+ * Delays the response to a push until enough regions store the image and its attachments. The push is committed
  * before that and is not rolled back: other regions may have served it already.
  *
  * Only as many regions are asked as are needed, because these transfers bypass bandwidth limits. Those that keep the
@@ -70,8 +70,8 @@ export async function awaitWriteConcern(
   if (unmet.length === 0) {
     deps.telemetry.count("meridian_write_concern_total", { result: "met" });
     if (omissions.length === 0) return undefined;
-    const more = omissions.length > 1 ? `, and ${omissions.length - 1} more` : "";
-    return `write concern met, but not for every attachment: ${omissions[0]}${more}`;
+    const suffix = omissions.length > 1 ? `, and ${omissions.length - 1} more` : "";
+    return `write concern met, but not for every attachment: ${omissions[0]}${suffix}`;
   }
 
   const isFailed = unmet.some(({ onTimeout }) => onTimeout === "fail");

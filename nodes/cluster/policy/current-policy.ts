@@ -1,6 +1,6 @@
 /**
- * The policy in force at this node, parsed once for each change. Where a version cannot be read, as one of a later
- * release, the last readable policy stays in force, and without one `UNKNOWN_POLICY` does.
+ * This node's effective policy, parsed once per change. If a version is unreadable (say, written by a newer
+ * release), the last readable policy stays in effect, or `UNKNOWN_POLICY` if there is none.
  */
 
 import type { ClusterDocument } from "../../../shared/crdt/document.ts";
@@ -48,11 +48,11 @@ export async function openPolicyView(
 ): Promise<PolicyView> {
   const lastReadable = await LastReadablePolicy.open(metadata, telemetry);
   const documents = await DocumentView.open(metadata, ANY_POLICY);
-  let last: Snapshot | undefined;
+  let cached: Snapshot | undefined;
   const snapshot = (): Snapshot => {
     const document = documents.get(POLICY_NAME);
-    if (last === undefined || last.document !== document) last = snapshotOf(document, lastReadable.texts, hub);
-    return last;
+    if (cached === undefined || cached.document !== document) cached = snapshotOf(document, lastReadable.texts, hub);
+    return cached;
   };
   const record = async (): Promise<void> => {
     const { texts, unreadable } = snapshot();
@@ -89,9 +89,9 @@ function snapshotOf(document: Snapshot["document"], lastReadable: readonly strin
   const versions = (document?.versions ?? []).filter(({ value }) => value !== undefined);
   const stored = versions.map(({ value }) => value).filter(POLICY.isValue);
   const texts = [...new Set(stored.map(originalTextOf))];
-  const { policies, problems } = readAll(texts);
+  const { policies, problems } = parseAll(texts);
   const problem = stored.length < versions.length ? "it is stored in an unknown form" : problems[0];
-  if (problem !== undefined) policies.push(...readAll(lastReadable.filter((text) => !texts.includes(text))).policies);
+  if (problem !== undefined) policies.push(...parseAll(lastReadable.filter((text) => !texts.includes(text))).policies);
 
   const [winner, ...losers] = policies;
   const fallbackPolicy = problem === undefined ? DEFAULT_POLICY : UNKNOWN_POLICY;
@@ -109,7 +109,7 @@ function snapshotOf(document: Snapshot["document"], lastReadable: readonly strin
   };
 }
 
-function readAll(texts: readonly string[]): { readonly policies: Policy[]; readonly problems: readonly string[] } {
+function parseAll(texts: readonly string[]): { readonly policies: Policy[]; readonly problems: readonly string[] } {
   const results = texts.map((text) => readYaml(text, POLICY_SCHEMA));
   return {
     policies: results.flatMap((read) => (read.kind === "valid" ? [parsePolicy(read.value)] : [])),

@@ -18,19 +18,19 @@ export function announcePolicy(info: NodeInfo, policy: Requirement): NodeInfo {
 export function guardPolicy(service: PeerService, policy: Requirement, self: NodeInfo): PeerService {
   return (caller) => {
     if (caller.protocol.max >= self.protocol.max) return service(caller);
-    const expectSupportedVersion = (): void => {
+    const assertSupportedVersion = (): void => {
       if (caller.protocol.max >= policy.protocolMin()) return;
       const message = `${caller.node} is too old to obey this cluster's policy; upgrade it`;
       throw new RegistryError("UNSUPPORTED", undefined, { message });
     };
     async function* guardFrames<Frame>(frames: AsyncIterable<Frame>): AsyncGenerator<Frame> {
       for await (const frame of frames) {
-        expectSupportedVersion();
+        assertSupportedVersion();
         yield frame;
       }
     }
 
-    expectSupportedVersion();
+    assertSupportedVersion();
     const calls = service(caller);
     return {
       ...calls,

@@ -13,7 +13,7 @@ import { within } from "../runtime/deadline.ts";
 import { MergedPulls } from "./merged-pulls.ts";
 import type { PullRecorder } from "./pull-recorder.ts";
 
-const ASK_TIMEOUT_MS = 2_000;
+const CALL_TIMEOUT_MS = 2_000;
 
 export type LastPullsDeps = AskMembersDeps & Pick<Ports, "clock"> & { readonly pulls: Pick<PullRecorder, "lastPulls"> };
 
@@ -38,12 +38,12 @@ export async function askLastPulls(
   const merged = new MergedPulls<Tag | Digest>();
   const ask = async (node: Pick<PeerCalls, "lastPulls">): Promise<{ readonly behindMs: number }> => {
     let behindMs = 0;
-    for (let at = 0; at < names.length; at += DIGESTS_PER_CALL_MAX) {
-      const page = names.slice(at, at + DIGESTS_PER_CALL_MAX);
+    for (let offset = 0; offset < names.length; offset += DIGESTS_PER_CALL_MAX) {
+      const page = names.slice(offset, offset + DIGESTS_PER_CALL_MAX);
       const requestedAtMs = clock.wallMs();
       const answer = await within(
         timers,
-        ASK_TIMEOUT_MS,
+        CALL_TIMEOUT_MS,
         async (deadline) => await node.lastPulls(repo, page, deadline),
         signal,
       );
@@ -75,7 +75,7 @@ export async function askLastPulls(
   };
 }
 
-/** Fetches only push and `meridian wait` times, for a rule without `keepPulledFor`. Ignores outdated members. */
+/** Fetches only push and `meridian wait` times, for retention that ignores pulls. Ignores outdated members. */
 export async function askLastPushes(
   deps: LastPullsDeps,
   repo: RepositoryName,

@@ -1,4 +1,4 @@
-/** Merges the members' last-pull times into the latest per name, corrected to this node's clock. */
+/** Merges members' last pull, push and `meridian wait` times into the latest per name, adjusted for clock skew. */
 
 import type { PullTimes } from "../../ports/peers.ts";
 

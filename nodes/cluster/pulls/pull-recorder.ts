@@ -1,10 +1,10 @@
 /**
- * Records what clients pull from this node. A pull only touches memory, and is stored with all others of its minute.
+ * Records what clients pull from this node. Pulls are buffered in memory and flushed once a minute.
  * Records are local rows that other nodes ask for. As replicated ops they would make every reading node a writer, which
  * a fenced, restored or not yet admitted one must not be.
  *
  * Records can be lost, so they come with the time since which they are *complete*. That time is reset when the last
- * process left no checkpoint (a crash, a restore, a release that did not record), when a member's store is gone or was
+ * process left no checkpoint (a crash, a restore, a release that did not record), when a member's store is lost or was
  * rolled back, and when the memory buffer overflows.
  */
 
@@ -34,11 +34,11 @@ import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 
 const FLUSH_DELAY_MS = 60_000;
-const FLUSH_AT_PULLS = 10_000;
+const FLUSH_THRESHOLD = 10_000;
 export const PENDING_PULLS_MAX = 50_000;
 const PULLS_PER_TRANSACTION = 250;
 /** Records per page. This many of the longest repository names fit in one message. */
-const PAGE_PULLS = 5_000;
+const PAGE_SIZE = 5_000;
 
 type PullRecorderDeps = Pick<Ports, "timers"> & {
   readonly workers: Workers;
@@ -122,7 +122,7 @@ export class PullRecorder {
     if (size === PENDING_PULLS_MAX && !this.#pending.has(key)) return this.#markIncomplete();
     this.#pending.set(key, pull);
     if (size === 0) this.#recorded.notify();
-    else if (size < FLUSH_AT_PULLS && this.#pending.size === FLUSH_AT_PULLS) this.#bufferFilled.notify();
+    else if (size < FLUSH_THRESHOLD && this.#pending.size === FLUSH_THRESHOLD) this.#bufferFilled.notify();
   }
 
   /** Records a `meridian wait` for an image, and stores it at once. Repeats before the next flush are buffered. */
@@ -158,7 +158,7 @@ export class PullRecorder {
   /** Answers `PeerCalls.repositoryPulls`. */
   async repositoryPulls(after: RepositoryName | undefined): Promise<RepositoryPullTimes> {
     const pending = [...this.#pending.values()];
-    const { pulledMs, next } = await readRepositoryPulls(this.#deps.store, after, PAGE_PULLS);
+    const { pulledMs, next } = await readRepositoryPulls(this.#deps.store, after, PAGE_SIZE);
     for (const { kind, repo, atMs } of pending) {
       const isOnPage = repo > (after ?? "") && (next === undefined || repo <= next);
       if (kind === "pull" && isOnPage) pulledMs.set(repo, Math.max(pulledMs.get(repo) ?? 0, atMs));
@@ -174,15 +174,15 @@ export class PullRecorder {
   #responseFields() {
     this.#checkMembers();
     const ages = this.#deps.ageClock.now();
-    // A loss dated in the future by a wrong clock would pause retention until that date.
+    // A `completeSinceMs` set in the future by a wrong clock would pause retention until that date.
     this.#completeSinceMs = Math.min(this.#completeSinceMs, ages.nowMs);
     return { ages, completeSinceMs: ages.forPeerMs(this.#completeSinceMs), wallMs: this.#nowMs() };
   }
 
   /**
-   * Detects lost records. A store is gone when its node leaves, is evicted or comes back with another. A node on an
-   * older copy of its store does not descend from its last known start. A new origin proves neither: any restart takes
-   * one while a node does not answer. Where the nonces cannot tell, a later start of the same origin is trusted.
+   * Detects lost records: a member left, was evicted, or returned with a new or restored store. Then its boot nonce
+   * does not derive from its last known one. A new origin alone is no proof, since any restart takes one while a peer
+   * is unreachable. If too many boots have passed to trace the nonce, a later boot of the same origin is trusted.
    */
   #checkMembers(): void {
     const { membership, metadata } = this.#deps;
@@ -209,7 +209,7 @@ export class PullRecorder {
 
   async #waitForPulls(signal: AbortSignal): Promise<void> {
     while (this.#pending.size === 0 && !signal.aborted) await this.#recorded.next(signal);
-    if (this.#pending.size >= FLUSH_AT_PULLS && this.#mayWrite()) return;
+    if (this.#pending.size >= FLUSH_THRESHOLD && this.#mayWrite()) return;
     await this.#bufferFilled.nextWithin(this.#deps.timers, FLUSH_DELAY_MS, signal);
   }
 

@@ -9,7 +9,7 @@ import type { LastPulls } from "./last-pulls.ts";
 import { MergedPulls } from "./merged-pulls.ts";
 import type { PullRecorder } from "./pull-recorder.ts";
 
-const ASK_TIMEOUT_MS = 5_000;
+const CALL_TIMEOUT_MS = 5_000;
 /** The cache lifetime as a multiple of the query's duration, since every member reads all its records. */
 const TTL_FACTOR = 20;
 const TTL_MS_MAX = 20_000;
@@ -51,24 +51,24 @@ export class RepositoryPulls {
 
   async #queryMembers(): Promise<void> {
     const { clock, pulls, workers } = this.#deps;
-    const beganMs = clock.monotonicMs();
+    const startedMs = clock.monotonicMs();
     const merged = new MergedPulls<RepositoryName>();
     const ask = async (node: Pick<PeerCalls, "repositoryPulls">, deadline: AbortSignal): Promise<void> => {
       let after: RepositoryName | undefined;
       do {
-        const askedMs = clock.wallMs();
+        const sentAtMs = clock.wallMs();
         const page = await node.repositoryPulls(after, deadline);
-        merged.add(askedMs, page);
+        merged.add(sentAtMs, page);
         after = page.next;
       } while (after !== undefined);
     };
 
-    const options = { needs: "repositoryPulls", timeoutMs: ASK_TIMEOUT_MS, signal: workers.signal } as const;
+    const options = { needs: "repositoryPulls", timeoutMs: CALL_TIMEOUT_MS, signal: workers.signal } as const;
     const [{ unanswered }] = await Promise.all([askMembers(this.#deps, options, ask), ask(pulls, workers.signal)]);
     const { pulledMs, completeSinceMs } = merged;
     this.#latest = { pulledMs, completeSinceMs, unanswered: [...unanswered.keys()].toSorted() };
-    this.#queriedAtMs = beganMs;
+    this.#queriedAtMs = startedMs;
     const endedMs = clock.monotonicMs();
-    this.#freshUntilMs = endedMs + Math.min(TTL_MS_MAX, TTL_FACTOR * (endedMs - beganMs));
+    this.#freshUntilMs = endedMs + Math.min(TTL_MS_MAX, TTL_FACTOR * (endedMs - startedMs));
   }
 }

@@ -7,7 +7,7 @@ const BOOTSTRAPS_MAX = 3;
 export type LiveSession = { bytes: number };
 
 /**
- * Limits the *bootstraps* that this node serves: sessions that read a frame of the live index or more. They take
+ * Limits concurrent *bootstraps*: catch-up sessions that read at least one full batch from the live index. They take
  * minutes, and must leave slots for sessions that fill a small gap.
  */
 export class BootstrapSlots {

@@ -11,20 +11,20 @@ type Deps = { readonly metadata: Metadata; readonly telemetry: Telemetry };
 export type ChangeSender = { readonly nodeInfo: Pick<NodeInfo, "node" | "region"> };
 
 /** Commits what `sender` sent. @returns whether it is durable. */
-export async function commitReceived(deps: Deps, sender: ChangeSender, arrived: RemoteData): Promise<boolean> {
-  return (await tryCommitReceived(deps, sender, arrived)) === undefined;
+export async function commitReceived(deps: Deps, sender: ChangeSender, data: RemoteData): Promise<boolean> {
+  return (await tryCommitReceived(deps, sender, data)) === undefined;
 }
 
 /** Commits what `sender` sent. On failure, stores nothing, logs and counts the error, and returns it. */
 export async function tryCommitReceived(
   deps: Deps,
   sender: ChangeSender,
-  arrived: RemoteData,
+  data: RemoteData,
 ): Promise<Error | undefined> {
   const target = deps.metadata.self.region;
-  countWanBytes(deps.telemetry, { source: sender.nodeInfo.region, target, kind: "changes" }, sizeOfChanges(arrived));
+  countWanBytes(deps.telemetry, { source: sender.nodeInfo.region, target, kind: "changes" }, sizeOfChanges(data));
   try {
-    await deps.metadata.applyRemote(arrived);
+    await deps.metadata.applyRemote(data);
     return undefined;
   } catch (cause) {
     if (cause instanceof InvariantError) throw cause;
@@ -34,27 +34,27 @@ export async function tryCommitReceived(
 }
 
 /** Returns the total size of the received changes, in bytes. */
-export function sizeOfChanges(arrived: RemoteData): number {
-  return changesIn(arrived).reduce((bytes, change) => bytes + change.length, 0);
+export function sizeOfChanges(data: RemoteData): number {
+  return changesIn(data).reduce((bytes, change) => bytes + change.length, 0);
 }
 
-function changesIn(arrived: RemoteData): readonly Uint8Array[] {
-  switch (arrived.kind) {
+function changesIn(data: RemoteData): readonly Uint8Array[] {
+  switch (data.kind) {
     case "live":
     case "repairs":
-      return arrived.changes;
+      return data.changes;
     case "histories":
-      return [...arrived.page.tags.flatMap(({ moves }) => moves), ...arrived.page.lastLinks.map(({ link }) => link)];
+      return [...data.page.tags.flatMap(({ moves }) => moves), ...data.page.lastLinks.map(({ link }) => link)];
     case "ops":
-      return arrived.batch.ops;
+      return data.batch.ops;
     case "unapplied":
-      return [...arrived.ops.map(({ bytes }) => bytes), ...arrived.registers];
+      return [...data.ops.map(({ bytes }) => bytes), ...data.registers];
     case "content":
     case "dispute":
     case "end":
       return [];
     default:
-      return unreachable(arrived);
+      return unreachable(data);
   }
 }
 

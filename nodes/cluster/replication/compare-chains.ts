@@ -1,8 +1,8 @@
 /**
  * Detects a fork: an origin that has sent different nodes different histories. A node that gets ops sees immediately
  * whether they extend its history. But an origin, or a relay, may send one history to one half of the nodes and another
- * to the rest, and then fall silent. So heads carry the origin's hash chain at their sequence number: two nodes that
- * know different chains at one number hold different ops. A chain that comes before its ops is compared when they
+ * to the rest, and then fall silent. So version vectors are sent with each origin's chain hash: two nodes that
+ * have different hashes at one sequence number hold different ops. A hash ahead of its ops is compared when they
  * arrive. If the origin is this node's own, its data directory was restored or copied, and it has since written at
  * least as many ops as the peer remembers, so that the numbers do not show it.
  *
@@ -36,7 +36,7 @@ export type CompareChainsDeps = {
 export class CompareChains {
   readonly #deps: CompareChainsDeps;
   /** The newest chain hash from each node for each origin, waiting for its ops to arrive. */
-  readonly #waiting = new Map<NodeId, Map<Origin, ReportedChain>>();
+  readonly #pendingChains = new Map<NodeId, Map<Origin, ReportedChain>>();
 
   constructor(deps: CompareChainsDeps) {
     this.#deps = deps;
@@ -49,27 +49,27 @@ export class CompareChains {
       const reported = { by, origin, seq: held.upto(origin), chain };
       if (reported.seq === 0) continue;
       if (metadata.upto(origin) >= reported.seq) this.#startComparison(reported);
-      else this.#remember(reported);
+      else this.#addPending(reported);
     }
   }
 
   /** Compares the waiting chains whose ops have become durable here. */
   onCommitted(committed: VersionVector): void {
     const entries = committed.entries();
-    for (const [node, waiting] of this.#waiting) {
+    for (const [node, waiting] of this.#pendingChains) {
       for (const { origin, upto } of entries) {
         const reported = waiting.get(origin);
         if (reported === undefined || reported.seq > upto) continue;
         waiting.delete(origin);
         this.#startComparison(reported);
       }
-      if (waiting.size === 0) this.#waiting.delete(node);
+      if (waiting.size === 0) this.#pendingChains.delete(node);
     }
   }
 
   /** Caps the number of origins: a peer could invent origins whose ops never arrive. */
-  #remember(reported: ReportedChain): void {
-    const waiting = this.#waiting.getOrInsertComputed(reported.by.nodeInfo.node, () => new Map());
+  #addPending(reported: ReportedChain): void {
+    const waiting = this.#pendingChains.getOrInsertComputed(reported.by.nodeInfo.node, () => new Map());
     if (waiting.size < VECTOR_ORIGINS_MAX || waiting.has(reported.origin)) waiting.set(reported.origin, reported);
   }
 

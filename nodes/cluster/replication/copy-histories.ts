@@ -25,7 +25,7 @@ import { tryCommitReceived } from "./commit-received.ts";
 const COVERAGE_TIMEOUT_MS = 2_000;
 const PAGE_TIMEOUT_MS = 15_000;
 /** The delay before copying, in which a catch-up can end and the peers can receive this node's ops. */
-const SETTLE_MS = 500;
+const COPY_DELAY_MS = 500;
 /** Gaps that no peer can fill may stay for ever, so peers are polled with backoff. */
 const RECHECK_MS = { first: 1_000, max: 60_000 };
 
@@ -45,7 +45,7 @@ type CopyJob = {
 export class CopyHistories {
   readonly #deps: CopyHistoriesDeps;
   readonly #notifier = new Notifier();
-  /** The version vector at the start of a round. A target that moved with every write might never be reached. */
+  /** The ops a source must hold. Fixed per `round` (generation of the gaps): a moving target might never be reached. */
   #target: { readonly round: number; readonly held: VersionVector } | undefined;
   #copy: CopyJob | undefined;
   #recheckMs: number | undefined;
@@ -77,7 +77,7 @@ export class CopyHistories {
       this.#target = { round: gaps.round, held: metadata.versionVector().clone() };
       this.#copy = undefined;
       this.#recheckMs = RECHECK_MS.first;
-      await pause(timers, SETTLE_MS, signal);
+      await pause(timers, COPY_DELAY_MS, signal);
       return "busy";
     }
     const copy = this.#copy ?? (await this.#chooseSource(gaps, this.#target.held, signal));
@@ -98,7 +98,7 @@ export class CopyHistories {
   /** Picks the nearest peer that narrows the gaps; otherwise each other peer once, as it may know other tag moves. */
   async #chooseSource(gaps: HistoryGaps, held: VersionVector, signal: AbortSignal): Promise<CopyJob | undefined> {
     const peers = this.#deps.directory.reachable();
-    const copyOf = (peer: ReachablePeer, left: HistoryGaps): CopyJob => {
+    const createJob = (peer: ReachablePeer, left: HistoryGaps): CopyJob => {
       const copiedFrom = [...new Set<Origin>([...gaps.copiedFrom, peer.nodeInfo.origin])];
       return { peer, left: { ...left, copiedFrom }, from: NO_BYTES };
     };
@@ -107,8 +107,8 @@ export class CopyHistories {
       const coverage = await coverageAt(this.#deps, peer, signal);
       if (coverage === undefined) continue;
       const left = coverage.applied.covers(held) ? gapsLeft(gaps, coverage.gaps) : gaps;
-      if (!left.skipped.equals(gaps.skipped)) return copyOf(peer, left);
-      if (!gaps.copiedFrom.includes(peer.nodeInfo.origin)) fallback ??= copyOf(peer, left);
+      if (!left.skipped.equals(gaps.skipped)) return createJob(peer, left);
+      if (!gaps.copiedFrom.includes(peer.nodeInfo.origin)) fallback ??= createJob(peer, left);
     }
     return fallback;
   }
@@ -130,7 +130,7 @@ export class CopyHistories {
   }
 }
 
-/** Answers `PeerCalls.historyCoverage`. Unapplied ops are in no history, so with any, no coverage is claimed. */
+/** Answers `PeerCalls.historyCoverage`. Claims none while there are unapplied ops, which no history includes. */
 export async function historyCoverage(metadata: Metadata): Promise<HistoryCoverage> {
   const applied = metadata.unapplied.size === 0 ? metadata.versionVector().truncated() : new VersionVector();
   return { applied, gaps: await readGaps(metadata.reader.view) };

@@ -23,23 +23,23 @@ const FETCHES_MAX = 4;
 const HAVE_TIMEOUT_MS = 2_000;
 /** The time in which a holder must send the next `MANIFEST_PIECE_BYTES`. Only this timeout reveals a partition. */
 const READ_IDLE_TIMEOUT_MS = 3_000;
-const OTHERS_ASKED_MAX = 8;
+const PEERS_PER_ATTEMPT = 8;
 const RETRY = { firstMs: 250, maxMs: 15_000 };
-/** Pause between two scans for missing manifests, so that a storm of commits is not a storm of scans. */
+/** Pause between two scans for missing manifests, which coalesces a burst of commits into one scan. */
 const SCAN_PAUSE_MS = 20;
 
-type Attempt = { readonly failures: number; readonly retryAtMs: number };
+type RetryState = { readonly failures: number; readonly retryAtMs: number };
 
 /**
  * Fetches the manifests that are too large to travel inside their op. Until the bytes are here, a tag that names one
- * still resolves to its former manifest, so nothing has a higher priority. The nodes that took the push are asked
+ * still resolves to its former manifest, so nothing has a higher priority. The nodes that received the push are asked
  * first.
  */
 export class FetchContent {
   readonly #deps: FetchContentDeps;
   readonly #notifier = new Notifier();
   readonly #inFlight = new Set<Digest>();
-  readonly #attempts = new Map<Digest, Attempt>();
+  readonly #attempts = new Map<Digest, RetryState>();
   /** Time from the last scan until the next retry is due. */
   #dueInMs = Number.POSITIVE_INFINITY;
   #wantedCount = 0;
@@ -95,12 +95,12 @@ export class FetchContent {
       if (this.#inFlight.has(content.digest)) continue;
       const dueInMs = (this.#attempts.get(content.digest)?.retryAtMs ?? nowMs) - nowMs;
       if (dueInMs > 0) this.#dueInMs = Math.min(this.#dueInMs, dueInMs);
-      else if (this.#inFlight.size < FETCHES_MAX) this.#begin(content);
+      else if (this.#inFlight.size < FETCHES_MAX) this.#startFetch(content);
     }
     return "idle";
   }
 
-  #begin(content: WantedContent): void {
+  #startFetch(content: WantedContent): void {
     const { digest } = content;
     this.#inFlight.add(digest);
     this.#deps.workers.begin(async () => {
@@ -112,7 +112,7 @@ export class FetchContent {
     });
   }
 
-  #nextRetry(digest: Digest): Attempt {
+  #nextRetry(digest: Digest): RetryState {
     const { clock, random } = this.#deps;
     const failures = this.#attempts.get(digest)?.failures ?? 0;
     const delayMs = backoffMs(RETRY, failures + 1) * (0.75 + random.fraction() / 4);
@@ -127,16 +127,16 @@ export class FetchContent {
     }
     const all = reachable.filter(({ nodeInfo }) => !names.has(nodeInfo.node));
     // Each attempt queries the next few peers, since none of the nearest may have the manifest.
-    const round = (this.#attempts.get(digest)?.failures ?? 0) % Math.ceil(all.length / OTHERS_ASKED_MAX);
-    const others = all.slice(round * OTHERS_ASKED_MAX, (round + 1) * OTHERS_ASKED_MAX);
-    const holders = await Promise.all(others.map(async (member) => await this.#holds(member, digest)));
+    const round = (this.#attempts.get(digest)?.failures ?? 0) % Math.ceil(all.length / PEERS_PER_ATTEMPT);
+    const others = all.slice(round * PEERS_PER_ATTEMPT, (round + 1) * PEERS_PER_ATTEMPT);
+    const holders = await Promise.all(others.map(async (member) => await this.#peerHasManifest(member, digest)));
     for (const [index, member] of others.entries()) {
       if (holders[index] === true && (await this.#fetchFrom(member, digest))) return true;
     }
     return false;
   }
 
-  async #holds(peer: ReachablePeer, digest: Digest): Promise<boolean> {
+  async #peerHasManifest(peer: ReachablePeer, digest: Digest): Promise<boolean> {
     const { timers, workers } = this.#deps;
     const { found } = await queryBlobs(timers, peer, { digests: [digest], timeoutMs: HAVE_TIMEOUT_MS }, workers.signal);
     return found.some((blob) => blob.digest === digest);

@@ -1,6 +1,6 @@
 /**
- * Decides when a new node knows enough to answer clients: when it holds all that one ready peer held, or all that every
- * peer held. An arbitrary peer is not enough: two new nodes that reach only each other would accept a replaced
+ * Decides when a new node may serve clients: once it has all the ops of one *ready* (caught-up) peer, or those of every
+ * peer. An arbitrary peer is not enough: two new nodes that reach only each other would accept a replaced
  * password, and deny that an image exists.
  *
  * One ready peer is enough, so a round asks only a few: the nearest three at first, then the one asked longest ago.
@@ -23,7 +23,7 @@ type Deps = MemberSources & AskMembersDeps & { readonly metadata: Metadata };
 
 /** Describes the state to catch up on: the accounts, or all metadata. */
 type CatchUpScope = {
-  /** `undefined` while a peer's report does not count yet. */
+  /** Whether the peer has caught up itself; `undefined` if its report must be ignored for now. */
   readonly phaseOf: (report: NodeReport) => "pending" | "ready" | undefined;
   /** Whether a peer can be ignored, because its version cannot hold this state. */
   readonly isExempt: (peer: Pick<NodeInfo, "protocol">) => boolean;
@@ -35,12 +35,12 @@ export class FirstCatchUp {
   readonly #deps: Deps;
   readonly #scope: CatchUpScope;
   /** Each peer's first report per phase, whose ops this node must get. A moving goal might never be reached. */
-  readonly #goals = new Map<PeerAddress, NodeReport>();
-  readonly #askedInRound = new Map<PeerAddress, number>();
+  readonly #targets = new Map<PeerAddress, NodeReport>();
+  readonly #lastPolledRound = new Map<PeerAddress, number>();
   #round = 0;
 
-  constructor(deps: Deps, subject: CatchUpScope) {
-    this.#scope = subject;
+  constructor(deps: Deps, scope: CatchUpScope) {
+    this.#scope = scope;
     this.#deps = deps;
   }
 
@@ -58,7 +58,7 @@ export class FirstCatchUp {
 
   /** Whether any peer has reported that it has caught up, even if it is unreachable now. */
   hasSeenReadyPeer(): boolean {
-    return this.#goals.values().some((report) => this.#scope.phaseOf(report) === "ready");
+    return this.#targets.values().some((report) => this.#scope.phaseOf(report) === "ready");
   }
 
   /** Whether there are peers, and all have reported that they are still catching up. */
@@ -69,13 +69,13 @@ export class FirstCatchUp {
 
   /** `undefined` until the peer has reported its phase. */
   phaseAt(address: PeerAddress): ReturnType<CatchUpScope["phaseOf"]> {
-    const report = this.#goals.get(address);
+    const report = this.#targets.get(address);
     return report && this.#scope.phaseOf(report);
   }
 
-  /** Forgets what the peers of another trust domain held. */
+  /** Discards the collected reports. Called when this node changes trust domain. */
   reset(): void {
-    this.#goals.clear();
+    this.#targets.clear();
   }
 
   /** Polls one round. Returns the peers that this node has caught up with, or `undefined` if they are too few. */
@@ -85,7 +85,7 @@ export class FirstCatchUp {
     const held = this.#deps.metadata.versionVector();
     const peers = this.#peers();
     const reached = peers
-      .flatMap(({ address }) => this.#goals.get(address) ?? [])
+      .flatMap(({ address }) => this.#targets.get(address) ?? [])
       .filter((report) => held.covers(report.held));
     return reached.length === peers.length || reached.some((report) => this.#scope.phaseOf(report) === "ready")
       ? reached.map(({ nodeInfo }) => nodeInfo)
@@ -107,15 +107,15 @@ export class FirstCatchUp {
     const { directory, metadata } = this.#deps;
     const ranks = new Map(directory.reachable().map(({ nodeInfo }, rank) => [nodeInfo.node, rank]));
     const rankOf = ({ nodeInfo }: ReachablePeer): number => ranks.get(nodeInfo.node) ?? 0;
-    const roundOf = ({ address }: Peer): number => this.#askedInRound.get(address) ?? 0;
+    const roundOf = ({ address }: Peer): number => this.#lastPolledRound.get(address) ?? 0;
     const [first = metadata.self.node] = [...ranks.keys()].toSorted();
     const peers = this.#peers()
       .filter(isReachable)
       .filter(({ address }) => this.phaseAt(address) !== "ready");
     if (peers.length <= INITIAL_FANOUT || this.#scope.asksAll?.() === true) return peers;
-    const count = this.#goals.size < INITIAL_FANOUT ? INITIAL_FANOUT : 1;
+    const count = this.#targets.size < INITIAL_FANOUT ? INITIAL_FANOUT : 1;
     const isDue = ({ nodeInfo, address }: ReachablePeer): boolean =>
-      metadata.self.node < first ? !this.#goals.has(address) : nodeInfo.node === first;
+      metadata.self.node < first ? !this.#targets.has(address) : nodeInfo.node === first;
     return peers
       .toSorted((left, right) => rankOf(left) - rankOf(right))
       .toSorted((left, right) => roundOf(left) - roundOf(right))
@@ -124,10 +124,10 @@ export class FirstCatchUp {
 
   async #fetchReport(peer: Peer, signal: AbortSignal): Promise<void> {
     const { address } = peer;
-    this.#askedInRound.set(address, this.#round);
+    this.#lastPolledRound.set(address, this.#round);
     const answer = await askReport(this.#deps, peer, { timeoutMs: REPORT_TIMEOUT_MS, signal }, "brief");
     if (answer === undefined) return;
     const phase = this.#scope.phaseOf(answer);
-    if (phase === "ready" || (phase === "pending" && !this.#goals.has(address))) this.#goals.set(address, answer);
+    if (phase === "ready" || (phase === "pending" && !this.#targets.has(address))) this.#targets.set(address, answer);
   }
 }

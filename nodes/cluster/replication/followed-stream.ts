@@ -23,7 +23,7 @@ import { HEARTBEAT_PERIOD_MS_MAX } from "./publish.ts";
 import { classifyStreamError } from "./pull-session.ts";
 
 /** Maximum number of batches being committed. At this number the stream is not read. */
-const APPLYING_MAX = 4;
+const INFLIGHT_BATCHES_MAX = 4;
 /**
  * Maximum time without a frame. A publisher sends one every few seconds (`HEARTBEAT_PERIOD_MS_MAX`), but a batch counts
  * only when it is complete: one of `OP_BATCH_BYTES_MAX` comes in time at 5 KiB/s. Handshakes find a dead link sooner.
@@ -55,7 +55,7 @@ export class FollowedStream {
   #applying = 0;
   /** The total credit of the batches that were passed to `apply`. */
   #acceptedCredit = 0;
-  #readAtMs = Number.NEGATIVE_INFINITY;
+  #throttledUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(deps: FollowedStreamDeps, member: ReachablePeer) {
     this.#deps = deps;
@@ -73,7 +73,7 @@ export class FollowedStream {
   }
 
   throttle(untilMs: number): void {
-    this.#readAtMs = untilMs;
+    this.#throttledUntilMs = untilMs;
   }
 
   /** @returns whether the whole batch is durable. */
@@ -85,7 +85,7 @@ export class FollowedStream {
     const isCommitted = await commitReceived(this.#deps, this.#member, { kind: "ops", batch });
     this.#applying -= 1;
     this.#applied.notify();
-    this.#grant(creditOf(batch), this.#nowMs() - arrivedMs);
+    this.#grantCredit(creditOf(batch), this.#nowMs() - arrivedMs);
     return isCommitted && metadata.upto(batch.origin) >= batch.from + batch.ops.length - 1;
   }
 
@@ -152,17 +152,17 @@ export class FollowedStream {
     const acceptedBefore = this.#acceptedCredit;
     this.#deps.dispatch({ kind: "received", peer: this.#member.address, batch, nowMs: this.#nowMs() });
     const dropped = bytes - (this.#acceptedCredit - acceptedBefore);
-    if (dropped > 0) this.#grant(dropped, 0);
+    if (dropped > 0) this.#grantCredit(dropped, 0);
   }
 
   async #waitForCapacity(): Promise<void> {
     const { signal } = this.#controller;
-    while (this.#applying >= APPLYING_MAX && !signal.aborted) await this.#applied.next(signal);
-    const waitMs = Math.ceil(this.#readAtMs - this.#nowMs());
+    while (this.#applying >= INFLIGHT_BATCHES_MAX && !signal.aborted) await this.#applied.next(signal);
+    const waitMs = Math.ceil(this.#throttledUntilMs - this.#nowMs());
     if (waitMs > 0) await this.#deps.timers.sleep(waitMs, signal);
   }
 
-  #grant(bytes: number, queuedMs: number): void {
+  #grantCredit(bytes: number, queuedMs: number): void {
     const granted = this.#credit.apply(bytes, queuedMs);
     if (granted !== undefined) this.send({ kind: "credit", granted });
   }

@@ -6,7 +6,7 @@ import type { NewNode } from "./new-node.ts";
 export function guardStandalone(service: PeerService, newNode: NewNode): PeerService {
   return (caller) => {
     const calls = service(caller);
-    // A peer that inspects this node for admission merges nothing.
+    // A caller that only reads this node to decide whether to trust it merges no changes, so it need not wait.
     if (newNode.standaloneSinceMs === undefined || caller.domain === INSPECTING) return calls;
     async function* afterCatchUp<Frame>(open: () => AsyncIterable<Frame>, signal: AbortSignal): AsyncGenerator<Frame> {
       await newNode.awaitSharing(caller.node, signal);

@@ -29,7 +29,7 @@ export class LagMonitor {
   /** Regions of all peers since the start. */
   readonly #regions = new Set<string>();
   /** Since when each other member has been known in this process. */
-  #listedAtMs = new Map<NodeId, number>();
+  #firstSeenAtMs = new Map<NodeId, number>();
   /** The cached staleness. Minus infinity in a cluster of one node. */
   #staleness = { atMs: Number.NEGATIVE_INFINITY, ageMs: Number.NEGATIVE_INFINITY };
 
@@ -40,19 +40,19 @@ export class LagMonitor {
     this.#peers = peers;
   }
 
-  /** Returns what is known to be missing here, for each node that wrote it. */
+  /** Returns the replication lag behind each other member: pending ops, and time. */
   lag(): readonly LagFrom[] {
     const { directory, membership } = this.#deps;
     const nowMs = this.#deps.clock.monotonicMs();
     const lagByNode = new Map(this.#machine.lag(nowMs).map((lag) => [this.#peers.get(lag.peer)?.nodeInfo.node, lag]));
     const members = otherMembers(directory, membership);
-    this.#listedAtMs = new Map(members.map(({ node }) => [node, this.#listedAtMs.get(node) ?? nowMs]));
+    this.#firstSeenAtMs = new Map(members.map(({ node }) => [node, this.#firstSeenAtMs.get(node) ?? nowMs]));
     return members.map(({ node, region, origin }) => {
       const { isReachable, pendingOps, lagMs } = lagByNode.get(node) ?? {
         // The member has not answered since this process started.
         isReachable: false,
         pendingOps: 0,
-        lagMs: this.#machine.lagMs({ origin, pendingOps: 0, sinceMs: this.#listedAtMs.get(node) ?? nowMs }, nowMs),
+        lagMs: this.#machine.lagMs({ origin, pendingOps: 0, sinceMs: this.#firstSeenAtMs.get(node) ?? nowMs }, nowMs),
       };
       return { source: node, region, isReachable, pendingOps, lagMs };
     });
@@ -72,8 +72,8 @@ export class LagMonitor {
       // The first peer gossips all other members, unless it is new itself. So expect one member for each seed.
       const seeds = this.#deps.directory.seeds();
       // A seed that has only made inbound calls may disappear before it enters the member list.
-      const isListed = ({ nodeInfo }: Peer): boolean => members.some(({ node }) => node === nodeInfo?.node);
-      const isAnyUnknown = members.length <= seeds.length && (members.length <= 1 || !seeds.every(isListed));
+      const isMember = ({ nodeInfo }: Peer): boolean => members.some(({ node }) => node === nodeInfo?.node);
+      const isAnyUnknown = members.length <= seeds.length && (members.length <= 1 || !seeds.every(isMember));
       this.#staleness = { atMs: nowMs, ageMs: isAnyUnknown ? Number.POSITIVE_INFINITY : Math.max(...ages) };
     }
     return Math.max(0, this.#staleness.ageMs + nowMs - this.#staleness.atMs);

@@ -8,7 +8,7 @@
  * cluster, clients wait from then on. It takes the cluster's changes first, writes back each immutable tag that it has
  * replaced, and only then shares its own changes. Of two such nodes, the older counts as the cluster.
  *
- * A merge rule by which such writes lose was the alternative; nodes of older releases would have disagreed.
+ * A merge rule that makes standalone writes lose is not an option: older releases would merge differently.
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
@@ -31,11 +31,11 @@ import { restoreImmutableTags, watchForOlderTags } from "./restore-immutable-tag
 
 const POLL_MS = 250;
 /** How long after its start a new node expects a first answer. */
-const FIRST_ANSWER_MS = 2_000;
+const FIRST_CONTACT_TIMEOUT_MS = 2_000;
 const CLIENT_WAIT_MS = 5_000;
 const WAITER_POLL_MS = 50;
 /** How long a standalone node withholds its changes from a caller that it cannot dial to learn its state. */
-const CALL_BACK_MS = 10_000;
+const DIAL_BACK_TIMEOUT_MS = 10_000;
 /** The stored marker of a node that refuses clients. Release 0.2.0 stored 1, but served clients anyway. */
 const REFUSING_MARK = 2;
 
@@ -57,7 +57,7 @@ export class NewNode {
   readonly #deps: NewNodeDeps;
   readonly #startedMs: number;
   /** For how long each peer has kept asking for changes while it could not be called back. */
-  readonly #unreachable = new Map<NodeId, { readonly firstMs: number; readonly lastMs: number }>();
+  readonly #undialableCallers = new Map<NodeId, { readonly firstMs: number; readonly lastMs: number }>();
   #catchUp: FirstCatchUp | undefined;
   #standaloneSinceMs: number | undefined;
 
@@ -91,7 +91,7 @@ export class NewNode {
     const { metadata, membership, config, clock, isRescue } = deps;
     const [waiting, standalone] = [await readMark(metadata, "catching-up"), await readMark(metadata, "solo")];
     // `metadata.isNew` would not do: an earlier start may have created the store and then failed.
-    const isEmpty = membership.members().length <= 1 && holdsNothing(metadata);
+    const isEmpty = membership.members().length <= 1 && hasNoOps(metadata);
     const storedMs = await readMark(metadata, "created");
     const createdMs = storedMs ?? (isEmpty ? timestampMark(clock) : undefined);
     if (createdMs !== undefined && !isRescue) watchForOlderTags(deps, createdMs);
@@ -100,7 +100,7 @@ export class NewNode {
     }
 
     const mustWait = !config.forceSolo && (isEmpty ? config.join.length > 0 : waiting === REFUSING_MARK);
-    // When release 0.2.0 began to serve is not known.
+    // Release 0.2.0 did not store when it began to serve, so use the earliest timestamp, 1.
     const beganMs = isEmpty || waiting === REFUSING_MARK ? timestampMark(clock) : 1;
     const marks = mustWait ? { waiting: REFUSING_MARK } : { standalone: standalone ?? beganMs };
     if (marks.waiting !== waiting || marks.standalone !== standalone || createdMs !== storedMs) {
@@ -136,9 +136,9 @@ export class NewNode {
     return `it is new, and ${awaited.length > 0 ? `waits for ${awaited.join(", ")}` : "is catching up"}`;
   }
 
-  /** Like `waitingReason`, but only if no peer to catch up from has answered within `FIRST_ANSWER_MS`. */
+  /** Like `waitingReason`, but only if no peer to catch up from has answered within `FIRST_CONTACT_TIMEOUT_MS`. */
   refusalReason(): string | undefined {
-    const isLate = this.#deps.clock.monotonicMs() - this.#startedMs >= FIRST_ANSWER_MS;
+    const isLate = this.#deps.clock.monotonicMs() - this.#startedMs >= FIRST_CONTACT_TIMEOUT_MS;
     return isLate && this.#catchUp?.hasSource() === false && this.#catchUp.awaitedAddresses().length > 0
       ? this.waitingReason()
       : undefined;
@@ -168,7 +168,7 @@ export class NewNode {
     throw retryableError(`this node does not know the cluster's images and policy yet: ${reason}`);
   }
 
-  /** Resolves when `node` may have this node's changes. */
+  /** Resolves when `node` may receive this node's changes. */
   async awaitSharing(node: NodeId, signal: AbortSignal): Promise<void> {
     while (!this.#mayShareWith(node)) {
       await pause(this.#deps.timers, WAITER_POLL_MS, signal);
@@ -181,14 +181,14 @@ export class NewNode {
 
   #mayShareWith(node: NodeId): boolean {
     const { metadata, directory, clock } = this.#deps;
-    if (this.#standaloneSinceMs === undefined || node === metadata.self.node || holdsNothing(metadata)) return true;
+    if (this.#standaloneSinceMs === undefined || node === metadata.self.node || hasNoOps(metadata)) return true;
     if (this.isWaiting) return false;
     const peer = directory.peer(node);
     if (peer?.reachability === "reachable") return this.#catchUp?.phaseAt(peer.address) === "pending";
-    const [requests, nowMs] = [this.#unreachable.get(node), clock.monotonicMs()];
-    const firstMs = requests !== undefined && nowMs - requests.lastMs < CALL_BACK_MS ? requests.firstMs : nowMs;
-    this.#unreachable.set(node, { firstMs, lastMs: nowMs });
-    return nowMs - firstMs >= CALL_BACK_MS;
+    const [requests, nowMs] = [this.#undialableCallers.get(node), clock.monotonicMs()];
+    const firstMs = requests !== undefined && nowMs - requests.lastMs < DIAL_BACK_TIMEOUT_MS ? requests.firstMs : nowMs;
+    this.#undialableCallers.set(node, { firstMs, lastMs: nowMs });
+    return nowMs - firstMs >= DIAL_BACK_TIMEOUT_MS;
   }
 
   #phaseOf({ isCatchingUp, soloSinceMs, nodeInfo }: NodeReport): "pending" | "ready" {
@@ -228,7 +228,7 @@ function timestampMark(clock: Ports["clock"]): number {
   return Math.max(1, Math.floor(clock.wallMs()));
 }
 
-function holdsNothing(metadata: Metadata): boolean {
+function hasNoOps(metadata: Metadata): boolean {
   return new VersionVector().covers(metadata.versionVector());
 }
 

@@ -40,10 +40,10 @@ export class ProbeMiss {
     const name = reference.kind === "tag" ? reference.tag : reference.digest;
     const key = `${reference.kind} ${repo} ${name}`;
     if ((await this.#inFlight.get(key)) === true) return true;
-    return await singleFlight(this.#inFlight, key, () => this.#ask(repo, reference));
+    return await singleFlight(this.#inFlight, key, () => this.#queryPeers(repo, reference));
   }
 
-  async #ask(repo: RepositoryName, reference: Reference): Promise<boolean> {
+  async #queryPeers(repo: RepositoryName, reference: Reference): Promise<boolean> {
     const { directory, metadata, telemetry } = this.#deps;
     const peers = nearPeers(directory.reachable(), metadata.self.region);
     const result = await this.#firstAnswer(peers, repo, reference);
@@ -89,7 +89,7 @@ export class ProbeMiss {
     changes: readonly Uint8Array[],
   ): Promise<boolean> {
     if (changes.length === 0) return false;
-    // Clients may keep asking for what was deleted, and that must not cost a sync each time.
+    // Clients may keep asking for what was deleted, and that must not cost an fsync each time.
     const own = await this.#deps.metadata.lookup(repo, reference);
     const isNew = !Buffer.concat(changes).equals(Buffer.concat(own));
     const refusal = isNew ? await tryCommitReceived(this.#deps, member, { kind: "live", changes }) : undefined;
@@ -99,7 +99,7 @@ export class ProbeMiss {
     return false;
   }
 
-  /** A peer that knows only an earlier delete, or not the bytes, must not cancel the queries to the others. */
+  /** An answer with only an old delete, or without the manifest's bytes, must not cancel the other queries. */
   async #resolvesLocally(repo: RepositoryName, reference: Reference): Promise<boolean> {
     const { reader } = this.#deps.metadata;
     const resolved =

@@ -11,14 +11,14 @@ import { Notifier } from "../runtime/notifier.ts";
 import { Tasks } from "../runtime/tasks.ts";
 import { type HashDue, HashRounds } from "./hash-rounds.ts";
 
-/** Time between two heartbeats to a follower, unless there are many followers. */
+/** Time between two heartbeats to a subscriber, unless there are many subscribers. */
 export const HEARTBEAT_PERIOD_MS = 1_000;
 /**
- * The heartbeat period grows by this much per follower, so that idle traffic does not grow with their number. A
- * heartbeat takes some 32 bytes with its framing, and the budget is 400 a second.
+ * The heartbeat period grows by this much per subscriber, so that idle traffic does not grow with their number. A
+ * heartbeat takes some 32 bytes with its framing, and idle traffic should stay under 400 bytes/s.
  */
-const HEARTBEAT_MS_PER_FOLLOWER = 90;
-/** The maximum heartbeat period. A follower drops a stream that is silent for much longer. */
+const HEARTBEAT_MS_PER_SUBSCRIBER = 90;
+/** The maximum heartbeat period. A subscriber drops a stream that is silent for much longer. */
 export const HEARTBEAT_PERIOD_MS_MAX = 5_000;
 /**
  * The most ranges of ops beyond a gap that are announced during a local catch-up session. They are many and change with
@@ -26,11 +26,11 @@ export const HEARTBEAT_PERIOD_MS_MAX = 5_000;
  */
 const RANGES_IN_SESSION_MAX = 1_000;
 /** Time without a commit after which a catch-up session counts as over or interrupted. */
-const SESSION_PAUSE_MS = 1_000;
-/** The most new version vector entries that are sent to a follower unrequested. */
+const SESSION_IDLE_MS = 1_000;
+/** The most new version vector entries that are sent to a subscriber unrequested. */
 const UNANNOUNCED_ENTRIES_MAX = 8;
 const FIRST_ACK_TIMEOUT_MS = 10_000;
-/** A follower that failed to store ops requests them again within this time. One that does not uses a relay. */
+/** A subscriber that failed to store ops requests them again within this time. One that does not uses a relay. */
 const RESUBSCRIBE_MS_MAX = 2 * REFUSED_RETRY_MS_MAX;
 /** Weight of the newest batch in the mean size of an op. */
 const OP_BYTES_SMOOTHING = 1 / 16;
@@ -44,11 +44,11 @@ export type PublishDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly closedAgoMs: (origin: Origin) => number | undefined;
 };
 
-type Follower = {
+type Subscriber = {
   readonly region: Region;
-  /** The highest op of this node that the follower has acknowledged as durable. */
+  /** The highest op of this node that the subscriber has acknowledged as durable. */
   acked: number;
-  /** Since when the follower has been reachable without subscribing to this node's ops. */
+  /** Since when the subscriber has been reachable without subscribing to this node's ops. */
   idleSinceMs: number;
 };
 
@@ -56,39 +56,39 @@ type Stream = {
   readonly follower: NodeId;
   readonly notifier: Notifier;
   readonly ending: AbortController;
-  /** The next op to send, of each origin that the follower wants. */
+  /** The next op to send, of each origin that the subscriber wants. */
   next: Map<Origin, number>;
-  /** By origin, the sequence number that was reported to the follower as no longer being in the op log. */
+  /** By origin, the sequence number that was reported to the subscriber as no longer being in the op log. */
   readonly lost: Map<Origin, number>;
   hasAcked: boolean;
   /** Whether a watermark for all wanted origins has been available at any time so far. */
   hadWatermark: boolean;
   granted: number;
   sent: number;
-  /** Whether the follower must be sent the heads: this node's highest sequence number for each origin. */
+  /** Whether the subscriber must be sent the heads: this node's highest sequence number for each origin. */
   areHeadsDue: boolean;
   hashDue: HashDue | undefined;
-  /** The part of this node's version vector that the follower knows. */
+  /** The part of this node's version vector that the subscriber knows. */
   readonly announced: VersionVector;
 };
 
 /**
- * Answers `PeerCalls.replicate`: sends ops to every follower, in the order of each origin. A follower costs one number
- * for each origin, the next op to send. Nothing is queued for it: the op log is the queue, and each follower reads it
+ * Answers `PeerCalls.replicate`: streams each origin's ops in order. Each subscriber (`follower`) has one cursor
+ * for each origin, the next op to send. Nothing is queued for it: the op log is the queue, and each subscriber reads it
  * at its own pace. Only durable ops are ever read, so a crash cannot undo an op that a peer has seen. A
- * follower that grants no credit is sent heartbeats and nothing else.
+ * subscriber that grants no credit is sent heartbeats and nothing else.
  */
 export class Publish {
   readonly #deps: PublishDeps;
   readonly #stopping = new AbortController();
   readonly #acks = new Tasks();
-  readonly #followers = new Map<NodeId, Follower>();
+  readonly #subscribers = new Map<NodeId, Subscriber>();
   readonly #streams = new Set<Stream>();
   readonly #hashRounds: HashRounds<Stream>;
   #stopListening: () => void = () => undefined;
   /** The cached hash of the version vector. */
   #hash: Uint8Array | undefined;
-  #opBytes = 0;
+  #meanOpBytes = 0;
   #committedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(deps: PublishDeps) {
@@ -132,18 +132,18 @@ export class Publish {
     }
   }
 
-  /** Counts changes from now on as pending for those of `members` that have acknowledged none since this start. */
+  /** Starts tracking the backlog of `members` that have not subscribed since startup, from the current op on. */
   expectFollowers(members: readonly { readonly node: NodeId; readonly region: Region }[]): void {
     const { metadata, clock } = this.#deps;
     const since = { acked: metadata.upto(metadata.self.origin), idleSinceMs: clock.monotonicMs() };
-    for (const { node, region } of members) this.#followers.getOrInsert(node, { region, ...since });
+    for (const { node, region } of members) this.#subscribers.getOrInsert(node, { region, ...since });
   }
 
   /**
-   * Reports, for each region, how many of this node's changes its slowest follower is missing. Nodes that are `gone`
-   * need none, and those that are `reachable` but have not asked for them here for long get them from a relay.
+   * Sets each region's backlog gauge from its slowest subscriber. Ignores `departed` nodes, and `reachable` nodes
+   * that have not subscribed for a while, since those get this node's ops through a relay.
    */
-  setGauges(gone: ReadonlySet<NodeId>, reachable: ReadonlySet<NodeId>): void {
+  setGauges(departed: ReadonlySet<NodeId>, reachable: ReadonlySet<NodeId>): void {
     const { metadata, telemetry, clock } = this.#deps;
     const nowMs = clock.monotonicMs();
     const { origin } = metadata.self;
@@ -152,22 +152,22 @@ export class Publish {
       [...this.#streams].filter(({ next }) => next.has(origin)).map(({ follower }) => follower),
     );
     const pending = new Map<Region, number>();
-    for (const [node, follower] of this.#followers) {
+    for (const [node, follower] of this.#subscribers) {
       if (subscribed.has(node) || !reachable.has(node)) follower.idleSinceMs = nowMs;
       const isRelayed = nowMs - follower.idleSinceMs > RESUBSCRIBE_MS_MAX;
-      if (gone.has(node) || isRelayed) follower.acked = head;
+      if (departed.has(node) || isRelayed) follower.acked = head;
       const { region, acked } = follower;
       pending.set(region, Math.max(pending.get(region) ?? 0, head - acked));
     }
     for (const [target, items] of pending) {
       telemetry.set("meridian_replication_pending_items", { target }, items);
-      telemetry.set("meridian_replication_pending_bytes", { target }, Math.round(items * this.#opBytes));
+      telemetry.set("meridian_replication_pending_bytes", { target }, Math.round(items * this.#meanOpBytes));
     }
   }
 
-  /** Ends all streams, so that followers resubscribe: this node writes under another origin. */
+  /** Ends all streams, so that subscribers resubscribe: this node writes under another origin. */
   endStreams(): void {
-    for (const follower of this.#followers.values()) follower.acked = 0;
+    for (const follower of this.#subscribers.values()) follower.acked = 0;
     for (const { ending } of this.#streams) ending.abort(new Error("this node goes on under a new origin"));
   }
 
@@ -199,7 +199,7 @@ export class Publish {
     this.#hash = undefined;
     this.#committedAtMs = this.#deps.clock.monotonicMs();
     const origins = committed.entries().map(({ origin }) => origin);
-    // A commit without ops, such as a membership update, changes nothing that a follower could miss.
+    // A commit without ops, such as a membership update, changes nothing that a subscriber could miss.
     if (origins.length > 0) this.#hashRounds.markActive();
     for (const stream of this.#streams) if (origins.some((origin) => stream.next.has(origin))) stream.notifier.notify();
   }
@@ -234,7 +234,7 @@ export class Publish {
       yield keepAlive;
       // Only a heartbeat resets the timer: heads have no watermark for relayed ops, and could starve the heartbeats.
       if (keepAlive.kind !== "heartbeat") continue;
-      const scaledPeriodMs = Math.min(HEARTBEAT_PERIOD_MS_MAX, this.#streams.size * HEARTBEAT_MS_PER_FOLLOWER);
+      const scaledPeriodMs = Math.min(HEARTBEAT_PERIOD_MS_MAX, this.#streams.size * HEARTBEAT_MS_PER_SUBSCRIBER);
       heartbeatAtMs = clock.monotonicMs() + Math.max(HEARTBEAT_PERIOD_MS, scaledPeriodMs);
     }
   }
@@ -269,18 +269,18 @@ export class Publish {
   }
 
   #rangesMax(): number {
-    const isInSession = this.#deps.clock.monotonicMs() - this.#committedAtMs < SESSION_PAUSE_MS;
+    const isInSession = this.#deps.clock.monotonicMs() - this.#committedAtMs < SESSION_IDLE_MS;
     return isInSession ? RANGES_IN_SESSION_MAX : VECTOR_RANGES_SENT_MAX;
   }
 
-  /** Returns the follower's next batch, or `lost` if it needs a catch-up session. Serves the origins round-robin. */
+  /** Returns the subscriber's next batch, or `lost` if it needs a catch-up session. Serves the origins round-robin. */
   async #nextOps(stream: Stream): Promise<PublisherFrame | undefined> {
     const { metadata } = this.#deps;
     if (stream.sent >= stream.granted) return undefined;
     for (const [origin, next] of stream.next) {
       if (next > metadata.upto(origin) || stream.lost.get(origin) === next) continue;
       const batch = await metadata.opsFrom(origin, next);
-      // Meanwhile the follower may have acknowledged more, or want other origins.
+      // Meanwhile the subscriber may have acknowledged more, or want other origins.
       if (stream.next.get(origin) !== next) return await this.#nextOps(stream);
       if (batch === undefined) {
         stream.lost.set(origin, next);
@@ -300,14 +300,14 @@ export class Publish {
     stream.announced.advance(origin, from + ops.length - 1);
     stream.sent += creditOf({ ops });
     const mean = ops.reduce((sum, op) => sum + op.length, 0) / ops.length;
-    this.#opBytes += this.#opBytes === 0 ? mean : OP_BYTES_SMOOTHING * (mean - this.#opBytes);
+    this.#meanOpBytes += this.#meanOpBytes === 0 ? mean : OP_BYTES_SMOOTHING * (mean - this.#meanOpBytes);
   }
 
   /** Returns a heartbeat, or the heads if a hash is due and only a few entries are new: that saves a request. */
   #keepAliveFrame(stream: Stream): PublisherFrame {
-    if (!stream.hadWatermark && this.#closedAgoMs(stream) !== undefined) {
+    if (!stream.hadWatermark && this.#watermarkAgeMs(stream) !== undefined) {
       stream.hadWatermark = true;
-      // A relay's watermark assumes the ops of a node's retired origins, so the follower must learn of them first.
+      // A relay's watermark assumes the ops of a node's retired origins, so the subscriber must learn of them first.
       const isRelay = stream.next.keys().some((origin) => origin !== this.#deps.metadata.self.origin);
       if (isRelay && this.#unannounced(stream).length > 0) return this.#heads(stream);
     }
@@ -318,7 +318,7 @@ export class Publish {
   }
 
   #heartbeat(stream: Stream): PublisherFrame {
-    const closedAgoMs = this.#closedAgoMs(stream);
+    const closedAgoMs = this.#watermarkAgeMs(stream);
     const isHashDue = stream.hashDue !== undefined;
     stream.hashDue = undefined;
     if (isHashDue) this.#hash ??= vectorHash(this.#deps.metadata.versionVector());
@@ -327,7 +327,7 @@ export class Publish {
   }
 
   /** Returns the stream's watermark, as an age: all older ops of the wanted origins were sent. Or `undefined`. */
-  #closedAgoMs(stream: Stream): number | undefined {
+  #watermarkAgeMs(stream: Stream): number | undefined {
     const { metadata, closedAgoMs } = this.#deps;
     // Read the watermark before the heads, which must include every op that it covers.
     const ownAgoMs = metadata.closedAgoMs();
@@ -348,7 +348,7 @@ export class Publish {
         stream.notifier.notify();
       }
     } catch (cause) {
-      // The follower is gone; it will resubscribe when it can.
+      // The subscriber disconnected; it will resubscribe when it can.
       if (cause instanceof InvariantError) throw cause;
     } finally {
       stream.ending.abort(new Error("the follower has ended the stream"));
@@ -379,14 +379,14 @@ export class Publish {
     }
   }
 
-  /** An acknowledgement may skip ops: a follower that is behind the log's start uses a catch-up session. */
+  /** An acknowledgement may skip ops: a subscriber that is behind the log's start uses a catch-up session. */
   #handleAck(caller: NodeInfo, held: VersionVector, stream: Stream): void {
     const { origin } = this.#deps.metadata.self;
     stream.hasAcked = true;
     for (const [wanted, next] of stream.next) stream.next.set(wanted, Math.max(next, held.upto(wanted) + 1));
     if (stream.next.has(origin)) {
       const idleSinceMs = this.#deps.clock.monotonicMs();
-      this.#followers.set(caller.node, { region: caller.region, acked: held.upto(origin), idleSinceMs });
+      this.#subscribers.set(caller.node, { region: caller.region, acked: held.upto(origin), idleSinceMs });
     }
   }
 

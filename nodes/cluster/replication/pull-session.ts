@@ -3,7 +3,7 @@
  * the disk are slow: a few commits run while the next batch is collected. Beyond that, reading pauses.
  *
  * Registers from the peer's live index (its current state, as opposed to its op log) are committed as they arrive.
- * Their dots are recorded as ranges beyond the heads, so that any later session can resume.
+ * Their dots are recorded as ranges in the version vector, so that any later session can resume.
  */
 
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
@@ -28,7 +28,7 @@ const IDLE_TIMEOUT_MS = 15_000;
 /** A peer that sends less than `OP_BATCH_BYTES_MAX` in this time is dropped, if another has the missing ops. */
 const THROUGHPUT_WINDOW_MS = 60_000;
 /** Maximum number of commits in flight. Beyond it the peer is not read. */
-const COMMITS_MAX = 2;
+const INFLIGHT_COMMITS_MAX = 2;
 
 export type PullSessionDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Metadata;
@@ -63,17 +63,17 @@ export class PullSession {
     });
     const begunAt = this.#deps.metadata.releases;
     let isComplete = false;
-    let askedAtMs = clock.monotonicMs();
+    let waitStartedMs = clock.monotonicMs();
     try {
       for await (const frame of this.#member.link.pull(this.#deps.metadata.versionVector().truncated(), signal)) {
         if (signal.aborted) break;
         idleTimeout.pause();
-        const isTooSlow = this.#checkThroughput(frame, clock.monotonicMs() - askedAtMs);
+        const isTooSlow = this.#checkThroughput(frame, clock.monotonicMs() - waitStartedMs);
         if (!(await this.#handleFrame(frame, begunAt))) return "refused";
         isComplete = frame.kind === "end";
         if (isTooSlow && !isComplete && this.#deps.isHeldElsewhere()) return "broken";
         idleTimeout.reset();
-        askedAtMs = clock.monotonicMs();
+        waitStartedMs = clock.monotonicMs();
       }
       return isComplete ? "complete" : "broken";
     } catch (cause) {
@@ -94,7 +94,7 @@ export class PullSession {
     return bytes < OP_BATCH_BYTES_MAX;
   }
 
-  /** Returns false once a commit has been refused. */
+  /** Returns false once a commit is refused. `begunAt` is the number of quarantine releases at the session's start. */
   async #handleFrame(frame: PullFrame, begunAt: number): Promise<boolean> {
     switch (frame.kind) {
       case "live":
@@ -127,7 +127,7 @@ export class PullSession {
   /** Begins a commit, and waits while too many are in flight. @returns whether nothing was refused. */
   async #commit(arrived: RemoteData): Promise<boolean> {
     this.#commits.push(commitReceived(this.#deps, this.#member, arrived));
-    return this.#commits.length <= COMMITS_MAX || (await this.#commits.shift()) === true;
+    return this.#commits.length <= INFLIGHT_COMMITS_MAX || (await this.#commits.shift()) === true;
   }
 
   async #flush(): Promise<boolean> {
@@ -137,7 +137,7 @@ export class PullSession {
   }
 }
 
-/** Classifies the error of a call: `broken` when the link failed, `refused` when the peer did or sent invalid data. */
+/** Classifies the error of a call: `broken` when the link failed, `refused` on a peer error or invalid data. */
 export function classifyStreamError(
   deps: Pick<PullSessionDeps, "metadata" | "telemetry">,
   member: ReachablePeer,

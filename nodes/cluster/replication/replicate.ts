@@ -47,7 +47,7 @@ const RTT_CHANGE_FRACTION = 0.1;
 const PULL_RESULTS = { complete: "complete", broken: "failed", refused: "failed" } as const;
 
 /**
- * Keeps this node's metadata in sync with its peers': follows the streams of peers, fills gaps by catch-up sessions
+ * Keeps this node's metadata in sync with its peers': subscribes to their streams, fills gaps by catch-up sessions
  * (pulls), and publishes this node's own ops. The `Replication` state machine makes the decisions. What a peer sent
  * goes through `Metadata.applyRemote`, and is acknowledged once it is durable.
  */
@@ -70,8 +70,8 @@ export class Replicate {
   /** The cached hash of the version vector. */
   #hash: Uint8Array | undefined;
   /** The inputs of the current plan of streams and relays. */
-  #plannedFor: string | undefined;
-  #pullsServed = 0;
+  #planKey: string | undefined;
+  #activeServedPulls = 0;
   readonly #bootstraps = new BootstrapSlots();
   #gaugesTimer: Timer | undefined;
   #refreshTimer: Timer | undefined;
@@ -102,7 +102,7 @@ export class Replicate {
     this.#setGauges();
   }
 
-  /** Ends every stream, served or followed; resolves when no commit is in flight. */
+  /** Ends every stream, outbound or inbound; resolves when no commit is in flight. */
   async stop(): Promise<void> {
     this.#stopping.abort(new Error("the node is shutting down"));
     for (const stopListening of this.#stopListening) stopListening();
@@ -127,13 +127,13 @@ export class Replicate {
 
   /** Serves a catch-up session. @throws {RegistryError} `TOOMANYREQUESTS`: the caller retries, here or elsewhere. */
   async *servePull(have: VersionVector, signal: AbortSignal): AsyncGenerator<PullFrame, void, void> {
-    if (this.#pullsServed >= PULLS_SERVED_MAX) {
+    if (this.#activeServedPulls >= PULLS_SERVED_MAX) {
       throw new RegistryError("TOOMANYREQUESTS", { sessionsMax: PULLS_SERVED_MAX });
     }
-    this.#pullsServed += 1;
+    this.#activeServedPulls += 1;
     const session = { bytes: 0 };
     const release = (): void => {
-      this.#pullsServed -= 1;
+      this.#activeServedPulls -= 1;
       this.#bootstraps.release(session);
     };
     const frames = this.#deps.metadata.missing(have);
@@ -176,7 +176,7 @@ export class Replicate {
   }
 
   /**
-   * Refreshes the peers at once in a small cluster. In a large one it waits a little, because while nodes start, changes come
+   * Refreshes at once in a small cluster. Debounces in a large one, where a mass start causes a change
    * for every pair of them. The wait grows with the peers, as does the cost of a new plan and of the streams it opens.
    */
   #refreshSoon(): void {
@@ -214,16 +214,16 @@ export class Replicate {
   #forgetOldAddresses(reachable: ReadonlyMap<string, ReachablePeer>, nowMs: number): void {
     if (this.#peers.size === reachable.size) return;
     const members = this.#deps.membership.members().filter(({ status }) => isInCluster(status));
-    const awaited = new Set(members.map(({ node }) => node));
-    for (const { nodeInfo } of reachable.values()) awaited.delete(nodeInfo.node);
+    const unreachableMembers = new Set(members.map(({ node }) => node));
+    for (const { nodeInfo } of reachable.values()) unreachableMembers.delete(nodeInfo.node);
     for (const [peer, { nodeInfo }] of this.#peers) {
-      if (reachable.has(peer) || awaited.has(nodeInfo.node)) continue;
+      if (reachable.has(peer) || unreachableMembers.has(nodeInfo.node)) continue;
       this.#peers.delete(peer);
       this.#dispatch({ kind: "forgotten", peer, nowMs });
     }
   }
 
-  /** Makes a new plan only if the members have changed, which is far rarer than these calls. */
+  /** Recomputes which peers to stream from, but only if the members have changed, which is rare. */
   #replan(reachable: readonly ReachablePeer[], nowMs: number): void {
     const { membership, metadata } = this.#deps;
     const addresses = new Map<string, string>(reachable.map(({ nodeInfo, address }) => [nodeInfo.node, address]));
@@ -234,16 +234,16 @@ export class Replicate {
         const reached = addresses.get(node);
         return { key: reached ?? address, node, region, origin, isReachable: reached !== undefined };
       });
-    const plannedFor = peers.map(({ key, origin, isReachable }) => `${key} ${origin} ${isReachable}`).join();
-    if (plannedFor === this.#plannedFor) return;
-    this.#plannedFor = plannedFor;
+    const planKey = peers.map(({ key, origin, isReachable }) => `${key} ${origin} ${isReachable}`).join();
+    if (planKey === this.#planKey) return;
+    this.#planKey = planKey;
     this.#dispatch({ kind: "planned", plan: planSpread(metadata.self, peers), nowMs });
   }
 
   #perform(effect: ReplicationEffect): void {
     switch (effect.kind) {
       case "follow":
-        this.#begin(effect.peer, async (member) => await this.#follow(member));
+        this.#spawnForPeer(effect.peer, async (member) => await this.#subscribe(member));
         return;
       case "unfollow":
         this.#streams.get(effect.peer)?.end(new Error("not followed any more"));
@@ -265,7 +265,7 @@ export class Replicate {
         this.#sendAck(effect.peer);
         return;
       case "pull":
-        this.#begin(effect.peer, async (member) => await this.#pull(member));
+        this.#spawnForPeer(effect.peer, async (member) => await this.#pull(member));
         return;
       case "cancel":
         this.#pulls.get(effect.peer)?.abort(new Error("the pull is cancelled"));
@@ -296,7 +296,7 @@ export class Replicate {
     }
   }
 
-  #begin(peer: string, work: (member: ReachablePeer) => Promise<void>): void {
+  #spawnForPeer(peer: string, work: (member: ReachablePeer) => Promise<void>): void {
     const member = this.#peers.get(peer);
     if (member !== undefined) this.#tasks.begin(async () => await work(member));
   }
@@ -313,7 +313,7 @@ export class Replicate {
     this.#streams.get(peer)?.send({ kind: "ack", held: VersionVector.upto(wanted) });
   }
 
-  async #follow(member: ReachablePeer): Promise<void> {
+  async #subscribe(member: ReachablePeer): Promise<void> {
     const peer = member.address;
     const stream = new FollowedStream(this.#streamDeps(), member);
     this.#streams.set(peer, stream);

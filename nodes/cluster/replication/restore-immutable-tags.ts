@@ -28,12 +28,12 @@ type PickWinner = (versions: readonly Version[]) => Version | undefined;
  * @throws {RegistryError} `UNAVAILABLE` while the node refuses writes, or cannot read the policy.
  */
 export async function restoreImmutableTags(deps: Deps, sinceMs: number): Promise<void> {
-  await restoreAll(deps, (versions) => versions.find((version) => !isOwn(deps, version, sinceMs)));
+  await restoreAll(deps, (versions) => versions.find((version) => !isLocalWrite(deps, version, sinceMs)));
 }
 
 /**
  * Nodes that lost their disks together catch up with each other, and cannot know that there is an older cluster. Its
- * tags show later, as losers of a conflict that are older than this node's data directory, and are then written back.
+ * tags arrive later and lose the conflict. Losers that predate this node's data directory are therefore restored.
  */
 export function watchForOlderTags(deps: WatchDeps, createdMs: number): void {
   const { metadata, policy, timers, workers } = deps;
@@ -44,8 +44,8 @@ export function watchForOlderTags(deps: WatchDeps, createdMs: number): void {
   metadata.onCommitted(notify);
   metadata.onReplaced(notify);
   const pickOlder: PickWinner = ([winner, ...losers]) =>
-    winner !== undefined && isOwn(deps, winner, createdMs)
-      ? losers.find((loser) => !isOwn(deps, loser, createdMs) && wallMsOf(loser.hlc) < createdMs)
+    winner !== undefined && isLocalWrite(deps, winner, createdMs)
+      ? losers.find((loser) => !isLocalWrite(deps, loser, createdMs) && wallMsOf(loser.hlc) < createdMs)
       : undefined;
   workers.add({
     name: "restore-immutable-tags",
@@ -60,8 +60,8 @@ export function watchForOlderTags(deps: WatchDeps, createdMs: number): void {
   });
 }
 
-/** Whether this data directory wrote the version. It may have had several origins, and a lost one the same name. */
-function isOwn({ metadata: { self } }: Deps, { dot, author, hlc }: Version, sinceMs: number): boolean {
+/** Whether this data directory wrote the version, under any origin. `sinceMs` excludes an earlier node of this name. */
+function isLocalWrite({ metadata: { self } }: Deps, { dot, author, hlc }: Version, sinceMs: number): boolean {
   return dot.origin === self.origin || (author.node === self.node && wallMsOf(hlc) >= sinceMs);
 }
 

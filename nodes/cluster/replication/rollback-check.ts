@@ -18,7 +18,7 @@ import { Alarm } from "../runtime/alarm.ts";
 import { Driver } from "../runtime/driver.ts";
 import { Tasks } from "../runtime/tasks.ts";
 
-const ASK_TIMEOUT_MS = 2_000;
+const CALL_TIMEOUT_MS = 2_000;
 const ROTATE_ORIGIN_RETRY_MS = 10_000;
 const ROLLBACK_SUSPECTED =
   "its data directory may have been restored or copied, and it can't write under a new origin yet";
@@ -121,14 +121,14 @@ export class RollbackCheck {
     const { directory, membership } = this.#deps;
     const departed = formerMembers(membership);
     const others = membership.members().filter(({ isSelf }) => !isSelf);
-    // An address that matches no member may be any member's, so it counts as gone only if all members are gone.
-    const areAllGone = others.length > 0 && others.every(({ node }) => departed.has(node));
+    // An address that matches no member may be any member's, so it counts as departed only if all members are.
+    const haveAllDeparted = others.length > 0 && others.every(({ node }) => departed.has(node));
     const byAddress = membership.membersByAddress();
     const members = directory.peers().map(({ address, reachability, nodeInfo }) => {
       const node = nodeInfo?.node ?? byAddress.get(address)?.node;
-      return { peer: address, reachability, isGone: node === undefined ? areAllGone : departed.has(node) };
+      return { peer: address, reachability, isGone: node === undefined ? haveAllDeparted : departed.has(node) };
     });
-    // Former members count too: one may have rejoined or outlived its eviction, which only the lost state recorded.
+    // `witnesses` may hold this node's ops. Include former members: a restored store may not know that one rejoined.
     const witnesses = others.map(({ node }) => node);
     this.#dispatch({ kind: "members", members, witnesses, nowMs: this.#nowMs() });
   }
@@ -152,7 +152,7 @@ export class RollbackCheck {
   async #queryPeer(peer: string): Promise<void> {
     const { metadata, directory } = this.#deps;
     const target = directory.peers().find(({ address }) => address === peer);
-    const report = await askReport(this.#deps, target, { timeoutMs: ASK_TIMEOUT_MS, signal: this.#stopping.signal });
+    const report = await askReport(this.#deps, target, { timeoutMs: CALL_TIMEOUT_MS, signal: this.#stopping.signal });
     const nowMs = this.#nowMs();
     if (report === undefined) return this.#dispatch({ kind: "failed", peer, nowMs });
     const head = Math.max(report.held.highest(this.#origin), report.parked.upto(this.#origin));

@@ -14,7 +14,7 @@ export type SyncBarrierDeps = AskMembersDeps & { readonly metadata: Pick<Metadat
 export type VectorOf = (link: PeerLink, deadline: AbortSignal, node: NodeId) => Promise<VersionVector>;
 
 /**
- * A member passes once it holds all that was here at the call, and this node holds all that the member had by then.
+ * A member passes once it has every op this node had at the call, and this node has every op the member had by then.
  * So every write that is concurrent with an earlier write of this node is known here afterwards.
  * @returns the members that have not passed within `timeoutMs`. Unreachable ones are not waited for.
  */

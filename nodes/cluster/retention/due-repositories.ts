@@ -31,7 +31,7 @@ export class DueRepositories {
   readonly #deps: DueRepositoriesDeps;
   readonly #rulesHashes = new WeakMap<Policy, SectionFingerprint>();
   /** The repositories from the last `list` that have neither changed nor been postponed since. */
-  #listed = new Map<RepositoryName, readonly QueueEntry[]>();
+  #dueEntries = new Map<RepositoryName, readonly QueueEntry[]>();
 
   constructor(deps: DueRepositoriesDeps) {
     this.#deps = deps;
@@ -47,27 +47,27 @@ export class DueRepositories {
   }
 
   get size(): number {
-    return this.#listed.size;
+    return this.#dueEntries.size;
   }
 
   async list(): Promise<readonly RepositoryName[]> {
     const { kv, clock } = this.#deps;
     const nowMs = Math.floor(clock.wallMs());
     const farFuture = await readQueue(kv, nowMs + 2 * RECHECK_MS, Number.MAX_SAFE_INTEGER);
-    this.#listed = Map.groupBy([...(await readQueue(kv, 0, nowMs + 1)), ...farFuture], ({ repo }) => repo);
-    return [...this.#listed.keys()];
+    this.#dueEntries = Map.groupBy([...(await readQueue(kv, 0, nowMs + 1)), ...farFuture], ({ repo }) => repo);
+    return [...this.#dueEntries.keys()];
   }
 
-  /** Schedules the next scan for `untilMs` or the next change, after a scan (begun after `list`) found nothing. */
+  /** Postpones a repository until `untilMs` or its next change. Call it if a scan begun after `list` finds nothing. */
   async postpone(repo: RepositoryName, policy: Policy, untilMs: number | undefined): Promise<void> {
     const { metadata, clock } = this.#deps;
-    if (!this.#listed.has(repo)) return;
+    if (!this.#dueEntries.has(repo)) return;
     await writeIfPossible(metadata, async (transaction) => {
-      const entries = this.#listed.get(repo);
+      const entries = this.#dueEntries.get(repo);
       if (entries === undefined || this.#rulesHash(policy).hash !== this.#rulesHash(this.#deps.policy.current()).hash) {
         return;
       }
-      this.#listed.delete(repo);
+      this.#dueEntries.delete(repo);
       for (const entry of entries) await dequeue(transaction, entry);
       if (untilMs === undefined) return;
       await enqueue(transaction, { repo, dueMs: Math.ceil(Math.min(untilMs, clock.wallMs() + RECHECK_MS)) });
@@ -79,10 +79,10 @@ export class DueRepositories {
     const changed = [...new Set(names.map(({ repo }) => repo))].filter((repo) => hasRetention(policy.current(), repo));
     if (changed.length === 0) return;
     await metadata.transact(metadata.self.node, async (transaction) => {
-      // Use the disk reserve: retention must run on a full disk, to free it.
+      // Allow this write to use the reserved disk space: retention must run on a full disk, to free it.
       await transaction.useReserve();
       for (const repo of changed) {
-        this.#listed.delete(repo);
+        this.#dueEntries.delete(repo);
         await enqueue(transaction, { repo, dueMs: 0 });
       }
     });

@@ -25,11 +25,11 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Store } from "../../storage/rows/view.ts";
 import { askLastPulls, askLastPushes, type LastPulls, type LastPullsDeps } from "../pulls/last-pulls.ts";
 
-const PAGE_REPOSITORIES = 500;
+const PAGE_SIZE = 500;
 /** Scans run concurrently, because one that finds something waits for the farthest member. */
 const PLAN_CONCURRENCY = 16;
 const MARKS_PER_TRANSACTION = 500;
-const LISTED_MAX = 1_000;
+const PLAN_DELETES_MAX = 1_000;
 const DATE_MS_MAX = 8.64e15;
 
 export type RetentionScanDeps = LastPullsDeps & {
@@ -44,7 +44,7 @@ export type ScannedRepository = RetentionDecision &
     /** Absent if images expire together with all their tags, or nothing expires. */
     readonly tags?: StoredFacts["tags"];
     readonly atMs: number;
-    /** When more may expire without a change; `undefined` for an empty repository. */
+    /** The earliest time at which another item can expire; `undefined` for an empty repository. */
     readonly nextMs: number | undefined;
     /** The last pull times, fetched only if they matter. Nothing may be deleted while a member has not answered. */
     readonly pulls?: LastPulls;
@@ -69,7 +69,7 @@ export async function* repositoriesWithRetention({ lists }: Metadata, policy: Po
   if (expiryRules(policy).length === 0) return;
   let after: RepositoryName | undefined;
   do {
-    const page: readonly RepositoryName[] = await lists.repositories({ after, limit: PAGE_REPOSITORIES });
+    const page: readonly RepositoryName[] = await lists.repositories({ after, limit: PAGE_SIZE });
     yield* page.filter((repo) => hasRetention(policy, repo));
     after = page.at(-1);
   } while (after !== undefined);
@@ -139,7 +139,7 @@ async function scanCache(
   return { ...emptyScan, ...decideUnused(upstream, facts, pulls, ages), pulls };
 }
 
-/** Stores a *mark* for each manifest that no tag reaches, saying since when. Drops the marks of all others. */
+/** Stores a *mark*, the untagged-since time, for each manifest that no tag reaches. Deletes all other marks. */
 export async function storeMarks(
   metadata: Metadata,
   { repo, atMs, marks, unreachable }: ScannedRepository,
@@ -151,9 +151,9 @@ export async function storeMarks(
   const changed = [...new Set([...marks.keys(), ...wanted.keys()])].filter(
     (digest) => marks.get(digest) !== wanted.get(digest),
   );
-  for (let at = 0; at < changed.length; at += MARKS_PER_TRANSACTION) {
+  for (let offset = 0; offset < changed.length; offset += MARKS_PER_TRANSACTION) {
     await metadata.transact(metadata.self.node, async (transaction) => {
-      for (const digest of changed.slice(at, at + MARKS_PER_TRANSACTION)) {
+      for (const digest of changed.slice(offset, offset + MARKS_PER_TRANSACTION)) {
         putUntaggedMark(transaction, repo, digest, wanted.get(digest));
       }
     });
@@ -197,7 +197,7 @@ export async function planRetention(
         totals.ofKeptImages ??= { tags: 0, first: { name: repo, tag: one.tag, keptAs }, byKeepLast };
         totals.ofKeptImages.tags += 1;
       }
-      if (deletes.length === LISTED_MAX) continue;
+      if (deletes.length === PLAN_DELETES_MAX) continue;
       const pushed = new Date(wallMsOf(one.hlc)).toISOString();
       deletes.push({
         name: repo,

@@ -54,7 +54,7 @@ const BARRIER_VALID_MS = 10_000;
 /** One round deletes one level (tags, indexes, their children). The next run continues with deeper levels. */
 const ROUNDS_MAX = 8;
 /** At most 500 deletes a second: they count against `limits.changesPerSecond`, which clients need too. */
-const BATCH_DELETES = 50;
+const DELETE_BATCH_SIZE = 50;
 const DELETE_PAUSE_MS = 2;
 
 export type RetentionDeps = RetentionScanDeps &
@@ -76,7 +76,7 @@ type RunState = {
   tags: number;
   manifests: number;
   barrierAtMs: number;
-  /** Unix time at which the scan began whose findings are being deleted. */
+  /** Start of the scan that produced the current deletes, in Unix ms. */
   scannedAtMs: number;
   /** The version vector from before the last barrier. */
   settled: VersionVector;
@@ -188,7 +188,7 @@ export class Retention {
     const isMarkingOnly = !this.#isResponsible(repo);
     const scanned = await scanRepository(this.#deps, policy, repo, { signal, isMarkingOnly });
     await storeMarks(this.#deps.metadata, scanned);
-    expectComplete(scanned.pulls);
+    assertPullsKnown(scanned.pulls);
     const topLevel = isMarkingOnly ? [] : scanned.expired.filter(isTopLevel);
     if (topLevel.length === 0) await this.#due.postpone(repo, policy, scanned.nextMs);
     return topLevel;
@@ -202,8 +202,8 @@ export class Retention {
         progress.scannedAtMs = this.#deps.clock.wallMs();
         const expired = await this.#expiredIn(repo, progress);
         if (expired.length === 0) due.delete(repo);
-        for (let at = 0; at < expired.length; at += BATCH_DELETES) {
-          await this.#deleteBatch(repo, expired.slice(at, at + BATCH_DELETES), progress);
+        for (let offset = 0; offset < expired.length; offset += DELETE_BATCH_SIZE) {
+          await this.#deleteBatch(repo, expired.slice(offset, offset + DELETE_BATCH_SIZE), progress);
         }
       }
     }
@@ -213,13 +213,13 @@ export class Retention {
     const { metadata, policy, clock, timers, telemetry } = this.#deps;
     if (clock.monotonicMs() - progress.barrierAtMs > BARRIER_VALID_MS) await this.#passBarrier(progress);
     const unused = await this.#stillUnused(repo, batch, progress);
-    for (const [rule, own] of Map.groupBy(unused, (one) => one.rule)) {
+    for (const [rule, items] of Map.groupBy(unused, (one) => one.rule)) {
       const reason = "prefix" in rule ? `unusedFor of ${rule.prefix}` : formatRule(ruleJson(rule));
       const actor = `${RETENTION_ACTOR_PREFIX}${reason}`.slice(0, ACTOR_LENGTH_MAX);
       const { result } = await metadata.transact(actor, async (transaction) => {
         if (policy.current() !== progress.policy) throw blockedError("the policy has changed during the run");
         const deleted: Expired[] = [];
-        for (const one of own) if (await deleteExpired(transaction, repo, one, progress.settled)) deleted.push(one);
+        for (const one of items) if (await deleteExpired(transaction, repo, one, progress.settled)) deleted.push(one);
         return deleted;
       });
       for (const { kind } of result) {
@@ -238,7 +238,7 @@ export class Retention {
   ): Promise<readonly Expired[]> {
     const ask = batch.every(({ pulledForMs }) => pulledForMs === 0) ? askLastPushes : askLastPulls;
     const pulls = await ask(this.#deps, repo, batch.flatMap(namesOf), signal);
-    expectComplete(pulls);
+    assertPullsKnown(pulls);
     const ages = this.#deps.ageClock.now();
     return batch.filter((one) => {
       if ((pulls.pushedMs.get(nameOf(one)) ?? 0) > scannedAtMs) return false;
@@ -270,7 +270,7 @@ function isTopLevel(expired: Expired): boolean {
   return expired.kind === "tag" || (expired.parents.length === 0 && expired.followsTags !== true);
 }
 
-function expectComplete(pulls: LastPulls | undefined): void {
+function assertPullsKnown(pulls: LastPulls | undefined): void {
   const reason = whyIncomplete(pulls);
   if (reason !== undefined) throw blockedError(reason);
 }

@@ -2,17 +2,17 @@ import type { Timers } from "../../ports/timers.ts";
 import { Notifier } from "./notifier.ts";
 
 /**
- * Runs `call` with a signal that aborts after `limitMs`, or with `signal`. It avoids `AbortSignal.any`, whose weak
+ * Runs `call` with a signal that aborts after `timeoutMs`, or with `signal`. It avoids `AbortSignal.any`, whose weak
  * references outlive each call until the next full garbage collection.
  */
 export async function within<Answer>(
   timers: Timers,
-  limitMs: number,
+  timeoutMs: number,
   call: (signal: AbortSignal) => Promise<Answer>,
   signal?: AbortSignal,
 ): Promise<Answer> {
   const deadline = new AbortController();
-  const timer = timers.after(limitMs, () => deadline.abort(new Error(`no answer within ${limitMs} ms`)));
+  const timer = timers.after(timeoutMs, () => deadline.abort(new Error(`no answer within ${timeoutMs} ms`)));
   const forwardAbort = (): void => deadline.abort(signal?.reason);
   if (signal?.aborted === true) forwardAbort();
   signal?.addEventListener("abort", forwardAbort);
@@ -24,7 +24,7 @@ export async function within<Answer>(
   }
 }
 
-/** Waits for `work`, which goes on in any case. @throws the reason of `signal` when that aborts first. */
+/** Waits for `work`, without ever cancelling it. @throws the reason of `signal` when that aborts first. */
 export async function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
   const aborted = Promise.withResolvers<never>();
   const onAbort = (): void => aborted.reject(signal.reason);
@@ -42,13 +42,13 @@ export async function pause(timers: Timers, delayMs: number, signal: AbortSignal
   await new Notifier().nextWithin(timers, delayMs, signal);
 }
 
-/** Returns the result of `work`, or `undefined` after `limitMs`. The timeout does not cancel `work`. */
+/** Returns the result of `work`, or `undefined` after `timeoutMs`. The timeout does not cancel `work`. */
 export async function waitAtMost<T>(
   timers: Pick<Timers, "after">,
-  limitMs: number,
+  timeoutMs: number,
   work: Promise<T>,
 ): Promise<T | undefined> {
   const timeout = Promise.withResolvers<undefined>();
-  const timer = timers.after(limitMs, () => timeout.resolve(undefined));
+  const timer = timers.after(timeoutMs, () => timeout.resolve(undefined));
   return await Promise.race([work, timeout.promise]).finally(() => timer.cancel());
 }

@@ -33,9 +33,9 @@ export class IdleTimeout {
   }
 
   #check(): void {
-    const quietMs = this.#isPaused ? 0 : this.#deps.clock.monotonicMs() - this.#lastActiveMs;
-    const leftMs = this.#limitMs - quietMs;
-    // Rounded up: a fraction too small to move the clock would be waited for again and again.
+    const idleMs = this.#isPaused ? 0 : this.#deps.clock.monotonicMs() - this.#lastActiveMs;
+    const leftMs = this.#limitMs - idleMs;
+    // Round up: a sub-millisecond delay may not advance the clock, and the timer would spin.
     if (leftMs <= 0) this.#onIdle();
     else this.#timer = this.#deps.timers.after(Math.ceil(leftMs), () => this.#check());
   }

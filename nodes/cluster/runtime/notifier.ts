@@ -1,6 +1,6 @@
 import type { Timers } from "../../ports/timers.ts";
 
-/** Wakes one waiting caller. A notification for which nobody waits is kept for the next wait; several count as one. */
+/** Wakes one waiting caller. With no waiter, notifications coalesce and the next wait returns immediately. */
 export class Notifier {
   #isNotified = false;
   #wake: (() => void) | undefined;

@@ -3,7 +3,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { IdleTimeout } from "./idle-timeout.ts";
 
-/** Time for which a caller may leave a frame unread. */
+/** How long the consumer may take to request the next frame. */
 const UNREAD_MS_MAX = 60_000;
 
 /**

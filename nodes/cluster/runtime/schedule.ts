@@ -11,7 +11,7 @@ export function untilDueMs(clock: Clock, lastMs: number, periodMs: number): numb
 
 /**
  * Returns `periodMs`, shortened so that it ends on a whole second of the monotonic clock, or on a whole period if that
- * is shorter. Periodic work then shares one wake-up of the process, which costs more than most of that work does.
+ * is shorter. This coalesces timers: waking the process costs more than most periodic work does.
  */
 export function alignDelayMs(clock: Clock, periodMs: number): number {
   return Math.ceil(periodMs - (clock.monotonicMs() % Math.min(periodMs, 1_000)));

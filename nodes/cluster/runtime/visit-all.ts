@@ -1,6 +1,6 @@
 import type { Timers } from "../../ports/timers.ts";
 
-/** A synchronous loop that yields to the event loop when it has run for long. */
+/** Calls `visit` for each item, and yields to the event loop whenever the time slice is used up. */
 export async function visitAll<Item>(
   timers: Pick<Timers, "yieldIfDue">,
   items: Iterable<Item>,

@@ -30,9 +30,9 @@ export type Worker = {
   readonly eventDelayMs?: () => number;
   readonly startDelayMs?: number | undefined;
   readonly retry?: Backoff;
-  /** Replaces `retry`, for a pause that does not follow from the number of failures. */
+  /** Overrides `retry` with a custom delay, independent of the failure count. */
   readonly retryMs?: () => number;
-  /** Runs at a stop, when the last step of every worker has ended. */
+  /** Called at shutdown, after every worker has finished its last step. */
   readonly close?: () => Promise<void>;
   /** Whether `close` is also called when the start of the node has failed. */
   readonly closesUnstarted?: boolean;
@@ -109,7 +109,7 @@ export class Workers {
     for (const entry of this.#entries) this.#tasks.begin(async () => await this.#run(entry));
   }
 
-  /** Closes the workers in the reverse order of `add`, so each may still use those that it was built on. */
+  /** Closes the workers in the reverse order of `add`, so each may still use its dependencies. */
   async stop(): Promise<void> {
     const wasStopped = this.signal.aborted;
     this.#stopping.abort(new Error("the node is shutting down"));

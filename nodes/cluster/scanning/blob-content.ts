@@ -3,7 +3,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Transfers } from "../transfer/transfers.ts";
 
-/** Reads local or remote blobs for internal use. Pull gates do not apply, but the policy's `never` rules do. */
+/** Reads local or remote blobs for internal use. Bypasses the pull gate, but enforces the policy's region bans. */
 export class BlobContent {
   readonly #transfers: Pick<Transfers, "fetchBlob" | "residency">;
 

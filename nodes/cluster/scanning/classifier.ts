@@ -26,7 +26,7 @@ import type { BlobContent } from "./blob-content.ts";
 import type { ManifestWithKind, ScanReader } from "./scan-reader.ts";
 
 const CONFIG_BYTES_MAX = 4 * 1024 * 1024;
-const CACHE = { maxSize: 50_000, sizeCalculation: () => 1 };
+const LRU_OPTIONS = { maxSize: 50_000, sizeCalculation: () => 1 };
 
 type Source = { readonly images: ScanReader; readonly signal: AbortSignal };
 
@@ -35,8 +35,8 @@ export class UnclassifiedError extends Error {}
 
 export class Classifier {
   readonly #content: BlobContent;
-  readonly #formats = new LRUCache<string, BlobFormat>(CACHE);
-  readonly #cacheConfigs = new LRUCache<string, true>(CACHE);
+  readonly #formats = new LRUCache<string, BlobFormat>(LRU_OPTIONS);
+  readonly #buildCacheConfigs = new LRUCache<string, true>(LRU_OPTIONS);
 
   constructor(content: BlobContent) {
     this.#content = content;
@@ -74,9 +74,9 @@ export class Classifier {
     if (cache === undefined) return false;
     // Cached, because the pull of each layer checks all earlier build caches that share it.
     const key = `${source.images.repo}@${cache.config.digest}`;
-    if (this.#cacheConfigs.has(key) && !isExternal(cache.config)) return true;
+    if (this.#buildCacheConfigs.has(key) && !isExternal(cache.config)) return true;
     if (await this.#configMayMatch(source, cache.config, hasRootFilesystem)) return false;
-    this.#cacheConfigs.set(key, true);
+    this.#buildCacheConfigs.set(key, true);
     return true;
   }
 

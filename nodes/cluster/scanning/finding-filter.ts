@@ -49,10 +49,10 @@ export function filterOf(digest: string, findings: readonly ListedFinding[]): Ui
 /** Returns a predicate on filters. The ID and the package that pass it may belong to different findings. */
 export function mayMatch(query: FindingQuery): (filter: Uint8Array) => boolean {
   const [terms, rank] = [termsOf(query), rankOf(query)];
-  return (filter) => filter.length > 0 && terms.every((term) => rankIn(bufferOf(filter), term) <= rank);
+  return (filter) => filter.length > 0 && terms.every((term) => lookupRank(bufferOf(filter), term) <= rank);
 }
 
-function rankIn(filter: Buffer, term: number): number {
+function lookupRank(filter: Buffer, term: number): number {
   const slot = slotOf(term, filter.readInt32BE());
   let [low, high] = [0, (filter.length - SEED_BYTES) / WORD_BYTES];
   while (low < high) {

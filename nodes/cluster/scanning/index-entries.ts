@@ -53,8 +53,8 @@ async function addEdits(
   for (const [at, copy] of copies.entries()) {
     let best = verdicts[at]?.result;
     for (const result of results) if (isBetter(result, best)) best = result;
-    const isListed = best !== undefined || (await needsScan(reader, copy, verdicts[at]));
-    edits.set(entryName(copy), isListed ? entryOf(copy, best) : undefined);
+    const shouldIndex = best !== undefined || (await needsScan(reader, copy, verdicts[at]));
+    edits.set(entryName(copy), shouldIndex ? entryOf(copy, best) : undefined);
   }
   return [];
 }

@@ -1,4 +1,4 @@
-/** Derives an image's scan job from its stored *verdict* (last scan outcome), so no node has to hand a queue over. */
+/** Derives an image's scan job from its stored *verdict* (last scan outcome), so the queue needs no failover. */
 
 import { type Backoff, backoffMs } from "../../../shared/backoff.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
@@ -26,7 +26,7 @@ export type ScanJob = ManifestName & {
   readonly preferred?: string | undefined;
 };
 
-/** Returns the image's job, if any. `databaseMs` dates the vulnerability database; an older one replaces no result. */
+/** Returns the image's job, if any. A vulnerability database (built at `databaseMs`) never replaces a newer result. */
 export async function jobFor(
   reader: MetadataReader,
   { repo, digest }: ManifestName,

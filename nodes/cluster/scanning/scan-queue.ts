@@ -1,7 +1,7 @@
 /**
  * Runs the scans that are due on this node, a few at a time. It holds a window of the outstanding ones: the most urgent
  * of those that are due, and the next to become due. When a scan outside the window is next, it refills from the
- * pending set.
+ * subscription's pending set, the stored list of all manifests that need a scan.
  */
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import type { ClusterMember } from "../../../shared/cluster/member.ts";
@@ -21,7 +21,7 @@ import { jobFor, type ScanJob } from "./scan-job.ts";
 import { hasScanner, scannersFor, scanOrder } from "./scan-owner.ts";
 import { Shortlist } from "./shortlist.ts";
 
-/** The responsible node may be alive but not scan, as with a full disk. The next takes over after so many timeouts. */
+/** The owner may be alive yet unable to scan (a full disk). The next node takes over after this many scan timeouts. */
 const TAKEOVER_TIMEOUTS = 3;
 const RETRY_MS = 30_000;
 export const POLL_PERIOD_MS = 1_000;
@@ -49,7 +49,7 @@ export class ScanQueue implements Worker {
   readonly #running = new Map<string, string>();
   readonly #tasks = new Tasks();
   readonly #changed = new Notifier();
-  readonly #neverHashes = new WeakMap<Policy, string>();
+  readonly #banRuleHashes = new WeakMap<Policy, string>();
   #database: Database = { builtMs: 0 };
   #isPaused = true;
   #planInputs = "";
@@ -117,7 +117,7 @@ export class ScanQueue implements Worker {
     await this.#tasks.ended();
   }
 
-  /** A scan that ends changes the verdict, for which the feed offers the manifest again. */
+  /** Runs one scan. Its new verdict makes the feed deliver the manifest again, which plans any retry. */
   async #run(taken: PlannedScan, signal: AbortSignal): Promise<void> {
     const { metadata, verdicts, clock, telemetry } = this.#deps;
     const key = formatManifestName(taken.job);
@@ -149,18 +149,18 @@ export class ScanQueue implements Worker {
     return rank < 0 ? undefined : { job, rank, sinceMs, dueMs: rank === 0 ? job.notBeforeMs : takeoverMs };
   }
 
-  /** Returns the eligible scanners. Replans all scans if they, the database or the `neverHash` rules have changed. */
+  /** Returns the eligible scanners. Replans all scans if they, the database or the region bans have changed. */
   #refreshScanners(): readonly ClusterMember[] {
     const { membership, policy } = this.#deps;
     const members = outdatedMembers(this.#deps).length > 0 ? [] : membership.members();
     // Skip scanners of an older release: their results would have to be redone.
     const older = new Set(outdatedMembers(this.#deps, "scanGaps").map(({ name }) => name));
     const scanners = members.filter((one) => hasScanner(one) && one.status === "alive" && !older.has(one.node));
-    const neverHash = this.#neverHashes.getOrInsertComputed(
+    const banRuleHash = this.#banRuleHashes.getOrInsertComputed(
       policy.current(),
       (one) => fingerprintOf(one.neverRules).hash,
     );
-    const inputs = [this.#database.builtMs, neverHash, ...scanners.map(({ node }) => node)].join();
+    const inputs = [this.#database.builtMs, banRuleHash, ...scanners.map(({ node }) => node)].join();
     if (inputs !== this.#planInputs) this.#refill();
     this.#planInputs = inputs;
     return scanners;

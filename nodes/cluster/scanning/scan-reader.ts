@@ -21,8 +21,8 @@ export type ManifestWithKind = {
 export type LeafManifest = ManifestWithKind & { readonly platform: Platform | undefined };
 
 /**
- * Reports whether an index lists the leaf as BuildKit lists attestations. No runtime selects such an entry, and it is
- * gated by itself, so the index need not wait for its content, which a region that pulls only images does not have.
+ * Whether the leaf is a BuildKit attestation entry (platform `unknown`). No runtime selects one, and it is gated
+ * separately, so gating the index need not wait for its blobs, which a region that pulls only images does not have.
  */
 export function isListedAttestation({ kind, platform }: LeafManifest, leaves: readonly LeafManifest[]): boolean {
   return kind === "attachment" && platform?.os === "unknown" && leaves.some((leaf) => leaf.kind === "image");
@@ -90,7 +90,7 @@ export class ScanReader {
         // Of two listings of one manifest, the one that a runtime may select counts.
         if (!visited.has(entry.digest) || entry.platform?.os !== "unknown") visited.set(entry.digest, entry.platform);
       }
-      // A runtime fetches these from elsewhere, so the index stands for images that are never scanned.
+      // A runtime fetches these from elsewhere, so treat the index itself as an unscanned image.
       if (external.some(({ mediaType }) => isManifestMediaType(canonicalMediaType(mediaType)))) {
         leaves.push({ ...found, kind: "image" });
       }
@@ -107,7 +107,7 @@ export class ScanReader {
   /** Yields the indexes that list a manifest. One from an upstream was stored without its children. */
   async *indexesOf(child: Digest): AsyncIterable<Digest> {
     for await (const parent of this.parentsOf(child)) if (parent.kind === "index") yield parent.digest;
-    // The search reads the whole repository, so it is only for what was cached, or restored after it expired.
+    // This scans the whole repository, so do it only for manifests cached from an upstream or restored after expiry.
     const version = (await this.#reader.manifestLink(this.repo, child))?.version;
     if (version === undefined || !(isFromUpstream(version) || version.author.actor === REPAIR_ACTOR)) return;
     for await (const digest of this.#graph.unindexedParentsOf(child)) {
@@ -131,7 +131,7 @@ export class ScanReader {
 
   /**
    * Returns the subject of files that are merely attached to it, as by `oras attach`. A pusher can give anything a
-   * subject, so what has a config or a tag, by which a deployment would find it, does not count.
+   * subject, so manifests with a config or a tag are excluded: those could be deployed.
    */
   async attachedTo(digest: Digest): Promise<Digest | undefined> {
     const manifest = await this.manifest(digest);
@@ -145,13 +145,13 @@ export class ScanReader {
   async signatureCandidatesOf(digest: Digest, order: "any" | "oldest-first" = "any"): Promise<readonly Digest[]> {
     const referrers = await this.#graph.referrersOf(digest);
     const isOrdered = order === "any" || referrers.length <= 1;
-    return [...(await this.#taggedFor(digest, "sig")), ...(isOrdered ? referrers : await this.#oldestFirst(referrers))];
+    return [...(await this.#cosignTag(digest, "sig")), ...(isOrdered ? referrers : await this.#oldestFirst(referrers))];
   }
 
   /** Returns where builders put attestations: the tag `sha256-HEX.att`, the referrers, and the entries of an index. */
   async attestationCandidatesOf(digest: Digest): Promise<readonly Digest[]> {
     const entries = (await this.manifest(digest))?.children.map((child) => child.digest) ?? [];
-    return [...(await this.#taggedFor(digest, "att")), ...(await this.#graph.referrersOf(digest)), ...entries];
+    return [...(await this.#cosignTag(digest, "att")), ...(await this.#graph.referrersOf(digest)), ...entries];
   }
 
   /** Whether a manifest outside `known` lists the blob as an optional part, such as a foreign layer. */
@@ -162,7 +162,7 @@ export class ScanReader {
     return false;
   }
 
-  async #taggedFor(digest: Digest, suffix: "sig" | "att"): Promise<readonly Digest[]> {
+  async #cosignTag(digest: Digest, suffix: "sig" | "att"): Promise<readonly Digest[]> {
     const tag = `${digest.replace(":", "-")}.${suffix}`;
     const tagged = isTag(tag) ? await this.#reader.tag(this.repo, tag) : undefined;
     return tagged === undefined ? [] : [tagged.digest];

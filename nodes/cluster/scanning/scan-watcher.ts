@@ -25,7 +25,7 @@ import { ScanReader } from "./scan-reader.ts";
 
 const BATCH_MS = 20;
 const RETRY_MS = 30_000;
-const DOWNLOAD_MS_MAX = 15 * 60_000;
+const DOWNLOAD_TIMEOUT_MS = 15 * 60_000;
 
 type ScanWatcherDeps = ScanQueueDeps & {
   readonly feed: ImageFeed;
@@ -88,8 +88,8 @@ export class ScanWatcher {
 
   async #updateJob(name: ManifestName): Promise<void> {
     const { metadata, policy } = this.#deps;
-    const isBarred = bansRegion(policy.current(), name.repo, metadata.self.region);
-    const job = isBarred ? undefined : await jobFor(metadata.reader, name, this.#lastBuiltMs ?? 0);
+    const isRegionBanned = bansRegion(policy.current(), name.repo, metadata.self.region);
+    const job = isRegionBanned ? undefined : await jobFor(metadata.reader, name, this.#lastBuiltMs ?? 0);
     if (job === undefined) this.#subscription.pending.delete(name);
     else this.#subscription.pending.add(name);
     // Without a database, a first scan runs and fails, so that the user sees why. A rescan waits.
@@ -97,7 +97,7 @@ export class ScanWatcher {
     this.#queue.offer(name, isOutage ? await jobFor(metadata.reader, name, 0) : job);
   }
 
-  /** Sweeps leave out deleted images. One that was deleted while no scanner watched is found by its report. */
+  /** Sweeps skip deleted images, so one deleted while no scanner was running is found through its orphaned report. */
   async #updateJobOfDeletedSubject({ repo, digest }: ManifestName): Promise<void> {
     const { reader } = this.#deps.metadata;
     const manifest = await new ScanReader(reader, repo).manifest(digest);
@@ -122,7 +122,7 @@ export class ScanWatcher {
     const { scanner, timers, telemetry } = this.#deps;
     try {
       const refresh = async (deadline: AbortSignal): Promise<number> => await scanner.refreshDatabase(deadline);
-      const builtMs = await within(timers, DOWNLOAD_MS_MAX, refresh, signal);
+      const builtMs = await within(timers, DOWNLOAD_TIMEOUT_MS, refresh, signal);
       telemetry.set("meridian_scanner_database_timestamp_seconds", NO_LABELS, builtMs / 1000);
       return { builtMs };
     } catch (cause) {

@@ -51,7 +51,7 @@ export async function putVerdict(
   );
 }
 
-/** Reports whether a scanner with this database has nothing to do for the image, unless it is requested. */
+/** Whether the stored verdict is current for the database built at `databaseMs`. Ignores rescan requests. */
 export async function isScanCurrent(reader: MetadataReader, image: ManifestName, databaseMs: number): Promise<boolean> {
   const { result, isNoImage = false } = (await storedVerdict(reader, image)) ?? {};
   if (result === undefined) return isNoImage;
@@ -93,7 +93,7 @@ export async function bestResult(reader: MetadataReader, image: ManifestName): P
   return best;
 }
 
-/** Stores a copy's result with a push, so that it outlasts that copy and also holds on nodes of older releases. */
+/** On push, copies another repository's scan result, so that it survives a delete there and older releases see it. */
 export async function inheritResult(transaction: Transaction, image: ManifestName): Promise<void> {
   if ((await storedVerdict(transaction, image))?.result !== undefined) return;
   const best = await bestResult(transaction, image);

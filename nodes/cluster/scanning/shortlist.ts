@@ -2,12 +2,12 @@ type Entry<Item> = { readonly item: Item; readonly order: number };
 
 /** A bounded priority list. It keeps the items of lowest `order`, and remembers the lowest `order` that it dropped. */
 export class Shortlist<Item> {
-  readonly #length: number;
+  readonly #limit: number;
   readonly #entries = new Map<string, Entry<Item>>();
-  #firstDropped = Number.POSITIVE_INFINITY;
+  #minDroppedOrder = Number.POSITIVE_INFINITY;
 
-  constructor(length: number) {
-    this.#length = length;
+  constructor(limit: number) {
+    this.#limit = limit;
   }
 
   get size(): number {
@@ -19,9 +19,9 @@ export class Shortlist<Item> {
   }
 
   set(key: string, item: Item, order: number): void {
-    if (this.#entries.set(key, { item, order }).size <= 2 * this.#length) return;
-    for (const [last, entry] of [...this.#entries].toSorted(([, a], [, b]) => a.order - b.order).slice(this.#length)) {
-      this.#firstDropped = Math.min(this.#firstDropped, entry.order);
+    if (this.#entries.set(key, { item, order }).size <= 2 * this.#limit) return;
+    for (const [last, entry] of [...this.#entries].toSorted(([, a], [, b]) => a.order - b.order).slice(this.#limit)) {
+      this.#minDroppedOrder = Math.min(this.#minDroppedOrder, entry.order);
       this.#entries.delete(last);
     }
   }
@@ -43,11 +43,11 @@ export class Shortlist<Item> {
   }
 
   hasDropped(before = Number.POSITIVE_INFINITY): boolean {
-    return this.#firstDropped < before;
+    return this.#minDroppedOrder < before;
   }
 
-  /** Call it when all items are about to be offered again. */
+  /** Resets `hasDropped`. Call it before re-adding all items. */
   forgetDropped(): void {
-    this.#firstDropped = Number.POSITIVE_INFINITY;
+    this.#minDroppedOrder = Number.POSITIVE_INFINITY;
   }
 }

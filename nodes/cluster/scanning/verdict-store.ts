@@ -78,7 +78,7 @@ export class VerdictStore {
     const { token } = await this.#deps.metadata.transact(SCANNER_ACTOR, async (transaction) => {
       for (const image of images) {
         if ((await transaction.manifestLink(image.repo, image.digest)) === undefined) continue;
-        await replace(transaction, image, { ...(await storedVerdict(transaction, image)), request });
+        await replaceVerdict(transaction, image, { ...(await storedVerdict(transaction, image)), request });
       }
     });
     return token;
@@ -87,12 +87,12 @@ export class VerdictStore {
   async forget(image: ManifestName): Promise<void> {
     await this.#deps.metadata.transact(SCANNER_ACTOR, async (transaction) => {
       if ((await transaction.manifestLink(image.repo, image.digest)) === undefined) {
-        await replace(transaction, image, undefined);
+        await replaceVerdict(transaction, image, undefined);
       }
     });
   }
 
-  /** The same content gives the same referrer in every repository, so a promotion that copies it adds no second one. */
+  /** Uploads a referrer's blobs. Its manifest is deterministic, so a copy between repositories adds no duplicate. */
   async #stage(
     { repo, digest: image }: ManifestName,
     artifactType: string,
@@ -137,12 +137,12 @@ export class VerdictStore {
       const hasOpenRequest = image.requests.length > 0 && (await scanRequests(transaction, image)).length > 0;
       if (!hasOpenRequest && (await isScanCurrent(transaction, image, databaseMs))) return;
       const verdict = await next(transaction, await storedVerdict(transaction, image));
-      if (verdict !== undefined) await replace(transaction, image, verdict, image.requests);
+      if (verdict !== undefined) await replaceVerdict(transaction, image, verdict, image.requests);
     });
   }
 }
 
-async function replace(
+async function replaceVerdict(
   transaction: Transaction,
   image: ManifestName,
   verdict: Verdict | undefined,
@@ -153,7 +153,7 @@ async function replace(
   if (verdict === undefined) await transaction.deleteDocument(VERDICTS, name);
   else await putVerdict(transaction, image, verdict, served);
   const fresh = served.length > 0 && verdict?.failure === undefined ? verdict?.result : undefined;
-  const copyReferrers = fresh === undefined ? [] : await passToCopies(transaction, image, fresh);
+  const copyReferrers = fresh === undefined ? [] : await propagateResult(transaction, image, fresh);
 
   const replaced = new Set([...versions.flatMap(({ value }) => referrersOf(value)), ...copyReferrers]).difference(
     new Set(referrersOf(verdict)),
@@ -170,7 +170,7 @@ async function replace(
  * Copies a rescan's result to other repositories. With the same database they would keep their own, and bring the old
  * SBOM back with the next database. Returns the replaced results' referrers.
  */
-async function passToCopies(transaction: Transaction, image: ManifestName, result: ScanResult): Promise<string[]> {
+async function propagateResult(transaction: Transaction, image: ManifestName, result: ScanResult): Promise<string[]> {
   const replaced: string[] = [];
   for (const copy of result.isSparse === true ? [] : await Array.fromAsync(copiesOf(transaction, image))) {
     const last = await storedVerdict(transaction, copy);

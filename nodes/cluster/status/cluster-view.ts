@@ -1,6 +1,6 @@
 /**
  * The cluster's status as this node sees it. Nothing is cached: each request queries all members in parallel. A node
- * that does not answer within `ASK_TIMEOUT_MS` is shown without a report.
+ * that does not answer within `CALL_TIMEOUT_MS` is shown without a report.
  */
 
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
@@ -45,7 +45,7 @@ import { type NodeAnswer, replicationOf } from "./image-replication.ts";
 import { LoadBalancerLists } from "./load-balancer-lists.ts";
 import { leaseIn, type WaitOutcome, type WaitRequest, waitForImage } from "./wait-for-image.ts";
 
-const ASK_TIMEOUT_MS = 1_000;
+const CALL_TIMEOUT_MS = 1_000;
 
 export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> & {
   readonly ownInfo: () => NodeInfo;
@@ -142,7 +142,7 @@ export class ClusterView {
           { roundTripMs, throughputBytesPerSecond: pools.throughputFrom(node) },
         ]),
     );
-    // Hashes are compared across all members, so they cover only what all of them can apply.
+    // All members must hash the same state, so omit documents while any member is too old to apply them.
     const withDocuments = !outdatedMembers(this.#deps).some(({ reason }) => reason === "too-old");
     const certificates = this.#deps.certificates?.() ?? [];
     const unlisted = this.loadBalancers.unlisted();
@@ -155,7 +155,7 @@ export class ClusterView {
     };
   }
 
-  /** Returns the report without the parts that iterate over every member. */
+  /** Omits the fields that iterate over members. `parked` covers quarantined ops and those of a failed commit. */
   briefReport(caller: NodeId | undefined): NodeReport {
     const { ownInfo, metadata, directory, watchDisk, newNode, impairments, watchOutcomes, clock } = this.#deps;
     const parked = VersionVector.upto(metadata.quarantined().map(({ origin, upto }) => [origin, upto]));
@@ -331,7 +331,7 @@ export class ClusterView {
     };
     const reachable = new Map(directory.reachable().map((member) => [member.nodeInfo.node, member]));
     const dead = new Set(membership.members().flatMap(({ node, status }) => (status === "dead" ? [node] : [])));
-    const options = { timeoutMs: ASK_TIMEOUT_MS, signal };
+    const options = { timeoutMs: CALL_TIMEOUT_MS, signal };
     const others = otherMembers(directory, membership).map(async ({ node, region, origin }): Promise<NodeAnswer> => {
       const member = reachable.get(node);
       const [report, state] = await Promise.all([

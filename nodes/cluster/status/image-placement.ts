@@ -49,9 +49,9 @@ export async function withPlacement(
   const isEmptyIndex =
     digest !== undefined &&
     ((await isEmptyCachedIndex(graph, digest)) ?? (isCached && maxPartCount(answers, digest) === 1));
-  const levels = isCached || isEmptyIndex ? withAllPlatforms(state, answers, isEmptyIndex) : state.regions;
+  const levels = isCached || isEmptyIndex ? downgradeIncomplete(state, answers, isEmptyIndex) : state.regions;
   const regions = levels.map((one): PlacedRegion => {
-    if (bansRegion(policy.current(), repo, one.region)) return asNeverRegion(one);
+    if (bansRegion(policy.current(), repo, one.region)) return asBannedRegion(one);
     const isTarget = roots.length > 0 && map.isEnforced && targets.regions.includes(one.region);
     const why = isTarget && one.level === "pullable" ? pendingReason(one.region, answers) : one.why;
     return { ...one, why, mode: targets.eager.includes(one.region) ? "eager" : "lazy", isTarget };
@@ -66,7 +66,7 @@ export async function withPlacement(
 }
 
 /** Lowers the level of regions that know fewer platforms of a cached index, and so would appear complete. */
-function withAllPlatforms(
+function downgradeIncomplete(
   { digest, regions }: ImageReplication,
   answers: readonly NodeAnswer[],
   isEmptyIndex: boolean,
@@ -98,8 +98,8 @@ async function isEmptyCachedIndex(graph: RepositoryGraph, digest: Digest): Promi
   return (await graph.contentsOf(digest)).ownBlobs.length === 0;
 }
 
-/** A `never` region refuses pulls whatever it holds. */
-function asNeverRegion(one: RegionReplication): PlacedRegion {
+/** A region that the policy bans refuses pulls, so its level is at most `known`, whatever it stores. */
+function asBannedRegion(one: RegionReplication): PlacedRegion {
   const level = one.level === "unknown" ? one.level : "known";
   return { ...one, level, why: "the policy does not allow it in this region", mode: "never", isTarget: false };
 }

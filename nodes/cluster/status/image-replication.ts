@@ -15,7 +15,7 @@ export type RegionReplication = {
   readonly bytesMissing: number;
   /** 0 while the image is not known in the region. */
   readonly bytesTotal: number;
-  /** Why the level is not `resident`, as a sentence for a person. */
+  /** Why the level is not `resident`, as a user-facing message. */
   readonly why: string | undefined;
 };
 
@@ -25,7 +25,7 @@ export type ImageReplication = {
   readonly regions: readonly RegionReplication[];
   /** Addresses at which no node has ever answered: their regions are not known. */
   readonly unheard: readonly string[];
-  /** Members that did not answer, or count as dead without the image. If only partitioned, they serve an old one. */
+  /** Members that did not answer, or are marked dead and lack the image. If partitioned, they may serve a stale tag. */
   readonly unconfirmed: readonly Pick<NodeAnswer, "node" | "region">[];
 };
 
@@ -70,7 +70,7 @@ export function hasReached(
   });
 }
 
-/** Resolves the reference at the first node that no other is ahead of: the push may have gone to another node. */
+/** Picks the first answer whose tag version vector (`seen`) no other dominates, since any node may have the push. */
 function resolveDigest(images: readonly ImageState[]): Digest | undefined {
   // A tag counts as soon as it is written, even if no node has its manifest yet.
   const isSet = ({ digest, isKnown, seen }: ImageState): boolean =>

@@ -11,7 +11,7 @@ import type { Membership } from "../membership/membership.ts";
 /** How long a load balancer counts as in use after it sent its list. nginx sends it only with client requests. */
 export const IN_USE_MS: Readonly<Record<BalancerProgram, number>> = { haproxy: 10_000, gdnsd: 10_000, nginx: 60_000 };
 /** Each list is compared with the members once in this time, since nginx sends it with every request. */
-const PERIOD_MS = 1_000;
+const DEDUP_WINDOW_MS = 1_000;
 const LISTS_PER_PERIOD_MAX = 64;
 
 type LoadBalancerListsDeps = Pick<Ports, "clock"> & { readonly membership: Pick<Membership, "members"> };
@@ -31,7 +31,7 @@ export class LoadBalancerLists {
     const nowMs = this.#deps.clock.monotonicMs();
     if (nowMs >= this.#periodEndMs) {
       this.#compared.clear();
-      this.#periodEndMs = nowMs + PERIOD_MS;
+      this.#periodEndMs = nowMs + DEDUP_WINDOW_MS;
     }
     if (this.#compared.has(text) || this.#compared.size >= LISTS_PER_PERIOD_MAX) return;
     const list = parseBackendList(text);

@@ -45,7 +45,7 @@ export type WaitDeps = Pick<Ports, "clock" | "timers"> & {
 export async function waitForImage(deps: WaitDeps, request: WaitRequest, signal: AbortSignal): Promise<WaitOutcome> {
   const { poll, placement, clock, timers } = deps;
   const { repo, level } = request;
-  const endMs = clock.monotonicMs() + request.timeoutMs;
+  const deadlineMs = clock.monotonicMs() + request.timeoutMs;
   const filling = new Set<Region>();
   const confirmed = new Set<Digest>();
   const finished = new AbortController();
@@ -57,7 +57,7 @@ export async function waitForImage(deps: WaitDeps, request: WaitRequest, signal:
       const isResident = level === "resident" && isReachedIn(image);
       const state = isResident ? await withAttachments(deps, request, { image, confirmed }, signal) : image;
       const isReached = isReachedIn(state);
-      const leftMs = endMs - clock.monotonicMs();
+      const leftMs = deadlineMs - clock.monotonicMs();
       if (isReached || leftMs <= 0 || signal.aborted) {
         const awaited = new Set(awaitedRegions(state, request).map(({ region }) => region));
         return { ...state, unconfirmed: state.unconfirmed.filter(({ region }) => awaited.has(region)), isReached };

@@ -30,7 +30,7 @@ import { type TransferPriority, TransferScheduler } from "./transfer-scheduler.t
 import type { SentMarksDeps } from "./upstream/sent-marks.ts";
 import type { UpstreamRoutesDeps, UpstreamVerification } from "./upstream/upstream-routes.ts";
 
-const MISMATCHED_MAX = 100;
+const DIGEST_MISMATCH_CACHE_SIZE = 100;
 
 export type FetchBlobDeps = UpstreamRoutesDeps &
   SentMarksDeps &
@@ -92,7 +92,7 @@ export class FetchBlob {
     const { signal } = this.#stopping;
     const { metadata } = deps;
     const { self, reader } = metadata;
-    const mismatched = new LRUCache<Digest, true>({ max: MISMATCHED_MAX });
+    const mismatched = new LRUCache<Digest, true>({ max: DIGEST_MISMATCH_CACHE_SIZE });
     this.#transferDeps = { ...deps, self, reader, scheduler: this.#scheduler, mismatched, isClientPaced: false };
     this.#streamThrough = new StreamThrough(this.#transferDeps, this.#unfinished, signal);
     this.#batches = new BatchFetch({
@@ -147,7 +147,7 @@ export class FetchBlob {
     const blob = await this.#open({ ...demand, isRelay: true }, signal);
     const close = async (): Promise<void> => {
       await blob.close();
-      await this.#discardIfBarred(digest, repo);
+      await this.#discardIfBanned(digest, repo);
     };
     return { ...blob, close };
   }
@@ -167,10 +167,10 @@ export class FetchBlob {
 
   /** Begins a background transfer for which nobody waits. */
   beginTransfer(repo: RepositoryName, digest: Digest): void {
-    if (!this.isFetching(digest) && !this.#stopping.signal.aborted) this.#begin(repo, digest);
+    if (!this.isFetching(digest) && !this.#stopping.signal.aborted) this.#launch(repo, digest);
   }
 
-  /** Waits for transfers that are verified, so that clients may have all bytes, but are not yet committed. */
+  /** Waits for the commits of transfers whose digest is verified, since clients may already have all their bytes. */
   async settled(signal: AbortSignal): Promise<void> {
     const verified = this.#transfers.values().filter(({ target }) => target.blob?.isVerified === true);
     await unlessAborted(Promise.allSettled(verified.map(async ({ finished }) => await finished)), signal);
@@ -188,7 +188,7 @@ export class FetchBlob {
   /**
    * Fetches a blob that no client reads, whether or not a repository has it. Durable when it resolves.
    * @throws {RegistryError} `UNAVAILABLE` when no node that can be reached holds it, or the transfer fails;
-   * `DENIED` when the blob is barred from this region.
+   * `DENIED` when the blob is banned from this region.
    */
   async prefetch(
     digest: Digest,
@@ -199,10 +199,10 @@ export class FetchBlob {
     const { size, repo, lane, isBackfill = false } = hints;
     const demand = { digest, repo, lane, isBackfill, isRelay: false };
     try {
-      if (priority === "background" && size !== undefined) await this.#fetchSized({ ...demand, size }, signal);
+      if (priority === "background" && size !== undefined) await this.#fetchWithKnownSize({ ...demand, size }, signal);
       else await this.#fetchSingly({ ...demand, priority }, signal);
     } catch (cause) {
-      await this.#discardIfBarred(digest, repo);
+      await this.#discardIfBanned(digest, repo);
       throw cause;
     }
   }
@@ -215,9 +215,9 @@ export class FetchBlob {
   /** Like `prefetch`, for a node of this region that uses this one as the blob's gateway. */
   async prefetchAsGateway(demand: Omit<BatchDemand, "isRelay">, signal: AbortSignal): Promise<void> {
     try {
-      await this.#fetchSized({ ...demand, isRelay: true }, signal);
+      await this.#fetchWithKnownSize({ ...demand, isRelay: true }, signal);
     } catch (cause) {
-      await this.#discardIfBarred(demand.digest, demand.repo);
+      await this.#discardIfBanned(demand.digest, demand.repo);
       throw cause;
     }
   }
@@ -231,7 +231,7 @@ export class FetchBlob {
     );
   }
 
-  /** Ends the transfers of a purged or barred blob and their readers, and removes what has arrived. */
+  /** Ends the transfers of a purged or region-banned blob and their readers, and removes what has arrived. */
   async discard(digest: Digest, reason = "the blob was purged"): Promise<void> {
     await this.#batches.abort(digest, reason);
     const transfers = [...this.#unfinished].filter(({ wanted }) => wanted.digest === digest);
@@ -256,18 +256,18 @@ export class FetchBlob {
   }
 
   /** Partial bytes would otherwise be kept for a retry, in a region that a new `never` rule bars. */
-  async #discardIfBarred(digest: Digest, repo: RepositoryName | undefined): Promise<void> {
+  async #discardIfBanned(digest: Digest, repo: RepositoryName | undefined): Promise<void> {
     if (this.hasPartOf(digest) && (await this.#deps.residency.isKnownToBeBarred(digest, repo))) {
       await this.discard(digest, "the replication policy does not allow this blob in this region");
     }
   }
 
-  async #fetchSized(demand: BatchDemand, signal: AbortSignal): Promise<void> {
+  async #fetchWithKnownSize(demand: BatchDemand, signal: AbortSignal): Promise<void> {
     if (demand.size <= BATCHED_BLOB_BYTES_MAX && (await this.#fetchInBatch(demand, signal))) return;
     await this.#fetchSingly({ ...demand, priority: "background" }, signal);
   }
 
-  /** Returns false if the blob needs the single transfer. */
+  /** Returns false if the blob needs its own, unbatched transfer. */
   async #fetchInBatch(demand: BatchDemand, signal: AbortSignal): Promise<boolean> {
     const { metadata, residency } = this.#deps;
     const { digest, repo } = demand;
@@ -301,7 +301,7 @@ export class FetchBlob {
     }
   }
 
-  /** For a copy, the stored bytes are verified on opening; with `isRead`, while they are read. */
+  /** Opens the local blob. Its digest is verified up front, or with `isRead` while it is streamed. */
   async #openStored(digest: Digest, isRead = false): ReturnType<Blobs["open"]> {
     await this.partials.arrival(digest);
     return await this.#deps.blobs.open(digest, isRead ? { firstSpan: () => undefined } : undefined);
@@ -352,7 +352,7 @@ export class FetchBlob {
 
     const running = this.#transfers.get(keyOf(digest, verification));
     if (running !== undefined) this.#deps.telemetry.count("meridian_blob_fetches_joined_total", {});
-    const transfer = running ?? this.#begin(repo, digest, verification);
+    const transfer = running ?? this.#launch(repo, digest, verification);
     if (isBackfill && running === undefined) this.#scheduler.markAsBackfill(transfer);
     if (purpose === "fetcher") return await this.#joinAsFetcher(transfer, demand, signal);
     transfer.addRequester(repo, purpose);
@@ -373,7 +373,7 @@ export class FetchBlob {
     return found.has(digest);
   }
 
-  #begin(repo: RepositoryName | undefined, digest: Digest, verification?: UpstreamVerification): StoringTransfer {
+  #launch(repo: RepositoryName | undefined, digest: Digest, verification?: UpstreamVerification): StoringTransfer {
     const key = keyOf(digest, verification);
     const transfer: StoringTransfer = new BlobTransfer(
       this.#transferDeps,

@@ -3,8 +3,8 @@
  * stream from its holder or gateway, and is committed while the next ones arrive. Backfill has its own queues at
  * both steps, so that a new push overtakes it.
  *
- * A batch is tried once. Whatever it does not deliver goes to the single transfer, which knows how to resume, to change
- * holders and to report a failure. Clients never read from a batch: their transfer takes the blob out of it.
+ * A batch is tried once. Undelivered blobs fall back to a *single* (per-blob) transfer, which can resume, switch
+ * holders and report a failure. Clients never read from a batch: their transfer takes the blob out of it.
  */
 import PQueue from "p-queue";
 import type { NodeId } from "../../../../shared/cluster/identity.ts";
@@ -30,8 +30,8 @@ import { type ReadBatchDeps, readBatch } from "./read-batch.ts";
  * The timeout for finding holders in other regions. It is long because the link is congested after a partition, and
  * giving up would replace each batch with hundreds of searches and reads.
  */
-const FAR_SEARCH_TIMEOUT_MS = 10_000;
-const GATHER_MS = 5;
+const CROSS_REGION_TIMEOUT_MS = 10_000;
+const BATCH_DELAY_MS = 5;
 /** How long a backfill blob that a new push needs stays in its batch, which usually beats a single transfer. */
 const PROMOTION_DELAY_MS = 1_000;
 const SEARCH_LIMITS = { concurrency: 8, blobs: BATCH_BLOBS_MAX, bytes: Number.POSITIVE_INFINITY };
@@ -60,7 +60,7 @@ export class BatchFetch {
   readonly #fileCommits = new PQueue({ concurrency: FILE_COMMITS_MAX });
   readonly #tasks = new Tasks();
   readonly #gathered: BatchedBlob[] = [];
-  #gathering: Timer | undefined;
+  #batchTimer: Timer | undefined;
 
   constructor(deps: BatchFetchDeps) {
     this.#deps = deps;
@@ -116,7 +116,7 @@ export class BatchFetch {
     });
   }
 
-  /** Fails the fetch of a blob. Resolves when nothing of it touches the disk any more. */
+  /** Fails the fetch of a blob. Resolves when its disk I/O has finished. */
   async abort(digest: Digest, message: string): Promise<void> {
     const blob = this.#blobs.get(digest);
     if (blob !== undefined) await this.#fail(blob, "aborted", new RegistryError("UNAVAILABLE", undefined, { message }));
@@ -124,7 +124,7 @@ export class BatchFetch {
 
   /** To be called once `stopping` has aborted. */
   async stop(): Promise<void> {
-    this.#gathering?.cancel();
+    this.#batchTimer?.cancel();
     await Promise.all(this.#blobs.keys().map(async (digest) => await this.abort(digest, "the node is shutting down")));
     await this.#tasks.ended();
   }
@@ -136,7 +136,7 @@ export class BatchFetch {
     if (this.#gathered.push(blob) > 1) return blob;
     const create = (): BatchQueue =>
       new BatchQueue(this.#tasks, SEARCH_LIMITS, async (batch) => await this.#locate(batch));
-    this.#gathering = this.#deps.timers.after(GATHER_MS, () =>
+    this.#batchTimer = this.#deps.timers.after(BATCH_DELAY_MS, () =>
       this.#enqueue("search", this.#gathered.splice(0), create),
     );
     return blob;
@@ -164,7 +164,7 @@ export class BatchFetch {
     const otherRegions = reachable.filter(
       ({ nodeInfo }) => nodeInfo.region !== self.region && supports(nodeInfo, "readBatch"),
     );
-    for (const scope of [{ peers: sameRegion }, { peers: otherRegions, timeoutMs: FAR_SEARCH_TIMEOUT_MS }]) {
+    for (const scope of [{ peers: sameRegion }, { peers: otherRegions, timeoutMs: CROSS_REGION_TIMEOUT_MS }]) {
       const query = { ...scope, digests: [...unlocated.keys()], onFound };
       await Promise.race([located.promise, findHolders(query, timers, stopping)]);
     }
@@ -225,7 +225,7 @@ export class BatchFetch {
     if (part.kind === "absent") return this.#fallBack(blob);
     if (part.kind === "bytes") return await this.#runDiskOperation(blob, async () => await blob.append(part.bytes));
 
-    // Not waited for, so that the syncs of files overlap, and the rows share a batch of the metadata.
+    // Not awaited, so that fsyncs overlap and the metadata writes share one commit.
     const commit = async (): Promise<void> =>
       await this.#runDiskOperation(blob, async () => await this.#commit(blob, source));
     const { hasFile } = blob;
@@ -257,7 +257,7 @@ export class BatchFetch {
     }
   }
 
-  /** The blob stays listed while it waits, so that a purge or a client finds it. */
+  /** Falls back to a single transfer. The blob stays in `#blobs` while queued, so that a purge or client finds it. */
   #fallBack(blob: BatchedBlob): void {
     if (!blob.isReleased) this.#queueSingly(blob);
   }

@@ -6,18 +6,18 @@ import type { BatchedBlob } from "./batched-blob.ts";
 export type BatchLimits = { readonly concurrency: number; readonly blobs: number; readonly bytes: number };
 
 /** `releaseSlot` lets the next batch start early. At most twice `concurrency` batches run in total. */
-type Run = (batch: readonly BatchedBlob[], releaseSlot: () => void) => Promise<void>;
+type BatchHandler = (batch: readonly BatchedBlob[], releaseSlot: () => void) => Promise<void>;
 
 /** Runs a few batches at a time. Blobs that arrive meanwhile are queued, so batches grow with the load. */
 export class BatchQueue {
   readonly #tasks: Tasks;
   readonly #limits: BatchLimits;
-  readonly #run: Run;
+  readonly #run: BatchHandler;
   readonly #waiting = new TwoEndedQueue<BatchedBlob>();
   readonly #slots = new Set<readonly BatchedBlob[]>();
   #running = 0;
 
-  constructor(tasks: Tasks, limits: BatchLimits, run: Run) {
+  constructor(tasks: Tasks, limits: BatchLimits, run: BatchHandler) {
     this.#tasks = tasks;
     this.#limits = limits;
     this.#run = run;
@@ -25,16 +25,16 @@ export class BatchQueue {
 
   add(blobs: readonly BatchedBlob[]): void {
     for (const blob of blobs) this.#waiting.add(blob);
-    this.#fill();
+    this.#startBatches();
   }
 
-  #fill(): void {
+  #startBatches(): void {
     const { concurrency } = this.#limits;
     while (this.#slots.size < concurrency && this.#running < 2 * concurrency && this.#waiting.size > 0) {
-      const batch = this.#take();
+      const batch = this.#takeBatch();
       const releaseSlot = (): void => {
         this.#slots.delete(batch);
-        this.#fill();
+        this.#startBatches();
       };
       this.#slots.add(batch);
       this.#running += 1;
@@ -46,7 +46,7 @@ export class BatchQueue {
     }
   }
 
-  #take(): readonly BatchedBlob[] {
+  #takeBatch(): readonly BatchedBlob[] {
     const batch: BatchedBlob[] = [];
     for (let bytes = 0; batch.length < this.#limits.blobs && bytes < this.#limits.bytes; ) {
       const blob = this.#waiting.take();

@@ -29,12 +29,12 @@ export class BatchParser<Blob extends { readonly size: number }> {
 
   /** The parts are views of `chunk`. @throws {PeerError} when the stream does not fit the request. */
   *parse(chunk: Uint8Array): Generator<BatchPart<Blob>, void> {
-    for (let at = 0; at < chunk.length; ) {
+    for (let offset = 0; offset < chunk.length; ) {
       const blob = this.#blobs[this.#index];
       if (blob === undefined) throw new PeerError("failed", "a batch is longer than its blobs");
       if (this.#bytesLeft === 0) {
-        const marker = chunk[at];
-        at += 1;
+        const marker = chunk[offset];
+        offset += 1;
         if (marker === WAIT) continue;
         if (marker === ABSENT) {
           this.#index += 1;
@@ -44,8 +44,8 @@ export class BatchParser<Blob extends { readonly size: number }> {
         if (marker !== PRESENT) throw new PeerError("failed", "a batch has an unknown marker");
         this.#bytesLeft = blob.size;
       }
-      const bytes = chunk.subarray(at, at + this.#bytesLeft);
-      at += bytes.length;
+      const bytes = chunk.subarray(offset, offset + this.#bytesLeft);
+      offset += bytes.length;
       this.#bytesLeft -= bytes.length;
       if (bytes.length > 0) yield { kind: "bytes", blob, bytes };
       if (this.#bytesLeft > 0) return;

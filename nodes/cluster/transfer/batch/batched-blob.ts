@@ -17,7 +17,7 @@ export type BatchedBlobDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly residency: Pick<Residency, "expectNotBarred">;
 };
 
-/** With `isRelay`, another node of the region requests the blob through this one, as its gateway. */
+/** `lane` names the caller's queue. `isRelay`: this node fetches as the gateway for another node of its region. */
 export type BatchDemand = BatchItem & {
   readonly lane?: string | undefined;
   readonly isBackfill: boolean;

@@ -11,8 +11,8 @@ import type { PeerPools } from "../pool/peer-pools.ts";
 import { BatchParser, type BatchPart } from "./batch-stream.ts";
 import type { BatchedBlob } from "./batched-blob.ts";
 
-/** A short batch that is not paced has arrived after this many round trips. */
-const DUE_ROUND_TRIPS = 1.5;
+/** The expected duration of a small, unthrottled batch, in round trips. */
+const EXPECTED_ROUND_TRIPS = 1.5;
 
 export type ReadBatchDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly self: { readonly region: Region };
@@ -23,7 +23,7 @@ export type ReadBatchDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
 
 /**
  * Makes one call for `blobs`, none of which may be released yet, and passes each part to `onPart`. Resolves when the
- * call has ended, broken or stalled, or when every blob that is still to come was released.
+ * call has ended, broken or stalled, or when every blob that is still to come was released (withdrawn from the batch).
  */
 export async function readBatch(
   deps: ReadBatchDeps,
@@ -35,7 +35,7 @@ export async function readBatch(
   const { node, region } = peer.nodeInfo;
   const reading = new AbortController();
   const awaited = new Set(blobs);
-  const dueAtMs = clock.monotonicMs() + DUE_ROUND_TRIPS * peer.roundTripMs;
+  const dueAtMs = clock.monotonicMs() + EXPECTED_ROUND_TRIPS * peer.roundTripMs;
   for (const blob of blobs) {
     const onReleased = (): void => {
       if (awaited.delete(blob) && awaited.size === 0) reading.abort(new Error("the rest is not needed"));
