@@ -83,6 +83,7 @@ export function nodeOf(parts: Parts): Node {
             ...healthChecks(healthDeps),
             ...accounts.checks(),
             ...parts.isolation.checks(),
+            ...(parts.enrollment?.health?.checks() ?? []),
             ...parts.watchOutcomes.checks(),
           ],
       catchUp: parts.startCatchUp.check(),

@@ -13,6 +13,7 @@ import { UntrustedNodes } from "../cluster/admission/untrusted-nodes.ts";
 import { AntiEntropy } from "../cluster/anti-entropy/anti-entropy.ts";
 import { VerifyState } from "../cluster/anti-entropy/verify-state.ts";
 import { Copies } from "../cluster/census/copies.ts";
+import { CertificateHealth } from "../cluster/certificates/certificate-health.ts";
 import { MemberKeys } from "../cluster/certificates/member-keys.ts";
 import { Renewal } from "../cluster/certificates/renewal.ts";
 import { createEarlyCopy } from "../cluster/early-copy/early-copy.ts";
@@ -293,7 +294,9 @@ async function openEnrollment(lower: Awaited<ReturnType<typeof openReplication>>
   const deps = { ...core, config, ownInfo, newNode, pki, accounts, memberKeys };
   const renewal = new Renewal(deps);
   const certificates = () => renewal.annotate(ports.certificates?.() ?? []);
-  return { memberKeys, renewal, certificates, invitations: new Invitations(deps) };
+  const { certificateProblem } = ports;
+  const health = config.peers?.tls?.renew === true ? new CertificateHealth({ ...deps, certificateProblem }) : undefined;
+  return { memberKeys, renewal, health, certificates, invitations: new Invitations(deps) };
 }
 
 /** Builds policy enforcement (quotas, security), garbage collection, upstream caching and status reporting. */

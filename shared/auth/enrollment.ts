@@ -6,6 +6,9 @@ const INVITATION = Type.Object({
   /** A key that is certified for the node's name after this time voids the invitation. */
   createdMs: Type.Number(),
   expiresMs: Type.Number(),
+  /** The invitation ends with this account's permissions, or when the token signing key of this ID is rotated. */
+  author: Type.String(),
+  signingKeyId: Type.String(),
   withCaKey: Type.Boolean(),
   replace: Type.Boolean(),
   /** Whether the name was evicted when it was invited, and has yet to be readmitted. */

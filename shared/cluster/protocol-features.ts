@@ -63,6 +63,8 @@ export const FIRST_PROTOCOL_WITH = {
   upstreamPaths: 4,
 
   edgeRecords: 5,
+  /** Answers requests to renew a certificate, and refuses revoked keys. */
+  renewal: 5,
   /** Recognizes re-pushes that leave a tag unchanged, and lists only the latest in a history. */
   repeats: 5,
   /** Obeys `repository` on an identity in `signedBy`. */

@@ -47,6 +47,11 @@ export class MemberKeys {
   }
 }
 
+/** Part of the peer protocol: a replaced node recognises its revocation by this text. */
+export function revocationMessage(node: string): string {
+  return `${node} was replaced by a machine with a newer key`;
+}
+
 function nameOf({ node, keyFingerprint }: MemberKey): string {
   return `${node} ${keyFingerprint}`;
 }

@@ -4,7 +4,7 @@
  */
 import type { CertificateJson } from "../../../shared/api/cluster.ts";
 import { CA_KEY_FEATURE, type ClusterMember, isInCluster } from "../../../shared/cluster/member.ts";
-import { lifetimeMsOf, type NodeCertificate } from "../../../shared/cluster/node-certificate.ts";
+import { BACKDATE_MS, lifetimeMsOf, type NodeCertificate } from "../../../shared/cluster/node-certificate.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { RENEWAL_WORKER } from "../../../shared/status/certificates.ts";
@@ -16,7 +16,7 @@ import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { NewNode } from "../replication/new-node.ts";
 import { within } from "../runtime/deadline.ts";
 import type { Workers } from "../runtime/worker.ts";
-import type { MemberKeys } from "./member-keys.ts";
+import { type MemberKeys, revocationMessage } from "./member-keys.ts";
 
 const POLL_MS = 1_000;
 const REQUEST_TIMEOUT_MS = 10_000;
@@ -69,8 +69,8 @@ export class Renewal {
     const member = membership.members().find(({ node }) => node === certificate.node);
     if (member === undefined) throw new Error(`${certificate.node} is not a member`);
     const { node, status, isSelf } = member;
+    if (memberKeys.isRevoked(certificate)) throw new Error(revocationMessage(node));
     if (!isInCluster(status)) throw new Error(`${node} ${status === "left" ? "has left" : "was evicted"}`);
-    if (memberKeys.isRevoked(certificate)) throw new Error(`${node} was replaced by a machine with a newer key`);
     // A node that has lost its data knows no revocations yet. It may need its own certificate to catch up.
     if (!newNode.isWaiting) await memberKeys.recordIfNew(certificate);
     else if (!isSelf) throw new Error("it has not caught up with the cluster yet");
@@ -82,7 +82,9 @@ export class Renewal {
     const own = pki.ownCertificate();
     // Recorded early, so that the others know the key's age even if this node later renews during a partition.
     if (accounts.auditLog.isWritable) await memberKeys.recordIfNew(own);
-    if (clock.wallMs() >= own.issuedMs + lifetimeMsOf(own) / 3) await this.#renew(own, signal);
+    const ageMs = clock.wallMs() - own.issuedMs;
+    // A certificate that is not valid yet was signed while the issuer's clock was ahead.
+    if (ageMs >= lifetimeMsOf(own) / 3 || ageMs < -BACKDATE_MS) await this.#renew(own, signal);
   }
 
   async #renew(own: NodeCertificate, signal: AbortSignal): Promise<void> {

@@ -49,6 +49,9 @@ export async function openPki(files: PkiFiles, source: CertificateFiles): Promis
       const material = await readMaterial(files);
       expectOwnFile(material, files);
       checkMaterial({ ...material, cert }, { ...files, certFile: "the new certificate" }, source.leaf().node);
+      const { validFromDate } = new X509Certificate(cert);
+      if (validFromDate.getTime() > Date.now())
+        throw new Error("the new certificate is not valid yet: check the clocks");
       const path = await realpath(files.certFile);
       const { mode } = await stat(path);
       await writeAtomically(dirname(path), basename(path), Buffer.from(cert));

@@ -98,7 +98,8 @@ export class Invitations {
     });
     const nowMs = clock.wallMs();
     const times = { createdMs: Math.max(nowMs, memberKeys.newestMs(node)), expiresMs: nowMs + expiresInMs };
-    const invitation = { ...times, withCaKey, replace, readmits: membership.isEvicted(node) };
+    const authorization = { author: actor, signingKeyId: accounts.directory.current.keys[0]?.id ?? "" };
+    const invitation = { ...times, ...authorization, withCaKey, replace, readmits: membership.isEvicted(node) };
     const earlier = await Array.fromAsync(metadata.reader.documents(INVITATIONS));
     await metadata.transact(actor, async (transaction) => {
       // Expired invitations stay for a week, so that a late joiner gets the right reason.
@@ -154,6 +155,20 @@ export class Invitations {
     });
   }
 
+  /** Revokes the key of a machine that has redeemed a token but never connected. Returns false for any other name. */
+  async revokeIfUnconnected(node: NodeId, actor: string, signal: AbortSignal): Promise<boolean> {
+    const { metadata, memberKeys, accounts, clock } = this.#deps;
+    if (this.#isMember(node) || memberKeys.newestMs(node) === 0) return false;
+    const issuedMs = Math.max(clock.wallMs(), memberKeys.newestMs(node) + 1);
+    await metadata.transact(actor, async (transaction) => {
+      // A newer record that matches no key revokes all earlier ones.
+      await memberKeys.put(transaction, { node, keyFingerprint: "none", issuedMs });
+      await accounts.auditLog.append(transaction, { action: "member.evict", subject: node });
+    });
+    await awaitReplication(this.#deps, signal);
+    return true;
+  }
+
   async #markUsed(issued: IssuedToken, keyFingerprint: string, signal: AbortSignal): Promise<void> {
     const { metadata, memberKeys, membership, accounts, clock } = this.#deps;
     const { id, node, invitation } = issued;
@@ -180,7 +195,7 @@ export class Invitations {
   }
 
   async #find(text: string): Promise<IssuedToken> {
-    const { config, metadata, clock } = this.#deps;
+    const { config, metadata, accounts, clock } = this.#deps;
     let token: InvitationToken;
     try {
       token = parseToken(text);
@@ -195,6 +210,13 @@ export class Invitations {
     }
     if (clock.wallMs() >= invitation.expiresMs) {
       throw refusal(403, `the token expired at ${new Date(invitation.expiresMs).toISOString()}`, INVITE_AGAIN);
+    }
+    const { rights: permissions, keys } = accounts.directory.current;
+    if (!permissions.isClusterAdmin(invitation.author)) {
+      throw refusal(403, "the token's author is no longer an administrator", INVITE_AGAIN);
+    }
+    if (!keys.some((key) => key.id === invitation.signingKeyId)) {
+      throw refusal(403, "the token was withdrawn by meridian access rotate-key", INVITE_AGAIN);
     }
     return { ...token, id, invitation };
   }

@@ -4,8 +4,8 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { type AddressInfo, connect } from "node:net";
 import { afterEach, describe, expect, test } from "vitest";
 import { ManagementClient } from "../../../nodes/cli/remote/management-client.ts";
-import { RegistryHttpClient } from "../../../nodes/platform/registry-client/client.ts";
 import { exitCodeOf, isUserError } from "../../../nodes/cli/terminal/cli-error.ts";
+import { RegistryHttpClient } from "../../../nodes/platform/registry-client/client.ts";
 import { type Body, resolveLink } from "../../../nodes/platform/registry-client/http/message.ts";
 import { RegistryClient } from "../../../nodes/platform/registry-client/registry-client.ts";
 import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";

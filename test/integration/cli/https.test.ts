@@ -1,8 +1,8 @@
 /** How the command line checks the certificates of registries. */
 import { getCACertificates, setDefaultCACertificates } from "node:tls";
 import { afterEach, describe, expect, test } from "vitest";
-import { RegistryHttpClient } from "../../../nodes/platform/registry-client/client.ts";
 import { isUserError } from "../../../nodes/cli/terminal/cli-error.ts";
+import { RegistryHttpClient } from "../../../nodes/platform/registry-client/client.ts";
 import { CERTIFICATE, serveTls } from "../../support/fixtures/tls-server.ts";
 import { rejectionOf } from "../../support/thrown-by.ts";
 

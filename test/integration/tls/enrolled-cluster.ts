@@ -23,10 +23,11 @@ export const HOST = "127.0.0.1";
 const YEAR_MS = 365 * 86_400_000;
 const PASSWORD = "the first password";
 const AUTH = btoa(`admin:${PASSWORD}`);
+export const AUTHORIZATION = `Basic ${AUTH}`;
 
 type Files = Required<TlsMaterial> & { readonly caKey?: string | undefined };
 type Settings = { readonly join?: readonly string[]; readonly renew?: boolean };
-export type Machine = Readonly<Record<"registry" | "peer" | "directory" | "data", string>> & {
+export type Machine = Readonly<Record<"registry" | "peer" | "ops" | "directory" | "data", string>> & {
   readonly files: Files;
   readonly logged: readonly string[];
   readonly start: () => Promise<void>;
@@ -70,6 +71,7 @@ export async function createMachine(
   const { certFile } = await saveCertificate(root.path, node, files);
   const { tls, peers } = tlsConfigOf(root.path, node);
   const [registry, peer] = [`${HOST}:${await reservedPort()}`, `${HOST}:${await reservedPort()}`];
+  const ops = `${HOST}:${await reservedPort()}`;
   const caKey = files.caKey === undefined ? {} : { caKeyFile: await write("ca.key", files.caKey) };
   const config = {
     ...keys,
@@ -77,7 +79,7 @@ export async function createMachine(
     region: node.slice(0, 2),
     data: await mkdtemp(join(root.path, "data-")),
     tls,
-    listen: { registry, peer, ops: `${HOST}:0` },
+    listen: { registry, peer, ops },
     advertise: { shared: "https://registry.test" },
     peers: { tls: { ...peers.tls, ...caKey, renew } },
     auth: { adminPasswordFile: await write("password", PASSWORD) },
@@ -96,6 +98,7 @@ export async function createMachine(
     files,
     registry,
     peer,
+    ops,
     logged,
     directory: root.path,
     data: config.data,
@@ -109,7 +112,7 @@ export async function createMachine(
     cli: async (line) => await type([...line.split(" "), "--server", `https://${registry}`], { environment }),
     request: async (path, options) =>
       await requestWith({ ca: files.ca }, `https://${registry}${path}`, {
-        headers: { authorization: `Basic ${AUTH}` },
+        headers: { authorization: AUTHORIZATION },
         ...options,
       }),
   };

@@ -89,6 +89,25 @@ test("bad tokens and requests are refused with their reasons, counted, and use n
   await redeem(eu, token);
 });
 
+test("a token is withdrawn with its author's account, and by rotate-key", async () => {
+  const eu = await startFounder();
+  const secret = (await eu.cli("robot add ops")).out.trim();
+  await eu.cli("access grant ops admin **");
+  const { body } = await eu.request("/api/v1/invitations", {
+    method: "POST",
+    headers: { authorization: `Basic ${btoa(`ops:${secret}`)}` },
+    body: JSON.stringify({ node: "us-1", region: "us", host: HOST }),
+  });
+  const { token }: { token: string } = JSON.parse(body.toString());
+  const other = await invite(eu, "ap-1");
+  await post(eu, "check", { token, peerPort: await reservedPort(), nonce: "n".repeat(16) });
+
+  await eu.cli("robot rm ops");
+  await expect.soft(redeem(eu, token)).rejects.toThrow("no longer an administrator");
+  await eu.cli("access rotate-key");
+  await expect(redeem(eu, other)).rejects.toThrow("rotate-key");
+});
+
 test("a flood of bad tokens is throttled", async () => {
   const eu = await startFounder();
   const attempt = async () => await post(eu, "redeem", { token: "", csr: "" }).catch(String);

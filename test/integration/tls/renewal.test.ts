@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { text } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
 import { connect } from "node:tls";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
 import { createKey } from "../../../nodes/platform/tls/ca.ts";
 import { saveCertificate } from "../../../nodes/platform/tls/certificate-directory.ts";
@@ -13,9 +13,10 @@ import { describeCertificate, lifetimeMsOf } from "../../../shared/cluster/node-
 import { parseHostPort } from "../../../shared/host-port.ts";
 import { eventually } from "../../support/eventually.ts";
 import { requestWith } from "../../support/fixtures/certificates.ts";
-import { layer } from "../../support/fixtures/oci-fixtures.ts";
+import { index, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { effort } from "../../support/runner/effort.ts";
 import {
+  AUTHORIZATION,
   certificateAlertsAt,
   createMachine,
   enroll,
@@ -35,6 +36,11 @@ async function renewAt(issuer: Machine, { cert, key, ca }: TlsMaterial): Promise
 
 async function peerPortAccepts(at: Machine, material: TlsMaterial): Promise<boolean> {
   return (await requestWith(material, `https://${at.peer}/livez`).catch(() => undefined))?.statusCode === 200;
+}
+
+async function healthOf({ ops }: Machine): Promise<string> {
+  const response = await fetch(`http://${ops}/healthz/region`);
+  return `${response.status} ${await response.text()}`;
 }
 
 function renewalsOf({ logged }: Machine): number {
@@ -89,6 +95,42 @@ test("a replaced machine loses its connections, and can neither connect nor rene
   await eventually(async () => await peerPortAccepts(eu, await eu.issueByHand("us-1")));
 });
 
+test("a replaced machine that still runs turns red and refuses writes", async () => {
+  const eu = await startFounder();
+  const old = await enroll(eu, "us-1");
+  const { err } = await eu.cli("members invite us-1 --replace --region us --host a.test");
+  expect.soft(err).toContain("us-1 is running");
+
+  await redeem(eu, await invite(eu, "us-1 --replace"));
+
+  await expect.poll(async () => await healthOf(old)).toMatch(/^503 .*was replaced/s);
+  const { bytes: body, mediaType } = index([]);
+  const headers = { "content-type": mediaType, authorization: AUTHORIZATION };
+  expect((await old.request("/v2/app/manifests/v1", { method: "PUT", headers, body })).statusCode).toBe(503);
+});
+
+test("evict revokes the key of a machine that has redeemed its token but never connected", async () => {
+  const eu = await startFounder();
+  const files = await redeem(eu, await invite(eu, "us-1"));
+
+  expect(await eu.cli("members evict us-1")).toMatchObject({ exitCode: 0 });
+
+  expect(await peerPortAccepts(eu, files)).toBe(false);
+  expect((await eu.cli("members evict us-2")).err).toContain("no member");
+});
+
+test("a certificate that was issued under a clock far ahead is renewed", async () => {
+  const eu = await startFounder();
+  await eu.stop();
+  vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + 200 * 86_400_000 });
+  const future = await eu.issueByHand("eu-1").finally(() => vi.useRealTimers());
+  await saveCertificate(eu.directory, "eu-1", future);
+
+  await eu.start();
+
+  await expect.poll(async () => (await eu.certificate()).validFromDate.getTime()).toBeLessThan(Date.now());
+});
+
 test("a node does not dial a machine whose key is revoked", async () => {
   const eu = await startFounder();
   const material = await eu.issueByHand("us-1");
@@ -127,6 +169,7 @@ test("an expired node says how to recover, and comes back with its data", async 
   await saveCertificate(us.directory, "us-1", await eu.issueByHand("us-1", -1_000));
   await us.start();
   await eventually(async () => us.logged.some((line) => line.includes("members invite us-1 --replace")));
+  expect(await healthOf(us)).toMatch(/^503 .*has expired/s);
   await us.stop();
 
   await saveCertificate(us.directory, "us-1", await redeem(eu, await invite(eu, "us-1 --replace")));

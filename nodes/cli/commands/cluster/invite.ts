@@ -45,7 +45,11 @@ export async function invite(node: string | undefined, options: InviteOptions, s
     value,
     text: `sudo meridian join ${safeText(value.token)} --systemd\n`,
   });
-  if (members.some((member) => member.node === node && member.caKey === true)) warnOfCaKey(node, session);
+  const replaced = members.find((member) => member.node === node);
+  if (replaced?.reachability === "reachable") {
+    warn(session, `${node} is running, and is shut out when the token is used`);
+  }
+  if (replaced?.caKey === true) warnOfCaKey(node, session);
 }
 
 export function warnOfCaKey(node: string, session: Session): void {

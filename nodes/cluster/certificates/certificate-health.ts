@@ -1,0 +1,60 @@
+/**
+ * Takes a node with `peers.tls.renew` out of service when its own certificate is revoked or invalid. Peers only close
+ * the connections of such a node, so it would otherwise assume a partition, and accept pushes that never replicate.
+ */
+import { isInCluster } from "../../../shared/cluster/member.ts";
+import { supports } from "../../../shared/cluster/protocol-features.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
+import type { Pki } from "../../ports/pki.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { HealthCheck } from "../health/health-checks.ts";
+import type { Membership } from "../membership/membership.ts";
+import type { PeerDirectory } from "../membership/peer-directory.ts";
+import { within } from "../runtime/deadline.ts";
+import type { Workers } from "../runtime/worker.ts";
+import { revocationMessage } from "./member-keys.ts";
+
+const PERIOD_MS = 3_000;
+
+type Deps = Pick<Ports, "clock" | "timers" | "certificateProblem"> & {
+  readonly pki: Pki;
+  readonly metadata: Pick<Metadata, "self" | "fence">;
+  readonly membership: Pick<Membership, "members">;
+  readonly directory: Pick<PeerDirectory, "peer" | "reachable">;
+  readonly workers: Pick<Workers, "every">;
+};
+
+export class CertificateHealth {
+  readonly #deps: Deps;
+  #revocation: string | undefined;
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+    deps.workers.every(PERIOD_MS, { name: "revocation-check", work: async (signal) => await this.#poll(signal) });
+  }
+
+  checks(): readonly HealthCheck[] {
+    const { clock, pki, certificateProblem } = this.#deps;
+    // With a valid certificate for clients, the node can still serve its region until its peer certificate is replaced.
+    const isExpired = clock.wallMs() > pki.ownCertificate().expiryMs;
+    const reason = this.#revocation ?? (isExpired ? certificateProblem?.() : undefined);
+    return reason === undefined ? [] : [{ name: "certificate", isPassing: false, reason, isTrafficOnly: true }];
+  }
+
+  /** A renewal is the only request that members answer for a revoked key, with or without the CA's key. */
+  async #poll(signal: AbortSignal): Promise<void> {
+    const { pki, metadata, membership, directory, timers } = this.#deps;
+    if (this.#revocation !== undefined || directory.reachable().length > 0) return;
+    const peers = membership
+      .members()
+      .filter((one) => !one.isSelf && isInCluster(one.status) && supports(one, "renewal"));
+    const responses = peers.map(async ({ node, address }) => {
+      const request = async (deadline: AbortSignal): Promise<string> =>
+        await pki.requestRenewal(node, directory.peer(node)?.address ?? address, deadline);
+      return await within(timers, PERIOD_MS, request, signal).catch(messageOf);
+    });
+    this.#revocation = (await Promise.all(responses)).find((text) => text === revocationMessage(metadata.self.node));
+    if (this.#revocation !== undefined) metadata.fence(new Error(this.#revocation));
+  }
+}
