@@ -7,10 +7,12 @@ import { basename, dirname } from "node:path";
 import { isPeerAddress } from "../../shared/config/sections/join.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import type { Node, RunConfig } from "../node.ts";
-import { writeAtomically } from "../platform/files/directories.ts";
+import { listIfExists, writeAtomically } from "../platform/files/directories.ts";
 import { StartError } from "./start-error.ts";
 
 const UPDATE_MS = 500;
+/** `init` writes this file into the data directory, so the permission to start a cluster is lost with the data. */
+export const FIRST_NODE_MARKER = "first-node";
 
 /** Returns the seeds of `join` and `joinFile`. @throws {StartError} also for a missing file, which may have had some. */
 export async function readSeeds({ join, joinFile }: RunConfig): Promise<readonly string[]> {
@@ -20,9 +22,26 @@ export async function readSeeds({ join, joinFile }: RunConfig): Promise<readonly
     if (!addresses.every(isPeerAddress)) throw new Error("a line is not host:port");
     return [...new Set([...join, ...addresses])];
   } catch (cause) {
-    const hint = "write another member's peer address into it; leave it empty only for the first node of a new cluster";
+    const hint = "write another member's peer address into it; leave it empty only if there is no other member";
     throw new StartError({ kind: "usage", what: `cannot use joinFile: ${messageOf(cause)}`, where: joinFile, hint });
   }
+}
+
+/** An empty `joinFile` may come from a backup that predates the other members. @throws {StartError} */
+export async function expectKnownCluster(
+  { joinFile, data, forceSolo }: RunConfig,
+  seeds: readonly string[],
+): Promise<void> {
+  if (joinFile === undefined || seeds.length > 0 || forceSolo) return;
+  const names = await listIfExists(data).catch((cause: unknown) => {
+    const what = `cannot read the data directory: ${messageOf(cause)}`;
+    throw new StartError({ kind: "usage", what, where: data, hint: "the node's user must own it" });
+  });
+  if (names?.some((name) => [FIRST_NODE_MARKER, "journal", "meta"].includes(name)) === true) return;
+  const what = `${data} holds no data, and joinFile names no member to get it from`;
+  const hint =
+    "write another member's peer address (HOST:7000) into the file, or run meridian restore; for a new, empty cluster, start once with --force-solo";
+  throw new StartError({ kind: "conflict", what, where: joinFile, hint });
 }
 
 export function updateJoinFile({ joinFile }: RunConfig, { workers, memberAddresses }: Node): void {

@@ -46,7 +46,7 @@ import { createGrpc, type Grpc } from "../rpc/grpc.ts";
 import { startPeerServer } from "../rpc/server/server.ts";
 import { loadAuthFiles, loadSso } from "./auth-files.ts";
 import { type Certificates, httpTlsOf, openCertificates } from "./certificates.ts";
-import { readSeeds, updateJoinFile } from "./join-file.ts";
+import { expectKnownCluster, readSeeds, updateJoinFile } from "./join-file.ts";
 import { loadJwksFiles } from "./jwks-files.ts";
 import { openUpstreams, openWebhooks } from "./open-outbound.ts";
 import { expectUsableAccounts, NO_PEERS } from "./rescue.ts";
@@ -55,6 +55,7 @@ import { stopServing } from "./stop-serving.ts";
 
 /** The watchdog ends the process after this long. Health checks and peers have timed out well before. */
 const EVENT_LOOP_BLOCKED_MS_MAX = 30_000;
+const BUILD = { version: VERSION, runtime: `node ${process.versions.node}` };
 
 export type RunningNode = {
   readonly self: Node["self"];
@@ -89,6 +90,7 @@ const FREE_PORT_TRIES_MAX = 5;
 export async function runNode(configured: RunConfig, log: Log, overrides: RunOverrides = {}): Promise<RunningNode> {
   const { others, ...cappedLimits } = await capLimitsByUlimit(configured, log);
   const join = await readSeeds(configured);
+  await expectKnownCluster(configured, join);
   for (let triesLeft = FREE_PORT_TRIES_MAX - 1; ; triesLeft -= 1) {
     try {
       return await tryToRun(await withFreePorts({ ...configured, ...cappedLimits, join }), { others, log, overrides });
@@ -182,8 +184,7 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
   updateJoinFile(config, node);
   authFile?.watch(node.workers);
   const { self } = node;
-  const runtime = `node ${process.versions.node}`;
-  telemetry.set("meridian_build_info", { version: VERSION, runtime, node: self.node, region: self.region }, 1);
+  telemetry.set("meridian_build_info", { ...BUILD, node: self.node, region: self.region }, 1);
   const world = { clock, timers, telemetry, ...timeouts };
   const { http, peers } = await openListeners(node, { config, others, certificates, grpc, metrics, world }, cleanup);
   node.start();

@@ -52,7 +52,11 @@ function nextSteps(layout: Layout, { auth, peers, tls }: NodeConfig, { origin, h
     steps.push(["renewal", `${copyScriptOf(layout)} must run after each renewal of --cert`]);
   }
   if (peers?.tls?.caKeyFile === undefined) return steps;
-  steps.push(["back up", `${directory}, and keep it secret: ca.key admits nodes and renews their certificates`]);
+  const except = layout.data.startsWith(`${directory}/`) ? ` without ${layout.data}` : "";
+  steps.push([
+    "back up",
+    `${directory}${except}, and keep it secret: ca.key admits nodes and renews their certificates`,
+  ]);
   steps.push([
     "add a node",
     `${isFirst ? "" : "log in, then "}${meridian} members invite NAME --region REGION --host HOST`,

@@ -1,4 +1,5 @@
 import { randomBytes } from "node:crypto";
+import { join } from "node:path";
 import { InvalidArgumentError } from "commander";
 import { isNodeId } from "../../../shared/cluster/identity.ts";
 import { isCertifiableHost } from "../../../shared/cluster/invitation-token.ts";
@@ -6,8 +7,9 @@ import { originOf } from "../../../shared/config/sections/listen.ts";
 import { formatHostPort, hostnameOf } from "../../../shared/host-port.ts";
 import { readIfExists } from "../../platform/files/directories.ts";
 import { createCa, issueNodeCertificate } from "../../platform/tls/ca.ts";
+import { FIRST_NODE_MARKER } from "../../server/join-file.ts";
 import type { CliCommand } from "../options.ts";
-import { CliError, EXIT, usageError } from "../terminal/cli-error.ts";
+import { usageError } from "../terminal/cli-error.ts";
 import { withFileFailure } from "../terminal/file-failure.ts";
 import { warn } from "../terminal/output.ts";
 import { readNewPassword } from "../terminal/password.ts";
@@ -15,7 +17,7 @@ import type { Session } from "../terminal/session.ts";
 import { finishSetup } from "./finish-setup.ts";
 import { configText, expectFreePorts, listenersFor } from "./node-config.ts";
 import { publicCertificateFiles } from "./public-certificate.ts";
-import { createDirectories, createFiles, expectAbsent, isEmpty, WORLD_READABLE } from "./setup-files.ts";
+import { createDirectories, createFiles, expectAbsent, expectNoData, WORLD_READABLE } from "./setup-files.ts";
 import { type Layout, layoutOf, type SetupOptions, withSetupOptions } from "./setup-options.ts";
 import { ensureServiceUser, expectInstallable } from "./systemd.ts";
 
@@ -55,7 +57,7 @@ async function createFirstNode(layout: Layout, options: InitOptions, session: Se
   if (!isNodeId(node)) throw usageError(`${node} is too long for a node's name`, "give a shorter one with --node");
   const listen = await listenersFor(host, layout);
   const auth = { initialPasswordFile: passwordFile };
-  const config = configText(layout, { node, region, host, shared, listen, hasCaKey: true, auth });
+  const config = configText(layout, { node, region, host, sharedUrl: shared, listen, hasCaKey: true, auth });
   // The configuration is written last. If it is there, an earlier run can only have failed to start the service.
   if (layout.isService && (await withFileFailure(configFile, readIfExists(configFile)))?.toString() === config) {
     warn(session, `${node} is already set up, so its keys and password stay as they are`);
@@ -77,15 +79,12 @@ async function createFirstNode(layout: Layout, options: InitOptions, session: Se
     { path: configFile, text: config },
   ];
   expectAbsent(files.map(({ path }) => path).toReversed());
-  if (!(await isEmpty(data))) {
-    const hint = "a new cluster needs an empty one; choose it with --data";
-    throw new CliError({ exitCode: EXIT.conflict, what: "the data directory is not empty", where: data, hint });
-  }
+  await expectNoData(layout);
   await expectFreePorts(listen);
 
   const user = layout.isService ? await ensureServiceUser() : undefined;
   await createDirectories(layout, user);
-  await createFiles(files, user);
+  await createFiles([{ path: join(data, FIRST_NODE_MARKER), text: "", mode: WORLD_READABLE }, ...files], user);
 }
 
 function parseName(text: string): string {

@@ -2,10 +2,11 @@
  * Sets up a node from an invitation. Everything that can be checked is checked before the token is redeemed. The key
  * is stored before that too: the issuer accepts a used token again for the same key, so a failed run can be repeated.
  */
-import { randomUUID } from "node:crypto";
+import { hash, randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { text as readText } from "node:stream/consumers";
-import { INVITATIONS_API } from "../../../shared/api/invitations.ts";
+import { INVITATIONS_API, type JoinCheckedJson } from "../../../shared/api/invitations.ts";
 import {
   caFingerprintOf,
   formatToken,
@@ -22,6 +23,7 @@ import { parseCertificates } from "../../platform/tls/chain.ts";
 import { loadConfig } from "../config/load-config.ts";
 import type { CliCommand } from "../options.ts";
 import { CliError, EXIT, usageError } from "../terminal/cli-error.ts";
+import { withFileFailure } from "../terminal/file-failure.ts";
 import { warn } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
 import { safeText } from "../terminal/table.ts";
@@ -29,19 +31,34 @@ import { finishSetup } from "./finish-setup.ts";
 import { callIssuer } from "./issuer-client.ts";
 import { configText, expectFreePorts, listenersFor, listenOn } from "./node-config.ts";
 import { publicCertificateFiles } from "./public-certificate.ts";
-import { createDirectories, createFiles, expectAbsent, replaceFile, WORLD_READABLE } from "./setup-files.ts";
+import {
+  commitFile,
+  createDirectories,
+  createFiles,
+  expectAbsent,
+  expectNoData,
+  replaceFile,
+  stageFile,
+  WORLD_READABLE,
+} from "./setup-files.ts";
 import { type Layout, layoutOf, type SetupOptions, withSetupOptions } from "./setup-options.ts";
 import { ensureServiceUser, expectInstallable } from "./systemd.ts";
 
+/** Begins the first line of a key file, which identifies the token that the key was created for. */
+const KEY_LABEL = "Invitation: ";
+
 export function define(program: CliCommand, session: Session): void {
-  withSetupOptions(program.command("join").argument("<token>", "from meridian members invite; - reads standard input"))
-    .description("Set up a node that joins a cluster. A node that is already set up only gets a new certificate.")
+  withSetupOptions(program.command("join"))
+    .argument("<token>", "from meridian members invite; - reads standard input")
+    .description(
+      "Set up a node that joins a cluster. A node that is already set up only gets a new key and certificate.",
+    )
     .examples([
       ["meridian join TOKEN --systemd", "as root, on a server"],
       ["meridian join - --dir us --ports 5002,7002,9002 < token", "a second node on this machine"],
     ])
-    .action(async (word: string, options: SetupOptions) => {
-      const token = await readToken(word, session);
+    .action(async (tokenArgument: string, options: SetupOptions) => {
+      const token = await readToken(tokenArgument, session);
       const layout = layoutOf(options);
       if (layout.isService) await expectInstallable(layout);
       await enroll(token, layout, session);
@@ -49,10 +66,10 @@ export function define(program: CliCommand, session: Session): void {
     });
 }
 
-async function readToken(word: string, { input }: Session): Promise<InvitationToken> {
+async function readToken(tokenArgument: string, { input }: Session): Promise<InvitationToken> {
   try {
     // `members invite` prints a whole command, which may be piped in as it is.
-    const text = word === "-" ? await readText(input) : word;
+    const text = tokenArgument === "-" ? await readText(input) : tokenArgument;
     return parseToken(/meridian join (\S+)/.exec(text)?.[1] ?? text.trim());
   } catch (cause) {
     throw usageError(messageOf(cause), "copy the whole token that meridian members invite printed");
@@ -66,16 +83,17 @@ async function enroll(token: InvitationToken, layout: Layout, session: Session):
   if (existing === undefined) expectAbsent([configFile, caFile, caKeyFile, ...publicFiles.map(({ path }) => path)]);
   const listen = existing?.listen ?? (await listenersFor(token.host, layout));
   await expectFreePorts(listen);
-  const hasKey = existsSync(keyFile);
-  const { key, csr } = await prepareRequest(token, hasKey ? keyFile : undefined);
-  await checkWithIssuer(token, csr, listen.peer, session.signal);
+  const { key, csr, storedAt } = await prepareRequest(token, keyFile, existing !== undefined);
+  const { replace } = await checkWithIssuer(token, csr, listen.peer, session.signal);
+  if (existing === undefined && !replace) await expectNoData(layout);
 
   const user = layout.isService ? await ensureServiceUser() : undefined;
   await createDirectories({ ...layout, data: existing?.data ?? layout.data }, user);
-  if (!hasKey) await createFiles([{ path: keyFile, text: key }], user);
+  if (storedAt === undefined) await stageFile({ path: keyFile, text: key }, user);
   const redeemed = await callIssuer(token, INVITATIONS_API.redeem, { token: formatToken(token), csr }, session.signal);
-  const { ca, caKey, cluster, shared } = redeemed;
+  const { ca, caKey, cluster, shared: sharedUrl } = redeemed;
   await replaceFile(layout.certFile, redeemed.certificate);
+  if (storedAt !== keyFile) await commitFile(keyFile);
   await replaceFile(layout.joinFile, redeemed.join.map((address) => `${address}\n`).join(""));
   const hasCaKey = caKey !== undefined;
   const files = hasCaKey && !existsSync(caKeyFile) ? [{ path: caKeyFile, text: caKey }] : [];
@@ -86,37 +104,65 @@ async function enroll(token: InvitationToken, layout: Layout, session: Session):
     warn(session, `${token.node} is already set up, so ${configFile} stays as it is${missingKey}`);
     return;
   }
-  const text = configText(layout, { ...token, cluster, shared, listen, hasCaKey, auth: { required: true } });
+  const text = configText(layout, { ...token, cluster, sharedUrl, listen, hasCaKey, auth: { required: true } });
   await createFiles(
     [...files, ...publicFiles, { path: caFile, text: ca, mode: WORLD_READABLE }, { path: configFile, text }],
     user,
   );
 }
 
-/** Returns the directory's configuration, if `init` or `join` wrote it for the token's node and cluster. */
+/** Returns the directory's configuration, if it has one. @throws {CliError} if it does not match the token. */
 async function configOfSameNode(token: InvitationToken, layout: Layout): Promise<NodeConfig | undefined> {
   if (!existsSync(layout.configFile)) return undefined;
   const { config } = await loadConfig(layout.configFile, {});
-  const cas = await readPemFile(layout.caFile)
+  const caCertificates = await readPemFile(layout.caFile)
     .then((pem) => parseCertificates(pem, layout.caFile))
     .catch(() => []);
-  const isSame =
-    config.node === token.node &&
-    config.region === token.region &&
-    parseHostPort(config.advertise.peer ?? "")?.host === token.host &&
-    config.peers?.tls?.certFile === layout.certFile &&
-    cas.some(({ raw }) => caFingerprintOf(raw) === token.caFingerprint);
-  return isSame ? config : undefined;
+  const conflict = (difference: string, remedy: string): CliError => {
+    const what = `the configuration is not overwritten, and ${difference}`;
+    const hint = `${remedy}; for a separate node, choose another --dir and --data`;
+    return new CliError({ exitCode: EXIT.conflict, what, where: layout.configFile, hint });
+  };
+  const host = parseHostPort(config.advertise.peer ?? "")?.host;
+  for (const [field, own, remedy] of [
+    ["node", config.node, `invite ${config.node} with --replace`],
+    ["region", config.region, `invite it with --region ${config.region}`],
+    ["host", host, `put ${token.host} into advertise.peer and advertise.registry, and repeat the command`],
+  ] as const) {
+    if (own === token[field]) continue;
+    throw conflict(
+      `its ${field} is ${own ?? "not set"}, but the token's is ${token[field]}`,
+      `${remedy} (the data can stay)`,
+    );
+  }
+  if (config.peers?.tls?.certFile !== layout.certFile || config.peers.tls.keyFile !== layout.keyFile) {
+    throw conflict(
+      "it names other TLS files",
+      `put ${layout.certFile} and ${layout.keyFile} into peers.tls (the data can stay)`,
+    );
+  }
+  if (caCertificates.some(({ raw }) => caFingerprintOf(raw) === token.caFingerprint)) return config;
+  throw conflict(
+    "its CA is not the token's",
+    `if this cluster's CA was replaced, copy the new one to ${layout.caFile} (the data can stay)`,
+  );
 }
 
-async function prepareRequest({ node }: InvitationToken, keyFile: string | undefined) {
-  try {
-    const key = keyFile === undefined ? createKey() : await readPemFile(keyFile);
-    return { key, csr: await createCsr(key, node) };
-  } catch (cause) {
-    const what = `cannot use the node's key: ${messageOf(cause)}`;
-    throw new CliError({ exitCode: EXIT.failed, what, where: keyFile, hint: "remove the file to get a new key" });
+/** Each token gets a new key, so that a replacement revokes the old one. Only a repeated run reuses a key. */
+async function prepareRequest({ node, secret }: InvitationToken, keyFile: string, isSetUp: boolean) {
+  const label = `${KEY_LABEL}${hash("sha256", secret)}\n`;
+  for (const path of [keyFile, `${keyFile}.new`].filter((one) => existsSync(one))) {
+    const key = await withFileFailure(path, readFile(path, "utf8"));
+    if (path === keyFile && !isSetUp && !key.startsWith(KEY_LABEL)) expectAbsent([path]);
+    if (!key.startsWith(label)) continue;
+    const csr = await createCsr(key, node).catch((cause: unknown) => {
+      const what = `cannot use the node's key: ${messageOf(cause)}`;
+      throw new CliError({ exitCode: EXIT.failed, what, where: path, hint: "remove the file to get a new key" });
+    });
+    return { key, csr, storedAt: path };
   }
+  const key = label + createKey();
+  return { key, csr: await createCsr(key, node), storedAt: undefined };
 }
 
 /** Checks the token, the clock, and that the issuer can connect to the peer port. The token stays unused. */
@@ -125,13 +171,12 @@ async function checkWithIssuer(
   csr: string,
   peer: HostPort,
   signal: AbortSignal,
-): Promise<void> {
+): Promise<JoinCheckedJson> {
   const json = { token: formatToken(token), csr, peerPort: peer.port, nonce: randomUUID() };
   const server = await listenOn(peer, json.nonce);
   const sentMs = Date.now();
-  const { time, dialProblem } = await callIssuer(token, INVITATIONS_API.check, json, signal).finally(() =>
-    server.close(),
-  );
+  const checked = await callIssuer(token, INVITATIONS_API.check, json, signal).finally(() => server.close());
+  const { time, dialProblem } = checked;
   // The issuer read its clock during the call, so a slow link is never mistaken for an offset.
   const offsetMs = Math.max(sentMs - Date.parse(time), Date.parse(time) - Date.now());
   if (offsetMs > CLOCK_OFFSET_REFUSED_MS) {
@@ -139,7 +184,7 @@ async function checkWithIssuer(
     const hint = "synchronise both clocks (timedatectl set-ntp true), and repeat the command; the token is still valid";
     throw new CliError({ exitCode: EXIT.failed, what, where: undefined, hint });
   }
-  if (dialProblem === undefined) return;
+  if (dialProblem === undefined) return checked;
   throw new CliError({
     exitCode: EXIT.unreachable,
     what: `${token.issuer} cannot connect to this machine: ${safeText(dialProblem)}`,

@@ -17,13 +17,13 @@ type NodeSettings = {
   readonly host: string;
   readonly listen: Listeners;
   readonly cluster?: string;
-  readonly shared?: string | undefined;
+  readonly sharedUrl?: string | undefined;
   readonly hasCaKey: boolean;
   readonly auth: object;
 };
 
 export function configText(layout: Layout, settings: NodeSettings): string {
-  const { node, region, cluster, host, listen, shared, hasCaKey, auth } = settings;
+  const { node, region, cluster, host, listen, sharedUrl, hasCaKey, auth } = settings;
   const { data, ports, joinFile, caFile, caKeyFile, certFile, keyFile, publicTls } = layout;
   const registry = new URL(`https://${formatHostPort({ host, port: ports.registry })}`).origin;
   return stringify({
@@ -32,7 +32,7 @@ export function configText(layout: Layout, settings: NodeSettings): string {
     cluster,
     data,
     listen: Object.fromEntries(Object.entries(listen).map(([name, address]) => [name, formatHostPort(address)])),
-    advertise: { registry, peer: formatHostPort({ host, port: ports.peer }), shared },
+    advertise: { registry, peer: formatHostPort({ host, port: ports.peer }), shared: sharedUrl },
     joinFile,
     tls: publicTls !== undefined && layout.isService ? layout.publicCopy : (publicTls ?? { certFile, keyFile }),
     peers: { tls: { caFile, certFile, keyFile, ...(hasCaKey && { caKeyFile }), renew: true } },

@@ -29,7 +29,13 @@ export async function createDirectories({ directory, state, data }: Layout, user
   }
 }
 
-export async function isEmpty(directory: string): Promise<boolean> {
+export async function expectNoData({ data }: Layout): Promise<void> {
+  if (await isEmpty(data)) return;
+  const hint = "a new node needs an empty one; choose it with --data";
+  throw new CliError({ exitCode: EXIT.conflict, what: "the data directory is not empty", where: data, hint });
+}
+
+async function isEmpty(directory: string): Promise<boolean> {
   return ((await withFileFailure(directory, listIfExists(directory))) ?? []).every((name) => name === "lost+found");
 }
 
@@ -62,8 +68,18 @@ export async function createFiles(files: readonly SetupFile[], user?: ServiceUse
 }
 
 export async function replaceFile(path: string, text: string): Promise<void> {
-  await rm(`${path}.new`, { force: true });
-  await createFiles([{ path: `${path}.new`, text, mode: WORLD_READABLE }]);
-  await rename(`${path}.new`, path);
+  await stageFile({ path, text, mode: WORLD_READABLE });
+  await commitFile(path);
+}
+
+/** Writes the file as `PATH.new`, for `commitFile`. */
+export async function stageFile(file: SetupFile, user?: ServiceUser): Promise<void> {
+  const path = `${file.path}.new`;
+  await withFileFailure(path, rm(path, { force: true }));
+  await createFiles([{ ...file, path }], user);
+}
+
+export async function commitFile(path: string): Promise<void> {
+  await withFileFailure(path, rename(`${path}.new`, path));
   await syncDirectory(dirname(path));
 }

@@ -1,13 +1,19 @@
 import { isIP } from "node:net";
 import type { NodeConfig } from "../../../shared/config/config.ts";
+import { hostnameOf } from "../../../shared/host-port.ts";
 import { leafFirst, parseCertificates } from "./chain.ts";
 
 /** Returns a warning if the certificate `pem` does not cover the load balancer's host (`advertise.shared`). */
-export function sharedNameWarning({ node, advertise, tls }: NodeConfig, pem: string): string | undefined {
+export function sharedNameWarning({ node, advertise, tls, peers }: NodeConfig, pem: string): string | undefined {
   if (advertise.shared === undefined || tls === undefined) return undefined;
   const host = new URL(advertise.shared).hostname.replaceAll(/[[\]]/g, "");
   if (isValidForHost(pem, tls.certFile, host)) return undefined;
-  return `${tls.certFile} is not valid for ${host} of advertise.shared, so clients fail there unless a proxy ends TLS; have it issued for that name too, as by: meridian cert create-node ${node} --force --add-host ${host}`;
+  const warning = `${tls.certFile} is not valid for ${host} of advertise.shared, so clients fail there unless a proxy ends TLS; have it issued for that name too`;
+  const command = `meridian cert create-node ${node} --force`;
+  if (peers?.tls?.renew !== true) return `${warning}; if meridian created it: ${command} --add-host ${host}`;
+  if (tls.certFile !== peers.tls.certFile) return warning;
+  const ownHost = advertise.registry === undefined ? "HOST" : hostnameOf(new URL(advertise.registry));
+  return `${warning}: in a directory with ca.key, run \`${command} --dir . --host ${ownHost} ${host}\`, then cp the two new files over it and ${tls.keyFile}`;
 }
 
 export function isValidForHost(pem: string, file: string, host: string): boolean {

@@ -28,9 +28,9 @@ async function newMachine() {
   const flags = `--dir ${at()} --ports ${ports.join()}`;
   const health = async () => await (await fetch(`http://127.0.0.1:${ports[2]}/healthz/region`)).text();
   const ready = async () => await eventually(async () => (await health()).trim() === "ok");
-  const start = async () => {
+  const start = async (overrides = {}) => {
     const config: { data: string } = parse(await read("config.yaml"));
-    const node = await startConfiguredNode(config);
+    const node = await startConfiguredNode({ ...config, ...overrides });
     onTestFinished(node.stop);
     return node;
   };
@@ -128,6 +128,45 @@ test("the first password works in every region, and a first node that loses its 
   expect([await eu.logIn("first"), await eu.logIn("second")]).toEqual([4, 0]);
 });
 
+test("an empty joinFile lets a node start a cluster only once", async () => {
+  const eu = await firstNode();
+  expect(await eu.run(`backup ${eu.at("backup")}`)).toMatchObject(DONE);
+  await eu.stop();
+  await (await eu.start()).stop();
+  await rm(eu.at("data"), { recursive: true });
+
+  await expect(eu.start()).rejects.toThrow("names no member");
+  await mkdir(eu.at("data/blobs"), { recursive: true });
+  await expect(eu.start()).rejects.toThrow("names no member");
+
+  await (await eu.start({ data: eu.at("other"), forceSolo: true })).stop();
+  expect(await eu.run(`restore ${eu.at("backup")} --data ${eu.at("data")}`)).toMatchObject(DONE);
+  await eu.start();
+  await eu.ready();
+});
+
+test("join refuses data and keys that are not the node's, and leaves the token unused", async () => {
+  const [eu, us, other] = [await firstNode(), await newMachine(), await newMachine()];
+  const token = await eu.invite();
+
+  await mkdir(us.at("data/meta"), { recursive: true });
+  expect(await us.join(token)).toEqual(refusal(5, "not empty"));
+  await writeFile(us.at("node.key"), await eu.read("node.key"));
+  expect(await us.join(token)).toEqual(refusal(5, "node.key"));
+
+  expect(await other.join(token)).toMatchObject(DONE);
+});
+
+test("join says what to edit when a node's host changes", async () => {
+  const [eu, us] = [await firstNode(), await newMachine()];
+  await us.join(await eu.invite());
+  const token = await eu.invite("--replace --host localhost");
+
+  const { err } = await us.join(token);
+
+  expect(err).toMatch(/host is 127.0.0.1, but the token's is localhost.*advertise.peer.*data can stay/s);
+});
+
 test("a node does not start with a damaged or missing joinFile", async () => {
   const eu = await newMachine();
   await eu.init();
@@ -172,21 +211,44 @@ test("a join that fails after it has redeemed the token can be repeated, but not
   expect(await us.read("ca.key")).toBe(await eu.read("ca.key"));
 });
 
-test("invite --replace and join give a node a new certificate in place, or move it to another machine", async () => {
+test("invite --replace and join give a node a new key in place, or move it to another machine", async () => {
   const { eu, us } = await twoNodes();
   await us.stop();
-  const [config, certificate] = [`${await us.read("config.yaml")}# edited\n`, await us.read("state/node.crt")];
+  const publicKey = async () =>
+    new X509Certificate(await us.read("state/node.crt")).publicKey.export({ format: "jwk" });
+  const [config, key] = [`${await us.read("config.yaml")}# edited\n`, await publicKey()];
   await writeFile(us.at("config.yaml"), config);
 
-  expect(await us.join(await eu.invite("--replace"))).toMatchObject(DONE);
+  const token = await eu.invite("--replace");
+  // A directory in the certificate's way fails the run after it has redeemed the token.
+  await mkdir(us.at("state/node.crt.new"));
+  expect(await us.join(token)).not.toMatchObject(DONE);
+  await rm(us.at("state/node.crt.new"), { recursive: true });
+  expect([await us.join(token), await us.join(token)]).toMatchObject([DONE, DONE]);
   expect(await us.read("config.yaml")).toBe(config);
-  expect(await us.read("state/node.crt")).not.toBe(certificate);
+  expect(await publicKey()).not.toEqual(key);
+  const restarted = await us.start();
+  await us.ready();
+  await restarted.stop();
 
   const spare = await newMachine();
   expect(await spare.join(await eu.invite("--replace"))).toMatchObject(DONE);
   await spare.start();
   await spare.ready();
   expect(await spare.logIn("first")).toBe(0);
+});
+
+test("the advice for a missing shared name fits the node's certificate, and a public one", async () => {
+  const [eu, us] = [await newMachine(), await newMachine()];
+  await eu.init();
+  const config = await eu.read("config.yaml");
+  await writeFile(eu.at("config.yaml"), config.replace("advertise:", "advertise:\n  shared: https://all.test"));
+
+  const own = await eu.run(`config check ${eu.at("config.yaml")}`);
+  const other = await us.init(`--shared all.test --cert ${eu.at("state/node.crt")} --key ${eu.at("node.key")}`);
+
+  expect(own.err).toMatch(/--host 127.0.0.1 all.test.*node\.key/);
+  expect(other.err).toContain("for that name too\n");
 });
 
 test("a server's certificate names no node, lacks clientAuth, and never replaces a node's key", async () => {

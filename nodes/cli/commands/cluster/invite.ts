@@ -1,7 +1,6 @@
 /** `meridian members invite`. */
-import type { Command } from "commander";
 import { INVITATIONS_API } from "../../../../shared/api/invitations.ts";
-import { durationOf, type ServerOptions } from "../../options.ts";
+import { type CliCommand, durationOf, type ServerOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
@@ -17,7 +16,7 @@ export type InviteOptions = ServerOptions & {
   readonly dryRun?: true;
 };
 
-export function withInviteOptions(command: Command): Command {
+export function withInviteOptions(command: CliCommand): CliCommand {
   return command
     .option("--region <name>", "with invite: the new node's region")
     .option("--host <host>", "with invite: the DNS name or IP address at which nodes and clients reach it")

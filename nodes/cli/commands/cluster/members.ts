@@ -1,4 +1,4 @@
-import { Argument, type Command } from "commander";
+import { Argument } from "commander";
 import {
   CLUSTER_API,
   LEAVE_NOT_FORWARDED,
@@ -9,7 +9,7 @@ import {
 } from "../../../../shared/api/cluster.ts";
 import { formatDuration } from "../../../../shared/format.ts";
 import { linkLabel, versionLabel } from "../../../../shared/status/members.ts";
-import { examples, type ServerOptions, withHttpOptions, withNodeOptions, withOutputOptions } from "../../options.ts";
+import { type CliCommand, httpCommand, type ServerOptions, withNodeOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { CliError, EXIT, exitCodeOf, isUserError } from "../../terminal/cli-error.ts";
@@ -38,8 +38,8 @@ const COLUMNS: readonly Column[] = [
 /** A leaving node spends up to a minute handing off its data, and older releases send no progress meanwhile. */
 const LEAVE_TIMEOUT_MS = 90_000;
 
-export function define(program: Command, session: Session): void {
-  withInviteOptions(withNodeOptions(withHttpOptions(withOutputOptions(program.command("members")))))
+export function define(program: CliCommand, session: Session): void {
+  withInviteOptions(withNodeOptions(httpCommand(program, "members")))
     .description(
       "List every node: its status in the cluster, and whether the queried node reaches it. `evict NODE` gives one up for " +
         "good, `admit NODE` takes it back or merges what it accepted before it met the cluster, " +
@@ -50,16 +50,13 @@ export function define(program: Command, session: Session): void {
     .addArgument(new Argument("[action]", "what to do").choices([...MEMBER_ACTIONS, "invite"]))
     .argument("[node]", "the member's name")
     .option("--dry-run", "only list the pulls that would fail, or with admit what would be merged")
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian members --format json", "for scripts"],
-        ["meridian members invite us-1 --region us --host us.example.com", "add a node"],
-        ["meridian members leave ap-1", "before you decommission its machine; not needed for a restart"],
-        ["meridian members drain eu-1", "rehearse a failover, or prepare for maintenance"],
-        ["meridian members evict ap-1", "when it is lost for good: nothing waits for it any more"],
-      ]),
-    )
+    .examples([
+      ["meridian members --format json", "for scripts"],
+      ["meridian members invite us-1 --region us --host us.example.com", "add a node"],
+      ["meridian members leave ap-1", "before you decommission its machine; not needed for a restart"],
+      ["meridian members drain eu-1", "rehearse a failover, or prepare for maintenance"],
+      ["meridian members evict ap-1", "when it is lost for good: nothing waits for it any more"],
+    ])
     .action(async (action: MemberAction | "invite" | undefined, node: string | undefined, options: InviteOptions) => {
       if (action !== "invite") expectNoInviteOptions(options);
       if (options.dryRun === true) {

@@ -1,7 +1,7 @@
 import { X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
 import { isIP } from "node:net";
-import { type Command, InvalidArgumentError } from "commander";
+import { InvalidArgumentError } from "commander";
 import { stringify } from "yaml";
 
 import { isNodeId } from "../../../../shared/cluster/identity.ts";
@@ -22,7 +22,7 @@ import {
 } from "../../../platform/tls/certificate-directory.ts";
 import { readMaterial } from "../../../platform/tls/certificate-files.ts";
 import { checkMaterial } from "../../../platform/tls/check-material.ts";
-import { examples, type OutputOptions, withOutputOptions } from "../../options.ts";
+import { type CliCommand, type OutputOptions, withOutputOptions } from "../../options.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { fileFailure } from "../../terminal/file-failure.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
@@ -46,15 +46,15 @@ const ADD_EXAMPLE = [
   "one more name",
 ] as const;
 
-export function define(program: Command, session: Session): void {
+export function define(program: CliCommand, session: Session): void {
   const cert = program
     .command("cert")
     .description("Create certificates for TLS to clients and mutual TLS between nodes.")
-    .addHelpText("after", examples([CA_EXAMPLE, NODE_EXAMPLE]));
+    .examples([CA_EXAMPLE, NODE_EXAMPLE]);
 
   withCertOptions(cert.command("create-ca"), 3650)
     .description("Create a certificate authority: ca.crt and ca.key. An existing one is never replaced.")
-    .addHelpText("after", examples([CA_EXAMPLE]))
+    .examples([CA_EXAMPLE])
     .action(async (options: CertOptions) => {
       expectNoFiles(options.dir, CA_NAME, "keep using this authority, or choose another --dir");
       await save(CA_NAME, await createCa(options.days), options, session);
@@ -66,19 +66,16 @@ export function define(program: Command, session: Session): void {
     .option("--host <host...>", "names and IP addresses by which clients reach the node; by default loopback", addHosts)
     .option("--add-host <host...>", "further ones, besides those that the certificate would get", addHosts)
     .option("--force", "replace the node's certificate, to renew it; without --host it keeps its hosts")
-    .addHelpText("after", examples([NODE_EXAMPLE, ADD_EXAMPLE]))
+    .examples([NODE_EXAMPLE, ADD_EXAMPLE])
     .action(async (node: string, options: NodeOptions) => await createNode(node, options, session));
 
   withCertOptions(cert.command("create-server").argument("<name>", "the name of its files", parseNode), 365)
     .description("Create NAME.crt and NAME.key for a proxy or an edge. No node accepts this certificate as a peer.")
     .requiredOption("--host <host...>", "names and IP addresses by which clients reach the server", addHosts)
     .option("--force", "replace the server's certificate, to renew it")
-    .addHelpText(
-      "after",
-      examples([
-        ["meridian cert create-server proxy --dir /etc/meridian --host registry.example.com", "with the CA of init"],
-      ]),
-    )
+    .examples([
+      ["meridian cert create-server proxy --dir /etc/meridian --host registry.example.com", "with the CA of init"],
+    ])
     .action(async (name: string, options: NodeOptions) => await createServer(name, options, session));
 }
 
@@ -118,7 +115,7 @@ async function existingHosts(certFile: string, session: Session): Promise<readon
   }
 }
 
-function withCertOptions(command: Command, days: number): Command {
+function withCertOptions(command: CliCommand, days: number): CliCommand {
   return withOutputOptions(command)
     .option("--dir <folder>", "folder of the certificates and keys", "certs")
     .option("--days <days>", "how long the certificate is valid", parseDays, days);
