@@ -172,7 +172,7 @@ export const PROTOCOL_VERSION_MAX = 5;
 
 export const OFFERS_PER_CALL_MAX = 1_000;
 /** How long after its commit an upload is still streamed to other regions. Pulls there wait meanwhile. */
-export const FOLLOW_TAIL_MS = 2_000;
+export const UPLOAD_TAIL_MS = 2_000;
 /**
  * Maximum size of a gRPC message. The default of grpc-js, 4 MiB, has no room for the largest manifest and its envelope.
  */

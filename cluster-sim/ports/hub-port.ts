@@ -47,7 +47,7 @@ export class HubPort implements Upstreams {
 
   async digests({ remote }: UpstreamSource, signal: AbortSignal): Promise<AnswerTo<"digests">> {
     return await this.#ask({ call: "digests", remote }, signal, async ({ listDigests }) => {
-      await listDigests.checkCachedTags(remote);
+      await listDigests.revalidateTags(remote);
       const listed = await listDigests.withVersions(remote);
       const referrers = listed.referrers.map((one) => ({
         ...one,

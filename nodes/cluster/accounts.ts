@@ -22,7 +22,7 @@ import type { AgeClock } from "../storage/expiry/age-clock.ts";
 import type { Metadata } from "../storage/metadata/metadata.ts";
 import { AccountDirectory } from "./accounts/account-directory.ts";
 import { AuditLog } from "./accounts/audit-log.ts";
-import { type AccountsPhase, domainOfData, type Enforcement } from "./accounts/enforcement.ts";
+import { type AccountsPhase, type Enforcement, legacyDomainId } from "./accounts/enforcement.ts";
 import { FailedLogins } from "./accounts/failed-logins.ts";
 import { guardPeers, isPeerListenerOpen, NEEDS_PEER_TLS } from "./accounts/guard-peers.ts";
 import { LoginReplication } from "./accounts/login-replication.ts";
@@ -235,7 +235,7 @@ export class Accounts {
       return domain === NO_DOMAIN && untrustedNodes.all().length === 0 ? this.#deriveDomainId(sources) : undefined;
     }
     if (isDomainId(domain)) return domain;
-    return ready.domain === undefined ? await domainOfData(metadata) : undefined;
+    return ready.domain === undefined ? await legacyDomainId(metadata) : undefined;
   }
 
   /** Derives a trust domain ID from the nonces, so nodes that turn accounts on together get the same one. */

@@ -3,7 +3,7 @@ import { supports } from "../../shared/cluster/protocol-features.ts";
 import { DIGESTS_PER_CALL_MAX } from "../../shared/limits.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
 import type { NodeInfo, PeerCalls, PeerService } from "../ports/peers.ts";
-import { NAME_KEPT_MS } from "../protocol/reachability/reachability.ts";
+import { NAME_LEASE_MS } from "../protocol/reachability/reachability.ts";
 import type { Blobs } from "../storage/blobs/blobs.ts";
 import { lastValues } from "../storage/images/deletions.ts";
 import type { Metadata } from "../storage/metadata/metadata.ts";
@@ -11,10 +11,10 @@ import { readHistoriesPage } from "../storage/replication/history-pages.ts";
 import type { AntiEntropy } from "./anti-entropy/anti-entropy.ts";
 import type { EarlyCopy } from "./early-copy/early-copy.ts";
 import type { EdgeExchange } from "./edges/edge-exchange.ts";
-import { settle } from "./gc/barrier.ts";
+import { answerBarrier } from "./gc/barrier.ts";
 import type { Collector } from "./gc/collector.ts";
 import type { GcDeps } from "./gc/gc-deps.ts";
-import { pinFound, pinKept } from "./gc/pin-for-peer.ts";
+import { pinFound, pinVerified } from "./gc/pin-for-peer.ts";
 import type { ActivePushes } from "./leaving/active-pushes.ts";
 import type { Departures } from "./leaving/departures.ts";
 import type { Membership } from "./membership/membership.ts";
@@ -32,7 +32,7 @@ export type PeerServiceDeps = EarlyCopy & {
   readonly ownInfo: () => NodeInfo;
   readonly metadata: Metadata;
   readonly transfers: Pick<Transfers, "serveBlobs" | "serveBatch" | "limiter" | "fetchers">;
-  readonly upstreamAccess: Pick<UpstreamAccess, "answerPeer">;
+  readonly upstreamAccess: Pick<UpstreamAccess, "relayForPeer">;
   readonly blobs: Blobs;
   readonly addWins: GcDeps["addWins"];
   readonly gc: Pick<Collector, "perform" | "purgeStep">;
@@ -62,7 +62,7 @@ function assertUniqueName({ directory }: PeerServiceDeps, caller: NodeInfo): voi
   if (holder === undefined) return;
   const { node, advertise } = caller;
   const address = holder.advertise.peer;
-  const remedy = `rename the node at ${advertise.peer}, or stop the first one: the second can join ${NAME_KEPT_MS / 60_000} minutes later`;
+  const remedy = `rename the node at ${advertise.peer}, or stop the first one: the second can join ${NAME_LEASE_MS / 60_000} minutes later`;
   const message = `the node at ${address} is already called ${node}; ${remedy}`;
   if (holder.origin === caller.origin) throw new OriginInUseError(address, message);
   throw new RegistryError("DENIED", { node, address }, { message });
@@ -106,10 +106,14 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
       return await pinFound(deps, found, pinMs);
     },
     keep: async (digests, _, pinMs) =>
-      await pinKept(deps, await placement.keepPromises.promise(caller, digests.slice(0, DIGESTS_PER_CALL_MAX)), pinMs),
+      await pinVerified(
+        deps,
+        await placement.keepPromises.promise(caller, digests.slice(0, DIGESTS_PER_CALL_MAX)),
+        pinMs,
+      ),
     offer: async (offers) => await Promise.resolve(deps.acceptOffers.run(caller, offers)),
     readUpload: (upload, signal) => deps.offerUploads.read(caller, upload, signal),
-    settle: async (members) => await settle(deps, members),
+    settle: async (members) => await answerBarrier(deps, members),
     collect: async (action) => await deps.gc.perform(action),
     purge: async (step, signal) => await deps.gc.purgeStep(step, signal),
     hold: async (request, signal) => await placement.holdImage.run(request, signal),
@@ -121,7 +125,7 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
       ),
     readBatch: (request, signal) => serveBatch(caller.region, request, signal),
     chooseFetcher: async (digest, proposed) => await Promise.resolve(fetchers.choose(digest, proposed)),
-    askUpstream: async (question, signal) => await deps.upstreamAccess.answerPeer(caller.region, question, signal),
+    askUpstream: async (question, signal) => await deps.upstreamAccess.relayForPeer(caller.region, question, signal),
     reserveBandwidth: async (target) => await Promise.resolve(limiter.reserve(target)),
   };
 }

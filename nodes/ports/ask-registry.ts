@@ -1,6 +1,6 @@
 import type { NodeId, Region } from "../../shared/cluster/identity.ts";
 
-export type RegistryAnswer = {
+export type RegistryProbeResult = {
   /** The responding node. Behind a load balancer it may be any node, including the caller. */
   readonly node: NodeId;
   readonly region: Region;
@@ -12,4 +12,4 @@ export type RegistryAnswer = {
  * Asks the node at `url`, anonymously and on a new connection, whether it can reach another cluster member. Never
  * rejects: resolves with `undefined` on failure or abort, or if the server does not support this probe.
  */
-export type AskRegistry = (url: string, signal: AbortSignal) => Promise<RegistryAnswer | undefined>;
+export type AskRegistry = (url: string, signal: AbortSignal) => Promise<RegistryProbeResult | undefined>;

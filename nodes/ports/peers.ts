@@ -8,7 +8,7 @@
  */
 
 import type { UnadmittedJson } from "../../shared/api/admission.ts";
-import type { CertificateJson, FailingOperationJson, UnlistedJson } from "../../shared/api/cluster.ts";
+import type { CertificateJson, FailingOperationJson, MissingBackendJson } from "../../shared/api/cluster.ts";
 import type { EdgeRecordsPage, EdgeRecordsRequest } from "../../shared/api/edge-records.ts";
 import type { LateEventsJson, WebhookStatusJson } from "../../shared/api/events.ts";
 import type { GcAction, GcReport } from "../../shared/api/gc.ts";
@@ -303,7 +303,7 @@ export type NodeReport = {
    */
   readonly undialable?: readonly string[];
   /** Members missing from the configuration of a load balancer that polls the node. Absent if none, or if brief. */
-  readonly unlisted?: readonly UnlistedJson[];
+  readonly unlisted?: readonly MissingBackendJson[];
   /** Nodes that are waiting here for admission. Absent if there are none, and before protocol version 4. */
   readonly unadmitted?: readonly UnadmittedJson[];
   /** Describes this node's trust domain. Sent only to an untrusted node that inspects this node. */

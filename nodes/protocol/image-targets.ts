@@ -38,7 +38,7 @@ export function targetsOf(policy: Policy, ring: Ring, image: PlacedImage): Image
 }
 
 /** Returns the placement that applies regardless of the image's tags: the minimum over all possible rules. */
-export function certainTargetsOf(policy: Policy, ring: Ring, image: UntaggedImage): BlobTargets {
+export function minimumTargetsOf(policy: Policy, ring: Ring, image: UntaggedImage): BlobTargets {
   const each = possibleRules(policy, image.repo).map((rule) => targetsByRules(policy, ring, image, [rule]));
   const regions = ring.regions.filter((region) => each.every((targets) => targets.regions.includes(region)));
   const minCopies = (region: Region): number => Math.min(...each.map(({ copies }) => copies.get(region) ?? 0));

@@ -123,7 +123,7 @@ export class OperationOutcomes {
   }
 
   /** Returns the attempts that have ended since the last call, and the age of the oldest that has not. */
-  takeTally(operation: CheckedOperation): OutcomeCounts {
+  takeCounts(operation: CheckedOperation): OutcomeCounts {
     const state = this.#stateOf(operation);
     const { succeeded, failed, pending } = state;
     const [oldest] = pending;

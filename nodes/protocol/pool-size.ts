@@ -76,7 +76,7 @@ export class PoolSize {
     this.#peakBytesPerMs = Math.max(this.#peakBytesPerMs, median);
     const isCollapsed =
       this.#samples >= SAMPLES_KEPT && COLLAPSE_FACTOR * Math.max(...this.#latest) < this.#peakBytesPerMs;
-    if (isCollapsed) this.startOver();
+    if (isCollapsed) this.reset();
     else if (this.#trial === undefined) this.#considerTrial(sample, median);
     else this.#evaluateTrial(this.#trial, sample, median);
   }
@@ -116,7 +116,7 @@ export class PoolSize {
     else if (!hasGrown) this.#shrink(trial.bytesPerMs);
   }
 
-  startOver(): void {
+  reset(): void {
     this.#trial = undefined;
     this.#peakBytesPerMs = 0;
     this.#nextGrowMs = Number.NEGATIVE_INFINITY;

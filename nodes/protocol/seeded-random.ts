@@ -25,7 +25,7 @@ export class SeededRandom {
   }
 
   /** Returns `count` different items, or all of them, in random order. */
-  draw<Item>(items: readonly Item[], count: number): readonly Item[] {
+  sample<Item>(items: readonly Item[], count: number): readonly Item[] {
     const rest = [...items];
     const drawn: Item[] = [];
     while (drawn.length < count && rest.length > 0) {
@@ -40,6 +40,6 @@ export class SeededRandom {
   }
 
   shuffled<Item>(items: readonly Item[]): readonly Item[] {
-    return this.draw(items, items.length);
+    return this.sample(items, items.length);
   }
 }

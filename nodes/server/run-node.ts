@@ -25,11 +25,11 @@ import { type WatchTablesDeps, watchTables } from "../platform/level/watch-table
 import { askRegistry } from "../platform/outbound/ask-registry.ts";
 import { HttpClient } from "../platform/outbound/http-client.ts";
 import {
+  clampToFileLimit,
   type OtherConnections,
   openFilesMax,
   otherConnections,
   poolConnections,
-  withinOpenFiles,
 } from "../platform/process/open-files.ts";
 import { startTrimming } from "../platform/process/trim-memory.ts";
 import { startWatchdog } from "../platform/process/watchdog.ts";
@@ -104,7 +104,7 @@ type MachineLimits = Pick<NodeConfig, "limits" | "peers"> & { readonly others: O
 
 async function capLimitsByUlimit({ limits, peers }: NodeConfig, { log }: Log): Promise<MachineLimits> {
   const filesMax = await openFilesMax();
-  const cappedLimits = withinOpenFiles(limits, filesMax);
+  const cappedLimits = clampToFileLimit(limits, filesMax);
   const { connections, connectionsPerClient } = cappedLimits;
   const others = otherConnections(filesMax);
   const maxConnections = poolConnections(filesMax, peers?.maxConnections);

@@ -12,17 +12,17 @@ import { ManageTeamRobots } from "../registry/accounts/manage-team-robots.ts";
 import { allowedUploads } from "../registry/blobs/allowed-uploads.ts";
 import { deleteBlob } from "../registry/blobs/delete-blob.ts";
 import { HeadBlob } from "../registry/blobs/head-blob.ts";
-import { HeldBlobs } from "../registry/blobs/held-blobs.ts";
+import { LocalBlobSizes } from "../registry/blobs/local-blob-sizes.ts";
 import { LocateUpload } from "../registry/blobs/locate-upload.ts";
 import { mountBlob } from "../registry/blobs/mount-blob.ts";
 import { PullBlob } from "../registry/blobs/pull-blob.ts";
 import { pushBlob } from "../registry/blobs/push-blob.ts";
 import { Catalog } from "../registry/browse/catalog.ts";
-import { CountedTotals } from "../registry/browse/counted-totals.ts";
 import { InspectImage } from "../registry/browse/inspect-image.ts";
 import { Search } from "../registry/browse/search.ts";
 import { SortedTags } from "../registry/browse/sorted-tags.ts";
 import { summarizeScan } from "../registry/browse/summarize-scan.ts";
+import { TotalsCache } from "../registry/browse/totals-cache.ts";
 import { listUntaggedImages } from "../registry/browse/untagged-images.ts";
 import { ChangeMember } from "../registry/cluster/change-member.ts";
 import { describeCluster } from "../registry/cluster/describe-cluster.ts";
@@ -51,7 +51,7 @@ import { listReferrers } from "../registry/lists/list-referrers.ts";
 import { listRepositories } from "../registry/lists/list-repositories.ts";
 import { ListTagStates } from "../registry/lists/list-tag-states.ts";
 import { listTags } from "../registry/lists/list-tags.ts";
-import { DeleteAsSeen } from "../registry/manifests/delete-as-seen.ts";
+import { ConditionalDelete } from "../registry/manifests/conditional-delete.ts";
 import { deleteManifest } from "../registry/manifests/delete-manifest.ts";
 import { deleteRepository } from "../registry/manifests/delete-repository.ts";
 import { PullManifest } from "../registry/manifests/pull-manifest.ts";
@@ -72,8 +72,8 @@ import { listDeleted } from "../registry/undelete/list-deleted.ts";
 import { undelete } from "../registry/undelete/undelete.ts";
 import { undeleteRepository } from "../registry/undelete/undelete-repository.ts";
 import { LayerReads } from "../registry/upstreams/layer-reads.ts";
-import { DatedTags } from "../storage/reader/dated-tags.ts";
 import { ManifestVersions } from "../storage/reader/manifest-versions.ts";
+import { TagListCache } from "../storage/reader/tag-list-cache.ts";
 import type { Parts } from "./parts.ts";
 
 /**
@@ -95,7 +95,7 @@ export function createOperations(parts: Parts) {
   const names = { expectAllowed: expectUploadable };
   const uploads = allowedUploads(pushes.track(storage.uploads), { names, unnamed, quotas });
   const rows = metadata.rowSource();
-  const held = new HeldBlobs({ rows, lost: blobs.lost });
+  const held = new LocalBlobSizes({ rows, lost: blobs.lost });
   const pullGate = new PullGate({ gate, reader, accounts, isRescue });
   const pullBlob = new PullBlob({
     ...runtime,
@@ -259,7 +259,7 @@ function imageWrites(parts: Parts) {
     listDeleted: bind(listDeleted, undeleteDeps),
     deleteRepository: refuseDeletes ? refuseDelete : bind(deleteRepository, core),
     deleteManifest: deleteOrRefuse,
-    deleteAsSeen: new DeleteAsSeen({ ...core, deleteManifest: deleteOrRefuse, reader: metadata.reader }),
+    deleteAsSeen: new ConditionalDelete({ ...core, deleteManifest: deleteOrRefuse, reader: metadata.reader }),
     deleteBlob: refuseDeletes ? refuseDelete : bind(deleteBlob, { signatures, policy, metadata, askPeers }),
   };
 }
@@ -268,7 +268,7 @@ function listings(parts: Parts) {
   const { runtime, storage, members, security, pulls, quotas, upstreamCache } = parts;
   const { metadata, reader, lists } = storage;
   const policy = policyForReads(parts);
-  const datedTags = new DatedTags(metadata.rowSource(), lists);
+  const datedTags = new TagListCache(metadata.rowSource(), lists);
   const manifestVersions = new ManifestVersions(metadata.rowSource());
   return {
     listTags: bind(listTags, { reader, lists, policy, upstreamCache }),
@@ -281,7 +281,7 @@ function listings(parts: Parts) {
     catalog: new Catalog({
       ...runtime,
       lists,
-      totals: new CountedTotals({ ...runtime, metadata }),
+      totals: new TotalsCache({ ...runtime, metadata }),
       pulls: new RepositoryPulls({ ...runtime, ...members, pulls }),
     }),
     listUntaggedImages: bind(listUntaggedImages, { metadata }),

@@ -17,7 +17,7 @@ import { CertificateHealth } from "../cluster/certificates/certificate-health.ts
 import { MemberKeys } from "../cluster/certificates/member-keys.ts";
 import { Renewal } from "../cluster/certificates/renewal.ts";
 import { createEarlyCopy } from "../cluster/early-copy/early-copy.ts";
-import type { FollowThreshold } from "../cluster/early-copy/offer-uploads.ts";
+import type { StreamThreshold } from "../cluster/early-copy/offer-uploads.ts";
 import { EdgeExchange } from "../cluster/edges/edge-exchange.ts";
 import { addEdgeGauges } from "../cluster/edges/edge-gauges.ts";
 import { EdgeTable } from "../cluster/edges/edge-table.ts";
@@ -46,7 +46,7 @@ import { openUpgradeState } from "../cluster/membership/upgrade-state.ts";
 import { warnOfSharedRegistry } from "../cluster/membership/warn-of-shared-registry.ts";
 import { Placement } from "../cluster/placement/placement.ts";
 import { openPolicyView } from "../cluster/policy/current-policy.ts";
-import { announcePolicy } from "../cluster/policy/guard-policy.ts";
+import { withProtocolFloor } from "../cluster/policy/guard-policy.ts";
 import { PullRecorder } from "../cluster/pulls/pull-recorder.ts";
 import { CopyHistories } from "../cluster/replication/copy-histories.ts";
 import { FetchContent } from "../cluster/replication/fetch-content.ts";
@@ -110,7 +110,7 @@ export type Tunables = Pick<MetadataDeps, "opLogOpsMax" | "read"> & {
   readonly receivedRate?: Rate;
   readonly evictionWindow?: number;
   readonly windowScans?: number;
-  readonly followThreshold?: FollowThreshold;
+  readonly followThreshold?: StreamThreshold;
   /** Makes a new data directory count as one from a release without policies. */
   readonly isUpgraded?: boolean;
 };
@@ -156,7 +156,7 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
   const workers = new Workers(ports);
   if (diskCache !== undefined) workers.every(DISK_WATCH_MS, { name: "disk-cache", work: diskCache.trim });
   const compareBlobs = async (signal?: AbortSignal): Promise<"done"> => {
-    await blobs.compare(signal);
+    await blobs.reconcile(signal);
     telemetry.log("info", "compared the blobs on disk with the metadata", {
       tookMs: Math.round(clock.monotonicMs() - openedMs),
       lost: blobs.lost.size,
@@ -187,7 +187,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openStorage>>, a
   const policy = await openPolicyView(metadata, runtime.telemetry, config.follow && hubRule(config.follow));
   const enforcement = await Enforcement.open(config, metadata);
   const baseInfo = (): NodeInfo => enforcement.announce({ ...metadata.self, protocol, advertise, version: VERSION });
-  const ownInfo = (): NodeInfo => announcePolicy(baseInfo(), policy);
+  const ownInfo = (): NodeInfo => withProtocolFloor(baseInfo(), policy);
   const peers = ports.peers(ownInfo);
 
   const untrustedNodes = new UntrustedNodes({ ...runtime, enforcement, ownInfo });

@@ -6,10 +6,10 @@ import { checkedString } from "../yaml/fields.ts";
 import { PATHS } from "./endpoint.ts";
 import {
   AUTHOR_FIELDS,
-  CLOSED,
   flag,
   listOf,
   NEXT_PAGE,
+  NO_EXTRA_KEYS,
   oneOf,
   optionalList,
   optionalText,
@@ -85,7 +85,10 @@ const RenewedRobotSchema = Type.Object({
   overlapEnds: optionalText("When the last replaced token expires; absent if all have expired."),
 });
 
-const StartSessionSchema = Type.Object({ token: Type.String({ minLength: 1, description: "An OIDC token." }) }, CLOSED);
+const StartSessionSchema = Type.Object(
+  { token: Type.String({ minLength: 1, description: "An OIDC token." }) },
+  NO_EXTRA_KEYS,
+);
 const SessionSchema = Type.Object({
   name: NAME,
   password: Type.String({

@@ -5,7 +5,7 @@ import { AdmissionReviewSchema, UnadmittedSchema } from "./admission.ts";
 import { CopiesSchema, RefusedPullsSchema } from "./copies.ts";
 import { PATHS } from "./endpoint.ts";
 import { LateEventsSchema, WebhookStatusSchema } from "./events.ts";
-import { CLOSED, count, flag, listOf, oneOf, optionalList, optionalText, strictObject, text } from "./fields.ts";
+import { count, flag, listOf, NO_EXTRA_KEYS, oneOf, optionalList, optionalText, strictObject, text } from "./fields.ts";
 import { GcStateSchema, UnfinishedUploadsSchema } from "./gc.ts";
 import { WorkerSchema } from "./workers.ts";
 
@@ -37,7 +37,7 @@ const UnlistedSchema = Type.Object({
   program: text("`haproxy`, `nginx` or `gdnsd`."),
   region: text("Region of the load balancer's clients; empty if no member is there."),
 });
-export type UnlistedJson = Static<typeof UnlistedSchema>;
+export type MissingBackendJson = Static<typeof UnlistedSchema>;
 
 const FailingOperationSchema = Type.Object({
   operation: text(`One of ${CHECKED_OPERATIONS.join(", ")}; later releases may add others.`),
@@ -164,7 +164,7 @@ export const MemberChangeSchema = Type.Object(
         "evict: remove it from the cluster; admit: readmit it after an eviction or a leave, or merge what it accepted before it joined; leave: it hands over the data that only it stores, and leaves; drain, undrain: make its /healthz/region and /healthz/serving fail, or pass again.",
     }),
   },
-  CLOSED,
+  NO_EXTRA_KEYS,
 );
 export type MemberChangeRequestJson = Static<typeof MemberChangeSchema>;
 

@@ -21,10 +21,10 @@ import {
 } from "typebox";
 
 /** Schema options for request bodies: unknown keys are errors. Responses allow them, so fields can be added. */
-export const CLOSED = { additionalProperties: false } as const;
+export const NO_EXTRA_KEYS = { additionalProperties: false } as const;
 
 export function strictObject<Properties extends TProperties>(properties: Properties): TObject<Properties> {
-  return Type.Object(properties, CLOSED);
+  return Type.Object(properties, NO_EXTRA_KEYS);
 }
 
 export function text(description: string): TString {

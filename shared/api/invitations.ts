@@ -3,7 +3,7 @@
  * token and under `JOIN_SERVER_NAME` (see `shared/cluster/invitation-token.ts`). A refusal names its cause and remedy.
  */
 import { type Static, Type } from "typebox";
-import { CLOSED } from "./fields.ts";
+import { NO_EXTRA_KEYS } from "./fields.ts";
 
 const TOKEN = Type.String({ maxLength: 2_048, description: "The whole token." });
 
@@ -16,7 +16,7 @@ const InviteSchema = Type.Object(
     withCaKey: Type.Optional(Type.Boolean({ description: "Also hands over the CA's key." })),
     replace: Type.Optional(Type.Boolean({ description: "Replaces the member of this name, and revokes its key." })),
   },
-  CLOSED,
+  NO_EXTRA_KEYS,
 );
 export type InviteJson = Static<typeof InviteSchema>;
 
@@ -37,7 +37,7 @@ const JoinCheckSchema = Type.Object(
     }),
     csr: Type.Optional(Type.String({ description: "As for redeeming. With it, a retry passes for a used token." })),
   },
-  CLOSED,
+  NO_EXTRA_KEYS,
 );
 export type JoinCheckJson = Static<typeof JoinCheckSchema>;
 
@@ -54,7 +54,7 @@ const RedeemSchema = Type.Object(
     token: TOKEN,
     csr: Type.String({ description: "PKCS #10 in PEM format, for a P-256 key. The names come from the invitation." }),
   },
-  CLOSED,
+  NO_EXTRA_KEYS,
 );
 export type RedeemJson = Static<typeof RedeemSchema>;
 

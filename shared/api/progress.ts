@@ -7,4 +7,4 @@ export const PROGRESS_TYPE = "text/event-stream";
 export const PROGRESS_UNITS = ["images", "repositories", "rows"] as const;
 export type ProgressUnit = (typeof PROGRESS_UNITS)[number];
 
-export type OnRead = (unit: ProgressUnit, count: number) => void;
+export type OnScanProgress = (unit: ProgressUnit, count: number) => void;

@@ -1,5 +1,5 @@
 import { type Static, Type } from "typebox";
-import { CLOSED } from "./fields.ts";
+import { NO_EXTRA_KEYS } from "./fields.ts";
 
 /**
  * The `detail.kind` of an error that affects only one login attempt or flow, so that another may still work. An error
@@ -24,13 +24,13 @@ const StartBrowserSchema = Type.Object(
       }),
     ),
   },
-  CLOSED,
+  NO_EXTRA_KEYS,
 );
 const BrowserFlowSchema = Type.Object({ flow: FLOW, url: Type.String({ description: "The provider's login page." }) });
 export type BrowserFlowJson = Static<typeof BrowserFlowSchema>;
 const FinishBrowserSchema = Type.Object(
   { flow: FLOW, url: Type.String({ description: "The address to which the browser has returned, with its query." }) },
-  CLOSED,
+  NO_EXTRA_KEYS,
 );
 const BrowserLoginSchema = Type.Object({ ...PERSON, token: Type.String({ description: "A bearer token." }) });
 export type BrowserLoginJson = Static<typeof BrowserLoginSchema>;
@@ -40,25 +40,25 @@ const NewPasswordSchema = Type.Object(
     ...FinishBrowserSchema.properties,
     label: Type.String({ minLength: 1, maxLength: 64, description: "Names the device or tool." }),
   },
-  CLOSED,
+  NO_EXTRA_KEYS,
 );
 const PasswordSchema = Type.Object({ ...PERSON, password: Type.String() });
 export type PasswordJson = Static<typeof PasswordSchema>;
 
 const StartTerminalSchema = Type.Object(
   { origin: Type.String({ description: "The address at which to confirm, if it is one of `auth.sso.consoleUrls`." }) },
-  CLOSED,
+  NO_EXTRA_KEYS,
 );
 const CodeSchema = Type.Object(
   {
     request: Type.String({ description: "The login request, from the URL that the CLI prints." }),
     code: Type.String({ description: "The confirmation code, as the user typed it." }),
   },
-  CLOSED,
+  NO_EXTRA_KEYS,
 );
 export type CodeJson = Static<typeof CodeSchema>;
 const CheckedCodeSchema = Type.Object({ expires: Type.String() });
-const ConfirmCodeSchema = Type.Object({ ...FinishBrowserSchema.properties, ...CodeSchema.properties }, CLOSED);
+const ConfirmCodeSchema = Type.Object({ ...FinishBrowserSchema.properties, ...CodeSchema.properties }, NO_EXTRA_KEYS);
 const ConfirmedSchema = Type.Object({ name: NAME, warning: WARNING });
 export type ConfirmedJson = Static<typeof ConfirmedSchema>;
 
@@ -70,7 +70,7 @@ const DeviceFlowSchema = Type.Object({
   expiresInMs: Type.Number(),
 });
 export type DeviceFlowJson = Static<typeof DeviceFlowSchema>;
-const PollDeviceSchema = Type.Object({ flow: FLOW }, CLOSED);
+const PollDeviceSchema = Type.Object({ flow: FLOW }, NO_EXTRA_KEYS);
 const DevicePolledSchema = Type.Object({
   login: Type.Optional(
     Type.Object(PasswordSchema.properties, { description: "Absent until the person has confirmed." }),
@@ -79,7 +79,10 @@ const DevicePolledSchema = Type.Object({
 });
 export type DevicePolledJson = Static<typeof DevicePolledSchema>;
 
-const LogOutSchema = Type.Object({ secret: Type.String({ description: "The login's password or token." }) }, CLOSED);
+const LogOutSchema = Type.Object(
+  { secret: Type.String({ description: "The login's password or token." }) },
+  NO_EXTRA_KEYS,
+);
 const LoggedOutSchema = Type.Object({ revoked: Type.Boolean({ description: "False if the login was invalid." }) });
 
 const LoginsSchema = Type.Object({

@@ -41,7 +41,7 @@ const BulkDeletedSchema = Type.Object({
   deleted: listOf(Type.String(), "Tags and digests."),
   refused: Type.Array(Type.Object({ reference: Type.String(), reason: Type.String() })),
 });
-export type SeveralDeletedJson = Static<typeof BulkDeletedSchema>;
+export type BulkDeletedJson = Static<typeof BulkDeletedSchema>;
 
 export const TAGS_API = {
   rollback: {

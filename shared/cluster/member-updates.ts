@@ -12,14 +12,14 @@ import {
   MEMBERS_MAX,
 } from "../limits.ts";
 import { isNodeId, isOrigin, isRegion, type NodeId } from "./identity.ts";
-import { MEMBER_ROLES, MEMBER_STANDINGS, type MemberDescription, type MemberUpdate } from "./member.ts";
+import { GOSSIP_STATUSES, MEMBER_ROLES, type MemberDescription, type MemberUpdate } from "./member.ts";
 
 const DIGEST_BYTES = 16;
 
 export function encodeMemberUpdates(updates: readonly MemberUpdate[]): Uint8Array {
   const writer = new ByteWriter().writeVarint(updates.length);
   for (const { node, incarnation, standing, accusers, evictions, description } of updates) {
-    writer.writeString(node).writeVarint(incarnation).writeVarint(MEMBER_STANDINGS.indexOf(standing));
+    writer.writeString(node).writeVarint(incarnation).writeVarint(GOSSIP_STATUSES.indexOf(standing));
     writer.writeVarint(evictions).writeVarint(accusers.length);
     for (const accuser of accusers) writer.writeString(accuser);
     writer.writeBytes(description === undefined ? new Uint8Array() : encodeDescription(description));
@@ -72,7 +72,7 @@ function encodeDescription(description: MemberDescription): Uint8Array {
 function readUpdate(reader: ByteReader): MemberUpdate {
   const node = readNode(reader);
   const incarnation = reader.readVarint();
-  const standing = MEMBER_STANDINGS[reader.readVarint()];
+  const standing = GOSSIP_STATUSES[reader.readVarint()];
   if (standing === undefined) throw new MalformedBytesError("a member has a standing that is not known here");
   const evictions = reader.readVarint();
   const accusers = readList(reader, MEMBER_ACCUSERS_MAX, "accusers", () => readNode(reader));

@@ -6,10 +6,10 @@
 import type { NodeId, NodeIdentity, Origin, Region } from "./identity.ts";
 
 /** The statuses that spread by gossip. Of two claims about one incarnation, the later one in this list wins. */
-export const MEMBER_STANDINGS = ["alive", "suspect", "dead", "left"] as const;
-export type MemberStanding = (typeof MEMBER_STANDINGS)[number];
+export const GOSSIP_STATUSES = ["alive", "suspect", "dead", "left"] as const;
+export type GossipStatus = (typeof GOSSIP_STATUSES)[number];
 
-export const MEMBER_STATUSES = [...MEMBER_STANDINGS, "evicted"] as const;
+export const MEMBER_STATUSES = [...GOSSIP_STATUSES, "evicted"] as const;
 
 /**
  * - `alive`: responds to probes, or is not suspected.
@@ -72,7 +72,7 @@ export type MemberUpdate = {
   readonly node: NodeId;
   /** SWIM incarnation number. Only the node itself increments it. */
   readonly incarnation: number;
-  readonly standing: MemberStanding;
+  readonly standing: GossipStatus;
   /** The nodes whose probes it failed. Set for `suspect` and `dead`. */
   readonly accusers: readonly NodeId[];
   /**
@@ -124,7 +124,7 @@ export function compareUpdates(
   right: Pick<MemberUpdate, "incarnation" | "standing">,
 ): number {
   if (left.incarnation !== right.incarnation) return left.incarnation - right.incarnation;
-  return MEMBER_STANDINGS.indexOf(left.standing) - MEMBER_STANDINGS.indexOf(right.standing);
+  return GOSSIP_STATUSES.indexOf(left.standing) - GOSSIP_STATUSES.indexOf(right.standing);
 }
 
 /** The feature that a member with `readOnly: true` advertises. */

@@ -8,8 +8,8 @@ import type { RepositoryName } from "../oci/reference.ts";
 import { defineCollection } from "./document.ts";
 import type { Register } from "./register.ts";
 
-/** Markers of the blobs that an upstream has sent, by `markName`. They are never deleted. */
-export const SENT_BLOBS = defineCollection("sent-blobs", Type.Object({}));
+/** Markers of the blobs that an upstream has sent, by `verificationKey`. They are never deleted. */
+export const VERIFIED_BLOBS = defineCollection("sent-blobs", Type.Object({}));
 
 /**
  * A sentinel among a link's absent parts: the manifest grants no access to blobs. It is in the link so that no node
@@ -23,18 +23,18 @@ export function grantsBlobs({ versions }: Register): boolean {
   return versions.some(({ value }) => value.kind === "manifest" && value.absent?.includes(GRANTS_NO_BLOB) !== true);
 }
 
-export function markName(prefix: string, digest: Digest): string {
+export function verificationKey(prefix: string, digest: Digest): string {
   return `${prefix} ${digest}`;
 }
 
 /** Returns the name of a marker for a single repository. It cannot collide, because no prefix ends in a slash. */
-export function repositoryMarkName(repo: RepositoryName, digest: Digest): string {
-  return markName(`${repo}/`, digest);
+export function repoVerificationKey(repo: RepositoryName, digest: Digest): string {
+  return verificationKey(`${repo}/`, digest);
 }
 
 /** Returns the markers that apply to a repository. Ignores the policy, so cached blobs outlive an upstream's rule. */
-export function markNamesFor(repo: RepositoryName, digest: Digest): readonly string[] {
+export function verificationKeysFor(repo: RepositoryName, digest: Digest): readonly string[] {
   const prefixes = Array.from(repo.matchAll(/\//g), ({ index }) => repo.slice(0, index));
   // The hub of an edge has the empty prefix.
-  return [...[...prefixes, ""].map((prefix) => markName(prefix, digest)), repositoryMarkName(repo, digest)];
+  return [...[...prefixes, ""].map((prefix) => verificationKey(prefix, digest)), repoVerificationKey(repo, digest)];
 }

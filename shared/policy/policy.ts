@@ -94,14 +94,14 @@ export function withHub(policy: Policy, hub: UpstreamRule | undefined): Policy {
 
 export const DEFAULT_POLICY = parsePolicy({});
 
-/** Used by a node that has no readable policy. Its `never` stops copies and scans; `expectKnown` rejects requests. */
+/** Used by a node that has no readable policy. Its `never` stops copies and scans; `expectPolicyKnown` rejects requests. */
 export const UNKNOWN_POLICY: Policy = {
   ...parsePolicy({ replication: [{ match: "**", regions: { "*": "never" } }] }),
   isUnknown: true,
 };
 
 /** @throws {RegistryError} `UNAVAILABLE` for `UNKNOWN_POLICY`. */
-export function expectKnown({ isUnknown }: Policy): void {
+export function expectPolicyKnown({ isUnknown }: Policy): void {
   if (!isUnknown) return;
   throw new RegistryError("UNAVAILABLE", undefined, {
     message: "this node cannot read the cluster's policy; use another node, and see meridian status",

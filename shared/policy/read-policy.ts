@@ -3,7 +3,7 @@
 import type { Region } from "../cluster/identity.ts";
 import { formatSize } from "../format.ts";
 import { PROBLEMS_MAX } from "../yaml/check-value.ts";
-import type { Mistake, Problem } from "../yaml/problem.ts";
+import type { Diagnostic, Problem } from "../yaml/problem.ts";
 import type { YamlResult } from "../yaml/read-yaml.ts";
 import { readYaml } from "../yaml/read-yaml.ts";
 import { exportProblems } from "./export-checks.ts";
@@ -45,7 +45,7 @@ export function readPolicy(source: string, regions: readonly Region[], ctx: Poli
     : { ...document, value: policy };
 }
 
-function invalid(mistakes: readonly Mistake[]): YamlResult<never> {
+function invalid(mistakes: readonly Diagnostic[]): YamlResult<never> {
   return { kind: "invalid", mistakes: mistakes.toSorted((left, right) => (left.line ?? 0) - (right.line ?? 0)) };
 }
 

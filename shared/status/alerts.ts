@@ -5,7 +5,7 @@
 import type { ClusterJson, LagJson } from "../api/cluster.ts";
 import type { ConflictsJson } from "../api/repositories.ts";
 import type { Alert } from "./alert.ts";
-import { certificateAlerts, type HeldCertificate, renewalAlerts } from "./certificates.ts";
+import { certificateAlerts, type OwnedCertificate, renewalAlerts } from "./certificates.ts";
 import { edgeAlerts } from "./edges.ts";
 import { conflictAlerts, copyAlerts } from "./image-alerts.ts";
 import { balancerAlerts, memberAlerts } from "./member-alerts.ts";
@@ -20,7 +20,7 @@ export type ClusterFacts = {
   /** `undefined` if the node did not list them. */
   readonly conflicts: ConflictsJson | undefined;
   /** The certificates that the client saw when it connected, which may be a proxy's. */
-  readonly observed?: readonly HeldCertificate[];
+  readonly observed?: readonly OwnedCertificate[];
 };
 
 /** Returns the critical alerts first. */

@@ -1,7 +1,7 @@
 /** Certificate renewal dates, and the alerts of `status`, the console, `probe` and `config check`. */
 import type { CertificateJson, MemberJson } from "../api/cluster.ts";
 import { type Alert, critical, warning } from "./alert.ts";
-import { isGone } from "./members.ts";
+import { isFormerMember } from "./members.ts";
 
 export const RENEWAL_WORKER = "certificate-renewal";
 
@@ -24,7 +24,7 @@ export type CertificateDates = Pick<CertificateJson, "listener" | "role" | "subj
 };
 
 /** `holder` is the node, file or host that has the certificate. */
-export type HeldCertificate = CertificateJson & { readonly holder: string };
+export type OwnedCertificate = CertificateJson & { readonly holder: string };
 
 /**
  * Certbot and cert-manager renew when a third of the lifetime is left, so a warning in the last quarter means that they
@@ -46,7 +46,7 @@ export function certificateAt(dates: CertificateDates, nowMs: number): Certifica
 }
 
 /** A certificate that several listeners or holders share gets one alert. */
-export function* certificateAlerts(held: readonly HeldCertificate[]): Iterable<Alert> {
+export function* certificateAlerts(held: readonly OwnedCertificate[]): Iterable<Alert> {
   const due = held.filter(({ state }) => state !== "valid");
   for (const same of Map.groupBy(due, (one) =>
     [one.role === "leaf", one.subject, one.expires, one.state].join(),
@@ -73,7 +73,11 @@ export function* renewalAlerts(members: readonly MemberJson[]): Iterable<Alert> 
   );
   const [, ...others] = members;
   const isJoining = others.length > 0 && others.every(({ status }) => status === undefined);
-  if (renewing.length > 0 && !isJoining && !members.some((member) => member.caKey === true && !isGone(member))) {
+  if (
+    renewing.length > 0 &&
+    !isJoining &&
+    !members.some((member) => member.caKey === true && !isFormerMember(member))
+  ) {
     const advice = "restore ca.key to a member and set its peers.tls.caKeyFile, or replace the CA";
     yield warning("no-ca-key", "no member has the CA's key, so no certificate is renewed", { advice });
   }

@@ -5,12 +5,12 @@ import { FIRST_PROTOCOL_WITH } from "../cluster/protocol-features.ts";
 import { formatDuration, pluralize } from "../format.ts";
 import { type Alert, critical, warning } from "./alert.ts";
 import { RESIDENT_EVENTS_WORKER } from "./late-events.ts";
-import { hasReported, isGone, nameOf } from "./members.ts";
+import { hasReported, isFormerMember, nameOf } from "./members.ts";
 import { describeRefusedPulls } from "./refused-pulls.ts";
 
 export function* memberAlerts(cluster: ClusterJson, lag: LagJson["entries"]): Iterable<Alert> {
   const { node: self, members, stranded, unadmitted = [], refusedPulls = [] } = cluster;
-  const present = members.filter((member) => member.self || !isGone(member));
+  const present = members.filter((member) => member.self || !isFormerMember(member));
   // A node that is too old may answer at several addresses.
   for (const member of new Map(present.map((one) => [one.tooOld?.node ?? one, one])).values()) {
     yield* linkAlerts(member, self, lag);
@@ -50,7 +50,7 @@ function* linkAlerts(member: MemberJson, self: string, lag: LagJson["entries"]):
       advice: "the others exchange nothing with it, but it still answers clients: stop it, and upgrade it",
     });
   } else if (node === undefined) yield neverAnsweredAlert(member.address);
-  else if (isGone(member)) {
+  else if (isFormerMember(member)) {
     const how = member.status === "evicted" ? "was evicted from" : "has left";
     const advice = `to take it back, run meridian members admit ${node} against another node`;
     yield critical("not-a-member", `${node} ${how} the cluster, and no other node takes its changes`, { node, advice });

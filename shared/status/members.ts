@@ -7,7 +7,7 @@ export function nameOf({ node, address }: MemberJson): string {
 }
 
 /** Whether the member has left or was evicted. */
-export function isGone({ status }: MemberJson): boolean {
+export function isFormerMember({ status }: MemberJson): boolean {
   return status !== undefined && !isInCluster(status);
 }
 

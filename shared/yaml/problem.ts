@@ -13,7 +13,7 @@ export type Problem = {
 };
 
 /** A problem or a syntax error, as a complete message with its line number. */
-export type Mistake = { readonly line: number | undefined; readonly message: string };
+export type Diagnostic = { readonly line: number | undefined; readonly message: string };
 
 export function describeProblem({ path, message, nearest }: Problem): string {
   const subject = path.length === 0 ? "the document" : path.join(".");
@@ -23,7 +23,7 @@ export function describeProblem({ path, message, nearest }: Problem): string {
 }
 
 /** Returns `FILE:LINE: message`, the form that editors can jump to. */
-export function formatMistake(file: string, { line, message }: Mistake): string {
+export function formatDiagnostic(file: string, { line, message }: Diagnostic): string {
   return `${file}${line === undefined ? "" : `:${line}`}: ${message}`;
 }
 

@@ -6,7 +6,7 @@ import { decodeText } from "../encoding/text.ts";
 import { formatSize } from "../format.ts";
 import { messageOf } from "../oci/errors.ts";
 import { checkValue } from "./check-value.ts";
-import { describeProblem, type KeyPath, type Mistake, type Problem } from "./problem.ts";
+import { type Diagnostic, describeProblem, type KeyPath, type Problem } from "./problem.ts";
 import { resolveAliases } from "./resolve-aliases.ts";
 import { findSourceMistake } from "./source-text.ts";
 
@@ -24,12 +24,12 @@ export type YamlDocument<Value> = {
   /** The source, decoded and with LF line ends. */
   readonly text: string;
   /** Finds the line of a problem that the caller's own checks found. */
-  readonly locate: (problem: Problem) => Mistake;
+  readonly locate: (problem: Problem) => Diagnostic;
 };
 
 export type YamlResult<Value> =
   | YamlDocument<Value>
-  | { readonly kind: "invalid"; readonly mistakes: readonly Mistake[] };
+  | { readonly kind: "invalid"; readonly mistakes: readonly Diagnostic[] };
 
 /** Parses and validates a file. An empty one counts as `{}`. Never throws for bad input. `sizeMax` bounds aliases. */
 export function readYaml<Schema extends TSchema>(
@@ -59,7 +59,7 @@ export function parseYaml(source: Uint8Array | string, sizeMax = Number.POSITIVE
     uniqueKeys: false,
     customTags: (tags) => [...REFUSED_TAGS, ...tags],
   });
-  const mistakeAt = (offset: number | undefined, message: string): Mistake => {
+  const mistakeAt = (offset: number | undefined, message: string): Diagnostic => {
     if (offset === undefined) return { line: undefined, message };
     const { line } = lineCounter.linePos(offset);
     const content = text.slice(lineCounter.lineStarts[line - 1], lineCounter.lineStarts[line]);
@@ -76,7 +76,8 @@ export function parseYaml(source: Uint8Array | string, sizeMax = Number.POSITIVE
     return { kind: "invalid", mistakes: treeMistakes.map(({ offset, message }) => mistakeAt(offset, message)) };
   }
 
-  const locate = (problem: Problem): Mistake => mistakeAt(offsetOf(document, problem.path), describeProblem(problem));
+  const locate = (problem: Problem): Diagnostic =>
+    mistakeAt(offsetOf(document, problem.path), describeProblem(problem));
   try {
     return { kind: "valid", value: document.toJS({ maxAliasCount: ALIASES_MAX }), text, locate };
   } catch (cause) {

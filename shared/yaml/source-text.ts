@@ -1,7 +1,7 @@
 /** Finds characters that the YAML parser would misread, and nesting that would overflow its stack. */
 import { CST, Lexer, Parser } from "yaml";
 
-import type { Mistake } from "./problem.ts";
+import type { Diagnostic } from "./problem.ts";
 
 const NESTING_MAX = 64;
 
@@ -17,7 +17,7 @@ const LOOKALIKES: readonly (readonly [RegExp, string])[] = [
 ];
 
 /** Returns only the first error, because later ones would cascade from it. */
-export function findSourceMistake(text: string): Mistake | undefined {
+export function findSourceMistake(text: string): Diagnostic | undefined {
   const parser = new Parser();
   let previous = "";
   for (const lexeme of new Lexer().lex(text)) {

@@ -3,7 +3,7 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 
 import { parseNodeId } from "../../shared/cluster/identity.ts";
-import { MEMBER_ROLES, MEMBER_STANDINGS, type MemberUpdate } from "../../shared/cluster/member.ts";
+import { GOSSIP_STATUSES, MEMBER_ROLES, type MemberUpdate } from "../../shared/cluster/member.ts";
 import { decodeMemberUpdates, encodeMemberUpdates } from "../../shared/cluster/member-updates.ts";
 import { WIRE_TARGETS } from "../fuzz/wire-targets.ts";
 import { describedAs } from "../support/fixtures/members.ts";
@@ -32,7 +32,7 @@ const description = fc
 const news: fc.Arbitrary<MemberUpdate> = fc.record({
   node,
   incarnation: fc.maxSafeNat(),
-  standing: fc.constantFrom(...MEMBER_STANDINGS),
+  standing: fc.constantFrom(...GOSSIP_STATUSES),
   accusers: fc.array(node, { maxLength: 2 }),
   evictions: fc.nat(),
   description: fc.option(description, { nil: undefined }),

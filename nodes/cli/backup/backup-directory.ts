@@ -26,7 +26,7 @@ import { DumpedImages } from "../../storage/backup/dumped-images.ts";
 import { rowsOfDump } from "../../storage/backup/metadata-dump.ts";
 import { DATA_FORMAT } from "../../storage/repair/upgrades.ts";
 import { hashStream } from "../images/verify-stream.ts";
-import { CliError, EXIT, unlessFailing } from "../terminal/cli-error.ts";
+import { CliError, EXIT, ignoreErrors } from "../terminal/cli-error.ts";
 
 const READ_BYTES = 1024 * 1024;
 const DESCRIPTION = /^\d{8}T\d{9}Z\.json$/;
@@ -104,7 +104,7 @@ export class BackupDirectory {
     const snapshot = await this.describe(name);
     if (snapshot === undefined) throw damagedError(join(this.#snapshots, `${name}.json`), "its description is invalid");
     this.expectReadable(snapshot.source);
-    const fault = await faultOf(this.#metadataPath(name), snapshot.metadata);
+    const fault = await verifyFile(this.#metadataPath(name), snapshot.metadata);
     if (fault !== undefined) throw damagedError(this.#metadataPath(name), `its metadata ${fault}`);
     const images = await this.images(name);
     const files = new Set(snapshot.fetched).union(await images.storedBlobs()).difference(new Set(snapshot.missing));
@@ -119,7 +119,7 @@ export class BackupDirectory {
   }
 
   async openIfIntact(name: string): Promise<OpenSnapshot | undefined> {
-    return await unlessFailing([EXIT.failed], this.open(name));
+    return await ignoreErrors([EXIT.failed], this.open(name));
   }
 
   rows(name: string): AsyncIterable<KvEntry> {
@@ -200,7 +200,7 @@ export async function sizeOf(path: string): Promise<number | undefined> {
 }
 
 /** Verifies a file against `digest`. Returns the problem, or `undefined` if the file is intact. */
-export async function faultOf(path: string, digest: Digest): Promise<string | undefined> {
+export async function verifyFile(path: string, digest: Digest): Promise<string | undefined> {
   if ((await sizeOf(path)) === undefined) return "is missing";
   try {
     const hex = await hashStream(chunksOf(path), algorithmOf(digest));

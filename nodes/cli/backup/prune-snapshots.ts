@@ -5,7 +5,7 @@
  */
 import type { IncompleteImage } from "../../storage/backup/dumped-images.ts";
 import type { BackupDirectory, OpenSnapshot } from "./backup-directory.ts";
-import { barredIn, nameOf } from "./snapshot-gaps.ts";
+import { nameOf, neverRuleMatcher } from "./snapshot-gaps.ts";
 
 /** A snapshot that is kept although it is older than the newest `--keep` snapshots. */
 export type Retained = {
@@ -74,7 +74,7 @@ async function imageNeeding(earlier: OpenSnapshot, later: OpenSnapshot): Promise
   const followsEvictions =
     earlier.all === false && later.all === false && (await earlier.images.origin()) === (await later.images.origin());
   const missing = new Set(later.missing);
-  const isBarred = await barredIn(later.images, later.region);
+  const isBarred = await neverRuleMatcher(later.images, later.region);
   for (const image of await later.images.incomplete(later.files)) {
     const mayBeEvicted = followsEvictions || isBarred(image.repository);
     for (const part of image.lacks) {

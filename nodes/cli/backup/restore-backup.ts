@@ -19,9 +19,9 @@ import {
   type BackupDirectory,
   chunksOf,
   damagedError,
-  faultOf,
   type OpenSnapshot,
   sizeOf,
+  verifyFile,
 } from "./backup-directory.ts";
 import { forEachBlob, withProgress } from "./blob-copying.ts";
 import { type Gaps, gapsOf } from "./snapshot-gaps.ts";
@@ -142,7 +142,7 @@ async function restoreContents(
     } catch (cause) {
       run.signal.throwIfAborted();
       // Re-hash the backup's file, so that a write error at the target is not mistaken for a corrupt backup.
-      if (!run.isPartial || (await faultOf(directory.blobPath(digest), digest)) === undefined) throw cause;
+      if (!run.isPartial || (await verifyFile(directory.blobPath(digest), digest)) === undefined) throw cause;
     }
   });
   await loadDump(kv, directory.rows(name), snapshot.source.dataFormat, sizes);

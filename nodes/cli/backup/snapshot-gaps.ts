@@ -21,7 +21,7 @@ export type Gaps = {
 };
 
 /** Returns a predicate for repositories that are `never` in `region`. False if the region or policy is unknown. */
-export async function barredIn(
+export async function neverRuleMatcher(
   images: DumpedImages,
   region: string | undefined,
 ): Promise<(repo: RepositoryName) => boolean> {
@@ -35,7 +35,7 @@ export async function gapsOf(
   files: Pick<ReadonlySet<Digest>, "has">,
   region: string | undefined,
 ): Promise<Gaps> {
-  const isBarred = await barredIn(images, region);
+  const isBarred = await neverRuleMatcher(images, region);
   const all = await images.incomplete(files);
   return {
     incomplete: all.filter(({ repository }) => !isBarred(repository)),

@@ -7,9 +7,9 @@ import { codeOf } from "../../platform/system/system-error.ts";
 import type { DumpedImages } from "../../storage/backup/dumped-images.ts";
 import { verifyStream } from "../images/verify-stream.ts";
 import type { ManagementClient } from "../remote/management-client.ts";
-import { CliError, EXIT, hasExitCode, unlessFailing } from "../terminal/cli-error.ts";
+import { CliError, EXIT, hasExitCode, ignoreErrors } from "../terminal/cli-error.ts";
 import type { TransferProgress } from "../terminal/progress.ts";
-import { type BackupDirectory, faultOf, sizeOf } from "./backup-directory.ts";
+import { type BackupDirectory, sizeOf, verifyFile } from "./backup-directory.ts";
 import { forEachBlob, withProgress } from "./blob-copying.ts";
 import { type Pruned, pruneSnapshots } from "./prune-snapshots.ts";
 import { absentBlobs, type Gaps, gapsOf } from "./snapshot-gaps.ts";
@@ -17,8 +17,8 @@ import { absentBlobs, type Gaps, gapsOf } from "./snapshot-gaps.ts";
 const RENEW_EVERY_MS = BACKUP_LEASE_MS / 5;
 const RELEASE_TIMEOUT_MS = 2_000;
 
-export type BackupChoices = { readonly all?: true; readonly verify?: boolean; readonly keep?: number };
-type BackupRun = BackupChoices & {
+export type BackupFlags = { readonly all?: true; readonly verify?: boolean; readonly keep?: number };
+type BackupRun = BackupFlags & {
   readonly client: ManagementClient;
   readonly directory: BackupDirectory;
   readonly progress: TransferProgress;
@@ -106,7 +106,7 @@ async function copyState(run: BackupRun, id: string, name: string) {
 /** Returns `undefined` for a node of a release without this route. */
 async function catchUp({ client, signal }: BackupRun, id: string): Promise<{ behind: string[] } | undefined> {
   const call = client.request(BACKUPS_API.catchUp, { params: { id } }, signal);
-  return await unlessFailing([EXIT.notFound], call);
+  return await ignoreErrors([EXIT.notFound], call);
 }
 
 /** Compares only the previous snapshot and those in its `forgotten` list, because it supersedes all others. */
@@ -147,7 +147,7 @@ async function copyBlobs(
 async function hasBlob(run: BackupRun, digest: Digest, size: number | undefined): Promise<boolean> {
   // `--all` promises a full restore, and `--keep` deletes older snapshots, so both hash blobs and do not trust sizes.
   const { directory, verify = run.all === true || run.keep !== undefined } = run;
-  if (verify) return (await faultOf(directory.blobPath(digest), digest)) === undefined;
+  if (verify) return (await verifyFile(directory.blobPath(digest), digest)) === undefined;
   const found = await sizeOf(directory.blobPath(digest));
   return found !== undefined && found === (size ?? found);
 }

@@ -2,7 +2,7 @@
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { alertSentence } from "../../../shared/status/alert.ts";
-import { certificateAlerts, certificateAt, type HeldCertificate } from "../../../shared/status/certificates.ts";
+import { certificateAlerts, certificateAt, type OwnedCertificate } from "../../../shared/status/certificates.ts";
 import { readPemFile } from "../../platform/files/secret-file.ts";
 import { leafFirst, parseCertificates } from "../../platform/tls/chain.ts";
 import { checkChain, type TlsFiles } from "../../platform/tls/check-material.ts";
@@ -10,7 +10,7 @@ import { sharedNameWarning } from "../../platform/tls/shared-name.ts";
 
 export async function certificateWarnings(config: NodeConfig): Promise<readonly string[]> {
   const warnings = new Set<string>();
-  const certificates: HeldCertificate[] = [];
+  const certificates: OwnedCertificate[] = [];
   const configured: readonly (TlsFiles | undefined)[] = [config.tls, config.peers?.tls];
   for (const files of configured.filter((one) => one !== undefined)) {
     const { certFile, caFile } = files;

@@ -7,7 +7,7 @@ import { homedir } from "node:os";
 import { type NodeConfig, parseNodeConfig } from "../../../shared/config/config.ts";
 import { applyEnvironment, expandHome } from "../../../shared/config/environment.ts";
 import { configWarnings } from "../../../shared/config/warnings.ts";
-import { describeProblem, formatMistake, type Problem } from "../../../shared/yaml/problem.ts";
+import { describeProblem, formatDiagnostic, type Problem } from "../../../shared/yaml/problem.ts";
 import { parseYaml, type YamlDocument } from "../../../shared/yaml/read-yaml.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import { getEnv, type Session } from "../terminal/session.ts";
@@ -67,13 +67,13 @@ const CLI_VARIABLES: ReadonlySet<string> = new Set([
 async function readConfigFile(path: string): Promise<ConfigFile> {
   const document = parseYaml(await readYamlSource(path));
   if (document.kind === "valid") return { ...document, path };
-  throw invalidConfigError(document.mistakes.map((mistake) => formatMistake(path, mistake)));
+  throw invalidConfigError(document.mistakes.map((mistake) => formatDiagnostic(path, mistake)));
 }
 
 function problemLine(problem: Problem, file: ConfigFile | undefined, variables: ReadonlyMap<string, string>): string {
   const [, name] = [...variables].find(([key]) => `${problem.path.join(".")}.`.startsWith(`${key}.`)) ?? [];
   if (name !== undefined) return `${name}: ${describeProblem(problem)}`;
-  return file === undefined ? describeProblem(problem) : formatMistake(file.path, file.locate(problem));
+  return file === undefined ? describeProblem(problem) : formatDiagnostic(file.path, file.locate(problem));
 }
 
 function invalidConfigError(lines: readonly string[]): CliError {

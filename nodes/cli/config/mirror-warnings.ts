@@ -4,7 +4,7 @@ import { POLICY_SCHEMA, parsePolicy } from "../../../shared/policy/policy.ts";
 import { modeInRule, type ReplicationRule } from "../../../shared/policy/sections/replication.ts";
 import { readYaml } from "../../../shared/yaml/read-yaml.ts";
 import type { ManagementClient } from "../remote/management-client.ts";
-import { EXIT, hasExitCode, unlessFailing } from "../terminal/cli-error.ts";
+import { EXIT, hasExitCode, ignoreErrors } from "../terminal/cli-error.ts";
 import type { NodeAddress } from "./nearest-nodes.ts";
 
 /** Warns of listed addresses that several regions advertise, because a client cannot choose a region there. */
@@ -22,7 +22,7 @@ export function* sharedAddressWarnings(listed: readonly NodeAddress[], all: read
  * Warns of images that are `never` in `region`, but that its clients can pull from a fallback. A runtime tries the next
  * mirror even after a 403; a load balancer uses a fallback only during a failover.
  */
-export async function neverWarnings(
+export async function neverRuleWarnings(
   client: ManagementClient,
   region: string,
   fallbacks: readonly string[],
@@ -30,7 +30,7 @@ export async function neverWarnings(
 ): Promise<readonly string[]> {
   if (fallbacks.length === 0) return [];
   try {
-    const policy = await unlessFailing([EXIT.denied], client.request(POLICIES_API.state, {}, signal));
+    const policy = await ignoreErrors([EXIT.denied], client.request(POLICIES_API.state, {}, signal));
     return [...servedDespiteNever(policy, region, fallbacks)];
   } catch (cause) {
     // The oldest release has no policies.

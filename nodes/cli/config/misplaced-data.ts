@@ -7,7 +7,7 @@ import { CliError, EXIT } from "../terminal/cli-error.ts";
  * `data` is relative to the working directory, so starting from the wrong one would serve an empty registry.
  * @throws {CliError} if a new data directory would be created while one exists next to the configuration file.
  */
-export function expectNoDataBeside(configFile: string, data: string): void {
+export function expectNoMisplacedData(configFile: string, data: string): void {
   const [used, beside] = [resolve(data), resolve(dirname(configFile), data)];
   if (hasData(used) || !hasData(beside)) return;
   throw new CliError({

@@ -8,7 +8,7 @@ import { byTag } from "../../platform/registry-client/registry-client.ts";
 import { forEachAbortable } from "../concurrently.ts";
 import type { ImageReader } from "../images/image.ts";
 import { closureOf, manifestIn } from "../images/transfer.ts";
-import { EXIT, unlessFailing } from "../terminal/cli-error.ts";
+import { EXIT, ignoreErrors } from "../terminal/cli-error.ts";
 
 export type AttachmentRef = { readonly digest: Digest; readonly tag?: Tag };
 
@@ -20,7 +20,7 @@ export async function isReferrersList(tag: Tag, image: ImageReader, signal: Abor
   }
   for (const child of children) {
     if (child.platform !== undefined) return false;
-    const content = await unlessFailing([EXIT.notFound], image.manifest(child, signal));
+    const content = await ignoreErrors([EXIT.notFound], image.manifest(child, signal));
     if (content !== undefined && manifestIn(content).subject === undefined) return false;
   }
   return true;

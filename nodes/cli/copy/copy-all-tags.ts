@@ -10,20 +10,20 @@ import {
   CliError,
   EXIT,
   exitCodeOf,
+  ignoreErrors,
   isUserError,
   type UserError,
-  unlessFailing,
   usageError,
 } from "../terminal/cli-error.ts";
 import { note, printResult, warn } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
-import { repushNewerTags } from "./renew-newer-tags.ts";
 import { type CopiedTag, isPerImageError, type RepositoryCopy } from "./repository-copy.ts";
-import { type BuiltTag, builtMsOf, oldestFirst } from "./tag-order.ts";
+import { repushNewerTags } from "./repush-newer-tags.ts";
+import { builtMsOf, oldestFirst, type TagBuildTime } from "./tag-order.ts";
 
 const NAMES_LISTED_MAX = 10;
 
-type FetchedTag = BuiltTag & { readonly tag: Tag; readonly image: ImageReader };
+type FetchedTag = TagBuildTime & { readonly tag: Tag; readonly image: ImageReader };
 type Failure = { readonly source: string; readonly error: UserError };
 
 export class AllTagsCopy {
@@ -95,7 +95,7 @@ export class AllTagsCopy {
           if (!isTag(tag)) throw invalidName(tag);
           const image = await repository.readTag(tag);
           // Ignore an unreadable part here: if the copy needs it, the copy reports the error.
-          const builtMs = await unlessFailing([EXIT.notFound, EXIT.denied], builtMsOf(image, signal));
+          const builtMs = await ignoreErrors([EXIT.notFound, EXIT.denied], builtMsOf(image, signal));
           read.set(tag, { tag, image, builtMs });
         });
         if (outcome === "limited") break;
@@ -112,7 +112,7 @@ export class AllTagsCopy {
   async #repushTargetTags(
     repository: RepositoryCopy,
     tags: readonly string[],
-    dated: readonly BuiltTag[],
+    dated: readonly TagBuildTime[],
   ): Promise<void> {
     const { target } = repository;
     // Names such as `latest` and those of signatures sort last, whatever their age.
@@ -120,7 +120,7 @@ export class AllTagsCopy {
     const newest = ordered.findLast(({ tag }) => /\d/.test(tag) && !tag.startsWith("sha256-")) ?? ordered.at(-1);
     if (newest === undefined) return;
     await this.#attempt(`the order of the tags in ${target.repo}`, async () => {
-      const left = await repushNewerTags(target, repository.overtakenBy(tags), newest, this.#session.signal);
+      const left = await repushNewerTags(target, repository.otherTargetTags(tags), newest, this.#session.signal);
       warnOfOvertaken(this.#session, target.repo, left);
     });
   }
@@ -179,7 +179,7 @@ export class AllTagsCopy {
     const stopped = limit === undefined ? {} : { left, retryAfterMs: limit.waitMs };
     const unknown = this.#referrersUnknown;
     const referrers = { ...this.#referrers, ...(unknown.length === 0 ? {} : { unknown }) };
-    warnOfLeftReferrers(this.#session, this.#referrers.left);
+    warnOfUncopiedReferrers(this.#session, this.#referrers.left);
     await printResult(this.#session, this.#options.format, {
       value: { ...totals, referrers, images, failures, withoutTags: this.#withoutTags, ...stopped },
       text: `tags: ${summary}; referrers: ${this.#referrers.copied} copied\n`,
@@ -229,7 +229,7 @@ function warnOfOvertaken(session: Session, repo: string, tags: readonly string[]
   );
 }
 
-export function warnOfLeftReferrers(session: Session, count: number): void {
+export function warnOfUncopiedReferrers(session: Session, count: number): void {
   if (count > 0) warn(session, `signatures, SBOMs or other attachments left behind: ${count}; --referrers copies them`);
 }
 

@@ -12,12 +12,12 @@ import { forPlatform } from "../images/platform.ts";
 import { closureOf, manifestIn, type Transferred, transferImage } from "../images/transfer.ts";
 import { imageIn, type RegistryImage, readFromRegistry, writeToRegistry } from "../remote/registry-image.ts";
 import { readTagStates } from "../remote/tag-states.ts";
-import { EXIT, exitCodeOf, isUserError, type UserError, unlessFailing } from "../terminal/cli-error.ts";
+import { EXIT, exitCodeOf, ignoreErrors, isUserError, type UserError } from "../terminal/cli-error.ts";
 import { warn } from "../terminal/output.ts";
 import { createProgress } from "../terminal/progress.ts";
 import type { Session } from "../terminal/session.ts";
 import { type AttachmentRef, isReferrersList } from "./attachments.ts";
-import type { TargetTag } from "./renew-newer-tags.ts";
+import type { TargetTag } from "./repush-newer-tags.ts";
 import { SourceImages } from "./source-images.ts";
 
 export type CopySettings = {
@@ -75,14 +75,14 @@ export class RepositoryCopy {
     if (tags.length < 2) return tags;
     const listing = Array.fromAsync(this.target.client.tags(this.target.repo, this.#session.signal));
     // Ignore errors here: the copy itself reports them.
-    const targetTags = new Set(await unlessFailing(Object.values(EXIT), listing));
+    const targetTags = new Set(await ignoreErrors(Object.values(EXIT), listing));
     // Referrers tags go last too, because a target with the referrers API never stores them.
     const rank = (tag: string): number => Number(targetTags.has(tag) || isDigestTag(tag));
     return tags.toSorted((one, other) => rank(one) - rank(other));
   }
 
   /** Returns the target tags that were not copied. Retention now ranks them as older than the copied ones. */
-  overtakenBy(copied: readonly string[]): readonly TargetTag[] {
+  otherTargetTags(copied: readonly string[]): readonly TargetTag[] {
     if (this.#previousMs !== Infinity) return [];
     const written = new Set(copied);
     return [...(this.#initialTags?.values() ?? [])].filter(({ tag }) => !written.has(tag) && !isCosignTag(tag));
@@ -121,7 +121,7 @@ export class RepositoryCopy {
 
   async #readAttachments(attachments: readonly AttachmentRef[]): Promise<void> {
     for (const { digest } of attachments) {
-      const attachment = await unlessFailing([EXIT.notFound], this.#images.byDigest(digest));
+      const attachment = await ignoreErrors([EXIT.notFound], this.#images.byDigest(digest));
       if (attachment !== undefined) await this.#readParts(attachment);
     }
   }
@@ -153,7 +153,7 @@ export class RepositoryCopy {
     const isOrdered = tag !== undefined && !isCosignTag(tag);
     // Snapshot the target's tags before a push triggers retention. Errors are ignored when a push follows.
     if (isOrdered) {
-      this.#initialTags ??= (await unlessFailing(isSkipped ? [] : Object.values(EXIT), this.#readTags())) ?? new Map();
+      this.#initialTags ??= (await ignoreErrors(isSkipped ? [] : Object.values(EXIT), this.#readTags())) ?? new Map();
     }
     const external = isSkipped ? 0 : (await this.#transfer(image, name)).external;
     // An earlier run may have failed between storing a referrer and listing it.
@@ -175,7 +175,7 @@ export class RepositoryCopy {
   /** Reads the target's push times. Empty if a proxy forwards only /v2/; then only this run's pushes are ordered. */
   async #readTags(): Promise<ReadonlyMap<string, TargetTag>> {
     if (!this.target.client.isMeridian) return new Map();
-    const states = await unlessFailing([EXIT.notFound, EXIT.denied], readTagStates(this.target, this.#session.signal));
+    const states = await ignoreErrors([EXIT.notFound, EXIT.denied], readTagStates(this.target, this.#session.signal));
     return new Map(
       states?.tags.map(({ tag, digest, at }) => [
         tag,
@@ -233,7 +233,7 @@ export class RepositoryCopy {
 
   async #copyAttachment({ digest, tag }: AttachmentRef): Promise<void> {
     const name = imageIn(this.source, { digest });
-    const attachment = await unlessFailing([EXIT.notFound], this.#images.byDigest(digest));
+    const attachment = await ignoreErrors([EXIT.notFound], this.#images.byDigest(digest));
     if (attachment === undefined) warn(this.#session, `${name.fullName} is listed as a referrer, but has been deleted`);
     else if ((await this.#copyIfMissing(attachment, tag)) !== "skipped") this.#copied.add(digest);
   }

@@ -9,7 +9,7 @@ import type { Repository } from "../../platform/registry-client/referrers.ts";
 import { byDigest, byTag } from "../../platform/registry-client/registry-client.ts";
 import type { ImageReader } from "../images/image.ts";
 import { readerOf } from "../remote/registry-image.ts";
-import { EXIT, hasExitCode, unlessFailing } from "../terminal/cli-error.ts";
+import { EXIT, hasExitCode, ignoreErrors } from "../terminal/cli-error.ts";
 import { type AttachmentRef, attachmentsOf } from "./attachments.ts";
 import { rebuildReferrersList } from "./rebuild-referrers-list.ts";
 
@@ -34,7 +34,7 @@ export class SourceImages {
     // Skip the HEAD if the source has no rate limit. If HEAD is denied, fall through: the GET's error has a body.
     const found = this.#isSourceUnmetered
       ? undefined
-      : await unlessFailing([EXIT.denied], client.find(repo, byTag(tag), this.#signal, "read"));
+      : await ignoreErrors([EXIT.denied], client.find(repo, byTag(tag), this.#signal, "read"));
     return this.#readerOf(await this.#manifestByTag(tag, found?.digest));
   }
 
@@ -85,7 +85,7 @@ export class SourceImages {
   async #readAtTarget(digest: Digest): Promise<ManifestContent | undefined> {
     if (this.#isSourceUnmetered) return undefined;
     const { client, repo } = this.#target;
-    const found = await unlessFailing(UNREADABLE, client.find(repo, byDigest(digest), this.#signal)).catch(
+    const found = await ignoreErrors(UNREADABLE, client.find(repo, byDigest(digest), this.#signal)).catch(
       (cause: unknown) => {
         // The target lists the manifest but cannot fetch its content. Read it from the source, which also repairs it.
         if (client.isMeridian && hasExitCode(cause, EXIT.unreachable)) return undefined;
@@ -93,13 +93,13 @@ export class SourceImages {
       },
     );
     if (found === undefined || client.isMetered) return undefined;
-    return await unlessFailing(UNREADABLE, client.manifest(repo, byDigest(digest), this.#signal));
+    return await ignoreErrors(UNREADABLE, client.manifest(repo, byDigest(digest), this.#signal));
   }
 
   async #rebuiltList(tag: Tag, digest: Digest): Promise<ManifestContent | undefined> {
     const subject = tag.replace("-", ":");
     if (!isDigest(subject)) return undefined;
-    const entries = await unlessFailing(
+    const entries = await ignoreErrors(
       UNREADABLE,
       this.#target.client.referrers(this.#target.repo, subject, this.#signal),
     );

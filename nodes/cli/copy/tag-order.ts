@@ -16,10 +16,10 @@ const BUILT_MS_MIN = Date.UTC(2010, 0);
 const PRERELEASE = /(?<=\d)[-._]?(?:alpha|beta|rc|pre|preview|dev|snapshot)(?![a-z]).*/i;
 const NUMERIC = new Intl.Collator("en", { numeric: true });
 
-export type BuiltTag = { readonly tag: string; readonly builtMs: number | undefined };
+export type TagBuildTime = { readonly tag: string; readonly builtMs: number | undefined };
 
 /** Sorts by version. Tags with a build date are then sorted by that date, while the others keep their positions. */
-export function oldestFirst<Dated extends BuiltTag>(tags: readonly Dated[]): readonly Dated[] {
+export function oldestFirst<Dated extends TagBuildTime>(tags: readonly Dated[]): readonly Dated[] {
   const byVersion = tags.toSorted((left, right) => compareVersions(left.tag, right.tag));
   const byDate = byVersion
     .filter(({ builtMs }) => builtMs !== undefined)

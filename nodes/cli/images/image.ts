@@ -3,7 +3,7 @@
  * Docker archives and generated images.
  */
 import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
-import type { BlobArrival, BlobOffer, ManifestContent } from "../../platform/registry-client/content.ts";
+import type { BlobArrival, BlobToUpload, ManifestContent } from "../../platform/registry-client/content.ts";
 
 export type ImageReader = {
   readonly root: ManifestContent;
@@ -23,7 +23,7 @@ export type ImageReader = {
 };
 
 export type ImageWriter = {
-  readonly putBlob: (offer: BlobOffer, signal: AbortSignal) => Promise<BlobArrival>;
+  readonly putBlob: (offer: BlobToUpload, signal: AbortSignal) => Promise<BlobArrival>;
   /** Writes a child manifest. Everything that it references has already been written. */
   readonly putManifest: (content: ManifestContent, signal: AbortSignal) => Promise<void>;
   /** Writes the root manifest and publishes it under the image's name. Called last. */

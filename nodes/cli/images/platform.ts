@@ -14,7 +14,7 @@ const ARCHITECTURES: Readonly<Record<string, string>> = { x64: "amd64", ia32: "3
 type Candidate = { readonly platform: Platform; readonly open: () => Promise<ImageReader> };
 
 /** Returns the platform of containers on this machine, in the notation of image-spec. */
-export function ownPlatform(): string {
+export function hostPlatform(): string {
   return `linux/${ARCHITECTURES[process.arch] ?? process.arch}`;
 }
 
@@ -77,7 +77,7 @@ async function* candidatesOf(reader: ImageReader, depth: number, signal: AbortSi
 /** @throws {CliError} usage */
 export function parsePlatform(text: string): Platform {
   const isOsAlone = /^(?:linux|windows|darwin|freebsd)$/i.test(text);
-  const complete = isOsAlone ? ownPlatform().replace("linux", text) : text;
+  const complete = isOsAlone ? hostPlatform().replace("linux", text) : text;
   const [, os = "linux", architecture, variant] = /^(?:([\w-]+)\/)?([\w-]+)(?:\/([\w.-]+))?$/.exec(complete) ?? [];
   if (architecture !== undefined) return { os, architecture, variant };
   const hint = "write OS/ARCH or OS/ARCH/VARIANT, such as linux/arm64";

@@ -16,9 +16,9 @@ import {
   EXIT,
   exitCodeOf,
   hasExitCode,
+  ignoreErrors,
   isUserError,
   type UserError,
-  unlessFailing,
 } from "../terminal/cli-error.ts";
 import { awaitArrival } from "./arrival.ts";
 import { cleanUp } from "./clean-up.ts";
@@ -158,7 +158,7 @@ export class Steps {
     }
     // If a proxy drops the credentials, the node issues an anonymous token, which passes the ping. So check the name.
     const whoami = new ManagementClient(this.#base, this.#client).request(ACCOUNTS_API.whoami, {}, signal);
-    const { name = credentials.username } = (await unlessFailing([EXIT.failed, EXIT.unreachable], whoami)) ?? {};
+    const { name = credentials.username } = (await ignoreErrors([EXIT.failed, EXIT.unreachable], whoami)) ?? {};
     if (name !== ANONYMOUS) return `as ${name}`;
     throw new CliError({ exitCode: EXIT.failed, where: `GET ${this.#base.origin}/token`, ...DROPPED_AUTHORIZATION });
   };

@@ -1,7 +1,7 @@
 import { loginHint } from "../../platform/registry-client/http/response-failure.ts";
 import type { RegistryClient } from "../../platform/registry-client/registry-client.ts";
 import { RemoteError } from "../../platform/registry-client/remote-error.ts";
-import { CliError, EXIT, unlessFailing } from "../terminal/cli-error.ts";
+import { CliError, EXIT, ignoreErrors } from "../terminal/cli-error.ts";
 
 /** Lists the repositories. Docker Hub always denies that, and Harbor for most accounts, so a login may not help. */
 export async function readCatalog(client: RegistryClient, signal: AbortSignal): Promise<readonly string[]> {
@@ -9,7 +9,7 @@ export async function readCatalog(client: RegistryClient, signal: AbortSignal): 
     return await Array.fromAsync(client.catalog(signal));
   } catch (cause) {
     if (!(cause instanceof RemoteError) || cause.kind !== "denied" || client.isMeridian) throw cause;
-    const isLoggedIn = await unlessFailing(
+    const isLoggedIn = await ignoreErrors(
       [EXIT.denied],
       client.ping(signal).then(() => true),
     );

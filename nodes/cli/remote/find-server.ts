@@ -24,10 +24,10 @@ export async function printCall<Of extends JsonEndpoint>(
   return value;
 }
 
-export type ManagedImage = { readonly client: ManagementClient; readonly image: RegistryImage };
+export type ImageWithApi = { readonly client: ManagementClient; readonly image: RegistryImage };
 
 /** Resolves an image name, with a management client for its host. @throws {CliError} if the name is invalid. */
-export async function findManagedImage(text: string, options: HttpSettings, session: Session): Promise<ManagedImage> {
+export async function findImageWithApi(text: string, options: HttpSettings, session: Session): Promise<ImageWithApi> {
   const http = httpClientFor(options, session);
   const image = await findImage(text, options, session, http);
   return { client: new ManagementClient(image.client.base, http), image };

@@ -1,6 +1,6 @@
 import { X509Certificate } from "node:crypto";
 import type { PeerCertificate } from "node:tls";
-import { certificateAt, type HeldCertificate } from "../../../shared/status/certificates.ts";
+import { certificateAt, type OwnedCertificate } from "../../../shared/status/certificates.ts";
 import { type Chain, registryDates } from "../../platform/tls/chain.ts";
 
 /** A root is its own `issuerCertificate`, and a certificate whose issuer is unknown has none. */
@@ -18,7 +18,7 @@ export class ObservedCertificates {
   };
 
   /** Omits certificates that are not currently valid: the handshake succeeded, so it did not need them. */
-  list(): readonly HeldCertificate[] {
+  list(): readonly OwnedCertificate[] {
     return [...this.#chains.values()]
       .flatMap(({ holder, chain }) =>
         registryDates(chain).map((dates) => ({ ...certificateAt(dates, Date.now()), holder })),

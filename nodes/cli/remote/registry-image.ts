@@ -73,7 +73,7 @@ function registryNameOf({ host, protocol }: URL): string {
 }
 
 /** Returns the digest-pinned name `host/repo:tag@digest`. */
-export function exactName({ name }: RegistryImage, digest: Digest): string {
+export function nameWithDigest({ name }: RegistryImage, digest: Digest): string {
   return formatImageName({ ...name, digest });
 }
 

@@ -1,7 +1,7 @@
 /** Parses server addresses, and finds the default server. */
 import { parseHostPort } from "../../../shared/host-port.ts";
 import { DOCKER_HUB, isDockerHub } from "../../../shared/oci/docker-hub.ts";
-import { baseOf } from "../../platform/registry-client/address.ts";
+import { baseUrlOf } from "../../platform/registry-client/address.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import { getEnv, type Session } from "../terminal/session.ts";
 import { findLocalNode } from "./local-node.ts";
@@ -20,7 +20,7 @@ export async function defaultServer(environment: Session["environment"]): Promis
 export function parseServer(text: string, isPlainHttp: boolean | undefined): URL {
   const host = text.replace(/^docker:\/\//i, "").replace(/\/$/, "");
   const isHost = (parseHostPort(host) ?? parseHostPort(`${host}:443`)) !== undefined;
-  const url = isHost ? baseOf(host, isPlainHttp) : URL.parse(text);
+  const url = isHost ? baseUrlOf(host, isPlainHttp) : URL.parse(text);
   if (url?.protocol === "http:" || url?.protocol === "https:") {
     return isDockerHub(url.host) ? new URL(`https://${DOCKER_HUB}`) : url;
   }

@@ -4,7 +4,7 @@ import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/refere
 import type { RegistryHttpClient } from "../../platform/registry-client/client.ts";
 import { byTag, RegistryClient } from "../../platform/registry-client/registry-client.ts";
 import { forEachAbortable } from "../concurrently.ts";
-import { CliError, EXIT, unlessFailing } from "../terminal/cli-error.ts";
+import { CliError, EXIT, ignoreErrors } from "../terminal/cli-error.ts";
 import { ManagementClient } from "./management-client.ts";
 
 type Scope = {
@@ -28,7 +28,7 @@ export async function expandDigest(
     tag === undefined ? (await Array.fromAsync(registry.tags(repo, signal, "inspect"))).filter(isTag) : [tag];
   const known = new Set<string>();
   await forEachAbortable(tags, signal, async (each, taskSignal) => {
-    const history = await unlessFailing(
+    const history = await ignoreErrors(
       [EXIT.notFound, EXIT.denied, EXIT.failed],
       management.history(repo, each, taskSignal),
     );

@@ -64,7 +64,7 @@ export function hasExitCode(cause: unknown, ...exitCodes: readonly ExitCode[]): 
 }
 
 /** Resolves with `undefined` when `action` fails with one of `exitCodes`. */
-export async function unlessFailing<Value>(
+export async function ignoreErrors<Value>(
   exitCodes: readonly ExitCode[],
   action: Promise<Value>,
 ): Promise<Value | undefined> {

@@ -238,7 +238,7 @@ export class AccountDirectory {
   }
 
   /** Returns the IDs of htpasswd lines with this name. A stored account shadows them, even after it is removed. */
-  linesToHide(name: string): string[] {
+  shadowedHtpasswdIds(name: string): string[] {
     const lines = this.#providers().flatMap(({ htpasswd }) => htpasswd.filter((line) => line.name === name));
     return [...new Set([...this.#hiddenLines(name), ...lines.map(({ hash }) => hashSecret(hash))])];
   }

@@ -117,7 +117,7 @@ export class AuditLog {
   async #tryWrite(actor: string, entry: AuditEntry): Promise<boolean> {
     try {
       await this.#deps.metadata.transact(actor, async (transaction) => {
-        await transaction.useReserve();
+        await transaction.useDiskReserve();
         await this.append(transaction, entry);
       });
       return true;

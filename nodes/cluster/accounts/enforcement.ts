@@ -49,7 +49,7 @@ export class Enforcement {
     const keys = await DocumentView.open(metadata, SIGNING_KEYS);
     const stored = PHASES[await metadata.reader.nodeState.accountsPhase()] ?? "pending";
     const storedDomain = (stored === "off" ? undefined : await metadata.reader.nodeState.trustDomain()) ?? NO_DOMAIN;
-    const domain = stored === "ready" && !isDomainId(storedDomain) ? await domainOfData(metadata) : storedDomain;
+    const domain = stored === "ready" && !isDomainId(storedDomain) ? await legacyDomainId(metadata) : storedDomain;
     const enforcement = new Enforcement(metadata, keys, { phase: stored, domain });
     enforcement.#stored = { phase: stored, domain: storedDomain };
     if (auth !== undefined || stored !== "off" || keys.all().length > 0) enforcement.turnOn();
@@ -145,7 +145,7 @@ export class Enforcement {
 }
 
 /** Derives the trust domain's ID from data of an older release. All nodes with that data get the same ID. */
-export async function domainOfData({ reader, self }: Metadata): Promise<string> {
+export async function legacyDomainId({ reader, self }: Metadata): Promise<string> {
   const [named] = (await reader.document(DOMAINS, DOMAIN_NAME)).versions.flatMap(({ value }) => value ?? []);
   if (named !== undefined) return named.id;
   for await (const { name } of reader.documents(AUDIT_LOG)) return name;

@@ -103,7 +103,7 @@ export class PersonLogins {
    * Turns a confirmed command-line login request into a login, which lasts for `sessionMs` from the confirmation.
    * Returns `undefined` while this node knows of no confirmation. @throws {RegistryError} `DENIED` the second time.
    */
-  async collect(
+  async redeem(
     request: string,
     { sessionMs, ...options }: Pick<SsoLogin, "keyId" | "label"> & { readonly sessionMs: number },
   ): Promise<RecordedLogin | undefined> {
@@ -197,7 +197,7 @@ export class PersonLogins {
 
   async #endWhere(name: string, matches: (login: SsoLogin) => boolean): Promise<void> {
     await this.#deps.metadata.transact(name, async (transaction) => {
-      await transaction.useReserve();
+      await transaction.useDiskReserve();
       await this.#update(transaction, name, (person) => withEnded(person, matches));
     });
   }

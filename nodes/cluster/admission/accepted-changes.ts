@@ -16,7 +16,7 @@ import { documentOf } from "../../../shared/crdt/document.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { LOST_TAGS } from "../../../shared/crdt/lost-tags.ts";
 import { type RegisterKey, registerOf, type Version } from "../../../shared/crdt/register.ts";
-import { SENT_BLOBS } from "../../../shared/crdt/upstream-verification.ts";
+import { VERIFIED_BLOBS } from "../../../shared/crdt/upstream-verification.ts";
 import { USED_PLATFORMS } from "../../../shared/crdt/used-platforms.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { WANTED_IMAGES } from "../../../shared/crdt/wanted-images.ts";
@@ -37,7 +37,7 @@ const IGNORED_COLLECTIONS = new Set(
     VERDICTS,
     LOST_TAGS,
     WANTED_IMAGES,
-    SENT_BLOBS,
+    VERIFIED_BLOBS,
     USED_PLATFORMS,
     DEFERRED_IMAGES,
     ABSENT_ATTACHMENTS,

@@ -11,7 +11,7 @@ import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import { isTooOld } from "../membership/outdated-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
-import { within } from "../runtime/deadline.ts";
+import { withTimeout } from "../runtime/deadline.ts";
 import type { AntiEntropy } from "./anti-entropy.ts";
 import { compareState, differencesIn, type StateDifference } from "./compare-state.ts";
 
@@ -74,7 +74,7 @@ export class VerifyState {
     let first: Observation | undefined;
     while (true) {
       const compare = async (deadline: AbortSignal) => await compareState(audit.state, link, deadline);
-      const latest = await within(timers, ANTI_ENTROPY_TIMEOUT_MS, compare, signal);
+      const latest = await withTimeout(timers, ANTI_ENTROPY_TIMEOUT_MS, compare, signal);
       if (latest?.lanes.size === 0) return outcomeOf("equal");
       if (latest === undefined && isLegacy && (await this.#hasEqualHash(link, signal))) return outcomeOf("equal");
       const lanes = first === undefined || latest === undefined ? [] : unexplainedLanes(first, latest);
@@ -92,7 +92,7 @@ export class VerifyState {
     // That hash is kept incrementally and cannot detect a lost row, so prefer the checksums where available.
     const hasDocuments = metadata.stateHash() !== metadata.stateHash({ withDocuments: false });
     if (!hasDocuments) return false;
-    const { stateHash } = await within(
+    const { stateHash } = await withTimeout(
       timers,
       ANTI_ENTROPY_TIMEOUT_MS,
       async (deadline) => await link.report(deadline),

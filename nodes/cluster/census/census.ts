@@ -9,7 +9,7 @@ import { Mutex } from "../../../shared/collections/mutex.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
-import { pause, unlessAborted, within } from "../runtime/deadline.ts";
+import { pause, unlessAborted, withTimeout } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import { type CensusResult, type CountDeps, CountImages } from "./count-images.ts";
 import type { CensusTally } from "./tally.ts";
@@ -90,7 +90,7 @@ export class Census {
         if (isPostponed) await pause(this.#deps.timers, RETRY_MS, deadline);
       }
     };
-    await within(this.#deps.timers, waitMs, count, signal).catch((cause: unknown) => {
+    await withTimeout(this.#deps.timers, waitMs, count, signal).catch((cause: unknown) => {
       if (cause instanceof InvariantError) throw cause;
     });
     if (isStale()) this.#changed.notify();

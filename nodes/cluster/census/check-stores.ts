@@ -9,7 +9,7 @@ import type { PeerCall } from "../membership/ask-members.ts";
 import { askPeer } from "../membership/ask-members.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import type { InventoryDeps } from "../placement/inventory.ts";
-import { within } from "../runtime/deadline.ts";
+import { withTimeout } from "../runtime/deadline.ts";
 
 type CheckStoresDeps = InventoryDeps & { readonly blobs: Pick<Blobs, "checkPage"> };
 
@@ -39,7 +39,7 @@ export class CheckStores {
     };
     const checkAll = async (deadline: AbortSignal): Promise<readonly StoreCheckJson[]> =>
       await Promise.all(this.#members().map(async (node) => await checkNode(node, deadline)));
-    return await within(this.#deps.timers, timeoutMs, checkAll, signal);
+    return await withTimeout(this.#deps.timers, timeoutMs, checkAll, signal);
   }
 
   /** @throws {RegistryError} `NAME_UNKNOWN`; `UNSUPPORTED` (409) for a member that is too old; `UNAVAILABLE`. */

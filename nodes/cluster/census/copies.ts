@@ -1,5 +1,5 @@
 /** One entry point for queries about image copies: the census, store checks, policy plans and last copies. */
-import type { OnRead } from "../../../shared/api/progress.ts";
+import type { OnScanProgress } from "../../../shared/api/progress.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
@@ -25,7 +25,7 @@ export class Copies {
     this.checkStores = new CheckStores(deps);
   }
 
-  async plan(policy: Policy, signal: AbortSignal, onProgress?: OnRead): Promise<PlacementPlan> {
+  async plan(policy: Policy, signal: AbortSignal, onProgress?: OnScanProgress): Promise<PlacementPlan> {
     return await planPlacement(this.#deps, policy, signal, onProgress);
   }
 

@@ -1,4 +1,4 @@
-import type { OnRead } from "../../../shared/api/progress.ts";
+import type { OnScanProgress } from "../../../shared/api/progress.ts";
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { bandwidthLimitAt } from "../../../shared/policy/sections/bandwidth.ts";
@@ -46,7 +46,7 @@ export async function planPlacement(
   deps: PlanDeps,
   policy: Policy,
   signal: AbortSignal,
-  onProgress?: OnRead,
+  onProgress?: OnScanProgress,
 ): Promise<PlacementPlan> {
   const { ring } = deps.map;
   const inventory = new Inventory(deps);

@@ -11,7 +11,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { HealthCheck } from "../health/health-checks.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
-import { within } from "../runtime/deadline.ts";
+import { withTimeout } from "../runtime/deadline.ts";
 import type { Workers } from "../runtime/worker.ts";
 import { revocationMessage } from "./member-keys.ts";
 
@@ -52,7 +52,7 @@ export class CertificateHealth {
     const responses = peers.map(async ({ node, address }) => {
       const request = async (deadline: AbortSignal): Promise<string> =>
         await pki.requestRenewal(node, directory.peer(node)?.address ?? address, deadline);
-      return await within(timers, PERIOD_MS, request, signal).catch(messageOf);
+      return await withTimeout(timers, PERIOD_MS, request, signal).catch(messageOf);
     });
     this.#revocation = (await Promise.all(responses)).find((text) => text === revocationMessage(metadata.self.node));
     if (this.#revocation !== undefined) metadata.fence(new Error(this.#revocation));

@@ -14,7 +14,7 @@ import type { AuditLog } from "../accounts/audit-log.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { NewNode } from "../replication/new-node.ts";
-import { within } from "../runtime/deadline.ts";
+import { withTimeout } from "../runtime/deadline.ts";
 import type { Workers } from "../runtime/worker.ts";
 import { type MemberKeys, revocationMessage } from "./member-keys.ts";
 
@@ -95,7 +95,7 @@ export class Renewal {
         await pki.requestRenewal(node, directory.peer(node)?.address ?? address, limit);
       try {
         return await pki.install(
-          await (isSelf ? this.reissue(own) : within(timers, REQUEST_TIMEOUT_MS, request, signal)),
+          await (isSelf ? this.reissue(own) : withTimeout(timers, REQUEST_TIMEOUT_MS, request, signal)),
         );
       } catch (cause) {
         signal.throwIfAborted();

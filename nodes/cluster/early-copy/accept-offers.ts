@@ -10,7 +10,7 @@ import type { IncomingBytes } from "../../storage/blobs/incoming-bytes.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { OfferedLinks } from "../../storage/uploads/offered-links.ts";
-import type { UploadMeter } from "../../storage/uploads/upload-observer.ts";
+import type { UploadSizeLimiter } from "../../storage/uploads/upload-observer.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import type { CopyQueue } from "../placement/copy-queue.ts";
 import type { DiskBudget } from "../placement/disk-budget.ts";
@@ -19,17 +19,22 @@ import type { PlacementMap } from "../placement/placement-map.ts";
 import { countWanBytes } from "../runtime/wan-bytes.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
-import type { Followers } from "../transfer/gateway.ts";
+import type { GatewayOverrides } from "../transfer/gateway.ts";
 import { type BlobSender, commitCopy } from "../transfer/verified-copy.ts";
 import type { UnnamedBlobs } from "../uploads/unnamed-blobs.ts";
-import { FOLLOW_FREE_BYTES_MIN, FOLLOWED_MAX, UploadFollower, type UploadFollowerDeps } from "./upload-follower.ts";
+import {
+  STREAM_FREE_BYTES_MIN,
+  STREAMED_UPLOADS_MAX,
+  UploadStreamer,
+  type UploadStreamerDeps,
+} from "./upload-streamer.ts";
 
 /** Limit on concurrent writes of blobs inlined in offers. Senders apply no backpressure, so this bounds memory. */
 const INLINE_BLOBS_MAX = 256;
 /** The most queued offers per source region. It is below the queue length at which placement pauses its scans. */
 const QUEUED_MAX = 500;
 
-export type AcceptOffersDeps = UploadFollowerDeps & {
+export type AcceptOffersDeps = UploadStreamerDeps & {
   readonly metadata: Pick<Metadata, "reader" | "transact">;
   readonly blobs: Pick<Blobs, "stage" | "commit" | "size" | "handleDiskError">;
   readonly map: Pick<PlacementMap, "earlyTargets" | "isReplica">;
@@ -37,10 +42,12 @@ export type AcceptOffersDeps = UploadFollowerDeps & {
   readonly queue: CopyQueue;
   readonly budget: DiskBudget;
   readonly fetchBlob: Pick<FetchBlob, "prefetch" | "partials">;
-  readonly followers: Followers;
+  readonly followers: GatewayOverrides;
   readonly unnamed: Pick<UnnamedBlobs, "pushes" | "add">;
   readonly quotas: {
-    meter(blob: Pick<StoredBlobOffer, "repo" | "digest">): (Pick<UploadMeter, "expectWhole"> & Disposable) | undefined;
+    meter(
+      blob: Pick<StoredBlobOffer, "repo" | "digest">,
+    ): (Pick<UploadSizeLimiter, "checkFinalSize"> & Disposable) | undefined;
   };
   readonly workers: Workers;
 };
@@ -48,7 +55,7 @@ export type AcceptOffersDeps = UploadFollowerDeps & {
 /** Handles *offers*, a peer's notices of newly pushed blobs: copies those placed here, ahead of their manifest. */
 export class AcceptOffers {
   readonly #deps: AcceptOffersDeps;
-  readonly #streamedUploads = new Map<string, { readonly follower: UploadFollower; readonly ended: Promise<void> }>();
+  readonly #streamedUploads = new Map<string, { readonly follower: UploadStreamer; readonly ended: Promise<void> }>();
   readonly #links: OfferedLinks;
   #inlineCount = 0;
 
@@ -70,9 +77,9 @@ export class AcceptOffers {
   #streamUpload(source: ReachablePeer, key: string, offer: UploadOffer): void {
     const { budget, workers } = this.#deps;
     const { region } = source.nodeInfo;
-    if (this.#streamedUploads.size >= FOLLOWED_MAX || this.#streamedUploads.has(key)) return;
-    if (!this.#mayStore(offer, region) || !budget.fits(FOLLOW_FREE_BYTES_MIN)) return;
-    const follower = new UploadFollower(this.#deps, source, offer);
+    if (this.#streamedUploads.size >= STREAMED_UPLOADS_MAX || this.#streamedUploads.has(key)) return;
+    if (!this.#mayStore(offer, region) || !budget.fits(STREAM_FREE_BYTES_MIN)) return;
+    const follower = new UploadStreamer(this.#deps, source, offer);
     const ended = this.#receive(source.nodeInfo, async (staging) => await follower.follow(staging, workers.signal));
     this.#streamedUploads.set(key, { follower, ended });
     workers.begin(async () => {
@@ -125,7 +132,7 @@ export class AcceptOffers {
   async #fetch(offer: StoredBlobOffer, source: Region, signal: AbortSignal): Promise<void> {
     const { fetchBlob, budget } = this.#deps;
     const { repo, digest, size } = offer;
-    await fetchBlob.partials.arrival(digest);
+    await fetchBlob.partials.waitForArrival(digest);
     if (!(await this.#isNeeded(digest)) || !this.#isReplica(offer, source) || !budget.fits(size)) return;
     await budget.admit(offer, async () => {
       using _ = await this.#reserveQuota(offer);
@@ -157,7 +164,7 @@ export class AcceptOffers {
   /** Counts the blob against its quota until the result is disposed of. @throws {RegistryError} if it does not fit. */
   async #reserveQuota({ repo, digest, size }: StoredBlobOffer): Promise<Disposable> {
     using cleanup = new DisposableStack();
-    await cleanup.use(this.#deps.quotas.meter({ repo, digest }))?.expectWhole(size);
+    await cleanup.use(this.#deps.quotas.meter({ repo, digest }))?.checkFinalSize(size);
     return cleanup.move();
   }
 

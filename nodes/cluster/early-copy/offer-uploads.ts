@@ -1,6 +1,6 @@
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
-import { FOLLOW_TAIL_MS } from "../../../shared/limits.ts";
+import { UPLOAD_TAIL_MS } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -27,13 +27,13 @@ import { GrowingUpload } from "./growing-upload.ts";
 import { OfferOutbox, type OfferOutboxDeps } from "./offer-outbox.ts";
 
 /** An upload is offered if it still grows `delayMs` after reaching `bytes`. Shorter ones end before a peer joins. */
-export type FollowThreshold = { readonly bytes: number; readonly delayMs: number };
-const FOLLOW_THRESHOLD: FollowThreshold = { bytes: 4 * 1024 * 1024, delayMs: 50 };
+export type StreamThreshold = { readonly bytes: number; readonly delayMs: number };
+const FOLLOW_THRESHOLD: StreamThreshold = { bytes: 4 * 1024 * 1024, delayMs: 50 };
 /**
  * The threshold for pushes that may wait for a write concern. A follower (a node that streams the upload) never catches
  * up if the client is as fast as the link, so a late start would delay the push by the same time.
  */
-const WRITE_CONCERN_THRESHOLD: FollowThreshold = { bytes: 64 * 1024, delayMs: 5 };
+const WRITE_CONCERN_THRESHOLD: StreamThreshold = { bytes: 64 * 1024, delayMs: 5 };
 
 export type OfferUploadsDeps = OfferOutboxDeps & {
   readonly metadata: Pick<Metadata, "self">;
@@ -43,7 +43,7 @@ export type OfferUploadsDeps = OfferOutboxDeps & {
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly pacer: Pick<Pacer, "inBackground">;
   readonly clock: Clock;
-  readonly followThreshold?: FollowThreshold | undefined;
+  readonly followThreshold?: StreamThreshold | undefined;
 };
 
 type LargeUpload = {
@@ -151,10 +151,10 @@ export class OfferUploads implements UploadObserver {
   #isTooFarBehind({ commit }: LargeUpload, sent: { readonly sinceMs: number; readonly bytes: number }): boolean {
     if (commit === undefined) return false;
     const expectedMs = ((this.#deps.clock.monotonicMs() - sent.sinceMs) * commit.size) / sent.bytes;
-    return sent.sinceMs + expectedMs > commit.atMs + FOLLOW_TAIL_MS;
+    return sent.sinceMs + expectedMs > commit.atMs + UPLOAD_TAIL_MS;
   }
 
-  #thresholdOf(repo: RepositoryName): FollowThreshold {
+  #thresholdOf(repo: RepositoryName): StreamThreshold {
     const { policy, followThreshold } = this.#deps;
     const hasConcern = possibleRules(policy.current(), repo).some(({ writeConcern }) => writeConcern.regions > 1);
     return followThreshold ?? (hasConcern ? WRITE_CONCERN_THRESHOLD : FOLLOW_THRESHOLD);

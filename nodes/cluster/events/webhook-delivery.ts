@@ -12,7 +12,7 @@ import type { SendWebhook, WebhookAnswer } from "../../ports/webhooks.ts";
 import type { EventRow, Rejections } from "../../storage/events/event-rows.ts";
 import type { EventStore } from "../../storage/events/event-store.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { within } from "../runtime/deadline.ts";
+import { withTimeout } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import { cloudEventOf, type EventFilter, eventFilter } from "./cloud-event.ts";
@@ -169,7 +169,12 @@ export class WebhookDelivery {
     const { metadata, sendWebhook, timers } = this.#deps;
     const message = { url: this.#url, id: row.id, body: JSON.stringify(cloudEventOf(row, metadata.self.cluster)) };
     try {
-      const answer = await within(timers, TIMEOUT_MS, async (deadline) => await sendWebhook(message, deadline), signal);
+      const answer = await withTimeout(
+        timers,
+        TIMEOUT_MS,
+        async (deadline) => await sendWebhook(message, deadline),
+        signal,
+      );
       return outcomeOf(answer, this.#rejectOn);
     } catch (cause) {
       // A host with several addresses fails with an error for each, and no message of its own.

@@ -26,7 +26,7 @@ const SCOPES = {
 } as const satisfies Record<UpstreamFailure, ExportFailure["scope"]>;
 
 /** Classifies any error as an `ExportFailure`. Rethrows an `InvariantError`, which is a bug. */
-export function failureOf(cause: unknown): ExportFailure {
+export function toExportFailure(cause: unknown): ExportFailure {
   if (cause instanceof InvariantError) throw cause;
   if (cause instanceof ExportFailure) return cause;
   if (cause instanceof UpstreamError) {

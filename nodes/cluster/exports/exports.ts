@@ -28,7 +28,7 @@ import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import type { SyncWork } from "../sync/sync-work.ts";
 import { ExportBacklog, type ExportReason, type QueuedImage } from "./export-backlog.ts";
-import { failureOf } from "./export-failure.ts";
+import { toExportFailure } from "./export-failure.ts";
 import { mayExport } from "./exported-names.ts";
 import { ImageExport, type ImageExportDeps } from "./image-export.ts";
 
@@ -252,7 +252,7 @@ export class Exports implements SyncWork {
       await attempt?.run();
       if (attempt?.isDeferred !== true) backlog.succeed(queued, attempt !== undefined);
     } catch (cause) {
-      const failure = failureOf(cause);
+      const failure = toExportFailure(cause);
       if (signal.aborted) return;
       const fields = { rule: syncRuleOf(rule).rule, repo, digest, problem: failure.message };
       const isNew = failure.message !== queued.delay?.failure.message && failure.kind !== "blocked";

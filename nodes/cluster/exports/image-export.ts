@@ -32,7 +32,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { type SyncBarrierDeps, syncBarrier } from "../replication/sync-barrier.ts";
 import { BlobContent } from "../scanning/blob-content.ts";
 import type { Transfers } from "../transfer/transfers.ts";
-import { ExportFailure, failureOf } from "./export-failure.ts";
+import { ExportFailure, toExportFailure } from "./export-failure.ts";
 import { referencesFor, targetFor } from "./exported-names.ts";
 
 const BLOB_CONCURRENCY = 3;
@@ -87,7 +87,7 @@ export class ImageExport {
     return targetFor(this.#rule, this.#image.repo);
   }
 
-  /** A refused tag or attachment does not stop the others. @throws an error for `failureOf` to classify. */
+  /** A refused tag or attachment does not stop the others. @throws an error for `toExportFailure` to classify. */
   async run(): Promise<void> {
     const { digest } = this.#image;
     const references = await referencesFor(this.#rule, this.#image, this.#deps.metadata.reader);
@@ -209,7 +209,7 @@ export class ImageExport {
     try {
       await this.#putManifest(digest, { kind: "tag", tag });
     } catch (cause) {
-      const { kind, message, scope } = failureOf(cause);
+      const { kind, message, scope } = toExportFailure(cause);
       // A refused move says nothing about the repository: the tag may be immutable.
       if (scope === "target" || (scope === "repository" && replaced === undefined)) throw cause;
       throw new ExportFailure(kind, `the tag ${tag} cannot be ${replaced === undefined ? "set" : "moved"}: ${message}`);
@@ -277,7 +277,7 @@ export class ImageExport {
     try {
       await step;
     } catch (cause) {
-      const failure = failureOf(cause);
+      const failure = toExportFailure(cause);
       if (failure.scope === "target" || this.#signal.aborted) throw failure;
       this.#failures.push(failure);
     }

@@ -65,7 +65,7 @@ export async function passBarrier(deps: GcDeps, signal: AbortSignal): Promise<Gc
   const before = collectionState(deps);
   if (before.state !== "on") return before;
 
-  await metadata.writeGate.releaseReserve();
+  await metadata.writeGate.releaseDiskReserve();
   const members = [metadata.self.node, ...otherMemberIds(deps)];
   const behind = await syncBarrier(
     deps,
@@ -81,13 +81,13 @@ export async function passBarrier(deps: GcDeps, signal: AbortSignal): Promise<Gc
 }
 
 /** Answers a peer's barrier: returns this node's version vector once in-flight writes and add-wins are done. */
-export async function settle(
+export async function answerBarrier(
   deps: Pick<GcDeps, "metadata" | "blobs" | "directory" | "membership" | "addWins">,
   members: readonly NodeId[],
 ): Promise<VersionVector> {
   const { metadata } = deps;
   // Free some disk space if necessary: the caller waits until its deletes are stored here.
-  await metadata.writeGate.releaseReserve();
+  await metadata.writeGate.releaseDiskReserve();
   const unsettled = await deps.addWins.settle();
   let held = metadata.versionVector();
   await metadata.settled(() => {

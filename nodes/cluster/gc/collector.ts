@@ -12,7 +12,7 @@ import {
   type GcWhy,
 } from "../../../shared/api/gc.ts";
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
-import type { OnRead } from "../../../shared/api/progress.ts";
+import type { OnScanProgress } from "../../../shared/api/progress.ts";
 import type { PurgeAnswer, PurgeStep } from "../../../shared/cluster/purge-step.ts";
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
@@ -27,7 +27,7 @@ import { untilDueMs } from "../runtime/schedule.ts";
 import { collectionState, removalState, waitingState } from "./barrier.ts";
 import { type CycleOutcome, runCycle } from "./cycle.ts";
 import { Evictor } from "./evictor.ts";
-import { type GcDeps, type PassDeps, tableScanOf } from "./gc-deps.ts";
+import { createTableScan, type GcDeps, type PassDeps } from "./gc-deps.ts";
 import { PurgeSteps } from "./purge-steps.ts";
 
 /** The timeout for a peer call that scans the node's tables. */
@@ -83,7 +83,7 @@ export class Collector {
     return { ...(await explain(this.#deps, digest, signal)), collection: this.state() };
   }
 
-  async perform(action: GcAction, onRead?: OnRead): Promise<GcReport> {
+  async perform(action: GcAction, onRead?: OnScanProgress): Promise<GcReport> {
     const { metadata, config } = this.#deps;
     const outcome = await this.#runAction(action, onRead);
     const { node, region } = metadata.self;
@@ -103,14 +103,14 @@ export class Collector {
     await this.#purgeSteps.removeAbandoned(digests, signal);
   }
 
-  async #runAction(action: GcAction, onRead?: OnRead): Promise<Outcome> {
+  async #runAction(action: GcAction, onRead?: OnScanProgress): Promise<Outcome> {
     if (action === "retain") {
-      await this.#deps.metadata.writeGate.releaseReserve();
+      await this.#deps.metadata.writeGate.releaseDiskReserve();
       const { waitingFor, ...deleted } = await this.#deps.retention.run(this.#deps.workers.signal, onRead);
       return { ...this.state(), retention: waitingFor === undefined ? deleted : { ...deleted, waits: waitingFor } };
     }
     if (action === "plan") {
-      const tableScan = tableScanOf(this.#deps, this.#deps.workers.signal, { sliceMs: DRY_RUN_SLICE_MS, onRead });
+      const tableScan = createTableScan(this.#deps, this.#deps.workers.signal, { sliceMs: DRY_RUN_SLICE_MS, onRead });
       return await this.#deps.passes.run(async () => await runCycle(this.#deps, { isDryRun: true, tableScan }));
     }
     if (action === "run") {
@@ -137,9 +137,9 @@ export class Collector {
     return feed.wasStoppedCleanly && saved.cycle !== undefined ? pauseMs : Math.min(pauseMs, FIRST_CYCLE_MS_MAX);
   }
 
-  async #collect(onRead?: OnRead): Promise<CycleOutcome> {
+  async #collect(onRead?: OnScanProgress): Promise<CycleOutcome> {
     const { telemetry, passes, workers } = this.#deps;
-    const tableScan = tableScanOf(this.#deps, workers.signal, { onRead });
+    const tableScan = createTableScan(this.#deps, workers.signal, { onRead });
     return await passes.run(async () => {
       try {
         const outcome = await runCycle(this.#deps, { isDryRun: false, tableScan });
@@ -215,7 +215,8 @@ async function explain(deps: GcDeps, digest: Digest, signal: AbortSignal): Promi
   };
   if (facts.references.length > 0) return { ...facts, stage: "referenced" };
   if (bytes === undefined) return { ...facts, stage: "absent" };
-  if ((await findReferences(tableScanOf(deps, signal))).needed.has(digest)) return { ...facts, stage: "referenced" };
+  if ((await findReferences(createTableScan(deps, signal))).needed.has(digest))
+    return { ...facts, stage: "referenced" };
 
   const mark = (await readMark(reader.view, digest)) ?? { stage: "grace", sinceMs: pins.nowMs() };
   const leftMs = timeUntil(stageEndMs(mark, await pins.lastExpiry(digest), config.gc));
@@ -230,7 +231,7 @@ async function referencesTo(deps: GcDeps, digest: Digest, signal: AbortSignal): 
   const { reader } = deps.metadata;
   const names: string[] = [];
   if ((await reader.content(digest)) !== undefined) {
-    await eachLiveManifest(tableScanOf(deps, signal), (repo, live) => {
+    await eachLiveManifest(createTableScan(deps, signal), (repo, live) => {
       if (live === digest) names.push(`${repo}@${digest}`);
     });
   }

@@ -10,7 +10,7 @@ import { pause } from "../runtime/deadline.ts";
 import { alignDelayMs } from "../runtime/schedule.ts";
 import { removalState } from "./barrier.ts";
 import { evictCopies } from "./evict-copies.ts";
-import { type PassDeps, tableScanOf } from "./gc-deps.ts";
+import { createTableScan, type PassDeps } from "./gc-deps.ts";
 import { findSurplus, type SurplusCopy, type SurplusWindow } from "./surplus.ts";
 
 /** Lazy copies are evicted before free space is so low that the reconciler has to pause. */
@@ -51,7 +51,7 @@ export class Evictor {
       this.#last = { version: saved.version, fullAtBytes: saved.roomBytes, retryAtMs: 0 };
     }
     try {
-      if (this.#isDue()) await this.run(false, tableScanOf(this.#deps, signal));
+      if (this.#isDue()) await this.run(false, createTableScan(this.#deps, signal));
     } catch (cause) {
       if (!signal.aborted) telemetry.count("meridian_gc_cycles_total", { result: "failed" });
       throw cause;

@@ -47,6 +47,6 @@ export type PassDeps = GcDeps & {
 };
 
 /** Scans bypass the row cache, which is reserved for clients' reads. */
-export function tableScanOf(deps: GcDeps, signal: AbortSignal, options: TableScanOptions = {}): TableScan {
+export function createTableScan(deps: GcDeps, signal: AbortSignal, options: TableScanOptions = {}): TableScan {
   return new TableScan({ ...deps, ...options, store: new StoredView(deps.kv) }, signal);
 }

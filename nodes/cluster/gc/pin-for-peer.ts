@@ -12,14 +12,12 @@ export async function pinFound(
   pinMs: number | undefined,
 ): Promise<readonly BlobFound[]> {
   if (pinMs === undefined) return found;
-  const arePinned = await Promise.all(
-    found.map(async ({ digest }) => await pins.pinOrTrustGrace(digest, "peer", pinMs)),
-  );
+  const arePinned = await Promise.all(found.map(async ({ digest }) => await pins.pinBestEffort(digest, "peer", pinMs)));
   return found.filter((_, index) => arePinned[index] === true);
 }
 
 /** Pins the blobs that `PeerCalls.keep` verified. An evicting peer passes `pinMs`, and needs a durable pin. */
-export async function pinKept(
+export async function pinVerified(
   deps: PinDeps,
   kept: readonly BlobFound[],
   pinMs: number | undefined,

@@ -21,7 +21,7 @@ import { StoredView } from "../../storage/rows/view.ts";
 import { askMembers } from "../membership/ask-members.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import { collectionState, passBarrier } from "./barrier.ts";
-import { type PassDeps, tableScanOf } from "./gc-deps.ts";
+import { createTableScan, type PassDeps } from "./gc-deps.ts";
 
 const NOTICE_TIMEOUT_MS = 10_000;
 
@@ -48,7 +48,7 @@ export class PurgeSteps {
     const { passes, unnamed, onFreed } = this.#deps;
     if (collectionState(this.#deps).state !== "on") return;
     await passes.run(async () => {
-      const tableScan = tableScanOf(this.#deps, signal);
+      const tableScan = createTableScan(this.#deps, signal);
       const onRemoved = (digest: Digest, bytes: number): void => onFreed(digest, bytes, "garbage");
       const sweep = new PurgeSweep({ ...this.#deps, tableScan, onRemoved }, digests);
       await sweep.mark();
@@ -92,7 +92,7 @@ export class PurgeSteps {
     const { blobs, kv } = this.#deps;
     const { state, reason = state } = await passBarrier(this.#deps, signal);
     if (state !== "on") return { items: [], problem: reason };
-    const tableScan = tableScanOf(this.#deps, signal);
+    const tableScan = createTableScan(this.#deps, signal);
     const reader = new MetadataReader(new StoredView(kv));
     const isAbandoned = (digest: Digest): boolean => this.#deps.unnamed.isAbandoned(digest);
     const { pins, lost, orphaned } = blobs;
@@ -102,7 +102,7 @@ export class PurgeSteps {
 
   async #removeUploadSessions(): Promise<PurgeAnswer> {
     const { uploads, metadata } = this.#deps;
-    await metadata.writeGate.releaseReserve();
+    await metadata.writeGate.releaseDiskReserve();
     const ended = await uploads.discardAbandoned(uploads.unfinished());
     return { items: ended.map(({ id, size }) => ({ digest: digestOf(Buffer.from(id)), bytes: size, keptBy: [] })) };
   }
@@ -122,7 +122,7 @@ export class PurgeSteps {
       items.push({ digest, bytes, keptBy: [] });
       onFreed(digest, bytes, "garbage");
     };
-    const sweep = new PurgeSweep({ ...this.#deps, tableScan: tableScanOf(this.#deps, signal), onRemoved }, digests);
+    const sweep = new PurgeSweep({ ...this.#deps, tableScan: createTableScan(this.#deps, signal), onRemoved }, digests);
 
     await sweep.mark();
     const problem = await this.#revokePins(digests, signal);
@@ -154,7 +154,7 @@ export class PurgeSteps {
 
   async #hasBlob(digest: Digest): Promise<boolean> {
     const { blobs, transfers } = this.#deps;
-    await blobs.compare();
+    await blobs.reconcile();
     // Check the transfer before the row: by the time a transfer has ended, its row exists.
     if (transfers.fetchBlob.hasPartOf(digest) || blobs.lost.has(digest) || blobs.orphaned.has(digest)) return true;
     return (await blobs.size(digest)) !== undefined;

@@ -14,7 +14,7 @@ import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { NewNode } from "../replication/new-node.ts";
-import { syncBarrier, type VectorOf } from "../replication/sync-barrier.ts";
+import { type FetchVector, syncBarrier } from "../replication/sync-barrier.ts";
 import { pause } from "../runtime/deadline.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import type { HealthCheck } from "./health-checks.ts";
@@ -69,7 +69,7 @@ export class StartCatchUp {
     return behind.isSubsetOf(this.#synced);
   }
 
-  readonly #fetchVersionVector: VectorOf = async (link, deadline, node) => {
+  readonly #fetchVersionVector: FetchVector = async (link, deadline, node) => {
     const { metadata, membership } = this.#deps;
     if (this.#synced.has(node)) return metadata.versionVector();
     // An older release sends the full report, with `lag` instead of `reachesCaller`.

@@ -44,7 +44,7 @@ export class WatchDisk {
   constructor(deps: WatchDiskDeps) {
     this.#deps = deps;
     this.#reservedBytes = deps.reserve.heldBytes();
-    deps.metadata.writeGate.releaseReserve = async () => await this.#releaseReserve();
+    deps.metadata.writeGate.releaseDiskReserve = async () => await this.#releaseReserve();
     deps.workers.every(DISK_WATCH_MS, { name: "watch-disk", work: async () => await this.#check() });
     // A separate worker, so that a slow write does not delay the checks.
     deps.workers.add({

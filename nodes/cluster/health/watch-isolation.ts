@@ -10,13 +10,13 @@
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { isInCluster } from "../../../shared/cluster/member.ts";
-import type { AskRegistry, RegistryAnswer } from "../../ports/ask-registry.ts";
+import type { AskRegistry, RegistryProbeResult } from "../../ports/ask-registry.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
 import { formerMembers } from "../membership/other-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
-import { pause, within } from "../runtime/deadline.ts";
+import { pause, withTimeout } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Workers } from "../runtime/worker.ts";
 import { allowsServing, type Health, type HealthCheck } from "./health-checks.ts";
@@ -106,7 +106,7 @@ export class WatchIsolation {
     const [witness] = this.#witnesses.values();
     const urls = witness === undefined || next.includes(witness.url) ? next : [...next, witness.url];
     const ask = async (url: string): Promise<void> => {
-      const answer = await within(
+      const answer = await withTimeout(
         this.#deps.timers,
         CALL_TIMEOUT_MS,
         async (deadline) => await askRegistry(url, deadline),
@@ -121,7 +121,7 @@ export class WatchIsolation {
     return "idle";
   }
 
-  #recordAnswer({ node, region, reachesMember }: RegistryAnswer, url: string): void {
+  #recordAnswer({ node, region, reachesMember }: RegistryProbeResult, url: string): void {
     const { metadata, clock } = this.#deps;
     if (node === metadata.self.node || region !== metadata.self.region) return;
     const lastMs = clock.monotonicMs();

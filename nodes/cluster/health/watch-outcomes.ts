@@ -110,7 +110,7 @@ export class WatchOutcomes {
     if (this.isFailing) this.onFailing();
     if (this.#isStoreFailing) for (const end of this.#pendingReads) end(undefined);
     for (const operation of CHECKED_OPERATIONS) {
-      const { succeeded, failed, oldestPendingMs } = outcomes.takeTally(operation);
+      const { succeeded, failed, oldestPendingMs } = outcomes.takeCounts(operation);
       if (succeeded > 0) telemetry.count("meridian_operation_attempts_total", { operation, result: "ok" }, succeeded);
       if (failed > 0) telemetry.count("meridian_operation_attempts_total", { operation, result: "failed" }, failed);
       telemetry.set("meridian_operation_pending_seconds", { operation }, oldestPendingMs / 1000);

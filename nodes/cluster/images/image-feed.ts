@@ -11,9 +11,9 @@
 import type { Ports } from "../../ports/ports.ts";
 import {
   type Checkpoint,
-  type KeptValues,
   readCheckpoint,
   rowsToTrim,
+  type SubscriberValues,
   writeCheckpoint,
 } from "../../storage/feed/checkpoint.ts";
 import { PendingSet } from "../../storage/feed/pending-set.ts";
@@ -44,7 +44,7 @@ export class ImageFeed {
   readonly #subscriptions: Subscription[] = [];
   readonly #progressed = new Notifier();
   readonly #editLimitReached = new Notifier();
-  readonly #valuesToPersist = new Map<string, () => KeptValues>();
+  readonly #valuesToPersist = new Map<string, () => SubscriberValues>();
   #saved: Checkpoint;
 
   private constructor(deps: ImageFeedDeps, saved: Checkpoint) {
@@ -92,7 +92,7 @@ export class ImageFeed {
    * Saves values together with the cursors at a clean stop. Call it before the workers start.
    * @returns the values that the previous process saved; none after a crash, a restore or a run of an older release.
    */
-  persistOnStop(name: string, values: () => KeptValues): KeptValues {
+  persistOnStop(name: string, values: () => SubscriberValues): SubscriberValues {
     this.#valuesToPersist.set(name, values);
     return (this.wasStoppedCleanly ? this.#saved.kept?.[name] : undefined) ?? {};
   }

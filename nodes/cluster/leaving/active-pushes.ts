@@ -16,7 +16,7 @@ import type { Uploads } from "../../storage/uploads/uploads.ts";
 import { askReport } from "../membership/ask-report.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
 import { type SyncBarrierDeps, syncBarrier } from "../replication/sync-barrier.ts";
-import { pause, within } from "../runtime/deadline.ts";
+import { pause, withTimeout } from "../runtime/deadline.ts";
 
 const POLL_MS = 100;
 const CALL_TIMEOUT_MS = 2_000;
@@ -98,7 +98,7 @@ export class ActivePushes {
         telemetry.log("warn", "a push outlasts shutdownGrace", { graceMs });
       }
     };
-    await within(timers, graceMs, wait, signal);
+    await withTimeout(timers, graceMs, wait, signal);
   }
 
   async #isNeededByPush(signal: AbortSignal): Promise<boolean> {

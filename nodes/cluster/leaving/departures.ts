@@ -9,10 +9,10 @@ import type { NodeConfig } from "../../../shared/config/config.ts";
 import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { DepartureRefusal, DepartureRequest, NodeInfo } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
-import { askPeer, type NoAnswer } from "../membership/ask-members.ts";
+import { askPeer, type CallFailure } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
 import { isReachable, type PeerDirectory } from "../membership/peer-directory.ts";
-import { within } from "../runtime/deadline.ts";
+import { withTimeout } from "../runtime/deadline.ts";
 import type { ActivePushes } from "./active-pushes.ts";
 import { LeaveCluster, type LeaveClusterDeps } from "./leave-cluster.ts";
 
@@ -100,7 +100,12 @@ export class Departures {
       address: peer !== undefined && isReachable(peer) ? peer.address : (config.routes.get(node) ?? address),
     };
     const { answer, failure } = await askPeer(this.#deps, target, { signal }, async (link) => {
-      await within(timers, HANDSHAKE_TIMEOUT_MS, async (deadline) => await link.handshake(ownInfo(), deadline), signal);
+      await withTimeout(
+        timers,
+        HANDSHAKE_TIMEOUT_MS,
+        async (deadline) => await link.handshake(ownInfo(), deadline),
+        signal,
+      );
       return await link.depart({ node, action }, signal);
     });
     if (failure === undefined) return answer;
@@ -112,7 +117,7 @@ export class Departures {
 function refusalForFailure(
   { node, status }: Pick<ClusterMember, "node" | "status">,
   action: DepartureRequest["action"],
-  { reason, error }: NoAnswer,
+  { reason, error }: CallFailure,
 ): DepartureRefusal {
   const problem = reason === "refused" ? `refuses the request: ${error.message}` : "does not answer";
   if (action === "rejoin") {

@@ -21,7 +21,7 @@ import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { queryBlobs } from "../membership/ask-have.ts";
-import { askPeer, type NoAnswer, type PeerCall } from "../membership/ask-members.ts";
+import { askPeer, type CallFailure, type PeerCall } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import type { HandOverPolicy } from "./hand-over-policy.ts";
@@ -32,7 +32,7 @@ const REPLICA_TIMEOUT_MS = 20_000;
 
 export type HandOverBlobsDeps = Pick<Ports, "clock" | "timers"> & {
   readonly reader: Pick<MetadataReader, "blobs" | "repositoryOfBlob" | "largeManifests">;
-  readonly blobs: Pick<Blobs, "compare" | "orphaned" | "readableSize">;
+  readonly blobs: Pick<Blobs, "reconcile" | "orphaned" | "readableSize">;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly membership: Pick<Membership, "members">;
   readonly rules: HandOverPolicy;
@@ -191,7 +191,7 @@ export class HandOverBlobs {
   }
 
   /** A node that refuses a call is skipped immediately. */
-  #noteFailure({ nodeInfo }: ReachablePeer, failure: NoAnswer | undefined): void {
+  #noteFailure({ nodeInfo }: ReachablePeer, failure: CallFailure | undefined): void {
     if (failure?.reason === "refused") this.#promiseDeadlines.set(nodeInfo.node, Number.NEGATIVE_INFINITY);
   }
 }
@@ -211,7 +211,7 @@ function digestsOf(all: readonly { readonly digest: Digest }[]): readonly Digest
 }
 
 async function* listLocalBlobs({ reader, blobs }: HandOverBlobsDeps): AsyncGenerator<LocalBlob, void> {
-  await blobs.compare();
+  await blobs.reconcile();
   // List orphaned files (no metadata row, size unknown) first, because they may be indexed during the scan.
   yield* [...blobs.orphaned].map((digest) => ({ digest, size: 0 }));
   yield* reader.blobs();

@@ -9,7 +9,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { bansRegion, isRestricted, neverRuleFor } from "../../../shared/policy/evaluate.ts";
-import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
+import { expectPolicyKnown, type PolicyView } from "../../../shared/policy/policy.ts";
 import { formatRule, ruleJson } from "../../../shared/policy/rule.ts";
 import { replicasOf, targetsOf } from "../../protocol/image-targets.ts";
 import { Ring } from "../../protocol/placement.ts";
@@ -44,7 +44,7 @@ export class HandOverPolicy {
   async allowedAmong(regions: readonly Region[], blob: Digest): Promise<readonly Region[] | undefined> {
     const policy = this.#deps.policy.current();
     if (policy.neverRules.length === 0) return regions;
-    expectKnown(policy);
+    expectPolicyKnown(policy);
     const live = await this.#images.repositoriesWith(blob);
     const repos = live.length > 0 ? new Set(live) : this.#formerRepos.get(blob);
     if (repos === undefined) {

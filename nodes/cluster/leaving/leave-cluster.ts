@@ -23,7 +23,7 @@ import { otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { areHistoriesHandedOver } from "../replication/copy-histories.ts";
 import { syncBarrier } from "../replication/sync-barrier.ts";
-import { unlessAborted, within } from "../runtime/deadline.ts";
+import { unlessAborted, withTimeout } from "../runtime/deadline.ts";
 import { HandOverBlobs } from "./hand-over-blobs.ts";
 import { HandOverPolicy, type HandOverPolicyDeps } from "./hand-over-policy.ts";
 
@@ -37,7 +37,7 @@ const NO_PEERS_MESSAGE = "no other node can be reached";
 export type LeaveClusterDeps = Pick<HandOverPolicyDeps, "policy" | "store"> &
   Pick<Ports, "clock" | "timers"> & {
     readonly metadata: Metadata;
-    readonly blobs: Pick<Blobs, "compare" | "orphaned" | "readableSize">;
+    readonly blobs: Pick<Blobs, "reconcile" | "orphaned" | "readableSize">;
     readonly directory: Pick<PeerDirectory, "reachable" | "peers">;
     readonly membership: Pick<Membership, "members" | "announceLeave" | "hasLeft">;
   };
@@ -127,7 +127,7 @@ export class LeaveCluster {
           : cause;
       }
     };
-    await within(timers, timeoutMs, finish, signal);
+    await withTimeout(timers, timeoutMs, finish, signal);
   }
 
   /** @throws {RegistryError} `UNAVAILABLE` when some data has no other copy at `deadlineMs`. */

@@ -3,7 +3,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { BlobFound } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
-import type { AskedPeer, NoAnswer, PeerCall } from "./ask-members.ts";
+import type { CallFailure, CallTarget, PeerCall } from "./ask-members.ts";
 import { askPeer } from "./ask-members.ts";
 
 const BATCH_TIMEOUT_MS = 15_000;
@@ -22,10 +22,10 @@ export type HaveQuery = {
  */
 export async function queryBlobs(
   timers: Timers,
-  peer: AskedPeer,
+  peer: CallTarget,
   { digests, repo, pinMs, timeoutMs = BATCH_TIMEOUT_MS }: HaveQuery,
   signal: AbortSignal,
-): Promise<{ readonly found: readonly BlobFound[]; readonly failure?: NoAnswer }> {
+): Promise<{ readonly found: readonly BlobFound[]; readonly failure?: CallFailure }> {
   const found: BlobFound[] = [];
   for (let offset = 0; offset < digests.length; offset += DIGESTS_PER_CALL_MAX) {
     const batch = digests.slice(offset, offset + DIGESTS_PER_CALL_MAX);

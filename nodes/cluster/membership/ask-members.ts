@@ -11,7 +11,7 @@ import { type ProtocolFeature, supports } from "../../../shared/cluster/protocol
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { PeerAddress, PeerLink, Peers } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
-import { within } from "../runtime/deadline.ts";
+import { withTimeout } from "../runtime/deadline.ts";
 import type { Membership } from "./membership.ts";
 import { otherMembers } from "./other-members.ts";
 import type { Peer, PeerDirectory } from "./peer-directory.ts";
@@ -31,7 +31,7 @@ export type AskOptions = { readonly needs?: ProtocolFeature } & (
 /** A callback that may call the peer several times, and wait in between. Every wait must abort with `deadline`. */
 export type PeerCall<Answer> = (link: PeerLink, deadline: AbortSignal) => Promise<Answer>;
 
-export type NoAnswer = {
+export type CallFailure = {
   /** `late` after the deadline, `cancelled` after an abort of the caller's signal. A `too-old` peer was not called. */
   readonly reason: PeerErrorKind | "late" | "too-old";
   /** Carries an operator-facing message and, if the peer rejected the call, its error code. */
@@ -40,13 +40,13 @@ export type NoAnswer = {
 
 export type AskResult<Answer> =
   | { readonly answer: Answer; readonly failure?: undefined }
-  | { readonly answer?: undefined; readonly failure: NoAnswer };
+  | { readonly answer?: undefined; readonly failure: CallFailure };
 
 /**
  * A peer from the peer directory, member or not; `undefined` for one that is unknown or unreachable; or an address,
  * to which a link is opened for the duration of the call.
  */
-export type AskedPeer =
+export type CallTarget =
   | Pick<Peer, "link" | "nodeInfo">
   | { readonly peers: Peers; readonly address: PeerAddress; readonly nodeInfo?: undefined }
   | undefined;
@@ -54,7 +54,7 @@ export type AskedPeer =
 /** An abort of `signal` also returns a failure. To throw instead, call `signal.throwIfAborted()` afterwards. */
 export async function askPeer<Answer>(
   { timers }: { readonly timers: Timers },
-  peer: AskedPeer,
+  peer: CallTarget,
   { needs, timeoutMs, signal }: AskOptions,
   call: PeerCall<Answer>,
 ): Promise<AskResult<Answer>> {
@@ -77,7 +77,7 @@ export async function askPeer<Answer>(
       if (!("link" in peer)) link.close();
     }
   };
-  return await (timeoutMs === undefined ? ask(signal) : within(timers, timeoutMs, ask, signal));
+  return await (timeoutMs === undefined ? ask(signal) : withTimeout(timers, timeoutMs, ask, signal));
 }
 
 /** Calls all other members in parallel. Each is in exactly one of the two maps, in the order of `otherMembers`. */
@@ -85,7 +85,7 @@ export async function askMembers<Answer>(
   deps: AskMembersDeps,
   options: AskOptions,
   call: (link: PeerLink, deadline: AbortSignal, node: NodeId) => Promise<Answer>,
-): Promise<{ readonly answers: ReadonlyMap<NodeId, Answer>; readonly unanswered: ReadonlyMap<NodeId, NoAnswer> }> {
+): Promise<{ readonly answers: ReadonlyMap<NodeId, Answer>; readonly unanswered: ReadonlyMap<NodeId, CallFailure> }> {
   const reachable = new Map(deps.directory.reachable().map((peer) => [peer.nodeInfo.node, peer]));
   const calls = otherMembers(deps.directory, deps.membership).map(async ({ node }) => ({
     node,
@@ -97,7 +97,7 @@ export async function askMembers<Answer>(
     ),
   }));
   const answers = new Map<NodeId, Answer>();
-  const unanswered = new Map<NodeId, NoAnswer>();
+  const unanswered = new Map<NodeId, CallFailure>();
   for (const { node, asked } of await Promise.all(calls)) {
     if (asked.failure === undefined) answers.set(node, asked.answer);
     else unanswered.set(node, asked.failure);
@@ -105,10 +105,10 @@ export async function askMembers<Answer>(
   return { answers, unanswered };
 }
 
-function failWithoutCall(reason: "unreachable" | "too-old", message: string): { readonly failure: NoAnswer } {
+function failWithoutCall(reason: "unreachable" | "too-old", message: string): { readonly failure: CallFailure } {
   return noAnswer(reason, new PeerError(reason === "too-old" ? "refused" : reason, message));
 }
 
-function noAnswer(reason: NoAnswer["reason"], error: PeerError): { readonly failure: NoAnswer } {
+function noAnswer(reason: CallFailure["reason"], error: PeerError): { readonly failure: CallFailure } {
   return { failure: { reason, error } };
 }

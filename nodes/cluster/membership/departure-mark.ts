@@ -14,7 +14,7 @@ export async function hasDeparted(metadata: Metadata, reservedUpto: number): Pro
 export async function storeDeparture(metadata: Metadata): Promise<boolean> {
   try {
     await metadata.transact(metadata.self.node, async (transaction) => {
-      await transaction.useReserve();
+      await transaction.useDiskReserve();
       putMark(transaction, "left", await metadata.reader.nodeState.incarnationsReserved(() => undefined));
     });
     return true;

@@ -13,7 +13,7 @@ export async function storeEviction(
   node: NodeId,
   shouldEvict: boolean,
 ): Promise<boolean> {
-  const member = swim.newsOf(node);
+  const member = swim.updateFor(node);
   if (member === undefined) throw new RegistryError("NAME_UNKNOWN", { node }, { message: "no member has this name" });
   if (node === metadata.self.node) {
     const message = "a node cannot evict or admit itself; ask another node";
@@ -43,7 +43,7 @@ export function isolationWarning(self: NodeId, swim: Swim): string | undefined {
 
 /** Returns a message for the operator if this node is evicted; otherwise `undefined`. */
 function evictionMessage(self: NodeId, swim: Swim): string | undefined {
-  const own = swim.newsOf(self);
+  const own = swim.updateFor(self);
   if (own === undefined || !isEvicted(own)) return undefined;
   return `it was evicted from the cluster; \`meridian members admit ${self}\`, asked of another node, takes it back`;
 }

@@ -1,7 +1,7 @@
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { NodeInfo, PeerAddress, Peers } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
-import { within } from "../runtime/deadline.ts";
+import { withTimeout } from "../runtime/deadline.ts";
 
 /** Performs one handshake over a new connection. Returns the peer's identity, or `undefined` on failure. */
 export async function handshakeOnce(
@@ -12,7 +12,7 @@ export async function handshakeOnce(
 ): Promise<NodeInfo | undefined> {
   const link = peers.dial(address);
   try {
-    return await within(timers, timeoutMs, async (deadline) => await link.handshake(handshake, deadline), signal);
+    return await withTimeout(timers, timeoutMs, async (deadline) => await link.handshake(handshake, deadline), signal);
   } catch (cause) {
     if (!(cause instanceof PeerError)) throw cause;
     return undefined;

@@ -113,7 +113,7 @@ export class Membership {
   }
 
   get hasLeft(): boolean {
-    return this.#swim.newsOf(this.#deps.metadata.self.node)?.standing === "left";
+    return this.#swim.updateFor(this.#deps.metadata.self.node)?.standing === "left";
   }
 
   /** Stores and gossips that this node has left. Its data must have been handed over already. */

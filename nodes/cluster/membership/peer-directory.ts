@@ -3,7 +3,7 @@ import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { InvariantError, invariant, unreachable } from "../../../shared/invariant.ts";
 import type { NodeInfo, PeerAddress, PeerLink, Peers } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
-import { isOneNode, NAME_KEPT_MS, Reachability } from "../../protocol/reachability/reachability.ts";
+import { isOneNode, NAME_LEASE_MS, Reachability } from "../../protocol/reachability/reachability.ts";
 import type {
   AddressView,
   LinkState,
@@ -13,13 +13,13 @@ import type {
 } from "../../protocol/reachability/reachability-io.ts";
 import type { WriteGate } from "../../storage/writer/write-gate.ts";
 import { Alarm } from "../runtime/alarm.ts";
-import { within } from "../runtime/deadline.ts";
+import { withTimeout } from "../runtime/deadline.ts";
 import { Driver } from "../runtime/driver.ts";
 import { Tasks } from "../runtime/tasks.ts";
 import { handshakeOnce } from "./handshake-once.ts";
 import { OneWayCallers } from "./one-way-callers.ts";
 import { PeerGauge } from "./peer-gauge.ts";
-import { type TooOld, TooOldPeers } from "./too-old-peers.ts";
+import { type OutdatedPeer, TooOldPeers } from "./too-old-peers.ts";
 
 /** An immutable snapshot of another node, or of an address where none has answered yet. */
 export type Peer = {
@@ -137,7 +137,7 @@ export class PeerDirectory {
   }
 
   peer(node: NodeId): Peer | undefined {
-    const named = this.#toPeers(this.#reachability.membersCalled(node));
+    const named = this.#toPeers(this.#reachability.membersNamed(node));
     return named.find((member) => isReachable(member)) ?? named[0];
   }
 
@@ -147,7 +147,7 @@ export class PeerDirectory {
   }
 
   /** Returns the node that answers at `address`, if its protocol version is too old. */
-  tooOldAt(address: PeerAddress): TooOld | undefined {
+  tooOldAt(address: PeerAddress): OutdatedPeer | undefined {
     return this.#tooOld.at(address, this.#self.protocol.min);
   }
 
@@ -299,7 +299,7 @@ export class PeerDirectory {
     const startedMs = this.#nowMs();
     let info: NodeInfo | undefined;
     try {
-      info = await within(this.#deps.timers, timeoutMs, call, this.#stopping.signal);
+      info = await withTimeout(this.#deps.timers, timeoutMs, call, this.#stopping.signal);
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
       // The state machine treats all failures alike, so refusals are handled here.
@@ -332,7 +332,7 @@ export class PeerDirectory {
         "name",
         `another node called ${node} answers at ${advertise.peer}; give this one its own name and address`,
       );
-    } else if (isAccepted || nowMs - this.#nameRejectedAtMs > NAME_KEPT_MS) writeGate.lift("name");
+    } else if (isAccepted || nowMs - this.#nameRejectedAtMs > NAME_LEASE_MS) writeGate.lift("name");
   }
 
   async #probeAddress({ address, timeoutMs }: ReachabilityEffect & { readonly kind: "seek" }): Promise<void> {

@@ -24,7 +24,7 @@ import type { Swim } from "../../protocol/membership/swim.ts";
 import type { SwimEffect, SwimInput } from "../../protocol/membership/swim-io.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { Alarm } from "../runtime/alarm.ts";
-import { within } from "../runtime/deadline.ts";
+import { withTimeout } from "../runtime/deadline.ts";
 import { Driver } from "../runtime/driver.ts";
 import { Tasks } from "../runtime/tasks.ts";
 import { MemberRows, reserveIncarnations } from "./member-rows.ts";
@@ -83,7 +83,7 @@ export class SwimDriver {
     this.#onChanged = onChanged;
     this.#telemetry = new MemberTelemetry(deps, swim);
     const { node } = deps.ownInfo();
-    this.#rows = new MemberRows({ ...deps, node, tasks: this.#tasks, newsOf: (one) => swim.newsOf(one) });
+    this.#rows = new MemberRows({ ...deps, node, tasks: this.#tasks, newsOf: (one) => swim.updateFor(one) });
     this.#driver = new Driver(swim, (effect) => this.#perform(effect));
     this.#alarm = new Alarm(deps, () => this.dispatch({ kind: "woke", nowMs: this.#nowMs() }));
   }
@@ -277,7 +277,7 @@ export class SwimDriver {
     if (link === undefined) return undefined;
     try {
       const limited = async (deadline: AbortSignal): Promise<Answer> => await call(link, deadline);
-      return await within(this.#deps.timers, timeoutMs, limited, this.#stopping.signal);
+      return await withTimeout(this.#deps.timers, timeoutMs, limited, this.#stopping.signal);
     } catch (cause) {
       if (!(cause instanceof PeerError)) throw cause;
       return undefined;

@@ -11,7 +11,7 @@ import type { PeerAddress } from "../../ports/peers.ts";
 /** After this long, the peer counts as down, not too old. In the largest cluster, handshakes are 12.5 s apart. */
 const REFUSAL_TTL_MS = 30_000;
 
-export type TooOld = {
+export type OutdatedPeer = {
   readonly node: string;
   /** The highest version of the protocol that the peer speaks. */
   readonly protocol: number;
@@ -21,7 +21,7 @@ export type TooOld = {
 
 export class TooOldPeers {
   readonly #clock: Pick<Clock, "monotonicMs">;
-  readonly #refusals = new Map<PeerAddress, Omit<TooOld, "protocolNeeded"> & { readonly atMs: number }>();
+  readonly #refusals = new Map<PeerAddress, Omit<OutdatedPeer, "protocolNeeded"> & { readonly atMs: number }>();
 
   constructor(clock: Pick<Clock, "monotonicMs">) {
     this.#clock = clock;
@@ -43,7 +43,7 @@ export class TooOldPeers {
   }
 
   /** Compares the versions again: the peer may be too new rather than too old, or our minimum may have dropped. */
-  at(address: PeerAddress, protocolNeeded: number): TooOld | undefined {
+  at(address: PeerAddress, protocolNeeded: number): OutdatedPeer | undefined {
     const refusal = this.#refusals.get(address);
     if (refusal === undefined || this.#clock.monotonicMs() - refusal.atMs > REFUSAL_TTL_MS) return undefined;
     const { node, protocol } = refusal;

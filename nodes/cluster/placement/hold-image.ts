@@ -12,7 +12,7 @@ import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { unlessAborted, within } from "../runtime/deadline.ts";
+import { unlessAborted, withTimeout } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import { canKeepData } from "./keep-promises.ts";
@@ -20,7 +20,7 @@ import { markPlatform } from "./mark-platform.ts";
 import type { ResidentEvents } from "./resident-events.ts";
 
 /** Long-poll timeout of the `hold` RPC. It is short, so that the caller soon notices a failed node. */
-export const HOLD_ANSWER_MS = 1_000;
+export const HOLD_LONG_POLL_MS = 1_000;
 const FETCH_CONCURRENCY = 16;
 
 export type HoldImageDeps = {
@@ -66,7 +66,7 @@ export class HoldImage {
     if (request.blobs.length === 0 && !request.isUrgent) {
       this.#deps.residentEvents.requestCheck({ repo: request.repo, digest: request.manifest });
     }
-    return await within(this.#deps.timers, HOLD_ANSWER_MS, hold, signal);
+    return await withTimeout(this.#deps.timers, HOLD_LONG_POLL_MS, hold, signal);
   }
 
   #assertMayStore({ repo }: HoldRequest): void {

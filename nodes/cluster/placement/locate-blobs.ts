@@ -2,7 +2,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { queryBlobs } from "../membership/ask-have.ts";
 import type { AskMembersDeps } from "../membership/ask-members.ts";
 import { otherMembers } from "../membership/other-members.ts";
-import { within } from "../runtime/deadline.ts";
+import { withTimeout } from "../runtime/deadline.ts";
 
 export type LocatedBlobs = {
   /** The sizes of the blobs that some member holds. */
@@ -33,6 +33,6 @@ export async function locateBlobs(
     });
     return await Promise.all(calls);
   };
-  const answered = await within(timers, timeoutMs, askAll, AbortSignal.any([signal, allFound.signal]));
+  const answered = await withTimeout(timers, timeoutMs, askAll, AbortSignal.any([signal, allFound.signal]));
   return { sizes, isComplete: allFound.signal.aborted || !answered.includes(false) };
 }

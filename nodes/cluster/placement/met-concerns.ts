@@ -15,7 +15,7 @@ import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { HoldRequest } from "../../ports/peers.ts";
 import { queryBlobs } from "../membership/ask-have.ts";
 import type { Membership } from "../membership/membership.ts";
-import { within } from "../runtime/deadline.ts";
+import { withTimeout } from "../runtime/deadline.ts";
 import { type ConcernScopeDeps, holdRequestsFor, scopeOf } from "./concern-scope.ts";
 import type { PlacementMap } from "./placement-map.ts";
 import { fillRegion, type RegionFillDeps } from "./region-fill.ts";
@@ -100,7 +100,7 @@ export class MetConcerns {
       });
       await Promise.all(confirming);
     };
-    await within(timers, CHECK_TIMEOUT_MS, ask, AbortSignal.any([signal, concernMet.signal]));
+    await withTimeout(timers, CHECK_TIMEOUT_MS, ask, AbortSignal.any([signal, concernMet.signal]));
     if (holdingCount < regions) return answeredCount < regions ? "out-of-reach" : "unmet";
     this.record({ repo, digest, tags, token }, holdingCount);
     return "met";

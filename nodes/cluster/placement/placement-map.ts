@@ -7,8 +7,8 @@ import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import type { ReplicationRule } from "../../../shared/policy/sections/replication.ts";
 import {
   type BlobTargets,
-  certainTargetsOf,
   type ImageTargets,
+  minimumTargetsOf,
   type PlacedImage,
   replicasOf,
   targetsByRules,
@@ -92,7 +92,7 @@ export class PlacementMap {
     const [policy, ring, key] = [this.#deps.policy.current(), this.#ring, `${pushedIn} ${repo}`];
     const known = this.#earlyTargets.get(key);
     if (known?.policy === policy && known.ring === ring) return known.targets;
-    const targets = certainTargetsOf(policy, ring, { repo, authors: [{ region: pushedIn }] });
+    const targets = minimumTargetsOf(policy, ring, { repo, authors: [{ region: pushedIn }] });
     this.#earlyTargets.set(key, { policy, ring, targets });
     return targets;
   }

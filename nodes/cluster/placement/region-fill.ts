@@ -8,11 +8,11 @@ import type { Timers } from "../../ports/timers.ts";
 import type { Images } from "../../storage/images/images.ts";
 import { askPeer } from "../membership/ask-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
-import { within } from "../runtime/deadline.ts";
-import { HOLD_ANSWER_MS, type HoldImage } from "./hold-image.ts";
+import { withTimeout } from "../runtime/deadline.ts";
+import { HOLD_LONG_POLL_MS, type HoldImage } from "./hold-image.ts";
 import type { PlacementMap, Replica } from "./placement-map.ts";
 
-const CALL_TIMEOUT_MS = HOLD_ANSWER_MS + 2_000;
+const CALL_TIMEOUT_MS = HOLD_LONG_POLL_MS + 2_000;
 /** Concurrent `hold` calls stay well below the stream limit of one connection, which other calls need too. */
 const MANIFEST_CONCURRENCY = 16;
 
@@ -99,7 +99,7 @@ async function holdAtNode(
     return (await askPeer(deps, holder, options, async (link, deadline) => await link.hold(request, deadline))).answer;
   }
   try {
-    return await within(
+    return await withTimeout(
       deps.timers,
       CALL_TIMEOUT_MS,
       async (deadline) => await deps.holdImage.run(request, deadline),

@@ -9,7 +9,7 @@ type Requirement = Pick<PolicyView, "protocolMin">;
  * Raises the minimum protocol version in this node's handshake, which blocks calls to and from older nodes. Never above
  * this node's maximum, or a node that is itself too old could never receive a policy that it can read.
  */
-export function announcePolicy(info: NodeInfo, policy: Requirement): NodeInfo {
+export function withProtocolFloor(info: NodeInfo, policy: Requirement): NodeInfo {
   const { min, max } = info.protocol;
   return { ...info, protocol: { min: Math.max(min, Math.min(max, policy.protocolMin())), max } };
 }

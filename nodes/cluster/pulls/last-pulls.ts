@@ -9,7 +9,7 @@ import type { Ports } from "../../ports/ports.ts";
 import { NO_PULLS, type PullFacts } from "../../protocol/retention.ts";
 import type { AskMembersDeps } from "../membership/ask-members.ts";
 import { askMembers } from "../membership/ask-members.ts";
-import { within } from "../runtime/deadline.ts";
+import { withTimeout } from "../runtime/deadline.ts";
 import { MergedPulls } from "./merged-pulls.ts";
 import type { PullRecorder } from "./pull-recorder.ts";
 
@@ -41,7 +41,7 @@ export async function askLastPulls(
     for (let offset = 0; offset < names.length; offset += DIGESTS_PER_CALL_MAX) {
       const page = names.slice(offset, offset + DIGESTS_PER_CALL_MAX);
       const requestedAtMs = clock.wallMs();
-      const answer = await within(
+      const answer = await withTimeout(
         timers,
         CALL_TIMEOUT_MS,
         async (deadline) => await node.lastPulls(repo, page, deadline),

@@ -133,7 +133,7 @@ export class Publish {
   }
 
   /** Starts tracking the backlog of `members` that have not subscribed since startup, from the current op on. */
-  expectFollowers(members: readonly { readonly node: NodeId; readonly region: Region }[]): void {
+  trackSubscribers(members: readonly { readonly node: NodeId; readonly region: Region }[]): void {
     const { metadata, clock } = this.#deps;
     const since = { acked: metadata.upto(metadata.self.origin), idleSinceMs: clock.monotonicMs() };
     for (const { node, region } of members) this.#subscribers.getOrInsert(node, { region, ...since });

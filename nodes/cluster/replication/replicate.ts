@@ -22,7 +22,7 @@ import { Tasks } from "../runtime/tasks.ts";
 import { BootstrapSlots } from "./bootstrap-slots.ts";
 import { sizeOfChanges } from "./commit-received.ts";
 import { CompareChains } from "./compare-chains.ts";
-import { FollowedStream, type FollowedStreamDeps } from "./followed-stream.ts";
+import { InboundStream, type InboundStreamDeps } from "./inbound-stream.ts";
 import { LagMonitor } from "./lag-monitor.ts";
 import { Publish } from "./publish.ts";
 import { PullSession } from "./pull-session.ts";
@@ -64,7 +64,7 @@ export class Replicate {
   readonly #peers = new Map<string, ReachablePeer>();
   /** The reachable peers as last reported to the state machine, so that only differences are dispatched. */
   readonly #reported = new Map<string, ReachablePeer>();
-  readonly #streams = new Map<string, FollowedStream>();
+  readonly #streams = new Map<string, InboundStream>();
   readonly #chains: CompareChains;
   readonly #pulls = new Map<string, AbortController>();
   /** The cached hash of the version vector. */
@@ -315,7 +315,7 @@ export class Replicate {
 
   async #subscribe(member: ReachablePeer): Promise<void> {
     const peer = member.address;
-    const stream = new FollowedStream(this.#streamDeps(), member);
+    const stream = new InboundStream(this.#streamDeps(), member);
     this.#streams.set(peer, stream);
     this.#countStreams();
     this.#sendWanted(peer);
@@ -334,7 +334,7 @@ export class Replicate {
     if (end === "broken") this.#deps.directory.reportBroken(peer);
   }
 
-  #streamDeps(): FollowedStreamDeps {
+  #streamDeps(): InboundStreamDeps {
     return {
       ...this.#deps,
       dispatch: (input) => this.#dispatch(input),
@@ -393,7 +393,7 @@ export class Replicate {
     this.#lag.setGauges();
     const members = otherMembers(directory, membership);
     const reachable = new Set(directory.reachable().map(({ nodeInfo }) => nodeInfo.node));
-    this.#publish.expectFollowers(members.filter(({ node }) => !reachable.has(node)));
+    this.#publish.trackSubscribers(members.filter(({ node }) => !reachable.has(node)));
     this.#publish.setGauges(formerMembers(membership), reachable);
     this.#refreshPeers();
     this.#gaugesTimer = timers.after(alignDelayMs(clock, GAUGES_PERIOD_MS), () => this.#setGauges());

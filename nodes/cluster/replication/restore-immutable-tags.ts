@@ -2,7 +2,7 @@
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { latestFirst, targetOf, type Version } from "../../../shared/crdt/register.ts";
 import type { TagName } from "../../../shared/oci/reference.ts";
-import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
+import { expectPolicyKnown, type PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -71,7 +71,7 @@ async function restoreAll(deps: Deps, choose: PickWinner): Promise<void> {
   for (;;) {
     const conflicts = await metadata.reader.conflicts({ limit: PAGE_SIZE, ...(after === undefined ? {} : { after }) });
     for (const { repo, tag, winner, losers } of conflicts) {
-      expectKnown(policy.current());
+      expectPolicyKnown(policy.current());
       const isImmutable = firstMatch(policy.current().immutable, repo, tag) !== undefined;
       const chosen = isImmutable ? choose([winner, ...losers]) : undefined;
       if (chosen !== undefined && chosen !== winner) await restore(deps, { repo, tag }, choose);
@@ -87,7 +87,7 @@ async function restore({ metadata, telemetry }: Deps, { repo, tag }: TagName, ch
     const versions = latestFirst(await transaction.register(key));
     const [accepted, digest] = [targetOf(versions[0]), targetOf(choose(versions))];
     if (digest === undefined || digest === accepted) return undefined;
-    await transaction.useReserve();
+    await transaction.useDiskReserve();
     await transaction.set(key, { kind: "tag", digest }, undefined, true);
     return { digest, accepted };
   });

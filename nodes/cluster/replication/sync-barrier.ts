@@ -11,7 +11,7 @@ const POLL_MS = 100;
 export type SyncBarrierDeps = AskMembersDeps & { readonly metadata: Pick<Metadata, "versionVector"> };
 
 /** Fetches a member's version vector. */
-export type VectorOf = (link: PeerLink, deadline: AbortSignal, node: NodeId) => Promise<VersionVector>;
+export type FetchVector = (link: PeerLink, deadline: AbortSignal, node: NodeId) => Promise<VersionVector>;
 
 /**
  * A member passes once it has every op this node had at the call, and this node has every op the member had by then.
@@ -22,7 +22,7 @@ export async function syncBarrier(
   deps: SyncBarrierDeps,
   timeoutMs: number,
   signal: AbortSignal,
-  vectorOf: VectorOf = async (link, deadline) => (await link.report(deadline, "brief")).held,
+  vectorOf: FetchVector = async (link, deadline) => (await link.report(deadline, "brief")).held,
 ): Promise<readonly NodeId[]> {
   const { metadata, timers } = deps;
   const own = metadata.versionVector();

@@ -80,7 +80,7 @@ export class DueRepositories {
     if (changed.length === 0) return;
     await metadata.transact(metadata.self.node, async (transaction) => {
       // Allow this write to use the reserved disk space: retention must run on a full disk, to free it.
-      await transaction.useReserve();
+      await transaction.useDiskReserve();
       for (const repo of changed) {
         this.#dueEntries.delete(repo);
         await enqueue(transaction, { repo, dueMs: 0 });

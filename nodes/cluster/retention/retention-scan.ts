@@ -1,7 +1,7 @@
 /** Finds what has expired under the retention rules and the upstreams' `unusedFor` setting. It deletes nothing. */
 
 import type { RetentionPlanJson } from "../../../shared/api/policies.ts";
-import type { OnRead } from "../../../shared/api/progress.ts";
+import type { OnScanProgress } from "../../../shared/api/progress.ts";
 import { mapAhead } from "../../../shared/collections/map-ahead.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -165,7 +165,7 @@ export async function planRetention(
   deps: RetentionScanDeps,
   policy: Policy,
   signal: AbortSignal,
-  onRead?: OnRead,
+  onRead?: OnScanProgress,
 ): Promise<RetentionPlanJson> {
   let waitingFor: string | undefined;
   const rules = new Map<Expired["rule"], RetentionPlanJson["rules"][number]>(

@@ -9,7 +9,7 @@
  */
 
 import type { RetentionPlanJson } from "../../../shared/api/policies.ts";
-import type { OnRead } from "../../../shared/api/progress.ts";
+import type { OnScanProgress } from "../../../shared/api/progress.ts";
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { RETENTION_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
@@ -72,7 +72,7 @@ export type RetentionRun = {
 type RunState = {
   readonly policy: Policy;
   readonly signal: AbortSignal;
-  readonly onRead: OnRead | undefined;
+  readonly onRead: OnScanProgress | undefined;
   tags: number;
   manifests: number;
   barrierAtMs: number;
@@ -106,7 +106,7 @@ export class Retention {
   }
 
   /** Lists what `policy` would delete now, and what retention would have to wait for. */
-  async plan(policy: Policy, signal: AbortSignal, onRead?: OnRead): Promise<RetentionPlanJson> {
+  async plan(policy: Policy, signal: AbortSignal, onRead?: OnScanProgress): Promise<RetentionPlanJson> {
     const plan = await planRetention(this.#deps, policy, signal, onRead);
     const { onProbation: jump } = this.#deps.ageClock.now();
     if (jump !== undefined) plan.clockJump = { byMs: jump.byMs, until: new Date(jump.untilMs).toISOString() };
@@ -115,7 +115,7 @@ export class Retention {
   }
 
   /** Deletes what has expired in the repositories that this node is responsible for. */
-  async run(signal: AbortSignal, onRead?: OnRead): Promise<RetentionRun> {
+  async run(signal: AbortSignal, onRead?: OnScanProgress): Promise<RetentionRun> {
     return await this.#mutex.run(async () => await this.#run(undefined, signal, onRead));
   }
 
@@ -127,7 +127,11 @@ export class Retention {
   }
 
   /** Without `due`, this is a manual run: it scans all repositories, without pauses. */
-  async #run(due: readonly RepositoryName[] | undefined, signal: AbortSignal, onRead?: OnRead): Promise<RetentionRun> {
+  async #run(
+    due: readonly RepositoryName[] | undefined,
+    signal: AbortSignal,
+    onRead?: OnScanProgress,
+  ): Promise<RetentionRun> {
     const { policy, telemetry } = this.#deps;
     const progress: RunState = {
       policy: policy.current(),

@@ -5,7 +5,7 @@ import { Notifier } from "./notifier.ts";
  * Runs `call` with a signal that aborts after `timeoutMs`, or with `signal`. It avoids `AbortSignal.any`, whose weak
  * references outlive each call until the next full garbage collection.
  */
-export async function within<Answer>(
+export async function withTimeout<Answer>(
   timers: Timers,
   timeoutMs: number,
   call: (signal: AbortSignal) => Promise<Answer>,

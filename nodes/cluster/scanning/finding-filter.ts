@@ -28,7 +28,7 @@ export function matches(query: FindingQuery, finding: ListedFinding): boolean {
   return isSame("id") && isSame("package") && rankOf(finding) <= rankOf(query);
 }
 
-export function filterOf(digest: string, findings: readonly ListedFinding[]): Uint8Array {
+export function buildFilter(digest: string, findings: readonly ListedFinding[]): Uint8Array {
   if (findings.length === 0) return NO_BYTES;
   const seed = crc32(digest) | 1;
   const ranks = new Map<number, number>();

@@ -12,7 +12,7 @@ import { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { Store } from "../../storage/rows/view.ts";
 import { unlessDamaged } from "../../storage/schema/envelope.ts";
 import { entryName, type IndexEdits, type IndexEntry } from "../../storage/vulnerabilities/index-blocks.ts";
-import { filterOf } from "./finding-filter.ts";
+import { buildFilter } from "./finding-filter.ts";
 import { isTruncated, listedFindings } from "./packed-findings.ts";
 import { ScanReader } from "./scan-reader.ts";
 import { copiesOf, storedVerdict } from "./shared-results.ts";
@@ -23,7 +23,7 @@ export const ENTRY_FLAGS = { unscanned: 1, withGaps: 2, truncated: 4, withoutPac
 
 /** Returns the index edits for these manifests, and for their copies in other repositories, which share results. */
 export async function editsFor(store: Store, names: readonly ManifestName[]): Promise<IndexEdits> {
-  const reader = new MetadataReader((await unlessDamaged(PrefetchedView.around(store, inKeyOrder(names)))) ?? store);
+  const reader = new MetadataReader((await unlessDamaged(PrefetchedView.prefetch(store, inKeyOrder(names)))) ?? store);
   const edits: IndexEdits = new Map();
   await forEachConcurrently(Map.groupBy(names, ({ digest }) => digest).values(), READ_CONCURRENCY, async (worklist) => {
     for (const image of worklist) {
@@ -82,6 +82,6 @@ function entryOf(image: ManifestName, result: ScanResult | undefined): IndexEntr
     ((result.gaps?.length ?? 0) > 0 ? ENTRY_FLAGS.withGaps : 0) |
     (isTruncated(result) ? ENTRY_FLAGS.truncated : 0) |
     (result.findings === undefined ? ENTRY_FLAGS.withoutPackages : 0);
-  const filter = filterOf(image.digest, listedFindings(result));
+  const filter = buildFilter(image.digest, listedFindings(result));
   return { name, flags, databaseMs: Math.floor(result.databaseMs), filter };
 }

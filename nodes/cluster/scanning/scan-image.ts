@@ -6,7 +6,7 @@ import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { formatManifestName } from "../../storage/images/images.ts";
 import { type MemberSources, outdatedMembers } from "../membership/outdated-members.ts";
-import { within } from "../runtime/deadline.ts";
+import { withTimeout } from "../runtime/deadline.ts";
 import type { Classifier } from "./classifier.ts";
 import { type ObtainResultDeps, obtainResult, type ScanTarget } from "./obtain-result.ts";
 import { ScanReader } from "./scan-reader.ts";
@@ -51,7 +51,7 @@ export async function scanImage(
       });
     }
   };
-  await within(timers, timeoutMs, attempt, signal);
+  await withTimeout(timers, timeoutMs, attempt, signal);
 }
 
 async function scan(deps: ScanImageDeps, name: ScanTarget, database: Database, signal: AbortSignal): Promise<void> {

@@ -15,7 +15,7 @@ import type { FeedPage } from "../images/subscriber.ts";
 import type { Subscription } from "../images/subscription.ts";
 import type { Membership } from "../membership/membership.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
-import { pause, within } from "../runtime/deadline.ts";
+import { pause, withTimeout } from "../runtime/deadline.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import type { Database } from "./scan-image.ts";
 import { jobFor } from "./scan-job.ts";
@@ -122,7 +122,7 @@ export class ScanWatcher {
     const { scanner, timers, telemetry } = this.#deps;
     try {
       const refresh = async (deadline: AbortSignal): Promise<number> => await scanner.refreshDatabase(deadline);
-      const builtMs = await within(timers, DOWNLOAD_TIMEOUT_MS, refresh, signal);
+      const builtMs = await withTimeout(timers, DOWNLOAD_TIMEOUT_MS, refresh, signal);
       telemetry.set("meridian_scanner_database_timestamp_seconds", NO_LABELS, builtMs / 1000);
       return { builtMs };
     } catch (cause) {

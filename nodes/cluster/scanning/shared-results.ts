@@ -94,7 +94,7 @@ export async function bestResult(reader: MetadataReader, image: ManifestName): P
 }
 
 /** On push, copies another repository's scan result, so that it survives a delete there and older releases see it. */
-export async function inheritResult(transaction: Transaction, image: ManifestName): Promise<void> {
+export async function inheritScanResult(transaction: Transaction, image: ManifestName): Promise<void> {
   if ((await storedVerdict(transaction, image))?.result !== undefined) return;
   const best = await bestResult(transaction, image);
   if (best === undefined) return;

@@ -31,7 +31,7 @@ import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
-import type { TooOld } from "../membership/too-old-peers.ts";
+import type { OutdatedPeer } from "../membership/too-old-peers.ts";
 import type { Placement } from "../placement/placement.ts";
 import type { PullRecorder } from "../pulls/pull-recorder.ts";
 import type { NewNode } from "../replication/new-node.ts";
@@ -90,7 +90,7 @@ export type ObservedMember = {
   readonly caKey?: true;
   readonly reachability: LinkState;
   /** Set if the node answers, but counts as unreachable because its version is too old. */
-  readonly tooOld?: TooOld;
+  readonly tooOld?: OutdatedPeer;
   readonly roundTripMs: number | undefined;
   /** Time since the reachability last changed. */
   readonly forMs: number;

@@ -2,14 +2,18 @@
  * Tracks the members missing from the backend list that a load balancer or DNS server sends with its requests. Only
  * names from the member list are stored, so a client can neither inject text nor exhaust memory.
  */
-import type { UnlistedJson } from "../../../shared/api/cluster.ts";
+import type { MissingBackendJson } from "../../../shared/api/cluster.ts";
 import { addressHash, type BalancerProgram, parseBackendList } from "../../../shared/cluster/backend-list.ts";
 import { isInCluster, READ_ONLY_FEATURE } from "../../../shared/cluster/member.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Membership } from "../membership/membership.ts";
 
 /** How long a load balancer counts as in use after it sent its list. nginx sends it only with client requests. */
-export const IN_USE_MS: Readonly<Record<BalancerProgram, number>> = { haproxy: 10_000, gdnsd: 10_000, nginx: 60_000 };
+export const BACKEND_LIST_TTL_MS: Readonly<Record<BalancerProgram, number>> = {
+  haproxy: 10_000,
+  gdnsd: 10_000,
+  nginx: 60_000,
+};
 /** Each list is compared with the members once in this time, since nginx sends it with every request. */
 const DEDUP_WINDOW_MS = 1_000;
 const LISTS_PER_PERIOD_MAX = 64;
@@ -18,7 +22,7 @@ type LoadBalancerListsDeps = Pick<Ports, "clock"> & { readonly membership: Pick<
 
 export class LoadBalancerLists {
   readonly #deps: LoadBalancerListsDeps;
-  readonly #unlisted = new Map<string, { readonly entry: UnlistedJson; readonly untilMs: number }>();
+  readonly #unlisted = new Map<string, { readonly entry: MissingBackendJson; readonly untilMs: number }>();
   readonly #compared = new Set<string>();
   #periodEndMs = Number.NEGATIVE_INFINITY;
 
@@ -48,11 +52,11 @@ export class LoadBalancerLists {
       const url = URL.parse(registry);
       if (url === null || addresses.includes(addressHash(url))) continue;
       const entry = { node, program, region };
-      this.#unlisted.set(`${node} ${program} ${region}`, { entry, untilMs: nowMs + IN_USE_MS[program] });
+      this.#unlisted.set(`${node} ${program} ${region}`, { entry, untilMs: nowMs + BACKEND_LIST_TTL_MS[program] });
     }
   }
 
-  unlisted(): readonly UnlistedJson[] {
+  unlisted(): readonly MissingBackendJson[] {
     const nowMs = this.#deps.clock.monotonicMs();
     for (const [key, { untilMs }] of this.#unlisted) if (nowMs > untilMs) this.#unlisted.delete(key);
     return Array.from(this.#unlisted.values(), ({ entry }) => entry);

@@ -12,7 +12,7 @@ import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts
 import type { Lease } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Placement } from "../placement/placement.ts";
-import { pause, within } from "../runtime/deadline.ts";
+import { pause, withTimeout } from "../runtime/deadline.ts";
 import type { PlacedRegion, PlacedReplication } from "./image-placement.ts";
 import { hasReached, type WaitedLevel } from "./image-replication.ts";
 
@@ -110,7 +110,7 @@ async function withAttachments(
   const unconfirmed = attachments.map(({ manifest }) => manifest).filter((digest) => !confirmed.has(digest));
   const round = async (deadline: AbortSignal): Promise<void> =>
     await forEachConcurrently(unconfirmed, ATTACHMENT_CONCURRENCY, async (digest) => await check(digest, deadline));
-  await within(timers, ATTACHMENTS_ROUND_MS, round, signal);
+  await withTimeout(timers, ATTACHMENTS_ROUND_MS, round, signal);
 
   const regions = image.regions.map((one): PlacedRegion => {
     const digests = missing.get(one.region);

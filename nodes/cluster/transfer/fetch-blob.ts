@@ -15,10 +15,10 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { unlessAborted } from "../runtime/deadline.ts";
 import { BatchFetch } from "./batch/batch-fetch.ts";
-import type { BatchDemand } from "./batch/batched-blob.ts";
+import type { BatchFetchRequest } from "./batch/batched-blob.ts";
 import { type FetchedBlob, localBlob } from "./fetched-blob.ts";
 import { findHolders } from "./find-holders.ts";
-import { type Followers, gatewayFor } from "./gateway.ts";
+import { type GatewayOverrides, gatewayFor } from "./gateway.ts";
 import type { HolderCache } from "./holder-cache.ts";
 import type { PeerPools } from "./pool/peer-pools.ts";
 import type { Residency } from "./residency.ts";
@@ -27,13 +27,13 @@ import { joinTransfer, type StoringTransfer } from "./single/join-transfer.ts";
 import { StagedCopy } from "./single/staged-copy.ts";
 import { StreamThrough } from "./single/stream-through.ts";
 import { type TransferPriority, TransferScheduler } from "./transfer-scheduler.ts";
-import type { SentMarksDeps } from "./upstream/sent-marks.ts";
+import type { RecordVerificationDeps } from "./upstream/sent-marks.ts";
 import type { UpstreamRoutesDeps, UpstreamVerification } from "./upstream/upstream-routes.ts";
 
 const DIGEST_MISMATCH_CACHE_SIZE = 100;
 
 export type FetchBlobDeps = UpstreamRoutesDeps &
-  SentMarksDeps &
+  RecordVerificationDeps &
   Pick<Ports, "clock" | "timers" | "telemetry"> & {
     readonly metadata: Pick<Metadata, "self" | "reader" | "writeGate">;
     readonly blobs: Pick<Blobs, "open" | "stage" | "newStaging" | "resumeStaging" | "commit" | "handleDiskError">;
@@ -42,7 +42,7 @@ export type FetchBlobDeps = UpstreamRoutesDeps &
     readonly holderCache: Pick<HolderCache, "find">;
     readonly pools: PeerPools;
     readonly ring: () => Ring;
-    readonly followers?: Followers;
+    readonly followers?: GatewayOverrides;
     readonly disk: StagingArea;
   };
 
@@ -213,7 +213,7 @@ export class FetchBlob {
   }
 
   /** Like `prefetch`, for a node of this region that uses this one as the blob's gateway. */
-  async prefetchAsGateway(demand: Omit<BatchDemand, "isRelay">, signal: AbortSignal): Promise<void> {
+  async prefetchAsGateway(demand: Omit<BatchFetchRequest, "isRelay">, signal: AbortSignal): Promise<void> {
     try {
       await this.#fetchWithKnownSize({ ...demand, isRelay: true }, signal);
     } catch (cause) {
@@ -262,13 +262,13 @@ export class FetchBlob {
     }
   }
 
-  async #fetchWithKnownSize(demand: BatchDemand, signal: AbortSignal): Promise<void> {
+  async #fetchWithKnownSize(demand: BatchFetchRequest, signal: AbortSignal): Promise<void> {
     if (demand.size <= BATCHED_BLOB_BYTES_MAX && (await this.#fetchInBatch(demand, signal))) return;
     await this.#fetchSingly({ ...demand, priority: "background" }, signal);
   }
 
   /** Returns false if the blob needs its own, unbatched transfer. */
-  async #fetchInBatch(demand: BatchDemand, signal: AbortSignal): Promise<boolean> {
+  async #fetchInBatch(demand: BatchFetchRequest, signal: AbortSignal): Promise<boolean> {
     const { metadata, residency } = this.#deps;
     const { digest, repo } = demand;
     await residency.expectNotBarred(digest, metadata.self.region, repo);
@@ -303,7 +303,7 @@ export class FetchBlob {
 
   /** Opens the local blob. Its digest is verified up front, or with `isRead` while it is streamed. */
   async #openStored(digest: Digest, isRead = false): ReturnType<Blobs["open"]> {
-    await this.partials.arrival(digest);
+    await this.partials.waitForArrival(digest);
     return await this.#deps.blobs.open(digest, isRead ? { firstSpan: () => undefined } : undefined);
   }
 
@@ -356,7 +356,7 @@ export class FetchBlob {
     if (isBackfill && running === undefined) this.#scheduler.markAsBackfill(transfer);
     if (purpose === "fetcher") return await this.#joinAsFetcher(transfer, demand, signal);
     transfer.addRequester(repo, purpose);
-    if (isRelay) transfer.relay();
+    if (isRelay) transfer.serveAsGateway();
     const isForClient = purpose === "pull" && !isRelay;
     return await (isForClient
       ? this.#streamThrough.join(transfer, repo, signal)

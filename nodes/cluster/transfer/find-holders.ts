@@ -6,7 +6,7 @@ import type { BlobFound } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { queryBlobs } from "../membership/ask-have.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
-import { within } from "../runtime/deadline.ts";
+import { withTimeout } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 
 export type HolderFound = { readonly member: ReachablePeer; readonly blob: BlobFound };
@@ -66,7 +66,7 @@ export async function findHolders(query: HolderQuery, timers: Timers, signal: Ab
  * completed it. A node can be ready, and know of an image, before it has connected to the holder of its layers.
  * Resolves when a holder is found, no handshake is pending, or the search times out.
  */
-export async function findHoldersAmongNew(
+export async function searchConnectingPeers(
   query: HolderQuery,
   { directory, timers }: SearchDeps,
   signal: AbortSignal,
@@ -88,7 +88,7 @@ export async function findHoldersAmongNew(
   };
   const stopListening = directory.onChanged(() => changed.notify());
   try {
-    await within(timers, HOLDER_SEARCH_TIMEOUT_MS, search, signal);
+    await withTimeout(timers, HOLDER_SEARCH_TIMEOUT_MS, search, signal);
   } finally {
     stopListening();
   }

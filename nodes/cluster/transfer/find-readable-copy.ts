@@ -9,7 +9,7 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
-import { within } from "../runtime/deadline.ts";
+import { withTimeout } from "../runtime/deadline.ts";
 import { countWanBytes } from "../runtime/wan-bytes.ts";
 import { findHolders, type HolderFound, type HolderQuery } from "./find-holders.ts";
 
@@ -39,7 +39,7 @@ export async function findReadableCopy(
     await findHolders({ repo, digests: [digest], peers: directory.reachable(), onFound }, timers, deadline);
     await Promise.all(probes);
   };
-  const searching = within(timers, BLOB_FETCH_LAST_STALL_MS, search, AbortSignal.any([signal, finished.signal]));
+  const searching = withTimeout(timers, BLOB_FETCH_LAST_STALL_MS, search, AbortSignal.any([signal, finished.signal]));
   searching.then(() => first.resolve(undefined), first.reject);
   return await first.promise.finally(() => finished.abort());
 }

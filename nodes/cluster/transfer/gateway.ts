@@ -11,14 +11,14 @@ import { owningPeer } from "../membership/owning-peer.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 
 /** Gateway overrides: maps a digest to the node of this region that replicated the blob during its upload. */
-export type Followers = LRUCache<Digest, NodeId>;
+export type GatewayOverrides = LRUCache<Digest, NodeId>;
 
-export function createFollowers(): Followers {
+export function createGatewayOverrides(): GatewayOverrides {
   return new LRUCache({ maxSize: 1_000, sizeCalculation: () => 1 });
 }
 
 export type GatewayDeps = {
-  readonly followers?: Followers;
+  readonly followers?: GatewayOverrides;
   readonly self: Pick<NodeIdentity, "node" | "region">;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly ring: () => Ring;

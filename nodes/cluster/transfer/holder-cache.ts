@@ -18,7 +18,7 @@ const NEW_BLOBS_MAX = 128;
 
 type HolderCacheDeps = Pick<Ports, "clock" | "timers"> & {
   readonly directory: Pick<PeerDirectory, "reachable">;
-  readonly fetchers: Pick<Fetchers, "agreeOnNew">;
+  readonly fetchers: Pick<Fetchers, "electForNewBlob">;
 };
 
 type Entry = {
@@ -55,7 +55,7 @@ export class HolderCache {
     // A negative result is only reliable if the search covers every peer.
     if (peers === 0 || peers > HOLDERS_QUERIED_MAX) return;
     for (const [digest, entry] of this.#search(repo, digests.slice(0, NEW_BLOBS_MAX), signal)) {
-      entry.fetcher = fetchers.agreeOnNew(repo, digest, signal);
+      entry.fetcher = fetchers.electForNewBlob(repo, digest, signal);
     }
   }
 

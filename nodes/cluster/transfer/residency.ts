@@ -8,7 +8,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { allowedRegions, bansRegion } from "../../../shared/policy/evaluate.ts";
-import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
+import { expectPolicyKnown, type PolicyView } from "../../../shared/policy/policy.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
 
@@ -34,7 +34,7 @@ export class Residency {
   expectAllowed(repo: RepositoryName): void {
     if (this.allows(repo)) return;
     const { metadata, membership, policy } = this.#deps;
-    expectKnown(policy.current());
+    expectPolicyKnown(policy.current());
     const { region } = metadata.self;
     const known = membership.members().flatMap((member) => (isInCluster(member.status) ? [member.region] : []));
     const regions = allowedRegions(policy.current(), repo, [...new Set(known)].toSorted());
@@ -68,7 +68,7 @@ export class Residency {
   /** @throws {RegistryError} `DENIED` when the blob is barred from `region`. */
   async expectNotBarred(digest: Digest, region: Region, wantedFor?: RepositoryName): Promise<void> {
     if (!(await this.isBarred(digest, region, wantedFor))) return;
-    expectKnown(this.#deps.policy.current());
+    expectPolicyKnown(this.#deps.policy.current());
     const message = `the replication policy does not allow this blob in region ${region}`;
     throw new RegistryError("DENIED", { digest, region }, { message });
   }

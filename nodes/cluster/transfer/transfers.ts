@@ -11,7 +11,7 @@ import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { UpstreamAccess } from "../upstreams/upstream-access.ts";
 import { FetchBlob } from "./fetch-blob.ts";
 import { FetchRange } from "./fetch-range.ts";
-import { createFollowers, type Followers } from "./gateway.ts";
+import { createGatewayOverrides, type GatewayOverrides } from "./gateway.ts";
 import { HolderCache } from "./holder-cache.ts";
 import { BandwidthLimiter } from "./outbound/bandwidth-limiter.ts";
 import { Pacer } from "./outbound/pacer.ts";
@@ -46,7 +46,7 @@ export type Transfers = {
   readonly residency: Residency; // Enforces the policy's `never` rules.
   readonly pools: PeerPools;
   readonly pacer: Pacer; // Gives client reads priority over background copies.
-  readonly followers: Followers; // Per-digest gateway overrides, for blobs replicated during their upload.
+  readonly followers: GatewayOverrides; // Per-digest gateway overrides, for blobs replicated during their upload.
   readonly cachedBlobs: CachedBlobs;
   readonly fetchers: Fetchers;
   readonly holderCache: HolderCache;
@@ -56,7 +56,7 @@ export function createTransfers(deps: TransfersDeps): Transfers {
   // In rescue mode nothing moves between nodes, and the configured region need not be the one that the data is from.
   const unrestricted = { current: () => DEFAULT_POLICY };
   const residency = new Residency(deps.isRescue === true ? { ...deps, policy: unrestricted } : deps);
-  const followers = createFollowers();
+  const followers = createGatewayOverrides();
   const ring = currentRing(deps.membership);
   const cachedBlobs = new CachedBlobs(deps);
   const fetchers = new Fetchers({ ...deps, ring });

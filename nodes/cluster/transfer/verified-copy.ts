@@ -25,7 +25,7 @@ export async function commitCopy(
   { staging, digest, senders, onVerified }: Copy,
 ): Promise<boolean> {
   if ((await staging.digest(algorithmOf(digest))) !== digest) {
-    blameSenders(telemetry, digest, senders, "wrong-digest");
+    reportBadSenders(telemetry, digest, senders, "wrong-digest");
     return false;
   }
   await onVerified?.();
@@ -35,7 +35,12 @@ export async function commitCopy(
   return true;
 }
 
-export function blameSenders(telemetry: Telemetry, digest: Digest, senders: readonly BlobSender[], fault: Fault): void {
+export function reportBadSenders(
+  telemetry: Telemetry,
+  digest: Digest,
+  senders: readonly BlobSender[],
+  fault: Fault,
+): void {
   if (senders.length === 0) return;
   const nodes = senders.map(({ node }) => node);
   telemetry.log("error", "a peer sent wrong bytes for a blob", { digest, nodes, fault });

@@ -10,7 +10,7 @@ import { isHub, type UpstreamRule } from "../../../shared/policy/sections/upstre
 import { upstreamForHost } from "../../../shared/policy/upstream-names.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { within } from "../runtime/deadline.ts";
+import { withTimeout } from "../runtime/deadline.ts";
 import type { UpstreamAccess } from "./upstream-access.ts";
 
 const TIMEOUT_MS = 30_000;
@@ -79,7 +79,7 @@ export class HubUpstreams {
       telemetry.log("debug", "cannot learn the hub's upstreams", { problem: messageOf(cause) });
     };
     const request = async (deadline: AbortSignal) => await upstreamAccess.upstreamsOf(rule, deadline);
-    const upstreams = await within(timers, timeoutMs, request, signal).catch(logFailure);
+    const upstreams = await withTimeout(timers, timeoutMs, request, signal).catch(logFailure);
     if (upstreams === undefined && (this.#stored !== undefined || !upstreamAccess.isMeridian(rule))) return false;
     const list = upstreams === undefined ? { upstreams: [], isUnknown: true } : { upstreams: [...upstreams] };
     const store = async (): Promise<void> => {

@@ -12,7 +12,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import { parseRepositoryName, type Reference, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import { bansRegion } from "../../../shared/policy/evaluate.ts";
-import { expectKnown, type Policy } from "../../../shared/policy/policy.ts";
+import { expectPolicyKnown, type Policy } from "../../../shared/policy/policy.ts";
 import {
   cachedAs,
   expectFollowed,
@@ -164,7 +164,7 @@ export class UpstreamAccess {
   }
 
   /** Sends a request on behalf of a peer in `region`, with this node's own route, policy and credentials. */
-  async answerPeer(region: Region, query: RelayedQuery, signal: AbortSignal): Promise<UpstreamResult> {
+  async relayForPeer(region: Region, query: RelayedQuery, signal: AbortSignal): Promise<UpstreamResult> {
     const from = this.#expectAllowed(query, query, region);
     if (from.rule.url === query.url) return await this.#sendDirect(from, query, signal);
     const message = `the policy of this node has another upstream for ${from.repo}`;
@@ -291,7 +291,7 @@ export class UpstreamAccess {
         if (cause.kind === "limited") noteRateLimit();
         await this.#awaitRetry(call, cause, attempt, signal);
       } finally {
-        this.counters.noteLogin(from, port.loginFor(source));
+        this.counters.noteCredentials(from, port.loginFor(source));
       }
     }
   }
@@ -325,7 +325,7 @@ export class UpstreamAccess {
   ): UpstreamRepository {
     const policy = this.#deps.policy.current();
     const denied = (message: string): RegistryError => new RegistryError("DENIED", { repository: repo }, { message });
-    expectKnown(policy);
+    expectPolicyKnown(policy);
     if (this.#deps.isRescue) throw denied("this node was started with --rescue and fetches nothing from upstreams");
     const current = upstreamOf(policy.upstreams, repo);
     if (current === undefined) throw denied(`the policy has no upstream for ${repo} any more`);

@@ -66,7 +66,7 @@ export class UpstreamCounters {
   }
 
   /** Records which configured credentials (`entry`; `undefined` if anonymous) were used for the repository. */
-  noteLogin({ rule, repo }: UpstreamRepository, entry: string | undefined): void {
+  noteCredentials({ rule, repo }: UpstreamRepository, entry: string | undefined): void {
     const report = this.#reportOf(rule);
     const others = (report.logins ?? []).filter((login) => login.entry !== entry);
     const used = { ...this.#nodeAndTime(), repository: repo, ...(entry === undefined ? {} : { entry }) };

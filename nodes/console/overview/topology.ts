@@ -3,7 +3,7 @@
 import type { LagJson, MemberJson } from "../../../shared/api/cluster.ts";
 import type { LabJson } from "../../../shared/api/lab.ts";
 import { pluralize, spacedDuration, spacedSize } from "../../../shared/format.ts";
-import { hasReported, isGone, nameOf } from "../../../shared/status/members.ts";
+import { hasReported, isFormerMember, nameOf } from "../../../shared/status/members.ts";
 import { NOT_MEASURED, throughputBetween } from "../../../shared/status/throughput.ts";
 import type { Tone } from "../ui/format.ts";
 
@@ -30,7 +30,7 @@ export type Link = State & {
 const LAG_WARNING_MS = 5_000;
 
 export function isActive(member: MemberJson): boolean {
-  return !isGone(member);
+  return !isFormerMember(member);
 }
 
 export function stateOfMember(member: MemberJson): State {

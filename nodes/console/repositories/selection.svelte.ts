@@ -1,7 +1,7 @@
 import { SvelteMap } from "svelte/reactivity";
 import { DELETED_API } from "../../../shared/api/deleted.ts";
 import type { ListedImageJson } from "../../../shared/api/images.ts";
-import { type SeveralDeletedJson, TAGS_API } from "../../../shared/api/tags.ts";
+import { type BulkDeletedJson, TAGS_API } from "../../../shared/api/tags.ts";
 import { apiErrorOf, call } from "../api/http.ts";
 import { Action } from "../state/action.svelte.ts";
 import { shorten } from "../ui/format.ts";
@@ -20,7 +20,7 @@ export class ImageSelection {
   /** Snapshots from the time of selection, so that the node rejects a tag that has moved since. */
   readonly images = new SvelteMap<string, ListedImageJson>();
   isConfirming = $state(false);
-  result = $state.raw<SeveralDeletedJson>();
+  result = $state.raw<BulkDeletedJson>();
   warnings = $state.raw<readonly string[]>([]);
   #submitted: readonly ListedImageJson[] = [];
 
@@ -61,7 +61,7 @@ export class ImageSelection {
     });
   }
 
-  #mergeResult({ deleted, refused }: SeveralDeletedJson): void {
+  #mergeResult({ deleted, refused }: BulkDeletedJson): void {
     this.result = {
       deleted: [...(this.result?.deleted ?? []), ...deleted],
       refused: [...(this.result?.refused ?? []), ...refused],

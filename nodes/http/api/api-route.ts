@@ -10,7 +10,7 @@ import {
   type ResponseOf,
 } from "../../../shared/api/endpoint.ts";
 import { ErrorsSchema } from "../../../shared/api/fields.ts";
-import { type OnRead, PROGRESS_TYPE } from "../../../shared/api/progress.ts";
+import { type OnScanProgress, PROGRESS_TYPE } from "../../../shared/api/progress.ts";
 import type { Call, HandlerDeps, Route } from "../request/call.ts";
 import { defined } from "../response/json-fields.ts";
 import { progressReply } from "../response/progress-reply.ts";
@@ -38,7 +38,7 @@ export function apiRoute<Api extends JsonEndpoint>(
 }
 
 /** Like `apiRoute`, but waits for the change to replicate, so that the client's next request sees it at any node. */
-export function changeApiRoute<Api extends JsonEndpoint>(
+export function writeApiRoute<Api extends JsonEndpoint>(
   endpoint: Api,
   route: ApiRoute<Api, NoInfer<ResponseOf<Api>>>,
 ): Route {
@@ -56,7 +56,11 @@ export function changeApiRoute<Api extends JsonEndpoint>(
 export function longApiRoute<Api extends JsonEndpoint>(
   endpoint: Api,
   route: Pick<ApiRoute<Api, never>, "access" | "summary"> & {
-    readonly handle: (call: ApiCall<Api>, deps: HandlerDeps, onProgress?: OnRead) => Promise<NoInfer<ResponseOf<Api>>>;
+    readonly handle: (
+      call: ApiCall<Api>,
+      deps: HandlerDeps,
+      onProgress?: OnScanProgress,
+    ) => Promise<NoInfer<ResponseOf<Api>>>;
   },
 ): Route {
   return rawApiRoute<Api>(endpoint, {

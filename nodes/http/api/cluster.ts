@@ -30,7 +30,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
         copiesJson(operations, { caller, signal }),
         watchOutcomes.unlessStuck(operations.policyHistory.state()),
         watchOutcomes.unlessStuck(operations.pushedImages.list(mayPull)),
-        watchOutcomes.unlessStuck(operations.refusedPulls.without([], mayPull)),
+        watchOutcomes.unlessStuck(operations.refusedPulls.ifDrained([], mayPull)),
         watchOutcomes.unlessStuck(operations.unfinished.total()),
       ]);
       const { cluster, node, region } = self;

@@ -30,7 +30,7 @@ export const COPIES_ROUTES: readonly Route[] = [
         query.skipCached !== undefined,
       );
       // Pulls that the remaining regions would refuse if `nodes` were drained.
-      const refusedPulls = await operations.refusedPulls.without(nodes, () => true);
+      const refusedPulls = await operations.refusedPulls.ifDrained(nodes, () => true);
       return {
         count,
         images: [...images],

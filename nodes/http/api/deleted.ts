@@ -4,7 +4,7 @@ import type { Undeleted } from "../../registry/undelete/restore-image.ts";
 import { pathParam, type Route } from "../request/call.ts";
 import { parsePage } from "../request/page.ts";
 import { authorJson, defined } from "../response/json-fields.ts";
-import { apiRoute, changeApiRoute } from "./api-route.ts";
+import { apiRoute, writeApiRoute } from "./api-route.ts";
 
 /** Pages are small, because each listed image may cost a call to the peers. */
 const PAGE_IMAGES_DEFAULT = 50;
@@ -28,7 +28,7 @@ export const DELETED_ROUTES: readonly Route[] = [
       return { name, images, ...defined({ next }) };
     },
   }),
-  changeApiRoute(DELETED_API.undelete, {
+  writeApiRoute(DELETED_API.undelete, {
     access: "push",
     summary: "Restore a deleted image, or a deleted repository",
     handle: async (call, { operations }) => {
@@ -42,7 +42,7 @@ export const DELETED_ROUTES: readonly Route[] = [
       return { name: repo, images: images.map(undeletedJson), failed: [...failed], ...defined({ next }) };
     },
   }),
-  changeApiRoute(DELETED_API.deleteRepository, {
+  writeApiRoute(DELETED_API.deleteRepository, {
     access: "delete",
     summary: "Delete every manifest and tag of a repository",
     handle: async (call, { operations }) => {

@@ -51,7 +51,7 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
     handle: async (call, { operations: { listDigests }, scans }) => {
       const name = parseRepositoryName(pathParam(call, "name"));
       // Queue only the store scan, so that other scans do not wait for this request's upstream call.
-      await listDigests.checkCachedTags(name);
+      await listDigests.revalidateTags(name);
       return await scans.run(name, async () => {
         call.signal.throwIfAborted();
         return digestsReply(

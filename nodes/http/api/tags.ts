@@ -5,10 +5,10 @@ import { upstreamPrefixOf } from "../../registry/policy/upstream-prefixes.ts";
 import type { Route } from "../request/call.ts";
 import { pathParam } from "../request/call.ts";
 import { defined } from "../response/json-fields.ts";
-import { apiRoute, changeApiRoute } from "./api-route.ts";
+import { apiRoute, writeApiRoute } from "./api-route.ts";
 
 export const TAG_ROUTES: readonly Route[] = [
-  changeApiRoute(TAGS_API.rollback, {
+  writeApiRoute(TAGS_API.rollback, {
     access: "push",
     summary: "Point a tag back at an earlier manifest, or restore a deleted tag",
     handle: async (call, { operations }) => {
@@ -39,7 +39,7 @@ export const TAG_ROUTES: readonly Route[] = [
       return upstreamPrefixOf(policy, repo) === undefined ? uses : { ...uses, isCache: true };
     },
   }),
-  changeApiRoute(TAGS_API.deleteImage, {
+  writeApiRoute(TAGS_API.deleteImage, {
     access: "delete",
     summary: "Delete a manifest with its tags; 412 unless these are the given ones",
     handle: async (call, { operations }) => {
@@ -50,7 +50,7 @@ export const TAG_ROUTES: readonly Route[] = [
       return { tags: [...tags].toSorted() };
     },
   }),
-  changeApiRoute(TAGS_API.deleteTag, {
+  writeApiRoute(TAGS_API.deleteTag, {
     access: "delete",
     summary: "Delete a tag; 412 unless it points to the given digest",
     handle: async (call, { operations }) => {
@@ -61,7 +61,7 @@ export const TAG_ROUTES: readonly Route[] = [
       return { tags: [tag] };
     },
   }),
-  changeApiRoute(TAGS_API.deleteSeveral, {
+  writeApiRoute(TAGS_API.deleteSeveral, {
     access: "delete",
     summary: "Delete up to 100 tags or untagged images, each unless it has changed or is protected",
     handle: async (call, { operations }) => {

@@ -28,7 +28,7 @@ import {
 } from "../response/entity-tag.ts";
 import { bytesReply, emptyReply, type Reply, withHeaders, withWarning } from "../response/reply.ts";
 import { isKnownButUnreachable, replyToError } from "../response/reply-error.ts";
-import { pusherOf } from "./pusher.ts";
+import { detectPush } from "./pusher.ts";
 import { isFollowing, isInspecting, isManagementLookup } from "./read-purpose.ts";
 
 /** Serves the bytes and the type as they were pushed, whatever `Accept` says: converting would change the digest. */
@@ -60,7 +60,7 @@ async function readManifest(call: Call, { operations }: HandlerDeps, mode: "run"
       askUpstream: revalidationMode(call),
     };
     const pulled = await pullManifest[mode](repo, reference, puller);
-    const pusher = mode === "head" ? pusherOf(call, { repo, reference, digest: pulled.digest }, policy) : undefined;
+    const pusher = mode === "head" ? detectPush(call, { repo, reference, digest: pulled.digest }, policy) : undefined;
     if (pusher !== undefined) await checkRepeatedPush({ repo, found: pulled, pusher }, call.signal);
     return withWarning(replyWith(pulled, call, clusterView), pulled.warning);
   } catch (error) {
@@ -96,7 +96,7 @@ export function cachedManifest(
 ): Reply | undefined {
   const repo = parseRepositoryName(pathParam(read, "name"));
   const reference = parseLookupReference(pathParam(read, "reference"));
-  if (head !== undefined && pusherOf(head, { repo, reference, digest: undefined }, operations.policy) !== undefined) {
+  if (head !== undefined && detectPush(head, { repo, reference, digest: undefined }, operations.policy) !== undefined) {
     return undefined;
   }
   const pulled = operations.pullManifest.getCached(repo, reference, {

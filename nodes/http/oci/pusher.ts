@@ -24,7 +24,7 @@ import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts
 import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
-import type { Pusher } from "../../registry/manifests/repeated-push.ts";
+import type { PushIntent } from "../../registry/manifests/repeated-push.ts";
 import { isInScope } from "../auth/scope.ts";
 import type { Call } from "../request/call.ts";
 import { isCrane, SINGLE_CHALLENGE_AGENTS } from "../request/challenge.ts";
@@ -38,11 +38,11 @@ const CONTAINERD_AGENT = /containerd|buildkit|buildx|nerdctl|^docker\//;
 type HeadTarget = { readonly repo: RepositoryName; readonly reference: Reference; readonly digest: Digest | undefined };
 
 /** Returns the confidence that a push follows (`comparing`: declared by `Meridian-Before-Push`), or `undefined`. */
-export function pusherOf(
+export function detectPush(
   call: Pick<Call, "headers" | "caller">,
   target: HeadTarget,
   policy: Pick<PolicyView, "current">,
-): Pusher | undefined {
+): PushIntent | undefined {
   const pusher = classifyRequest(call, target, policy);
   // A pull-through cache repository accepts no pushes.
   return pusher === undefined || upstreamOf(policy.current().upstreams, target.repo) !== undefined ? undefined : pusher;
@@ -52,7 +52,7 @@ function classifyRequest(
   { headers, caller }: Pick<Call, "headers" | "caller">,
   { repo, reference, digest }: HeadTarget,
   policy: Pick<PolicyView, "current">,
-): Pusher | undefined {
+): PushIntent | undefined {
   const declaredDigest = headers["meridian-before-push"];
   if (declaredDigest !== undefined && (digest === undefined || declaredDigest === digest)) return "comparing";
   const { accept = "", "user-agent": agent = "" } = headers;

@@ -1,13 +1,13 @@
 /** Streams a long call's progress as server-sent events, which also prevent idle timeouts in clients and proxies. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { type OnRead, PROGRESS_TYPE, type ProgressUnit } from "../../../shared/api/progress.ts";
+import { type OnScanProgress, PROGRESS_TYPE, type ProgressUnit } from "../../../shared/api/progress.ts";
 import { type Reply, streamReply } from "./reply.ts";
 import { isInternalError, replyToError } from "./reply-error.ts";
 
 const PERIOD_MS = 250;
 
 /** A call that fails before the first event gets an ordinary error response. */
-export function progressReply(work: (onProgress: OnRead) => Promise<unknown>): Reply {
+export function progressReply(work: (onProgress: OnScanProgress) => Promise<unknown>): Reply {
   const headers = { "Content-Type": PROGRESS_TYPE, "Cache-Control": "no-store", "X-Accel-Buffering": "no" };
   return streamReply(headers, async function* events() {
     const counts: Partial<Record<ProgressUnit, number>> = {};

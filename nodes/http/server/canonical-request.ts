@@ -10,7 +10,7 @@
 import type { HubUpstream } from "../../../shared/crdt/hub-upstreams.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { isRepositoryName } from "../../../shared/oci/reference.ts";
-import { expectKnown, type Policy } from "../../../shared/policy/policy.ts";
+import { expectPolicyKnown, type Policy } from "../../../shared/policy/policy.ts";
 import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
 import { canonicalName, isPublicRegistry, upstreamForHost } from "../../../shared/policy/upstream-names.ts";
 import type { Operations } from "../../wiring/operations.ts";
@@ -75,7 +75,7 @@ function selectUpstream(policy: Policy, namespace: string | undefined, isMirror:
   const { upstreams } = policy;
   const named = namespace === undefined ? undefined : upstreamForHost(upstreams, namespace);
   if (!isMirror) return named;
-  expectKnown(policy);
+  expectPolicyKnown(policy);
   const selected = namespace === undefined ? upstreams.find(({ isDefault }) => isDefault) : named;
   if (selected !== undefined) return selected;
   const missing = namespace === undefined ? "with default: true" : "for the registry that ns names";

@@ -29,7 +29,7 @@ import { challengeHeader } from "../request/challenge.ts";
 import { CoalescingRequest } from "../request/coalescing-request.ts";
 import { readJson, validatorOf } from "../request/json-body.ts";
 import { resolveImage } from "../request/parse-image.ts";
-import { expectLocalIfRequired, expectPermitted } from "../request/read-only.ts";
+import { expectLocalIfRequired, expectWriteAllowed } from "../request/read-only.ts";
 import { ClientGoneError } from "../request/request-body.ts";
 import type { RequestSources } from "../request/request-source.ts";
 import { expectSameOrigin } from "../request/same-origin.ts";
@@ -187,7 +187,7 @@ export class RequestPipeline {
       authorize(caller, route.access, params.get("name"));
       if (!this.responder.isClosing && this.fastPath.tryRespond(exchange, routed, caller)) return;
     }
-    expectPermitted(route, this.#deps.handlerDeps.operations.restrictions);
+    expectWriteAllowed(route, this.#deps.handlerDeps.operations.restrictions);
     expectLocalIfRequired(route, request.raw, this.#deps.handlerDeps.operations.restrictions);
 
     const { method, body, signal } = this.responder.open(exchange);

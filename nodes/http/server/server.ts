@@ -192,7 +192,7 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     health,
     announceStop,
     noticeLeftMs,
-    waitForRangedDownloads: async () => await rangedDownloads.ended(),
+    waitForRangedDownloads: async () => await rangedDownloads.drain(),
     stop,
   };
 }

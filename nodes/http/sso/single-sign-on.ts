@@ -29,7 +29,7 @@ import { defined } from "../response/json-fields.ts";
 import { ssoDeniedError } from "./denied-error.ts";
 import { decryptFlow, encryptFlow, type FlowContext } from "./encrypted-flow.ts";
 import { BROWSER_FLOW, Provider, type ProviderIdentity } from "./provider.ts";
-import { ProviderBudget } from "./provider-budget.ts";
+import { ProviderLimiter } from "./provider-limiter.ts";
 import type { SsoSettings } from "./settings.ts";
 import { checkCode, newRequest, REQUEST_LIFETIME_MS } from "./terminal-code.ts";
 
@@ -51,13 +51,13 @@ export class SingleSignOn {
   readonly #settings: SsoSettings;
   readonly #deps: Deps;
   readonly #provider: Provider;
-  readonly #limiter: ProviderBudget;
+  readonly #limiter: ProviderLimiter;
 
   constructor(settings: SsoSettings, deps: Deps) {
     this.#settings = settings;
     this.#deps = deps;
     this.#provider = new Provider(settings, deps.telemetry.log);
-    this.#limiter = new ProviderBudget(deps.clock);
+    this.#limiter = new ProviderLimiter(deps.clock);
   }
 
   /** `origin` must be a configured console origin, so that a request cannot redirect the authorization code. */
@@ -116,7 +116,7 @@ export class SingleSignOn {
     const context = this.#context();
     const { flow } = await decryptFlow(encrypted, TERMINAL_FLOW, context);
     const options = { sessionMs: this.#settings.sessionMs, keyId: keyIdOf(context), label: LABELS.terminal };
-    const login = await accounts.personLogins.collect(flow.request, options);
+    const login = await accounts.personLogins.redeem(flow.request, options);
     if (login === undefined) return {};
     await accounts.loginReplication.wait(parseCausalToken(login.write.version));
     telemetry.log("info", "a terminal collected its login", { account: login.name, client });

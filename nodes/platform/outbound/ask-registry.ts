@@ -10,7 +10,7 @@ import { get as httpsGet } from "node:https";
 import { isNodeId, isRegion } from "../../../shared/cluster/identity.ts";
 import { REACH_CHECK_PATH, REACHES_MEMBER_HEADER } from "../../../shared/cluster/reach-check.ts";
 import { VERSION } from "../../../shared/version.ts";
-import type { AskRegistry, RegistryAnswer } from "../../ports/ask-registry.ts";
+import type { AskRegistry, RegistryProbeResult } from "../../ports/ask-registry.ts";
 import { linkLocalAddresses } from "./link-local.ts";
 
 export const askRegistry: AskRegistry = async (registry, signal) => {
@@ -20,7 +20,7 @@ export const askRegistry: AskRegistry = async (registry, signal) => {
     // Use a new connection per probe, so that a load balancer can pick a different node each time.
     const options = { headers, signal, agent: false, rejectUnauthorized: false, blockList: linkLocalAddresses() };
     const get = protocol === "https:" ? httpsGet : httpGet;
-    const { promise, resolve } = Promise.withResolvers<RegistryAnswer | undefined>();
+    const { promise, resolve } = Promise.withResolvers<RegistryProbeResult | undefined>();
     const request = get(`${origin}${REACH_CHECK_PATH}`, options, (response) => {
       resolve(parseResponse(response));
       request.destroy();
@@ -32,7 +32,7 @@ export const askRegistry: AskRegistry = async (registry, signal) => {
   }
 };
 
-function parseResponse({ statusCode, headers }: IncomingMessage): RegistryAnswer | undefined {
+function parseResponse({ statusCode, headers }: IncomingMessage): RegistryProbeResult | undefined {
   const header = (name: string): string => headers[name.toLowerCase()]?.toString() ?? "";
   const [node, region, reaches] = [header("Meridian-Node"), header("Meridian-Region"), header(REACHES_MEMBER_HEADER)];
   if (statusCode !== 200 || !isNodeId(node) || !isRegion(region) || reaches === "") return undefined;

@@ -26,7 +26,7 @@ export async function openFilesMax(): Promise<number> {
 }
 
 /** Lowers the connection limit to fit `filesMax` descriptors, and the per-client limit in proportion. */
-export function withinOpenFiles(limits: Limits, filesMax: number): Limits {
+export function clampToFileLimit(limits: Limits, filesMax: number): Limits {
   const connections = connectionsFor(filesMax);
   if (connections >= limits.connections) return limits;
   const connectionsPerClient = Math.ceil((connections * limits.connectionsPerClient) / limits.connections);

@@ -2,12 +2,12 @@
 import { isLoopbackHost, parseHostPort } from "../../../shared/host-port.ts";
 
 /** Returns the URL of `host` (`host` or `host:port`): HTTP for loopback or with `isPlainHttp`, else HTTPS. */
-export function baseOf(host: string, isPlainHttp: boolean | undefined): URL {
+export function baseUrlOf(host: string, isPlainHttp: boolean | undefined): URL {
   const name = parseHostPort(host)?.host ?? host;
   return new URL(`${isPlainHttp === true || isLoopbackHost(name) ? "http" : "https"}://${host}`);
 }
 
 /** Returns the address as a user would type it: the host, with the scheme if that is not the default. */
 export function addressOf({ host, origin }: URL): string {
-  return baseOf(host, undefined).origin === origin && /[.:]/.test(host) ? host : origin;
+  return baseUrlOf(host, undefined).origin === origin && /[.:]/.test(host) ? host : origin;
 }

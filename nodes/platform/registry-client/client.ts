@@ -10,13 +10,13 @@ import { retryAfterMs } from "../outbound/retry-after.ts";
 import { Authenticator, type FindCredentials } from "./auth/authenticator.ts";
 import {
   BUSY_STATUSES,
-  FAULT_STATUSES,
   type HttpRequest,
   type HttpResponse,
   isFromMeridian,
   isRefusedByStorage,
   protocolFailure,
   resolveLink,
+  SERVER_ERROR_STATUSES,
 } from "./http/message.ts";
 import { exhaustedWindowMs } from "./http/rate-limit.ts";
 import { Transport, type TransportOptions } from "./http/transport.ts";
@@ -104,7 +104,7 @@ function shouldRetry(request: HttpRequest, response: HttpResponse, attempt: numb
   if (BUSY_STATUSES.includes(response.status)) return request.isAtMostOnce !== true || isFromMeridian(response);
   if (request.isRepeatable !== true) return false;
   // A retry starts at the registry, which issues a new presigned URL.
-  return FAULT_STATUSES.includes(response.status) || (attempt === 1 && isRefusedByStorage(request, response));
+  return SERVER_ERROR_STATUSES.includes(response.status) || (attempt === 1 && isRefusedByStorage(request, response));
 }
 
 /** Only 307 and 308 ask for a write to be repeated elsewhere (RFC 9110, 15.4). */

@@ -7,7 +7,7 @@ export type ManifestContent = { readonly digest: Digest; readonly mediaType: str
 /** How a blob reached its target, as shown to the user. */
 export type BlobArrival = "sent" | "stored" | "mounted" | "already there";
 
-export type BlobOffer = {
+export type BlobToUpload = {
   readonly descriptor: Pick<SupportedDescriptor, "digest" | "size">;
   /** Returns the bytes from the start. Throws at the end instead of finishing when the digest or the size is wrong. */
   readonly open: () => AsyncIterable<Uint8Array>;

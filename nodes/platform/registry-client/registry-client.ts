@@ -18,7 +18,7 @@ import { addressOf } from "./address.ts";
 import { ScopeError } from "./auth/token.ts";
 import { BodyLimit } from "./chunks.ts";
 import type { HttpSender } from "./client.ts";
-import type { BlobArrival, BlobOffer, ManifestContent } from "./content.ts";
+import type { BlobArrival, BlobToUpload, ManifestContent } from "./content.ts";
 import { type DownloadOptions, download } from "./download.ts";
 import {
   type CheckedSend,
@@ -274,7 +274,7 @@ export class RegistryClient {
   /** Puts a blob: skips it if it is there, mounts it if the same registry has it in `from`, else sends it. */
   async putBlob(
     repo: RepositoryName,
-    offer: BlobOffer,
+    offer: BlobToUpload,
     from: RepositoryName | undefined,
     signal: AbortSignal,
   ): Promise<BlobArrival> {

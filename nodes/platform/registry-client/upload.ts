@@ -7,10 +7,9 @@ import { backoffMs } from "../../../shared/backoff.ts";
 import { OCTET_STREAM } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { type BodyLimit, chunkBytesFor, inChunks } from "./chunks.ts";
-import type { BlobArrival, BlobOffer } from "./content.ts";
+import type { BlobArrival, BlobToUpload } from "./content.ts";
 import {
   type CheckedSend,
-  FAULT_STATUSES,
   type HttpRequest,
   type HttpResponse,
   isFromMeridian,
@@ -18,6 +17,7 @@ import {
   isWebPage,
   protocolFailure,
   resolveLink,
+  SERVER_ERROR_STATUSES,
 } from "./http/message.ts";
 import { isConnectionReset, UnreachableError } from "./http/network-failure.ts";
 import { failureOf } from "./http/response-failure.ts";
@@ -32,7 +32,7 @@ const TOO_LARGE = 413;
 /** nginx's default `client_max_body_size`. */
 const COMMON_LIMIT_BYTES = 2 ** 20;
 
-type Upload = BlobOffer & {
+type Upload = BlobToUpload & {
   /** The URL of the repository's `blobs/` path. */
   readonly blobs: URL;
   readonly from: RepositoryName | undefined;
@@ -133,7 +133,7 @@ async function sendMonolithic(upload: Upload, session: HttpResponse, isLastAttem
   const { descriptor, open, expect } = upload;
   const body = { kind: "stream", length: descriptor.size, open } as const;
   const request = { ...finalRequest(upload, session), body };
-  const response = await expect(request, [201, 204, TOO_LARGE, ...(isLastAttempt ? [] : FAULT_STATUSES)]);
+  const response = await expect(request, [201, 204, TOO_LARGE, ...(isLastAttempt ? [] : SERVER_ERROR_STATUSES)]);
   return await outcomeOf(request, response, descriptor.size);
 }
 
@@ -145,7 +145,7 @@ async function sendChunks(
 ): Promise<Outcome> {
   const { open, expect } = upload;
   // A chunk gets 416 if it is sent again after its response was lost.
-  const tolerated = isLastAttempt ? [] : [...FAULT_STATUSES, 416];
+  const tolerated = isLastAttempt ? [] : [...SERVER_ERROR_STATUSES, 416];
   let [previous, offset] = [session, 0];
   for await (const bytes of inChunks(open(), chunkBytes)) {
     const headers = { "content-type": OCTET_STREAM, "content-range": `${offset}-${offset + bytes.length - 1}` };

@@ -104,13 +104,13 @@ export class Bucket {
 }
 
 /** For `catch`: turns a 404 into `undefined`. */
-export function ifNotFound(cause: unknown): undefined {
+export function ignoreNotFound(cause: unknown): undefined {
   if (statusOf(cause) !== 404) throw cause;
 }
 
-/** Like `ifNotFound`, also for a range that begins after the end of its object. */
-export function ifNoSuchRange(cause: unknown): undefined {
-  if (statusOf(cause) !== 416) ifNotFound(cause);
+/** Like `ignoreNotFound`, also for a range that begins after the end of its object. */
+export function ignoreMissingRange(cause: unknown): undefined {
+  if (statusOf(cause) !== 416) ignoreNotFound(cause);
 }
 
 function statusOf(cause: unknown): number | undefined {

@@ -5,7 +5,7 @@ import { freeMemory } from "../../../shared/free-memory.ts";
 import { BLOB_READ_CHUNK_BYTES } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
-import { type Bucket, ifNoSuchRange, type ObjectName } from "./bucket.ts";
+import { type Bucket, ignoreMissingRange, type ObjectName } from "./bucket.ts";
 
 const ZERO_COPY_BYTES_MIN = BLOB_READ_CHUNK_BYTES / 2;
 
@@ -39,7 +39,7 @@ export class Download {
   static async start(bucket: Bucket, object: ObjectName, span: ByteSpan): Promise<Download | undefined> {
     const input = { ...object, Range: `bytes=${span.start}-${span.end - 1}` };
     return await bucket.request("get", async (client) => {
-      const response = await client.getObject(input).catch(ifNoSuchRange);
+      const response = await client.getObject(input).catch(ignoreMissingRange);
       if (response === undefined) return undefined;
       const { Body, ContentLength, ContentRange } = response;
       if (!(Body instanceof Readable)) throw new Error("the response has no body");

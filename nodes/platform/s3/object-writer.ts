@@ -10,7 +10,7 @@ import { type CompletedPart, type S3, S3ServiceException } from "@aws-sdk/client
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { type Bucket, ifNotFound, type ObjectName } from "./bucket.ts";
+import { type Bucket, ignoreNotFound, type ObjectName } from "./bucket.ts";
 import { type ObjectSource, PartChecksums } from "./part-checksums.ts";
 import { RequestBody } from "./request-body.ts";
 
@@ -121,7 +121,7 @@ export class ObjectWriter {
     const input = { ...upload, MultipartUpload: { Parts } };
     const completed = await this.#bucket.request(
       "multipart",
-      async (client) => await client.completeMultipartUpload(input).then(expectETag, ifNotFound),
+      async (client) => await client.completeMultipartUpload(input).then(expectETag, ignoreNotFound),
       "long",
     );
     if (completed !== undefined) return;
@@ -130,7 +130,7 @@ export class ObjectWriter {
     const object = { Bucket: upload.Bucket, Key: upload.Key };
     const head = await this.#bucket.request(
       "head",
-      async (client) => await client.headObject(object).catch(ifNotFound),
+      async (client) => await client.headObject(object).catch(ignoreNotFound),
       "long",
     );
     if (head?.Metadata?.[WRITE_ID] !== writeId) throw this.#bucket.unavailable("S3 has dropped an upload", upload.Key);
@@ -139,7 +139,7 @@ export class ObjectWriter {
   async #abort(upload: Upload): Promise<void> {
     await this.#bucket.request(
       "multipart",
-      async (client) => await client.abortMultipartUpload(upload).catch(ifNotFound),
+      async (client) => await client.abortMultipartUpload(upload).catch(ignoreNotFound),
     );
   }
 

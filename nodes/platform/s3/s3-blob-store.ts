@@ -17,7 +17,7 @@ import type { Staging } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { inMemory } from "../../storage/blobs/blob-cache.ts";
 import { relativeBlobPath } from "../blobs/blob-directories.ts";
-import { Bucket, ifNotFound, type ObjectName } from "./bucket.ts";
+import { Bucket, ignoreNotFound, type ObjectName } from "./bucket.ts";
 import { Download, headOf, type ObjectHead } from "./download.ts";
 import { ObjectWriter } from "./object-writer.ts";
 import type { ObjectSource } from "./part-checksums.ts";
@@ -147,7 +147,7 @@ export class S3BlobStore implements BlobStore {
   async #head(object: ObjectName): Promise<ObjectHead | undefined> {
     const head = await this.#bucket.request(
       "head",
-      async (client) => await client.headObject(object).catch(ifNotFound),
+      async (client) => await client.headObject(object).catch(ignoreNotFound),
     );
     return head === undefined ? undefined : headOf(head);
   }
@@ -165,7 +165,7 @@ export class S3BlobStore implements BlobStore {
   }
 
   async #delete(object: ObjectName): Promise<void> {
-    await this.#bucket.request("delete", async (client) => await client.deleteObject(object).catch(ifNotFound));
+    await this.#bucket.request("delete", async (client) => await client.deleteObject(object).catch(ignoreNotFound));
   }
 
   async #presign(object: ObjectName): Promise<string> {

@@ -7,7 +7,7 @@ import type { ScanGap } from "../../../shared/api/scans.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { parseReport, type TrivyReport } from "../../../shared/security/trivy-formats.ts";
 import type { ScannedImage } from "../../ports/scanner.ts";
-import { listedId, rewriteWithLayers, writeLayout } from "./write-layout.ts";
+import { rewriteWithLayers, trivyLayerId, writeLayout } from "./write-layout.ts";
 
 /** Matches JAR, WAR, EAR and PAR files. Trivy detects them in any case, but its globs are case-sensitive. */
 const SKIP_JAVA = "--skip-files=**/*.[jJwWeEpP][aA][rR]";
@@ -37,7 +37,7 @@ export async function scanLayers(
   let skipsJava = false;
   for (;;) {
     const layers = image.layers.filter(({ digest }) => !unreadable.has(digest));
-    const digests = new Map<string | undefined, string>(layers.map(({ digest }) => [listedId(digest), digest]));
+    const digests = new Map<string | undefined, string>(layers.map(({ digest }) => [trivyLayerId(digest), digest]));
     if (isRewritten) await rewriteWithLayers(layout, layers);
     try {
       const { stdout, stderr } = await run(skipsJava ? [SKIP_JAVA] : []);

@@ -15,23 +15,23 @@ export async function writeLayout(directory: string, { manifest, blobs, read }: 
 
 /** Rewrites the layout's image to have only these layers. Trivy detects compression, and verifies no `diff_ids`. */
 export async function rewriteWithLayers(directory: string, layers: ScannedImage["layers"]): Promise<void> {
-  const rootfs = { type: "layers", diff_ids: layers.map(({ digest }) => listedId(digest)) };
+  const rootfs = { type: "layers", diff_ids: layers.map(({ digest }) => trivyLayerId(digest)) };
   const config = Buffer.from(JSON.stringify({ rootfs }));
   await writeBlob(directory, digestOf(config), config);
   for (const { digest } of layers) {
-    const target = pathOf(directory, listedId(digest));
+    const target = pathOf(directory, trivyLayerId(digest));
     if (!existsSync(target)) await rename(pathOf(directory, digest), target);
   }
   const manifest = {
     schemaVersion: 2,
     config: { mediaType: OCI_IMAGE_CONFIG, digest: digestOf(config), size: config.length },
-    layers: layers.map(({ digest, size }) => ({ mediaType: OCI_LAYER_TAR_GZIP, digest: listedId(digest), size })),
+    layers: layers.map(({ digest, size }) => ({ mediaType: OCI_LAYER_TAR_GZIP, digest: trivyLayerId(digest), size })),
   };
   await writeManifest(directory, OCI_IMAGE_MANIFEST, Buffer.from(JSON.stringify(manifest)));
 }
 
 /** Returns a layer's ID for Trivy, which knows only SHA-256. A SHA-512 digest is truncated, and cannot collide. */
-export function listedId(digest: string): string {
+export function trivyLayerId(digest: string): string {
   return digest.replace(/^sha512:(.{64}).*/, "sha256:$1");
 }
 

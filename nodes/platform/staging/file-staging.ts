@@ -1,5 +1,5 @@
 /**
- * The staging file of an incoming blob: its syncs, commit and removal. `received-bytes.ts` does the writing. The file
+ * The staging file of an incoming blob: its syncs, commit and removal. `staging-writer.ts` does the writing. The file
  * is synced periodically, so that the disk works during the upload and not only at its end.
  *
  * A commit is crash-safe: sync the file, create and sync its target directory, rename the file, and sync the directory.
@@ -20,7 +20,7 @@ import type { BlobDirectories } from "../blobs/blob-directories.ts";
 import type { Incoming, SharedFile } from "../blobs/shared-file.ts";
 import { syncDirectory } from "../files/directories.ts";
 import { withDiskErrors } from "../files/disk-failure.ts";
-import { ReceivedBytes, type ReceivedBytesDeps } from "./received-bytes.ts";
+import { type ReceivedBytesDeps, StagingWriter } from "./staging-writer.ts";
 
 /** A background sync starts after this many bytes, which keeps the final sync short. */
 export const UPLOAD_SYNC_BYTES = 8 * 1024 * 1024;
@@ -41,7 +41,7 @@ export class FileStaging implements Staging {
   readonly #file: SharedFile;
   readonly #onEnd: () => void;
   readonly #mutex = new Mutex();
-  readonly #received: ReceivedBytes;
+  readonly #received: StagingWriter;
   readonly #incoming: Incoming = {
     copyRecent: (target, at) => this.#received.copyRecent(target, at),
     waitUntilWritten: async (end) => await withDiskErrors("a blob", () => this.#received.waitUntilWritten(end)),
@@ -63,7 +63,7 @@ export class FileStaging implements Staging {
     this.#onEnd = deps.onEnd;
     this.#size = size;
     this.#mayBeLonger = size > 0;
-    this.#received = new ReceivedBytes(file.handle, size, deps, { onWritten: (bytes) => this.#onWritten(bytes) });
+    this.#received = new StagingWriter(file.handle, size, deps, { onWritten: (bytes) => this.#onWritten(bytes) });
   }
 
   size(): number {

@@ -27,32 +27,32 @@ export class RecentSlots {
   }
 
   /** Adds the bytes from `start` to `end` of the file; `slot` is about to be written. */
-  sent(slot: Slot, start: number, end: number): void {
+  onWriteStart(slot: Slot, start: number, end: number): void {
     this.#extents = [...this.#extents, { slot, start, end, isWritten: false }];
   }
 
   /** The worker thread has finished with the slot, so it is kept for readers or released. */
-  written(slot: Slot): void {
+  onWriteDone(slot: Slot): void {
     const extent = this.#extents.find((other) => other.slot === slot);
     invariant(extent !== undefined, "what was written was sent");
     extent.isWritten = true;
     const isKept = this.#hasReader && this.#pool.inUse <= BUSY_SLOTS;
-    const written = this.#extents.filter((other) => other.isWritten);
-    this.#release(written.slice(0, isKept ? -KEPT_SLOTS_MAX : written.length));
+    const onWriteDone = this.#extents.filter((other) => other.isWritten);
+    this.#release(onWriteDone.slice(0, isKept ? -KEPT_SLOTS_MAX : onWriteDone.length));
   }
 
   /** Releases a slot whose write failed, discarding its bytes. */
-  failed(slot: Slot): void {
+  onWriteFailed(slot: Slot): void {
     this.#release(this.#extents.filter((other) => other.slot === slot));
   }
 
   /** Releases the written slots. Those in flight are released when their writes finish. */
-  forget(): void {
+  releaseWritten(): void {
     this.#release(this.#extents.filter(({ isWritten }) => isWritten));
   }
 
   /** Records that the file has a reader, so that some written slots are kept from now on. */
-  follow(): void {
+  markHasReader(): void {
     this.#hasReader = true;
   }
 
@@ -60,7 +60,7 @@ export class RecentSlots {
   copyTo(target: Buffer, at: number): number {
     const extent = this.#extents.find(({ start, end }) => start <= at && at < end);
     if (extent === undefined) return 0;
-    return copyOf(extent.slot, target, at - extent.start, extent.end - extent.start);
+    return copyFromSlot(extent.slot, target, at - extent.start, extent.end - extent.start);
   }
 
   #release(extents: readonly Extent[]): void {
@@ -71,6 +71,6 @@ export class RecentSlots {
 }
 
 /** Copies the bytes of a slot from `start` to `end`, as many as fit. @returns how many. */
-export function copyOf({ bytes }: Slot, target: Buffer, start: number, end: number): number {
+export function copyFromSlot({ bytes }: Slot, target: Buffer, start: number, end: number): number {
   return bufferOf(bytes).copy(target, 0, start, end);
 }

@@ -70,7 +70,7 @@ export class AuthFile {
   }
 
   /** Like `find`, but refreshes the credentials. Call it after the host has rejected them. */
-  async findAgain(host: string, repo: string): Promise<Credentials | undefined> {
+  async refresh(host: string, repo: string): Promise<Credentials | undefined> {
     // The worker reports a broken file.
     await this.reload().catch(() => undefined);
     return await this.#find(host, repo, RESULT_AGE_MS_MIN);

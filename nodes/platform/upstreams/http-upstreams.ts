@@ -28,7 +28,7 @@ import { byTag, RegistryClient } from "../registry-client/registry-client.ts";
 import { unlessRemoteFails } from "../registry-client/remote-error.ts";
 import { Dialer, type Network } from "./dialer.ts";
 import { upstreamFailure } from "./failure.ts";
-import { nameBelow, withListLimits } from "./list-pages.ts";
+import { stripProject, withListLimits } from "./list-pages.ts";
 import { MeridianApi } from "./meridian-api.ts";
 import { type SessionOptions, UpstreamSession } from "./session.ts";
 import { readStoredRange } from "./stored-range.ts";
@@ -154,7 +154,7 @@ export class HttpUpstreams implements Upstreams {
     const client = new RegistryClient(session.base, withListLimits(session.senderFor(project)));
     const names = await withUpstreamErrors(
       { url },
-      Array.fromAsync(client.catalog(signal), (name) => nameBelow(project, name)),
+      Array.fromAsync(client.catalog(signal), (name) => stripProject(project, name)),
     );
     return names?.filter((name) => name !== undefined);
   }

@@ -34,7 +34,7 @@ export function withListLimits(sender: HttpSender, onProgress?: () => void): Htt
 }
 
 /** Strips the project prefix from a repository name; `undefined` for a repository outside the project. */
-export function nameBelow(project: string, name: string): RepositoryName | undefined {
+export function stripProject(project: string, name: string): RepositoryName | undefined {
   const prefix = project === "" ? "" : `${project}/`;
   const rest = name.slice(prefix.length);
   return name.startsWith(prefix) && isRepositoryName(rest) ? rest : undefined;

@@ -23,7 +23,7 @@ import type { HttpSender } from "../registry-client/client.ts";
 import { isFromMeridian } from "../registry-client/http/message.ts";
 import { readLists } from "../registry-client/http/read-lists.ts";
 import { failureOf } from "../registry-client/http/response-failure.ts";
-import { nameBelow } from "./list-pages.ts";
+import { stripProject } from "./list-pages.ts";
 
 /** Response fields that older releases do not send. */
 const OPTIONAL_LISTS = new Set(["manifests"]);
@@ -187,7 +187,7 @@ function isDigestText(value: unknown): value is Digest {
 function parseChange(event: unknown, project: string): UpstreamChange | undefined {
   if (!isJsonObject(event) || !isJsonObject(event["data"])) return undefined;
   const { repository, digest } = event["data"];
-  const repo = typeof repository === "string" ? nameBelow(project, repository) : undefined;
+  const repo = typeof repository === "string" ? stripProject(project, repository) : undefined;
   if (repo === undefined || !isDigestText(digest)) return repo && { remote: repo };
   return event["type"] === "image.deleted" ? { remote: repo, removed: digest } : { remote: repo };
 }

@@ -64,7 +64,7 @@ export class UpstreamSession {
     let outcome = await this.#attempt(credentials, request, signal);
     if (authFile !== undefined && isDenied(outcome)) {
       if (!(outcome instanceof UpstreamError)) outcome = await releaseConnection(outcome);
-      const latest = await unlessAborted(authFile.findAgain(host, repo), signal);
+      const latest = await unlessAborted(authFile.refresh(host, repo), signal);
       if (!isDeepStrictEqual(latest, credentials)) outcome = await this.#attempt(latest, request, signal);
     }
     if (outcome instanceof UpstreamError) throw outcome;

@@ -47,7 +47,7 @@ export class Gossip {
   round(nowMs: number): readonly SwimEffect[] {
     const recipients = this.#recipients(nowMs);
     const effects: SwimEffect[] = [];
-    for (const { node } of this.#random.draw(recipients, GOSSIP_PEERS)) {
+    for (const { node } of this.#random.sample(recipients, GOSSIP_PEERS)) {
       const news = this.newsFor(node);
       if (news.length > 0) effects.push({ kind: "gossip", target: node, news });
     }
@@ -59,7 +59,7 @@ export class Gossip {
 
   /** Sends only `news` to three random nodes. */
   sendOnce(news: readonly MemberUpdate[], nowMs: number): readonly SwimEffect[] {
-    const recipients = this.#random.draw(this.#recipients(nowMs), GOSSIP_PEERS);
+    const recipients = this.#random.sample(this.#recipients(nowMs), GOSSIP_PEERS);
     return recipients.map(({ node }) => ({ kind: "gossip", target: node, news }));
   }
 

@@ -10,9 +10,9 @@
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import {
   compareUpdates,
+  type GossipStatus,
   isEvicted,
   type MemberDescription,
-  type MemberStanding,
   type MemberStatus,
   type MemberUpdate,
 } from "../../../shared/cluster/member.ts";
@@ -32,7 +32,7 @@ export type MemberEntry = {
   readonly node: NodeId;
   description: MemberDescription;
   incarnation: number;
-  standing: MemberStanding;
+  standing: GossipStatus;
   accusers: readonly NodeId[];
   /** Counts evictions and readmissions, so the node is evicted while it is odd. */
   evictions: number;
@@ -236,7 +236,7 @@ export class MemberTable {
     return entry !== undefined && isMember(entry) ? entry.description.region : undefined;
   }
 
-  #set(entry: MemberEntry, standing: MemberStanding, nowMs: number): void {
+  #set(entry: MemberEntry, standing: GossipStatus, nowMs: number): void {
     const before = statusOf(entry);
     entry.standing = standing;
     if (standing === "suspect") this.#suspects.add(entry);

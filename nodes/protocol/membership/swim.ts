@@ -101,7 +101,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
     return [this.#own.news(), ...this.#table.all().map((entry) => newsOf(entry, true))];
   }
 
-  newsOf(node: NodeId): MemberUpdate | undefined {
+  updateFor(node: NodeId): MemberUpdate | undefined {
     if (node === this.#own.node) return this.#own.news();
     const entry = this.#table.get(node);
     return entry === undefined ? undefined : newsOf(entry, true);
@@ -280,7 +280,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   #sendRefutations(by: NodeId, received: readonly MemberUpdate[]): void {
     const refuted: MemberUpdate[] = [];
     for (const { node, incarnation, standing } of received) {
-      const known = standing === "alive" ? undefined : this.newsOf(node);
+      const known = standing === "alive" ? undefined : this.updateFor(node);
       if (known !== undefined && known.incarnation > incarnation) refuted.push(known);
     }
     if (refuted.length > 0) this.#emit({ kind: "gossip", target: by, news: refuted });
@@ -411,7 +411,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
   #compareWithAny(nowMs: number): void {
     const periodMs = comparePeriodMs(this.#table.members);
     this.#nextCompareMs = nowMs + periodMs * (0.75 + this.#random.fraction() / 2);
-    const [entry] = this.#random.draw(
+    const [entry] = this.#random.sample(
       this.#table.all().filter((one) => isLiveMember(one)),
       1,
     );

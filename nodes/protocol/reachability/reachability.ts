@@ -68,7 +68,7 @@ const ROUND_TRIPS_KEPT = 20;
 /** Weight of a new sample. Source: RFC 6298, alpha. */
 const SMOOTHING = 1 / 8;
 /** How long a name is kept for a node that is out of reach when a second node comes with the same name. */
-export const NAME_KEPT_MS = 5 * 60_000;
+export const NAME_LEASE_MS = 5 * 60_000;
 /** Maximum time for which a message from this node's previous boot (an "echo") can be in flight. */
 const ECHO_MS_MAX = 5_000;
 
@@ -120,7 +120,7 @@ export class Reachability<Info extends HandshakeInfo> implements Machine<Reachab
   }
 
   /** Returns every address at which the node called `node` has answered. */
-  membersCalled(node: string): readonly AddressView<Info>[] {
+  membersNamed(node: string): readonly AddressView<Info>[] {
     return this.#members
       .withName(node)
       .filter((member) => !this.#isSuperseded(member))
@@ -139,7 +139,7 @@ export class Reachability<Info extends HandshakeInfo> implements Machine<Reachab
   holderOfName(info: Info, nowMs: number, where?: Address): Info | undefined {
     const { node } = info;
     const claim = `${node} ${info.advertise.peer}`;
-    for (const [key, { seenMs }] of this.#conflicts) if (nowMs - seenMs >= NAME_KEPT_MS) this.#conflicts.delete(key);
+    for (const [key, { seenMs }] of this.#conflicts) if (nowMs - seenMs >= NAME_LEASE_MS) this.#conflicts.delete(key);
     const conflict = this.#conflicts.get(claim);
     const present = this.#members
       .withName(node)
@@ -160,7 +160,7 @@ export class Reachability<Info extends HandshakeInfo> implements Machine<Reachab
 
   /** Reports whether this node's address leads to a twin, so that pushes to this node would not replicate. */
   hasTwin(nowMs: number): boolean {
-    return nowMs - this.#twinSeenMs < NAME_KEPT_MS;
+    return nowMs - this.#twinSeenMs < NAME_LEASE_MS;
   }
 
   step(input: ReachabilityInput<Info>): readonly ReachabilityEffect[] {

@@ -114,7 +114,7 @@ export type Lag = {
   readonly pendingOps: number;
   /**
    * Upper bound on the lag, in ms: the peer's older writes are applied. 0 if no op is known to be missing, unless no
-   * watermark has confirmed that for `CLOSED_TIME_STALE_MS`.
+   * watermark has confirmed that for `WATERMARK_STALE_MS`.
    */
   readonly lagMs: number;
 };

@@ -32,7 +32,7 @@ import type { PeerKey, SpreadPlan } from "./spread.ts";
 import { Watermarks } from "./watermarks.ts";
 
 /** A peer whose watermark is older than this counts as lagging; no healthy link is silent for so long. */
-export const CLOSED_TIME_STALE_MS = 10_000;
+export const WATERMARK_STALE_MS = 10_000;
 export const FOLLOW_RETRY_MS_MIN = 100;
 export const FOLLOW_RETRY_MS_MAX = 500;
 export const PULL_RETRY_MS_MIN = 250;
@@ -136,7 +136,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     nowMs: number,
   ): number {
     const closedAgoMs = this.closedAgoMs(origin, nowMs) ?? Math.max(0, nowMs - sinceMs);
-    return pendingOps > 0 || closedAgoMs > CLOSED_TIME_STALE_MS ? closedAgoMs : 0;
+    return pendingOps > 0 || closedAgoMs > WATERMARK_STALE_MS ? closedAgoMs : 0;
   }
 
   #handle(input: ReplicationInput): readonly ReplicationEffect[] {

@@ -75,7 +75,10 @@ export class ManageAccounts {
     await this.#change(actor, { action: `${expected}.remove`, subject: name }, async (transaction, kind, after) => {
       if (name === ADMIN) throw conflict(`${ADMIN} cannot be removed; change its password instead`);
       expectKind(name, kind, expected);
-      await transaction.putDocument(REMOVALS, name, { after, hidden: this.#deps.accounts.directory.linesToHide(name) });
+      await transaction.putDocument(REMOVALS, name, {
+        after,
+        hidden: this.#deps.accounts.directory.shadowedHtpasswdIds(name),
+      });
       await transaction.deleteDocument(ACCOUNTS, name);
       await revokeAll(transaction, name);
     });
@@ -127,7 +130,7 @@ async function removeSsoUser({ metadata, accounts }: Deps, actor: string, userNa
   const id = ssoUserIdOf(expected);
 
   await metadata.transact(actor, async (transaction) => {
-    await transaction.useReserve();
+    await transaction.useDiskReserve();
     // Concurrent first logins during a partition may have given the user two names.
     for (const [name, person] of people.entries().filter(([known]) => known.endsWith(id))) {
       const after = seenRemovals(await transaction.document(REMOVALS, name), person);

@@ -2,7 +2,7 @@
  * Background worker that restores a tag's image after a concurrent delete has removed the image or one of its parts.
  *
  * Each delete of a part is *pending* on every node until a run has closed it. A run repairs the conflicts that are
- * proven (`judge-delete.ts`), exchanges writes with all members, repairs the conflicts that it can then presume, and
+ * proven (`evaluate-delete.ts`), exchanges writes with all members, repairs the conflicts that it can then presume, and
  * closes the deletes. A repair is an ordinary write, so nodes of older releases apply it; a new merge rule would have
  * made them disagree. Several nodes may make the same repair.
  *
@@ -41,7 +41,7 @@ import {
 } from "../../storage/registers/pending-deletes.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { DeletedContent, type DeletedContentDeps } from "../undelete/deleted-content.ts";
-import { type ClusterState, judgeDelete } from "./judge-delete.ts";
+import { type ClusterState, evaluateDelete } from "./evaluate-delete.ts";
 import { recordOverride } from "./overridden-deletes.ts";
 import { planRelink, type RelinkPlan, relink } from "./relink.ts";
 import { tagsNeeding } from "./tags-needing.ts";
@@ -179,7 +179,7 @@ export class AddWinsRepair {
     const { signal } = this.#deps.workers;
     const { key } = pending;
     signal.throwIfAborted();
-    const { kind } = await judgeDelete(metadata.reader, pending, cluster);
+    const { kind } = await evaluateDelete(metadata.reader, pending, cluster);
     if (kind === "none") return false;
     const plan = kind === "restore" ? await planRelink(this.#content(key), key) : undefined;
     if (kind === "restore" && plan === undefined) return false;
@@ -220,8 +220,8 @@ export class AddWinsRepair {
   ): Promise<void> {
     const { key } = pending;
     // Use the reserved disk space if necessary, because garbage collection on every node waits for this repair.
-    await transaction.useReserve();
-    const decision = await judgeDelete(transaction, pending, cluster);
+    await transaction.useDiskReserve();
+    const decision = await evaluateDelete(transaction, pending, cluster);
     if (decision.kind === "repeat") await transaction.set(key, { kind: "removed" }, undefined, true);
     if (!("needs" in decision) || (decision.kind === "restore") !== (plan !== undefined)) return;
 
@@ -244,7 +244,7 @@ export class AddWinsRepair {
       const judged: Evaluation[] = [];
       for (const pending of page) {
         const isNeeded = (await tagsNeeding(metadata.reader, pending.key).next()).done !== true;
-        const { kind } = await judgeDelete(metadata.reader, pending, next);
+        const { kind } = await evaluateDelete(metadata.reader, pending, next);
         if (kind !== "repeat") judged.push({ key: pending.key, isDue: kind === "restore", isNeeded });
         if (kind === "restore" || kind === "repeat") isDone = false;
       }

@@ -10,14 +10,14 @@ import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { AskPeers } from "../consistency/ask-peers.ts";
 import { linkStateOf } from "./blob-link-state.ts";
-import type { HeldBlobs } from "./held-blobs.ts";
+import type { LocalBlobSizes } from "./local-blob-sizes.ts";
 import type { BlobSource } from "./pull-blob.ts";
 
 export type BlobStat = { readonly size: number; readonly source: BlobSource };
 
 export type HeadBlobDeps = {
   readonly reader: MetadataReader;
-  readonly held: HeldBlobs;
+  readonly held: LocalBlobSizes;
   readonly policy: Pick<PolicyView, "current">;
   readonly residency: Pick<Residency, "allows" | "expectAllowed">;
   readonly blobs: Pick<Blobs, "pins" | "confirm">;
@@ -45,7 +45,7 @@ export class HeadBlob {
   getCached(repo: RepositoryName, digest: Digest): BlobStat | undefined {
     const size = this.#deps.held.peek(repo, digest);
     const { residency, blobs } = this.#deps;
-    return size === undefined || !residency.allows(repo) || !blobs.pins.coversClient(digest)
+    return size === undefined || !residency.allows(repo) || !blobs.pins.hasClientPin(digest)
       ? undefined
       : this.#recordLocalHit(repo, digest, size);
   }

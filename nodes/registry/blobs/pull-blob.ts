@@ -20,7 +20,7 @@ import type { Gate } from "../security/gate/gate.ts";
 import type { Puller, PullGate } from "../security/gate/pull-gate.ts";
 import type { LayerReads } from "../upstreams/layer-reads.ts";
 import { linkStateOf } from "./blob-link-state.ts";
-import type { HeldBlobs } from "./held-blobs.ts";
+import type { LocalBlobSizes } from "./local-blob-sizes.ts";
 import { openWithPeerFallback } from "./peer-fallback.ts";
 
 const LOCAL_SOURCE = Object.freeze({ source: "local" });
@@ -39,7 +39,7 @@ export type PullBlobOptions = Pick<Puller, "caller"> & {
 
 export type PullBlobDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly reader: MetadataReader;
-  readonly held: HeldBlobs;
+  readonly held: LocalBlobSizes;
   readonly blobs: Pick<Blobs, "open" | "getCached" | "lost">;
   readonly fetchBlob: Pick<FetchBlob, "open">;
   readonly fetchRange: Pick<FetchRange, "open" | "openRemoteCopy">;

@@ -5,9 +5,9 @@ import type { PullsByRepository, RepositoryPulls } from "../../cluster/pulls/rep
 import { waitAtMost } from "../../cluster/runtime/deadline.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { CountedRepository, Lists, Page } from "../../storage/reader/lists.ts";
-import type { CountedTotals } from "./counted-totals.ts";
 import { rankedPage } from "./ranked-page.ts";
 import { matcherOf } from "./search.ts";
+import type { TotalsCache } from "./totals-cache.ts";
 
 /** After this timeout, a page is returned with the statistics known so far, and counting continues. */
 const STATS_TIMEOUT_MS = 250;
@@ -15,7 +15,7 @@ const PREVIEW_NAMES = 3;
 
 type CatalogDeps = {
   readonly lists: Lists;
-  readonly totals: CountedTotals;
+  readonly totals: TotalsCache;
   readonly pulls: RepositoryPulls;
   readonly timers: Timers;
 };

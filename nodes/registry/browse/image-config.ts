@@ -8,7 +8,7 @@ import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
 import { isImageConfigMediaType } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { within } from "../../cluster/runtime/deadline.ts";
+import { withTimeout } from "../../cluster/runtime/deadline.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { PullBlob } from "../blobs/pull-blob.ts";
 import type { Gate } from "../security/gate/gate.ts";
@@ -46,7 +46,7 @@ export async function readImageConfig(
   try {
     const read = async (deadline: AbortSignal) => await readBytes(pullBlob, repo, config.digest, deadline);
     return configOf(
-      parseJson(await within(timers, FETCH_TIMEOUT_MS, read, signal), MANIFEST_JSON_DEPTH_MAX, CONFIG_VALUES_MAX),
+      parseJson(await withTimeout(timers, FETCH_TIMEOUT_MS, read, signal), MANIFEST_JSON_DEPTH_MAX, CONFIG_VALUES_MAX),
     );
   } catch (cause) {
     if (cause instanceof InvariantError) throw cause;

@@ -9,14 +9,14 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { askLastPulls, type LastPulls, type LastPullsDeps } from "../../cluster/pulls/last-pulls.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
-import {
-  type DatedTag,
-  type DatedTags,
-  REPOSITORIES_CACHED_MAX,
-  TAGS_CACHED_MAX,
-} from "../../storage/reader/dated-tags.ts";
 import type { Page } from "../../storage/reader/lists.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import {
+  REPOSITORIES_CACHED_MAX,
+  TAGS_CACHED_MAX,
+  type TagListCache,
+  type TimestampedTag,
+} from "../../storage/reader/tag-list-cache.ts";
 import { rankedPage } from "./ranked-page.ts";
 import { matcherOf } from "./search.ts";
 
@@ -24,7 +24,7 @@ const PULLS_AGE_MS_MAX = 30_000;
 const PULLS_CONCURRENCY = 8;
 
 type SortedTagsDeps = LastPullsDeps & {
-  readonly datedTags: DatedTags;
+  readonly datedTags: TagListCache;
   readonly reader: MetadataReader;
   readonly workers: Pick<Workers, "signal">;
 };
@@ -50,15 +50,15 @@ export class SortedTags {
   }
 
   /** @throws {RegistryError} `NAME_UNKNOWN` */
-  async all(repo: RepositoryName): Promise<readonly DatedTag[]> {
+  async all(repo: RepositoryName): Promise<readonly TimestampedTag[]> {
     if (!(await this.#deps.reader.repositoryExists(repo))) throw new RegistryError("NAME_UNKNOWN", { name: repo });
     return await this.#deps.datedTags.of(repo);
   }
 
   /** Returns one page of `tags`. @throws {RegistryError} `UNSUPPORTED` (400) when `after` is not a cursor. */
-  async page(tags: readonly DatedTag[], { repo, order, text, ...page }: SortRequest): Promise<SortedPage> {
+  async page(tags: readonly TimestampedTag[], { repo, order, text, ...page }: SortRequest): Promise<SortedPage> {
     const pulls = order.endsWith("pulled") ? await this.#recentPulls(repo, tags) : undefined;
-    const rankOf = ({ tag, digest, hlc }: DatedTag): bigint => {
+    const rankOf = ({ tag, digest, hlc }: TimestampedTag): bigint => {
       if (pulls === undefined) return order.endsWith("pushed") ? hlc : 0n;
       return BigInt(Math.max(pulls.pulledMs.get(tag) ?? 0, pulls.pulledMs.get(digest) ?? 0));
     };
@@ -69,7 +69,7 @@ export class SortedTags {
   }
 
   /** Caches the members' pull times. Callers share one request, which no caller can cancel. */
-  async #recentPulls(repo: RepositoryName, tags: readonly DatedTag[]): Promise<Pulls> {
+  async #recentPulls(repo: RepositoryName, tags: readonly TimestampedTag[]): Promise<Pulls> {
     const askedMs = this.#deps.clock.monotonicMs();
     const cached = this.#pulls.get(repo);
     if (cached !== undefined && askedMs - cached.askedMs < PULLS_AGE_MS_MAX) return await cached.answer;
@@ -78,7 +78,7 @@ export class SortedTags {
     return await answer;
   }
 
-  async #queryPulls(repo: RepositoryName, tags: readonly DatedTag[]): Promise<Pulls> {
+  async #queryPulls(repo: RepositoryName, tags: readonly TimestampedTag[]): Promise<Pulls> {
     const names = new Set(tags.flatMap(({ tag, digest }) => [tag, digest]));
     // Query in parallel: sequentially, 10,000 tags would take twenty round trips to the farthest region.
     const batches = Map.groupBy(names, (_, index) => Math.floor(index / DIGESTS_PER_CALL_MAX) % PULLS_CONCURRENCY);

@@ -2,7 +2,7 @@ import type { ScanSummaryJson } from "../../../shared/api/images.ts";
 import type { ScanJson } from "../../../shared/api/scans.ts";
 import type { Bound } from "../../../shared/bind.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
-import { unlessAborted, within } from "../../cluster/runtime/deadline.ts";
+import { unlessAborted, withTimeout } from "../../cluster/runtime/deadline.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { describeScan } from "../security/describe-scan.ts";
@@ -20,7 +20,7 @@ export async function summarizeScan(
 ): Promise<ScanSummaryJson | undefined> {
   const describe = async (deadline: AbortSignal) => await unlessAborted(describeScan(image, false, deadline), deadline);
   try {
-    return summaryOf(await within(timers, TIMEOUT_MS, describe, signal));
+    return summaryOf(await withTimeout(timers, TIMEOUT_MS, describe, signal));
   } catch (cause) {
     if (cause instanceof InvariantError) throw cause;
     return undefined;

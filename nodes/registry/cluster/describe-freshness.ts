@@ -3,7 +3,7 @@ import { isInCluster } from "../../../shared/cluster/member.ts";
 import type { StartCatchUp } from "../../cluster/health/start-catch-up.ts";
 import { HEARTBEAT_PERIOD_MS } from "../../cluster/replication/publish.ts";
 import type { ClusterView } from "../../cluster/status/cluster-view.ts";
-import { CLOSED_TIME_STALE_MS } from "../../protocol/replication/replication.ts";
+import { WATERMARK_STALE_MS } from "../../protocol/replication/replication.ts";
 import type { listUnapplied } from "./list-unapplied.ts";
 
 export type Freshness = {
@@ -31,6 +31,6 @@ export function describeFreshness(deps: DescribeFreshnessDeps): Freshness {
   const ageMs = listUnapplied().length > 0 ? Number.POSITIVE_INFINITY : Math.ceil(clusterView.stalenessMs());
   const details = { stalenessMs: Number.isFinite(ageMs) ? ageMs : undefined, unreachable };
   if (!startCatchUp.check().isPassing) return { ...details, state: "catching-up" };
-  const isBehind = ageMs > (unreachable.length > 0 ? RELAY_LAG_MS_MAX : CLOSED_TIME_STALE_MS);
+  const isBehind = ageMs > (unreachable.length > 0 ? RELAY_LAG_MS_MAX : WATERMARK_STALE_MS);
   return { ...details, state: isBehind ? "behind" : "current" };
 }

@@ -5,7 +5,7 @@ import {
   type SyncRule,
   type SyncRuleJson,
 } from "../../../shared/api/sync.ts";
-import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
+import { expectPolicyKnown, type PolicyView } from "../../../shared/policy/policy.ts";
 import type { ClusterView } from "../../cluster/status/cluster-view.ts";
 import type { SyncWork } from "../../cluster/sync/sync-work.ts";
 
@@ -29,7 +29,7 @@ export class DescribeSync {
   /** @throws {RegistryError} `UNAVAILABLE` without a readable policy. */
   async status(signal: AbortSignal): Promise<SyncJson> {
     const { clusterView, policy, sync } = this.#deps;
-    expectKnown(policy.current());
+    expectPolicyKnown(policy.current());
     const members = await clusterView.reports(signal, "brief");
     const progress = members.flatMap(({ node, report }) => (report?.sync ?? []).map((one) => ({ ...one, node })));
     const unresponsive = members.flatMap(({ node, report }) => (report === undefined ? node : []));
@@ -42,7 +42,7 @@ export class DescribeSync {
   /** Runs every rule on this node now, and returns the result. @throws as `status`. */
   async runNow(signal: AbortSignal): Promise<SyncJson> {
     const { policy, sync, self } = this.#deps;
-    expectKnown(policy.current());
+    expectPolicyKnown(policy.current());
     const progress = (await sync.runNow(signal)).map((one) => ({ ...one, node: self.node }));
     return { rules: sync.rules().map((rule) => statusOf(rule, progress)), unanswered: [] };
   }

@@ -4,7 +4,7 @@ import type {
   UpstreamStatusJson,
   UpstreamsJson,
 } from "../../../shared/api/upstreams.ts";
-import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
+import { expectPolicyKnown, type PolicyView } from "../../../shared/policy/policy.ts";
 import { upstreamJson } from "../../../shared/policy/sections/upstreams.ts";
 import type { ClusterView } from "../../cluster/status/cluster-view.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -22,7 +22,7 @@ type MayPull = (repo: string) => boolean;
 /** Aggregates the members' counters per upstream. @throws {RegistryError} `UNAVAILABLE` without a readable policy. */
 export async function describeUpstreams(deps: Deps, mayPull: MayPull, signal: AbortSignal): Promise<UpstreamsJson> {
   const { clusterView, policy, clock } = deps;
-  expectKnown(policy.current());
+  expectPolicyKnown(policy.current());
   const members = await clusterView.reports(signal);
   const nowMs = clock.wallMs();
   const nodeReports = members.flatMap(({ report }) => report ?? []);

@@ -29,7 +29,7 @@ export class RefusedPulls {
   }
 
   /** Returns the pulls that the remaining regions would refuse if `nodes` were drained too. */
-  async without(nodes: readonly NodeId[], isVisible: (repo: RepositoryName) => boolean): Promise<RefusedPullsJson[]> {
+  async ifDrained(nodes: readonly NodeId[], isVisible: (repo: RepositoryName) => boolean): Promise<RefusedPullsJson[]> {
     const { membership, drain } = this.#deps;
     const policy = this.#deps.policy.current();
     const members = membership.members().filter(({ status }) => isInCluster(status));

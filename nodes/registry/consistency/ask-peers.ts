@@ -15,7 +15,7 @@ import type { Membership } from "../../cluster/membership/membership.ts";
 import { nearPeers } from "../../cluster/membership/near-peers.ts";
 import { formerMembers } from "../../cluster/membership/other-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../../cluster/membership/peer-directory.ts";
-import { within } from "../../cluster/runtime/deadline.ts";
+import { withTimeout } from "../../cluster/runtime/deadline.ts";
 import type { BlobFound } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Pins } from "../../storage/blobs/pins.ts";
@@ -121,7 +121,7 @@ export class AskPeers {
     const askAll = async (deadline: AbortSignal) =>
       await Promise.all(peers.map(async (peer) => (await queryBlobs(timers, peer, query, deadline)).found));
     // All peer calls share one deadline, because a client is waiting.
-    return await within(timers, MISS_PROBE_TIMEOUT_MS, askAll, signal);
+    return await withTimeout(timers, MISS_PROBE_TIMEOUT_MS, askAll, signal);
   }
 
   /** Selects the nearest peers and, for a single blob, the nodes where manifests that reference it were pushed. */

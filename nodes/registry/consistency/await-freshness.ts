@@ -3,7 +3,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { ClusterView } from "../../cluster/status/cluster-view.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { isReadBehind, type ReadTarget } from "./read-behind.ts";
+import { isReadStale, type ReadTarget } from "./read-behind.ts";
 
 const MAX_STALENESS = /^(0|[1-9]\d{0,9})$/;
 const POLL_MS = 50;
@@ -32,7 +32,7 @@ export class AwaitFreshness {
   async stalenessMs(read: ReadTarget): Promise<number> {
     const { clusterView, metadata } = this.#deps;
     const receivedAgeMs = clusterView.stalenessMs();
-    return (await isReadBehind(metadata, read, () => true)) ? Number.POSITIVE_INFINITY : receivedAgeMs;
+    return (await isReadStale(metadata, read, () => true)) ? Number.POSITIVE_INFINITY : receivedAgeMs;
   }
 
   /** @throws {RegistryError} `UNAVAILABLE` when the state stays too old; `UNSUPPORTED` (400) for an invalid `maxMs`. */

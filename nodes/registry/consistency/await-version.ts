@@ -2,11 +2,11 @@ import type { Origin } from "../../../shared/cluster/identity.ts";
 import { isSeen, parseCausalToken } from "../../../shared/crdt/causal-token.ts";
 import { VERSION_RETRY_AFTER_SECONDS, VERSION_WAIT_MS_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { within } from "../../cluster/runtime/deadline.ts";
+import { withTimeout } from "../../cluster/runtime/deadline.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { isReadBehind, type ReadTarget } from "./read-behind.ts";
+import { isReadStale, type ReadTarget } from "./read-behind.ts";
 
 export type AwaitVersionDeps = {
   readonly metadata: Pick<Metadata, "versionVector" | "onCommitted" | "reader" | "unapplied">;
@@ -30,7 +30,7 @@ export async function awaitVersion(
   const isVisible = async (): Promise<boolean> =>
     isSeen(dots, metadata.versionVector()) &&
     !dots.some((dot) => metadata.unapplied.includes(dot)) &&
-    !(await isReadBehind(metadata, read, isRelevant));
+    !(await isReadStale(metadata, read, isRelevant));
   if (await isVisible()) return;
 
   const notifier = new Notifier();
@@ -44,7 +44,7 @@ export async function awaitVersion(
       }
       return false;
     };
-    if (await within(timers, VERSION_WAIT_MS_MAX, wait, signal)) return;
+    if (await withTimeout(timers, VERSION_WAIT_MS_MAX, wait, signal)) return;
   } finally {
     stopListening();
   }

@@ -14,7 +14,7 @@ export type ReadTarget = {
  * the manifest of a tag's latest write is still being fetched, and when a write is stored but not applied
  * (`storage/replication/unapplied.ts`). The predicate selects the origins whose writes matter.
  */
-export async function isReadBehind(
+export async function isReadStale(
   { reader, unapplied }: Pick<Metadata, "reader" | "unapplied">,
   { tag, listOf }: ReadTarget,
   isRelevant: (origin: Origin) => boolean,

@@ -20,7 +20,7 @@ import { isRepositoryName } from "../../../shared/oci/reference.ts";
 import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
 import { VERSION } from "../../../shared/version.ts";
 import type { WatchDisk } from "../../cluster/health/watch-disk.ts";
-import { pause, within } from "../../cluster/runtime/deadline.ts";
+import { pause, withTimeout } from "../../cluster/runtime/deadline.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -41,7 +41,7 @@ type Deps = UnreportedPullsDeps &
   Pick<Ports, "clock" | "timers" | "random" | "telemetry"> & {
     readonly hub: UpstreamRule;
     readonly upstreams: Pick<Upstreams, "isMeridian" | "report">;
-    readonly follow: Pick<Follow, "heldCount" | "confirm" | "onChanged" | "reports">;
+    readonly follow: Pick<Follow, "storedCount" | "servableDigest" | "onChanged" | "reports">;
     readonly metadata: Metadata;
     readonly watchDisk: Pick<WatchDisk, "space">;
     readonly workers: Pick<Workers, "add">;
@@ -122,14 +122,14 @@ export class EdgeReporter {
         return "failed";
       }
     };
-    return await within(timers, TIMEOUT_MS, send, signal);
+    return await withTimeout(timers, TIMEOUT_MS, send, signal);
   }
 
   async #collectStatus(): Promise<Pick<EdgeReport, "status" | "answers">> {
     const { follow, hub, metadata, watchDisk } = this.#deps;
     const [rule] = hub.follow;
     const answers = await Array.fromAsync(this.#questions, async ({ id, repository, reference }) => {
-      const digest = isRepositoryName(repository) ? await follow.confirm(repository, reference) : undefined;
+      const digest = isRepositoryName(repository) ? await follow.servableDigest(repository, reference) : undefined;
       return digest === undefined ? { id } : { id, digest };
     });
     const progress = follow.reports().find((one) => one.rule === "follow");
@@ -140,7 +140,7 @@ export class EdgeReporter {
       state: progress === undefined ? "unknown" : stateOf(progress),
       match: rule?.match.pattern ?? "**",
       ...(rule?.tags && { tags: rule.tags.pattern }),
-      images: follow.heldCount(),
+      images: follow.storedCount(),
       behind: progress?.behind ?? 0,
       ...(problem && {
         problem: [problem.repository ?? [], problem.message].flat().join(": ").slice(0, EDGE_PROBLEM_LENGTH_MAX),

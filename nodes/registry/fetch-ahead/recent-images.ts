@@ -10,7 +10,7 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 
-export const IMAGE_KEPT_MS = 5 * 60_000;
+export const IMAGE_TTL_MS = 5 * 60_000;
 /** The maximum number of blobs tracked across all images. */
 const BLOBS_MAX = 10_000;
 
@@ -73,7 +73,7 @@ export class RecentImages {
   }
 
   #isExpired({ readMs }: RecentImage): boolean {
-    return this.#clock.monotonicMs() - readMs > IMAGE_KEPT_MS;
+    return this.#clock.monotonicMs() - readMs > IMAGE_TTL_MS;
   }
 
   #unindex(image: RecentImage): void {

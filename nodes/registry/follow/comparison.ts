@@ -10,7 +10,7 @@ import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import { followRuleOf } from "../../../shared/policy/sections/upstreams.ts";
-import { visitAll } from "../../cluster/runtime/visit-all.ts";
+import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -18,7 +18,7 @@ import { DesiredStates } from "./desired-states.ts";
 import { type ImagePartsDeps, manifestsIfComplete } from "./image-parts.ts";
 import { digestAtUpstream, followsUntagged, type ListingDeps, withUpstreamTimeout } from "./listing.ts";
 import { followedTags, newestFirst } from "./newest-first.ts";
-import { OutdatedError, type Problem } from "./problems.ts";
+import { type Problem, StaleUpstreamError } from "./problems.ts";
 import type { PruneScope } from "./prune.ts";
 import { isOutdated, recordedDelete } from "./upstream-versions.ts";
 
@@ -73,7 +73,7 @@ export class Comparison {
     });
     const unlisted: Tag[] = [];
     const unselected: Tag[] = [];
-    await visitAll(timers, desired, ([name, { subject, version }]) => {
+    await forEachYielding(timers, desired, ([name, { subject, version }]) => {
       if (isDigest(name)) return this.#attach(subject, name);
       this.#attach(subjectOfTag(name), name);
       if (!listing.tags.has(name) && followRuleOf(from, name) === rule) unlisted.push(name);
@@ -84,10 +84,10 @@ export class Comparison {
       unselected.filter((tag) => this.#belongsToRule(tag)),
       async (tag) => await this.#reconcile(tag),
     );
-    await visitAll(timers, listing.tags.keys(), (tag) => this.#attach(subjectOfTag(tag), tag));
+    await forEachYielding(timers, listing.tags.keys(), (tag) => this.#attach(subjectOfTag(tag), tag));
 
     const images = new Map<Digest, Tag[]>();
-    await visitAll(timers, listed.concat(unlisted), (tag) => {
+    await forEachYielding(timers, listed.concat(unlisted), (tag) => {
       const [digest, subject] = [desired.get(tag)?.digest, subjectOfTag(tag)];
       // A signature is copied as part of its image, unless that image is in another repository.
       if (digest !== undefined && (subject === undefined || !images.has(subject))) {
@@ -149,7 +149,7 @@ export class Comparison {
       const message = `the node that answers at ${from.rule.url} lacks the last change of this tag, which is kept here`;
       this.failures.set(
         name,
-        new OutdatedError(`${message}; if that node will not catch up, push the tag there again`),
+        new StaleUpstreamError(`${message}; if that node will not catch up, push the tag there again`),
       );
     });
   }
@@ -161,13 +161,17 @@ export class Comparison {
       const isListed = isDigest(name) ? listing.versions?.has(name) === true : listing.tags.has(name);
       if (!isListed && (isDigest(name) || this.#belongsToRule(name))) unlisted.add(name);
     };
-    await visitAll(this.#deps.timers, this.#desired.all, ([name, { digest }]) => digest !== undefined && add(name));
+    await forEachYielding(
+      this.#deps.timers,
+      this.#desired.all,
+      ([name, { digest }]) => digest !== undefined && add(name),
+    );
     if (listing.versions === undefined) {
       // Keep the digests: behind a load balancer, a node whose release does not list them may have responded.
       for (const name of unlisted) if (!isDigest(name)) this.#desired.set(name, undefined);
       return;
     }
-    await visitAll(this.#deps.timers, listing.localTags, (tag) => !this.#desired.all.has(tag) && add(tag));
+    await forEachYielding(this.#deps.timers, listing.localTags, (tag) => !this.#desired.all.has(tag) && add(tag));
     await this.#forEach(unlisted, async (name) => {
       const version = await recordedDelete(this.#deps, from, name, signal);
       if (version !== undefined) this.#desired.set(name, { version, url: from.rule.url });
@@ -217,7 +221,7 @@ export class Comparison {
     }
     // Keep the images that a lagging upstream node omits, or still lists under a former tag.
     const outdated = new Set(this.failures.keys().map((name) => (isDigest(name) ? name : listing.tags.get(name))));
-    await visitAll(this.#deps.timers, desired, ([name, { isWithdrawn, ...state }]) => {
+    await forEachYielding(this.#deps.timers, desired, ([name, { isWithdrawn, ...state }]) => {
       if (!isDigest(name) || state.subject !== undefined) return;
       if (isWithdrawn === true && images.has(name)) this.#desired.set(name, state);
       if (listing.versions?.has(name) !== true || outdated.has(name)) untagged.add(name);

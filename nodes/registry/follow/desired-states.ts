@@ -59,7 +59,7 @@ export class DesiredStates {
     const { metadata } = this.#deps;
     await metadata.transact(metadata.self.node, async (transaction) => {
       // Use the disk reserve: on a full disk, the deletes that free space depend on these writes.
-      await transaction.useReserve();
+      await transaction.useDiskReserve();
       for (const [name, before] of batch) {
         // Skip an entry that another writer has changed since it was loaded: its value may be newer than this one.
         if ((await desiredStateOf(transaction, this.#repo, name))?.version !== before?.version) continue;

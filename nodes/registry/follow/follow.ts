@@ -79,14 +79,14 @@ export class Follow implements SyncWork {
   }
 
   /** Counts the wanted images that are completely stored, with their attachments. */
-  heldCount(): number {
+  storedCount(): number {
     return this.#repositories()
       .flatMap(({ images }) => [...(images?.values() ?? [])])
       .filter(({ isHeld }) => isHeld).length;
   }
 
   /** Returns the digest that this edge can serve for `reference` without its hub, after checking the layer files. */
-  async confirm(repo: RepositoryName, reference: string): Promise<Digest | undefined> {
+  async servableDigest(repo: RepositoryName, reference: string): Promise<Digest | undefined> {
     const [repository] = this.#followersOfRepo(repo);
     const wanted = repository?.images
       ?.values()

@@ -107,14 +107,14 @@ export class Follower {
   }
 
   /** Starts a round, because events may have been missed. */
-  noteGap(): void {
+  onMissedEvents(): void {
     this.#isListening = false;
-    for (const repository of this.repositories.values()) repository.noteGap();
+    for (const repository of this.repositories.values()) repository.onMissedEvents();
     this.#roundRequested.notify();
   }
 
   /** Handles an upstream event. `undefined` is a keep-alive of the event stream. */
-  note(change: UpstreamChange | undefined): void {
+  onEvent(change: UpstreamChange | undefined): void {
     this.#isListening = true;
     if (change !== undefined) this.repositoryNamed(change.remote)?.noteChange(change.removed);
   }

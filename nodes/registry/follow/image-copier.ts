@@ -27,7 +27,7 @@ const REFUSAL_BACKOFF = { firstMs: 60_000, maxMs: 6 * 3_600_000 };
 
 export type ImageCopierDeps = CachedManifestsDeps & { readonly fetchBlob: Pick<FetchBlob, "cancel"> };
 
-export type Copy = {
+export type CopyContext = {
   readonly from: FollowedRepository;
   /** Set by `sync run`: ignores the backoff after earlier failures. */
   readonly isForced: boolean;
@@ -53,7 +53,7 @@ export class ImageCopier {
     this.#deps = deps;
   }
 
-  async copy(copy: Copy, image: Selection): Promise<void> {
+  async copy(copy: CopyContext, image: Selection): Promise<void> {
     const { metadata } = this.#deps;
     const { repo } = copy.from;
     const [, ...children] = await walkManifests(image, async (digest) => {
@@ -75,7 +75,7 @@ export class ImageCopier {
   }
 
   /** Tags a fully copied image, and returns whether the tag moved. `wasHeld`: its manifest was stored beforehand. */
-  async moveTag(copy: Copy, tag: Tag, digest: Digest, wasHeld: boolean): Promise<boolean> {
+  async moveTag(copy: CopyContext, tag: Tag, digest: Digest, wasHeld: boolean): Promise<boolean> {
     const read = async () => (await this.#deps.metadata.reader.tag(copy.from.repo, tag))?.digest;
     const localDigest = await read();
     if (localDigest === digest) return false;
@@ -84,7 +84,7 @@ export class ImageCopier {
     return (await read()) === digest;
   }
 
-  async #copyBlob({ from: { repo }, isForced, signal }: Copy, digest: Digest): Promise<void> {
+  async #copyBlob({ from: { repo }, isForced, signal }: CopyContext, digest: Digest): Promise<void> {
     const { fetchBlob } = this.#deps;
     this.#awaitedBlobs.push(digest);
     try {
@@ -100,7 +100,7 @@ export class ImageCopier {
     }
   }
 
-  async #copyManifest(copy: Copy, digest: Digest, defersBlobs: boolean): Promise<FetchedManifest> {
+  async #copyManifest(copy: CopyContext, digest: Digest, defersBlobs: boolean): Promise<FetchedManifest> {
     const { from, signal } = copy;
     signal.throwIfAborted();
     const deps = this.#deps;
@@ -134,7 +134,7 @@ export class ImageCopier {
     return await singleFlight(this.#fetching, key, download);
   }
 
-  #expectMayFetch({ from, isForced }: Copy, key: string): void {
+  #expectMayFetch({ from, isForced }: CopyContext, key: string): void {
     const { metadata, policy, clock } = this.#deps;
     expectWritable(metadata, from);
     const refusal = isForced ? undefined : this.#refusals.get(key);

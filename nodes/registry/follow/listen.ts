@@ -34,7 +34,7 @@ export async function listen(
   let failures = 0;
   let node: string | undefined;
   const noteGap = (): void => {
-    for (const follower of followers) follower.noteGap();
+    for (const follower of followers) follower.onMissedEvents();
   };
   while (await awaitMeridian(deps, upstream, signal)) {
     const gapMs = Math.abs(clock.wallMs() - lastEventMs);
@@ -56,7 +56,7 @@ export async function listen(
         if (!isOpen && mayHaveMissedEvents) noteGap();
         isOpen = true;
         lastEventMs = clock.wallMs();
-        for (const follower of followers) follower.note(change);
+        for (const follower of followers) follower.onEvent(change);
       }
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;

@@ -13,8 +13,8 @@ import {
   type UpstreamRule,
   upstreamOf,
 } from "../../../shared/policy/sections/upstreams.ts";
-import { unlessAborted, within } from "../../cluster/runtime/deadline.ts";
-import { visitAll } from "../../cluster/runtime/visit-all.ts";
+import { unlessAborted, withTimeout } from "../../cluster/runtime/deadline.ts";
+import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { UpstreamDigests, UpstreamMove } from "../../ports/upstreams.ts";
@@ -106,7 +106,7 @@ export async function repositoriesOf(
 ): Promise<readonly FollowedRepository[]> {
   const { upstream } = followed;
   const names = new Set<RepositoryName>();
-  await visitAll(deps.timers, listed, (remote) => names.add(remote));
+  await forEachYielding(deps.timers, listed, (remote) => names.add(remote));
   for (let after: string | undefined = isHub(upstream) ? undefined : `${upstream.prefix}/`; ; ) {
     const page: readonly RepositoryName[] = await deps.metadata.lists.repositories({ after, limit: PAGE_REPOSITORIES });
     const underPrefix = page.flatMap((repo) => upstreamOf([upstream], repo)?.remote ?? []);
@@ -115,7 +115,7 @@ export async function repositoriesOf(
     after = page.at(-1);
   }
   const found: FollowedRepository[] = [];
-  await visitAll(deps.timers, names, (remote) => {
+  await forEachYielding(deps.timers, names, (remote) => {
     const from = repositoryFor(deps, followed, remote);
     if (from !== undefined) found.push(from);
   });
@@ -128,7 +128,7 @@ export async function listTags(deps: ListingDeps, from: FollowedRepository, sign
   const listNames = async (): Promise<Listing> => {
     const listed = await withUpstreamTimeout(deps, async (limit) => await upstreamAccess.tags(from, limit), signal);
     const tags = new Map<Tag, undefined>();
-    await visitAll(deps.timers, listed ?? [], (tag) => tags.set(tag, undefined));
+    await forEachYielding(deps.timers, listed ?? [], (tag) => tags.set(tag, undefined));
     return { exists: listed !== undefined, tags, referrers: undefined, versions: undefined, untagged: [], localTags };
   };
   // The first response reveals whether the upstream runs Meridian.
@@ -137,8 +137,10 @@ export async function listTags(deps: ListingDeps, from: FollowedRepository, sign
   const digests = await withUpstreamTimeout(deps, async (limit) => await upstreamAccess.digests(from, limit), signal);
   if (digests === undefined) return names ?? (await listNames());
   const [tags, referrers] = [new Map<Tag, Digest>(), new Map<Digest, { readonly digest: Digest }[]>()];
-  await visitAll(deps.timers, digests.tags, ({ tag, digest }) => tags.set(tag, digest));
-  await visitAll(deps.timers, digests.referrers ?? [], (one) => referrers.getOrInsert(one.subject, []).push(one));
+  await forEachYielding(deps.timers, digests.tags, ({ tag, digest }) => tags.set(tag, digest));
+  await forEachYielding(deps.timers, digests.referrers ?? [], (one) =>
+    referrers.getOrInsert(one.subject, []).push(one),
+  );
   const exists = digests.manifests?.length !== 0;
   return { exists, tags, referrers: digests.referrers && referrers, localTags, ...(await versionsIn(deps, digests)) };
 }
@@ -150,8 +152,8 @@ async function versionsIn(
   const untagged: Digest[] = [];
   if (manifests === undefined) return { versions: undefined, untagged };
   const versions = new Map<Tag | Digest, ListedVersion | undefined>();
-  await visitAll(timers, tags, ({ tag, version }) => versions.set(tag, version));
-  await visitAll(timers, manifests, (one) => {
+  await forEachYielding(timers, tags, ({ tag, version }) => versions.set(tag, version));
+  await forEachYielding(timers, manifests, (one) => {
     versions.set(one.digest, one.version);
     if (one.untagged === true) untagged.push(one.digest);
   });
@@ -187,5 +189,10 @@ export async function withUpstreamTimeout<Result>(
   signal: AbortSignal,
 ): Promise<Result> {
   signal.throwIfAborted();
-  return await within(timers, UPSTREAM_TIMEOUT_MS, async (limit) => await unlessAborted(ask(limit), limit), signal);
+  return await withTimeout(
+    timers,
+    UPSTREAM_TIMEOUT_MS,
+    async (limit) => await unlessAborted(ask(limit), limit),
+    signal,
+  );
 }

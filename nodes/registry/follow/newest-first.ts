@@ -2,8 +2,8 @@
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import { followRuleOf } from "../../../shared/policy/sections/upstreams.ts";
-import { inByteOrder } from "../../cluster/runtime/in-byte-order.ts";
-import { visitAll } from "../../cluster/runtime/visit-all.ts";
+import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
+import { sortUnique } from "../../cluster/runtime/sort-unique.ts";
 import { subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Listing, ListingDeps } from "./listing.ts";
 import type { PruneScope } from "./prune.ts";
@@ -18,7 +18,11 @@ export async function followedTags(
   exemptions?: LimitExemptions,
 ): Promise<readonly Tag[]> {
   const matching: Tag[] = [];
-  await visitAll(deps.timers, listing.tags.keys(), (tag) => followRuleOf(from, tag) === rule && matching.push(tag));
+  await forEachYielding(
+    deps.timers,
+    listing.tags.keys(),
+    (tag) => followRuleOf(from, tag) === rule && matching.push(tag),
+  );
   const sorted = await newestFirst(deps, listing, matching);
   const { newest } = rule;
   if (newest === undefined) return sorted;
@@ -39,12 +43,12 @@ export async function newestFirst<Name extends Tag | Digest>(
   names: readonly Name[],
 ): Promise<readonly Name[]> {
   const byKey = new Map<string, Name>();
-  await visitAll(timers, names, (name) => {
+  await forEachYielding(timers, names, (name) => {
     const age = name.startsWith("sha256-") ? "" : (versions?.get(name) ?? releaseKey(name));
     byKey.set(`${age} ${name}`, name);
   });
   const sorted: Name[] = [];
-  await visitAll(timers, await inByteOrder(timers, [...byKey.keys()]), (key) => {
+  await forEachYielding(timers, await sortUnique(timers, [...byKey.keys()]), (key) => {
     const name = byKey.get(key);
     if (name !== undefined) sorted.push(name);
   });

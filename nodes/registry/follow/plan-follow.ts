@@ -4,7 +4,7 @@ import { isFromUpstream } from "../../../shared/crdt/register.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
-import { within } from "../../cluster/runtime/deadline.ts";
+import { withTimeout } from "../../cluster/runtime/deadline.ts";
 import type { Store } from "../../storage/rows/view.ts";
 import {
   describeRule,
@@ -34,7 +34,7 @@ export async function planFollow(deps: Deps, draft: Policy, signal: AbortSignal)
   const draftDeps = { ...deps, upstreamAccess, policy: { current: () => draft } };
   const planAll = async (deadline: AbortSignal): Promise<FollowPlanJson[]> =>
     await Promise.all(rules.map(async (followed) => await planRule(draftDeps, followed, deadline)));
-  return await within(deps.timers, DEADLINE_MS, planAll, signal);
+  return await withTimeout(deps.timers, DEADLINE_MS, planAll, signal);
 }
 
 async function planRule(deps: Deps, followed: Followed, signal: AbortSignal): Promise<FollowPlanJson> {

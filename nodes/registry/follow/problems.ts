@@ -12,10 +12,10 @@ const MESSAGE_LENGTH_MAX = 500;
 const UNTAGGED_ADVICE = '; this edge keeps the untagged images of its hub: delete them there, or set follow.tags: "*"';
 
 /** A safety check has stopped the follower from deleting images that the upstream no longer lists. */
-export class UnprunedError extends Error {}
+export class PruneRefusedError extends Error {}
 
 /** The responding upstream node is stale: it is missing a tag move that this node has seen. */
-export class OutdatedError extends Error {}
+export class StaleUpstreamError extends Error {}
 
 /** What a problem is about. With neither field, it is about the whole rule. */
 type Subject = { readonly repository?: string; readonly reference?: string };
@@ -37,7 +37,7 @@ export class ProblemLog {
   note(subject: Subject, cause: unknown, before: Problem | undefined): Problem {
     if (cause instanceof InvariantError) throw cause;
     const { rule, remote } = this.#rule;
-    const isExplained = [RegistryError, UnprunedError, OutdatedError].some((type) => cause instanceof type);
+    const isExplained = [RegistryError, PruneRefusedError, StaleUpstreamError].some((type) => cause instanceof type);
     const why =
       isExplained || isBlockedAtUpstream(cause) ? messageOf(cause) : `cannot follow ${remote}: ${messageOf(cause)}`;
     const kind = kindOf(cause);
@@ -69,8 +69,8 @@ export class ProblemLog {
 export function kindOf(cause: unknown): string {
   if (isBlockedAtUpstream(cause instanceof RegistryError ? cause.cause : cause)) return "blocked";
   if (cause instanceof UpstreamError) return cause.kind;
-  if (cause instanceof UnprunedError) return "unpruned";
-  if (cause instanceof OutdatedError) return "outdated";
+  if (cause instanceof PruneRefusedError) return "unpruned";
+  if (cause instanceof StaleUpstreamError) return "outdated";
   if (cause instanceof OutOfSpaceError) return "disk";
   if (cause instanceof QuotaExceededError) return "quota";
   if (!(cause instanceof RegistryError)) return "unreachable";

@@ -22,7 +22,7 @@ import { type DeleteManifestDeps, type DeleteManifestRequest, deleteManifest } f
 import { desiredStateOf } from "../upstreams/followed-tags.ts";
 import { digestAtUpstream, type FollowedRepository, type Listing, type ListingDeps } from "./listing.ts";
 import { findLostTags } from "./lost-tags.ts";
-import { UnprunedError } from "./problems.ts";
+import { PruneRefusedError } from "./problems.ts";
 import { recordedDelete } from "./upstream-versions.ts";
 
 const CONCURRENCY = 4;
@@ -42,7 +42,7 @@ export type PruneScope = {
 };
 
 type PruneRun = PruneScope & {
-  readonly absent: Absent;
+  readonly absent: UnlistedTags;
   /** The manifests of the wanted images. */
   readonly followed: ReadonlySet<Digest>;
   /** Unwanted manifests known to exist at an upstream that lists no manifests. `prune` adds those that it checks. */
@@ -57,38 +57,38 @@ type PruneRun = PruneScope & {
 type StaleTag = { readonly tag: Tag; readonly digest: Digest };
 
 /** The local tags of the rule that the upstream no longer lists. */
-export type Absent = { readonly deleted: readonly StaleTag[]; readonly lost: ReadonlySet<Tag> };
+export type UnlistedTags = { readonly deleted: readonly StaleTag[]; readonly lost: ReadonlySet<Tag> };
 
 /** Splits unlisted tags into deleted and lost. Call it before copying. `isFirstSync`: no earlier listing was seen. */
-export async function absentTags(deps: StaleDeps, scope: PruneScope, isFirstSync = true): Promise<Absent> {
+export async function absentTags(deps: StaleDeps, scope: PruneScope, isFirstSync = true): Promise<UnlistedTags> {
   const stale = await unlistedTags(deps, scope);
   const lost = await findLostTags(deps, { ...scope, unlisted: stale.map(({ tag }) => tag), isFirstSync });
   return { deleted: stale.filter(({ tag }) => !lost.has(tag)), lost };
 }
 
-/** @throws {UnprunedError} if the upstream still serves one of the tags. */
+/** @throws {PruneRefusedError} if the upstream still serves one of the tags. */
 export async function expectDeleted(
   deps: StaleDeps,
   { from, listing, signal }: PruneScope,
-  { deleted }: Absent,
+  { deleted }: UnlistedTags,
 ): Promise<void> {
   if (listing.versions !== undefined) return;
   await forEachConcurrently(deleted, CONCURRENCY, async ({ tag }) => {
     if ((await digestAtUpstream(deps, from, { kind: "tag", tag }, signal)) === undefined) return;
-    throw new UnprunedError(
+    throw new PruneRefusedError(
       `the list of ${from.rule.url} is partial, so nothing is pruned: it lacks ${tag}, which exists`,
     );
   });
 }
 
-export function expectNoneLost({ from }: PruneScope, { lost }: Absent): void {
+export function expectNoneLost({ from }: PruneScope, { lost }: UnlistedTags): void {
   const [first] = lost;
   if (first === undefined) return;
   const what = `${from.rule.url} may have lost ${pluralize(lost.size, "tag")}, such as ${first}, which are kept`;
-  throw new UnprunedError(`${what}; copy them back there, or delete them here`);
+  throw new PruneRefusedError(`${what}; copy them back there, or delete them here`);
 }
 
-/** @throws {UnprunedError} if a safety check fails or a delete is refused, as for an immutable tag. */
+/** @throws {PruneRefusedError} if a safety check fails or a delete is refused, as for an immutable tag. */
 export async function prune(deps: PruneDeps, pruning: PruneRun): Promise<void> {
   const { from, listing, announced, signal } = pruning;
   const isMeridian = deps.upstreamAccess.isMeridian(from.rule);
@@ -98,7 +98,7 @@ export async function prune(deps: PruneDeps, pruning: PruneRun): Promise<void> {
   const actor = `${RETENTION_ACTOR_PREFIX}prune of ${upstreamName(from.rule)}`.slice(0, ACTOR_LENGTH_MAX);
   const remove = async (request: Omit<DeleteManifestRequest, "repo" | "actor">): Promise<void> => {
     const unsettled = deps.policy.whyUnsettled();
-    if (unsettled !== undefined) throw new UnprunedError(`nothing is pruned: ${unsettled}`);
+    if (unsettled !== undefined) throw new PruneRefusedError(`nothing is pruned: ${unsettled}`);
     signal.throwIfAborted();
     try {
       await deleteManifest(deps, { ...request, repo: from.repo, actor });
@@ -128,7 +128,7 @@ export async function prune(deps: PruneDeps, pruning: PruneRun): Promise<void> {
     announced.delete(digest);
   }
   expectNoneLost(pruning, pruning.absent);
-  if (refusals.length > 0) throw new UnprunedError(`the upstream has deleted what must stay here: ${refusals[0]}`);
+  if (refusals.length > 0) throw new PruneRefusedError(`the upstream has deleted what must stay here: ${refusals[0]}`);
 }
 
 /** Finds the tags to prune. A signature's tag is kept if its image is protected from pruning. */
@@ -205,7 +205,7 @@ async function isDeleted(
 async function factsOf({ store, policy }: StaleDeps, { from, signal }: PruneScope): Promise<CacheFacts> {
   const facts = await readCacheFacts(store, from.repo, policy.current(), signal);
   if (facts !== undefined) return facts;
-  throw new UnprunedError("nothing is pruned while a manifest of the repository has not arrived at this node");
+  throw new PruneRefusedError("nothing is pruned while a manifest of the repository has not arrived at this node");
 }
 
 /** Returns the manifests that are pushed locally, immutable or tagged outside pruning rules, and their descendants. */

@@ -10,12 +10,12 @@ import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import { type FollowRule, namesIn } from "../../../shared/policy/sections/follow.ts";
-import { visitAll } from "../../cluster/runtime/visit-all.ts";
+import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
 import { Comparison } from "./comparison.ts";
 import { type FollowedRepository, type Listing, listTags } from "./listing.ts";
 import { recordLost } from "./lost-tags.ts";
 import type { Problem } from "./problems.ts";
-import { type Absent, absentTags, type PruneDeps, type PruneScope, prune } from "./prune.ts";
+import { absentTags, type PruneDeps, type PruneScope, prune, type UnlistedTags } from "./prune.ts";
 import { type Assignment, type ImageContext, WantedImage } from "./wanted-image.ts";
 
 const CHECK_CONCURRENCY = 4;
@@ -64,7 +64,7 @@ export class RepositoryFollower {
   readonly #existingUpstream = new Set<Digest>();
   readonly #deletedUpstream = new Set<Digest>();
   #idle = Promise.withResolvers<undefined>();
-  #toPrune: (PruneScope & { readonly absent: Absent }) | undefined;
+  #toPrune: (PruneScope & { readonly absent: UnlistedTags }) | undefined;
   #listing: Listing | undefined;
   #listProblem: Problem | undefined;
   #pruneProblem: Problem | undefined;
@@ -114,7 +114,7 @@ export class RepositoryFollower {
     this.compareIn(DEBOUNCE_MS);
   }
 
-  noteGap(): void {
+  onMissedEvents(): void {
     this.#existingUpstream.clear();
   }
 
@@ -187,7 +187,7 @@ export class RepositoryFollower {
     await this.#queueImages(wanted, { comparison, occasion });
 
     const tagProblems = new Map<string, Problem>();
-    await visitAll(deps.timers, comparison.failures, ([reference, cause]) => {
+    await forEachYielding(deps.timers, comparison.failures, ([reference, cause]) => {
       tagProblems.set(
         reference,
         problems.note({ repository: from.repo, reference }, cause, this.#tagProblems.get(reference)),
@@ -217,7 +217,7 @@ export class RepositoryFollower {
     });
     for (const image of this.#queued) if (!wanted.has(image.digest)) this.#cancel(image);
     const images = new Map<Digest, WantedImage>();
-    await visitAll(timers, wanted.keys(), (digest) => {
+    await forEachYielding(timers, wanted.keys(), (digest) => {
       const image = this.images?.get(digest) ?? new WantedImage(this.#context, digest, assignmentFor(digest));
       image.assign(assignmentFor(digest));
       images.set(digest, image);
@@ -225,7 +225,7 @@ export class RepositoryFollower {
     this.images = images;
     const check = async (image: WantedImage): Promise<void> => {
       this.#context.signal.throwIfAborted();
-      await image.queueUnlessHeld();
+      await image.queueIfMissing();
       if (image.isQueued) this.#queued.add(image);
       if (image.isQueued && image.problem === undefined) this.#unfinishedSinceMs ??= clock.wallMs();
       await timers.yieldIfDue();
@@ -286,7 +286,7 @@ export class RepositoryFollower {
     if (this.#queued.values().every(({ tags }) => tags.length === 0)) this.#toPrune = undefined;
     if (scope !== undefined && mayPrune()) {
       const followed = new Set<Digest>();
-      await visitAll(deps.timers, this.images?.values() ?? [], ({ manifests }) => {
+      await forEachYielding(deps.timers, this.images?.values() ?? [], ({ manifests }) => {
         for (const digest of manifests) followed.add(digest);
       });
       const onPruned = (): void => void (counts.pruned += 1);

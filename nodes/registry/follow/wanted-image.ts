@@ -16,7 +16,7 @@ import { OutOfSpaceError } from "../../storage/writer/disk-full.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import { locationOfReferrers, lookupsFromTags, recordLookups } from "../upstreams/absent-attachments.ts";
 import type { Attachment, Comparison } from "./comparison.ts";
-import type { Copy, ImageCopier, ImageCopierDeps } from "./image-copier.ts";
+import type { CopyContext, ImageCopier, ImageCopierDeps } from "./image-copier.ts";
 import { type ImagePartsDeps, manifestsIfComplete, type Selection } from "./image-parts.ts";
 import type { Job, JobQueue, Priority } from "./job-queue.ts";
 import { withUpstreamTimeout } from "./listing.ts";
@@ -106,14 +106,14 @@ export class WantedImage implements Job {
     return [this.digest, ...this.#completeManifests.values().flatMap((manifests) => manifests)];
   }
 
-  /** Stores the result of a comparison. Call `queueUnlessHeld` after all images have been assigned. */
+  /** Stores the result of a comparison. Call `queueIfMissing` after all images have been assigned. */
   assign(assignment: Assignment): void {
     const known = new Set(this.tags);
     if (!assignment.tags.every((tag) => known.has(tag))) this.behindSinceMs ??= this.#context.deps.clock.wallMs();
     this.#assignment = assignment;
   }
 
-  async queueUnlessHeld(): Promise<void> {
+  async queueIfMissing(): Promise<void> {
     const { deps, queue } = this.#context;
     const assignment = this.#assignment;
     const hadJob = this.isQueued;
@@ -199,7 +199,7 @@ export class WantedImage implements Job {
     return missing.length === 0;
   }
 
-  async #copy(copy: Copy): Promise<void> {
+  async #copy(copy: CopyContext): Promise<void> {
     const { deps, copier, counts } = this.#context;
     const { digest } = this;
     const failures: unknown[] = [];
@@ -242,7 +242,7 @@ export class WantedImage implements Job {
     if (failures.length > 0) throw failures[0];
   }
 
-  async #copyAttachment(copy: Copy, { digest, tag }: Attachment): Promise<readonly Digest[]> {
+  async #copyAttachment(copy: CopyContext, { digest, tag }: Attachment): Promise<readonly Digest[]> {
     const { deps, copier, counts } = this.#context;
     const wasStored = (await deps.metadata.reader.manifest(copy.from.repo, digest)) !== undefined;
     const manifests = await this.#copyAndCheck(copy, { digest, platforms: undefined });
@@ -250,7 +250,7 @@ export class WantedImage implements Job {
     return manifests;
   }
 
-  async #copyAndCheck(copy: Copy, image: Selection): Promise<readonly Digest[]> {
+  async #copyAndCheck(copy: CopyContext, image: Selection): Promise<readonly Digest[]> {
     const { deps, copier } = this.#context;
     await copier.copy(copy, image);
     const manifests = await manifestsIfComplete(deps, copy.from, image);
@@ -276,7 +276,7 @@ export class WantedImage implements Job {
     }
   }
 
-  async #expectWritable({ from: { repo } }: Copy, tag: Tag): Promise<void> {
+  async #expectWritable({ from: { repo } }: CopyContext, tag: Tag): Promise<void> {
     const { metadata, policy } = this.#context.deps;
     const localTag = await metadata.reader.tag(repo, tag);
     if (localTag !== undefined && !isFromUpstream(localTag.version) && localTag.digest !== this.digest) {
@@ -287,7 +287,7 @@ export class WantedImage implements Job {
   }
 
   /** The upstream's security gate may have started to block the image since it was copied. */
-  async #expectNotBlocked({ from, signal }: Copy): Promise<void> {
+  async #expectNotBlocked({ from, signal }: CopyContext): Promise<void> {
     const { deps } = this.#context;
     if (!deps.upstreamAccess.isMeridian(from.rule) || this.tags.length === 0) return;
     const reference = { kind: "digest", digest: this.digest } as const;

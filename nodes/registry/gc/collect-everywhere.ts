@@ -1,5 +1,5 @@
 import type { GcAction, GcCluster, GcReport } from "../../../shared/api/gc.ts";
-import type { OnRead } from "../../../shared/api/progress.ts";
+import type { OnScanProgress } from "../../../shared/api/progress.ts";
 import type { Collector } from "../../cluster/gc/collector.ts";
 import { CYCLE_TIMEOUT_MS } from "../../cluster/gc/collector.ts";
 import type { AskMembersDeps } from "../../cluster/membership/ask-members.ts";
@@ -17,7 +17,7 @@ export class CollectEverywhere {
     this.#deps = deps;
   }
 
-  async perform(action: GcAction, signal: AbortSignal, onProgress?: OnRead): Promise<GcCluster> {
+  async perform(action: GcAction, signal: AbortSignal, onProgress?: OnScanProgress): Promise<GcCluster> {
     const timeoutMs = action === "status" ? STATUS_TIMEOUT_MS : CYCLE_TIMEOUT_MS;
     const [{ answers, unanswered }, localReport] = await Promise.all([
       askMembers(this.#deps, { timeoutMs, signal }, async (link, deadline) => await link.collect(action, deadline)),
@@ -27,7 +27,7 @@ export class CollectEverywhere {
   }
 
   /** Applies retention rules on all nodes before any collects garbage, so that every node sees those deletes. */
-  async run(signal: AbortSignal, onProgress?: OnRead): Promise<GcCluster> {
+  async run(signal: AbortSignal, onProgress?: OnScanProgress): Promise<GcCluster> {
     const retained = await this.perform("retain", signal, onProgress);
     const { nodes, unreachable } = await this.perform("run", signal, onProgress);
     const withRetention = (report: GcReport): GcReport => {

@@ -6,29 +6,29 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { expectFollowed, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
-import { visitAll } from "../../cluster/runtime/visit-all.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { ListedManifest } from "../../ports/upstreams.ts";
-import type { DatedTag, DatedTags } from "../../storage/reader/dated-tags.ts";
 import type { Lists } from "../../storage/reader/lists.ts";
 import type { ManifestVersions } from "../../storage/reader/manifest-versions.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import type { TagListCache, TimestampedTag } from "../../storage/reader/tag-list-cache.ts";
 import type { UpstreamCache } from "../upstreams/upstream-cache.ts";
 
 /** Maximum wait for revalidation. It then continues, and the follower gets the result by event or its next poll. */
 const REVALIDATE_WAIT_MS = 2_000;
 
 export type Digests = Pick<DigestsJson, "referrers"> & {
-  readonly tags: readonly DatedTag[];
+  readonly tags: readonly TimestampedTag[];
   readonly manifests?: ListedManifest[];
 };
 
 type ListDigestsDeps = {
   readonly reader: MetadataReader;
   readonly lists: Lists;
-  readonly datedTags: DatedTags;
+  readonly datedTags: TagListCache;
   readonly manifestVersions: ManifestVersions;
   readonly policy: Pick<PolicyView, "current">;
   readonly upstreamCache: Pick<UpstreamCache, "manifests">;
@@ -58,13 +58,13 @@ export class ListDigests {
     const all = await manifestVersions.of(repo);
     const [tags, referrers] = [await datedTags.of(repo), await lists.allReferrers(repo)];
     const referenced = new Set<string>();
-    await visitAll(timers, tags, ({ digest }) => referenced.add(digest));
-    await visitAll(timers, referrers, ({ digest }) => referenced.add(digest));
-    await visitAll(timers, all, ({ entries = [] }) => {
+    await forEachYielding(timers, tags, ({ digest }) => referenced.add(digest));
+    await forEachYielding(timers, referrers, ({ digest }) => referenced.add(digest));
+    await forEachYielding(timers, all, ({ entries = [] }) => {
       for (const entry of entries) referenced.add(entry);
     });
     const manifests: ListedManifest[] = [];
-    await visitAll(timers, all, ({ digest, version }) =>
+    await forEachYielding(timers, all, ({ digest, version }) =>
       manifests.push(referenced.has(digest) ? { digest, version } : { digest, version, untagged: true }),
     );
     return { tags, referrers, manifests };
@@ -83,7 +83,7 @@ export class ListDigests {
    * Revalidates cached tags with the upstream; call it before `run`. Pulls at a follower never trigger that here.
    * @throws {RegistryError} `DENIED` at an edge that does not follow the repository.
    */
-  async checkCachedTags(repo: RepositoryName): Promise<void> {
+  async revalidateTags(repo: RepositoryName): Promise<void> {
     const { datedTags, policy, upstreamCache, workers, timers } = this.#deps;
     const from = upstreamOf(policy.current().upstreams, repo);
     expectFollowed(from);

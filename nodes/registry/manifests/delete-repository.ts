@@ -8,7 +8,7 @@ import type { Dot } from "../../../shared/crdt/version-vector.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
+import { expectPolicyKnown, type PolicyView } from "../../../shared/policy/policy.ts";
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
 import type { SyncBarrierDeps } from "../../cluster/replication/sync-barrier.ts";
 import { beginRepositoryDelete, endRepositoryDelete } from "../../storage/images/repository-deletes.ts";
@@ -71,7 +71,7 @@ export async function deleteRepository(
 
 async function findManifests(deps: DeleteRepositoryDeps, repo: RepositoryName, signal: AbortSignal): Promise<Snapshot> {
   const { reader } = deps.metadata;
-  expectKnown(deps.policy.current());
+  expectPolicyKnown(deps.policy.current());
   const graph = new RepositoryGraph(reader.view, repo);
   const found = [];
   for await (const { digest, register } of graph.links()) {

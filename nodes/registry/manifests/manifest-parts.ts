@@ -14,7 +14,7 @@ import type { RemoteBlob } from "../consistency/ask-peers.ts";
 import { manifestUnavailable } from "../consistency/manifest-unavailable.ts";
 
 export type RemoteBlobs = ReadonlyMap<Digest, RemoteBlob>;
-export type Pushed = { readonly repo: RepositoryName; readonly digest: Digest; readonly manifest: Manifest };
+export type IncomingManifest = { readonly repo: RepositoryName; readonly digest: Digest; readonly manifest: Manifest };
 
 /**
  * Returns the absent parts. Without `allowSparse` a part may be absent only if it was absent at an earlier push, so
@@ -23,7 +23,7 @@ export type Pushed = { readonly repo: RepositoryName; readonly digest: Digest; r
  */
 export async function expectParts(
   transaction: Transaction,
-  pushed: Pushed,
+  pushed: IncomingManifest,
   atPeers: RemoteBlobs,
   allowSparse: boolean,
 ): Promise<readonly Digest[]> {
@@ -48,7 +48,7 @@ export async function expectParts(
 
 async function* missingParts(
   transaction: Transaction,
-  { repo, digest, manifest }: Pushed,
+  { repo, digest, manifest }: IncomingManifest,
   atPeers: RemoteBlobs,
 ): AsyncGenerator<SupportedDescriptor, void> {
   const hasManifest = async (one: Digest): Promise<boolean> =>
@@ -85,7 +85,7 @@ export async function sparseChildren(
  */
 async function expectLocalChildren(
   transaction: Transaction,
-  { repo, manifest }: Pick<Pushed, "repo" | "manifest">,
+  { repo, manifest }: Pick<IncomingManifest, "repo" | "manifest">,
   atPeers: RemoteBlobs,
 ): Promise<void> {
   for (const { digest } of manifest.children) {

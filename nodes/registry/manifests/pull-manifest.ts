@@ -6,7 +6,7 @@ import { MANIFEST_MEMORY_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName, TagName } from "../../../shared/oci/reference.ts";
-import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
+import { expectPolicyKnown, type PolicyView } from "../../../shared/policy/policy.ts";
 import {
   expectFollowed,
   type UpstreamRepository,
@@ -59,7 +59,7 @@ export type PullManifestDeps = {
   readonly fetchAhead: Pick<FetchAhead, "afterManifest">;
   readonly probeMiss: Pick<ProbeMiss, "manifest">;
   readonly gate: Pick<PullGate, "isKnownToPass" | "expectManifest">;
-  readonly warnings: Pick<Gate, "check" | "knownWarning" | "warn">;
+  readonly warnings: Pick<Gate, "check" | "cachedWarning" | "warn">;
   readonly policy: Pick<PolicyView, "current">;
   readonly upstreamCache: {
     readonly manifests: Pick<UpstreamCache["manifests"], "ensure" | "freshnessOf" | "noteRead">;
@@ -100,7 +100,7 @@ export class PullManifest {
   getCached(repo: RepositoryName, reference: Reference, puller: PullOptions = {}): PulledManifest | undefined {
     const pulled = this.#cache.peek(cacheKey(repo, reference));
     if (pulled === undefined || !this.#deps.gate.isKnownToPass("manifest", repo, pulled.digest)) return undefined;
-    const known = this.#deps.warnings.knownWarning(repo, pulled.digest);
+    const known = this.#deps.warnings.cachedWarning(repo, pulled.digest);
     if (known === undefined) return undefined;
     const from = this.#upstreamFor(repo, puller);
     if (from !== undefined) {
@@ -199,7 +199,7 @@ export class PullManifest {
 
   async #addGateWarning(repo: RepositoryName, pulled: PulledManifest): Promise<PulledManifest> {
     const { warnings } = this.#deps;
-    const known = warnings.knownWarning(repo, pulled.digest);
+    const known = warnings.cachedWarning(repo, pulled.digest);
     return this.#withWarning(
       pulled,
       known === undefined ? await warnings.check("warning", repo, pulled.digest) : known.violation,
@@ -245,7 +245,7 @@ export class PullManifest {
     await this.#deps.probeMiss.manifest(repo, reference);
     const found = await this.#read(repo, reference);
     // Fail instead of reporting a miss if the policy is unreadable: it may name an upstream that has the manifest.
-    if (found === undefined) expectKnown(this.#deps.policy.current());
+    if (found === undefined) expectPolicyKnown(this.#deps.policy.current());
     return found;
   }
 

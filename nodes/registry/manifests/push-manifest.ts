@@ -26,7 +26,7 @@ import {
 import type { Placement } from "../../cluster/placement/placement.ts";
 import type { CommittedPush } from "../../cluster/placement/write-concern.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
-import { inheritResult } from "../../cluster/scanning/shared-results.ts";
+import { inheritScanResult } from "../../cluster/scanning/shared-results.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
@@ -40,7 +40,7 @@ import { expectTagWritable } from "../policy/immutable-tags.ts";
 import type { Quotas } from "../policy/quotas.ts";
 import type { SignatureGuard } from "../policy/signature-guard.ts";
 import { expectPushable } from "../policy/upstream-prefixes.ts";
-import { expectParts, hasBlob, type Pushed, type RemoteBlobs, sparseChildren } from "./manifest-parts.ts";
+import { expectParts, hasBlob, type IncomingManifest, type RemoteBlobs, sparseChildren } from "./manifest-parts.ts";
 import { expectPrecondition, type Precondition } from "./precondition.ts";
 
 export type PushManifestRequest = {
@@ -153,7 +153,7 @@ export class PushManifest {
   /** Checks and writes a manifest and its tags. Returns the absent parts. */
   async write(
     transaction: Transaction,
-    { repo, digest, manifest, bytes, tags }: Pushed & Pick<PushManifestRequest, "bytes" | "tags">,
+    { repo, digest, manifest, bytes, tags }: IncomingManifest & Pick<PushManifestRequest, "bytes" | "tags">,
     atPeers: RemoteBlobs,
     allowSparse: boolean,
   ): Promise<readonly Digest[]> {
@@ -169,7 +169,7 @@ export class PushManifest {
     const value = linkValue({ mediaType: manifest.mediaType, size: bytes.length }, optionalParts, ABSENT_PARTS_MAX);
     // Write the manifest even if it is unchanged, or a delete that is still replicating would remove it.
     await transaction.set({ kind: "manifest", repo, digest }, value, bytes, true);
-    if (securityRulesFor(policy, repo).length > 0) await inheritResult(transaction, { repo, digest });
+    if (securityRulesFor(policy, repo).length > 0) await inheritScanResult(transaction, { repo, digest });
     await rewriteChildren(transaction, { repo, digest, manifest }, policy);
     for (const tag of tags) await this.#writeTag(transaction, { repo, tag }, digest);
     return absent;
@@ -243,7 +243,7 @@ function digestFor(reference: Reference, bytes: Uint8Array): Digest {
 /** Limits the total size of an index's children, by stored sizes. @throws {RegistryError} `MANIFEST_INVALID` */
 async function expectChildrenWithinLimit(
   reader: MetadataReader,
-  { repo, manifest }: Omit<Pushed, "digest">,
+  { repo, manifest }: Omit<IncomingManifest, "digest">,
 ): Promise<void> {
   let bytes = 0;
   for (const { digest } of [...manifest.children, ...manifest.others]) {
@@ -261,7 +261,7 @@ async function expectChildrenWithinLimit(
  */
 async function rewriteChildren(
   transaction: Transaction,
-  { repo, digest, manifest }: Pushed,
+  { repo, digest, manifest }: IncomingManifest,
   policy: Policy,
 ): Promise<void> {
   const mayExpire = mayDeleteManifests(policy.retention, repo);
@@ -302,7 +302,11 @@ async function hasInaccessibleBlob(
  * Links foreign (non-distributable) layers that were uploaded anyway, as Docker can be configured to do. The manifest
  * alone does not link them in other regions, and must not: that would expose blobs of other repositories.
  */
-async function linkExternal(transaction: Transaction, { repo, manifest }: Pushed, atPeers: RemoteBlobs): Promise<void> {
+async function linkExternal(
+  transaction: Transaction,
+  { repo, manifest }: IncomingManifest,
+  atPeers: RemoteBlobs,
+): Promise<void> {
   for (const { digest, urls } of manifest.external.filter(isSupported)) {
     if (await hasBlob(transaction, repo, digest, { isKnown: false, atPeers })) {
       await transaction.set({ kind: "blob", repo, digest }, { kind: "linked" }, undefined, true);

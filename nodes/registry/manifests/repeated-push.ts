@@ -26,9 +26,9 @@ import type { Images } from "../../storage/images/images.ts";
 import type { PulledManifest } from "./pull-manifest.ts";
 
 /** How likely a HEAD is to precede a push. With `comparing`, the client says that it is about to push this digest. */
-export type Pusher = "certain" | "possible" | "comparing";
+export type PushIntent = "certain" | "possible" | "comparing";
 
-type ManifestHead = { readonly repo: RepositoryName; readonly found: PulledManifest; readonly pusher: Pusher };
+type ManifestHead = { readonly repo: RepositoryName; readonly found: PulledManifest; readonly pusher: PushIntent };
 
 export type RepeatedPushDeps = AvailabilityDeps & {
   readonly images: Pick<Images, "graphOf">;

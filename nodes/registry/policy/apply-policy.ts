@@ -6,7 +6,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import { storedTextOf } from "../../../shared/policy/added-keys.ts";
 import { exportWarnings } from "../../../shared/policy/export-checks.ts";
 import { hashOf } from "../../../shared/policy/fingerprint.ts";
-import { expectKnown, type Policy, type PolicyView } from "../../../shared/policy/policy.ts";
+import { expectPolicyKnown, type Policy, type PolicyView } from "../../../shared/policy/policy.ts";
 import { readPolicy } from "../../../shared/policy/read-policy.ts";
 import { regionWarnings } from "../../../shared/policy/region-checks.ts";
 import { removedProtections } from "../../../shared/policy/removed-protections.ts";
@@ -23,7 +23,7 @@ import {
   type StoredPolicy,
 } from "../../../shared/policy/stored-policy.ts";
 import { upstreamWarnings } from "../../../shared/policy/upstream-checks.ts";
-import { formatMistake, type Mistake, type Problem } from "../../../shared/yaml/problem.ts";
+import { type Diagnostic, formatDiagnostic, type Problem } from "../../../shared/yaml/problem.ts";
 import type { YamlDocument } from "../../../shared/yaml/read-yaml.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import { otherMembers } from "../../cluster/membership/other-members.ts";
@@ -108,7 +108,7 @@ export class ApplyPolicy {
   /** @throws {RegistryError} `UNAVAILABLE` without a readable policy. */
   current(): Policy {
     const policy = this.#deps.policy.current();
-    expectKnown(policy);
+    expectPolicyKnown(policy);
     return policy;
   }
 
@@ -202,7 +202,7 @@ async function newRootProblems({ document: { trustedRoot } }: Policy, current: P
   return trustedRootProblems(trustedRoot);
 }
 
-function invalidPolicy(detail: { readonly mistakes: readonly Mistake[]; readonly hint?: string }): RegistryError {
-  const message = detail.mistakes.map((mistake) => formatMistake("policy", mistake)).join("; ");
+function invalidPolicy(detail: { readonly mistakes: readonly Diagnostic[]; readonly hint?: string }): RegistryError {
+  const message = detail.mistakes.map((mistake) => formatDiagnostic("policy", mistake)).join("; ");
   return new RegistryError("UNSUPPORTED", detail, { status: 400, message });
 }

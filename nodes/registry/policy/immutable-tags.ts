@@ -4,7 +4,7 @@ import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, TagName } from "../../../shared/oci/reference.ts";
-import { expectKnown, type Policy } from "../../../shared/policy/policy.ts";
+import { expectPolicyKnown, type Policy } from "../../../shared/policy/policy.ts";
 import type { Rule } from "../../../shared/policy/rule.ts";
 import { firstMatch, formatRule, ruleJson } from "../../../shared/policy/rule.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
@@ -18,7 +18,7 @@ export async function expectTagWritable(
   { repo, tag }: TagName,
   target: Digest | undefined,
 ): Promise<void> {
-  expectKnown(policy);
+  expectPolicyKnown(policy);
   const rule = firstMatch(policy.immutable, repo, tag);
   const current = rule === undefined ? undefined : await protectedDigest(reader, { repo, tag });
   if (rule === undefined || current === undefined || current === target) return;
@@ -40,7 +40,7 @@ export async function expectDeletable(
   repo: RepositoryName,
   digest: Digest,
 ): Promise<void> {
-  expectKnown(policy);
+  expectPolicyKnown(policy);
   if (!policy.immutable.some(({ match }) => match.matches(repo))) return;
   const expectNoImmutableTag = async (manifest: Digest): Promise<void> => {
     for (const tag of await reader.tagsAt(repo, manifest)) {

@@ -1,7 +1,7 @@
 import type { QuotaUsageJson } from "../../../shared/api/policies.ts";
 import type { Caller } from "../../../shared/auth/caller.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { expectKnown, type PolicyView } from "../../../shared/policy/policy.ts";
+import { expectPolicyKnown, type PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { QuotaRule } from "../../../shared/policy/sections/quotas.ts";
 import type { Lists } from "../../storage/reader/lists.ts";
@@ -27,7 +27,7 @@ export async function listQuotas(
   signal: AbortSignal,
 ): Promise<QuotaUsageJson[]> {
   const policy = deps.policy.current();
-  expectKnown(policy);
+  expectPolicyKnown(policy);
   const visible =
     repo === undefined ? await findVisibleRules(deps, caller, policy.quotas) : rulesOf(caller, policy.quotas, [repo]);
   if (visible.size === 0) return [];

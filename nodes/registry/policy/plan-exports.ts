@@ -1,6 +1,6 @@
 /** Dry run of a draft policy's `exports`. It queries the targets, which also tests addresses and credentials. */
 import type { ExportPlanJson } from "../../../shared/api/policies.ts";
-import type { OnRead } from "../../../shared/api/progress.ts";
+import type { OnScanProgress } from "../../../shared/api/progress.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
@@ -9,9 +9,9 @@ import type { Policy } from "../../../shared/policy/policy.ts";
 import { ruleJson } from "../../../shared/policy/rule.ts";
 import { type ExportRule, isExported, whyBarred } from "../../../shared/policy/sections/exports.ts";
 import { dayOf } from "../../../shared/policy/sections/security.ts";
-import { failureOf } from "../../cluster/exports/export-failure.ts";
+import { toExportFailure } from "../../cluster/exports/export-failure.ts";
 import { referencesFor, targetFor } from "../../cluster/exports/exported-names.ts";
-import { within } from "../../cluster/runtime/deadline.ts";
+import { withTimeout } from "../../cluster/runtime/deadline.ts";
 import { BlobContent } from "../../cluster/scanning/blob-content.ts";
 import { Classifier } from "../../cluster/scanning/classifier.ts";
 import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
@@ -44,12 +44,17 @@ export class PlanExports {
   }
 
   /** Returns `undefined` for a policy without exports. */
-  async run(draft: Policy, signal: AbortSignal, onProgress?: OnRead): Promise<ExportPlanJson[] | undefined> {
+  async run(draft: Policy, signal: AbortSignal, onProgress?: OnScanProgress): Promise<ExportPlanJson[] | undefined> {
     if (draft.exports.length === 0) return undefined;
     return await Array.fromAsync(draft.exports, async (rule) => await this.#plan(draft, rule, signal, onProgress));
   }
 
-  async #plan(draft: Policy, rule: ExportRule, signal: AbortSignal, onProgress?: OnRead): Promise<ExportPlanJson> {
+  async #plan(
+    draft: Policy,
+    rule: ExportRule,
+    signal: AbortSignal,
+    onProgress?: OnScanProgress,
+  ): Promise<ExportPlanJson> {
     const { images, reader, timers } = this.#deps;
     const counts = { images: 0, toCopy: 0, bytes: 0, blocked: 0, barred: 0 };
     const plan: ExportPlanJson = { rule: ruleJson(rule), to: rule.to, ...counts };
@@ -60,9 +65,9 @@ export class PlanExports {
       if (skipped.has("") || skipped.has(image.repo)) return false;
       try {
         const query = async (deadline: AbortSignal) => await this.#existsAtTarget(rule, image, references, deadline);
-        return await within(timers, IMAGE_TIMEOUT_MS, query, signal);
+        return await withTimeout(timers, IMAGE_TIMEOUT_MS, query, signal);
       } catch (cause) {
-        const { kind, scope, message } = failureOf(cause);
+        const { kind, scope, message } = toExportFailure(cause);
         const isTimeout = kind === "unreachable" && scope === "image";
         plan.problem ??= isTimeout ? `${new URL(rule.to).host} does not answer` : message;
         skipped.add(scope === "repository" ? image.repo : "");
@@ -110,6 +115,6 @@ export class PlanExports {
     const sources = { images: new ScanReader(reader, repo), verifier: this.#verifier, classifier: this.#classifier };
     const context = { ...sources, timers, rules, day: dayOf(clock.wallMs()) };
     const check = async (deadline: AbortSignal) => await checkManifest({ ...context, signal: deadline }, digest);
-    return (await within(timers, IMAGE_TIMEOUT_MS, check, signal)) !== undefined;
+    return (await withTimeout(timers, IMAGE_TIMEOUT_MS, check, signal)) !== undefined;
   }
 }

@@ -80,7 +80,7 @@ export class QuotaTotals {
   }
 
   /** Returns the quota in force that covers the same repositories as a rule of `rules`, which may be a draft. */
-  quotaLike(rules: readonly QuotaRule[], rule: QuotaRule): Quota | undefined {
+  equivalentQuota(rules: readonly QuotaRule[], rule: QuotaRule): Quota | undefined {
     const scope = this.#scopeOf(rules, rule);
     return this.#quotas().find(({ ledger }) => ledger.scope === scope);
   }

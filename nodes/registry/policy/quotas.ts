@@ -17,7 +17,7 @@ import type { Kv } from "../../ports/kv.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import { LedgerStore } from "../../storage/quotas/ledger-store.ts";
 import { countBytes, partsOf, type QuotaPart, type SizedManifest } from "../../storage/quotas/quota-parts.ts";
-import type { UploadMeter } from "../../storage/uploads/upload-observer.ts";
+import type { UploadSizeLimiter } from "../../storage/uploads/upload-observer.ts";
 import { type Quota, QuotaTotals, type QuotaTotalsDeps } from "./quota-totals.ts";
 import {
   type ActiveUpload,
@@ -114,18 +114,18 @@ export class Quotas {
     id,
     digest,
   }: Pick<ActiveUpload, "repo"> & Partial<Pick<ActiveUpload, "id" | "digest">>):
-    | (UploadMeter & Disposable)
+    | (UploadSizeLimiter & Disposable)
     | undefined {
     if (!this.appliesTo(repo)) return undefined;
     const upload = { repo, id, digest, beginning: "", size: 0, allowedBytes: 0, isInDoubt: false, isComplete: false };
     return {
-      expectStated: async (size) => await this.#admit(upload, { size, stage: "stated" }),
-      expectGrown: async (size, beginning) => {
+      checkDeclaredSize: async (size) => await this.#admit(upload, { size, stage: "stated" }),
+      checkPartialSize: async (size, beginning) => {
         upload.beginning = beginning;
         if (size <= upload.allowedBytes) upload.size = size;
         else await this.#admit(upload, { size, stage: "growing" });
       },
-      expectWhole: async (size) => await this.#admit(upload, { size, stage: "whole" }),
+      checkFinalSize: async (size) => await this.#admit(upload, { size, stage: "whole" }),
       isInDoubt: () => upload.isInDoubt,
       [Symbol.dispose]: () => this.#uploads.release(upload),
     };
@@ -151,7 +151,7 @@ export class Quotas {
     const usage: QuotaUsageJson[] = [];
     for (const rule of quotas) {
       const ledgerUsage = await this.#totals.withQuota(
-        () => this.#totals.quotaLike(quotas, rule),
+        () => this.#totals.equivalentQuota(quotas, rule),
         async (quota, isBehind) => {
           const { usedBytes, uploadBytes } = await this.#uploads.usage(this.#viewOf(quota));
           const used = uploadBytes > 0 ? { usedBytes, uploadBytes } : { usedBytes };

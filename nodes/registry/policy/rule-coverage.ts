@@ -3,7 +3,7 @@
  * reads no image, only repository names and, for rules with `tags`, tag names. `onRead` is a progress callback.
  */
 import type { PolicyWarningJson, RuleCoverageJson } from "../../../shared/api/policies.ts";
-import type { OnRead } from "../../../shared/api/progress.ts";
+import type { OnScanProgress } from "../../../shared/api/progress.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { pluralize } from "../../../shared/format.ts";
 import { suggestRepositoryGlob, suggestTagGlob } from "../../../shared/glob/suggest.ts";
@@ -41,7 +41,7 @@ type Tally = {
 type Options = {
   /** Time limit for reading tags. After it, the counts of rules with `tags` are marked `partial`. */
   readonly tagsMsMax?: number | undefined;
-  readonly onRead?: OnRead | undefined;
+  readonly onRead?: OnScanProgress | undefined;
 };
 
 type Scan = Pick<Options, "onRead"> & { readonly signal: AbortSignal; readonly tagsUntilMs: number };

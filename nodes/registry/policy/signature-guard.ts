@@ -15,7 +15,7 @@ import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { SecurityRule } from "../../../shared/policy/sections/security.ts";
-import { within } from "../../cluster/runtime/deadline.ts";
+import { withTimeout } from "../../cluster/runtime/deadline.ts";
 import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Timers } from "../../ports/timers.ts";
@@ -102,7 +102,7 @@ export class SignatureGuard {
     const { reader, verifier, timers } = this.#deps;
     try {
       const check = async (signal: AbortSignal) => await verifier.check(required, layer, signal);
-      return (await within(timers, SIGNATURE_FETCH_MS_MAX, check)).isValid;
+      return (await withTimeout(timers, SIGNATURE_FETCH_MS_MAX, check)).isValid;
     } catch (cause) {
       const code = cause instanceof RegistryError ? cause.code : undefined;
       if (cause instanceof InvariantError || code === "DENIED") throw cause;

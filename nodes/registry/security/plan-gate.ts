@@ -1,13 +1,13 @@
 /** Dry run of a draft policy's security rules on the stored images, using the gate's own checks. */
 import type { GatePlanJson } from "../../../shared/api/policies.ts";
-import type { OnRead } from "../../../shared/api/progress.ts";
+import type { OnScanProgress } from "../../../shared/api/progress.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import { fingerprintOf } from "../../../shared/policy/fingerprint.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { dayOf, type SecurityRule } from "../../../shared/policy/sections/security.ts";
-import { within } from "../../cluster/runtime/deadline.ts";
+import { withTimeout } from "../../cluster/runtime/deadline.ts";
 import type { Classifier } from "../../cluster/scanning/classifier.ts";
 import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -49,7 +49,7 @@ export async function planGate(
   deps: PlanGateDeps,
   draft: Policy,
   signal: AbortSignal,
-  onProgress?: OnRead,
+  onProgress?: OnScanProgress,
 ): Promise<GatePlanJson | undefined> {
   const { store, images, policy, clock, timers } = deps;
   if (draft.security.length === 0) return undefined;
@@ -78,7 +78,7 @@ export async function planGate(
       signal.throwIfAborted();
       outcomes.set(
         image,
-        await within(timers, timeoutMs, async (deadline) => await evaluateImage(image, deadline), signal),
+        await withTimeout(timers, timeoutMs, async (deadline) => await evaluateImage(image, deadline), signal),
       );
     });
     for (const [{ repo, digest }, impact] of outcomes) {

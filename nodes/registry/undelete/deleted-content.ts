@@ -117,7 +117,7 @@ export class DeletedContent {
   }
 
   /** Returns the blobs that this node stores. During a blob store outage, it relies on the metadata alone. */
-  async heldHere(blobs: readonly Digest[]): Promise<Iterable<Digest>> {
+  async storedLocally(blobs: readonly Digest[]): Promise<Iterable<Digest>> {
     const held = new Set(await this.#deps.blobs.confirm(blobs));
     for (const digest of blobs) {
       if (!held.has(digest) && (await this.#deps.blobs.readableSize(digest)) !== undefined) held.add(digest);

@@ -59,7 +59,7 @@ export async function planRestore(
   if (missingPart !== undefined) return missingPart;
 
   const holders = new Map<Digest, RemoteBlob | "here">();
-  for (const digest of await content.heldHere([...verified])) holders.set(digest, "here");
+  for (const digest of await content.storedLocally([...verified])) holders.set(digest, "here");
   const missing = [...blobs.difference(holders)];
   const atPeers = await content.heldByPeers(missing, mode);
   for (const digest of missing) {

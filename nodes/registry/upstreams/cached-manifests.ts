@@ -27,12 +27,12 @@ import { locationOfTag, recordLookups, wasAbsent } from "./absent-attachments.ts
 import { type FetchDeps, fetchManifest } from "./fetch-manifest.ts";
 import { digestToServe, isInFollowedRepository, notePulledTag } from "./followed-tags.ts";
 import {
-  endedWith,
   keyOf,
   type Outcome,
   type SharedCall,
   SharedCalls,
   type SharedCallsDeps,
+  settledCall,
   staleWarning,
 } from "./shared-calls.ts";
 import { expectWritable, type FetchedManifest, type StoreDeps, storeManifest } from "./store-manifest.ts";
@@ -204,7 +204,7 @@ export class CachedManifests {
     };
     const last = isForced ? undefined : this.#misses.get(key);
     const isRemembered = last !== undefined && this.#isRecent(from, last);
-    const call = isRemembered ? endedWith<FetchResult>(last) : this.#calls.join(from, item, fetch, remember);
+    const call = isRemembered ? settledCall<FetchResult>(last) : this.#calls.join(from, item, fetch, remember);
     const location = trustsAbsence && !isForced && reference.kind === "tag" ? locationOfTag(reference.tag) : undefined;
     const softResult = await call.timely;
     const isOutage = softResult.failure?.cause instanceof UpstreamError;

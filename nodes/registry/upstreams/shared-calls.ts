@@ -111,7 +111,7 @@ export class SharedCalls<Value> {
   }
 }
 
-export function endedWith<Value>(outcome: Outcome<Value>): SharedCall<Value> {
+export function settledCall<Value>(outcome: Outcome<Value>): SharedCall<Value> {
   const ended = Promise.resolve(outcome);
   return { ended, timely: ended };
 }

@@ -9,8 +9,8 @@ import { linkValue } from "../../../shared/crdt/sparse.ts";
 import {
   GRANTS_NO_BLOB,
   grantsBlobs,
-  repositoryMarkName,
-  SENT_BLOBS,
+  repoVerificationKey,
+  VERIFIED_BLOBS,
 } from "../../../shared/crdt/upstream-verification.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { retryableError } from "../../../shared/oci/errors.ts";
@@ -19,7 +19,7 @@ import type { Tag } from "../../../shared/oci/reference.ts";
 import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { type UpstreamRepository, upstreamName, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
-import { inheritResult } from "../../cluster/scanning/shared-results.ts";
+import { inheritScanResult } from "../../cluster/scanning/shared-results.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { formatManifestName } from "../../storage/images/images.ts";
 import { isDeferred } from "../../storage/images/platform-use.ts";
@@ -89,8 +89,8 @@ export async function storeManifest(
       manifest.blobs.length + manifest.others.length === 0 || (linked !== undefined && grantsBlobs(register));
     // Release 0.2.0 recorded no verifications. Backfill them, or this image would lose blobs when the old one expires.
     for (const blob of needsNoVerification ? [] : manifest.blobs) {
-      if (!(await transaction.isCachedWithoutMark(repo, blob.digest))) continue;
-      await transaction.putDocument(SENT_BLOBS, repositoryMarkName(repo, blob.digest), {});
+      if (!(await transaction.isLegacyCached(repo, blob.digest))) continue;
+      await transaction.putDocument(VERIFIED_BLOBS, repoVerificationKey(repo, blob.digest), {});
     }
     const value = linkValue(
       { mediaType: manifest.mediaType, size: bytes.length },
@@ -102,7 +102,7 @@ export async function storeManifest(
     if (defersBlobs) {
       if (linked === undefined && manifest.kind === "image") await transaction.putDocument(DEFERRED_IMAGES, name, {});
     } else if (await isDeferred(transaction, repo, digest)) await transaction.deleteDocument(DEFERRED_IMAGES, name);
-    if (securityRulesFor(policy.current(), repo).length > 0) await inheritResult(transaction, { repo, digest });
+    if (securityRulesFor(policy.current(), repo).length > 0) await inheritScanResult(transaction, { repo, digest });
   };
   await metadata.transact(UPSTREAM_ACTOR_PREFIX + upstreamName(rule), async (transaction) => {
     if (upstreamOf(policy.current().upstreams, repo) === undefined) return;

@@ -6,12 +6,12 @@ import { isSupported, parseDescriptor } from "../../../shared/oci/descriptor.ts"
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
-import { inByteOrder } from "../../cluster/runtime/in-byte-order.ts";
-import { visitAll } from "../../cluster/runtime/visit-all.ts";
+import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
+import { sortUnique } from "../../cluster/runtime/sort-unique.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Referrer } from "../../storage/reader/lists.ts";
 import { type AbsenceDeps, locationOfReferrers, recordLookups } from "./absent-attachments.ts";
-import { endedWith, keyOf, type SharedCall, SharedCalls, type SharedCallsDeps } from "./shared-calls.ts";
+import { keyOf, type SharedCall, SharedCalls, type SharedCallsDeps, settledCall } from "./shared-calls.ts";
 
 /** How long a list is cached, unless the upstream's `tagTtl` is shorter. */
 const CACHE_TTL_MS = 30_000;
@@ -38,7 +38,7 @@ export class UpstreamLists {
   tags(from: UpstreamRepository): SharedCall<readonly Tag[] | undefined> {
     return this.#tags.get(from, "", async (signal, onProgress) => {
       const tags = await this.#deps.upstreamAccess.tags(from, signal, onProgress);
-      return tags && (await inByteOrder(this.#deps.timers, tags));
+      return tags && (await sortUnique(this.#deps.timers, tags));
     });
   }
 
@@ -46,7 +46,7 @@ export class UpstreamLists {
     return this.#referrers.get(from, subject, async (signal) => {
       const referrers: Referrer[] = [];
       const listed = await this.#deps.upstreamAccess.referrers(from, subject, signal);
-      await visitAll(this.#deps.timers, listed, (json) => referrers.push(...asReferrer(json)));
+      await forEachYielding(this.#deps.timers, listed, (json) => referrers.push(...asReferrer(json)));
       await recordLookups(this.#deps, from, [{ ...locationOfReferrers(subject), isAbsent: listed.length === 0 }]);
       return inDigestOrder(referrers);
     });
@@ -72,7 +72,7 @@ class ListCache<List> {
     const key = keyOf(from, item);
     const cached = from.rule.allow.matches(from.remote) ? this.#cache.get(key) : undefined;
     if (cached !== undefined && this.#clock.monotonicMs() - cached.atMs < Math.min(CACHE_TTL_MS, from.rule.tagTtlMs)) {
-      return endedWith(cached);
+      return settledCall(cached);
     }
     return this.#calls.join(from, item, async (signal, _keepWaiting, onProgress) => {
       const value = await load(signal, onProgress);

@@ -37,7 +37,7 @@ export class HostResolver {
   }
 
   /** Returns every `ip:port` behind `address`; none while its name does not resolve. */
-  async all(address: PeerAddress): Promise<readonly PeerAddress[]> {
+  async resolveAll(address: PeerAddress): Promise<readonly PeerAddress[]> {
     const target = parseHostPort(address);
     if (target === undefined || isIP(target.host) !== 0) return [address];
     const found = await this.#resolve(target.host);
@@ -45,7 +45,7 @@ export class HostResolver {
   }
 
   /** Returns the `ip:port` to connect to: of several, the first that accepts a connection. @throws when there is none. */
-  async one(address: PeerAddress): Promise<PeerAddress> {
+  async resolveOne(address: PeerAddress): Promise<PeerAddress> {
     const target = parseHostPort(address);
     if (target === undefined || isIP(target.host) !== 0) return address;
     const found = await this.#resolve(target.host);

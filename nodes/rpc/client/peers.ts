@@ -73,7 +73,7 @@ export function createGrpcPeers(deps: GrpcPeersDeps): (ownInfo: () => NodeInfo) 
     };
     return {
       dial: (address) => dial({ ...deps, owners, resolver, metadata }, address),
-      resolve: async (address) => await resolver.all(address),
+      resolve: async (address) => await resolver.resolveAll(address),
     };
   };
 }
@@ -98,7 +98,7 @@ function dial({ telemetry, tls, owners, resolver, metadata }: DialDeps, address:
     return headers;
   };
 
-  const resolve = async (): Promise<PeerAddress> => await resolver.one(address);
+  const resolve = async (): Promise<PeerAddress> => await resolver.resolveOne(address);
   const overGrpc = (common: ClientOptions, headers: () => Metadata, startTls?: StartTls): GrpcCalls => {
     const options = { ...common, "grpc.default_authority": address };
     const open = (resolved: PeerAddress) => openGrpcTransport({ address: resolved, owners, options, startTls });

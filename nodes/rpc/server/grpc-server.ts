@@ -56,7 +56,7 @@ export function createGrpcServer({ proto, isReady = () => true, ...deps }: GrpcS
   const injector = server.createConnectionInjector(ServerCredentials.createInsecure());
   return {
     serve: (socket) => injector.injectConnection(socket),
-    blobsSent: async () => await reads.ended(),
+    blobsSent: async () => await reads.drain(),
     stop: (graceMs) => {
       health.stop();
       handlers.endAll();

@@ -193,7 +193,7 @@ export class BlobIntegrity {
       this.#report(digest, finding);
       try {
         if (location !== "row" && location.stamp !== undefined) await this.#quarantine(digest, location.stamp);
-        await this.#state.write((transaction) => transaction.loseBlob(digest));
+        await this.#state.write((transaction) => transaction.markBlobLost(digest));
       } catch (cause) {
         const mappedError = this.#state.handleDiskError(cause);
         if (!(mappedError instanceof Error && mappedError.cause instanceof DiskFullError)) throw mappedError;

@@ -28,7 +28,7 @@ export class BlobRemoval {
 
   /** Loads the removals that an earlier process left unfinished. They are retried with the orphaned blobs. */
   async recover(): Promise<void> {
-    for (const digest of await this.#state.metadata.reader.removedBlobs()) {
+    for (const digest of await this.#state.metadata.reader.pendingRemovals()) {
       this.#pending.add(digest);
       this.#state.addOrphaned(digest);
     }

@@ -97,14 +97,14 @@ export class Blobs {
     invariant(this.#inlineBytesMax <= BLOB_INLINE_BYTES_MAX, "no row is larger than the limit");
   }
 
-  /** Loads the blob state. After a crash this also runs `compare`; after a clean stop the caller must run it. */
+  /** Loads the blob state. After a crash this also runs `reconcile`; after a clean stop the caller must run it. */
   static async open(deps: BlobsDeps): Promise<Blobs> {
     const blobs = new Blobs(deps);
     for (const digest of await deps.metadata.reader.lostBlobs()) blobs.#state.lost.add(digest);
     await blobs.ageClock.recover();
     await blobs.#removal.recover();
     await blobs.#state.fileSum?.load();
-    if (blobs.#state.fileSum?.atStart === undefined) await blobs.compare();
+    if (blobs.#state.fileSum?.atStart === undefined) await blobs.reconcile();
     return blobs;
   }
 
@@ -119,7 +119,7 @@ export class Blobs {
   }
 
   /** Compares the blob files with their rows, and records missing ones as lost. For a remote store see `auditRemote`. */
-  async compare(signal?: AbortSignal): Promise<void> {
+  async reconcile(signal?: AbortSignal): Promise<void> {
     await this.#comparisons.run(async () => {
       const { fileSum, store } = this.#state;
       if (fileSum?.tally === undefined) return;
@@ -231,7 +231,7 @@ export class Blobs {
     return await checkPage({ state: this.#state, reader: this.#reader, integrity: this.#integrity }, request, signal);
   }
 
-  /** Lists a remote store to find missing and orphaned blobs, as `compare` does with a local one. */
+  /** Lists a remote store to find missing and orphaned blobs, as `reconcile` does with a local one. */
   async auditRemote(signal: AbortSignal): Promise<void> {
     if (this.#state.store.isRemote) await this.#integrity.compareWithStore(signal);
   }

@@ -14,7 +14,7 @@ import { isPartialName, partialName } from "./staging-names.ts";
 /** Downloads of smaller blobs restart from the beginning. */
 const RESUMABLE_BYTES_MIN = 1024 * 1024;
 const IDLE_FILES_MAX = 64;
-export const PARTIAL_KEPT_MS = 6 * 60 * 60 * 1000;
+export const PARTIAL_TTL_MS = 6 * 60 * 60 * 1000;
 
 export type PartialBlobsDeps = {
   readonly disk: StagingArea;
@@ -114,7 +114,7 @@ export class PartialBlobs {
   }
 
   /** Resolves when the bytes announced by `expect` have been stored, adopted or dropped. */
-  async arrival(digest: Digest): Promise<void> {
+  async waitForArrival(digest: Digest): Promise<void> {
     await this.#arrivals.get(digest);
   }
 
@@ -124,7 +124,7 @@ export class PartialBlobs {
 
   /** Removes the partial copy of the blob. If that fails, `has` stays true. */
   async discard(digest: Digest): Promise<void> {
-    await this.arrival(digest);
+    await this.waitForArrival(digest);
     this.#inBackground(async () => await this.#discard(partialName(digest)));
     await this.#taskQueue;
   }
@@ -152,7 +152,7 @@ export class PartialBlobs {
   #keep(name: StagingName, size: number): void {
     const discard = async (): Promise<void> => await this.#discard(name);
     this.#forget(name);
-    this.#idle.set(name, { size, expiry: this.#deps.timers.after(PARTIAL_KEPT_MS, () => this.#inBackground(discard)) });
+    this.#idle.set(name, { size, expiry: this.#deps.timers.after(PARTIAL_TTL_MS, () => this.#inBackground(discard)) });
   }
 
   #forget(name: StagingName): void {

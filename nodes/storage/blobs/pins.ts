@@ -53,7 +53,7 @@ export class Pins {
   }
 
   /** Whether the cache shows a durable client pin with at least a full grace period left. */
-  coversClient(digest: Digest): boolean {
+  hasClientPin(digest: Digest): boolean {
     return (this.#durableClientPins.get(digest) ?? 0) >= this.nowMs() + this.#deps.graceMs;
   }
 
@@ -65,8 +65,8 @@ export class Pins {
 
   /** Returns false if the blob is no longer here. */
   async pinForClient(digest: Digest): Promise<boolean> {
-    if (this.coversClient(digest)) return true;
-    if (!(await this.pinOrTrustGrace(digest, "client", this.#deps.graceMs))) return false;
+    if (this.hasClientPin(digest)) return true;
+    if (!(await this.pinBestEffort(digest, "client", this.#deps.graceMs))) return false;
     this.#durableClientPins.set(digest, await this.expiry(digest, "client"));
     return true;
   }
@@ -90,7 +90,7 @@ export class Pins {
   }
 
   /** Like `pin`, but if the write fails, still succeeds for a stored blob that is not marked as garbage. */
-  async pinOrTrustGrace(digest: Digest, owner: PinOwner, ttlMs: number): Promise<boolean> {
+  async pinBestEffort(digest: Digest, owner: PinOwner, ttlMs: number): Promise<boolean> {
     try {
       return await this.pin(digest, owner, ttlMs);
     } catch (cause) {

@@ -58,7 +58,7 @@ export class UploadSpace {
    * Rejects a declared size that would not fit even after reclaiming all that is possible. Reserves and frees nothing.
    * @throws {RegistryError} as `reserve` does.
    */
-  async expectPossible(bytes: number): Promise<void> {
+  async expectFits(bytes: number): Promise<void> {
     if (this.#needsRefresh(bytes)) await this.#refresh();
     if (this.#shortfallFor(bytes) <= 0) return;
     // The disk is measured second, so that bytes which are freed between the two calls are not missed.

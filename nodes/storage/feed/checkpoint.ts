@@ -51,12 +51,12 @@ export type Cursor = {
 };
 
 /** Strings that a subscriber persists across restarts, by key. */
-export type KeptValues = Readonly<Record<string, string>>;
+export type SubscriberValues = Readonly<Record<string, string>>;
 
 export type Checkpoint = {
   /** The boot number, if this checkpoint was written at a clean stop. */
   readonly stoppedBoot?: number | undefined;
-  readonly kept?: Readonly<Record<string, KeptValues>>;
+  readonly kept?: Readonly<Record<string, SubscriberValues>>;
   /** The log has been truncated up to this position. */
   readonly tail: number;
   readonly cursors: Readonly<Record<string, Cursor & { readonly pending: number }>>;

@@ -3,7 +3,7 @@
 import { decodeRegister } from "../../../shared/crdt/change.ts";
 import { DEFERRED_IMAGES } from "../../../shared/crdt/deferred-images.ts";
 import { type RegisterKey, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
-import { SENT_BLOBS } from "../../../shared/crdt/upstream-verification.ts";
+import { VERIFIED_BLOBS } from "../../../shared/crdt/upstream-verification.ts";
 import { USED_PLATFORMS } from "../../../shared/crdt/used-platforms.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { isRepositoryName, type RepositoryName } from "../../../shared/oci/reference.ts";
@@ -16,7 +16,7 @@ import { decodeTagRow } from "../schema/rows.ts";
  * `manifest`: it was pushed, deleted, completed, tagged, untagged, has lost a parent, or its usage marker has changed.
  * `verdict`: its vulnerability scan result has changed. `blob-linked`, `blob-deleted`: a repository has gained or lost
  * the blob without a change to any manifest. `upload-linked`: the blob was uploaded or mounted to the repository at
- * this node. `blob-stored`, `blob-removed`: this node has gained or lost its bytes. A verification (`SENT_BLOBS`) also
+ * this node. `blob-stored`, `blob-removed`: this node has gained or lost its bytes. A verification (`VERIFIED_BLOBS`) also
  * counts as `blob-stored`, since it may complete a cached image; the bytes need not be here then.
  */
 export type ImageChange =
@@ -30,7 +30,7 @@ export type ImageChange =
 const VERDICT_PREFIX = keys.documentsOf(VERDICTS.name, {}).from;
 const PLATFORM_PREFIX = keys.documentsOf(USED_PLATFORMS.name, {}).from;
 const DEFERRED_PREFIX = keys.documentsOf(DEFERRED_IMAGES.name, {}).from;
-const VERIFICATION_PREFIX = keys.documentsOf(SENT_BLOBS.name, {}).from;
+const VERIFICATION_PREFIX = keys.documentsOf(VERIFIED_BLOBS.name, {}).from;
 
 /** Returns each change once. */
 export function changesIn(rows: readonly Write[]): readonly ImageChange[] {

@@ -33,7 +33,7 @@ export async function listTrash(
   const { needed, live } = await findReferences(tableScan);
   const deletedParts = new FingerprintSet();
   // A removal that was interrupted has left bytes without a row.
-  const batch = new Set((await reader.removedBlobs()).filter((digest) => !needed.has(digest)));
+  const batch = new Set((await reader.pendingRemovals()).filter((digest) => !needed.has(digest)));
   const kept: PurgeItem[] = [];
   const keep = (digest: Digest, reason: string): void => {
     if (keptFilter?.has(digest) ?? kept.length < PURGE_LISTED_MAX) kept.push({ digest, bytes: 0, keptBy: [reason] });

@@ -57,7 +57,7 @@ export class Images {
 
   /** Returns the images for one page of manifests, by `formatManifestName`. */
   async load(names: readonly ManifestName[], relation: Relation): Promise<ReadonlyMap<string, readonly Image[]>> {
-    const view = await PrefetchedView.around(this.#store, inKeyOrder(names));
+    const view = await PrefetchedView.prefetch(this.#store, inKeyOrder(names));
     const graphs = new Map<RepositoryName, RepositoryGraph>();
     const byRoot = new Map<string, Promise<Image>>();
     const found = new Map<string, readonly Image[]>();

@@ -24,7 +24,7 @@ export class PrefetchedView implements View {
   }
 
   /** Prefetches the rows of the manifests `names`, which must be in key order. */
-  static async around(store: Store, names: readonly ManifestName[]): Promise<View> {
+  static async prefetch(store: Store, names: readonly ManifestName[]): Promise<View> {
     const [first, last] = [names[0], names.at(-1)];
     if (first === undefined || last === undefined || first === last) return store;
     const view = new PrefetchedView(store);

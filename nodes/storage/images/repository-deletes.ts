@@ -29,14 +29,14 @@ export async function repositoryDeletes(
 export async function beginRepositoryDelete(transaction: Transaction, repo: RepositoryName): Promise<void> {
   const earlier = await repositoryDeletes(transaction, repo);
   if (earlier.some(({ ended }) => ended === undefined)) return;
-  await transaction.useReserve();
+  await transaction.useDiskReserve();
   await transaction.putDocument(REPOSITORY_DELETES, repo, { earlier: earlierJson(earlier) });
 }
 
 export async function endRepositoryDelete(transaction: Transaction, repo: RepositoryName): Promise<void> {
   const [last, ...earlier] = await repositoryDeletes(transaction, repo);
   if (last === undefined || last.ended !== undefined) return;
-  await transaction.useReserve();
+  await transaction.useDiskReserve();
   await transaction.putDocument(REPOSITORY_DELETES, repo, { began: String(last.began), earlier: earlierJson(earlier) });
 }
 

@@ -17,7 +17,7 @@ import type { JournalFiles } from "../../ports/journal-files.ts";
 import type { KvWrite } from "../../ports/kv.ts";
 import type { RowStore, RowStoreDirectory } from "../../ports/row-store.ts";
 import { ALL, JOURNAL_MARK } from "../schema/keys.ts";
-import { CHECKPOINT_DRAFT, type JournalEnd, type JournalPart, partOf } from "./journal.ts";
+import { CHECKPOINT_DRAFT, type JournalEnd, type JournalFileInfo, partOf } from "./journal.ts";
 import { type JournalMark, readMark } from "./journal-mark.ts";
 import { readRecords } from "./journal-reader.ts";
 import {
@@ -43,7 +43,7 @@ export type RecoveryReport = {
 export type Recovered = {
   readonly store: RowStore;
   readonly end: JournalEnd;
-  readonly parts: readonly JournalPart[];
+  readonly parts: readonly JournalFileInfo[];
   /** Whether a new journal has to begin with the rows of the store, because `parts` can't be continued. */
   readonly startsFresh: boolean;
   /** Whether the store has a *mark* for this journal: the row that records which batches it contains. */
@@ -56,7 +56,7 @@ const DRY_RUN: StoreWriter = { write: async () => await Promise.resolve() };
 
 type StoreOpener = Pick<RowStoreDirectory, "open" | "replace">;
 
-type OpenedPart = JournalPart & { readonly id: Uint8Array | undefined; readonly hash: Uint8Array };
+type OpenedPart = JournalFileInfo & { readonly id: Uint8Array | undefined; readonly hash: Uint8Array };
 
 export type RecoveryOptions = {
   /** Identity for a new journal, when there is none that can be continued. */
@@ -237,7 +237,7 @@ function isForeign(part: OpenedPart, id: Uint8Array): boolean {
   return part.id !== undefined && Buffer.compare(part.id, id) !== 0;
 }
 
-async function startOf(files: JournalFiles, { name }: JournalPart): Promise<JournalRecord | undefined> {
+async function startOf(files: JournalFiles, { name }: JournalFileInfo): Promise<JournalRecord | undefined> {
   // Read only the start record. If it is damaged, searching the rest is futile without the journal ID.
   for await (const found of readRecords(beginningOf(files.read(name), START_BYTES_MAX), new Uint8Array())) {
     return found.kind === "record" && found.record.kind === "start" ? found.record : undefined;

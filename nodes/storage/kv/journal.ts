@@ -40,19 +40,19 @@ const CHECKPOINT_APPEND_BYTES = 1024 * 1024;
 const PAUSE_EVERY_BYTES = 1024 * 1024;
 
 /** A file of the journal. `number` is the first batch of a segment, and the last batch that a checkpoint covers. */
-export type JournalPart = {
+export type JournalFileInfo = {
   readonly kind: "segment" | "checkpoint";
   readonly number: number;
   readonly name: string;
   readonly size: number;
 };
 
-export function partOf({ name, size }: JournalFileEntry): JournalPart | undefined {
+export function partOf({ name, size }: JournalFileEntry): JournalFileInfo | undefined {
   const [, kind, number] = NAME.exec(name) ?? [];
   return kind === "segment" || kind === "checkpoint" ? { kind, number: Number(number), name, size } : undefined;
 }
 
-function nameOf(kind: JournalPart["kind"], number: number): string {
+function nameOf(kind: JournalFileInfo["kind"], number: number): string {
   return `${kind}-${String(number).padStart(16, "0")}`;
 }
 
@@ -65,11 +65,11 @@ export class Journal {
   readonly #files: JournalFiles;
   #seq: number;
   #hash: Uint8Array;
-  #parts: readonly JournalPart[];
+  #parts: readonly JournalFileInfo[];
   #file: JournalFile | undefined;
 
   /** `parts` are the existing files. The next batch begins a new segment unless `resume` is called. */
-  constructor(files: JournalFiles, end: JournalEnd, parts: readonly JournalPart[]) {
+  constructor(files: JournalFiles, end: JournalEnd, parts: readonly JournalFileInfo[]) {
     this.#files = files;
     this.id = end.id;
     this.#seq = end.seq;
@@ -157,7 +157,7 @@ export class Journal {
 
   /** Measures the part of the file before its first damage. */
   async #intactPrefixOf(
-    { name }: JournalPart,
+    { name }: JournalFileInfo,
     pause: () => Promise<void>,
   ): Promise<{ bytes: number; batches: number }> {
     const intact = { bytes: 0, batches: 0 };
@@ -229,12 +229,12 @@ export class Journal {
     const name = nameOf("checkpoint", end.seq);
     await this.#files.rename(CHECKPOINT_DRAFT, name);
     const others = this.#parts.filter((part) => part.name !== name);
-    const newCheckpoint: JournalPart = { kind: "checkpoint", number: end.seq, name, size };
+    const newCheckpoint: JournalFileInfo = { kind: "checkpoint", number: end.seq, name, size };
     this.#parts = [...others, newCheckpoint].toSorted(byNumber);
   }
 
   /** Removes every file but the last checkpoint. Used when the others are damaged or belong to a replaced journal. */
-  async dropOthers(): Promise<void> {
+  async keepOnlyCheckpoint(): Promise<void> {
     const checkpoint = this.#checkpoint;
     const others = this.#parts.filter((part) => part !== checkpoint);
     this.#parts = checkpoint === undefined ? [] : [checkpoint];
@@ -258,20 +258,20 @@ export class Journal {
     }
   }
 
-  #has({ name }: JournalPart): boolean {
+  #has({ name }: JournalFileInfo): boolean {
     return this.#parts.some((part) => part.name === name);
   }
 
   /** The last checkpoint, then the segments. */
-  get #partsForRebuild(): readonly JournalPart[] {
+  get #partsForRebuild(): readonly JournalFileInfo[] {
     return this.#checkpoint === undefined ? this.#segments : [this.#checkpoint, ...this.#segments];
   }
 
-  get #checkpoint(): JournalPart | undefined {
+  get #checkpoint(): JournalFileInfo | undefined {
     return this.#parts.findLast(({ kind }) => kind === "checkpoint");
   }
 
-  get #segments(): readonly JournalPart[] {
+  get #segments(): readonly JournalFileInfo[] {
     return this.#parts.filter(({ kind }) => kind === "segment");
   }
 
@@ -290,7 +290,7 @@ export class Journal {
     }
     this.#file = file;
     const others = this.#parts.filter((part) => part.name !== name);
-    const newSegment: JournalPart = { kind: "segment", number, name, size: bytes.length };
+    const newSegment: JournalFileInfo = { kind: "segment", number, name, size: bytes.length };
     this.#parts = [...others, newSegment].toSorted(byNumber);
     return file;
   }
@@ -334,7 +334,7 @@ export class Journal {
 }
 
 /** Reports whether batches between `seq` and the segment are missing: a file is gone, or has lost its end. */
-function followsGap({ kind, number }: JournalPart, seq: number): boolean {
+function followsGap({ kind, number }: JournalFileInfo, seq: number): boolean {
   return kind === "segment" && number > seq + 1;
 }
 
@@ -366,6 +366,6 @@ export async function* inGroups(
   if (group.length > 0) yield group;
 }
 
-function byNumber(left: JournalPart, right: JournalPart): number {
+function byNumber(left: JournalFileInfo, right: JournalFileInfo): number {
   return left.number - right.number;
 }

@@ -330,7 +330,7 @@ export class JournaledKv implements Kv {
     // Sync the first mark (the store's journal position), or a crash would force another full rebuild.
     if (!isMarked) await this.#store.flush();
     // The old journal is kept until here, because a start after a crash would still need it.
-    if (startsFresh) await this.#journal.dropOthers();
+    if (startsFresh) await this.#journal.keepOnlyCheckpoint();
   }
 
   /** Recovers from damaged stores the rows that are missing from the journal. */
@@ -412,7 +412,7 @@ export class JournaledKv implements Kv {
       await this.#store.flush();
       // Damaged rows are copied too, as during recovery.
       await this.#journal.checkpoint(this.#journal.end(), putsOf(this.#withSpaceChecks(this.#store.entries(ALL))));
-      await this.#journal.dropOthers();
+      await this.#journal.keepOnlyCheckpoint();
     });
     this.#isJournalDamaged = false;
     // Reported only after the rewrite, or every start would hit the same bad sectors.

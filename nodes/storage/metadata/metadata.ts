@@ -25,12 +25,12 @@ import { readQuarantined } from "../replication/quarantine.ts";
 import type { UnappliedChanges } from "../replication/unapplied.ts";
 import { type Store, StoredView } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
-import { ClosedClock } from "../writer/closed-clock.ts";
 import { CommittedState, readHlc } from "../writer/committed-state.ts";
 import { GroupCommit } from "../writer/group-commit.ts";
 import type { NodeName } from "../writer/stored-identity.ts";
 import { recordStart, StoredIdentity } from "../writer/stored-identity.ts";
 import { Transaction } from "../writer/transaction.ts";
+import { WatermarkClock } from "../writer/watermark-clock.ts";
 import { WriteDeferredError, WriteGate } from "../writer/write-gate.ts";
 import { WriteRate } from "../writer/write-rate.ts";
 import { RemoteApplier } from "./remote-applier.ts";
@@ -58,7 +58,7 @@ export type Recorded<Result> = {
 type Components = {
   readonly state: CommittedState;
   readonly writer: GroupCommit;
-  readonly closed: ClosedClock;
+  readonly closed: WatermarkClock;
   readonly identity: StoredIdentity;
   readonly reader: MetadataReader;
   readonly source: ReplicationSource;
@@ -95,8 +95,8 @@ export class Metadata {
   readonly rotateOrigin: StoredIdentity["rotateOrigin"] = async (...args) =>
     await this.#parts.identity.rotateOrigin(...args);
 
-  readonly closedHlc: ClosedClock["closedHlc"] = () => this.#parts.closed.closedHlc();
-  readonly closedAgoMs: ClosedClock["closedAgoMs"] = () => this.#parts.closed.closedAgoMs();
+  readonly closedHlc: WatermarkClock["closedHlc"] = () => this.#parts.closed.closedHlc();
+  readonly closedAgoMs: WatermarkClock["closedAgoMs"] = () => this.#parts.closed.closedAgoMs();
 
   readonly chainAt: ReplicationSource["chainAt"] = async (...args) => await this.#parts.source.chainAt(...args);
   readonly opsFrom: ReplicationSource["opsFrom"] = async (...args) => await this.#parts.source.opsFrom(...args);
@@ -138,7 +138,7 @@ export class Metadata {
     const { stored } = state;
     const writer = new GroupCommit(state, deps);
     const common = { ...deps, state, writer };
-    const closed = new ClosedClock(common, formerCeiling, await readHlc(stored, keys.CLOSED_CEILING));
+    const closed = new WatermarkClock(common, formerCeiling, await readHlc(stored, keys.WATERMARK_CEILING));
     const identity = new StoredIdentity({ ...common, closed }, self, state.upto(self.origin));
     const reader = new MetadataReader(stored);
     const source = new ReplicationSource({ kv, stored, reader, writer });
@@ -235,9 +235,9 @@ export class Metadata {
   /** The health self-test for commits. Rewrites one row unchanged, chosen because its batch wakes no listener. */
   async testCommit(): Promise<void> {
     await this.#parts.writer.run(async (rows) => {
-      const ceiling = await rows.get(keys.CLOSED_CEILING);
-      if (ceiling === undefined) rows.delete(keys.CLOSED_CEILING);
-      else rows.put(keys.CLOSED_CEILING, ceiling);
+      const ceiling = await rows.get(keys.WATERMARK_CEILING);
+      if (ceiling === undefined) rows.delete(keys.WATERMARK_CEILING);
+      else rows.put(keys.WATERMARK_CEILING, ceiling);
     });
   }
 

@@ -1,7 +1,7 @@
 /** Reads which blobs this node holds, and which repositories have them. The latter follows from their manifests. */
 
 import { type Author, isFromUpstream, isLater, type Version, winnerOf } from "../../../shared/crdt/register.ts";
-import { grantsBlobs, markNamesFor, SENT_BLOBS } from "../../../shared/crdt/upstream-verification.ts";
+import { grantsBlobs, VERIFIED_BLOBS, verificationKeysFor } from "../../../shared/crdt/upstream-verification.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
@@ -67,7 +67,7 @@ export class BlobQueries extends ImageQueries {
   }
 
   /** Lists the blobs with an unfinished removal. */
-  async removedBlobs(): Promise<readonly Digest[]> {
+  async pendingRemovals(): Promise<readonly Digest[]> {
     return await Array.fromAsync(this.view.rows(keys.REMOVED_BLOBS.all), ({ key }) => keys.digestPart(key, 0));
   }
 
@@ -118,15 +118,15 @@ export class BlobQueries extends ImageQueries {
   /** Whether the blob has a verification record for the upstream of `repo`, or is the OCI empty JSON blob. */
   async isVerified(repo: RepositoryName, digest: Digest): Promise<boolean> {
     if (digest === EMPTY_JSON) return true;
-    for (const name of markNamesFor(repo, digest)) {
-      const mark = winnerOf(await this.register({ kind: "document", collection: SENT_BLOBS.name, name }));
+    for (const name of verificationKeysFor(repo, digest)) {
+      const mark = winnerOf(await this.register({ kind: "document", collection: VERIFIED_BLOBS.name, name }));
       if (mark?.value.kind === "document") return true;
     }
     return false;
   }
 
   /** Whether the blob is accessible without a verification record, through a manifest that release 0.2.0 cached. */
-  async isCachedWithoutMark(repo: RepositoryName, digest: Digest): Promise<boolean> {
+  async isLegacyCached(repo: RepositoryName, digest: Digest): Promise<boolean> {
     if (await this.isVerified(repo, digest)) return false;
     for await (const { key } of this.view.rows(keys.REFERENCES.under(digest, repo))) {
       const register = await this.register({ kind: "manifest", repo, digest: keys.digestPart(key, 2) });

@@ -10,8 +10,8 @@ import { isImageMediaType } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { RowSource, Store } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
-import { TAGS_CACHED_MAX } from "./dated-tags.ts";
 import { MetadataReader } from "./metadata-reader.ts";
+import { TAGS_CACHED_MAX } from "./tag-list-cache.ts";
 
 /** A repository with this many changes since its last listing is evicted from the cache. */
 const CHANGED_MAX = 1_000;

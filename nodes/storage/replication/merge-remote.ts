@@ -30,7 +30,7 @@ import { chainWithin } from "./hash-chain.ts";
 import { mergeHistoriesPage } from "./history-pages.ts";
 import { chainAt, type EquivocationError, type OpLog } from "./op-log.ts";
 import { type ForkProof, Quarantine, type QuarantineRow } from "./quarantine.ts";
-import { SessionClaims, type Untrusted } from "./session-claims.ts";
+import { type QuarantinedEntry, SessionClaims } from "./session-claims.ts";
 import { ApplyError, deleteUnapplied, putUnapplied, type Unapplied, unappliedReason } from "./unapplied.ts";
 
 /** Everything that a peer can send. Ops and registers also arrive outside catch-up sessions. */
@@ -306,7 +306,7 @@ export class MergeRemote {
 
   async #endSession({ held, chains, begunAt }: RemoteData & { readonly kind: "end" }): Promise<void> {
     const claims: VectorEntry[] = [];
-    const untrusted: Untrusted[] = [];
+    const untrusted: QuarantinedEntry[] = [];
     for (const entry of held.entries()) {
       const { origin } = entry;
       if (origin === this.#deps.self) {

@@ -31,7 +31,7 @@ import { unappliedReason } from "./unapplied.ts";
 export type Holes = ReadonlyMap<Origin, readonly SeqRange[]>;
 
 /** The source's version vector entry for an origin that is quarantined here, or was when the session began. */
-export type Untrusted = {
+export type QuarantinedEntry = {
   readonly entry: VectorEntry;
   /** Hash chain at the end of the entry; `undefined` when the source does not know it. */
   readonly chain: Uint8Array | undefined;
@@ -50,7 +50,7 @@ export class SessionClaims {
   }
 
   /** Returns the op ranges to exclude from `claims`; `undefined` if nothing may be claimed. */
-  async holesIn(claims: readonly VectorEntry[], untrusted: readonly Untrusted[]): Promise<Holes | undefined> {
+  async holesIn(claims: readonly VectorEntry[], untrusted: readonly QuarantinedEntry[]): Promise<Holes | undefined> {
     const holes = new Map<Origin, SeqRange[]>();
     for (const entry of claims) if (!(await this.#isHeld(entry))) holes.set(entry.origin, []);
     if (holes.size === 0) return holes;
@@ -67,7 +67,7 @@ export class SessionClaims {
   }
 
   /** Adds the holes that a quarantined origin leaves. @returns whether all its ops from the source are kept and readable. */
-  async #addHoles({ entry, chain, quarantined }: Untrusted, holes: Map<Origin, SeqRange[]>): Promise<boolean> {
+  async #addHoles({ entry, chain, quarantined }: QuarantinedEntry, holes: Map<Origin, SeqRange[]>): Promise<boolean> {
     // Without a chain the source has no log of the origin, and has sent whole registers, which are always merged.
     if (chain === undefined) return true;
     if (quarantined === undefined) return false;

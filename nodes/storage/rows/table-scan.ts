@@ -1,4 +1,4 @@
-import type { OnRead } from "../../../shared/api/progress.ts";
+import type { OnScanProgress } from "../../../shared/api/progress.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { KeySpan } from "../schema/keys.ts";
@@ -16,7 +16,7 @@ export type TableScanDeps = {
 export type TableScanOptions = {
   /** How long the scan runs between two pauses. */
   readonly sliceMs?: number;
-  readonly onRead?: OnRead | undefined;
+  readonly onRead?: OnScanProgress | undefined;
 };
 
 /** Reads whole tables in small pages, and pauses so that the node stays responsive. */

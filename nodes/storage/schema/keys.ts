@@ -86,7 +86,7 @@ export const SELF: Key = "I";
 /** High-water mark of the hybrid logical clock. */
 export const CLOCK: Key = "H";
 /** Durable upper bound of this node's watermark. */
-export const CLOSED_CEILING: Key = "E";
+export const WATERMARK_CEILING: Key = "E";
 export const RUNNING_TIME: Key = "K";
 export const CLOCK_JUMPS: Key = "Kjumps\0";
 /** Present when acknowledged rows may be missing. The value says why. */

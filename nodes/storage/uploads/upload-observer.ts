@@ -7,17 +7,17 @@ export type UploadName = {
   readonly repo: RepositoryName;
   readonly id: string;
   readonly digest?: Digest;
-  readonly meter?: UploadMeter | undefined;
+  readonly meter?: UploadSizeLimiter | undefined;
 };
 
 /** Limits the size of an upload during one request. Its methods throw to refuse the request. */
-export type UploadMeter = {
+export type UploadSizeLimiter = {
   /** Called first, with the size that the client declares. */
-  readonly expectStated: (size: number) => Promise<void>;
+  readonly checkDeclaredSize: (size: number) => Promise<void>;
   /** Called before each chunk is written, with the size that the upload will have and its first bytes. */
-  readonly expectGrown: (size: number, beginning: string) => Promise<void>;
+  readonly checkPartialSize: (size: number, beginning: string) => Promise<void>;
   /** Called before the blob is stored. */
-  readonly expectWhole: (size: number) => Promise<void>;
+  readonly checkFinalSize: (size: number) => Promise<void>;
   /** Reports whether the upload will be rejected unless its digest turns out to be that of a known blob. */
   readonly isInDoubt: () => boolean;
 };

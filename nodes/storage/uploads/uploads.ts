@@ -33,7 +33,7 @@ import { OutOfSpaceError } from "../writer/disk-full.ts";
 import { fencedError } from "../writer/group-commit.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import { IdleFiles } from "./idle-files.ts";
-import type { UploadMeter, UploadObserver } from "./upload-observer.ts";
+import type { UploadObserver, UploadSizeLimiter } from "./upload-observer.ts";
 import { UploadRecovery, type UploadRecoveryDeps } from "./upload-recovery.ts";
 import {
   discard,
@@ -46,7 +46,7 @@ import {
   UploadSessions,
 } from "./upload-sessions.ts";
 
-/** How many leading bytes the size limiter (`UploadMeter`) gets: enough to tell most layers apart. */
+/** How many leading bytes the size limiter (`UploadSizeLimiter`) gets: enough to tell most layers apart. */
 const PREFIX_BYTES = 512;
 
 export type UploadsDeps = UploadRecoveryDeps & {
@@ -71,7 +71,7 @@ export type AppendRequest = UploadSender & {
   /** The position of the bytes. If `undefined`, they are appended at the current offset. */
   readonly range: UploadRange | undefined;
   readonly signal: AbortSignal;
-  readonly meter?: UploadMeter | undefined;
+  readonly meter?: UploadSizeLimiter | undefined;
 };
 
 /** A blob that was linked to a repository. It has a token only if linking needed an op, as after a delete. */
@@ -180,7 +180,7 @@ export class Uploads {
       const actual = await staging.digest(algorithmOf(digest));
       if (actual !== digest) throw new RegistryError("DIGEST_INVALID", { claimed: digest, actual });
       await this.#deps.metadata.expectLinkable(repo, digest);
-      await request.meter?.expectWhole(staging.size());
+      await request.meter?.checkFinalSize(staging.size());
 
       // From here on the bytes belong to the commit: if it fails, none of them is left.
       session.staging = undefined;
@@ -347,8 +347,8 @@ export class Uploads {
     const end = range === undefined ? undefined : range.end + 1;
     session.beginning = session.beginning.slice(0, offset);
     if (declaredBytes > 0) {
-      await meter?.expectStated(offset + declaredBytes);
-      await this.#deps.blobs.space.expectPossible(declaredBytes);
+      await meter?.checkDeclaredSize(offset + declaredBytes);
+      await this.#deps.blobs.space.expectFits(declaredBytes);
     }
     for await (const bytes of body) {
       signal.throwIfAborted();
@@ -357,7 +357,7 @@ export class Uploads {
         if (session.beginning.length === staging.size() && staging.size() < PREFIX_BYTES) {
           session.beginning += bufferOf(bytes).toString("latin1", 0, PREFIX_BYTES - staging.size());
         }
-        await meter.expectGrown(staging.size() + bytes.length, session.beginning);
+        await meter.checkPartialSize(staging.size() + bytes.length, session.beginning);
       }
       await staging.append(bytes);
       this.#observer?.onGrown(request, staging);

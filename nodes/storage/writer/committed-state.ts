@@ -187,7 +187,7 @@ export class CommittedState {
 
   /** Notifies `onCommitted`, unless the batch only raised the watermark's bound, as an idle node does every second. */
   announce(batch: Overlay, newOps: VersionVector): void {
-    if (batch.written().every(({ key }) => key === keys.CLOSED_CEILING)) return;
+    if (batch.written().every(({ key }) => key === keys.WATERMARK_CEILING)) return;
     for (const listener of this.#listeners) listener(newOps);
   }
 

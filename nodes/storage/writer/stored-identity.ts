@@ -13,10 +13,10 @@ import { readOrigin } from "../rows/origins.ts";
 import { Overlay, StoredView } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeSelf, encodeHlc, encodeSelf, RESTORED } from "../schema/rows.ts";
-import type { ClosedClock } from "./closed-clock.ts";
 import { readHlc } from "./committed-state.ts";
 import type { GroupCommit } from "./group-commit.ts";
 import { recount } from "./recount.ts";
+import type { WatermarkClock } from "./watermark-clock.ts";
 
 /** Length of an origin, and of a nonce, in bytes. */
 const RANDOM_BYTES = 8;
@@ -64,14 +64,14 @@ export async function recordStart(
     wallMs: deps.clock.wallMs(),
   });
   // The *ceiling* is the durable upper bound of this node's watermark.
-  const formerCeiling = await readHlc(stored, keys.CLOSED_CEILING);
+  const formerCeiling = await readHlc(stored, keys.WATERMARK_CEILING);
   const ceiling = ceilingAt(deps.clock.wallMs());
-  if (ceiling > formerCeiling) rows.put(keys.CLOSED_CEILING, encodeHlc(ceiling));
+  if (ceiling > formerCeiling) rows.put(keys.WATERMARK_CEILING, encodeHlc(ceiling));
   await deps.kv.commit(rows.checksummedWrites());
   return { self, formerCeiling };
 }
 
-type StoredIdentityDeps = { readonly writer: GroupCommit; readonly closed: ClosedClock; readonly random: Random };
+type StoredIdentityDeps = { readonly writer: GroupCommit; readonly closed: WatermarkClock; readonly random: Random };
 
 export class StoredIdentity {
   readonly #deps: StoredIdentityDeps;

@@ -43,7 +43,7 @@ export type TransactionDeps = {
   readonly versionVector: () => VersionVector;
   readonly writeGate: Pick<
     WriteGate,
-    "expectNoHold" | "expectNoHoldForDelete" | "releaseReserve" | "expectAllowed" | "isDeferring"
+    "expectNoHold" | "expectNoHoldForDelete" | "releaseDiskReserve" | "expectAllowed" | "isDeferring"
   >;
   readonly rate: Pick<WriteRate, "expectCapacity" | "spend">;
   readonly wallMs: number;
@@ -77,8 +77,8 @@ export class Transaction extends MetadataReader {
   }
 
   /** Lets the following writes use reserved disk space, as deletes do. For writes that must work on a full disk. */
-  async useReserve(): Promise<void> {
-    await this.#deps.writeGate.releaseReserve();
+  async useDiskReserve(): Promise<void> {
+    await this.#deps.writeGate.releaseDiskReserve();
     this.#mayUseReserve = true;
   }
 
@@ -91,7 +91,7 @@ export class Transaction extends MetadataReader {
    */
   async set(key: RegisterKey, value: RegisterValue, content?: Uint8Array, isRenewed = false): Promise<void> {
     const { rows, rate, writeGate } = this.#deps;
-    if (value.kind === "removed" && !this.#hasWritten) await writeGate.releaseReserve();
+    if (value.kind === "removed" && !this.#hasWritten) await writeGate.releaseDiskReserve();
     if (value.kind === "removed" && key.kind === "tag") await fetchForRemovals(rows, [key]);
     const { dot, isNew } = await rows.decide(() => this.#write(key, value, content, isRenewed));
     this.#dots.push(dot);
@@ -153,7 +153,7 @@ export class Transaction extends MetadataReader {
   }
 
   /** Records that the blob was here, is lost, and has to be fetched again. */
-  loseBlob(digest: Digest): void {
+  markBlobLost(digest: Digest): void {
     this.#deps.rows.delete(keys.BLOBS.row(digest));
     this.#deps.rows.delete(keys.INLINE_BLOBS.row(digest));
     this.#deps.rows.put(keys.LOST_BLOBS.row(digest), new Uint8Array());

@@ -23,7 +23,7 @@ export class WriteGate {
   /** Throws to reject one op. The accounts module sets it: accounts may be enabled after a request was authorized. */
   expectAllowed: (key: RegisterKey, actor: string) => void = () => undefined;
   /** Makes reserved disk space available to deletes, which must write before they free any. Set by the disk monitor. */
-  releaseReserve: () => Promise<void> = async () => await Promise.resolve();
+  releaseDiskReserve: () => Promise<void> = async () => await Promise.resolve();
   readonly #telemetry: Pick<Telemetry, "set" | "log">;
   readonly #reasons = new Map<HoldName, string>();
   #deferral: Deferral | undefined;

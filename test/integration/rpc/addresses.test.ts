@@ -74,7 +74,7 @@ describe("host names", () => {
     });
     const names = ["a.test:1", "b.test:1", "c.test:1"];
     const dialAll = async (): Promise<unknown> =>
-      await Promise.all(names.map(async (name) => await resolver.all(name)));
+      await Promise.all(names.map(async (name) => await resolver.resolveAll(name)));
 
     expect([await dialAll(), await dialAll()].flat(2)).toEqual([]);
     expect(running.splice(0)).toEqual(["a.test", "b.test", "c.test"]);
@@ -83,7 +83,7 @@ describe("host names", () => {
     timeout = Promise.withResolvers<never>();
     await dialAll();
     const retried = dialAll();
-    expect(await resolver.one("good.test:1")).toBe(`${HOST}:1`);
+    expect(await resolver.resolveOne("good.test:1")).toBe(`${HOST}:1`);
     expect(running).toEqual(["a.test"]);
     await retried;
   });
@@ -96,9 +96,9 @@ describe("host names", () => {
     const resolver = new HostResolver(
       async () => answers.pop() ?? (await Promise.reject(Object.assign(new Error(code), { code }))),
     );
-    await resolver.all("peer.test:1");
+    await resolver.resolveAll("peer.test:1");
 
-    expect(await resolver.all("peer.test:1")).toEqual(kept);
+    expect(await resolver.resolveAll("peer.test:1")).toEqual(kept);
   });
 
   test("with several addresses are dialled at one that accepts connections", async () => {
@@ -106,6 +106,6 @@ describe("host names", () => {
     const { address } = await rpc.serve(calls());
     const resolver = new HostResolver(async () => [{ address: "127.0.0.2", family: 4 }, ...LOOPBACK]);
 
-    expect(await resolver.one(address.replace(HOST, "peer.test"))).toBe(address);
+    expect(await resolver.resolveOne(address.replace(HOST, "peer.test"))).toBe(address);
   });
 });

@@ -166,7 +166,7 @@ test.for([
   await writeFile(path, JSON.stringify(config));
 
   await expect(file.reload()).rejects.toHaveProperty("message", `cannot use upstreamAuthFile: ${path} ${problem}`);
-  expect(await file.findAgain("a.test", "app")).toEqual({ username: "ci", secret: "secret" });
+  expect(await file.refresh("a.test", "app")).toEqual({ username: "ci", secret: "secret" });
 });
 
 test("a broken file stops a start, and later makes a worker fail", async () => {

@@ -157,7 +157,7 @@ test("a code that is collected at both sides of a cut gives one login, which a l
   const terms = { id: confirmationId("r"), begunMs: 0, expiresMs: Number.MAX_SAFE_INTEGER, keyId };
   const { name } = await eu.run(async ({ accounts }) => await accounts.personLogins.start(vouched, terms));
   const collect = async (member: Member) =>
-    await member.run(async ({ accounts }) => await accounts.personLogins.collect("r", { keyId, sessionMs: 3_600_000 }));
+    await member.run(async ({ accounts }) => await accounts.personLogins.redeem("r", { keyId, sessionMs: 3_600_000 }));
   const held = (member: Member) => credentialsOf(member, name).flatMap(({ id }) => (id === "" ? [] : id));
 
   await duringCut(async () => [await collect(eu), await collect(ap)]);
@@ -178,7 +178,7 @@ test.for(["eu-1", "ap-1"])("a code that two people confirm in a cut is used once
     await member.run(async ({ accounts }) => await accounts.personLogins.start(vouched, terms));
   };
   const collect = async (member: Member) =>
-    await member.run(async ({ accounts }) => await accounts.personLogins.collect("r", { keyId, sessionMs: 3_600_000 }));
+    await member.run(async ({ accounts }) => await accounts.personLogins.redeem("r", { keyId, sessionMs: 3_600_000 }));
 
   await duringCut(async () => {
     await confirm(eu, "alice");

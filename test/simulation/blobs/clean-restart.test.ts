@@ -58,7 +58,7 @@ test("all vanished files stop counting before the first loss is written", async 
   const found = new Promise((resolve) => {
     blobs.onProblem(resolve);
   });
-  const comparing = blobs.compare();
+  const comparing = blobs.reconcile();
 
   expect(await world.run(found.then(() => blobs.lost.size))).toBe(digests.length);
 
@@ -128,7 +128,7 @@ test.for(range(0, 6))("uploads and removals during the comparison are no finding
     await world.delay(prng.integer(0, 60));
     await (number < 25 ? blobs.remove(digestOf(blobOf(number)), async () => true) : store(node, number));
   });
-  await world.run(Promise.all([...changes, world.delay(30).then(async () => await blobs.compare())]));
+  await world.run(Promise.all([...changes, world.delay(30).then(async () => await blobs.reconcile())]));
 
   expect(problems).toEqual([appeared, vanished, spared]);
   expect([blobs.isCompared, [...blobs.lost]]).toEqual([true, [vanished, spared]]);
@@ -138,5 +138,5 @@ test.for(range(0, 6))("uploads and removals during the comparison are no finding
   await world.run(blobs.close());
   await world.run(node.restart());
   await world.run(node.kv.close());
-  await world.run(node.blobs.compare());
+  await world.run(node.blobs.reconcile());
 });

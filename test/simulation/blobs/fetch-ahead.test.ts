@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { EVICTION_FREE_BYTES_MIN } from "../../../nodes/cluster/gc/evictor.ts";
 import { HOLDERS_TTL_MS } from "../../../nodes/cluster/transfer/holder-cache.ts";
-import { IMAGE_KEPT_MS } from "../../../nodes/registry/fetch-ahead/recent-images.ts";
+import { IMAGE_TTL_MS } from "../../../nodes/registry/fetch-ahead/recent-images.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
@@ -223,7 +223,7 @@ describe("nothing is fetched ahead", () => {
   test("long after the manifest was read", async () => {
     const { cluster, push, get, pull, held } = await start();
     await get(await push([a, b]));
-    await cluster.world.runFor(IMAGE_KEPT_MS + 1);
+    await cluster.world.runFor(IMAGE_TTL_MS + 1);
 
     await pull(a);
 

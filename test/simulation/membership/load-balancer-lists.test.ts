@@ -1,6 +1,6 @@
 /** What the nodes make of the list that a generated file sends them. `integration/deploy/front-names` has real fronts. */
 import { expect, test } from "vitest";
-import { IN_USE_MS } from "../../../nodes/cluster/status/load-balancer-lists.ts";
+import { BACKEND_LIST_TTL_MS } from "../../../nodes/cluster/status/load-balancer-lists.ts";
 import { addressHash, type BackendList, formatBackendList } from "../../../shared/cluster/backend-list.ts";
 import { SimCluster } from "../../support/simulated/sim-cluster.ts";
 
@@ -35,7 +35,7 @@ test("a member is missing only while a file without its address is in use", asyn
   loadBalancers.record(listOf([EU, BALANCER]));
   expect(await unlisted()).toEqual([{ node: "ap-1", program: "haproxy", region: "eu" }]);
 
-  await world.runFor(IN_USE_MS.haproxy);
+  await world.runFor(BACKEND_LIST_TTL_MS.haproxy);
   loadBalancers.record(listOf([EU, BALANCER, "http://ap-1.test:5000"]));
   expect(await unlisted()).toEqual([]);
 });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { FOLLOW_IDLE_MS } from "../../../nodes/cluster/early-copy/upload-follower.ts";
+import { UPLOAD_STREAM_IDLE_MS } from "../../../nodes/cluster/early-copy/upload-streamer.ts";
 import { COPY_FREE_BYTES_MIN } from "../../../nodes/cluster/placement/disk-budget.ts";
 import { partialName } from "../../../nodes/storage/blobs/staging-names.ts";
 import { PURGE_LISTED_MAX } from "../../../shared/api/purge.ts";
@@ -414,7 +414,7 @@ describe("a large upload", () => {
       expect(await stagedMiB(us)).toBe(12);
 
       if (how === "cancelled") await upload.cancel();
-      else if (how === "abandoned") await world.runFor(FOLLOW_IDLE_MS);
+      else if (how === "abandoned") await world.runFor(UPLOAD_STREAM_IDLE_MS);
       else await (how.endsWith("node") ? eu : us).stop();
       await world.runFor(SETTLE_MS);
 

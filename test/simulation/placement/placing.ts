@@ -1,6 +1,6 @@
 /** Requests that the placement tests make of a simulated cluster. */
 import type { CensusResult } from "../../../nodes/cluster/census/count-images.ts";
-import type { Pusher } from "../../../nodes/registry/manifests/repeated-push.ts";
+import type { PushIntent } from "../../../nodes/registry/manifests/repeated-push.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -40,7 +40,7 @@ export async function push(member: Member, image: string, ...blobs: readonly Buf
 }
 
 /** Returns the digest that the HEAD of a pusher gets for `NAME:TAG` or `NAME:DIGEST`. */
-export async function headBeforePush(member: Member, image: string, pusher: Pusher): Promise<string | undefined> {
+export async function headBeforePush(member: Member, image: string, pusher: PushIntent): Promise<string | undefined> {
   const colon = image.indexOf(":");
   const [repo, reference] = [parseRepositoryName(image.slice(0, colon)), parseReference(image.slice(colon + 1))];
   try {

@@ -3,7 +3,7 @@
 import { registerAt } from "../../../cluster-sim/checkers/honesty.ts";
 import type { RetentionRun } from "../../../nodes/cluster/retention/retention.ts";
 import type { Tunables } from "../../../nodes/node.ts";
-import type { Pusher } from "../../../nodes/registry/manifests/repeated-push.ts";
+import type { PushIntent } from "../../../nodes/registry/manifests/repeated-push.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
@@ -47,7 +47,7 @@ export class Repository {
   }
 
   /** Sends a pusher's HEAD, and the manifest unless that finds it. Returns whether it was sent. */
-  async pushHeadFirst(content: Content, reference: string, pusher: Pusher): Promise<boolean> {
+  async pushHeadFirst(content: Content, reference: string, pusher: PushIntent): Promise<boolean> {
     const isFound = (await headBeforePush(this.member, `${repo}:${reference}`, pusher)) === content.digest;
     if (!isFound) await this.push(content, reference);
     return !isFound;

@@ -95,7 +95,7 @@ test("what a narrower match leaves out is no longer served", async () => {
     layerHead: async () => await operations.headBlob.run(APP, digestOf(LAYER), SIGNAL),
     tags: async () => await operations.listTags(APP, page),
     referrers: async () => await operations.listReferrers({ repo: APP, subject, artifactTypes: [], ...page }),
-    digests: async () => await operations.listDigests.checkCachedTags(APP),
+    digests: async () => await operations.listDigests.revalidateTags(APP),
   };
   for (const [name, read] of Object.entries(reads)) {
     await expect.soft(world.run<unknown>(read()), name).rejects.toThrow("this edge follows only web/** of its hub");

@@ -53,7 +53,7 @@ describe("removing a blob", () => {
     await node.blobs.adopt(DIGEST);
 
     expect([await node.blobs.size(DIGEST), await node.disk.stat(DIGEST)]).toEqual([undefined, undefined]);
-    expect(await node.metadata.reader.removedBlobs()).toEqual([]);
+    expect(await node.metadata.reader.pendingRemovals()).toEqual([]);
   });
 
   test("does not touch a copy that was stored after the interruption", async () => {

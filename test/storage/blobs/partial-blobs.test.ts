@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { PARTIAL_KEPT_MS, PartialBlobs } from "../../../nodes/storage/blobs/partial-blobs.ts";
+import { PARTIAL_TTL_MS, PartialBlobs } from "../../../nodes/storage/blobs/partial-blobs.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { PullingNode } from "../../support/simulated/pulling-node.ts";
 
@@ -13,7 +13,7 @@ test("the bytes of a copy that nobody resumes are removed in time, also by a lat
   await first.stop();
 
   new PartialBlobs(node).start();
-  await world.runFor(PARTIAL_KEPT_MS - 1_000);
+  await world.runFor(PARTIAL_TTL_MS - 1_000);
   expect(await world.run(disk.staged())).toEqual([{ name: staging.name, size: 2 }]);
 
   await world.runFor(2_000);

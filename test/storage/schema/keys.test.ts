@@ -23,7 +23,7 @@ const KEYS: readonly (readonly [actual: keys.Key, expected: string])[] = [
   [keys.MANIFESTS.row(repo, digest), `m${repo}\0${digest}\0`],
   [keys.SELF, "I"],
   [keys.CLOCK, "H"],
-  [keys.CLOSED_CEILING, "E"],
+  [keys.WATERMARK_CEILING, "E"],
   [keys.INCARNATIONS, "N"],
   [keys.UPGRADE_STATE, "L"],
   [keys.COUNTERS, "C"],

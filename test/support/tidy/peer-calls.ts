@@ -22,9 +22,9 @@ const DRIVERS: readonly string[] = [
 /** Each may open this stream. A stream ends by silence or by the loss of its peer, and has no deadline. */
 const STREAMS: Readonly<Record<string, string>> = {
   "nodes/cluster/anti-entropy/anti-entropy.ts": "auditLane",
-  "nodes/cluster/early-copy/upload-follower.ts": "readUpload",
+  "nodes/cluster/early-copy/upload-streamer.ts": "readUpload",
   "nodes/cluster/replication/fetch-content.ts": "readBlob",
-  "nodes/cluster/replication/followed-stream.ts": "replicate",
+  "nodes/cluster/replication/inbound-stream.ts": "replicate",
   "nodes/cluster/replication/pull-session.ts": "pull",
   "nodes/cluster/transfer/batch/read-batch.ts": "readBatch",
   "nodes/cluster/transfer/single/holder-read.ts": "readBlob",

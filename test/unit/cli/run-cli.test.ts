@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { baseOf } from "../../../nodes/platform/registry-client/address.ts";
+import { baseUrlOf } from "../../../nodes/platform/registry-client/address.ts";
 import { VERSION } from "../../../shared/version.ts";
 import { type } from "../../support/clients/cli-session.ts";
 
@@ -135,7 +135,7 @@ describe("the server that a command talks to", () => {
     ["10.0.0.7:5000", undefined, "https://10.0.0.7:5000"],
     ["10.0.0.7:5000", true, "http://10.0.0.7:5000"],
   ])("%s, with --plain-http %s, is reached at %s", (host, isPlainHttp, origin) => {
-    expect(baseOf(host, isPlainHttp).origin).toBe(origin);
+    expect(baseUrlOf(host, isPlainHttp).origin).toBe(origin);
   });
 });
 

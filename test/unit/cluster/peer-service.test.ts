@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { BLOB_FIRST_BYTES } from "../../../nodes/cluster/transfer/outbound/serve-blobs.ts";
-import { NAME_KEPT_MS } from "../../../nodes/protocol/reachability/reachability.ts";
+import { NAME_LEASE_MS } from "../../../nodes/protocol/reachability/reachability.ts";
 import { parseNodeId, parseOrigin } from "../../../shared/cluster/identity.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { BLOB_READ_CHUNK_BYTES } from "../../../shared/limits.ts";
@@ -136,7 +136,7 @@ test("a second node of the same name is refused, even while the first restarts, 
   await cluster.world.runFor(60_000);
   expect(() => eu.service(second)).toThrow(expect.objectContaining(refusal));
   expect(() => eu.service(us.self)).not.toThrow();
-  await cluster.world.runFor(NAME_KEPT_MS);
+  await cluster.world.runFor(NAME_LEASE_MS);
   expect(() => eu.service(second)).not.toThrow();
   await cluster.stopAll();
 });

@@ -8,7 +8,7 @@ import { World } from "../../../cluster-sim/world.ts";
 import type { ReachablePeer } from "../../../nodes/cluster/membership/peer-directory.ts";
 import { deleteBlob } from "../../../nodes/registry/blobs/delete-blob.ts";
 import { HeadBlob } from "../../../nodes/registry/blobs/head-blob.ts";
-import { HeldBlobs } from "../../../nodes/registry/blobs/held-blobs.ts";
+import { LocalBlobSizes } from "../../../nodes/registry/blobs/local-blob-sizes.ts";
 import { mountBlob } from "../../../nodes/registry/blobs/mount-blob.ts";
 import { PullBlob } from "../../../nodes/registry/blobs/pull-blob.ts";
 import { AskPeers } from "../../../nodes/registry/consistency/ask-peers.ts";
@@ -77,7 +77,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
   const { metadata, reader, askPeers, telemetry } = await afterDelete();
   const unknown = expect.objectContaining({ code: "BLOB_UNKNOWN" });
   const never = async (): Promise<never> => await Promise.reject(new Error("nothing may be fetched"));
-  const held = new HeldBlobs({ rows: metadata.rowSource(), lost: new Set() });
+  const held = new LocalBlobSizes({ rows: metadata.rowSource(), lost: new Set() });
   const blobs = {
     open: async () => await Promise.resolve(undefined),
     getCached: () => undefined,

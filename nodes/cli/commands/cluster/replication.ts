@@ -5,7 +5,7 @@ import { alertSentence } from "../../../../shared/status/alert.ts";
 import { describeCopies } from "../../../../shared/status/image-alerts.ts";
 import { neverAnsweredAlert } from "../../../../shared/status/member-alerts.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
-import { findManagedImage } from "../../remote/find-server.ts";
+import { findImageWithApi } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -20,7 +20,7 @@ export function define(program: CliCommand, session: Session): void {
     )
     .examples([["meridian replication 127.0.0.1:5001/hello:v1", "asked in eu, about all regions"]])
     .action(async (text: string, options: OutputOptions & HttpOptions) => {
-      const { client, image } = await findManagedImage(text, options, session);
+      const { client, image } = await findImageWithApi(text, options, session);
       const query = { image: formatForApi(image.name) };
       const state = {
         ...(await client.request(REPLICATION_API.status, { query }, session.signal)),

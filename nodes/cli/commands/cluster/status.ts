@@ -2,7 +2,7 @@ import type { ClusterJson, LagJson, MemberJson, ScrubJson } from "../../../../sh
 import { REPOSITORIES_API } from "../../../../shared/api/repositories.ts";
 import { formatDuration, formatSize } from "../../../../shared/format.ts";
 import { alertsOf, type ClusterFacts, CONFLICTS_QUERY } from "../../../../shared/status/alerts.ts";
-import { isGone, linkLabel } from "../../../../shared/status/members.ts";
+import { isFormerMember, linkLabel } from "../../../../shared/status/members.ts";
 import { lastErrorOf } from "../../../../shared/status/node-alerts.ts";
 import { NOT_MEASURED } from "../../../../shared/status/throughput.ts";
 import { type CliCommand, httpCommand, type ServerOptions, withNodeOptions } from "../../options.ts";
@@ -69,7 +69,7 @@ export function isConverged(cluster: ClusterJson): boolean {
 }
 
 function presentMembers({ members }: ClusterJson): readonly MemberJson[] {
-  return members.filter((member) => member.self || !isGone(member));
+  return members.filter((member) => member.self || !isFormerMember(member));
 }
 
 export function statusText(facts: ClusterFacts): string {

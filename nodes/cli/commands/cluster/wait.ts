@@ -16,7 +16,7 @@ import {
   type OutputOptions,
   withOutputOptions,
 } from "../../options.ts";
-import { findManagedImage } from "../../remote/find-server.ts";
+import { findImageWithApi } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
@@ -61,7 +61,7 @@ async function wait(text: string, options: WaitOptions, session: Session): Promi
     IDLE_MS_DEFAULT + (edges === undefined ? 0 : WAIT_MS_MAX),
     options.timeout + EXTRA_TIMEOUT_MS,
   );
-  const { client, image } = await findManagedImage(text, { ...options, timeout }, session);
+  const { client, image } = await findImageWithApi(text, { ...options, timeout }, session);
   const request = {
     image: formatForApi(image.name),
     regions: parseRegions(options.regions),

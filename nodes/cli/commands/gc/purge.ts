@@ -2,7 +2,7 @@ import { GC_API } from "../../../../shared/api/gc.ts";
 import type { PurgeRequestJson, PurgeResult } from "../../../../shared/api/purge.ts";
 import { formatSize } from "../../../../shared/format.ts";
 import { type CliCommand, type ServerOptions, serverCommand } from "../../options.ts";
-import { findManagedImage, findServer } from "../../remote/find-server.ts";
+import { findImageWithApi, findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { SHORT_DIGEST } from "../../remote/registry-image.ts";
 import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
@@ -57,7 +57,7 @@ async function findTarget(text: string | undefined, options: PurgeOptions, sessi
   const { server } = options;
   const environment = { ...session.environment, ...(server === undefined ? {} : { MERIDIAN_SERVER: server }) };
   const [, named = text, short] = SHORT_DIGEST.exec(text) ?? [];
-  const { client, image } = await findManagedImage(named, options, { ...session, environment });
+  const { client, image } = await findImageWithApi(named, options, { ...session, environment });
   if (server !== undefined && (await findServer(options, session)).host !== client.host) {
     throw purgeUsageError("the image and --server name different hosts");
   }

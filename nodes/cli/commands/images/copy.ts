@@ -1,4 +1,4 @@
-import { AllTagsCopy, warnOfLeftReferrers } from "../../copy/copy-all-tags.ts";
+import { AllTagsCopy, warnOfUncopiedReferrers } from "../../copy/copy-all-tags.ts";
 import { type CopySettings, RepositoryCopy } from "../../copy/repository-copy.ts";
 import { forPlatform } from "../../images/platform.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
@@ -42,7 +42,7 @@ export function define(program: CliCommand, session: Session): void {
       const reader = await forPlatform(await readFromRegistry(source, signal), options.platform, signal);
       const transferred = { ...(await copy.copyImage(reader, target)), referrers: copy.referrers };
       if (options.referrers === true) note(session, options.quiet, `referrers: ${copy.referrers.copied} copied`);
-      warnOfLeftReferrers(session, copy.referrers.left);
+      warnOfUncopiedReferrers(session, copy.referrers.left);
       await printTransferred(session, options, { target, root: reader.root, transferred });
     });
 }

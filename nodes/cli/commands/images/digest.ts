@@ -1,7 +1,7 @@
 import { parseDigest } from "../../../../shared/oci/digest.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
-import { findManagedImage } from "../../remote/find-server.ts";
-import { exactName, findImage } from "../../remote/registry-image.ts";
+import { findImageWithApi } from "../../remote/find-server.ts";
+import { findImage, nameWithDigest } from "../../remote/registry-image.ts";
 import { printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
@@ -28,13 +28,13 @@ export function define(program: CliCommand, session: Session): void {
         session.signal,
         "read",
       );
-      const value = { image: exactName(image, digest), digest, mediaType, size };
+      const value = { image: nameWithDigest(image, digest), digest, mediaType, size };
       await printResult(session, options.format, { value, text: `${digest}\n` });
     });
 }
 
 async function printPast(text: string, atMs: number, options: DigestOptions, session: Session): Promise<void> {
-  const { client, image } = await findManagedImage(text, options, session);
+  const { client, image } = await findImageWithApi(text, options, session);
   if (image.reference.kind !== "tag") throw notATagError(image.fullName);
   const move = moveAt(await client.history(image.repo, image.reference.tag, session.signal), atMs);
   const digest = parseDigest(move.to);
@@ -42,7 +42,7 @@ async function printPast(text: string, atMs: number, options: DigestOptions, ses
     warn(session, `this move, made in ${safeText(move.region)}, lost a conflict; other regions may not have served it`);
   }
   await printResult(session, options.format, {
-    value: { image: exactName(image, digest), digest, move },
+    value: { image: nameWithDigest(image, digest), digest, move },
     text: `${digest}\n`,
   });
 }

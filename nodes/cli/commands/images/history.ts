@@ -1,7 +1,7 @@
 import type { HistoryJson } from "../../../../shared/api/repositories.ts";
 
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
-import { findManagedImage } from "../../remote/find-server.ts";
+import { findImageWithApi } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -18,7 +18,7 @@ export function define(program: CliCommand, session: Session): void {
     )
     .examples([["meridian history 127.0.0.1:5001/hello:v1", "every move on record"]])
     .action(async (text: string, options: OutputOptions & HttpOptions) => {
-      const { client, image } = await findManagedImage(text, options, session);
+      const { client, image } = await findImageWithApi(text, options, session);
       const { tag } = image.name;
       if (tag === undefined) throw notATagError(image.fullName);
       const history = await client.history(image.repo, tag, session.signal);

@@ -6,7 +6,7 @@ import { RepositoryCopy } from "../../copy/repository-copy.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { copyByNameHint, readCatalog } from "../../remote/catalog.ts";
 import { httpClientFor, resolveServer } from "../../remote/connect.ts";
-import { CliError, EXIT, hasExitCode, unlessFailing } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, hasExitCode, ignoreErrors } from "../../terminal/cli-error.ts";
 import { note } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 
@@ -73,7 +73,7 @@ async function listTags(client: RegistryClient, repo: RepositoryName, signal: Ab
 }
 
 async function listRepositories({ client, prefix }: Namespace, session: Session): Promise<readonly string[]> {
-  const catalog = await unlessFailing([EXIT.notFound], readCatalog(client, session.signal));
+  const catalog = await ignoreErrors([EXIT.notFound], readCatalog(client, session.signal));
   const names = catalog?.filter((name) => prefix === "" || `${name}/`.startsWith(`${prefix}/`)) ?? [];
   if (names.length > 0) return names;
   throw new CliError({

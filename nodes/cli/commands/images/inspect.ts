@@ -5,8 +5,8 @@ import type { Manifest } from "../../../../shared/oci/manifest.ts";
 import type { ManifestContent } from "../../../platform/registry-client/content.ts";
 import { manifestIn } from "../../images/transfer.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
-import { findManagedImage } from "../../remote/find-server.ts";
-import { exactName } from "../../remote/registry-image.ts";
+import { findImageWithApi } from "../../remote/find-server.ts";
+import { nameWithDigest } from "../../remote/registry-image.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { alignRight, formatTable, safeText } from "../../terminal/table.ts";
@@ -27,7 +27,7 @@ export function define(program: CliCommand, session: Session): void {
       ["meridian inspect --raw 127.0.0.1:5001/hello:v1 | sha256sum", "compute the digest yourself"],
     ])
     .action(async (text: string, options: InspectOptions) => {
-      const managed = await findManagedImage(text, options, session);
+      const managed = await findImageWithApi(text, options, session);
       const { image } = managed;
       const content = await image.client.manifest(image.repo, image.reference, session.signal);
       if (options.raw === true) {
@@ -35,7 +35,7 @@ export function define(program: CliCommand, session: Session): void {
         return;
       }
       const manifest = manifestIn(content);
-      const name = exactName(image, content.digest);
+      const name = nameWithDigest(image, content.digest);
       const [source, tags] = await Promise.all([
         findSource(image, manifest, session.signal),
         tagsOfManifest(managed, content.digest, session.signal),

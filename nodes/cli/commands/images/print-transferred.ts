@@ -1,7 +1,7 @@
 import type { ManifestContent } from "../../../platform/registry-client/content.ts";
 import type { Transferred } from "../../images/transfer.ts";
 import type { OutputOptions } from "../../options.ts";
-import { exactName, type RegistryImage } from "../../remote/registry-image.ts";
+import { nameWithDigest, type RegistryImage } from "../../remote/registry-image.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 
@@ -18,7 +18,7 @@ export async function printTransferred(
   { target, root, transferred }: TransferReport,
 ): Promise<void> {
   noteExternal(session, quiet, transferred);
-  const image = exactName(target, root.digest);
+  const image = nameWithDigest(target, root.digest);
   const value = { image, digest: root.digest, mediaType: root.mediaType, ...transferred };
   await printResult(session, format, { value, text: `${image}\n` });
 }

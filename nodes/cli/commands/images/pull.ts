@@ -2,13 +2,13 @@ import { formatPlatform } from "../../../../shared/oci/descriptor.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
 import { platformDistance } from "../../../../shared/oci/platform-match.ts";
 import type { ImageReader, ImageWriter } from "../../images/image.ts";
-import { configuredPlatform, forPlatform, ownPlatform, parsePlatform } from "../../images/platform.ts";
+import { configuredPlatform, forPlatform, hostPlatform, parsePlatform } from "../../images/platform.ts";
 import { type FileLocation, parseTargetName } from "../../images/source-name.ts";
 import { transferImage } from "../../images/transfer.ts";
 import { createArchive } from "../../images/write/archive-writer.ts";
 import { createOciLayout } from "../../images/write/layout-writer.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
-import { exactName, findImage, type RegistryImage, readFromRegistry } from "../../remote/registry-image.ts";
+import { findImage, nameWithDigest, type RegistryImage, readFromRegistry } from "../../remote/registry-image.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { createProgress } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -52,13 +52,13 @@ async function pull(
   noteExternal(session, options.quiet, transferred);
   const { digest, mediaType } = reader.root;
   const target = `${location.kind}:${location.path}`;
-  const value = { image: exactName(source, original.root.digest), target, digest, mediaType, ...transferred };
+  const value = { image: nameWithDigest(source, original.root.digest), target, digest, mediaType, ...transferred };
   await printResult(session, options.format, { value, text: `${target}@${digest}\n` });
 }
 
 /** Selects the host's platform. Like `docker pull`, only warns if a single-platform image does not match. */
 async function forThisMachine(original: ImageReader, { quiet }: PullOptions, session: Session): Promise<ImageReader> {
-  const own = ownPlatform();
+  const own = hostPlatform();
   const platform = await configuredPlatform(original, session.signal);
   if (platform !== undefined) {
     if (platformDistance(parsePlatform(own), platform) === Infinity) {

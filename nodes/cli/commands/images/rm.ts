@@ -5,8 +5,8 @@ import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { Tag } from "../../../../shared/oci/reference.ts";
 import { removeManifest } from "../../../platform/registry-client/referrers.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
-import { findManagedImage, type ManagedImage } from "../../remote/find-server.ts";
-import { CliError, EXIT, isUserError, unlessFailing, usageError } from "../../terminal/cli-error.ts";
+import { findImageWithApi, type ImageWithApi } from "../../remote/find-server.ts";
+import { CliError, EXIT, ignoreErrors, isUserError, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { confirm, isInteractive } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -39,7 +39,7 @@ export function define(program: CliCommand, session: Session): void {
     ])
     .action(async (text: string, options: RmOptions, command: CliCommand) => {
       const needsLongTimeout = options.all === true && command.getOptionValueSource("timeout") === "default";
-      const managed = await findManagedImage(
+      const managed = await findImageWithApi(
         text,
         needsLongTimeout ? { ...options, timeout: ALL_TIMEOUT_MS } : options,
         session,
@@ -87,20 +87,20 @@ export function define(program: CliCommand, session: Session): void {
 }
 
 /** Removing a tag affects nothing else, unless it is a cosign `.sig` tag, which is the only link to a signature. */
-async function usesOfTag(managed: ManagedImage, tag: Tag, signal: AbortSignal): Promise<ManifestUses> {
+async function usesOfTag(managed: ImageWithApi, tag: Tag, signal: AbortSignal): Promise<ManifestUses> {
   if (!/^sha256-[0-9a-f]{64}\.sig$/.test(tag)) return NO_USES;
   const { client, repo, reference } = managed.image;
-  const found = await unlessFailing(Object.values(EXIT), client.find(repo, reference, signal));
+  const found = await ignoreErrors(Object.values(EXIT), client.find(repo, reference, signal));
   return { ...NO_USES, signs: found && (await knownUses(managed, found.digest, signal)).signs };
 }
 
 /** Queries only Meridian: another registry's response at the same path could be misread as "no other tags". */
-async function knownUses(managed: ManagedImage, digest: Digest, signal: AbortSignal): Promise<ManifestUses> {
+async function knownUses(managed: ImageWithApi, digest: Digest, signal: AbortSignal): Promise<ManifestUses> {
   const { client, image } = managed;
-  const isMeridian = await unlessFailing([EXIT.denied], image.client.checkIsMeridian(image.repo, signal));
+  const isMeridian = await ignoreErrors([EXIT.denied], image.client.checkIsMeridian(image.repo, signal));
   if (isMeridian !== true) return {};
   const call = { params: { name: image.repo, digest }, attemptsMax: 1 };
-  const uses = await unlessFailing(Object.values(EXIT), client.request(TAGS_API.uses, call, signal));
+  const uses = await ignoreErrors(Object.values(EXIT), client.request(TAGS_API.uses, call, signal));
   // Nodes before 0.2.0 know only the tags.
   if (uses === undefined) return { tags: await tagsOfManifest(managed, digest, signal) };
   // In a pull-through cache no index breaks: the next pull fetches the manifest again.
@@ -108,7 +108,7 @@ async function knownUses(managed: ManagedImage, digest: Digest, signal: AbortSig
 }
 
 /** Lists what removing the manifest also removes or breaks, besides the tag that the user named. */
-function effectsOf({ name, repo }: ManagedImage["image"], { tags, indexes }: ManifestUses): readonly string[] {
+function effectsOf({ name, repo }: ImageWithApi["image"], { tags, indexes }: ManifestUses): readonly string[] {
   const others = tags?.filter((tag) => tag !== name.tag);
   const effects: string[] = [];
   if (others === undefined) effects.push("also removes every tag that points to it");
@@ -118,7 +118,7 @@ function effectsOf({ name, repo }: ManagedImage["image"], { tags, indexes }: Man
   return effects;
 }
 
-async function removeRepository({ client, image }: ManagedImage, options: RmOptions, session: Session): Promise<void> {
+async function removeRepository({ client, image }: ImageWithApi, options: RmOptions, session: Session): Promise<void> {
   const where = `${image.name.registry}/${image.repo}`;
   if (image.hasReference) {
     const what = "--all removes a whole repository, and takes no tag or digest";

@@ -4,9 +4,9 @@ import { formatImageName } from "../../../../shared/oci/image-name.ts";
 import { isTag, type Tag } from "../../../../shared/oci/reference.ts";
 import { byTag } from "../../../platform/registry-client/registry-client.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
-import { findManagedImage, type ManagedImage } from "../../remote/find-server.ts";
+import { findImageWithApi, type ImageWithApi } from "../../remote/find-server.ts";
 import { withRetryHint } from "../../remote/retry-hint.ts";
-import { EXIT, unlessFailing, usageError } from "../../terminal/cli-error.ts";
+import { EXIT, ignoreErrors, usageError } from "../../terminal/cli-error.ts";
 import { printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
@@ -17,7 +17,7 @@ export function define(program: CliCommand, session: Session): void {
     .examples([["meridian tag 127.0.0.1:5001/hello:v1 stable latest", "moves them if they exist"]])
     .action(async (text: string, words: readonly string[], options: OutputOptions & HttpOptions) => {
       const tags = words.map(parseTagWord);
-      const managed = await findManagedImage(text, options, session);
+      const managed = await findImageWithApi(text, options, session);
       const { client, repo, reference, name } = managed.image;
       const manifest = await client.manifest(repo, reference, session.signal);
       const source = formatImageName({ ...name, tag: undefined, digest: manifest.digest });
@@ -27,14 +27,14 @@ export function define(program: CliCommand, session: Session): void {
       const images = tags.map((tag) => formatImageName({ ...name, tag, digest: manifest.digest }));
       const value = { digest: manifest.digest, images };
       await printResult(session, options.format, { value, text: images.map((image) => `${image}\n`).join("") });
-      const why = await unlessFailing(Object.values(EXIT), whyBlocked(managed, manifest.digest, session.signal));
+      const why = await ignoreErrors(Object.values(EXIT), whyBlocked(managed, manifest.digest, session.signal));
       const names = tags.map((tag) => `${repo}:${tag}`).join(", ");
       if (why !== undefined) warn(session, safeText(`pulls of ${names} fail: ${why}`));
     });
 }
 
 /** Queries the security gate. Tagging does not reveal a block, because pushers may read blocked manifests. */
-async function whyBlocked({ client, image }: ManagedImage, digest: Digest, signal: AbortSignal) {
+async function whyBlocked({ client, image }: ImageWithApi, digest: Digest, signal: AbortSignal) {
   if (!(await image.client.checkIsMeridian(image.repo, signal))) return undefined;
   const query = { image: `${image.repo}@${digest}`, findings: "false" } as const;
   return (await client.request(SCANS_API.result, { query, attemptsMax: 1 }, signal)).gate?.reason;

@@ -2,7 +2,7 @@ import type { TagsJson } from "../../../../shared/api/repositories.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { findImage } from "../../remote/registry-image.ts";
 import { readTagStates } from "../../remote/tag-states.ts";
-import { EXIT, unlessFailing } from "../../terminal/cli-error.ts";
+import { EXIT, ignoreErrors } from "../../terminal/cli-error.ts";
 import { printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatLines, formatTable } from "../../terminal/table.ts";
@@ -25,7 +25,7 @@ export function define(program: CliCommand, session: Session): void {
       // Ignore errors: a proxy may forward only /v2/, and the tag names are useful without the times.
       const states =
         client.isMeridian && (isLong || options.format !== "table")
-          ? await unlessFailing(Object.values(EXIT), readTagStates({ client, repo }, session.signal))
+          ? await ignoreErrors(Object.values(EXIT), readTagStates({ client, repo }, session.signal))
           : undefined;
       if (isLong && states === undefined) warn(session, `${host} does not tell when tags were pushed and pulled`);
       if (isLong && states?.pullsMissingFrom !== undefined) {

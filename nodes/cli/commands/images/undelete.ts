@@ -1,10 +1,10 @@
 import { DELETED_API, type DeletedImagesJson, type UndeletedJson } from "../../../../shared/api/deleted.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
-import { findManagedImage, type ManagedImage } from "../../remote/find-server.ts";
+import { findImageWithApi, type ImageWithApi } from "../../remote/find-server.ts";
 import { readAllPages } from "../../remote/management-client.ts";
 import { SHORT_DIGEST } from "../../remote/registry-image.ts";
 import { withRetryHint } from "../../remote/retry-hint.ts";
-import { CliError, EXIT, unlessFailing } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, ignoreErrors } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { confirm } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -14,7 +14,7 @@ import { DIGEST_LENGTH } from "./history.ts";
 type UndeleteOptions = OutputOptions & HttpOptions & { readonly list?: true; readonly yes?: true };
 type Deleted = DeletedImagesJson["images"];
 /** `digest` may be abbreviated. */
-type Target = ManagedImage & { readonly tag: string | undefined; readonly digest: string | undefined };
+type Target = ImageWithApi & { readonly tag: string | undefined; readonly digest: string | undefined };
 
 const COLUMNS = ["DIGEST", "TAGS", "DELETED", "REGION", "BY", "NOTE"];
 const LIST_HINT = "meridian undelete NAME --list shows what can come back";
@@ -35,7 +35,7 @@ export function define(program: CliCommand, session: Session): void {
     ])
     .action(async (text: string, options: UndeleteOptions) => {
       const [, named = text, short] = SHORT_DIGEST.exec(text) ?? [];
-      const managed = await findManagedImage(named, options, session);
+      const managed = await findImageWithApi(named, options, session);
       const { name, hasReference, repo } = managed.image;
       const target = { ...managed, tag: hasReference ? name.tag : undefined, digest: short ?? name.digest };
       if (options.list === true) return await printDeleted(target, options, session);
@@ -62,9 +62,9 @@ async function listDeleted({ client, image, tag, digest = "" }: Target, { signal
 }
 
 /** Returns false on an error, because the result only controls a note. */
-async function hasDeleted({ client, image }: ManagedImage, { signal }: Session): Promise<boolean> {
+async function hasDeleted({ client, image }: ImageWithApi, { signal }: Session): Promise<boolean> {
   const call = { params: { name: image.repo }, query: { n: "1" }, attemptsMax: 1 };
-  const page = await unlessFailing(Object.values(EXIT), client.request(DELETED_API.list, call, signal));
+  const page = await ignoreErrors(Object.values(EXIT), client.request(DELETED_API.list, call, signal));
   return page !== undefined && page.images.length > 0;
 }
 
@@ -92,7 +92,7 @@ async function printDeleted(target: Target, options: UndeleteOptions, session: S
 }
 
 async function undelete(
-  { client, image }: ManagedImage,
+  { client, image }: ImageWithApi,
   reference: string | undefined,
   { signal }: Session,
 ): Promise<UndeletedJson> {
@@ -106,7 +106,7 @@ async function undelete(
 }
 
 async function printUndeleted(
-  { image }: ManagedImage,
+  { image }: ImageWithApi,
   { undeleted: value, hasOthers }: { readonly undeleted: UndeletedJson; readonly hasOthers: boolean },
   options: UndeleteOptions,
   session: Session,

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { type DeviceFlowJson, FLOW_REFUSAL, type PasswordJson, SSO_API } from "../../../../shared/api/sso.ts";
 import { isJsonObject } from "../../../../shared/encoding/json.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
-import { CliError, EXIT, hasExitCode, isUserError, type UserError, unlessFailing } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, hasExitCode, ignoreErrors, isUserError, type UserError } from "../../terminal/cli-error.ts";
 import { warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
@@ -20,7 +20,7 @@ type PollEndpoint = typeof SSO_API.pollTerminal | typeof SSO_API.pollDevice;
 
 export async function logInByCode(node: ManagementClient, origin: string, session: Session): Promise<PasswordJson> {
   // A node of an earlier release has only the device flow.
-  const webFlow = await unlessFailing(
+  const webFlow = await ignoreErrors(
     [EXIT.notFound],
     node.request(SSO_API.startTerminal, { json: { origin }, attemptsMax: 2 }, session.signal),
   );

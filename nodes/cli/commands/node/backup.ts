@@ -4,7 +4,7 @@ import { formatSize } from "../../../../shared/format.ts";
 import { BackupDirectory } from "../../backup/backup-directory.ts";
 import { backupFailure } from "../../backup/backup-failure.ts";
 import { describeGaps, describeImage } from "../../backup/snapshot-gaps.ts";
-import { type BackupChoices, type BackupResult, takeBackup } from "../../backup/take-backup.ts";
+import { type BackupFlags, type BackupResult, takeBackup } from "../../backup/take-backup.ts";
 import { type CliCommand, httpCommand, type ServerOptions, withNodeOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
@@ -12,7 +12,7 @@ import { note, printResult, warn } from "../../terminal/output.ts";
 import { createProgress } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 
-type BackupOptions = ServerOptions & BackupChoices;
+type BackupOptions = ServerOptions & BackupFlags;
 
 export function define(program: CliCommand, session: Session): void {
   withNodeOptions(httpCommand(program, "backup"))
@@ -76,7 +76,7 @@ async function backup(dir: string, options: BackupOptions, session: Session): Pr
 function* warningsOf(
   { behind, forgotten, retained }: BackupResult,
   dir: string,
-  { all }: BackupChoices,
+  { all }: BackupFlags,
 ): Generator<string> {
   if (all === true && behind === undefined) {
     yield "this node's release cannot catch up for a backup: images that it has not heard of are not included";

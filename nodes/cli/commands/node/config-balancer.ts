@@ -21,7 +21,7 @@ import { gdnsd, gdnsdZone } from "../../config/balancer/gdnsd.ts";
 import { haproxy } from "../../config/balancer/haproxy.ts";
 import { expectUniformTls, nginx } from "../../config/balancer/nginx.ts";
 import { findNodesInDns, keepResolvable, type ResolvedNode, withAddresses } from "../../config/balancer/node-names.ts";
-import { neverWarnings } from "../../config/mirror-warnings.ts";
+import { neverRuleWarnings } from "../../config/mirror-warnings.ts";
 import { inRegions, type NodeAddress, nearestFirst, nodeAddresses, parseRegions } from "../../config/nearest-nodes.ts";
 import { examples, type ServerOptions, withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
@@ -120,7 +120,7 @@ async function printFile(program: BalancerProgram, options: BalancerOptions, ses
   await printResult(session, options.format, { value, text: content });
   for (const [from, nodes] of options.zone === undefined ? orders : []) {
     const fallbacks = regionsOf(nodes).slice(1);
-    for (const warning of await neverWarnings(client, from, fallbacks, session.signal)) warn(session, warning);
+    for (const warning of await neverRuleWarnings(client, from, fallbacks, session.signal)) warn(session, warning);
   }
   if (movesWithinSeconds === undefined) warn(session, "nginx notices a hung node only if the nodes have TLS");
   if (program !== "gdnsd") note(session, options.quiet, "add the proxy's address to trustedProxies at every node");

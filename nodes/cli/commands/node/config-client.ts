@@ -4,13 +4,13 @@ import { parseHostPort } from "../../../../shared/host-port.ts";
 import { isHub } from "../../../../shared/policy/sections/upstreams.ts";
 import { isPublicRegistry, upstreamForHost } from "../../../../shared/policy/upstream-names.ts";
 import { endpointsFor, MIRROR_FILES, type Runtime } from "../../config/mirror-files.ts";
-import { neverWarnings, sharedAddressWarnings } from "../../config/mirror-warnings.ts";
+import { neverRuleWarnings, sharedAddressWarnings } from "../../config/mirror-warnings.ts";
 import { inRegions, type NodeAddress, nearestFirst, nodeAddresses, parseRegions } from "../../config/nearest-nodes.ts";
 import { dockerMirrors, type MirrorAddress, mirroredUpstreams, parseMirrors } from "../../config/upstream-mirrors.ts";
 import { examples, type ServerOptions, withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
-import { EXIT, unlessFailing, usageError } from "../../terminal/cli-error.ts";
+import { EXIT, ignoreErrors, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 
@@ -65,7 +65,7 @@ async function printFile(runtime: Runtime, options: ClientOptions, session: Sess
   const client = await findServer(options, session);
   const cluster = await client.cluster(session.signal);
   // An older node has no such route, and no upstreams.
-  const status = await unlessFailing([EXIT.notFound], client.request(UPSTREAMS_API.status, {}, session.signal));
+  const status = await ignoreErrors([EXIT.notFound], client.request(UPSTREAMS_API.status, {}, session.signal));
   const rules = status?.upstreams.filter((rule) => !isHub(rule)) ?? [];
   const hub = URL.parse(status?.upstreams.find(isHub)?.url ?? "") ?? undefined;
   const region = options.region ?? cluster.region;
@@ -121,7 +121,7 @@ async function warningsOf({ client, region, listed, all }: MirrorList, session: 
   // A shared address routes to every node that advertises it, including nodes outside `--regions`.
   const reached = all.filter(({ url }) => listed.some((node) => node.url.origin === url.origin));
   const fallbacks = [...new Set(reached.map((node) => node.region))].filter((other) => other !== region).toSorted();
-  return [...warnings, ...(await neverWarnings(client, region, fallbacks, session.signal))];
+  return [...warnings, ...(await neverRuleWarnings(client, region, fallbacks, session.signal))];
 }
 
 function checkOptionsFor(isDocker: boolean, { mirror, regions, registry, registryCa }: ClientOptions): void {

@@ -9,7 +9,7 @@ import { rescueConfig } from "../../../server/rescue.ts";
 import { type RunningNode, runNode } from "../../../server/run-node.ts";
 import { StartError } from "../../../server/start-error.ts";
 import { loadConfig } from "../../config/load-config.ts";
-import { expectNoDataBeside } from "../../config/misplaced-data.ts";
+import { expectNoMisplacedData } from "../../config/misplaced-data.ts";
 import { examples } from "../../options.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -59,7 +59,7 @@ async function serve(options: ServeOptions, session: Session): Promise<void> {
     { name: "--follow", variable: "MERIDIAN_FOLLOW_URL", value: options.follow },
     { name: "--match", variable: "MERIDIAN_FOLLOW_MATCH", value: options.match },
   ]);
-  if (path !== undefined) expectNoDataBeside(path, config.data);
+  if (path !== undefined) expectNoMisplacedData(path, config.data);
   const log = createLog({ level: config.log.level, bound: { node: config.node, region: config.region } });
   exitOnUncaughtError(log, join(config.data, "crash.json"));
   try {

@@ -12,7 +12,7 @@ import { isJsonArray } from "../../../../shared/encoding/json.ts";
 import { decodeText } from "../../../../shared/encoding/text.ts";
 import { POLICY_SCHEMA, parsePolicy } from "../../../../shared/policy/policy.ts";
 import { readPolicy } from "../../../../shared/policy/read-policy.ts";
-import { formatMistake } from "../../../../shared/yaml/problem.ts";
+import { formatDiagnostic } from "../../../../shared/yaml/problem.ts";
 import { parseYaml, readYaml } from "../../../../shared/yaml/read-yaml.ts";
 import { readYamlSource } from "../../config/read-source.ts";
 import type { ServerOptions } from "../../options.ts";
@@ -66,7 +66,7 @@ export class PolicyClient {
       isStored: inForce.includes(text),
     });
     if (read.kind === "valid") return text;
-    const lines = read.mistakes.map((mistake) => formatMistake(file === "-" ? "stdin" : file, mistake));
+    const lines = read.mistakes.map((mistake) => formatDiagnostic(file === "-" ? "stdin" : file, mistake));
     throw refusal(
       `the policy is not valid; nothing was changed\n${lines.join("\n")}`,
       "docs/policy.md describes the format",

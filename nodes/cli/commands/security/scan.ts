@@ -19,7 +19,7 @@ import {
   type OutputOptions,
   withOutputOptions,
 } from "../../options.ts";
-import { findManagedImage } from "../../remote/find-server.ts";
+import { findImageWithApi } from "../../remote/find-server.ts";
 import { CliError, type CliFailure, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -53,7 +53,7 @@ export function define(program: CliCommand, session: Session): void {
 
 async function runScan(text: string, options: ScanOptions, session: Session): Promise<void> {
   const { signal } = session;
-  const { client, image } = await findManagedImage(text, { ...options, timeout: IDLE_MS_DEFAULT }, session);
+  const { client, image } = await findImageWithApi(text, { ...options, timeout: IDLE_MS_DEFAULT }, session);
   const imageName = formatForApi(image.name);
   const request = options.again && (await client.request(SCANS_API.again, { json: { image: imageName } }, signal));
   // Poll by digest and `minVersion`: the tag may move, and a load balancer may pick a node without the rescan request.

@@ -9,9 +9,9 @@ import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { Manifest } from "../../../../shared/oci/manifest.ts";
 import { byDigest } from "../../../platform/registry-client/registry-client.ts";
 import { manifestIn } from "../../images/transfer.ts";
-import type { ManagedImage } from "../../remote/find-server.ts";
+import type { ImageWithApi } from "../../remote/find-server.ts";
 import type { RegistryImage } from "../../remote/registry-image.ts";
-import { EXIT, isUserError, unlessFailing } from "../../terminal/cli-error.ts";
+import { EXIT, ignoreErrors, isUserError } from "../../terminal/cli-error.ts";
 
 /** Sources: image-spec, annotations.md, "Pre-Defined Annotation Keys" and "Back-compatibility with Label Schema". */
 const SOURCE_KEYS = {
@@ -25,12 +25,12 @@ export type ImageSource = { readonly revision: string | undefined; readonly url:
 
 /** Returns `undefined` for other registries: only Meridian has an index from digests to tags. */
 export async function tagsOfManifest(
-  { client, image }: ManagedImage,
+  { client, image }: ImageWithApi,
   digest: Digest,
   signal: AbortSignal,
 ): Promise<readonly string[] | undefined> {
   const call = { params: { name: image.repo, digest }, attemptsMax: 1 };
-  return (await unlessFailing(Object.values(EXIT), client.request(TAGS_API.ofManifest, call, signal)))?.tags;
+  return (await ignoreErrors(Object.values(EXIT), client.request(TAGS_API.ofManifest, call, signal)))?.tags;
 }
 
 /** Looks at the manifest's annotations, then at the first image of an index, then at the labels of the config. */

@@ -3,8 +3,8 @@ import { TAGS_API } from "../../../../shared/api/tags.ts";
 import { isJsonObject } from "../../../../shared/encoding/json.ts";
 import { parseDigest } from "../../../../shared/oci/digest.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
-import { findManagedImage } from "../../remote/find-server.ts";
-import { exactName, findImage } from "../../remote/registry-image.ts";
+import { findImageWithApi } from "../../remote/find-server.ts";
+import { findImage, nameWithDigest } from "../../remote/registry-image.ts";
 import { withRetryHint } from "../../remote/retry-hint.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
@@ -24,7 +24,7 @@ export function define(program: CliCommand, session: Session): void {
       ["meridian rollback 127.0.0.1:5001/hello:stable --to sha256:…", "go further back"],
     ])
     .action(async (text: string, options: RollbackOptions) => {
-      const { client, image } = await findManagedImage(text, options, session);
+      const { client, image } = await findImageWithApi(text, options, session);
       if (!image.hasReference || image.reference.kind !== "tag") {
         const hint = "write NAME:TAG, and give a digest with --to";
         throw new CliError({ exitCode: EXIT.usage, what: "only a tag can be rolled back", where: text, hint });
@@ -36,7 +36,7 @@ export function define(program: CliCommand, session: Session): void {
       const call = { params, json: { to }, attemptsMax: 1, isAtMostOnce: to === undefined };
       const request = client.request(TAGS_API.rollback, call, session.signal);
       const value = await withRetryHint((detail) => retryHint(text, to ?? movedTo(detail)), request);
-      const name = exactName(image, parseDigest(value.to));
+      const name = nameWithDigest(image, parseDigest(value.to));
       note(
         session,
         options.quiet,

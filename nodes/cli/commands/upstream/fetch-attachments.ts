@@ -5,7 +5,7 @@ import type { ImageName } from "../../../../shared/oci/image-name.ts";
 import { listReferrers, referrersTag } from "../../../platform/registry-client/referrers.ts";
 import { byTag, RegistryClient } from "../../../platform/registry-client/registry-client.ts";
 import { forEachAbortable } from "../../concurrently.ts";
-import { EXIT, isUserError, unlessFailing } from "../../terminal/cli-error.ts";
+import { EXIT, ignoreErrors, isUserError } from "../../terminal/cli-error.ts";
 import { ALL_PLATFORMS, type FetchedImage, type FetchOptions, fetchPlatforms } from "./fetch-platforms.ts";
 
 type Attachment = { readonly name: ImageName; readonly fetched: FetchedImage };
@@ -22,7 +22,7 @@ export async function fetchAttachments(
   let problem: string | undefined;
   const attempt = async <Value>(work: Promise<Value>): Promise<Value | undefined> => {
     try {
-      return await unlessFailing([EXIT.notFound], work);
+      return await ignoreErrors([EXIT.notFound], work);
     } catch (cause) {
       if (!isUserError(cause) || signal.aborted) throw cause;
       problem ??= cause.message;

@@ -2,7 +2,7 @@ import { ACCOUNTS_API } from "../../../../shared/api/accounts.ts";
 import { UPSTREAMS_API } from "../../../../shared/api/upstreams.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
 import { forEachAbortable } from "../../concurrently.ts";
-import { ownPlatform, parsePlatform } from "../../images/platform.ts";
+import { hostPlatform, parsePlatform } from "../../images/platform.ts";
 import {
   type CliCommand,
   IDLE_MS_DEFAULT,
@@ -84,7 +84,7 @@ async function warm(images: readonly string[], options: WarmOptions, session: Se
 }
 
 async function prepare(options: WarmOptions, session: Session): Promise<WarmContext> {
-  const { platform: platforms = [ownPlatform()], timeout: timeoutMs } = options;
+  const { platform: platforms = [hostPlatform()], timeout: timeoutMs } = options;
   for (const platform of platforms) if (platform !== ALL_PLATFORMS) parsePlatform(platform);
   const httpOptions = { ...options, timeout: IDLE_MS_DEFAULT };
   const [base, http] = [await resolveServer(options.server, httpOptions, session), httpClientFor(httpOptions, session)];

@@ -10,7 +10,7 @@ import { pack } from "tar-stream";
 import { Mutex } from "../../../../shared/collections/mutex.ts";
 import type { JsonObject } from "../../../../shared/encoding/json.ts";
 import { type Descriptor, isSupported } from "../../../../shared/oci/descriptor.ts";
-import type { BlobOffer, ManifestContent } from "../../../platform/registry-client/content.ts";
+import type { BlobToUpload, ManifestContent } from "../../../platform/registry-client/content.ts";
 import { tempPathOf } from "../../shared-file.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { withFileFailure } from "../../terminal/file-failure.ts";
@@ -48,7 +48,7 @@ class ArchiveWriter implements ImageWriter {
     this.#saved.catch(() => undefined);
   }
 
-  async putBlob(offer: BlobOffer): Promise<"stored"> {
+  async putBlob(offer: BlobToUpload): Promise<"stored"> {
     const { digest, size } = offer.descriptor;
     await this.#mutex.run(async () => await this.#append(blobName(digest), size, offer.open()));
     return "stored";

@@ -8,7 +8,7 @@ import { isJsonArray, isJsonObject, type JsonObject } from "../../../../shared/e
 import { DIGEST_ALGORITHMS } from "../../../../shared/oci/digest.ts";
 import { OCI_IMAGE_INDEX } from "../../../../shared/oci/media-types.ts";
 import { makeDirectories } from "../../../platform/files/directories.ts";
-import type { BlobArrival, BlobOffer, ManifestContent } from "../../../platform/registry-client/content.ts";
+import type { BlobArrival, BlobToUpload, ManifestContent } from "../../../platform/registry-client/content.ts";
 import { replaceFile, withFileLock } from "../../shared-file.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { withFileFailure } from "../../terminal/file-failure.ts";
@@ -59,7 +59,7 @@ async function prepare(directory: string): Promise<void> {
   for (const algorithm of DIGEST_ALGORITHMS) await makeDirectories(join(directory, "blobs", algorithm));
 }
 
-async function storeBlob(directory: string, { descriptor, open }: BlobOffer): Promise<BlobArrival> {
+async function storeBlob(directory: string, { descriptor, open }: BlobToUpload): Promise<BlobArrival> {
   const path = join(directory, blobName(descriptor.digest));
   const found = await lstat(path).catch(() => undefined);
   if (found?.isFile() === true && found.size === descriptor.size) return "already there";

@@ -13,7 +13,7 @@ import type { LoadCounters } from "../../../../cluster-sim/lab/load.ts";
 import { formatImageName } from "../../../../cluster-sim/lab/load-images.ts";
 import { unreachable } from "../../../../shared/invariant.ts";
 import type { Policy } from "../../../../shared/policy/policy.ts";
-import { isGone } from "../../../../shared/status/members.ts";
+import { isFormerMember } from "../../../../shared/status/members.ts";
 import { isConverged } from "../../commands/cluster/status.ts";
 import type { ImageCheck, MissingImage } from "./image-check.ts";
 import type { DrillDeps, Recorder } from "./recorder.ts";
@@ -168,7 +168,7 @@ async function hasConverged({ lab, client, signal }: DrillDeps): Promise<boolean
   );
   const views = answers.flatMap((answer) => (answer.status === "fulfilled" ? [answer.value] : []));
   const destroyed = new Set(nodes.filter(({ state }) => state === "destroyed").map(({ name }) => name));
-  const departed = new Set(views.flatMap(({ members }) => members.filter(isGone).map(({ node }) => node)));
+  const departed = new Set(views.flatMap(({ members }) => members.filter(isFormerMember).map(({ node }) => node)));
   const present = views.filter(({ node }) => !departed.has(node));
   const hashes = new Set(present.map(({ members }) => members.find(({ self }) => self)?.stateHash));
   return (

@@ -11,7 +11,7 @@ import { type NamedNode, parseTopology } from "../../../../cluster-sim/lab/topol
 import { parseRegion } from "../../../../shared/cluster/identity.ts";
 import { readPolicy } from "../../../../shared/policy/read-policy.ts";
 import { validated } from "../../../../shared/yaml/fields.ts";
-import { formatMistake, type KeyPath, type Mistake } from "../../../../shared/yaml/problem.ts";
+import { type Diagnostic, formatDiagnostic, type KeyPath } from "../../../../shared/yaml/problem.ts";
 import { readYaml } from "../../../../shared/yaml/read-yaml.ts";
 import { readYamlSource } from "../../config/read-source.ts";
 import { type CliError, usageError } from "../../terminal/cli-error.ts";
@@ -30,7 +30,10 @@ export type Drill = {
 export async function readDrill(file: string, running: readonly NamedNode[] | undefined): Promise<Drill> {
   const document = readYaml(await readYamlSource(file), DrillFileSchema);
   if (document.kind === "invalid") throw invalidDrillError(file, document.mistakes);
-  const mistakeAt = (path: KeyPath, message: string): Mistake => ({ ...document.locate({ path, message }), message });
+  const mistakeAt = (path: KeyPath, message: string): Diagnostic => ({
+    ...document.locate({ path, message }),
+    message,
+  });
   const { name, topology, steps } = document.value;
   const regions = topology === undefined ? REGIONS_DEFAULT : regionsIn(topology);
   const nodes = (topology === undefined ? running : undefined) ?? validated(parseTopology(regions));
@@ -52,7 +55,7 @@ export async function readDrill(file: string, running: readonly NamedNode[] | un
   }
 }
 
-function invalidDrillError(file: string, mistakes: readonly Mistake[]): CliError {
-  const what = mistakes.map((mistake) => formatMistake(file, mistake)).join("\n");
+function invalidDrillError(file: string, mistakes: readonly Diagnostic[]): CliError {
+  const what = mistakes.map((mistake) => formatDiagnostic(file, mistake)).join("\n");
   return usageError(what, "meridian lab drill --help shows an example");
 }

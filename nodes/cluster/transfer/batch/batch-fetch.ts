@@ -18,12 +18,12 @@ import type { Timer } from "../../../ports/timers.ts";
 import type { Blobs } from "../../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../../storage/metadata/metadata.ts";
 import type { ReachablePeer } from "../../membership/peer-directory.ts";
-import { pause, unlessAborted, within } from "../../runtime/deadline.ts";
+import { pause, unlessAborted, withTimeout } from "../../runtime/deadline.ts";
 import { Tasks } from "../../runtime/tasks.ts";
 import { findHolders, type HolderQuery } from "../find-holders.ts";
 import { BatchQueue } from "./batch-queue.ts";
 import type { BatchPart } from "./batch-stream.ts";
-import { type BatchDemand, BatchedBlob, type BatchedBlobDeps } from "./batched-blob.ts";
+import { BatchedBlob, type BatchedBlobDeps, type BatchFetchRequest } from "./batched-blob.ts";
 import { type ReadBatchDeps, readBatch } from "./read-batch.ts";
 
 /**
@@ -49,7 +49,7 @@ export type BatchFetchDeps = BatchedBlobDeps &
     readonly blobs: Pick<Blobs, "stage" | "handleDiskError">;
     readonly gatewayFor: (digest: Digest) => ReachablePeer | undefined;
     /** Resolves when the blob is durable. */
-    readonly fetchSingly: (demand: BatchDemand) => Promise<void>;
+    readonly fetchSingly: (demand: BatchFetchRequest) => Promise<void>;
     readonly onSizeChanged: () => void;
   };
 
@@ -75,7 +75,7 @@ export class BatchFetch {
   }
 
   /** Resolves with true when the blob is durable, and with false when the caller is to use the single transfer. */
-  async fetch(demand: BatchDemand): Promise<boolean> {
+  async fetch(demand: BatchFetchRequest): Promise<boolean> {
     const known = this.#blobs.get(demand.digest);
     if (known === undefined) return await this.#add(demand).outcome.promise;
     this.#deps.telemetry.count("meridian_blob_fetches_joined_total", {});
@@ -99,7 +99,7 @@ export class BatchFetch {
       const dueInMs = Math.ceil(blob.read.dueAtMs - clock.monotonicMs());
       if (waitsForBatch) await wait(signal);
       // The single transfer will hit the same error, and report it.
-      else if (dueInMs > 0) await within(timers, dueInMs, wait, signal).catch(() => signal.throwIfAborted());
+      else if (dueInMs > 0) await withTimeout(timers, dueInMs, wait, signal).catch(() => signal.throwIfAborted());
     }
     if (blob.storing !== undefined) await unlessAborted(blob.storing, signal);
     await blob.release(true);
@@ -129,7 +129,7 @@ export class BatchFetch {
     await this.#tasks.ended();
   }
 
-  #add(demand: BatchDemand): BatchedBlob {
+  #add(demand: BatchFetchRequest): BatchedBlob {
     const blob = new BatchedBlob(this.#deps, demand);
     this.#blobs.set(blob.digest, blob);
     this.#deps.onSizeChanged();

@@ -18,7 +18,7 @@ export type BatchedBlobDeps = Pick<Ports, "clock" | "telemetry"> & {
 };
 
 /** `lane` names the caller's queue. `isRelay`: this node fetches as the gateway for another node of its region. */
-export type BatchDemand = BatchItem & {
+export type BatchFetchRequest = BatchItem & {
   readonly lane?: string | undefined;
   readonly isBackfill: boolean;
   readonly isRelay: boolean;
@@ -45,7 +45,7 @@ export class BatchedBlob {
   #staging: IncomingBytes | undefined;
   #isReleased = false;
 
-  constructor(deps: BatchedBlobDeps, demand: BatchDemand) {
+  constructor(deps: BatchedBlobDeps, demand: BatchFetchRequest) {
     this.#deps = deps;
     this.digest = demand.digest;
     this.size = demand.size;

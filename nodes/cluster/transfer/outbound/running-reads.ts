@@ -2,7 +2,7 @@
 export const NEXT_PIECE_MS = 2_000;
 
 type SetTimer = (delayMs: number, callback: () => void) => unknown;
-type BlobReads = { readonly reads: Set<symbol>; readonly ended: PromiseWithResolvers<undefined> };
+type BlobReads = { readonly reads: Set<symbol>; readonly drain: PromiseWithResolvers<undefined> };
 
 /**
  * Tracks in-flight blob reads on one listener, so that shutdown can drain them. A download split into ranges takes
@@ -18,9 +18,9 @@ export class RunningReads {
 
   /** Returns the function that ends the read. After a piece, the blob counts as being read for a little longer. */
   begin(digest: string, isPiece: boolean): () => void {
-    const { reads, ended } = this.#byDigest.getOrInsertComputed(digest, () => ({
+    const { reads, drain: ended } = this.#byDigest.getOrInsertComputed(digest, () => ({
       reads: new Set(),
-      ended: Promise.withResolvers(),
+      drain: Promise.withResolvers(),
     }));
     const read = Symbol("read");
     reads.add(read);
@@ -33,7 +33,7 @@ export class RunningReads {
   }
 
   /** Resolves when all reads of the currently active blobs have finished. */
-  async ended(): Promise<void> {
-    await Promise.all(this.#byDigest.values().map(async ({ ended }) => await ended.promise));
+  async drain(): Promise<void> {
+    await Promise.all(this.#byDigest.values().map(async ({ drain: ended }) => await ended.promise));
   }
 }

@@ -199,7 +199,7 @@ export class ConnectionPool {
   #leave(user: PoolUser): void {
     this.#users.delete(user);
     // Reset the size after a stall: cancelled requests still use the link, and would stall every retry on a slow one.
-    if (this.#clock.monotonicMs() - this.lastReceivedAtMs >= BLOB_FETCH_STALL_MS) this.#size.startOver();
+    if (this.#clock.monotonicMs() - this.lastReceivedAtMs >= BLOB_FETCH_STALL_MS) this.#size.reset();
     if (!this.#isMeasured()) this.meter.pause(this.#clock.monotonicMs());
     if (this.#users.size > 0) return;
     this.#sample = undefined;

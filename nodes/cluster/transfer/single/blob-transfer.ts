@@ -28,16 +28,16 @@ import type { FetchedFrom } from "../fetched-blob.ts";
 import { gatewayFor } from "../gateway.ts";
 import type { ScheduledTransfer, TransferPriority, TransferScheduler } from "../transfer-scheduler.ts";
 import { blobUnavailable, type GiveUpReason } from "../unavailable.ts";
-import { markAsSent, type SentMarksDeps } from "../upstream/sent-marks.ts";
+import { type RecordVerificationDeps, recordVerification } from "../upstream/sent-marks.ts";
 import { UpstreamRoutes, type UpstreamRoutesDeps, type UpstreamVerification } from "../upstream/upstream-routes.ts";
-import { blameSenders } from "../verified-copy.ts";
+import { reportBadSenders } from "../verified-copy.ts";
 import { HolderSources, type HolderSourcesDeps } from "./holder-sources.ts";
 import { type Source, type SourceRead, type Stream, upstreamSource } from "./source.ts";
 import type { ArrivingBlob, TransferTarget } from "./target.ts";
 
 export type BlobTransferDeps = UpstreamRoutesDeps &
   HolderSourcesDeps &
-  SentMarksDeps &
+  RecordVerificationDeps &
   Pick<Ports, "clock" | "telemetry"> & {
     readonly blobs: Pick<Blobs, "handleDiskError">;
     readonly scheduler: TransferScheduler;
@@ -190,12 +190,12 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   /** Makes this node the fetcher for a peer, whose read must end when the returned signal aborts. */
   serveAsFetcher(repo: RepositoryName | undefined): AbortSignal {
     const serving = this.#routes.serve(repo);
-    if (!serving.aborted) this.relay();
+    if (!serving.aborted) this.serveAsGateway();
     return serving;
   }
 
   /** Makes this node the gateway, whatever its own ring says. */
-  relay(): void {
+  serveAsGateway(): void {
     this.#isRelaying = true;
     if (this.#current === undefined || !this.#mayDeadlock(this.#current.read)) return;
     this.#abortRead("this node is the gateway now");
@@ -393,7 +393,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     const isRight = await this.target.finish();
     if (isRight) this.#deps.mismatched.delete(digest);
     if (isRight && verification !== undefined) {
-      await markAsSent(this.#deps, verification.rule, digest, this.#cancellation.signal);
+      await recordVerification(this.#deps, verification.rule, digest, this.#cancellation.signal);
     }
     this.#dispatch({ kind: "finished", isRight });
   }
@@ -468,7 +468,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     for (const name of nodes) this.#routes.sourceNamed(name)?.blame(fault);
     if (isSplit === true) this.#deps.mismatched.set(this.wanted.digest, true);
     else this.#deps.mismatched.delete(this.wanted.digest);
-    blameSenders(this.#deps.telemetry, this.wanted.digest, this.#holders.senders(nodes), fault);
+    reportBadSenders(this.#deps.telemetry, this.wanted.digest, this.#holders.senders(nodes), fault);
     // The size was wrong as well, so readers that join from here on wait until the next holder is read from.
     if (fault !== "wrong-digest") this.#resetOpened();
   }

@@ -10,7 +10,7 @@ import type { Holder } from "../../../protocol/blob-fetch.ts";
 import type { MetadataReader } from "../../../storage/reader/metadata-reader.ts";
 import type { PeerDirectory, ReachablePeer } from "../../membership/peer-directory.ts";
 import type { Tasks } from "../../runtime/tasks.ts";
-import { findHolders, findHoldersAmongNew, type HolderFound, type HolderQuery } from "../find-holders.ts";
+import { findHolders, type HolderFound, type HolderQuery, searchConnectingPeers } from "../find-holders.ts";
 import { type GatewayDeps, gatewayFor } from "../gateway.ts";
 import type { HolderCache } from "../holder-cache.ts";
 import type { PeerPools } from "../pool/peer-pools.ts";
@@ -107,7 +107,7 @@ export class HolderSources {
       round === 1 ? await holderCache.find(query, ending) : (await findHolders(query, timers, ending)).peersLeft;
     // If the speculative read is still unused, its peer has not answered. Release its `TransferScheduler` slot.
     this.abandonSpeculativeRead();
-    if (this.#peersByName.size === 0) await findHoldersAmongNew(query, this.#deps, ending);
+    if (this.#peersByName.size === 0) await searchConnectingPeers(query, this.#deps, ending);
     return peersLeft;
   }
 

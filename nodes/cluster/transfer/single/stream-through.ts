@@ -10,7 +10,7 @@ import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
 import { RegistryError } from "../../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import { OutOfSpaceError } from "../../../storage/writer/disk-full.ts";
-import { unlessAborted, within } from "../../runtime/deadline.ts";
+import { unlessAborted, withTimeout } from "../../runtime/deadline.ts";
 import type { FetchedBlob } from "../fetched-blob.ts";
 import type { Sendfile } from "../sendfile.ts";
 import { BLOB_FETCHES_MAX, TransferScheduler } from "../transfer-scheduler.ts";
@@ -127,7 +127,7 @@ export class StreamThrough {
     };
     this.#slots.add(hold).catch(acquired.reject);
     const wait = async (deadline: AbortSignal): Promise<boolean> => await unlessAborted(acquired.promise, deadline);
-    return await within(this.#deps.timers, STREAM_WAIT_MS, wait, signal).catch(() => false);
+    return await withTimeout(this.#deps.timers, STREAM_WAIT_MS, wait, signal).catch(() => false);
   }
 
   async *#transfer(wanted: WantedBlob, read: StreamedRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {

@@ -56,7 +56,7 @@ export class Fetchers {
   }
 
   /** Proposes a fetcher to the arbiter, and returns its choice. */
-  async agreeOn(blob: CachedBlob, signal: AbortSignal): Promise<NodeId> {
+  async elect(blob: CachedBlob, signal: AbortSignal): Promise<NodeId> {
     const { self } = this.#deps.metadata;
     const candidates = [self, ...this.#peersFor(blob).map(({ nodeInfo }) => nodeInfo)];
     const { node: author } = candidates.find(({ node }) => blob.authors.includes(node)) ?? self;
@@ -64,7 +64,7 @@ export class Fetchers {
   }
 
   /** Asks the arbiter about a blob of a manifest that this node has just fetched. */
-  async agreeOnNew(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<NodeId> {
+  async electForNewBlob(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<NodeId> {
     return await this.#propose(digest, this.#selfOrRelay(repo), signal);
   }
 

@@ -1,7 +1,7 @@
-/** Records a verification: a `SENT_BLOBS` document shows that an upstream served a blob, so its cache may serve it. */
+/** Records a verification: a `VERIFIED_BLOBS` document shows that an upstream served a blob, so its cache may serve it. */
 import { hasLiveVersion } from "../../../../shared/crdt/document.ts";
 import { UPSTREAM_ACTOR_PREFIX } from "../../../../shared/crdt/register.ts";
-import { markName, SENT_BLOBS } from "../../../../shared/crdt/upstream-verification.ts";
+import { VERIFIED_BLOBS, verificationKey } from "../../../../shared/crdt/upstream-verification.ts";
 import { InvariantError } from "../../../../shared/invariant.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
@@ -11,7 +11,7 @@ import type { Metadata } from "../../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../../storage/writer/transaction.ts";
 import { unlessAborted } from "../../runtime/deadline.ts";
 
-export type SentMarksDeps = {
+export type RecordVerificationDeps = {
   readonly metadata: Pick<Metadata, "transact">;
   readonly telemetry: Pick<Telemetry, "log">;
 };
@@ -20,17 +20,17 @@ export type SentMarksDeps = {
  * Marks the blob as verified for the prefix of `rule` only: another rule with the same URL may have other readers. If
  * this node cannot write, the next download sets the mark.
  */
-export async function markAsSent(
-  { metadata, telemetry }: SentMarksDeps,
+export async function recordVerification(
+  { metadata, telemetry }: RecordVerificationDeps,
   rule: UpstreamRule,
   digest: Digest,
   signal: AbortSignal,
 ): Promise<void> {
-  const name = markName(rule.prefix, digest);
+  const name = verificationKey(rule.prefix, digest);
   const write = async (transaction: Transaction): Promise<void> => {
-    await transaction.useReserve(); // Allows the write on a nearly full disk.
-    if (hasLiveVersion(await transaction.document(SENT_BLOBS, name))) return;
-    await transaction.putDocument(SENT_BLOBS, name, {});
+    await transaction.useDiskReserve(); // Allows the write on a nearly full disk.
+    if (hasLiveVersion(await transaction.document(VERIFIED_BLOBS, name))) return;
+    await transaction.putDocument(VERIFIED_BLOBS, name, {});
   };
   try {
     await unlessAborted(metadata.transact(UPSTREAM_ACTOR_PREFIX + upstreamName(rule), write), signal);

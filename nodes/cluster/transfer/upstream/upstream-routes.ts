@@ -132,7 +132,7 @@ export class UpstreamRoutes {
       if ((this.#blobs.get(repo) ?? []).length === 0) this.#blobs.set(repo, await this.#find(repo));
       const [blob] = this.#blobs.get(repo) ?? [];
       if (blob !== undefined) {
-        this.#firstFetcher ??= holderCache.get(repo, digest)?.fetcher ?? fetchers.agreeOn(blob, ending);
+        this.#firstFetcher ??= holderCache.get(repo, digest)?.fetcher ?? fetchers.elect(blob, ending);
       }
       await this.#firstFetcher;
     }

@@ -15,7 +15,7 @@ import type { Principal } from "../../auth/principal.ts";
 import type { Call, HandlerDeps, Route } from "../../request/call.ts";
 import { parsePage } from "../../request/page.ts";
 import { authorJson, defined } from "../../response/json-fields.ts";
-import { apiRoute, changeApiRoute } from "../api-route.ts";
+import { apiRoute, writeApiRoute } from "../api-route.ts";
 
 /** The 0.1.0 CLI rejects the entire response if a `who` (grantee) exceeds this length, as a group name can. */
 const OLD_CLIENT = { userAgent: "meridian/0.1.0", whoLengthMax: 64 };
@@ -63,7 +63,7 @@ export const ACCESS_ROUTES: readonly Route[] = [
       return truncateWhoForOldClient({ who, repository, rights }, headers);
     },
   }),
-  changeApiRoute(ACCOUNTS_API.rotateKey, {
+  writeApiRoute(ACCOUNTS_API.rotateKey, {
     access: "manage",
     summary: "Replaces the key that signs bearer tokens, which ends all of them",
     handle: async ({ actor }, { operations }) => ({ keyId: await operations.accounts.rotateKey(actor) }),
@@ -105,7 +105,7 @@ function parseTime(field: string, text = ""): number | undefined {
 }
 
 function grantOrRevokeRoute(action: PermissionChange["action"], summary: string): Route {
-  return changeApiRoute(ACCOUNTS_API[action], {
+  return writeApiRoute(ACCOUNTS_API[action], {
     access: "account",
     summary,
     handle: async ({ json, actor, headers }, deps) => {

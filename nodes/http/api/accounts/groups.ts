@@ -1,7 +1,7 @@
 /** A group may have permissions on any repository, so only cluster administrators see and change its members. */
 import { GROUPS_API } from "../../../../shared/api/groups.ts";
 import type { Route } from "../../request/call.ts";
-import { apiRoute, changeApiRoute } from "../api-route.ts";
+import { apiRoute, writeApiRoute } from "../api-route.ts";
 
 export const GROUP_ROUTES: readonly Route[] = [
   apiRoute(GROUPS_API.list, {
@@ -17,7 +17,7 @@ export const GROUP_ROUTES: readonly Route[] = [
       return { groups: groups.toSorted((left, right) => left.name.localeCompare(right.name)) };
     },
   }),
-  changeApiRoute(GROUPS_API.add, {
+  writeApiRoute(GROUPS_API.add, {
     access: "manage",
     summary: "Adds accounts to a local group, and makes the group if there is none",
     handle: async ({ json: { group, members }, actor }, { operations }) => ({
@@ -25,7 +25,7 @@ export const GROUP_ROUTES: readonly Route[] = [
       changed: await operations.manageGroups.add(actor, group, members),
     }),
   }),
-  changeApiRoute(GROUPS_API.removeMembers, {
+  writeApiRoute(GROUPS_API.removeMembers, {
     access: "manage",
     summary: "Takes accounts out of a local group",
     handle: async ({ json: { group, members }, actor }, { operations }) => ({
@@ -33,7 +33,7 @@ export const GROUP_ROUTES: readonly Route[] = [
       changed: await operations.manageGroups.removeMembers(actor, group, members),
     }),
   }),
-  changeApiRoute(GROUPS_API.remove, {
+  writeApiRoute(GROUPS_API.remove, {
     access: "manage",
     summary: "Removes a local group with its grants, or the grants of a provider's group",
     handle: async ({ json: { group }, actor }, { operations }) => ({

@@ -6,7 +6,7 @@ import { verifySession } from "../../auth/session-password.ts";
 import { type HandlerDeps, pathParam, type Route } from "../../request/call.ts";
 import { defined } from "../../response/json-fields.ts";
 import type { SingleSignOn } from "../../sso/single-sign-on.ts";
-import { apiRoute, changeApiRoute } from "../api-route.ts";
+import { apiRoute, writeApiRoute } from "../api-route.ts";
 
 const UNAUTHENTICATED = { access: "none", bodyBytesMax: 32 * 1024 } as const;
 
@@ -92,7 +92,7 @@ export const SSO_ROUTES: readonly Route[] = [
       return { logins };
     },
   }),
-  changeApiRoute(SSO_API.revokeLogin, {
+  writeApiRoute(SSO_API.revokeLogin, {
     access: "account",
     summary: "Ends one of the caller's logins by single sign-on, in all regions",
     handle: async (call, { operations: { accounts } }) => {

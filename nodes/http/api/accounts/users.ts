@@ -13,7 +13,7 @@ import type { Credential } from "../../../cluster/accounts/account-directory.ts"
 import { authorize } from "../../auth/authorize.ts";
 import { type Call, type HandlerDeps, pathParam, type Route } from "../../request/call.ts";
 import { defined } from "../../response/json-fields.ts";
-import { apiRoute, changeApiRoute } from "../api-route.ts";
+import { apiRoute, writeApiRoute } from "../api-route.ts";
 
 /** Lets secret scanners recognise a leaked token. */
 const ROBOT_TOKEN_PREFIX = "mrt_";
@@ -28,7 +28,7 @@ export const USER_ROUTES: readonly Route[] = [
       return people.length === 0 ? { users } : { users, people };
     },
   }),
-  changeApiRoute(ACCOUNTS_API.addUser, {
+  writeApiRoute(ACCOUNTS_API.addUser, {
     access: "manage",
     summary: "Adds a user, without rights",
     handle: async ({ json: { name, password }, actor, caller, client }, { operations, authenticator }) => {
@@ -39,7 +39,7 @@ export const USER_ROUTES: readonly Route[] = [
       return accountJson({ name, kind: "user" });
     },
   }),
-  changeApiRoute(ACCOUNTS_API.setPassword, {
+  writeApiRoute(ACCOUNTS_API.setPassword, {
     access: "account",
     summary: "Sets the caller's password, or anybody's for a cluster administrator",
     handle: async (call, { operations, authenticator }) => {
@@ -61,7 +61,7 @@ export const USER_ROUTES: readonly Route[] = [
       return { robots: robots.filter(({ name }) => deps.operations.manageTeamRobots.manages(actor, name)) };
     },
   }),
-  changeApiRoute(ACCOUNTS_API.addRobot, {
+  writeApiRoute(ACCOUNTS_API.addRobot, {
     access: "team",
     summary: "Adds a robot, without rights, and returns its token once. A team's robot stays within its glob",
     handle: async ({ json, actor, caller }, { operations, authenticator }) => {
@@ -75,7 +75,7 @@ export const USER_ROUTES: readonly Route[] = [
       return { ...accountJson({ name, ...robot, within }), token };
     },
   }),
-  changeApiRoute(ACCOUNTS_API.renewRobot, {
+  writeApiRoute(ACCOUNTS_API.renewRobot, {
     access: "team",
     summary: "Gives a robot a new token, and returns it once. The robot keeps its grants",
     handle: async (call, { operations, authenticator }) => {
@@ -102,7 +102,7 @@ function newRobotToken(expiresMs: number) {
 }
 
 function removalRoute(kind: StoredAccount["kind"]): Route {
-  return changeApiRoute(kind === "user" ? ACCOUNTS_API.removeUser : ACCOUNTS_API.removeRobot, {
+  return writeApiRoute(kind === "user" ? ACCOUNTS_API.removeUser : ACCOUNTS_API.removeRobot, {
     access: kind === "user" ? "manage" : "team",
     summary: `Removes a ${kind}, with its grants and tokens`,
     handle: async (call, { operations }) => {

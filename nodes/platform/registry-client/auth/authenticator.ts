@@ -9,10 +9,10 @@ import { unlessAborted } from "../../../cluster/runtime/deadline.ts";
 import {
   BUSY_STATUSES,
   basicAuthorization,
-  FAULT_STATUSES,
   type HttpRequest,
   type HttpResponse,
   isFromMeridian,
+  SERVER_ERROR_STATUSES,
   type Send,
 } from "../http/message.ts";
 import { failureOf } from "../http/response-failure.ts";
@@ -143,7 +143,7 @@ export class Authenticator {
 }
 
 function isRetryableError({ status }: HttpResponse): boolean {
-  return BUSY_STATUSES.includes(status) || FAULT_STATUSES.includes(status);
+  return BUSY_STATUSES.includes(status) || SERVER_ERROR_STATUSES.includes(status);
 }
 
 /** Ignores the challenge of a host that a redirect led to: it could name a token service of its own. */

@@ -3,7 +3,7 @@ import { RemoteError } from "../remote-error.ts";
 /** Statuses that mean that the server has not executed the request. */
 export const BUSY_STATUSES: readonly number[] = [429, 503];
 /** Statuses after which the server may or may not have executed the request. */
-export const FAULT_STATUSES: readonly number[] = [500, 502, 504];
+export const SERVER_ERROR_STATUSES: readonly number[] = [500, 502, 504];
 
 export type Body =
   | { readonly kind: "bytes"; readonly bytes: Uint8Array }
@@ -19,7 +19,7 @@ export type HttpRequest = {
   readonly hasSecretBody?: boolean;
   /** What a Bearer token must allow, such as `repository:shop/api:pull`. */
   readonly scopes?: readonly string[];
-  /** The request is idempotent, so it is also retried after one of `FAULT_STATUSES`. */
+  /** The request is idempotent, so it is also retried after one of `SERVER_ERROR_STATUSES`. */
   readonly isRepeatable?: boolean;
   /** Not idempotent: retried only after a Meridian node's explicit rejection, never after a broken connection. */
   readonly isAtMostOnce?: boolean;

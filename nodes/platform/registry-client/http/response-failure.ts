@@ -10,11 +10,11 @@ import { addressOf } from "../address.ts";
 import { type FailureKind, RemoteError } from "../remote-error.ts";
 import {
   displayUrl,
-  FAULT_STATUSES,
   type HttpRequest,
   type HttpResponse,
   isFromMeridian,
   isRefusedByStorage,
+  SERVER_ERROR_STATUSES,
 } from "./message.ts";
 import { exhaustedWindowMs, RateLimitError } from "./rate-limit.ts";
 
@@ -56,7 +56,7 @@ function hintForThirdParty(request: HttpRequest, response: HttpResponse): string
   if (windowMs !== undefined && retryAfterMs(response) === undefined) {
     return `your allowance at ${url.host} is used up; try again in ${formatDuration(windowMs)}, when all of it is back`;
   }
-  if (method === "DELETE" && FAULT_STATUSES.includes(status)) {
+  if (method === "DELETE" && SERVER_ERROR_STATUSES.includes(status)) {
     return "it may have been removed all the same; check that before you try again";
   }
   if (method === "DELETE" && [400, 405].includes(status)) {

@@ -9,9 +9,9 @@ import type { Digest } from "../../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import { securityRulesFor } from "../../../../shared/policy/evaluate.ts";
 import { fingerprintOf } from "../../../../shared/policy/fingerprint.ts";
-import { expectKnown, type Policy, type PolicyView } from "../../../../shared/policy/policy.ts";
+import { expectPolicyKnown, type Policy, type PolicyView } from "../../../../shared/policy/policy.ts";
 import { dayOf, type SecurityRule } from "../../../../shared/policy/sections/security.ts";
-import { within } from "../../../cluster/runtime/deadline.ts";
+import { withTimeout } from "../../../cluster/runtime/deadline.ts";
 import type { Classifier } from "../../../cluster/scanning/classifier.ts";
 import { ScanReader } from "../../../cluster/scanning/scan-reader.ts";
 import type { Ports } from "../../../ports/ports.ts";
@@ -65,7 +65,7 @@ export class Gate {
   /** Concurrent callers share one check. */
   async check(kind: CheckKind, repo: RepositoryName, digest: Digest): Promise<Violation | undefined> {
     const policy = this.#deps.policy.current();
-    expectKnown(policy);
+    expectPolicyKnown(policy);
     const rules = rulesFor(kind, policy, repo);
     if (rules.length === 0) return undefined;
 
@@ -79,7 +79,7 @@ export class Gate {
   }
 
   /** Like `check` for a warning, but synchronous. Returns `undefined` on a cache miss. */
-  knownWarning(repo: RepositoryName, digest: Digest): Decision | undefined {
+  cachedWarning(repo: RepositoryName, digest: Digest): Decision | undefined {
     const policy = this.#deps.policy.current();
     if (!this.#hasWarnings.getOrInsertComputed(policy, hasWarnings)) return PASSED;
     const decision = this.#decisions.peek(this.#keyOf("warning", repo, digest));
@@ -115,7 +115,7 @@ export class Gate {
         rules,
         day: dayOf(clock.wallMs()),
       };
-      found = await within(
+      found = await withTimeout(
         timers,
         part === "warning" ? WARNING_TIMEOUT_MS : SIGNATURE_FETCH_MS_MAX,
         async (signal) => await CHECKS[part]({ ...context, timers, signal }, digest),

@@ -6,7 +6,7 @@ import { SimTimers } from "../../../../cluster-sim/ports/sim-timers.ts";
 import { World } from "../../../../cluster-sim/world.ts";
 import { PeerDirectory } from "../../../../nodes/cluster/membership/peer-directory.ts";
 import type { NodeInfo } from "../../../../nodes/ports/peers.ts";
-import { NAME_KEPT_MS } from "../../../../nodes/protocol/reachability/reachability.ts";
+import { NAME_LEASE_MS } from "../../../../nodes/protocol/reachability/reachability.ts";
 import { WriteGate } from "../../../../nodes/storage/writer/write-gate.ts";
 import { PeerError } from "../../../../shared/cluster/peer-error.ts";
 import { refusingLink } from "../../../support/fixtures/refusing-link.ts";
@@ -88,7 +88,7 @@ test("a node whose name is taken accepts no writes until the other nodes accept 
     await world.runFor(1_000);
     const reason = writeGate.reason("name");
     isTaken = false;
-    await world.runFor(NAME_KEPT_MS + 10_000);
+    await world.runFor(NAME_LEASE_MS + 10_000);
 
     expect([reason, writeGate.reason("name")]).toEqual([problem, undefined]);
     await world.run(directory.stop());

@@ -4,7 +4,7 @@ import { SimClock } from "../../../../cluster-sim/ports/sim-clock.ts";
 import { SimTimers } from "../../../../cluster-sim/ports/sim-timers.ts";
 import { World } from "../../../../cluster-sim/world.ts";
 import { Alarm } from "../../../../nodes/cluster/runtime/alarm.ts";
-import { unlessAborted, within } from "../../../../nodes/cluster/runtime/deadline.ts";
+import { unlessAborted, withTimeout } from "../../../../nodes/cluster/runtime/deadline.ts";
 import { Driver } from "../../../../nodes/cluster/runtime/driver.ts";
 import { IdleTimeout } from "../../../../nodes/cluster/runtime/idle-timeout.ts";
 import { LatestMailbox } from "../../../../nodes/cluster/runtime/latest.ts";
@@ -184,8 +184,8 @@ describe("a deadline", () => {
     const endless = async (signal: AbortSignal): Promise<void> => await timers.sleep(1e9, signal);
     timers.after(150, () => caller.abort(new Error("given up")));
 
-    await expect(world.run(within(timers, 100, endless))).rejects.toThrow("no answer within 100 ms");
-    await expect(world.run(within(timers, 100, endless, caller.signal))).rejects.toThrow("given up");
+    await expect(world.run(withTimeout(timers, 100, endless))).rejects.toThrow("no answer within 100 ms");
+    await expect(world.run(withTimeout(timers, 100, endless, caller.signal))).rejects.toThrow("given up");
 
     expect(world.nowMs).toBe(150);
   });
@@ -194,7 +194,7 @@ describe("a deadline", () => {
     const { timers } = parts();
     const signal = AbortSignal.abort("given up");
 
-    const limit = await within(timers, 100, async (given) => await Promise.resolve(given), signal);
+    const limit = await withTimeout(timers, 100, async (given) => await Promise.resolve(given), signal);
 
     expect(limit.reason).toBe("given up");
     expect(getEventListeners(signal, "abort")).toEqual([]);

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { filterOf, mayMatch } from "../../../../nodes/cluster/scanning/finding-filter.ts";
+import { buildFilter, mayMatch } from "../../../../nodes/cluster/scanning/finding-filter.ts";
 import { isTruncated, listedFindings } from "../../../../nodes/cluster/scanning/packed-findings.ts";
 import { documentValue } from "../../../../shared/crdt/document.ts";
 import { digestOf } from "../../../../shared/oci/digest.ts";
@@ -27,7 +27,7 @@ test("too many findings for a document are cut, and the verdict says so", () => 
 });
 
 test("a filter of a kilobyte passes each of 300 findings, and few others", () => {
-  const filter = filterOf("sha256:1", FINDINGS);
+  const filter = buildFilter("sha256:1", FINDINGS);
   const others = Array.from({ length: 5_000 }, (_, at) => ({ id: findingNumber(300 + at).id }));
 
   expect(filter.length).toBeLessThan(1_100);

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-import { poolConnections, withinOpenFiles } from "../../../../nodes/platform/process/open-files.ts";
+import { clampToFileLimit, poolConnections } from "../../../../nodes/platform/process/open-files.ts";
 
 const LIMITS = {
   connections: 1_000,
@@ -16,7 +16,7 @@ test.for([
   { filesMax: 1_024, connections: 224, connectionsPerClient: 112 },
   { filesMax: 64, connections: 8, connectionsPerClient: 4 },
 ])("$filesMax open files serve $connections connections", ({ filesMax, ...fitted }) => {
-  expect(withinOpenFiles(LIMITS, filesMax)).toEqual({ ...LIMITS, ...fitted });
+  expect(clampToFileLimit(LIMITS, filesMax)).toEqual({ ...LIMITS, ...fitted });
 });
 
 test.for([

@@ -363,8 +363,8 @@ describe("members", () => {
 
     swim.step({ kind: "decided", node: ap, isEvicted: false, nowMs: 3 });
     expect(statusOf(swim, "ap-1")).toBe("alive");
-    expect(swim.newsOf(ap)?.evictions).toBe(2);
-    expect(swim.newsOf(us)?.evictions).toBe(0);
+    expect(swim.updateFor(ap)?.evictions).toBe(2);
+    expect(swim.updateFor(us)?.evictions).toBe(0);
   });
 
   test("that another node lists as dead are only suspected here, because the list may be old", () => {

@@ -6,7 +6,7 @@ import {
   RETRY_MS_MAX,
   RETRY_MS_MIN,
 } from "../../../../nodes/protocol/reachability/address-state.ts";
-import { NAME_KEPT_MS, Reachability } from "../../../../nodes/protocol/reachability/reachability.ts";
+import { NAME_LEASE_MS, Reachability } from "../../../../nodes/protocol/reachability/reachability.ts";
 import type { HandshakeInfo, ReachabilityEffect } from "../../../../nodes/protocol/reachability/reachability-io.ts";
 import { parseClusterId, parseNodeId, parseOrigin, parseRegion } from "../../../../shared/cluster/identity.ts";
 
@@ -328,7 +328,7 @@ describe("membership", () => {
     expect(machine.step({ kind: "broken", address: "iad:7000", nowMs: 3 })[0]).toEqual(changed);
     expect([answers(late, 10_000), answers({ ...IAD, boot: 2 }, 20_000)]).toEqual([undefined, changed]);
     machine.step({ kind: "broken", address: "iad:7000", nowMs: 30_000 });
-    expect(answers(late, 30_000 + NAME_KEPT_MS)).toEqual({ kind: "changed", address: "late:7000" });
+    expect(answers(late, 30_000 + NAME_LEASE_MS)).toEqual({ kind: "changed", address: "late:7000" });
   });
 
   test("accepts a node that has moved as soon as its old address is silent, but never a copy of its directory", () => {
@@ -552,6 +552,6 @@ describe("a twin, which has this node's name and address", () => {
 
     machine.step({ kind: "answered", address: "fra:7000", handshakeNumber: 1, info: TWIN, roundTripMs: 1, nowMs: 0 });
 
-    expect([machine.hasTwin(NAME_KEPT_MS - 1), machine.hasTwin(NAME_KEPT_MS)]).toEqual([true, false]);
+    expect([machine.hasTwin(NAME_LEASE_MS - 1), machine.hasTwin(NAME_LEASE_MS)]).toEqual([true, false]);
   });
 });

@@ -1,14 +1,14 @@
 import { describe, expect, test } from "vitest";
 
 import { CONFIG_SCHEMA } from "../../../../shared/config/sections.ts";
-import { formatMistake } from "../../../../shared/yaml/problem.ts";
+import { formatDiagnostic } from "../../../../shared/yaml/problem.ts";
 import { readYaml } from "../../../../shared/yaml/read-yaml.ts";
 
 const TEXT = "# Zürich\nnode: eu-1\nlog:\n  level: warn\n";
 
 function read(source: string | Uint8Array): unknown {
   const result = readYaml(source, CONFIG_SCHEMA);
-  return result.kind === "valid" ? result.value : result.mistakes.map((mistake) => formatMistake("f", mistake));
+  return result.kind === "valid" ? result.value : result.mistakes.map((mistake) => formatDiagnostic("f", mistake));
 }
 
 test.each([

@@ -20,7 +20,7 @@ export const REPOSITORIES_CACHED_MAX = 64;
 const CHANGED_MAX = 1_000;
 const TAGS_PER_READ = 250;
 
-export type DatedTag = {
+export type TimestampedTag = {
   readonly tag: Tag;
   readonly digest: Digest;
   readonly hlc: Hlc;
@@ -28,9 +28,9 @@ export type DatedTag = {
 };
 
 /** `changed` has the tags that were written since the read of `tags` began. */
-type CacheEntry = { readonly tags: Promise<readonly DatedTag[]>; readonly changed: Set<Tag> };
+type CacheEntry = { readonly tags: Promise<readonly TimestampedTag[]>; readonly changed: Set<Tag> };
 
-export class DatedTags {
+export class TagListCache {
   readonly #view: Store;
   readonly #lists: Lists;
   /** The cache key is the common prefix of a repository's tag rows (`keys.groupOf`). */
@@ -45,7 +45,7 @@ export class DatedTags {
   }
 
   /** Returns the tags that resolve to a manifest, in any order. */
-  async of(repo: RepositoryName): Promise<readonly DatedTag[]> {
+  async of(repo: RepositoryName): Promise<readonly TimestampedTag[]> {
     const counts = await new MetadataReader(this.#view).repositoryRow(repo);
     const group = keys.groupOf(keys.TAGS.under(repo).from);
     invariant(group !== undefined, "the tags of a repository form a group");
@@ -59,7 +59,7 @@ export class DatedTags {
     }
   }
 
-  async #read(repo: RepositoryName, cached: CacheEntry | undefined): Promise<readonly DatedTag[]> {
+  async #read(repo: RepositoryName, cached: CacheEntry | undefined): Promise<readonly TimestampedTag[]> {
     const dated = cached === undefined ? [] : (await cached.tags).filter(({ tag }) => !cached.changed.has(tag));
     const wanted = [...(cached?.changed ?? (await this.#lists.tags(repo, { limit: Number.POSITIVE_INFINITY })))];
     for (let at = 0; at < wanted.length; at += TAGS_PER_READ) {

@@ -3,8 +3,8 @@ import { type FileHandle, open, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { ReceivedBytes, UPLOAD_HEAD_BYTES_MAX } from "../../../../nodes/platform/staging/received-bytes.ts";
 import { type Slot, SlotPool } from "../../../../nodes/platform/staging/slot-pool.ts";
+import { StagingWriter, UPLOAD_HEAD_BYTES_MAX } from "../../../../nodes/platform/staging/staging-writer.ts";
 import { WriteLanes } from "../../../../nodes/platform/staging/write-lanes.ts";
 import { UPLOAD_SLOT_BYTES, UPLOAD_SLOTS_EACH_MAX, UPLOAD_SLOTS_MAX } from "../../../../shared/limits.ts";
 import { digestOf } from "../../../../shared/oci/digest.ts";
@@ -31,8 +31,8 @@ afterEach(async () => {
   await folder.remove();
 });
 
-function receivedIn(target: FileHandle): ReceivedBytes {
-  return new ReceivedBytes(target, 0, { slots, lanes }, { onWritten: () => undefined });
+function receivedIn(target: FileHandle): StagingWriter {
+  return new StagingWriter(target, 0, { slots, lanes }, { onWritten: () => undefined });
 }
 
 describe("received bytes", () => {
@@ -134,10 +134,10 @@ describe("received bytes", () => {
 describe("a file that is resumed", () => {
   const SIZE = 16 * MIB;
 
-  async function resumed(name: string): Promise<{ readonly file: FileHandle; readonly received: ReceivedBytes }> {
+  async function resumed(name: string): Promise<{ readonly file: FileHandle; readonly received: StagingWriter }> {
     const file = await open(join(folder.path, name), constants.O_RDWR | constants.O_CREAT);
     await file.truncate(SIZE);
-    return { file, received: new ReceivedBytes(file, SIZE, { slots, lanes }, { onWritten: () => undefined }) };
+    return { file, received: new StagingWriter(file, SIZE, { slots, lanes }, { onWritten: () => undefined }) };
   }
 
   /** Returns the bytes that all threads of this process have read so far. */
@@ -204,7 +204,7 @@ describe("the pool of upload buffers", () => {
 
 describe("a reader that follows an upload in progress", () => {
   /** Reads everything up to `end`, from memory where possible, and counts how much came from there. */
-  async function followed(received: ReceivedBytes, end: number): Promise<{ bytes: Buffer; fromMemory: number }> {
+  async function followed(received: StagingWriter, end: number): Promise<{ bytes: Buffer; fromMemory: number }> {
     const bytes = Buffer.alloc(end);
     let fromMemory = 0;
     for (let at = 0; at < end; ) {

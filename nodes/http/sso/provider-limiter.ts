@@ -14,7 +14,7 @@ const NODE_RATE_MULTIPLIER = 10;
 
 type Step = keyof typeof CLIENT_RATES;
 
-export class ProviderBudget {
+export class ProviderLimiter {
   readonly #clock: Pick<Clock, "monotonicMs">;
   readonly #clientBuckets = new LRUCache<string, TokenBucket>({ max: 10_000 });
   readonly #nodeBuckets = new Map<Step, TokenBucket>();

@@ -17,7 +17,7 @@ type ClosedClockDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly writer: GroupCommit;
 };
 
-export class ClosedClock {
+export class WatermarkClock {
   readonly #deps: ClosedClockDeps;
   readonly #closed: ClosedTimestamp;
 
@@ -79,7 +79,7 @@ export class ClosedClock {
   /** Persists a higher ceiling. Until that succeeds, the closed timestamp cannot pass the old one. */
   #raiseCeiling(ceiling: Hlc): void {
     const raising = this.#deps.writer.run(async (rows) => {
-      rows.put(keys.CLOSED_CEILING, encodeHlc(ceiling));
+      rows.put(keys.WATERMARK_CEILING, encodeHlc(ceiling));
       return await Promise.resolve();
     });
     raising.then(

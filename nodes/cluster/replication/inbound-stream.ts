@@ -32,7 +32,7 @@ const IDLE_TIMEOUT_MS = 15_000;
 
 invariant(HEARTBEAT_PERIOD_MS_MAX * 2 < IDLE_TIMEOUT_MS, "a publisher may be late once");
 
-export type FollowedStreamDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
+export type InboundStreamDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly directory: Pick<PeerDirectory, "peer">;
   readonly metadata: Metadata;
   /** Feeds the state machine, which may call `apply`, `throttle` or `end` before this returns. */
@@ -44,8 +44,8 @@ export type FollowedStreamDeps = Pick<Ports, "clock" | "timers" | "telemetry"> &
 
 export type StreamEnd = "ended" | "broken" | "refused";
 
-export class FollowedStream {
-  readonly #deps: FollowedStreamDeps;
+export class InboundStream {
+  readonly #deps: InboundStreamDeps;
   readonly #member: ReachablePeer;
   readonly #controller = new AbortController();
   readonly #frames = new LatestMailbox<SubscriberFrame>();
@@ -57,7 +57,7 @@ export class FollowedStream {
   #acceptedCredit = 0;
   #throttledUntilMs = Number.NEGATIVE_INFINITY;
 
-  constructor(deps: FollowedStreamDeps, member: ReachablePeer) {
+  constructor(deps: InboundStreamDeps, member: ReachablePeer) {
     this.#deps = deps;
     this.#member = member;
     this.#ages = new FrameAges(this.#nowMs());

@@ -12,7 +12,7 @@ import type { FileHandle } from "node:fs/promises";
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { UPLOAD_SLOT_BYTES, UPLOAD_SLOTS_EACH_MAX } from "../../../shared/limits.ts";
 import { type Digest, type DigestAlgorithm, digestFromHex } from "../../../shared/oci/digest.ts";
-import { copyOf, RecentSlots } from "./recent-slots.ts";
+import { copyFromSlot, RecentSlots } from "./recent-slots.ts";
 import type { Slot, SlotPool, SlotWriter } from "./slot-pool.ts";
 import type { WriteLane, WriteLanes } from "./write-lanes.ts";
 
@@ -26,7 +26,7 @@ export type ReceivedBytesListener = {
   readonly onWritten: (bytes: number) => void;
 };
 
-export class ReceivedBytes implements SlotWriter {
+export class StagingWriter implements SlotWriter {
   readonly #handle: FileHandle;
   readonly #deps: ReceivedBytesDeps;
   readonly #listener: ReceivedBytesListener;
@@ -109,11 +109,11 @@ export class ReceivedBytes implements SlotWriter {
    * bytes are in the file, or soon will be. @returns the number copied.
    */
   copyRecent(target: Buffer, at: number): number {
-    this.#recent.follow();
+    this.#recent.markHasReader();
     if (this.#inline !== undefined) return at < this.#inline.length ? this.#inline.copy(target, 0, at) : 0;
     const slotOffset = this.#size - this.#filled;
     if (this.#slot === undefined || at < slotOffset) return this.#recent.copyTo(target, at);
-    return copyOf(this.#slot, target, at - slotOffset, this.#filled);
+    return copyFromSlot(this.#slot, target, at - slotOffset, this.#filled);
   }
 
   async digest(algorithm: DigestAlgorithm): Promise<Digest> {
@@ -126,7 +126,7 @@ export class ReceivedBytes implements SlotWriter {
   async truncate(size: number): Promise<void> {
     this.flush();
     await this.#drain();
-    this.#recent.forget();
+    this.#recent.releaseWritten();
     this.#failure = undefined;
     this.#size = size;
     this.#writtenTo = Math.min(this.#writtenTo, size);
@@ -139,7 +139,7 @@ export class ReceivedBytes implements SlotWriter {
   async close(): Promise<void> {
     this.flush();
     await this.#drain();
-    this.#recent.forget();
+    this.#recent.releaseWritten();
     this.#writer?.close();
     this.#writer = undefined;
   }
@@ -186,14 +186,14 @@ export class ReceivedBytes implements SlotWriter {
 
   /** Never rejects: a failure is kept for the next call. */
   async #write(slot: Slot, bytes: number, position: number): Promise<void> {
-    this.#recent.sent(slot, position, position + bytes);
+    this.#recent.onWriteStart(slot, position, position + bytes);
     try {
       await this.#getWriter().write(slot, bytes, position);
-      this.#recent.written(slot);
+      this.#recent.onWriteDone(slot);
       this.#writtenTo = Math.max(this.#writtenTo, position + bytes);
       this.#listener.onWritten(bytes);
     } catch (cause) {
-      this.#recent.failed(slot);
+      this.#recent.onWriteFailed(slot);
       if (this.#failure === undefined || position < this.#failure.size) this.#failure = { cause, size: position };
     }
   }
@@ -236,7 +236,7 @@ export class ReceivedBytes implements SlotWriter {
     this.#dropSlot();
     await this.#drain();
     const { cause, size } = this.#failure;
-    this.#recent.forget();
+    this.#recent.releaseWritten();
     this.#failure = undefined;
     this.#size = size;
     this.#writer?.rewind(size);

@@ -1,7 +1,7 @@
 import type { Timers } from "../../ports/timers.ts";
 
 /** Calls `visit` for each item, and yields to the event loop whenever the time slice is used up. */
-export async function visitAll<Item>(
+export async function forEachYielding<Item>(
   timers: Pick<Timers, "yieldIfDue">,
   items: Iterable<Item>,
   visit: (item: Item) => unknown,

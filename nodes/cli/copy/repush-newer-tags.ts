@@ -4,8 +4,8 @@ import type { Tag } from "../../../shared/oci/reference.ts";
 import type { Repository } from "../../platform/registry-client/referrers.ts";
 import { byTag } from "../../platform/registry-client/registry-client.ts";
 import { imageIn, readFromRegistry } from "../remote/registry-image.ts";
-import { EXIT, unlessFailing } from "../terminal/cli-error.ts";
-import { type BuiltTag, builtMsOf, oldestFirst } from "./tag-order.ts";
+import { EXIT, ignoreErrors } from "../terminal/cli-error.ts";
+import { builtMsOf, oldestFirst, type TagBuildTime } from "./tag-order.ts";
 
 /** A tag of the target as it was before the copy. */
 export type TargetTag = { readonly tag: Tag; readonly digest: Digest; readonly pushedMs: number };
@@ -17,7 +17,7 @@ export type TargetTag = { readonly tag: Tag; readonly digest: Digest; readonly p
 export async function repushNewerTags(
   target: Repository,
   targetTags: readonly TargetTag[],
-  newestCopied: BuiltTag,
+  newestCopied: TagBuildTime,
   signal: AbortSignal,
 ): Promise<readonly Tag[]> {
   const { client, repo } = target;
@@ -44,5 +44,5 @@ export async function repushNewerTags(
 }
 
 async function unlessUnreadable<Result>(reading: Promise<Result>): Promise<Result | undefined> {
-  return await unlessFailing([EXIT.notFound, EXIT.denied], reading);
+  return await ignoreErrors([EXIT.notFound, EXIT.denied], reading);
 }

@@ -10,7 +10,7 @@ const CACHE_BYTES_MAX = 8 * 1024 * 1024;
  * Caches the sizes of blobs that are linked to a repository and stored locally. The key includes the repository,
  * because a blob of one repository must not be visible in another.
  */
-export class HeldBlobs {
+export class LocalBlobSizes {
   readonly #sizes: QueryCache<number>;
   readonly #lost: ReadonlySet<Digest>;
 

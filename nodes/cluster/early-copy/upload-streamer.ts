@@ -1,5 +1,5 @@
 import { InvariantError } from "../../../shared/invariant.ts";
-import { FOLLOW_TAIL_MS } from "../../../shared/limits.ts";
+import { UPLOAD_TAIL_MS } from "../../../shared/limits.ts";
 import type { StoredBlobOffer, UploadOffer } from "../../ports/offers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Staging } from "../../ports/staging.ts";
@@ -15,16 +15,16 @@ import type { PeerPools } from "../transfer/pool/peer-pools.ts";
 import type { Residency } from "../transfer/residency.ts";
 
 /** Limit on in-progress uploads that a node streams from peers at once. Each uses an RPC stream and a file. */
-export const FOLLOWED_MAX = 16;
+export const STREAMED_UPLOADS_MAX = 16;
 const SPACE_CHECK_BYTES = 1024 * 1024;
 /** The most bytes that all streams together can write between their checks of the free space. */
-export const FOLLOW_FREE_BYTES_MIN = FOLLOWED_MAX * SPACE_CHECK_BYTES;
+export const STREAM_FREE_BYTES_MIN = STREAMED_UPLOADS_MAX * SPACE_CHECK_BYTES;
 /** Idle timeout, after which the upload counts as abandoned. */
-export const FOLLOW_IDLE_MS = 60_000;
+export const UPLOAD_STREAM_IDLE_MS = 60_000;
 /** Longest wait between the end of the stream and the peer's notice of the digest, which arrive in either order. */
 const REORDER_TIMEOUT_MS = 2_000;
 
-export type UploadFollowerDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
+export type UploadStreamerDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Pick<Metadata, "self" | "fenceReason" | "writeGate">;
   readonly budget: Pick<DiskBudget, "fits">;
   readonly residency: Pick<Residency, "allows">;
@@ -32,8 +32,8 @@ export type UploadFollowerDeps = Pick<Ports, "clock" | "timers" | "telemetry"> &
 };
 
 /** Reads one upload from another region while a client sends it there, and learns its digest at the end. */
-export class UploadFollower {
-  readonly #deps: UploadFollowerDeps;
+export class UploadStreamer {
+  readonly #deps: UploadStreamerDeps;
   readonly #source: ReachablePeer;
   readonly #offer: UploadOffer;
   readonly #reading = new AbortController();
@@ -42,7 +42,7 @@ export class UploadFollower {
   readonly #timeouts: IdleTimeout[] = [];
   #blob: StoredBlobOffer | undefined;
 
-  constructor(deps: UploadFollowerDeps, source: ReachablePeer, offer: UploadOffer) {
+  constructor(deps: UploadStreamerDeps, source: ReachablePeer, offer: UploadOffer) {
     this.#deps = deps;
     this.#source = source;
     this.#offer = offer;
@@ -52,7 +52,7 @@ export class UploadFollower {
   setBlob(blob: StoredBlobOffer): void {
     this.#blob = blob;
     this.#blobKnown.notify();
-    if (!this.#reading.signal.aborted) this.#abortAfter(FOLLOW_TAIL_MS + REORDER_TIMEOUT_MS);
+    if (!this.#reading.signal.aborted) this.#abortAfter(UPLOAD_TAIL_MS + REORDER_TIMEOUT_MS);
   }
 
   /** Returns the blob that the upload became, if any. `staging` then has all or some of its bytes, not verified. */
@@ -62,7 +62,7 @@ export class UploadFollower {
     for await (const chunk of this.#chunks(stopping)) {
       if (!residency.allows(this.#offer.repo) || !canKeepData(metadata)) return undefined;
       if (staging.size() + chunk.length > checkedBytes) {
-        if (!budget.fits(FOLLOW_FREE_BYTES_MIN)) return undefined;
+        if (!budget.fits(STREAM_FREE_BYTES_MIN)) return undefined;
         checkedBytes += SPACE_CHECK_BYTES;
       }
       await staging.append(chunk);
@@ -82,7 +82,7 @@ export class UploadFollower {
     const { metadata, telemetry, pools } = this.#deps;
     const { link, nodeInfo } = this.#source;
     const route = { source: nodeInfo.region, target: metadata.self.region, kind: "blob" } as const;
-    const idle = this.#abortAfter(FOLLOW_IDLE_MS);
+    const idle = this.#abortAfter(UPLOAD_STREAM_IDLE_MS);
     try {
       const signal = AbortSignal.any([stopping, this.#reading.signal]);
       const open: OpenStream = (via) => link.readUpload(this.#offer.upload, signal, via);

@@ -28,7 +28,7 @@ type CountedTotalsDeps = Pick<Ports, "clock"> & {
 type ScanRange = CountedRepository[];
 type CachedTotal = { readonly total: Readonly<RepositoryTotal>; readonly cooldownEndsMs: number };
 
-export class CountedTotals {
+export class TotalsCache {
   readonly #deps: CountedTotalsDeps;
   readonly #totals = new Map<RepositoryName, CachedTotal>();
   /** Repositories that have not changed since their last count began. */

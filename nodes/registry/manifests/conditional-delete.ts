@@ -1,4 +1,4 @@
-import type { SeveralDeletedJson } from "../../../shared/api/tags.ts";
+import type { BulkDeletedJson } from "../../../shared/api/tags.ts";
 import type { Bound } from "../../../shared/bind.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -27,7 +27,7 @@ type BatchDeleteRequest = Pick<DeleteRequest, "repo" | "actor"> & {
 };
 
 /** Deletes a tag or image only if it is unchanged, in all reachable regions, since the user confirmed the delete. */
-export class DeleteAsSeen {
+export class ConditionalDelete {
   readonly #deps: Deps;
 
   constructor(deps: Deps) {
@@ -45,9 +45,9 @@ export class DeleteAsSeen {
    * Deletes each entry separately, so one refusal does not affect the others.
    * @throws {RegistryError} `UNSUPPORTED` at a node that refuses all deletes.
    */
-  async deleteMany({ repo, images, actor }: BatchDeleteRequest, signal: AbortSignal): Promise<SeveralDeletedJson> {
+  async deleteMany({ repo, images, actor }: BatchDeleteRequest, signal: AbortSignal): Promise<BulkDeletedJson> {
     await catchUpBriefly(this.#deps, signal);
-    const result: SeveralDeletedJson = { deleted: [], refused: [] };
+    const result: BulkDeletedJson = { deleted: [], refused: [] };
     for (const { tag, digest } of images) {
       signal.throwIfAborted();
       try {

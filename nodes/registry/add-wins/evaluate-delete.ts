@@ -82,7 +82,7 @@ type Facts = ClusterState &
     readonly isSettled: boolean;
   };
 
-export async function judgeDelete(
+export async function evaluateDelete(
   reader: MetadataReader,
   pending: PendingDelete,
   cluster: ClusterState,
