@@ -20,7 +20,7 @@ export type HistoryGaps = {
   readonly skipped: VersionVector;
   /** No move after this Unix time is missing. */
   readonly untilMs: number;
-  /** An older release's `untilMs`. That history may be missing on all nodes, so this stays when `skipped` empties. */
+  /** An older release's `untilMs`. Earlier moves may be missing everywhere, so this stays when `skipped` empties. */
   readonly inheritedMs: number;
   /** Incremented whenever `skipped` grows. A history copy that began in an earlier round does not close the gaps. */
   readonly round: number;

@@ -215,8 +215,9 @@ async function explain(deps: GcDeps, digest: Digest, signal: AbortSignal): Promi
   };
   if (facts.references.length > 0) return { ...facts, stage: "referenced" };
   if (bytes === undefined) return { ...facts, stage: "absent" };
-  if ((await findReferences(createTableScan(deps, signal))).needed.has(digest))
+  if ((await findReferences(createTableScan(deps, signal))).needed.has(digest)) {
     return { ...facts, stage: "referenced" };
+  }
 
   const mark = (await readMark(reader.view, digest)) ?? { stage: "grace", sinceMs: pins.nowMs() };
   const leftMs = timeUntil(stageEndMs(mark, await pins.lastExpiry(digest), config.gc));

@@ -89,6 +89,7 @@ export class Evictor {
     const version = this.#version();
     const { committedBytes } = blobs;
     const evict = async (copies: readonly SurplusCopy[]): Promise<number> => {
+      // Nothing is evicted while the policy is unreadable or has concurrent versions.
       const evicted =
         policy.whyUnsettled() === undefined ? await evictCopies(this.#deps, copies, isDryRun, workers.signal) : [];
       for (const copy of evicted) {

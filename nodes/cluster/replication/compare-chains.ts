@@ -2,12 +2,12 @@
  * Detects a fork: an origin that has sent different nodes different histories. A node that gets ops sees immediately
  * whether they extend its history. But an origin, or a relay, may send one history to one half of the nodes and another
  * to the rest, and then fall silent. So version vectors are sent with each origin's chain hash: two nodes that
- * have different hashes at one sequence number hold different ops. A hash ahead of its ops is compared when they
+ * have different hashes at one sequence number hold different ops. A hash of later ops is compared when they
  * arrive. If the origin is this node's own, its data directory was restored or copied, and it has since written at
- * least as many ops as the peer remembers, so that the numbers do not show it.
+ * least as many ops as the peer remembers, so sequence numbers alone do not reveal the fork.
  *
- * The hash in a heartbeat covers the version vector alone. A node that has caught up without ops knows no chain for a
- * while, and would differ from all others until the origin writes again.
+ * The hash in a heartbeat covers the version vector alone. A node that has caught up by state transfer has no chain
+ * hash, and would differ from all others until the origin writes again.
  */
 import type { NodeId, Origin } from "../../../shared/cluster/identity.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";

@@ -54,7 +54,7 @@ export async function jsonOf<Value>(response: Response): Promise<Value> {
   return await response.json();
 }
 
-export async function call<Of extends JsonEndpoint>(
+export async function call<Api extends JsonEndpoint>(
   endpoint: Api,
   input: NoInfer<InputOf<Api>>,
 ): Promise<ResponseOf<Api>> {

@@ -25,8 +25,9 @@ const CHANGE_ROUTE = longApiRoute(CLUSTER_API.changeMember, {
       return { node, status: member.status, drained, confirmed };
     }
     const invitations = action === "evict" ? operations.enrollment?.invitations : undefined;
-    if ((await invitations?.revokeIfUnconnected(node, actor, signal)) === true)
+    if ((await invitations?.revokeIfUnconnected(node, actor, signal)) === true) {
       return { node, status: "evicted" as const };
+    }
     const status = await operations.changeMember.run(node, action, signal, actor);
     const hasCaKey = action === "evict" && operations.changeMember.find(node).features.includes(CA_KEY_FEATURE);
     return hasCaKey ? { node, status, caKey: true } : { node, status };

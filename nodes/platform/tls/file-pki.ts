@@ -50,8 +50,9 @@ export async function openPki(files: PkiFiles, source: CertificateFiles): Promis
       expectOwnFile(material, files);
       checkMaterial({ ...material, cert }, { ...files, certFile: "the new certificate" }, source.leaf().node);
       const { validFromDate } = new X509Certificate(cert);
-      if (validFromDate.getTime() > Date.now())
+      if (validFromDate.getTime() > Date.now()) {
         throw new Error("the new certificate is not valid yet: check the clocks");
+      }
       const path = await realpath(files.certFile);
       const { mode } = await stat(path);
       await writeAtomically(dirname(path), basename(path), Buffer.from(cert));

@@ -19,7 +19,7 @@ test.each([
   const node = await PullingNode.start({ holders });
   const { world, directory, timers } = node;
   const digests = [await node.know(bytesOf(10), ["eu", "us"])] as const;
-  const fetchers = { agreeOnNew: async () => node.metadata.self.node };
+  const fetchers = { electForNewBlob: async () => node.metadata.self.node };
   const cache = new HolderCache({ directory, timers, fetchers, clock: new SimClock(world) });
   if (isCached) cache.prefetch(REPO, digests, NEVER);
   await world.runFor(200);

@@ -42,7 +42,7 @@ export const EDGE_BUGS = [
   {
     name: "confirm an image to the hub that is only wanted",
     file: `${FOLLOW}/follow.ts`,
-    within: "confirm",
+    within: "servableDigest",
     correct: "const digest =",
     wrong: "if (wanted !== undefined) return wanted.digest; const digest =",
     breaks: "a wait for edges is true",

@@ -52,7 +52,7 @@ const NOT_BASIC = [
   "unit/http/response/body-writer",
   "unit/http/server/fast-path",
   "unit/platform/data-directory/data-directory",
-  "unit/platform/staging/received-bytes",
+  "unit/platform/staging/staging-writer",
 ];
 
 export const PATTERNS = [...BASIC, ...NOT_BASIC];

@@ -28,7 +28,7 @@ export class BackgroundFetches {
     this.#deps = deps;
   }
 
-  /** Whether to wait for unreachable peers: a partitioned region owns every image, but must not download all again. */
+  /** In a partition, placement assigns every image to this region, which must not download again what peers store. */
   mayBeOnUnreachableNode({ authors, cachedAtMs }: CachedBlob): boolean {
     const { metadata, directory, clock } = this.#deps;
     if (authors.includes(metadata.self.node) || clock.wallMs() - cachedAtMs < RECENTLY_CACHED_MS) return false;

@@ -102,7 +102,7 @@ test("a node that cannot record what a peer has answers 503 instead of 404, unle
     pulls: { record: () => undefined },
     fetchAhead: { afterManifest: () => undefined },
   };
-  const warnings = { check: async () => undefined, knownWarning: () => undefined, warn: () => undefined };
+  const warnings = { check: async () => undefined, cachedWarning: () => undefined, warn: () => undefined };
   const pullManifest = new PullManifest({
     clock: { wallMs: () => 0 },
     ...idle,
