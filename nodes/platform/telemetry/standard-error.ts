@@ -16,10 +16,13 @@ const RETRY_MS = 100;
 const BUFFERED_LENGTH_MAX = 16 * 1024 * 1024;
 /** Maximum duration of the last flush, because the process has to end. */
 const FLUSH_MS_MAX = 200;
-/** Pipe writes up to this size are atomic (PIPE_BUF), so no line is truncated when the process exits. */
+/** Pipe writes up to this size are atomic (PIPE_BUF), so an exit truncates none of their lines. */
 const PIPE_BUF_BYTES = 4096;
-/** A larger backlog is written at once: 4 KiB per event-loop iteration cannot keep up with a busy request log. */
-const BACKLOG_BYTES_MAX = 64 * 1024;
+/**
+ * A larger backlog is written at once, because 4 KiB per event-loop iteration cannot keep up with a busy request log. A
+ * crash during such a write can truncate it.
+ */
+const BACKLOG_BYTES_MAX = 1024 * 1024;
 const ERROR_LINE = '{"level":"error"';
 const POOL_WAIT_MS = 1_000;
 const WORKER_SCRIPT = `process.getBuiltinModule("fs").writeFileSync(${STANDARD_ERROR}, process.getBuiltinModule("worker_threads").workerData)`;
@@ -44,6 +47,8 @@ export class StandardError {
 
   /** Writes all buffered lines synchronously, retrying EAGAIN for up to `FLUSH_MS_MAX`. */
   flush(): void {
+    // A write that is not atomic may have stopped inside a line.
+    if (this.#inFlightBytes > PIPE_BUF_BYTES) this.#lines = `\n${this.#lines}`;
     let remaining = Buffer.concat([this.#unwritten.subarray(this.#inFlightBytes), Buffer.from(this.#lines)]);
     this.#lines = "";
     this.#unwritten = this.#unwritten.subarray(0, this.#inFlightBytes);
