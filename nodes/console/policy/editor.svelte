@@ -1,7 +1,7 @@
 <script lang="ts">
-  import type { Mistake } from "../../../shared/yaml/problem.ts";
+  import type { Diagnostic } from "../../../shared/yaml/problem.ts";
 
-  let { text = $bindable(), mistakes }: { text: string; mistakes: readonly Mistake[] } = $props();
+  let { text = $bindable(), mistakes }: { text: string; mistakes: readonly Diagnostic[] } = $props();
   const lines = $derived(text.split("\n"));
   let textarea: HTMLTextAreaElement;
 

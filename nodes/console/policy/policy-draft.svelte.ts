@@ -1,5 +1,5 @@
 import { POLICIES_API, type PolicyPlanJson, type PolicyStateJson } from "../../../shared/api/policies.ts";
-import type { Mistake } from "../../../shared/yaml/problem.ts";
+import type { Diagnostic } from "../../../shared/yaml/problem.ts";
 import { apiErrorOf, call } from "../api/http.ts";
 
 const TEXT_KEY = "meridian.policy.text";
@@ -24,7 +24,7 @@ type PlannedChange = {
 
 /** The policy editor's draft. It survives a reload and an expired login, and needs a plan (dry run) before apply. */
 export class PolicyDraft {
-  mistakes = $state.raw<readonly Mistake[]>([]);
+  mistakes = $state.raw<readonly Diagnostic[]>([]);
   #editedText = $state(sessionStorage.getItem(TEXT_KEY) ?? undefined);
   #baseRevision = $state(sessionStorage.getItem(REVISION_KEY) ?? "");
   #planned = $state.raw<PlannedChange>();
@@ -108,6 +108,6 @@ export class PolicyDraft {
   }
 }
 
-function hasMistakes(detail: unknown): detail is { readonly mistakes: readonly Mistake[] } {
+function hasMistakes(detail: unknown): detail is { readonly mistakes: readonly Diagnostic[] } {
   return typeof detail === "object" && detail !== null && "mistakes" in detail;
 }
