@@ -8,6 +8,7 @@ import { join } from "node:path";
 import * as fc from "fast-check";
 import { afterAll, describe, expect, test } from "vitest";
 import { relativeBlobPath } from "../../../nodes/platform/blobs/blob-directories.ts";
+import type { ClusterJson } from "../../../shared/api/cluster.ts";
 import { SMALL_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { type } from "../../support/clients/cli-session.ts";
@@ -20,6 +21,7 @@ import {
   shapes,
 } from "../../support/clients/image-shapes.ts";
 import { expectStatus, type RegistryClient } from "../../support/clients/registry-client.ts";
+import { eventually } from "../../support/eventually.ts";
 import { applyPolicy } from "../../support/fixtures/lazy-policy.ts";
 import type { Content } from "../../support/fixtures/oci-fixtures.ts";
 import { sample, sampleSeeds } from "../../support/runner/effort.ts";
@@ -51,6 +53,13 @@ const replication = ["30s", "200ms"].map((timeout) => ({
   tags: timeout,
   writeConcern: { regions: 2, timeout },
 }));
+// eu refuses a write concern of two regions until it knows the second.
+await eventually(async () => {
+  const { members }: ClusterJson = JSON.parse((await eu.client.get("/api/v1/cluster")).body.toString());
+  return members.some(
+    ({ node, status, reachability }) => node === "us-1" && status === "alive" && reachability === "reachable",
+  );
+});
 await applyPolicy(eu.registry, JSON.stringify({ replication }));
 const SERVER = ["--server", `http://${us.registry}`];
 let trials = 0;
