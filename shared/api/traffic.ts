@@ -1,0 +1,58 @@
+/** Pulls, and bytes served and copied, by repository, region and day. */
+
+import { type Static, Type } from "typebox";
+import { count, listOf, oneOf, optionalText, text } from "./fields.ts";
+
+const CountsSchema = Type.Object({
+  pulls: count("Image manifests downloaded: one for each platform that a client pulled."),
+  refusedPulls: count("Pulls that the policy refused."),
+  servedBytes: count("Blob bytes sent to clients."),
+  localBytes: count("The part of `servedBytes` that was already in the region."),
+  onDemandBytes: count("Bytes copied in from other regions because of a pull."),
+  inAdvanceBytes: count("Bytes copied in from other regions before any pull."),
+});
+export type TrafficCountsJson = Static<typeof CountsSchema>;
+
+const QuerySchema = Type.Object({
+  since: optionalText("Number of UTC days, including today: from 1d to 90d. By default 7d."),
+  repository: optionalText("Only this repository."),
+});
+
+const AdviceSchema = Type.Object({
+  repository: Type.String(),
+  region: Type.String(),
+  kind: oneOf(["unused", "waiting"], "The region copies the repository and never pulls it, or keeps waiting for it."),
+  rule: optionalText("`match` of the replication rule to change. Absent if no rule matches the repository."),
+  suggestedMode: text("The mode to give the region."),
+  message: text("The finding and the change, in full sentences."),
+});
+
+export const TrafficSchema = Type.Object({
+  since: text("Start of the first day."),
+  total: Type.Object({
+    ...CountsSchema.properties,
+    savedBytes: Type.Integer({
+      description: "Bytes served outside the region of the push, less all bytes copied. Negative if copies cost more.",
+    }),
+  }),
+  rows: listOf(
+    Type.Object({
+      repository: Type.String(),
+      region: Type.String(),
+      mode: optionalText("The region's current mode for the repository."),
+      ...CountsSchema.properties,
+    }),
+    "By repository, then region. Only those with traffic.",
+  ),
+  days: listOf(
+    Type.Object({ day: text("A UTC date, such as 2027-01-31."), region: Type.String(), ...CountsSchema.properties }),
+    "By day, then region. Only those with traffic.",
+  ),
+  advice: listOf(AdviceSchema, "Most bytes first."),
+  unanswered: listOf(Type.String(), "Members whose counts are missing."),
+});
+export type TrafficJson = Static<typeof TrafficSchema>;
+
+export const TRAFFIC_API = {
+  get: { method: "GET", path: "/traffic", query: QuerySchema, response: TrafficSchema },
+} as const;
