@@ -62,6 +62,8 @@ export const FIRST_PROTOCOL_WITH = {
   /** Accepts a path in the `url` of an upstream. */
   upstreamPaths: 4,
 
+  /** Obeys the replication mode `auto`, and answers `demand`. */
+  autoMode: 5,
   edgeRecords: 5,
   /** Answers requests to renew a certificate, and refuses revoked keys. */
   renewal: 5,

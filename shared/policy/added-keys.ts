@@ -35,6 +35,8 @@ export const ADDED_KEYS: Readonly<Record<string, number>> = {
 
 /** A value that older nodes reject under a known key. Their text of the policy omits that rule. */
 const UPSTREAM_PATH = { name: "a path in upstreams[].url", protocol: FIRST_PROTOCOL_WITH.upstreamPaths };
+/** Another such value. Older nodes read `lazy`, which requires the same copies. */
+const AUTO_MODE = { name: "auto in replication[].regions", protocol: FIRST_PROTOCOL_WITH.autoMode };
 
 /**
  * Replaces a signer identity that older nodes do not support, so that they still require a signature.
@@ -79,6 +81,10 @@ function withoutAddedKeys(mapping: object, prefix: string, reduction: Reduction)
     if (isJsonArray(value)) {
       const items = path === "upstreams" ? withoutUpstreamPaths(value, reduction) : value;
       return items.map((item) => reduce(item, `${path}[]`)).filter((item) => item !== undefined);
+    }
+    if (value === "auto" && prefix === "replication[].regions." && reduction.protocol < AUTO_MODE.protocol) {
+      reduction.dropped.set(AUTO_MODE.name, AUTO_MODE.protocol);
+      return "lazy";
     }
     if (!isJsonObject(value)) return value;
     const known = withoutAddedKeys(value, `${path}.`, reduction);

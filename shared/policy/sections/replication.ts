@@ -5,7 +5,7 @@ import { closedObject, durationField, millisecondsOf } from "../../yaml/fields.t
 import type { Rule } from "../rule.ts";
 import { parseRule } from "../rule.ts";
 
-const MODES = ["eager", "lazy", "never"] as const;
+const MODES = ["eager", "auto", "lazy", "never"] as const;
 export type ReplicationMode = (typeof MODES)[number];
 
 /** Wildcard for every region that a rule does not name. */

@@ -63,6 +63,15 @@ test("a release of protocol 3 finds the keys that it knows, and no retention, wh
   expect(storedTextOf("as written", { retention })).toEqual({ text: expect.stringMatching(/\n{}\n$/), later });
 });
 
+test("an older release reads the mode auto as lazy, and other uses of the word as they are", () => {
+  const withMode = (mode: string) => ({ replication: [{ match: "auto", regions: { auto: "never", "*": mode } }] });
+
+  const { text, later } = storedTextOf("as written", withMode("auto"));
+
+  expect(parseYaml(text)).toHaveProperty("value", withMode("lazy"));
+  expect(later).toEqual([{ text: "as written", keys: ["auto in replication[].regions"], protocol: 5 }]);
+});
+
 test("of the texts of a later release, this one reads the last that it can obey", () => {
   const later = [4, PROTOCOL_VERSION_MAX + 1].map((protocol) => ({ text: `for ${protocol}`, keys: [], protocol }));
 
