@@ -48,12 +48,21 @@ export function withSkipped(gaps: HistoryGaps, added: VersionVector, untilMs: nu
 
 /** Returns the gaps that remain after copying the histories of a peer that has every local op and the gaps `theirs`. */
 export function gapsLeft(own: HistoryGaps, theirs: HistoryGaps): HistoryGaps {
-  const inBoth = (entry: VectorEntry): VectorEntry =>
-    entryWithout(entry, rangesOf(entryWithout(entry, rangesOf(theirs.skipped.entry(entry.origin)))));
-  const skipped = VersionVector.from(own.skipped.entries().map(inBoth));
+  const skipped = intersect(own.skipped, theirs.skipped);
   const untilMs = Math.min(own.untilMs, theirs.untilMs);
   const inheritedMs = Math.min(untilMs, Math.max(own.inheritedMs, theirs.inheritedMs));
   return { ...own, skipped, untilMs: skipped.entries().length === 0 ? inheritedMs : untilMs, inheritedMs };
+}
+
+/** Whether a node with the ops `applied` and the gaps `own` has a tag move that may be missing under `theirs`. */
+export function canFill(applied: VersionVector, own: HistoryGaps, theirs: HistoryGaps): boolean {
+  return !own.skipped.covers(intersect(theirs.skipped, applied));
+}
+
+function intersect(left: VersionVector, right: VersionVector): VersionVector {
+  const inBoth = (entry: VectorEntry): VectorEntry =>
+    entryWithout(entry, rangesOf(entryWithout(entry, rangesOf(right.entry(entry.origin)))));
+  return VersionVector.from(left.entries().map(inBoth));
 }
 
 export function rangesOf({ upto, beyond }: VectorEntry): readonly SeqRange[] {

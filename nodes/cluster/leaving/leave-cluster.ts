@@ -185,7 +185,7 @@ export class LeaveCluster {
       successors.some(({ node, report }) => node === nodeInfo.node && report?.held.covers(requiredOps) === true),
     );
     if (!(await areHistoriesHandedOver(this.#deps, upToDatePeers, signal))) {
-      return "no other node has the histories of tags yet";
+      return "no other node has the histories of tags yet; if this lasts, check this node's clock";
     }
     const strandedOrigin = this.#findUnreplicatedQuarantine(successors);
     if (strandedOrigin !== undefined) {

@@ -7,7 +7,7 @@
  */
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
-import { gapsLeft, type HistoryGaps, hasSkipped } from "../../../shared/crdt/history-gaps.ts";
+import { canFill, gapsLeft, type HistoryGaps, hasSkipped } from "../../../shared/crdt/history-gaps.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import type { HistoriesPage, HistoryCoverage } from "../../ports/histories.ts";
@@ -143,9 +143,12 @@ export async function areHistoriesHandedOver(
   signal: AbortSignal,
 ): Promise<boolean> {
   const capable = peers.filter(({ nodeInfo }) => supports(nodeInfo, "histories"));
+  const own = await historyCoverage(deps.metadata);
   for (const peer of capable) {
     const gaps = (await coverageAt(deps, peer, signal))?.gaps;
-    if (gaps !== undefined && (!hasSkipped(gaps) || gaps.copiedFrom.includes(deps.metadata.self.origin))) return true;
+    // A copy made while this node lacked some of the peer's ops closed no gap, so the peer has to copy again.
+    if (gaps === undefined || canFill(own.applied, own.gaps, gaps)) continue;
+    if (!hasSkipped(gaps) || gaps.copiedFrom.includes(deps.metadata.self.origin)) return true;
   }
   return capable.length === 0;
 }

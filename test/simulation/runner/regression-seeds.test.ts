@@ -59,6 +59,11 @@ const ONCE_FAILED: readonly {
   { seed: 198, what: "a blob is found damaged while a write concern waits for the others" },
   { seed: 548_632_143, ticks: 60, what: "a node moves soon after a copy of it was refused" },
   { seed: 73_012, ticks: 12, what: "the last node of a region leaves while it is evicted" },
+  {
+    seed: 78_069,
+    ticks: 12,
+    what: "a node whose clock is behind leaves before its peers have closed their history gaps",
+  },
   { seed: 730_419_026, ticks: 12, what: "an eviction ends while its node is retired" },
 ];
 
