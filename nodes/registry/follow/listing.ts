@@ -40,7 +40,7 @@ export type Listing = {
   readonly tags: ReadonlyMap<Tag, Digest | undefined>;
   /** Keyed by subject; `undefined` if the upstream must be queried for each subject. */
   readonly referrers: ReadonlyMap<Digest, readonly { readonly digest: Digest }[]> | undefined;
-  /** The ID of the last write of each tag and manifest; `undefined` unless the upstream is Meridian after 0.3.0. */
+  /** The ID of the last write of each tag and manifest; `undefined` unless the upstream is Meridian 0.4.0 or later. */
   readonly versions: ReadonlyMap<Tag | Digest, ListedVersion | undefined> | undefined;
   readonly untagged: readonly Digest[];
   /** Local tags, read before the upstream's list, so that a tag added meanwhile is not pruned. */
