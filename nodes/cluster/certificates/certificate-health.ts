@@ -11,9 +11,9 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { HealthCheck } from "../health/health-checks.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
-import { withTimeout } from "../runtime/deadline.ts";
 import type { Workers } from "../runtime/worker.ts";
 import { revocationMessage } from "./member-keys.ts";
+import { requestRenewal } from "./renewal.ts";
 
 const PERIOD_MS = 3_000;
 
@@ -44,17 +44,17 @@ export class CertificateHealth {
 
   /** A renewal is the only request that members answer for a revoked key, with or without the CA's key. */
   async #poll(signal: AbortSignal): Promise<void> {
-    const { pki, metadata, membership, directory, timers } = this.#deps;
+    const { metadata, membership, directory } = this.#deps;
     if (this.#revocation !== undefined || directory.reachable().length > 0) return;
     const peers = membership
       .members()
       .filter((one) => !one.isSelf && isInCluster(one.status) && supports(one, "renewal"));
-    const responses = peers.map(async ({ node, address }) => {
-      const request = async (deadline: AbortSignal): Promise<string> =>
-        await pki.requestRenewal(node, directory.peer(node)?.address ?? address, deadline);
-      return await withTimeout(timers, PERIOD_MS, request, signal).catch(messageOf);
+    const checks = peers.map(async (peer) => {
+      const response = await requestRenewal(this.#deps, peer, signal).catch(messageOf);
+      if (this.#revocation !== undefined || response !== revocationMessage(metadata.self.node)) return;
+      this.#revocation = response;
+      metadata.fence(new Error(response));
     });
-    this.#revocation = (await Promise.all(responses)).find((text) => text === revocationMessage(metadata.self.node));
-    if (this.#revocation !== undefined) metadata.fence(new Error(this.#revocation));
+    await Promise.all(checks);
   }
 }

@@ -88,18 +88,16 @@ export class Renewal {
   }
 
   async #renew(own: NodeCertificate, signal: AbortSignal): Promise<void> {
-    const { pki, clock, timers, directory } = this.#deps;
+    const { pki, clock } = this.#deps;
     const problems: string[] = [];
-    for (const { node, address, isSelf } of this.issuers()) {
-      const request = async (limit: AbortSignal): Promise<string> =>
-        await pki.requestRenewal(node, directory.peer(node)?.address ?? address, limit);
+    for (const issuer of this.issuers()) {
       try {
         return await pki.install(
-          await (isSelf ? this.reissue(own) : withTimeout(timers, REQUEST_TIMEOUT_MS, request, signal)),
+          await (issuer.isSelf ? this.reissue(own) : requestRenewal(this.#deps, issuer, signal)),
         );
       } catch (cause) {
         signal.throwIfAborted();
-        problems.push(`through ${node}: ${messageOf(cause)}`);
+        problems.push(`through ${issuer.node}: ${messageOf(cause)}`);
       }
     }
     if (problems.length === 0) problems.push("no member has the CA's key");
@@ -110,4 +108,14 @@ export class Renewal {
     }
     throw new Error(problems.join("; "));
   }
+}
+
+export async function requestRenewal(
+  { pki, timers, directory }: Pick<RenewalDeps, "pki" | "timers" | "directory">,
+  { node, address }: ClusterMember,
+  signal: AbortSignal,
+): Promise<string> {
+  const request = async (deadline: AbortSignal): Promise<string> =>
+    await pki.requestRenewal(node, directory.peer(node)?.address ?? address, deadline);
+  return await withTimeout(timers, REQUEST_TIMEOUT_MS, request, signal);
 }
