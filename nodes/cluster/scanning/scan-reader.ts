@@ -1,10 +1,11 @@
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { isFromUpstream } from "../../../shared/crdt/register.ts";
+import { cosignTag } from "../../../shared/oci/cosign-tags.ts";
 import { isSupported, type Platform } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
 import { canonicalMediaType, isManifestMediaType, OCI_EMPTY } from "../../../shared/oci/media-types.ts";
-import { isTag, type RepositoryName } from "../../../shared/oci/reference.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { type ContentKind, contentKindOf, hasImageFields, mayBeImage } from "../../../shared/security/content-kind.ts";
 import type { Verdict } from "../../../shared/security/verdict.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
@@ -163,8 +164,8 @@ export class ScanReader {
   }
 
   async #cosignTag(digest: Digest, suffix: "sig" | "att"): Promise<readonly Digest[]> {
-    const tag = `${digest.replace(":", "-")}.${suffix}`;
-    const tagged = isTag(tag) ? await this.#reader.tag(this.repo, tag) : undefined;
+    const tag = cosignTag(digest, `.${suffix}`);
+    const tagged = tag === undefined ? undefined : await this.#reader.tag(this.repo, tag);
     return tagged === undefined ? [] : [tagged.digest];
   }
 

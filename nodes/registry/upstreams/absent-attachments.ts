@@ -4,10 +4,10 @@
  */
 import { ABSENT_ATTACHMENTS } from "../../../shared/crdt/absent-attachments.ts";
 import { UPSTREAM_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
-import { COSIGN_SUFFIXES } from "../../../shared/oci/cosign-tags.ts";
+import { COSIGN_SUFFIXES, cosignTag } from "../../../shared/oci/cosign-tags.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
+import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { type UpstreamRepository, upstreamName } from "../../../shared/policy/sections/upstreams.ts";
 import { formatManifestName } from "../../storage/images/images.ts";
 import { subjectOfTag } from "../../storage/images/repository-graph.ts";
@@ -37,7 +37,7 @@ export function locationOfReferrers(subject: Digest): AttachmentLocation {
 
 /** Derives from a complete list of the upstream's tags which attachment tags of `subject` are absent. */
 export function lookupsFromTags(listed: ReadonlySet<Tag>, subject: Digest): readonly Lookup[] {
-  const tags = SUFFIXES.map((suffix) => subject.replace(":", "-") + suffix).filter(isTag);
+  const tags = SUFFIXES.flatMap((suffix) => cosignTag(subject, suffix) ?? []);
   return tags.flatMap((tag) => {
     const location = locationOfTag(tag);
     return location === undefined ? [] : { ...location, isAbsent: !listed.has(tag) };

@@ -8,9 +8,10 @@ import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { isFromUpstream, type Version } from "../../../shared/crdt/register.ts";
+import { cosignTag } from "../../../shared/oci/cosign-tags.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import type { RegistryError } from "../../../shared/oci/errors.ts";
-import { isTag, type Reference, type Tag } from "../../../shared/oci/reference.ts";
+import type { Reference, Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { followRuleOf, type UpstreamRepository, upstreamName } from "../../../shared/policy/sections/upstreams.ts";
 import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
@@ -312,8 +313,8 @@ export class CachedManifests {
     }
     const { reader } = this.#deps.metadata;
     // Clients that looked up the old image's signature need an answer for the new one in an outage too.
-    const signature = `${successor.next.replace(":", "-")}.sig`;
-    if (isTag(signature) && (await wasAbsent(reader, from.repo, { subject: successor.old, where: ".sig" }))) {
+    const signature = cosignTag(successor.next, ".sig");
+    if (signature !== undefined && (await wasAbsent(reader, from.repo, { subject: successor.old, where: ".sig" }))) {
       await this.#fetchTag(from, signature, signal, {});
     }
     const images = new ScanReader(reader, from.repo);

@@ -5,9 +5,10 @@
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { isFromUpstream } from "../../../shared/crdt/register.ts";
+import { cosignTag } from "../../../shared/oci/cosign-tags.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { isTag, type Reference, type RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
 import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { SecurityRule } from "../../../shared/policy/sections/security.ts";
@@ -111,7 +112,7 @@ export class GateEvidence {
       await forEachConcurrently(references, CONCURRENCY, ensure);
     };
     // A sha512 digest is too long for a tag.
-    const tags = [`${subject.replace(":", "-")}.sig`].filter(isTag);
+    const tags = [cosignTag(subject, ".sig")].filter((tag) => tag !== undefined);
     await Promise.all([fetchReferrers(), ...tags.map(async (tag) => await ensure({ kind: "tag", tag }))]);
     return failures;
   }
