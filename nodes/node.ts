@@ -116,9 +116,10 @@ export function nodeOf(parts: Parts): Node {
 /** Builds the handlers of peer calls, wrapped in the checks for accounts, policy and standalone mode. */
 function guardedPeerService(parts: Parts): PeerService {
   const { core, ownInfo, earlyCopy, transfers, replicate, audit, pushes, departures } = parts;
-  const { placement, pulls, addWins, gc, clusterView, upstreamAccess, edgeExchange } = parts;
+  const { placement, pulls, addWins, gc, clusterView, upstreamAccess, edgeExchange, trafficStore } = parts;
   const handlers = { transfers, replicate, audit, pushes, departures, placement, pulls, addWins, gc, clusterView };
-  const service = createPeerService({ ...core, ...earlyCopy, ...handlers, upstreamAccess, edgeExchange, ownInfo });
+  const records = { edgeExchange, trafficStore };
+  const service = createPeerService({ ...core, ...earlyCopy, ...handlers, ...records, upstreamAccess, ownInfo });
   return parts.accounts.guard(guardPolicy(guardStandalone(service, parts.newNode), parts.policy, ownInfo()));
 }
 

@@ -57,6 +57,7 @@ export const COMMANDS: readonly CommandEntry[] = [
     ["upstream", "show or warm the cache of other registries", () => import("./commands/upstream/upstream.ts")],
     ["sync", "show or run what is followed and exported", () => import("./commands/policy/sync.ts")],
     ["edges", "list the edges of this hub; remove one", () => import("./commands/edges/edges.ts")],
+    ["traffic", "show pulls and copied bytes by region", () => import("./commands/cluster/traffic.ts")],
     ["lag", "show how far each node is behind every other", () => import("./commands/cluster/lag.ts")],
     ["conflicts", "list tags that were moved concurrently", () => import("./commands/cluster/conflicts.ts")],
   ]),

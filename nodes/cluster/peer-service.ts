@@ -25,6 +25,7 @@ import type { PullRecorder } from "./pulls/pull-recorder.ts";
 import { historyCoverage } from "./replication/copy-histories.ts";
 import type { Replicate } from "./replication/replicate.ts";
 import type { ClusterView } from "./status/cluster-view.ts";
+import type { TrafficStore } from "./traffic/traffic-store.ts";
 import type { Transfers } from "./transfer/transfers.ts";
 import type { UpstreamAccess } from "./upstreams/upstream-access.ts";
 
@@ -37,6 +38,7 @@ export type PeerServiceDeps = EarlyCopy & {
   readonly addWins: GcDeps["addWins"];
   readonly gc: Pick<Collector, "perform" | "purgeStep">;
   readonly edgeExchange: Pick<EdgeExchange, "answer">;
+  readonly trafficStore: Pick<TrafficStore, "traffic">;
   readonly pulls: Pick<PullRecorder, "lastPulls" | "repositoryPulls">;
   readonly directory: PeerDirectory;
   readonly membership: Membership;
@@ -89,6 +91,7 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     describeImage: async (repo, reference, _, lease) => await deps.clusterView.describeImage(repo, reference, lease),
     lastPulls: async (repo, names) => await deps.pulls.lastPulls(repo, names),
     edgeRecords: async (request) => deps.edgeExchange.answer(caller.node, request),
+    traffic: async (request) => await deps.trafficStore.traffic(request),
     repositoryPulls: async (after) => await deps.pulls.repositoryPulls(after),
     depart: async (request, signal) => await deps.departures.answer(request, signal),
     report: async (_signal, detail) =>

@@ -68,7 +68,16 @@ export type ReadArgs = { readonly digest: Digest; readonly offset: number; reado
 export function readRequestToMessage(digest: Digest, offset: number, options: ReadOptions): ReadRequest {
   const { repo, length, isBackground = false, isRelayed = false, isFromUpstream = false, isPiece = false } = options;
   const optional = { ...(repo === undefined ? {} : { repository: repo }), ...(length === undefined ? {} : { length }) };
-  return { digest, offset, isBackground, isRelayed, isFromUpstream, isPiece, ...optional };
+  return {
+    digest,
+    offset,
+    isBackground,
+    isRelayed,
+    isFromUpstream,
+    isPiece,
+    isOnDemand: options.isOnDemand === true,
+    ...optional,
+  };
 }
 
 export function readRequestFromMessage(message: ReadRequest__Output): ReadArgs {
@@ -79,6 +88,7 @@ export function readRequestFromMessage(message: ReadRequest__Output): ReadArgs {
     length: length === undefined ? undefined : integer(length),
     isBackground,
     isRelayed,
+    ...(message.isOnDemand ? { isOnDemand: true } : {}),
     isFromUpstream,
     isPiece,
   };

@@ -103,6 +103,7 @@ import {
   subscriberFrameFromMessage,
   subscriberFrameToMessage,
 } from "./replication.ts";
+import { trafficFromMessage, trafficRequestFromMessage, trafficRequestToMessage, trafficToMessage } from "./traffic.ts";
 import {
   upstreamQueryFromMessage,
   upstreamQueryToMessage,
@@ -185,6 +186,10 @@ const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = 
   edgeRecords: unary((proto: Proto) => proto.metadata.EdgeRecords, "metadata", {
     request: [jsonToMessage, (message, signal) => [edgeRequestFromMessage(message), signal]],
     response: [jsonToMessage, edgePageFromMessage],
+  }),
+  traffic: unary((proto: Proto) => proto.metadata.Traffic, "metadata", {
+    request: [trafficRequestToMessage, (message, signal) => [trafficRequestFromMessage(message), signal]],
+    response: [trafficToMessage, trafficFromMessage],
   }),
   repositoryPulls: unary((proto: Proto) => proto.metadata.RepositoryPulls, "metadata", {
     request: [(after) => ({ after: after ?? "" }), ({ after }, signal) => [repositoryCursorFromMessage(after), signal]],

@@ -58,7 +58,7 @@ export function repositoryPullsFromMessage(message: RepositoryPullsAnswer__Outpu
   };
 }
 
-function decodeRepository(text: string): RepositoryName {
+export function decodeRepository(text: string): RepositoryName {
   if (isRepositoryName(text)) return text;
   throw new MalformedMessageError("a message names no repository");
 }

@@ -22,6 +22,7 @@ import { REPOSITORY_ROUTES } from "./api/repositories.ts";
 import { SCAN_ROUTES } from "./api/scans.ts";
 import { SYNC_ROUTES } from "./api/sync.ts";
 import { TAG_ROUTES } from "./api/tags.ts";
+import { TRAFFIC_ROUTE } from "./api/traffic.ts";
 import { UPSTREAMS_ROUTE } from "./api/upstreams.ts";
 import { VERIFY_ROUTES } from "./api/verify.ts";
 import { VULNERABILITY_ROUTES } from "./api/vulnerabilities.ts";
@@ -54,6 +55,7 @@ export const ROUTES: readonly Route[] = [
   ...DELETED_ROUTES,
   ...IMAGE_ROUTES,
   CATALOG_ROUTE,
+  TRAFFIC_ROUTE,
   ...LAB_ROUTES,
   ...VERIFY_ROUTES,
   ...BACKUP_ROUTES,

@@ -18,6 +18,7 @@ import type { DomainReport } from "../../shared/auth/trust-domain.ts";
 import type { NodeId, NodeIdentity, Origin, Region } from "../../shared/cluster/identity.ts";
 import type { MemberUpdate } from "../../shared/cluster/member.ts";
 import type { PurgeAnswer, PurgeStep } from "../../shared/cluster/purge-step.ts";
+import type { TrafficPage, TrafficRequest } from "../../shared/cluster/traffic-counts.ts";
 import type { CausalToken } from "../../shared/crdt/causal-token.ts";
 import type { Hlc } from "../../shared/crdt/hlc.ts";
 import type { Dot, VersionVector } from "../../shared/crdt/version-vector.ts";
@@ -187,6 +188,8 @@ export type ReadOptions = Partial<PooledRead> & {
   readonly isBackground?: boolean;
   /** Asks a node of the caller's region to fetch the blob if it does not have it. */
   readonly isRelayed?: boolean;
+  /** With `isRelayed`: a pull has caused the read, whatever its priority. Only for traffic statistics. */
+  readonly isOnDemand?: boolean;
   /**
    * Asks the callee to fetch the blob from the upstream of `repo` if no node holds it. Since protocol 3. Since protocol
    * 4 the callee sends no bytes that are unverified in `repo`, and with `isRelayed` it may go through another fetcher.
@@ -419,6 +422,8 @@ export type PeerCalls = {
   readonly repositoryPulls: (after: RepositoryName | undefined, signal: AbortSignal) => Promise<RepositoryPullTimes>;
   /** Returns a page of the callee's records of edges. See `cluster/edges/edge-exchange.ts`. Since protocol 5. */
   readonly edgeRecords: (request: EdgeRecordsRequest, signal: AbortSignal) => Promise<EdgeRecordsPage>;
+  /** Returns a page of the callee's traffic counters. Since protocol 5. */
+  readonly traffic: (request: TrafficRequest, signal: AbortSignal) => Promise<TrafficPage>;
   /** Resolves with `undefined` when the callee has left or rejoined, which may take minutes. Since protocol 3. */
   readonly depart: (request: DepartureRequest, signal: AbortSignal) => Promise<DepartureRefusal | undefined>;
   /** A brief report omits `lag` and `stateHash`, whose cost grows with the cluster. Before protocol 4 none is brief. */

@@ -7,6 +7,8 @@ export type SendTarget = {
   /** Milliseconds without progress after which the connection is closed. */
   readonly idleMs: number;
   readonly signal: AbortSignal;
+  /** Called after an incomplete send, with the bytes that were sent. */
+  readonly onIncomplete?: (sentBytes: number) => void;
 };
 
 /** Content that supports zero-copy sending if it is in a file. */

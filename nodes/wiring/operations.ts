@@ -1,6 +1,7 @@
 /** Builds the operations that HTTP handlers call, by binding each to the node's components (`Parts`). */
 
 import { bind } from "../../shared/bind.ts";
+import { Mutex } from "../../shared/collections/mutex.ts";
 import type { RepositoryName } from "../../shared/oci/reference.ts";
 import { DEFAULT_POLICY } from "../../shared/policy/policy.ts";
 import { describeEdges } from "../cluster/edges/describe-edges.ts";
@@ -68,6 +69,8 @@ import { expectPushable } from "../registry/policy/upstream-prefixes.ts";
 import { refuseDelete } from "../registry/refuse-delete.ts";
 import { PullGate } from "../registry/security/gate/pull-gate.ts";
 import { SearchVulnerabilities } from "../registry/security/search/search-vulnerabilities.ts";
+import { CountReads } from "../registry/traffic/count-reads.ts";
+import { describeTraffic } from "../registry/traffic/describe-traffic.ts";
 import { listDeleted } from "../registry/undelete/list-deleted.ts";
 import { undelete } from "../registry/undelete/undelete.ts";
 import { undeleteRepository } from "../registry/undelete/undelete-repository.ts";
@@ -146,6 +149,7 @@ export function createOperations(parts: Parts) {
     locateMember: new LocateMember({ ...members, clusterView }),
 
     ...edgeOperations(parts),
+    ...trafficOperations(parts),
     ...clusterOperations(parts),
 
     accounts,
@@ -155,6 +159,17 @@ export function createOperations(parts: Parts) {
     changePermissions: bind(changePermissions, { metadata, accounts }),
 
     ...policyOperations(parts),
+  };
+}
+
+function trafficOperations({ core, transfers, trafficStore }: Parts) {
+  // One report at a time, since each holds all repositories in memory and makes every member read its rows.
+  const mutex = new Mutex();
+  const describe = bind(describeTraffic, { ...core, trafficStore });
+  return {
+    countReads: new CountReads({ ...transfers, region: core.metadata.self.region }),
+    describeTraffic: async (...query: Parameters<typeof describe>) =>
+      await mutex.run(async () => await describe(...query)),
   };
 }
 

@@ -59,6 +59,7 @@ import { Workers } from "../cluster/runtime/worker.ts";
 import { VulnerabilityIndex } from "../cluster/scanning/vulnerability-index.ts";
 import { ClusterView } from "../cluster/status/cluster-view.ts";
 import { SyncRules } from "../cluster/sync/sync-rules.ts";
+import { TrafficStore } from "../cluster/traffic/traffic-store.ts";
 import { createTransfers } from "../cluster/transfer/transfers.ts";
 import { UnfinishedUploads } from "../cluster/uploads/unfinished-uploads.ts";
 import { UnnamedBlobs } from "../cluster/uploads/unnamed-blobs.ts";
@@ -277,6 +278,7 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     pulls,
     /** `Follow` and `Exports` are added to it later, in this order. */
     sync: new SyncRules(runtime),
+    trafficStore: new TrafficStore({ ...core, traffic: transfers.traffic }),
     watchOutcomes,
     impairments: new WatchImpairments({ ...core, ...healthSources, isReadOnly: config.readOnly }),
     departures: new Departures({ ...core, config, peers, ownInfo, pushes }),

@@ -36,6 +36,8 @@ import type { PullRequest as _meridian_v1_PullRequest, PullRequest__Output as _m
 import type { RepositoryPullsAnswer as _meridian_v1_RepositoryPullsAnswer, RepositoryPullsAnswer__Output as _meridian_v1_RepositoryPullsAnswer__Output } from './meridian/v1/RepositoryPullsAnswer.ts';
 import type { RepositoryPullsRequest as _meridian_v1_RepositoryPullsRequest, RepositoryPullsRequest__Output as _meridian_v1_RepositoryPullsRequest__Output } from './meridian/v1/RepositoryPullsRequest.ts';
 import type { SubscriberFrame as _meridian_v1_SubscriberFrame, SubscriberFrame__Output as _meridian_v1_SubscriberFrame__Output } from './meridian/v1/SubscriberFrame.ts';
+import type { TrafficAnswer as _meridian_v1_TrafficAnswer, TrafficAnswer__Output as _meridian_v1_TrafficAnswer__Output } from './meridian/v1/TrafficAnswer.ts';
+import type { TrafficRequest as _meridian_v1_TrafficRequest, TrafficRequest__Output as _meridian_v1_TrafficRequest__Output } from './meridian/v1/TrafficRequest.ts';
 import type { Unapplied as _meridian_v1_Unapplied, Unapplied__Output as _meridian_v1_Unapplied__Output } from './meridian/v1/Unapplied.ts';
 import type { UnappliedOp as _meridian_v1_UnappliedOp, UnappliedOp__Output as _meridian_v1_UnappliedOp__Output } from './meridian/v1/UnappliedOp.ts';
 import type { UnknownRegisters as _meridian_v1_UnknownRegisters, UnknownRegisters__Output as _meridian_v1_UnknownRegisters__Output } from './meridian/v1/UnknownRegisters.ts';
@@ -84,6 +86,8 @@ export interface ProtoGrpcType {
       RepositoryPullsAnswer: MessageTypeDefinition<_meridian_v1_RepositoryPullsAnswer, _meridian_v1_RepositoryPullsAnswer__Output>
       RepositoryPullsRequest: MessageTypeDefinition<_meridian_v1_RepositoryPullsRequest, _meridian_v1_RepositoryPullsRequest__Output>
       SubscriberFrame: MessageTypeDefinition<_meridian_v1_SubscriberFrame, _meridian_v1_SubscriberFrame__Output>
+      TrafficAnswer: MessageTypeDefinition<_meridian_v1_TrafficAnswer, _meridian_v1_TrafficAnswer__Output>
+      TrafficRequest: MessageTypeDefinition<_meridian_v1_TrafficRequest, _meridian_v1_TrafficRequest__Output>
       Unapplied: MessageTypeDefinition<_meridian_v1_Unapplied, _meridian_v1_Unapplied__Output>
       UnappliedOp: MessageTypeDefinition<_meridian_v1_UnappliedOp, _meridian_v1_UnappliedOp__Output>
       UnknownRegisters: MessageTypeDefinition<_meridian_v1_UnknownRegisters, _meridian_v1_UnknownRegisters__Output>

@@ -3,6 +3,14 @@
 import { type Static, Type } from "typebox";
 import { count, listOf, oneOf, optionalText, text } from "./fields.ts";
 
+export const TRAFFIC_DAYS_MAX = 90;
+export const TRAFFIC_DAYS_RULE = `must be a number of days from 1d to ${TRAFFIC_DAYS_MAX}d`;
+
+export function parseTrafficDays(since: string): number | undefined {
+  const days = Number(/^(\d+)d$/.exec(since)?.[1]);
+  return days >= 1 && days <= TRAFFIC_DAYS_MAX ? days : undefined;
+}
+
 const CountsSchema = Type.Object({
   pulls: count("Image manifests downloaded: one for each platform that a client pulled."),
   refusedPulls: count("Pulls that the policy refused."),
@@ -39,7 +47,7 @@ export const TrafficSchema = Type.Object({
     Type.Object({
       repository: Type.String(),
       region: Type.String(),
-      mode: optionalText("The region's current mode for the repository."),
+      mode: optionalText("The region's current mode. If it depends on the tag, several: eager/lazy."),
       ...CountsSchema.properties,
     }),
     "By repository, then region. Only those with traffic.",
@@ -48,7 +56,7 @@ export const TrafficSchema = Type.Object({
     Type.Object({ day: text("A UTC date, such as 2027-01-31."), region: Type.String(), ...CountsSchema.properties }),
     "By day, then region. Only those with traffic.",
   ),
-  advice: listOf(AdviceSchema, "Most bytes first."),
+  advice: listOf(AdviceSchema, "At most 20, most bytes first. Empty while a member is missing."),
   unanswered: listOf(Type.String(), "Members whose counts are missing."),
 });
 export type TrafficJson = Static<typeof TrafficSchema>;

@@ -65,6 +65,7 @@ export const FIRST_PROTOCOL_WITH = {
   /** Obeys the replication mode `auto`, and answers `demand`. */
   autoMode: 5,
   edgeRecords: 5,
+  traffic: 5,
   /** Answers requests to renew a certificate, and refuses revoked keys. */
   renewal: 5,
   /** Recognizes re-pushes that leave a tag unchanged, and lists only the latest in a history. */

@@ -156,6 +156,8 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         );
         for (const after of [undefined, REPO]) {
           expect(await link.repositoryPulls(after, NEVER)).toEqual(await plain.repositoryPulls(after, NEVER));
+          const request = { firstDay: 20_000, repo: after, after };
+          expect(await link.traffic(request, NEVER)).toEqual(await plain.traffic(request, NEVER));
         }
         const questions = [{ id: "0123456789abcdef", repository: REPO, reference: "v1" }];
         const ofEdges = { after: { nonce: "n", position: 3 }, edges: 1, questions };

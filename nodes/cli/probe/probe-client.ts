@@ -51,7 +51,7 @@ export class ProbeClient implements HttpSender {
     const abortLater = (): void => void setTimeout(() => delayedAbort.abort(signal.reason), WRITE_GRACE_MS).unref();
     signal.addEventListener("abort", abortLater);
     try {
-      const once = { ...request, attemptsMax: 1 };
+      const once = { ...request, headers: { "meridian-purpose": "probe", ...request.headers }, attemptsMax: 1 };
       const response = await this.#access.http.send(once, request.method === "GET" ? signal : delayedAbort.signal);
       const responder = responderOf(response);
       if (responder !== undefined) this.#onResponse(responder);

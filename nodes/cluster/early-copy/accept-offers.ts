@@ -115,7 +115,9 @@ export class AcceptOffers {
   #storeInline(offer: StoredBlobOffer, sender: BlobSender, bytes: Uint8Array): void {
     const source = sender.region;
     const { metadata, fetchBlob, budget, workers, telemetry } = this.#deps;
-    countWanBytes(telemetry, { source, target: metadata.self.region, kind: "blob" }, bytes.length);
+    const route = { source, target: metadata.self.region, kind: "blob" } as const;
+    countWanBytes(telemetry, route, bytes.length);
+    this.#deps.traffic.addCopied(offer.repo, route, bytes.length);
     if (this.#inlineCount >= INLINE_BLOBS_MAX || !this.#isReplica(offer, source) || !budget.fits(bytes.length)) return;
     this.#inlineCount += 1;
     const ended = this.#receive(sender, async (staging) => {

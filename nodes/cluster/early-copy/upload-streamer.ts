@@ -10,6 +10,7 @@ import { canKeepData } from "../placement/keep-promises.ts";
 import { IdleTimeout } from "../runtime/idle-timeout.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import { countWanBytes } from "../runtime/wan-bytes.ts";
+import type { TrafficCounter } from "../traffic/traffic-counter.ts";
 import type { OpenStream } from "../transfer/pool/connection-pool.ts";
 import type { PeerPools } from "../transfer/pool/peer-pools.ts";
 import type { Residency } from "../transfer/residency.ts";
@@ -28,6 +29,7 @@ export type UploadStreamerDeps = Pick<Ports, "clock" | "timers" | "telemetry"> &
   readonly metadata: Pick<Metadata, "self" | "fenceReason" | "writeGate">;
   readonly budget: Pick<DiskBudget, "fits">;
   readonly residency: Pick<Residency, "allows">;
+  readonly traffic: TrafficCounter;
   readonly pools: Pick<PeerPools, "stream">;
 };
 
@@ -89,6 +91,7 @@ export class UploadStreamer {
       for await (const chunk of pools.stream(this.#source, open, { isBackground: true })) {
         idle.reset();
         countWanBytes(telemetry, route, chunk.length);
+        this.#deps.traffic.addCopied(this.#offer.repo, route, chunk.length);
         yield chunk;
       }
     } catch (cause) {

@@ -14,6 +14,7 @@ import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { unlessAborted } from "../runtime/deadline.ts";
+import type { TrafficCounter } from "../traffic/traffic-counter.ts";
 import { BatchFetch } from "./batch/batch-fetch.ts";
 import type { BatchFetchRequest } from "./batch/batched-blob.ts";
 import { type FetchedBlob, localBlob } from "./fetched-blob.ts";
@@ -22,7 +23,7 @@ import { type GatewayOverrides, gatewayFor } from "./gateway.ts";
 import type { HolderCache } from "./holder-cache.ts";
 import type { PeerPools } from "./pool/peer-pools.ts";
 import type { Residency } from "./residency.ts";
-import { BlobTransfer, type BlobTransferDeps } from "./single/blob-transfer.ts";
+import { BlobTransfer, type BlobTransferDeps, type Trigger } from "./single/blob-transfer.ts";
 import { joinTransfer, type StoringTransfer } from "./single/join-transfer.ts";
 import { StagedCopy } from "./single/staged-copy.ts";
 import { StreamThrough } from "./single/stream-through.ts";
@@ -43,6 +44,7 @@ export type FetchBlobDeps = UpstreamRoutesDeps &
     readonly pools: PeerPools;
     readonly ring: () => Ring;
     readonly followers?: GatewayOverrides;
+    readonly traffic: TrafficCounter;
     readonly disk: StagingArea;
   };
 
@@ -55,9 +57,11 @@ export type PrefetchHints = {
   readonly lane?: string;
   /** Whether this copies an existing image, so that copies of new pushes may overtake it. */
   readonly isBackfill?: boolean;
+  readonly trigger?: Trigger;
 };
 
 type FetchRequest = {
+  readonly trigger?: Trigger;
   readonly repo: RepositoryName | undefined;
   readonly digest: Digest;
   readonly priority: TransferPriority;
@@ -127,14 +131,14 @@ export class FetchBlob {
     // Checked first, and by repository: a transfer for one repository must not give the blob to another.
     const isLinked = await this.#deps.metadata.reader.linksBlob(repo, digest);
     if (!isLinked && !(await this.#isLinkedAtPeer(repo, digest, signal))) throw blobUnknownError(digest);
-    return await this.#open({ repo, digest, priority: "client", needsGrant: isLinked }, signal);
+    return await this.#open({ repo, digest, priority: "client", needsGrant: isLinked, trigger: "read" }, signal);
   }
 
   /** Reads `span` from the blob's other holders, without this node's disk or bucket. Transfers the whole blob. */
   stream(repo: RepositoryName, blob: SizedBlob, span: ByteSpan, signal: AbortSignal): AsyncIterable<Uint8Array> {
     const { digest, size } = blob;
     const read = { digest, size, span, prefix: undefined };
-    return this.#streamThrough.read({ repo, digest, verification: undefined }, read, signal);
+    return this.#streamThrough.read({ repo, digest, verification: undefined, trigger: "read" }, read, signal);
   }
 
   /** Opens a blob for a peer that uses this node as the blob's gateway, or to download it from the upstream. */
@@ -167,7 +171,7 @@ export class FetchBlob {
 
   /** Begins a background transfer for which nobody waits. */
   beginTransfer(repo: RepositoryName, digest: Digest): void {
-    if (!this.isFetching(digest) && !this.#stopping.signal.aborted) this.#launch(repo, digest);
+    if (!this.isFetching(digest) && !this.#stopping.signal.aborted) this.#launch(repo, digest, "read");
   }
 
   /** Waits for the commits of transfers whose digest is verified, since clients may already have all their bytes. */
@@ -196,8 +200,8 @@ export class FetchBlob {
     priority: TransferPriority = "background",
     hints: PrefetchHints = {},
   ): Promise<void> {
-    const { size, repo, lane, isBackfill = false } = hints;
-    const demand = { digest, repo, lane, isBackfill, isRelay: false };
+    const { size, repo, lane, isBackfill = false, trigger } = hints;
+    const demand = { digest, repo, lane, isBackfill, trigger, isRelay: false };
     try {
       if (priority === "background" && size !== undefined) await this.#fetchWithKnownSize({ ...demand, size }, signal);
       else await this.#fetchSingly({ ...demand, priority }, signal);
@@ -352,7 +356,7 @@ export class FetchBlob {
 
     const running = this.#transfers.get(keyOf(digest, verification));
     if (running !== undefined) this.#deps.telemetry.count("meridian_blob_fetches_joined_total", {});
-    const transfer = running ?? this.#launch(repo, digest, verification);
+    const transfer = running ?? this.#launch(repo, digest, demand.trigger, verification);
     if (isBackfill && running === undefined) this.#scheduler.markAsBackfill(transfer);
     if (purpose === "fetcher") return await this.#joinAsFetcher(transfer, demand, signal);
     transfer.addRequester(repo, purpose);
@@ -373,11 +377,16 @@ export class FetchBlob {
     return found.has(digest);
   }
 
-  #launch(repo: RepositoryName | undefined, digest: Digest, verification?: UpstreamVerification): StoringTransfer {
+  #launch(
+    repo: RepositoryName | undefined,
+    digest: Digest,
+    trigger: Trigger,
+    verification?: UpstreamVerification,
+  ): StoringTransfer {
     const key = keyOf(digest, verification);
     const transfer: StoringTransfer = new BlobTransfer(
       this.#transferDeps,
-      { repo, digest, verification },
+      { repo, digest, verification, trigger },
       // A verification must not resume partial bytes, which may be from a peer. An edge has no peers, so it may.
       new StagedCopy(
         { ...this.#deps, partials: this.partials },

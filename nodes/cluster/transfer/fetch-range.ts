@@ -27,7 +27,7 @@ const RECONNECT_MS = 1_000;
 
 export type FetchRangeDeps = Pick<
   FetchBlobDeps,
-  "metadata" | "blobs" | "directory" | "clock" | "timers" | "telemetry"
+  "metadata" | "blobs" | "directory" | "clock" | "timers" | "telemetry" | "traffic"
 > & {
   readonly fetchBlob: Pick<
     FetchBlob,
@@ -210,6 +210,7 @@ export class FetchRange {
       const readSignal = AbortSignal.any([signal, stalled.signal]);
       for await (const chunk of member.link.readBlob(blob.digest, at, readSignal, options)) {
         countWanBytes(telemetry, link, chunk.length);
+        this.#deps.traffic.addCopied(repo, link, chunk.length, true);
         // An older holder ignores the length.
         const part = chunk.subarray(0, span.end - at);
         at += part.length;

@@ -13,6 +13,8 @@ export type FetchedBlob = {
   readonly source: FetchedFrom;
   /** Whether it comes from an upstream, perhaps through a peer, so that no node has verified it yet. */
   readonly isUnverified?: boolean;
+  /** Whether its transfer comes from outside the region. `source` does not show that for a read through a gateway. */
+  readonly isFromOutside?: boolean;
   /**
    * The bytes of `span`, each chunk valid until the next is asked for. Waits for bytes that are still in transit. From
    * a transfer, the last chunk comes only when the blob is verified. Bytes sent by `sendfile` are not yielded.

@@ -8,6 +8,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { currentRing } from "../membership/current-ring.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
+import { TrafficCounter } from "../traffic/traffic-counter.ts";
 import type { UpstreamAccess } from "../upstreams/upstream-access.ts";
 import { FetchBlob } from "./fetch-blob.ts";
 import { FetchRange } from "./fetch-range.ts";
@@ -50,6 +51,7 @@ export type Transfers = {
   readonly cachedBlobs: CachedBlobs;
   readonly fetchers: Fetchers;
   readonly holderCache: HolderCache;
+  readonly traffic: TrafficCounter;
 };
 
 export function createTransfers(deps: TransfersDeps): Transfers {
@@ -65,12 +67,13 @@ export function createTransfers(deps: TransfersDeps): Transfers {
   const limiter = new BandwidthLimiter({ ...deps, self: deps.metadata.self });
   const pools = new PeerPools({ ...deps, self: deps.metadata.self });
   const downloads = new Downloads({ ...deps, limiter });
-  const fetchBlob = new FetchBlob({ ...deps, ...upstream, pools, downloads, residency, followers, ring });
+  const traffic = new TrafficCounter(deps.clock);
+  const fetchBlob = new FetchBlob({ ...deps, ...upstream, pools, downloads, residency, followers, ring, traffic });
   const pacer = new Pacer({ ...deps, limiter });
   const serveBlobs = new ServeBlobs({ ...deps, fetchBlob, residency, pacer });
   return {
     fetchBlob,
-    fetchRange: new FetchRange({ ...deps, fetchBlob }),
+    fetchRange: new FetchRange({ ...deps, fetchBlob, traffic }),
     serveBlobs,
     serveBatch: bind(serveBatch, { ...deps, fetchBlob, residency, pacer }),
     limiter,
@@ -81,5 +84,6 @@ export function createTransfers(deps: TransfersDeps): Transfers {
     cachedBlobs,
     fetchers,
     holderCache,
+    traffic,
   };
 }

@@ -18,7 +18,7 @@ import { allowsRange, entityTagOf, evaluateConditions, preconditionFailed } from
 import { type Body, emptyReply, type Headers, type Reply, withHeaders } from "../response/reply.ts";
 import { replyToError } from "../response/reply-error.ts";
 import { isOllama, withOllamaLocation } from "./ollama.ts";
-import { isInspecting } from "./read-purpose.ts";
+import { isInspecting, isTraffic } from "./read-purpose.ts";
 
 /** A year, because the content of a digest never changes. */
 const CACHE_CONTROL = "max-age=31536000";
@@ -44,12 +44,15 @@ export async function getBlob(call: Call, deps: HandlerDeps): Promise<Reply> {
   const reply = replyWith(blob, requested, digest, call);
   // S3 answers a request for several ranges with the whole object.
   const isServedHere = blob.url === undefined || ranges > 1;
+  const onSent = (bytes: number): void => operations.countReads.blob(repo, digest, isTraffic(call) ? bytes : 0, blob);
   // A stream closes the blob when it ends; other bodies don't need it any more.
   if (reply.body.kind === "stream" && isServedHere) {
-    return withOllamaLocation(reply, call, deps, blobLocation(repo, digest));
+    return withOllamaLocation({ ...reply, onSent }, call, deps, blobLocation(repo, digest));
   }
   await blob.close();
   if (reply.body.kind !== "stream" || blob.url === undefined) return reply;
+  // The node cannot see how much of a redirected download the client reads.
+  onSent(reply.body.length);
   // The URL expires, so the redirect must not be cached.
   return emptyReply(307, {
     ...headersOf(digest, blob.source),
@@ -65,6 +68,7 @@ export function cachedBlob(read: CacheableRead, { operations }: HandlerDeps): Re
   if (isOllama(read) || evaluateConditions(read.headers, digest) !== "proceed") return undefined;
   const bytes = operations.pullBlob.getCached(repo, digest, read.bytesMax, isInspecting(read));
   if (bytes === undefined) return undefined;
+  if (isTraffic(read)) operations.countReads.blob(repo, digest, bytes.length);
   return {
     status: 200,
     headers: { ...headersOf(digest, "local"), ...CONTENT_HEADERS },

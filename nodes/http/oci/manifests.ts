@@ -29,7 +29,7 @@ import {
 import { bytesReply, emptyReply, type Reply, withHeaders, withWarning } from "../response/reply.ts";
 import { isKnownButUnreachable, replyToError } from "../response/reply-error.ts";
 import { detectPush } from "./pusher.ts";
-import { isFollowing, isInspecting, isManagementLookup } from "./read-purpose.ts";
+import { countsAsRefusal, isFollowing, isInspecting, isManagementLookup, isTraffic } from "./read-purpose.ts";
 
 /** Serves the bytes and the type as they were pushed, whatever `Accept` says: converting would change the digest. */
 export async function getManifest(call: Call, deps: HandlerDeps): Promise<Reply> {
@@ -46,9 +46,10 @@ export async function headManifest(call: Call, deps: HandlerDeps): Promise<Reply
 
 /** A 404 for a tag also gets staleness headers, because it can be as stale as any other response. */
 async function readManifest(call: Call, { operations }: HandlerDeps, mode: "run" | "head"): Promise<Reply> {
-  const { pullManifest, checkRepeatedPush, clusterView, policy } = operations;
+  const { pullManifest, checkRepeatedPush, clusterView, policy, countReads } = operations;
   const repo = parseRepositoryName(pathParam(call, "name"));
   const reference = parseLookupReference(pathParam(call, "reference"));
+  const gate = { isBlocked: false };
   try {
     const isHead = call.method === "HEAD";
     const puller = {
@@ -58,12 +59,17 @@ async function readManifest(call: Call, { operations }: HandlerDeps, mode: "run"
       isInspecting: isInspecting(call),
       isHead,
       askUpstream: revalidationMode(call),
+      onBlocked: () => void (gate.isBlocked = true),
     };
     const pulled = await pullManifest[mode](repo, reference, puller);
     const pusher = mode === "head" ? detectPush(call, { repo, reference, digest: pulled.digest }, policy) : undefined;
     if (pusher !== undefined) await checkRepeatedPush({ repo, found: pulled, pusher }, call.signal);
-    return withWarning(replyWith(pulled, call, clusterView), pulled.warning);
+    const reply = replyWith(pulled, call, clusterView);
+    if (!isHead && reply.status === 200 && isTraffic(call)) countReads.manifest(repo, pulled, gate.isBlocked);
+    return withWarning(reply, pulled.warning);
   } catch (error) {
+    const isRefused = gate.isBlocked && error instanceof RegistryError && error.code === "DENIED";
+    if (isRefused && countsAsRefusal(call, reference.kind === "tag")) countReads.refusal(repo);
     const isMiss = error instanceof RegistryError && error.code === "MANIFEST_UNKNOWN" && !isKnownButUnreachable(error);
     if (!isMiss || reference.kind !== "tag") throw error;
     const stalenessMs = clusterView.stalenessMs({ repo, tag: reference.tag, isBehind: false });
@@ -105,7 +111,12 @@ export function cachedManifest(
     isHead: head !== undefined,
     askUpstream: revalidationMode(read),
   });
-  return pulled && replyWith(pulled, read, operations.clusterView);
+  if (pulled === undefined) return undefined;
+  const reply = replyWith(pulled, read, operations.clusterView);
+  // Above `bytesMax` the request goes on to `readManifest`, which counts it.
+  const isSent = head === undefined && reply.status === 200 && pulled.bytes.length <= read.bytesMax;
+  if (isSent && isTraffic(read)) operations.countReads.manifest(repo, pulled);
+  return reply;
 }
 
 function replyWith(

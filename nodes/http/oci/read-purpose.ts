@@ -17,3 +17,18 @@ export function isFollowing({ headers }: Pick<Call, "headers">): boolean {
 export function isManagementLookup({ headers }: Pick<Call, "headers">): boolean {
   return headers["meridian-purpose"] === "inspect";
 }
+
+/** Whether a read counts in `meridian traffic`. cosign reads an image's manifest only to sign or verify it. */
+export function isTraffic(read: Pick<Call, "headers">): boolean {
+  const { "meridian-purpose": purpose, "user-agent": agent } = read.headers;
+  return !isInspecting(read) && purpose !== "probe" && agent?.startsWith("cosign/") !== true;
+}
+
+/**
+ * Selects one of the refused manifest requests of a pull. Docker repeats a refused HEAD as a GET, and podman sends only
+ * GETs. containerd may give up after its HEAD, and needs a GET by tag only to repeat one.
+ */
+export function countsAsRefusal({ method, headers }: Call, isByTag: boolean): boolean {
+  const isContainerd = /containerd|buildkit/.test(headers["user-agent"] ?? "");
+  return isTraffic({ headers }) && (isContainerd ? method === "HEAD" || !isByTag : method === "GET");
+}

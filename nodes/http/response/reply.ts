@@ -37,6 +37,8 @@ export type Reply = {
   readonly code?: string;
   /** The cause of a 5xx, for the log. It may contain details that the client does not get. */
   readonly cause?: string;
+  /** Called by `sendReply` with the body bytes that it sent, also if the response broke off. */
+  readonly onSent?: (bytes: number) => void;
 };
 
 /** Returns the body's length in bytes, even for a HEAD; infinite if it is unknown. */

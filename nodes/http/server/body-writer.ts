@@ -64,7 +64,8 @@ export class BodyWriter {
     this.#expectRemaining(span.end - span.start);
     const socket = fileDescriptorOf(response.socket);
     if (socket === undefined || signal.aborted || this.#hasSendfileFailed) return false;
-    const sending = file.sendTo?.(span, { socket, idleMs, signal });
+    const onIncomplete = (bytes: number): void => void (this.#sentBytes += bytes);
+    const sending = file.sendTo?.(span, { socket, idleMs, signal, onIncomplete });
     if (sending === undefined) return false;
     const isSent = await sending;
     if (isSent === false) throw new ClientGoneError(CLIENT_GONE_MESSAGE);

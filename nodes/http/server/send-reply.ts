@@ -50,6 +50,7 @@ export async function sendReply(reply: Reply, context: ResponseContext): Promise
     throw cause;
   } finally {
     writer?.close();
+    reply.onSent?.(writer?.sentBytes ?? 0);
     await chunks?.return?.();
     if (reply.body.kind === "stream") await reply.body.close();
   }

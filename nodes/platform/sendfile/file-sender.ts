@@ -31,7 +31,11 @@ const SIGNATURES = {
 } as const;
 const SHUT_RDWR = 2;
 
-type Pending = { readonly request: SendRequest; readonly outcome: PromiseWithResolvers<boolean | undefined> };
+type Pending = {
+  readonly target: SendTarget;
+  readonly request: SendRequest;
+  readonly outcome: PromiseWithResolvers<boolean | undefined>;
+};
 
 export class FileSender {
   /** Loaded at the first send, to keep startup fast. */
@@ -43,7 +47,8 @@ export class FileSender {
   #inFlight = 0;
 
   /** Sends a span of `file`, which must stay open. False means a broken connection; `undefined`, nothing was sent. */
-  send(file: number, span: ByteSpan, { socket, idleMs, signal }: SendTarget): Promise<boolean | undefined> | undefined {
+  send(file: number, span: ByteSpan, target: SendTarget): Promise<boolean | undefined> | undefined {
+    const { socket, idleMs, signal } = target;
     this.#library ??= { functions: cFunctions(SIGNATURES) };
     if (this.#library.functions === undefined || this.#inFlight >= SENDFILE_TRANSFERS_MAX) return undefined;
     const { dup, shutdown } = this.#library.functions;
@@ -57,7 +62,7 @@ export class FileSender {
     const request = { id: this.#lastId, connection, file, span, idleMs };
     const end = (): void => void shutdown(controlFd, SHUT_RDWR);
     this.#inFlight += 1;
-    return this.#shutDownOnFailure(this.#submit(request), { end, signal }).finally(() => {
+    return this.#shutDownOnFailure(this.#submit(request, target), { end, signal }).finally(() => {
       this.#inFlight -= 1;
       closeSync(controlFd);
     });
@@ -95,9 +100,9 @@ export class FileSender {
     }
   }
 
-  async #submit(request: SendRequest): Promise<boolean | undefined> {
+  async #submit(request: SendRequest, target: SendTarget): Promise<boolean | undefined> {
     const outcome = Promise.withResolvers<boolean | undefined>();
-    this.#pending.set(request.id, { request, outcome });
+    this.#pending.set(request.id, { request, target, outcome });
     this.#thread ??= this.#start();
     // oxlint-disable-next-line unicorn/require-post-message-target-origin -- Node's message ports know no origin
     if (this.#isListening) this.#thread.postMessage(request);
@@ -126,8 +131,9 @@ export class FileSender {
     for (const { request } of this.#pending.values()) thread.postMessage(request);
   }
 
-  #onReply({ id, isComplete, failure }: SendReply): void {
-    const outcome = this.#pending.get(id)?.outcome;
+  #onReply({ id, isComplete, sentBytes, failure }: SendReply): void {
+    const { outcome, target } = this.#pending.get(id) ?? {};
+    if (!isComplete) target?.onIncomplete?.(sentBytes);
     this.#pending.delete(id);
     if (failure === undefined) outcome?.resolve(isComplete);
     else outcome?.reject(classifyDiskError("sending a blob", new ThreadError(failure.code, failure.message)));

@@ -18,6 +18,7 @@ export type SendRequest = {
 export type SendReply = {
   readonly id: number;
   readonly isComplete: boolean;
+  readonly sentBytes: number;
   /** The error from reading the file, as plain data: structured cloning would drop an Error's `code`. */
   readonly failure: { readonly code: string | undefined; readonly message: string } | undefined;
 };

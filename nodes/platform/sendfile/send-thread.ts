@@ -79,7 +79,8 @@ class Transfer {
 
   #reply(): void {
     const { id, span } = this.#request;
-    const reply: SendReply = { id, isComplete: this.#offset === span.end, failure: this.#failure };
+    const sentBytes = this.#offset - span.start;
+    const reply: SendReply = { id, sentBytes, isComplete: this.#offset === span.end, failure: this.#failure };
     // oxlint-disable-next-line unicorn/require-post-message-target-origin -- Node's message ports know no origin
     parentPort?.postMessage(reply);
   }

@@ -140,7 +140,7 @@ export class FetchAhead {
     try {
       // Use client priority for the config: the client's imminent request would restart a background transfer.
       const priority = kind === "config" ? "client" : "background";
-      await fetchBlob.prefetch(digest, this.#deps.workers.signal, priority, { repo });
+      await fetchBlob.prefetch(digest, this.#deps.workers.signal, priority, { repo, trigger: "fetch-ahead" });
     } finally {
       this.#inFlightBytes -= size;
     }

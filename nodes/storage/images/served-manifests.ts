@@ -1,11 +1,13 @@
 /** Reads all manifests of a range of repositories in batches, for totals and listings. */
+
+import type { Region } from "../../../shared/cluster/identity.ts";
 import { decodeRegister } from "../../../shared/crdt/change.ts";
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { MANIFEST_BYTES_MAX } from "../../../shared/limits.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { Store } from "../rows/view.ts";
+import type { Store, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeContent } from "../schema/rows.ts";
 import type { LinkedManifest, ManifestName } from "./repository-graph.ts";
@@ -44,6 +46,16 @@ export async function* servedManifests(
     }
   }
   if (batch.length > 0) yield await withContents(store, batch);
+}
+
+/** Returns the regions in which a repository's first manifests, by digest, were pushed. */
+export async function samplePushRegions(view: View, repo: RepositoryName): Promise<readonly Region[]> {
+  const regions = new Set<Region>();
+  for await (const { value } of view.rows(keys.MANIFESTS.under(repo), { limit: BATCH_MANIFESTS_MAX })) {
+    const winner = winnerOf(decodeRegister(value));
+    if (winner?.value.kind === "manifest") regions.add(winner.author.region);
+  }
+  return [...regions];
 }
 
 async function withContents(store: Store, links: readonly Link[]): Promise<readonly ServedManifest[]> {

@@ -144,6 +144,8 @@ export const PULLS = table<[repo: RepositoryName, name: Tag | Digest]>("s", 2);
 /** `push`: the last push that a client skipped after a HEAD. `wait`: the start of the last lease. */
 export const OTHER_USES = table<[repo: RepositoryName, name: Tag | Digest, use: "push" | "wait"]>("s", 3);
 export const PULL_CHECKPOINT: Key = "Opulls\0";
+/** This node's traffic counters, by day. */
+export const TRAFFIC = table<[RepositoryName]>("&traffic\0", 1);
 const RETENTION_QUEUE = table<[dueMs: string, repo: RepositoryName]>("*", 2);
 /** Each repository's time in that queue. */
 export const RETENTION_DUE = table<[RepositoryName]>("&retention\0", 1);

@@ -1,6 +1,7 @@
 /** A range that shares a transfer which takes minutes. */
 import { expect, test } from "vitest";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
+import { TrafficCounter } from "../../../nodes/cluster/traffic/traffic-counter.ts";
 import { FetchRange } from "../../../nodes/cluster/transfer/fetch-range.ts";
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import { REPO } from "../../support/fixtures/metadata-fixture.ts";
@@ -18,7 +19,8 @@ async function opened(options: PullingNodeOptions = {}, heldIn = ["eu"]) {
   const digest = await node.know(LAYER, heldIn);
   for (const holder of node.holders) holder.msPerChunk = 5_000;
   const deps = { metadata, blobs, directory, timers, telemetry, clock: new SimClock(world), fetchBlob: node.fetch };
-  const blob = await world.run(new FetchRange(deps).open(REPO, digest, NEVER));
+  const traffic = new TrafficCounter(deps.clock);
+  const blob = await world.run(new FetchRange({ ...deps, traffic }).open(REPO, digest, NEVER));
   return { world, blob, eu: node.holder("eu") };
 }
 

@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
 import { type AskOptions, askMembers, askPeer } from "../../../nodes/cluster/membership/ask-members.ts";
 import type { PeerDirectory } from "../../../nodes/cluster/membership/peer-directory.ts";
+import { TrafficCounter } from "../../../nodes/cluster/traffic/traffic-counter.ts";
 import { FetchRange } from "../../../nodes/cluster/transfer/fetch-range.ts";
 import { BandwidthLimiter } from "../../../nodes/cluster/transfer/outbound/bandwidth-limiter.ts";
 import type { PeerLink } from "../../../nodes/ports/peers.ts";
@@ -160,7 +161,8 @@ describe("an invariant failure in a call to a peer is not taken for a peer that 
     const { world, metadata, blobs, directory, timers, telemetry } = node;
     const digest = await node.know(bytesOf(2 * RPC_BLOB_CHUNK_BYTES), ["us"]);
     const deps = { metadata, blobs, directory, timers, telemetry, clock: new SimClock(world), fetchBlob: node.fetch };
-    const blob = await world.run(new FetchRange(deps).open(REPO, digest, NEVER));
+    const traffic = new TrafficCounter(deps.clock);
+    const blob = await world.run(new FetchRange({ ...deps, traffic }).open(REPO, digest, NEVER));
     override(directory, { readBlob: failInvariant });
 
     await expect(world.run(Array.fromAsync(blob.read({ start: 1, end: 2 }, NEVER)))).rejects.toBe(BUG);

@@ -6,6 +6,7 @@ import type { Ports } from "../../../ports/ports.ts";
 import type { PeerDirectory, ReachablePeer } from "../../membership/peer-directory.ts";
 import { IdleTimeout } from "../../runtime/idle-timeout.ts";
 import { countWanBytes } from "../../runtime/wan-bytes.ts";
+import type { TrafficCounter } from "../../traffic/traffic-counter.ts";
 import type { OpenStream } from "../pool/connection-pool.ts";
 import type { PeerPools } from "../pool/peer-pools.ts";
 import { BatchParser, type BatchPart } from "./batch-stream.ts";
@@ -18,6 +19,7 @@ export type ReadBatchDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly self: { readonly region: Region };
   readonly directory: Pick<PeerDirectory, "reachable" | "onChanged">;
   readonly pools: Pick<PeerPools, "stream">;
+  readonly traffic: TrafficCounter;
   readonly stopping: AbortSignal;
 };
 
@@ -33,6 +35,7 @@ export async function readBatch(
 ): Promise<void> {
   const { self, directory, clock, telemetry, stopping, pools } = deps;
   const { node, region } = peer.nodeInfo;
+  const route = { source: region, target: self.region, kind: "blob" } as const;
   const reading = new AbortController();
   const awaited = new Set(blobs);
   const dueAtMs = clock.monotonicMs() + EXPECTED_ROUND_TRIPS * peer.roundTripMs;
@@ -67,7 +70,8 @@ export async function readBatch(
       idleTimeout.pause();
       for (const part of parser.parse(chunk)) {
         if (part.kind === "bytes") {
-          countWanBytes(telemetry, { source: region, target: self.region, kind: "blob" }, part.bytes.length);
+          countWanBytes(telemetry, route, part.bytes.length);
+          deps.traffic.addCopied(part.blob.repo, route, part.bytes.length);
         } else {
           awaited.delete(part.blob);
         }

@@ -93,16 +93,18 @@ export class ServeBlobs {
       repo,
       isBackground = false,
       isRelayed = false,
+      isOnDemand = false,
       isFromUpstream = false,
       isPiece = false,
     } = read;
     const isSameRegion = region === metadata.self.region;
     if (isFromUpstream) await residency.expectNotBarred(digest, region, repo);
     const priority = isBackground ? "background" : "client";
+    const trigger = isOnDemand || (isFromUpstream && !isBackground) ? "read" : undefined;
     const purpose = isFromUpstream && !isRelayed ? "fetcher" : "pull";
     const blob =
       isFromUpstream || (isRelayed && isSameRegion)
-        ? await fetchBlob.relay({ repo, digest, priority, purpose, needsGrant: isFromUpstream }, signal)
+        ? await fetchBlob.relay({ repo, digest, priority, purpose, trigger, needsGrant: isFromUpstream }, signal)
         : await this.#openStored(read);
     if (blob === undefined) return yield* this.#manifestChunks(read);
     try {

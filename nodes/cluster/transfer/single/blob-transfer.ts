@@ -24,6 +24,7 @@ import { Alarm } from "../../runtime/alarm.ts";
 import { Driver } from "../../runtime/driver.ts";
 import { Tasks } from "../../runtime/tasks.ts";
 import { countWanBytes } from "../../runtime/wan-bytes.ts";
+import type { TrafficCounter } from "../../traffic/traffic-counter.ts";
 import type { FetchedFrom } from "../fetched-blob.ts";
 import { gatewayFor } from "../gateway.ts";
 import type { ScheduledTransfer, TransferPriority, TransferScheduler } from "../transfer-scheduler.ts";
@@ -40,6 +41,7 @@ export type BlobTransferDeps = UpstreamRoutesDeps &
   RecordVerificationDeps &
   Pick<Ports, "clock" | "telemetry"> & {
     readonly blobs: Pick<Blobs, "handleDiskError">;
+    readonly traffic: TrafficCounter;
     readonly scheduler: TransferScheduler;
     /**
      * Blobs whose download in parallel ranges failed the digest check. They are retried as one stream, which makes the
@@ -48,7 +50,11 @@ export type BlobTransferDeps = UpstreamRoutesDeps &
     readonly mismatched: LRUCache<Digest, true>;
   };
 
+/** What started a copy on demand; `undefined` for a copy in advance. */
+export type Trigger = "read" | "fetch-ahead" | undefined;
+
 export type WantedBlob = {
+  readonly trigger?: Trigger;
   /** The first reader's repository; `undefined` for a blob that is only to be stored. */
   readonly repo: RepositoryName | undefined;
   readonly digest: Digest;
@@ -112,6 +118,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     this.#startedMs = deps.clock.monotonicMs();
     this.#holders = new HolderSources(deps, {
       ...wanted,
+      isOnDemand: wanted.trigger !== undefined,
       ending,
       tasks: this.#tasks,
       onFound: (holder) => this.#dispatch({ kind: "found", holder }),
@@ -156,6 +163,12 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
 
   get isUnverified(): boolean {
     return this.#current?.source.isHolder === false;
+  }
+
+  /** Whether the bytes come from another region or an upstream, perhaps through a node of this region. */
+  get isFromOutside(): boolean {
+    const isRelayed = this.#current !== undefined && this.#holders.isGateway(this.#current.read.node);
+    return isRelayed || this.isUnverified || this.source !== `peer:${this.#deps.self.region}`;
   }
 
   get isNearlyDownloaded(): boolean {
@@ -338,7 +351,8 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   }
 
   async #read({ read }: SourceRead, { peer, isHolder, reading: { signal }, open }: Source): Promise<void> {
-    const { clock, telemetry, self } = this.#deps;
+    const { clock, telemetry, traffic, self } = this.#deps;
+    const { repo, digest, trigger } = this.wanted;
     const stream = open(this.isWaitedFor ? "client" : "background");
     const { chunks, graceMs, isSplit = false } = stream;
     this.#throttled = stream.isPaced ? stream : undefined;
@@ -351,6 +365,8 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
         // An empty chunk counts as progress only in a read that is split into pieces.
         if (chunk.length === 0 && !isSplit) continue;
         if (peer !== undefined) countWanBytes(telemetry, link, chunk.length);
+        traffic.addCopied(repo, link, chunk.length, trigger !== undefined);
+        if (trigger === "fetch-ahead" && this.isFromOutside) traffic.noteFetchedAhead(digest);
         const arrivedAtMs = clock.monotonicMs();
         if (chunk.length > 0) await this.#receive(read, chunk);
         // Postpone the comparison while the target (a slow disk or client) is the bottleneck.

@@ -16,6 +16,7 @@ export type HolderRead = {
   readonly isBackground: boolean;
   /** The peer is this region's gateway, at which the blob may still be arriving. */
   readonly isRelayed: boolean;
+  readonly isOnDemand?: boolean;
   readonly isClientPaced: boolean;
   readonly signal: AbortSignal;
 };
@@ -38,8 +39,9 @@ export function readInPieces(
 /** `size` returns the size of the blob, once that is known. */
 export function readInOneStream(read: HolderRead, offset: number, size: () => number): AsyncIterable<Uint8Array> {
   const { pools, peer, repo, digest, isBackground, isRelayed, signal } = read;
+  const demand = isRelayed && read.isOnDemand === true ? { isOnDemand: true } : {};
   const open: OpenStream = (poolOptions) =>
-    peer.link.readBlob(digest, offset, signal, { ...poolOptions, repo, isBackground, isRelayed });
+    peer.link.readBlob(digest, offset, signal, { ...poolOptions, ...demand, repo, isBackground, isRelayed });
   return pools.stream(peer, open, {
     isBackground,
     storedBytes: isRelayed || read.isClientPaced ? undefined : () => size() - offset,

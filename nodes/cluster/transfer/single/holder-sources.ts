@@ -36,6 +36,7 @@ type Transfer = {
   /** The first reader's repository; `undefined` for a blob that is only to be stored. */
   readonly repo: RepositoryName | undefined;
   readonly digest: Digest;
+  readonly isOnDemand: boolean;
   readonly ending: AbortSignal;
   readonly tasks: Tasks;
   readonly onFound: (holder: Holder) => void;
@@ -156,6 +157,7 @@ export class HolderSources {
           digest,
           isBackground: isPaced,
           isRelayed,
+          isOnDemand: this.#transfer.isOnDemand,
           signal: reading.signal,
         };
         if (!read.needsOneStream && read.size - read.offset > SPLIT_BYTES_MIN && canSplit(wanted)) {

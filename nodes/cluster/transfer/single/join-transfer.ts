@@ -27,6 +27,7 @@ export async function joinTransfer(
       size,
       source: isLocal ? "local" : transfer.source,
       isUnverified: !isLocal && transfer.isUnverified,
+      isFromOutside: transfer.isFromOutside,
       stored: transfer.finished,
       read: (span, readSignal, sendfile) => blob.read(span, size, readSignal, sendfile),
       close,

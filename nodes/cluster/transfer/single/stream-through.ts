@@ -42,7 +42,7 @@ export class StreamThrough {
 
   /** Like `joinTransfer`, for a client of `repo`, which gets the blob whether or not there is disk space for it. */
   async join(shared: StoringTransfer, repo: RepositoryName | undefined, signal: AbortSignal): Promise<FetchedBlob> {
-    const client = { shared, wanted: { ...shared.wanted, repo }, hasStreamed: false };
+    const client = { shared, wanted: { ...shared.wanted, repo, trigger: "read" as const }, hasStreamed: false };
     const { digest } = shared.wanted;
     try {
       const blob = await joinTransfer(shared, "client", signal);
@@ -54,6 +54,7 @@ export class StreamThrough {
         size,
         source,
         isUnverified,
+        isFromOutside: shared.isFromOutside,
         isStreamed: true,
         stored: finished,
         read: (span, reading) => this.#stream(client, { digest, size, span, prefix: undefined }, cause, reading),

@@ -22,6 +22,8 @@ export type Puller = {
   readonly caller?: Caller;
   /** The client only inspects the manifest, and is not pulling the image to run it. */
   readonly isLookup?: boolean;
+  /** Called if the policy blocks the manifest, even if this caller may read it. */
+  readonly onBlocked?: () => void;
 };
 
 type PullGateDeps = {
@@ -44,10 +46,12 @@ export class PullGate {
   }
 
   /** @throws {RegistryError} as `Gate.enforce` does, or `UNAUTHORIZED` if a token with another scope would pass. */
-  async expectManifest(repo: RepositoryName, digest: Digest, { caller, isLookup = false }: Puller): Promise<void> {
+  async expectManifest(repo: RepositoryName, digest: Digest, puller: Puller): Promise<void> {
+    const { caller, isLookup = false, onBlocked } = puller;
     if (this.#isRescueAdmin(caller)) return;
     const violation = await this.#deps.gate.check("manifest", repo, digest);
     if (violation === undefined) return;
+    onBlocked?.();
     const hasExemptions = isLookup || this.#deps.accounts.phase !== "off" || !isRejectedByScan(violation);
     this.#refuseUnless(hasExemptions ? ["push", "delete"] : [], caller, repo, violation);
   }

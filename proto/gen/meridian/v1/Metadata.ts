@@ -25,6 +25,8 @@ import type { PullRequest as _meridian_v1_PullRequest, PullRequest__Output as _m
 import type { RepositoryPullsAnswer as _meridian_v1_RepositoryPullsAnswer, RepositoryPullsAnswer__Output as _meridian_v1_RepositoryPullsAnswer__Output } from '../../meridian/v1/RepositoryPullsAnswer.ts';
 import type { RepositoryPullsRequest as _meridian_v1_RepositoryPullsRequest, RepositoryPullsRequest__Output as _meridian_v1_RepositoryPullsRequest__Output } from '../../meridian/v1/RepositoryPullsRequest.ts';
 import type { SubscriberFrame as _meridian_v1_SubscriberFrame, SubscriberFrame__Output as _meridian_v1_SubscriberFrame__Output } from '../../meridian/v1/SubscriberFrame.ts';
+import type { TrafficAnswer as _meridian_v1_TrafficAnswer, TrafficAnswer__Output as _meridian_v1_TrafficAnswer__Output } from '../../meridian/v1/TrafficAnswer.ts';
+import type { TrafficRequest as _meridian_v1_TrafficRequest, TrafficRequest__Output as _meridian_v1_TrafficRequest__Output } from '../../meridian/v1/TrafficRequest.ts';
 
 export interface MetadataClient extends grpc.Client {
   Audit(argument: _meridian_v1_AuditRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_AuditAnswer__Output>): grpc.ClientUnaryCall;
@@ -123,6 +125,15 @@ export interface MetadataClient extends grpc.Client {
   repositoryPulls(argument: _meridian_v1_RepositoryPullsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_RepositoryPullsAnswer__Output>): grpc.ClientUnaryCall;
   repositoryPulls(argument: _meridian_v1_RepositoryPullsRequest, callback: grpc.requestCallback<_meridian_v1_RepositoryPullsAnswer__Output>): grpc.ClientUnaryCall;
   
+  Traffic(argument: _meridian_v1_TrafficRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_TrafficAnswer__Output>): grpc.ClientUnaryCall;
+  Traffic(argument: _meridian_v1_TrafficRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_TrafficAnswer__Output>): grpc.ClientUnaryCall;
+  Traffic(argument: _meridian_v1_TrafficRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_TrafficAnswer__Output>): grpc.ClientUnaryCall;
+  Traffic(argument: _meridian_v1_TrafficRequest, callback: grpc.requestCallback<_meridian_v1_TrafficAnswer__Output>): grpc.ClientUnaryCall;
+  traffic(argument: _meridian_v1_TrafficRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_TrafficAnswer__Output>): grpc.ClientUnaryCall;
+  traffic(argument: _meridian_v1_TrafficRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_TrafficAnswer__Output>): grpc.ClientUnaryCall;
+  traffic(argument: _meridian_v1_TrafficRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_TrafficAnswer__Output>): grpc.ClientUnaryCall;
+  traffic(argument: _meridian_v1_TrafficRequest, callback: grpc.requestCallback<_meridian_v1_TrafficAnswer__Output>): grpc.ClientUnaryCall;
+  
 }
 
 export interface MetadataHandlers extends grpc.UntypedServiceImplementation {
@@ -150,6 +161,8 @@ export interface MetadataHandlers extends grpc.UntypedServiceImplementation {
   
   RepositoryPulls: grpc.handleUnaryCall<_meridian_v1_RepositoryPullsRequest__Output, _meridian_v1_RepositoryPullsAnswer>;
   
+  Traffic: grpc.handleUnaryCall<_meridian_v1_TrafficRequest__Output, _meridian_v1_TrafficAnswer>;
+  
 }
 
 export interface MetadataDefinition extends grpc.ServiceDefinition {
@@ -165,4 +178,5 @@ export interface MetadataDefinition extends grpc.ServiceDefinition {
   Pull: MethodDefinition<_meridian_v1_PullRequest, _meridian_v1_PullFrame, _meridian_v1_PullRequest__Output, _meridian_v1_PullFrame__Output>
   Replicate: MethodDefinition<_meridian_v1_SubscriberFrame, _meridian_v1_PublisherFrame, _meridian_v1_SubscriberFrame__Output, _meridian_v1_PublisherFrame__Output>
   RepositoryPulls: MethodDefinition<_meridian_v1_RepositoryPullsRequest, _meridian_v1_RepositoryPullsAnswer, _meridian_v1_RepositoryPullsRequest__Output, _meridian_v1_RepositoryPullsAnswer__Output>
+  Traffic: MethodDefinition<_meridian_v1_TrafficRequest, _meridian_v1_TrafficAnswer, _meridian_v1_TrafficRequest__Output, _meridian_v1_TrafficAnswer__Output>
 }

@@ -11,6 +11,7 @@ export interface ReadRequest {
   'isRelayed'?: (boolean);
   'isFromUpstream'?: (boolean);
   'isPiece'?: (boolean);
+  'isOnDemand'?: (boolean);
   '_length'?: "length";
   '_repository'?: "repository";
 }
@@ -24,6 +25,7 @@ export interface ReadRequest__Output {
   'isRelayed': (boolean);
   'isFromUpstream': (boolean);
   'isPiece': (boolean);
+  'isOnDemand': (boolean);
   '_length'?: "length";
   '_repository'?: "repository";
 }

@@ -1,0 +1,64 @@
+/** Counts this node's traffic in memory, until `TrafficStore` takes it. Counting never waits and never fails. */
+import { LRUCache } from "lru-cache";
+import { type DailyCounts, dayOf, type TrafficCounts, zeroCounts } from "../../../shared/cluster/traffic-counts.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { Clock } from "../../ports/clock.ts";
+import { Notifier } from "../runtime/notifier.ts";
+import type { WanBytes } from "../runtime/wan-bytes.ts";
+
+/** Limits on memory while the store accepts no writes. Traffic beyond them is not counted. */
+export const PENDING_REPOSITORIES_MAX = 20_000;
+const PENDING_DAYS_MAX = 7;
+const FETCHED_AHEAD_MAX = 1_000;
+/** A blob that is served this soon after it was fetched ahead belongs to the pull that caused the fetch. */
+const SAME_PULL_MS = 5 * 60_000;
+
+export class TrafficCounter {
+  readonly pending = new Map<RepositoryName, DailyCounts>();
+  /** Notified when `pending` gets its first entry. */
+  readonly counted = new Notifier();
+  readonly #clock: Clock;
+  readonly #fetchedAheadMs = new LRUCache<Digest, number>({ maxSize: FETCHED_AHEAD_MAX, sizeCalculation: () => 1 });
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Returns today's counters, which the caller must increment synchronously. */
+  of(repo: RepositoryName): TrafficCounts {
+    let days = this.pending.get(repo);
+    if (days === undefined) {
+      days = new Map();
+      if (this.pending.size < PENDING_REPOSITORIES_MAX) this.pending.set(repo, days);
+      if (this.pending.size === 1) this.counted.notify();
+    }
+    const day = dayOf(this.#clock.wallMs());
+    return days.get(day) ?? (days.size < PENDING_DAYS_MAX ? days.getOrInsert(day, zeroCounts()) : zeroCounts());
+  }
+
+  /** Counts blob bytes received from another region; ignores those from this one. */
+  addCopied(repo: RepositoryName | undefined, { source, target }: WanBytes, bytes: number, isOnDemand = false): void {
+    if (source === target || repo === undefined || bytes === 0) return;
+    this.of(repo)[isOnDemand ? "onDemandBytes" : "inAdvanceBytes"] += bytes;
+  }
+
+  /** Notes that a pull is fetching a blob from outside the region before its client asks for it. */
+  noteFetchedAhead(digest: Digest): void {
+    this.#fetchedAheadMs.set(digest, this.#clock.monotonicMs());
+  }
+
+  addServed(repo: RepositoryName, digest: Digest, bytes: number, isInRegion: boolean): void {
+    if (bytes === 0) return;
+    const counts = this.of(repo);
+    counts.servedBytes += bytes;
+    if (!this.#takeFetchedAhead(digest) && isInRegion) counts.localBytes += bytes;
+  }
+
+  #takeFetchedAhead(digest: Digest): boolean {
+    const atMs = this.#fetchedAheadMs.peek(digest);
+    if (atMs === undefined) return false;
+    this.#fetchedAheadMs.delete(digest);
+    return this.#clock.monotonicMs() - atMs < SAME_PULL_MS;
+  }
+}

@@ -1,0 +1,29 @@
+import type { TrafficAnswer, TrafficAnswer__Output } from "../../proto/gen/meridian/v1/TrafficAnswer.ts";
+import type { TrafficRequest__Output } from "../../proto/gen/meridian/v1/TrafficRequest.ts";
+import { decodeDays, encodeDays, type TrafficPage, type TrafficRequest } from "../../shared/cluster/traffic-counts.ts";
+import { MalformedMessageError } from "./fields.ts";
+import { decodeRepository, repositoryCursorFromMessage } from "./pulls.ts";
+
+export function trafficRequestToMessage({ firstDay, repo, after }: TrafficRequest): TrafficRequest__Output {
+  return { firstDay, repository: repo ?? "", after: after ?? "" };
+}
+
+export function trafficRequestFromMessage({ firstDay, repository, after }: TrafficRequest__Output): TrafficRequest {
+  return { firstDay, repo: repositoryCursorFromMessage(repository), after: repositoryCursorFromMessage(after) };
+}
+
+export function trafficToMessage({ rows, next }: TrafficPage): TrafficAnswer {
+  return {
+    repositories: rows.map(({ repo }) => repo),
+    days: rows.map(({ days }) => encodeDays(days)),
+    next: next ?? "",
+  };
+}
+
+export function trafficFromMessage({ repositories, days, next }: TrafficAnswer__Output): TrafficPage {
+  if (days.length !== repositories.length) throw new MalformedMessageError("a response lacks counts or names");
+  return {
+    rows: repositories.map((name, index) => ({ repo: decodeRepository(name), days: decodeDays(days[index]) })),
+    next: repositoryCursorFromMessage(next),
+  };
+}

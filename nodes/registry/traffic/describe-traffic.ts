@@ -1,0 +1,123 @@
+/** Asks every member for its traffic counters, and reports on the repositories that the caller may pull. */
+import type { TrafficCountsJson, TrafficJson } from "../../../shared/api/traffic.ts";
+import type { Caller } from "../../../shared/auth/caller.ts";
+import type { Region } from "../../../shared/cluster/identity.ts";
+import { addCounts, DAY_MS, dayOf, type TrafficCounts, zeroCounts } from "../../../shared/cluster/traffic-counts.ts";
+import { invariant } from "../../../shared/invariant.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { bansRegion, possibleRules } from "../../../shared/policy/evaluate.ts";
+import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
+import { modeInRule } from "../../../shared/policy/sections/replication.ts";
+import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import { type AskMembersDeps, askMembers } from "../../cluster/membership/ask-members.ts";
+import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { PeerCalls } from "../../ports/peers.ts";
+import { Ring } from "../../protocol/placement.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { advise } from "./advise.ts";
+import { TrafficSums } from "./traffic-sums.ts";
+
+const CALL_TIMEOUT_MS = 5_000;
+/** A longer period takes more pages. */
+const CALL_TIMEOUT_MS_PER_DAY = 200;
+
+type Source = Pick<PeerCalls, "traffic">;
+
+type DescribeTrafficDeps = AskMembersDeps & {
+  readonly clock: Clock;
+  readonly metadata: Pick<Metadata, "self" | "reader" | "bulkReads">;
+  readonly policy: Pick<PolicyView, "current">;
+  readonly trafficStore: Source;
+};
+
+type TrafficQuery = {
+  /** UTC days, including today. */
+  readonly days: number;
+  readonly repo: RepositoryName | undefined;
+  readonly caller: Pick<Caller, "mayList">;
+};
+
+/** @throws {RegistryError} `NAME_UNKNOWN` if `repo` does not exist, or the caller may not pull it. */
+export async function describeTraffic(
+  deps: DescribeTrafficDeps,
+  query: TrafficQuery,
+  signal: AbortSignal,
+): Promise<TrafficJson> {
+  const { metadata, membership, timers } = deps;
+  const { repo, caller } = query;
+  if (repo !== undefined && !(caller.mayList(repo) && (await metadata.reader.repositoryExists(repo)))) {
+    throw new RegistryError("NAME_UNKNOWN", { name: repo });
+  }
+  const { sums, firstDay, unanswered } = await gather(deps, query, signal);
+
+  const policy = deps.policy.current();
+  const total = zeroCounts();
+  const rows: TrafficJson["rows"] = [];
+  let savedBytes = 0;
+  await forEachYielding(timers, sortedByKey(sums.byRepository), ([repository, regions]) => {
+    for (const [region, { counts }] of sortedByKey(regions)) {
+      addCounts(total, counts);
+      // An upstream's images were not pushed in any region, so there is nothing to compare with.
+      if (upstreamOf(policy.upstreams, repository) === undefined) savedBytes += savedBytesOf(counts);
+      rows.push({ repository, region, mode: modesOf(policy, repository, region), ...countsJson(counts) });
+    }
+  });
+  const days = sortedByKey(sums.byRegion)
+    .flatMap(([region, daily]) => [...daily].map(([day, counts]) => ({ day, region, counts })))
+    .toSorted((left, right) => left.day - right.day)
+    .map(({ day, region, counts }) => Object.assign({ day: startOf(day).slice(0, 10), region }, countsJson(counts)));
+
+  // A missing member may have served the pulls that would disprove the advice.
+  const context = { policy, ring: new Ring(membership.members()), view: metadata.bulkReads };
+  const advice = unanswered.length === 0 ? await advise(context, sums) : [];
+  return { since: startOf(firstDay), total: { ...countsJson(total), savedBytes }, rows, days, advice, unanswered };
+}
+
+async function gather(deps: DescribeTrafficDeps, { days, repo, caller }: TrafficQuery, signal: AbortSignal) {
+  const today = dayOf(deps.clock.wallMs());
+  const firstDay = Math.max(0, today - days + 1);
+  const sums = new TrafficSums(firstDay, today);
+  const ask = async (source: Source, region: Region | undefined, deadline: AbortSignal): Promise<void> => {
+    invariant(region !== undefined, "only reachable members are asked");
+    let after: RepositoryName | undefined;
+    do {
+      deadline.throwIfAborted();
+      const page = await source.traffic({ firstDay, repo, after }, deadline);
+      for (const row of page.rows) if (caller.mayList(row.repo)) sums.add(region, row.repo, row.days);
+      after = page.next;
+    } while (after !== undefined);
+  };
+
+  const regions = new Map(deps.directory.reachable().map(({ nodeInfo }) => [nodeInfo.node, nodeInfo.region]));
+  const options = { needs: "traffic", timeoutMs: CALL_TIMEOUT_MS + days * CALL_TIMEOUT_MS_PER_DAY, signal } as const;
+  const [{ unanswered }] = await Promise.all([
+    askMembers(deps, options, async (peer, deadline, node) => await ask(peer, regions.get(node), deadline)),
+    ask(deps.trafficStore, deps.metadata.self.region, signal),
+  ]);
+  return { sums, firstDay, unanswered: [...unanswered.keys()].toSorted() };
+}
+
+/** Compares with serving each image from the region of its push. A blob request names no image, so pulls apportion the bytes. */
+function savedBytesOf({ pulls, remotePulls, servedBytes, onDemandBytes, inAdvanceBytes }: TrafficCounts): number {
+  return Math.round(servedBytes * (remotePulls / Math.max(1, pulls))) - onDemandBytes - inAdvanceBytes;
+}
+
+function modesOf(policy: Policy, repo: RepositoryName, region: Region): string {
+  if (bansRegion(policy, repo, region)) return "never";
+  return [...new Set(possibleRules(policy, repo).map((rule) => modeInRule(rule, region)))].join("/");
+}
+
+function countsJson(counts: TrafficCounts): TrafficCountsJson {
+  const { pulls, refusedPulls, servedBytes, localBytes, onDemandBytes, inAdvanceBytes } = counts;
+  return { pulls, refusedPulls, servedBytes, localBytes, onDemandBytes, inAdvanceBytes };
+}
+
+function sortedByKey<Key extends string, Value>(map: ReadonlyMap<Key, Value>): readonly (readonly [Key, Value])[] {
+  return [...map].toSorted((left, right) => (left[0] < right[0] ? -1 : 1));
+}
+
+function startOf(day: number): string {
+  return new Date(day * DAY_MS).toISOString();
+}

@@ -1,0 +1,43 @@
+/** Sums the members' counters page by page, so that memory does not grow with repositories times days. */
+import type { Region } from "../../../shared/cluster/identity.ts";
+import { addCounts, type DailyCounts, type TrafficCounts, zeroCounts } from "../../../shared/cluster/traffic-counts.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+
+/** The traffic of one repository in one region. */
+export type Usage = {
+  readonly counts: TrafficCounts;
+  /** Days since the first traffic in the period. */
+  ageDays: number;
+  /** The most days on which the clients of one node waited for bytes from outside the region. */
+  waitingDays: number;
+};
+
+export class TrafficSums {
+  readonly byRepository = new Map<RepositoryName, Map<Region, Usage>>();
+  readonly byRegion = new Map<Region, DailyCounts>();
+  readonly #firstDay: number;
+  readonly #today: number;
+
+  constructor(firstDay: number, today: number) {
+    this.#firstDay = firstDay;
+    this.#today = today;
+  }
+
+  add(region: Region, repo: RepositoryName, days: DailyCounts): void {
+    const daily = this.byRegion.getOrInsertComputed(region, () => new Map());
+    let usage: Usage | undefined;
+    let waitingDays = 0;
+    for (const [day, counts] of days) {
+      // A member's clock may pass midnight first. Any later day comes from a wrong clock.
+      if (day < this.#firstDay || day > this.#today + 1) continue;
+      usage ??= this.byRepository
+        .getOrInsertComputed(repo, () => new Map())
+        .getOrInsert(region, { counts: zeroCounts(), ageDays: 0, waitingDays: 0 });
+      addCounts(usage.counts, counts);
+      addCounts(daily.getOrInsertComputed(Math.min(day, this.#today), zeroCounts), counts);
+      if (counts.localBytes < counts.servedBytes) waitingDays += 1;
+      usage.ageDays = Math.max(usage.ageDays, this.#today - day);
+      usage.waitingDays = Math.max(usage.waitingDays, waitingDays);
+    }
+  }
+}

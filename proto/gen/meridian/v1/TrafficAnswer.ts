@@ -1,0 +1,14 @@
+// Original file: proto/meridian/v1/metadata.proto
+
+
+export interface TrafficAnswer {
+  'repositories'?: (string)[];
+  'days'?: (Buffer | Uint8Array | string)[];
+  'next'?: (string);
+}
+
+export interface TrafficAnswer__Output {
+  'repositories': (string)[];
+  'days': (Buffer)[];
+  'next': (string);
+}

@@ -1,0 +1,14 @@
+// Original file: proto/meridian/v1/metadata.proto
+
+
+export interface TrafficRequest {
+  'firstDay'?: (number);
+  'repository'?: (string);
+  'after'?: (string);
+}
+
+export interface TrafficRequest__Output {
+  'firstDay': (number);
+  'repository': (string);
+  'after': (string);
+}

@@ -1,0 +1,84 @@
+/** A node's traffic counters for one repository, and their encoding in the store and between nodes. */
+import { ByteReader, ByteWriter } from "../encoding/bytes.ts";
+import type { RepositoryName } from "../oci/reference.ts";
+
+export const DAY_MS = 86_400_000;
+
+/** `shared/api/traffic.ts` describes the fields. `remotePulls` are the pulls of images that were pushed in another region. */
+export type TrafficCounts = Record<
+  "pulls" | "remotePulls" | "refusedPulls" | "servedBytes" | "localBytes" | "onDemandBytes" | "inAdvanceBytes",
+  number
+>;
+/** By UTC day since 1970. */
+export type DailyCounts = Map<number, TrafficCounts>;
+
+export type TrafficRequest = {
+  readonly firstDay: number;
+  readonly repo: RepositoryName | undefined;
+  readonly after: RepositoryName | undefined;
+};
+
+export type TrafficPage = {
+  readonly rows: readonly { readonly repo: RepositoryName; readonly days: DailyCounts }[];
+  /** `after` of the next page. */
+  readonly next: RepositoryName | undefined;
+};
+
+export function dayOf(wallMs: number): number {
+  return Math.max(0, Math.floor(wallMs / DAY_MS));
+}
+
+export function zeroCounts(): TrafficCounts {
+  return countsFrom(() => 0);
+}
+
+export function addCounts(sum: TrafficCounts, counts: TrafficCounts): void {
+  sum.pulls += counts.pulls;
+  sum.remotePulls += counts.remotePulls;
+  sum.refusedPulls += counts.refusedPulls;
+  sum.servedBytes += counts.servedBytes;
+  sum.localBytes += counts.localBytes;
+  sum.onDemandBytes += counts.onDemandBytes;
+  sum.inAdvanceBytes += counts.inAdvanceBytes;
+}
+
+export function addDays(sum: DailyCounts, days: DailyCounts | undefined): DailyCounts {
+  for (const [day, counts] of days ?? []) addCounts(sum.getOrInsertComputed(day, zeroCounts), counts);
+  return sum;
+}
+
+export function encodeDays(days: Iterable<readonly [number, TrafficCounts]>): Uint8Array {
+  const writer = new ByteWriter();
+  for (const [day, counts] of days) {
+    writer.writeVarint(day).writeVarint(counts.pulls).writeVarint(counts.remotePulls).writeVarint(counts.refusedPulls);
+    writer.writeVarint(counts.servedBytes).writeVarint(counts.localBytes);
+    writer.writeVarint(counts.onDemandBytes).writeVarint(counts.inAdvanceBytes);
+  }
+  return writer.finish();
+}
+
+/** Omits the days before `firstDay`. */
+export function decodeDays(bytes: Uint8Array | undefined, firstDay = 0): DailyCounts {
+  const days: DailyCounts = new Map();
+  if (bytes === undefined) return days;
+  const reader = new ByteReader(bytes);
+  const next = (): number => reader.readVarint();
+  while (!reader.isAtEnd) {
+    const day = next();
+    const counts = countsFrom(next);
+    if (day >= firstDay) days.set(day, counts);
+  }
+  return days;
+}
+
+function countsFrom(next: () => number): TrafficCounts {
+  return {
+    pulls: next(),
+    remotePulls: next(),
+    refusedPulls: next(),
+    servedBytes: next(),
+    localBytes: next(),
+    onDemandBytes: next(),
+    inAdvanceBytes: next(),
+  };
+}
