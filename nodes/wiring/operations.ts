@@ -260,22 +260,23 @@ function imageWrites(parts: Parts) {
   const { members, policy, core, signatures, quotas, placement, askPeers, probeMiss, fetchContent } = parts;
   const { refuseDeletes, allowSparse } = parts.config;
   const { metadata } = parts.storage;
+  const { auditLog } = parts.accounts;
   const writeDeps = { ...core, quotas, placement, askPeers, residency: parts.transfers.residency };
   const pushManifest = new PushManifest({ ...writeDeps, signatures, probeMiss, members, allowSparse });
   const deleteOrRefuse = refuseDeletes
     ? refuseDelete
-    : bind(deleteManifest, { signatures, policy, metadata, probeMiss });
-  const undeleteDeps = { ...writeDeps, fetchContent, pushManifest };
+    : bind(deleteManifest, { signatures, policy, metadata, probeMiss, auditLog });
+  const undeleteDeps = { ...writeDeps, fetchContent, pushManifest, auditLog };
   return {
     pushManifest,
-    rollbackTag: bind(rollbackTag, { ...core, pushManifest, gate: parts.security.gate }),
+    rollbackTag: bind(rollbackTag, { ...core, pushManifest, auditLog, gate: parts.security.gate }),
     undelete: bind(undelete, undeleteDeps),
     undeleteRepository: bind(undeleteRepository, undeleteDeps),
     listDeleted: bind(listDeleted, undeleteDeps),
-    deleteRepository: refuseDeletes ? refuseDelete : bind(deleteRepository, core),
+    deleteRepository: refuseDeletes ? refuseDelete : bind(deleteRepository, { ...core, auditLog }),
     deleteManifest: deleteOrRefuse,
     deleteAsSeen: new ConditionalDelete({ ...core, deleteManifest: deleteOrRefuse, reader: metadata.reader }),
-    deleteBlob: refuseDeletes ? refuseDelete : bind(deleteBlob, { signatures, policy, metadata, askPeers }),
+    deleteBlob: refuseDeletes ? refuseDelete : bind(deleteBlob, { signatures, policy, metadata, askPeers, auditLog }),
   };
 }
 

@@ -151,6 +151,7 @@ const AuditQuerySchema = Type.Object({
   ...PageQuerySchema.properties,
   actor: optionalText("Only entries by this account: its full name, case-insensitive."),
   action: optionalText("Only this action, such as user.add, or its kind, such as user."),
+  images: Type.Optional(Type.Enum(["true", "false"], { description: "false excludes the image.* actions." })),
   since: optionalText("Only entries from this time on: RFC 3339, or a day in UTC."),
   until: optionalText("Only entries before this time."),
 });
@@ -159,8 +160,8 @@ export const AuditLogSchema = Type.Object({
   entries: listOf(
     Type.Object({
       ...AUTHOR_FIELDS,
-      action: text("Such as user.add, access.revoke, policy.apply, backup.start or login.fail."),
-      subject: text("The account, group, node or policy version."),
+      action: text("Such as user.add, access.revoke, policy.apply, image.delete, backup.start or login.fail."),
+      subject: text("The account, group, node, policy version, repository or image."),
       detail: Type.Optional(Type.String()),
     }),
     "Newest first.",

@@ -73,5 +73,10 @@ const AUDIT_ENTRY = Type.Object({
 });
 export type AuditEntry = Static<typeof AUDIT_ENTRY>;
 export const AUDIT_LOG = defineCollection("auth/audit", AUDIT_ENTRY);
+/**
+ * The `image.*` entries. They are stored apart because there can be millions, which would slow down every search for
+ * an account change, and displace the oldest entries that nodes compare.
+ */
+export const IMAGE_AUDIT_LOG = defineCollection("auth/image-audit", AUDIT_ENTRY);
 /** Nodes compare this many of their oldest audit entries to recognize a current or former member. */
 export const AUDIT_ENTRIES_COMPARED = 100;

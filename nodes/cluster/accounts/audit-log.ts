@@ -1,10 +1,11 @@
 /**
- * Writes and lists the audit log: the replicated record of who changed accounts, permissions, the policy and members.
+ * Writes and lists the audit log: the replicated record of administrative changes, and of image deletes and rollbacks.
  * Nothing is recorded while accounts are off. An entry is written in the transaction of its change where there is one.
  * Other entries wait in memory while this node cannot write. The list also has the daily totals of `failed-logins.ts`.
  */
-import { AUDIT_LOG, type AuditEntry } from "../../../shared/auth/account.ts";
+import { AUDIT_LOG, type AuditEntry, IMAGE_AUDIT_LOG } from "../../../shared/auth/account.ts";
 import { FAILED_LOGINS, type FailedLoginSum } from "../../../shared/auth/failed-logins.ts";
+import type { Collection } from "../../../shared/crdt/document.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { Version } from "../../../shared/crdt/register.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -25,6 +26,7 @@ type AuditFilter = {
   readonly actor?: string | undefined;
   /** Such as `user.add`, or `user` for all that begin with `user.`. */
   readonly action?: string | undefined;
+  readonly excludesImages?: boolean;
   /** Unix times. `sinceMs` is inclusive, `untilMs` exclusive. */
   readonly sinceMs?: number | undefined;
   readonly untilMs?: number | undefined;
@@ -58,7 +60,14 @@ export class AuditLog {
     this.#sequence += 1;
     const { origin, boot } = metadata.self;
     const id = [toSortKey(Math.floor(clock.wallMs())), origin, boot, toSortKey(this.#sequence)].join("-");
-    await transaction.putDocument(AUDIT_LOG, id, entry);
+    await transaction.putDocument(collectionOf(entry.action), id, entry);
+  }
+
+  /** Like `append`, for a delete, which must work on a full disk. Call it before the delete's own writes. */
+  async appendDelete(transaction: Transaction, entry: AuditEntry): Promise<void> {
+    if (this.#deps.enforcement.phase === "off") return;
+    await transaction.useDiskReserve();
+    await this.append(transaction, entry);
   }
 
   /** Records a change in a separate transaction. Queues the entry on failure, so member eviction still works. */
@@ -84,13 +93,26 @@ export class AuditLog {
   }
 
   /** Lists entries, newest first. Scans until the page is full, however few entries match the filter. */
-  async list({ after, limit }: Page, filter: AuditFilter = {}): Promise<readonly AuditRecord[]> {
+  async list(page: Page, filter: AuditFilter = {}): Promise<readonly AuditRecord[]> {
+    const { after, limit } = page;
+    const { action = "", excludesImages = false } = filter;
+    const records = (await this.#failedLogins()).filter(
+      (sum) => (after === undefined || sum.id < after) && matchesFilter(sum, filter),
+    );
+    for (const collection of action === "" ? [AUDIT_LOG, IMAGE_AUDIT_LOG] : [collectionOf(action)]) {
+      if (excludesImages && collection === IMAGE_AUDIT_LOG) continue;
+      records.push(...(await this.#scan(collection, page, filter)));
+    }
+    return records.toSorted((left, right) => (left.id < right.id ? 1 : -1)).slice(0, limit);
+  }
+
+  async #scan(collection: Collection<AuditEntry>, { after, limit }: Page, filter: AuditFilter): Promise<AuditRecord[]> {
     const { sinceMs = 0, untilMs } = filter;
     const newest = untilMs === undefined ? undefined : toSortKey(Math.max(0, untilMs) + ID_SKEW_MS);
     const oldest = toSortKey(Math.max(0, sinceMs - ID_SKEW_MS));
     const range = { after: after === undefined || (newest ?? after) < after ? newest : after, reverse: true };
     const records: AuditRecord[] = [];
-    for await (const { name, versions } of this.#deps.metadata.reader.documents(AUDIT_LOG, range)) {
+    for await (const { name, versions } of this.#deps.metadata.reader.documents(collection, range)) {
       const [version] = versions;
       if (version?.value !== undefined) {
         const record = { ...version.value, id: name, hlc: version.hlc, author: version.author };
@@ -98,10 +120,7 @@ export class AuditLog {
       }
       if (records.length >= limit || name < oldest) break;
     }
-    const loginTotals = (await this.#failedLogins()).filter(
-      (sum) => (after === undefined || sum.id < after) && matchesFilter(sum, filter),
-    );
-    return [...records, ...loginTotals].toSorted((left, right) => (left.id < right.id ? 1 : -1)).slice(0, limit);
+    return records;
   }
 
   async #failedLogins(): Promise<readonly AuditRecord[]> {
@@ -131,6 +150,10 @@ export class AuditLog {
     this.#deps.telemetry.log("warn", "an audit entry waits until this node can write", { actor, ...entry });
     this.#unwritten.push({ actor, entry });
   }
+}
+
+function collectionOf(action: string): Collection<AuditEntry> {
+  return /^image(?:\.|$)/i.test(action) ? IMAGE_AUDIT_LOG : AUDIT_LOG;
 }
 
 function matchesFilter({ author, action, hlc }: AuditRecord, filter: AuditFilter): boolean {

@@ -1,7 +1,7 @@
 /** Extracts the changes that clients made from the frames of a catch-up session, without applying them. */
 
 import type { AcceptedChange } from "../../../shared/api/admission.ts";
-import { ACCOUNTS, AUDIT_LOG, GRANTS, PROVIDERS, SIGNING_KEYS } from "../../../shared/auth/account.ts";
+import { ACCOUNTS, AUDIT_LOG, GRANTS, IMAGE_AUDIT_LOG, PROVIDERS, SIGNING_KEYS } from "../../../shared/auth/account.ts";
 import { MEMBER_KEYS } from "../../../shared/auth/enrollment.ts";
 import { FAILED_LOGINS } from "../../../shared/auth/failed-logins.ts";
 import { GROUP_MEMBERS, GROUPS } from "../../../shared/auth/local-group.ts";
@@ -33,6 +33,7 @@ const IGNORED_COLLECTIONS = new Set(
     DOMAINS,
     ADMISSIONS,
     FAILED_LOGINS,
+    IMAGE_AUDIT_LOG,
     MEMBER_KEYS,
     VERDICTS,
     LOST_TAGS,

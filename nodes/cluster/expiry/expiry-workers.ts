@@ -1,3 +1,5 @@
+import { AUDIT_LOG, IMAGE_AUDIT_LOG } from "../../../shared/auth/account.ts";
+import { bind } from "../../../shared/bind.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { AGE_CLOCK_SAVE_MS } from "../../storage/expiry/age-clock.ts";
@@ -23,7 +25,8 @@ export async function addExpiryWorkers(deps: ExpiryWorkersDeps): Promise<void> {
   });
   const tables = [
     { name: "history-expiry", ageMs: config.history.deletedTagsMs, expirePage: expireHistories },
-    { name: "audit-log-expiry", ageMs: config.history.auditLogMs, expirePage: expireAuditLog },
+    { name: "audit-log-expiry", ageMs: config.history.auditLogMs, expirePage: bind(expireAuditLog, AUDIT_LOG) },
+    { name: "image-audit-expiry", ageMs: config.history.auditLogMs, expirePage: bind(expireAuditLog, IMAGE_AUDIT_LOG) },
   ];
   for (const { ageMs, ...table } of tables) if (ageMs !== undefined) await Expiry.add(deps, { ...table, ageMs });
 }

@@ -9,14 +9,29 @@
 
   /** The interval is long, because a filter may make the node read the entire log. */
   const REFRESH_MS = 15_000;
-  const KINDS = ["access", "backup", "gc", "group", "key", "login", "member", "policy", "providers", "robot", "user"];
+  const KINDS = [
+    "access",
+    "backup",
+    "gc",
+    "group",
+    "image",
+    "key",
+    "login",
+    "member",
+    "policy",
+    "providers",
+    "robot",
+    "user",
+  ];
 
   const [actor, action, since, until] = $derived(
     ["actor", "action", "since", "until"].map((name) => address.parameter(name)),
   );
-  const isFiltered = $derived(Boolean(actor || action || since || until));
+  const images = $derived(address.parameter("images") === "false" ? "false" : undefined);
+  const isFiltered = $derived(Boolean(actor || action || since || until || images));
   const query = new Query(
-    () => call(ACCOUNTS_API.audit, { query: { n: "25", last: address.list.last, actor, action, since, until } }),
+    () =>
+      call(ACCOUNTS_API.audit, { query: { n: "25", last: address.list.last, actor, action, since, until, images } }),
     REFRESH_MS,
   );
 
@@ -31,9 +46,9 @@
   }
 </script>
 
-<Heading title="Audit log">Of all regions, newest first</Heading>
+<Heading title="Audit log">All regions, newest first</Heading>
 <form class="card padded fields" aria-label="Filter the audit log" onsubmit={filter}>
-  <label>Person or robot<input name="actor" value={actor} placeholder="whole name"></label>
+  <label>Actor<input name="actor" value={actor} placeholder="user or robot"></label>
   <label>Action<input name="action" value={action} list="audit-actions" placeholder="user, or user.add"></label>
   <datalist id="audit-actions">
     {#each KINDS as kind (kind)}
@@ -42,6 +57,7 @@
   </datalist>
   <label class="time">From (UTC)<input type="datetime-local" name="since" value={since?.replace("Z", "")}></label>
   <label class="time">Before (UTC)<input type="datetime-local" name="until" value={until?.replace("Z", "")}></label>
+  <label class="row"><input type="checkbox" name="images" value="false" checked={images === "false"}>Hide images</label>
   <button type="submit" class="primary">Filter</button>
   {#if isFiltered}
     <a class="button" href="#/audit">Clear</a>
@@ -53,13 +69,13 @@
       {#if entries.length === 0 && isFiltered}
         <p class="empty"><strong>No entry matches</strong>The whole log was searched.</p>
       {:else if entries.length === 0}
-        <p class="empty"><strong>No entries</strong>Changes of accounts, rights, the policy and members show here.</p>
+        <p class="empty"><strong>No entries</strong>Administrative changes, deletes and rollbacks appear here.</p>
       {:else}
         <table class="responsive">
           <thead>
             <tr>
               <th>Time (UTC)</th>
-              <th>By</th>
+              <th>Actor</th>
               <th>Action</th>
               <th>Subject</th>
             </tr>
@@ -69,7 +85,7 @@
               {const { at, node, subject, detail } = $derived(entry)}
               <tr>
                 <td><time class="nowrap" datetime={at}>{at.slice(0, 19).replace("T", " ")}</time></td>
-                <td data-label="By">
+                <td data-label="Actor">
                   <a href={address.linkWith({ actor: entry.actor, last: "" })}>{entry.actor}</a>
                   <p class="muted small nowrap">at {node}</p>
                 </td>
@@ -95,6 +111,12 @@
 <style>
   form .time {
     flex-basis: 13rem;
+  }
+  form .row {
+    flex: none;
+  }
+  [data-label="Actor"] {
+    min-width: 9rem;
   }
   .subject {
     grid-column: 1 / -1;

@@ -3,6 +3,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
+import type { AuditLog } from "../../cluster/accounts/audit-log.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { AskPeers } from "../consistency/ask-peers.ts";
 import { expectDeletable } from "../policy/immutable-tags.ts";
@@ -17,6 +18,7 @@ export type DeleteBlobRequest = {
 
 export type DeleteBlobDeps = {
   readonly metadata: Metadata;
+  readonly auditLog: Pick<AuditLog, "appendDelete">;
   readonly signatures: Pick<SignatureGuard, "prepare">;
   readonly policy: Pick<PolicyView, "current">;
   readonly askPeers: Pick<AskPeers, "everybody">;
@@ -46,6 +48,7 @@ export async function deleteBlob(
     if (!isLinked) throw new RegistryError("BLOB_UNKNOWN", { digest });
     await expectDeletable(transaction, deps.policy.current(), repo, digest);
     await expectSignaturesKept(transaction);
+    await deps.auditLog.appendDelete(transaction, { action: "image.delete-blob", subject: `${repo}@${digest}` });
     // Write the tombstone even if one exists: a later manifest push may have linked the blob again implicitly.
     await transaction.set({ kind: "blob", repo, digest }, { kind: "removed" }, undefined, true);
     if (!(await transaction.linksBlob(repo, digest))) return;

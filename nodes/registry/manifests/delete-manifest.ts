@@ -3,12 +3,14 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
+import type { AuditLog } from "../../cluster/accounts/audit-log.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import { deleteCacheMarks } from "../../storage/images/cache-marks.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { expectDeletable, expectTagWritable } from "../policy/immutable-tags.ts";
 import type { SignatureGuard } from "../policy/signature-guard.ts";
+import { describeTags } from "./audit-detail.ts";
 import { currentDigest, expectPrecondition, type Precondition } from "./precondition.ts";
 
 export type DeleteManifestRequest = {
@@ -22,6 +24,8 @@ export type DeleteManifestRequest = {
 
 export type DeleteManifestDeps = {
   readonly metadata: Metadata;
+  /** Absent for deletes that the policy makes, which are not audited. */
+  readonly auditLog?: Pick<AuditLog, "appendDelete">;
   readonly signatures: Pick<SignatureGuard, "prepare">;
   readonly policy: Pick<PolicyView, "current">;
   readonly probeMiss: Pick<ProbeMiss, "manifest">;
@@ -38,21 +42,26 @@ export async function deleteManifest(
   deps: DeleteManifestDeps,
   request: DeleteManifestRequest,
 ): Promise<CausalToken | undefined> {
-  const { metadata, policy, probeMiss } = deps;
+  const { metadata, policy, probeMiss, auditLog } = deps;
   const { repo, reference } = request;
   if ((await currentDigest(metadata.reader, request)) === undefined) await probeMiss.manifest(repo, reference);
   const expectSignaturesKept = await deps.signatures.prepare(repo, [reference]);
 
   const { token } = await metadata.transact(request.actor, async (transaction) => {
-    if ((await currentDigest(transaction, request)) === undefined) throw new RegistryError("MANIFEST_UNKNOWN");
+    const digest = await currentDigest(transaction, request);
+    if (digest === undefined) throw new RegistryError("MANIFEST_UNKNOWN");
     if (request.precondition !== undefined) await expectPrecondition(transaction, request, request.precondition);
     await expectSignaturesKept(transaction);
     if (reference.kind === "tag") {
       await expectTagWritable(transaction, policy.current(), { repo, tag: reference.tag }, undefined);
+      const subject = `${repo}:${reference.tag}`;
+      await auditLog?.appendDelete(transaction, { action: "image.untag", subject, detail: `was ${digest}` });
       await removeTag(transaction, repo, reference.tag);
     } else {
       await expectTags(transaction, request, reference.digest);
       await expectDeletable(transaction, policy.current(), repo, reference.digest);
+      const detail = describeTags(await transaction.tagsAt(repo, digest));
+      await auditLog?.appendDelete(transaction, { action: "image.delete", subject: `${repo}@${digest}`, detail });
       await removeManifest(transaction, repo, reference.digest);
     }
   });

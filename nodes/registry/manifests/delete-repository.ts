@@ -5,10 +5,12 @@
 
 import { sameDot, winnerOf } from "../../../shared/crdt/register.ts";
 import type { Dot } from "../../../shared/crdt/version-vector.ts";
+import { pluralize } from "../../../shared/format.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { expectPolicyKnown, type PolicyView } from "../../../shared/policy/policy.ts";
+import type { AuditLog } from "../../cluster/accounts/audit-log.ts";
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
 import type { SyncBarrierDeps } from "../../cluster/replication/sync-barrier.ts";
 import { beginRepositoryDelete, endRepositoryDelete } from "../../storage/images/repository-deletes.ts";
@@ -23,6 +25,7 @@ import { removeManifest } from "./delete-manifest.ts";
 type DeleteRepositoryDeps = MemberSources &
   SyncBarrierDeps & {
     readonly metadata: Metadata;
+    readonly auditLog: Pick<AuditLog, "appendDelete">;
     readonly policy: Pick<PolicyView, "current">;
   };
 type DeleteRepositoryRequest = { readonly repo: RepositoryName; readonly actor: string; readonly isDryRun?: boolean };
@@ -53,12 +56,16 @@ export async function deleteRepository(
   }
   const total = { manifests: 0, tags: 0, kept: 0 };
   const ordered = inDeleteOrder(found);
+  const entry = { action: "image.delete-all", subject: repo, detail: `${pluralize(found.size, "manifest")} to delete` };
   for (let at = 0; at < ordered.length; at += MANIFESTS_PER_TRANSACTION) {
     signal.throwIfAborted();
     const batch = ordered.slice(at, at + MANIFESTS_PER_TRANSACTION);
     const { result } = await metadata.transact(
       actor,
-      async (transaction) => await removeManifests(deps, transaction, { repo, found }, batch),
+      async (transaction) => {
+        if (at === 0) await deps.auditLog.appendDelete(transaction, entry);
+        return await removeManifests(deps, transaction, { repo, found }, batch);
+      },
       batch.map((digest) => ({ kind: "manifest", repo, digest })),
     );
     for (const key of ["manifests", "tags", "kept"] as const) total[key] += result[key];

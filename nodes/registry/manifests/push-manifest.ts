@@ -53,6 +53,8 @@ export type PushManifestRequest = {
   readonly bytes: Uint8Array;
   readonly precondition: Precondition;
   readonly actor: string;
+  /** Adds writes that commit or fail together with the push. */
+  readonly beforeWrite?: (transaction: Transaction) => Promise<void>;
 };
 
 type CommittedManifest = CommittedPush & {
@@ -135,6 +137,7 @@ export class PushManifest {
       await expectPrecondition(transaction, request, request.precondition, digest);
       await expectSignaturesKept(transaction);
       expectPushable(this.#deps.policy.current(), repo);
+      if (request.beforeWrite !== undefined) await request.beforeWrite(transaction);
       return await this.write(transaction, { repo, digest, manifest, bytes, tags }, atPeers, this.#deps.allowSparse);
     };
     const written = [

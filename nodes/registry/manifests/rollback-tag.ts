@@ -5,9 +5,11 @@ import { algorithmOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { TagName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
+import type { AuditLog } from "../../cluster/accounts/audit-log.ts";
 import type { SyncBarrierDeps } from "../../cluster/replication/sync-barrier.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { CheckedMove } from "../../storage/registers/history.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
 import { catchUpBriefly } from "../consistency/catch-up-briefly.ts";
 import { expectPushable } from "../policy/upstream-prefixes.ts";
 import type { Gate } from "../security/gate/gate.ts";
@@ -27,6 +29,7 @@ export type RolledBack = {
 };
 
 type RollbackTagDeps = SyncBarrierDeps & {
+  readonly auditLog: Pick<AuditLog, "append">;
   readonly reader: MetadataReader;
   readonly policy: Pick<PolicyView, "current">;
   readonly pushManifest: Pick<PushManifest, "runQueued">;
@@ -61,7 +64,10 @@ export async function rollbackTag(
 
   const precondition: Precondition =
     from === undefined ? { oneOf: undefined, noneOf: "any" } : { oneOf: [from], noneOf: undefined };
-  const push = { repo, contentType: manifest.mediaType, bytes: manifest.bytes, actor };
+  const detail = from === undefined ? `to ${target}` : `from ${from} to ${target}`;
+  const beforeWrite = async (transaction: Transaction): Promise<void> =>
+    await deps.auditLog.append(transaction, { action: "image.rollback", subject: `${repo}:${tag}`, detail });
+  const push = { repo, contentType: manifest.mediaType, bytes: manifest.bytes, actor, beforeWrite };
   // A push by tag uses sha256, so a manifest with another algorithm is pushed by digest.
   const request: PushManifestRequest =
     algorithmOf(target) === "sha256"

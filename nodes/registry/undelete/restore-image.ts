@@ -9,6 +9,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
+import type { AuditLog } from "../../cluster/accounts/audit-log.ts";
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
@@ -17,6 +18,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { linkStateOf } from "../blobs/blob-link-state.ts";
 import type { RemoteBlob } from "../consistency/ask-peers.ts";
+import { describeTags } from "../manifests/audit-detail.ts";
 import type { PushManifest } from "../manifests/push-manifest.ts";
 import type { Quotas } from "../policy/quotas.ts";
 import { upstreamPrefixOf } from "../policy/upstream-prefixes.ts";
@@ -26,6 +28,7 @@ import { type SkippedTag, selectRestorableTags } from "./restorable-tags.ts";
 
 export type RestoreDeps = MemberSources & {
   readonly metadata: Metadata;
+  readonly auditLog: Pick<AuditLog, "append">;
   readonly policy: Pick<PolicyView, "current">;
   readonly quotas: Pick<Quotas, "reserve">;
   readonly pushManifest: Pick<PushManifest, "write" | "fetchImmutableTags">;
@@ -142,6 +145,8 @@ async function write(
   const result = { manifests, blobs, skippedTags, tags: restorable.map(({ tag, digest }) => ({ tag, digest })) };
   if (manifests.length + blobs.length + restorable.length === 0) return result;
 
+  const detail = describeTags(restorable.map(({ tag }) => tag));
+  await deps.auditLog.append(transaction, { action: "image.undelete", subject: `${repo}@${restore.digest}`, detail });
   const canMark = outdatedMembers(deps).every(({ reason }) => reason !== "too-old");
   for (const one of restore.manifests.values()) {
     const tags = canMark ? [] : restorable.filter(({ digest }) => digest === one.digest).map(({ tag }) => tag);

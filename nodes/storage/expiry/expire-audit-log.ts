@@ -1,6 +1,7 @@
 /** Expires old entries of the audit log. They are replicated, so they need tombstones, or peers would restore them. */
-import { AUDIT_ENTRIES_COMPARED, AUDIT_LOG } from "../../../shared/auth/account.ts";
+import { AUDIT_ENTRIES_COMPARED, AUDIT_LOG, type AuditEntry } from "../../../shared/auth/account.ts";
 import { decodeRegister } from "../../../shared/crdt/change.ts";
+import type { Collection } from "../../../shared/crdt/document.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import type { Metadata } from "../metadata/metadata.ts";
@@ -8,11 +9,12 @@ import * as keys from "../schema/keys.ts";
 
 /** Processes one page. Returns where the next begins, if there is one. */
 export async function expireAuditLog(
+  collection: Collection<AuditEntry>,
   metadata: Metadata,
   { beforeMs }: { readonly beforeMs: number },
   from?: keys.Key,
 ): Promise<keys.Key | undefined> {
-  const all = keys.documentsOf(AUDIT_LOG.name, {});
+  const all = keys.documentsOf(collection.name, {});
   const span = { ...all, from: from ?? all.from };
   const page = await Array.fromAsync(metadata.reader.view.rows(span, { limit: AUDIT_ENTRIES_COMPARED }));
   const origins = new Set<string>();
@@ -20,7 +22,8 @@ export async function expireAuditLog(
     const entry = winnerOf(decodeRegister(value));
     if (entry?.value.kind !== "document") return false;
     // Keep each origin's first entry: trust-domain admission derives the cluster's age and past members from them.
-    const isFirstOfOrigin = from === undefined && origins.size < origins.add(entry.dot.origin).size;
+    const isFirstOfOrigin =
+      collection === AUDIT_LOG && from === undefined && origins.size < origins.add(entry.dot.origin).size;
     return !isFirstOfOrigin && wallMsOf(entry.hlc) < beforeMs;
   });
   if (expired.length > 0) {

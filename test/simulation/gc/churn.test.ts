@@ -319,6 +319,9 @@ test("old entries of the audit log go on every node, but for the first of each f
   await addAlice(member, "hash");
   for (let number = 0; number < 110; number += 1) await change(member, "grant", `app-${number}`);
   const founding = new Map((await logOf(member)).map((entry) => [entry.author.node, entry]));
+  await member.run(
+    async ({ accounts }) => await accounts.auditLog.record("ci", { action: "image.untag", subject: "app:v1" }),
+  );
   await member.stop();
   await member.start({ config: { ...AUTH, history: { auditLog: "20s" } } });
 

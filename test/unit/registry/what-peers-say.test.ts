@@ -61,10 +61,11 @@ async function afterDelete() {
   const say = async () =>
     await Promise.resolve(new Map([[digest, { size: 5, region, isLinked: true, isPinned: () => true }]]));
   const askPeers = { near: say, everybody: say, nearBatched: async () => (await say()).get(digest) };
-  await deleteBlob({ signatures, policy, metadata, askPeers }, { repo: REPO, digest, actor }, NEVER);
+  await deleteBlob({ signatures, policy, metadata, askPeers, auditLog }, { repo: REPO, digest, actor }, NEVER);
   return { metadata, reader: metadata.reader, askPeers, telemetry };
 }
 
+const auditLog = { appendDelete: async () => await Promise.resolve() };
 const pushes = { noteFound: () => undefined, noteMounted: () => undefined };
 const NO_FILES = { confirm: async () => new Set<never>(), expectSpaceForManifest: async () => {} };
 const members = {
@@ -117,7 +118,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
   ).rejects.toThrow(unknown);
   await expect(pull.run(REPO, digest, NEVER)).rejects.toThrow(unknown);
   await expect(
-    deleteBlob({ signatures, policy, metadata, askPeers }, { repo: REPO, digest, actor }, NEVER),
+    deleteBlob({ signatures, policy, metadata, askPeers, auditLog }, { repo: REPO, digest, actor }, NEVER),
   ).rejects.toThrow(unknown);
   const other = parseRepositoryName("other/app");
   const mount = bind(mountBlob, {
@@ -209,6 +210,7 @@ test("a delete of a blob is refused while a push from a clock that is ahead woul
   await pushAt(us, imageNamed("hello"), [], REPO);
   await sync(us, eu);
   const deleteAtEu = bind(deleteBlob, {
+    auditLog,
     signatures,
     policy,
     metadata: eu,

@@ -6,17 +6,27 @@ import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
 import { apiCommand } from "./api-command.ts";
 
+type AuditOptions = ServerOptions & {
+  readonly limit: string;
+  readonly after?: string;
+  readonly action?: string;
+  readonly images: boolean;
+};
+
 export function define(program: CliCommand, session: Session): void {
   apiCommand(
     program,
     "audit",
-    "Show changes of accounts, rights, the policy and members, and backups, purges and failed logins, newest first.",
+    "Show administrative changes, image deletes and rollbacks, backups and failed logins, newest first.",
   )
     .option("-n, --limit <count>", "number of entries", "100")
     .option("--after <id>", "continue where an earlier page ended")
+    .option("--action <action>", "only this action, such as image.delete, or its kind, such as image")
+    .option("--no-images", "exclude deletes, undeletes and rollbacks of images")
     .examples([["meridian audit -n 20", "the last 20 changes"]])
-    .action(async (options: ServerOptions & { readonly limit: string; readonly after?: string }) => {
-      const call = [ACCOUNTS_API.audit, { query: { n: options.limit, last: options.after } }] as const;
+    .action(async (options: AuditOptions) => {
+      const filter = { action: options.action, images: options.images ? undefined : "false" } as const;
+      const call = [ACCOUNTS_API.audit, { query: { n: options.limit, last: options.after, ...filter } }] as const;
       const { next } = await printCall(session, options, call, ({ entries }) =>
         formatTable(
           ["WHEN", "NODE", "ACTOR", "ACTION", "SUBJECT", "DETAIL"],

@@ -70,13 +70,14 @@ export const ACCESS_ROUTES: readonly Route[] = [
   }),
   apiRoute(ACCOUNTS_API.audit, {
     access: "manage",
-    summary: "Who changed accounts, rights, the policy and members; backups, purges and failed logins",
+    summary: "Who changed accounts, rights, the policy and members; deletes, rollbacks, backups and failed logins",
     isScan: true,
     handle: async ({ target, query }, { operations: { accounts } }) => {
       accounts.expectReady();
       const filter = {
         actor: query.actor,
         action: query.action,
+        excludesImages: query.images === "false",
         sinceMs: parseTime("since", query.since),
         untilMs: parseTime("until", query.until),
       };
