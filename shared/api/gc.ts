@@ -34,6 +34,7 @@ export type UnfinishedUploadsJson = Static<typeof UnfinishedUploadsSchema>;
 
 const GcCycleSchema = Type.Object({
   at: text("When it ended."),
+  storedBytes: Type.Optional(count("Blobs and manifests on the node after the cycle, including remaining garbage.")),
   grace: amount("Unreferenced, but pinned, within the grace period or waiting for a member."),
   trash: amount("In the trash."),
   removed: amount("Garbage that was removed."),

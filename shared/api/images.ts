@@ -112,7 +112,11 @@ export const ImageDetailsSchema = Type.Object({
   configProblem: optionalText("Why platform, labels and commands are missing."),
   layers: Type.Array(Type.Object({ ...PART_FIELDS, title: optionalText("Its command or file name.") })),
   manifests: listOf(
-    Type.Object({ ...PART_FIELDS, platform: Type.Optional(Type.String()) }),
+    Type.Object({
+      ...PART_FIELDS,
+      platform: Type.Optional(Type.String()),
+      attests: optionalText("For a BuildKit attestation, the digest of the image that it describes."),
+    }),
     "The first 100 entries of an index, each with the size of its blobs.",
   ),
   attachments: listOf(AttachmentSchema, "The first 100 referrers and cosign tags."),

@@ -11,7 +11,16 @@ import { AccountClient, ADMIN_PASSWORD, basic } from "../integration/accounts/se
 import { axeFindings, launchBrowser } from "../support/clients/browser.ts";
 import { jsonOf } from "../support/clients/registry-client.ts";
 import { eventually } from "../support/eventually.ts";
-import { artifact, type Content, config, EMPTY, image, index, layer } from "../support/fixtures/oci-fixtures.ts";
+import {
+  artifact,
+  type Content,
+  config,
+  descriptorOf,
+  EMPTY,
+  image,
+  index,
+  layer,
+} from "../support/fixtures/oci-fixtures.ts";
 import { needs } from "../support/runner/requirements.ts";
 
 const MARKUP = '<img src="x" onerror="document.title=1"><b>bold</b>';
@@ -345,9 +354,25 @@ security: [{ match: team/web, blockSeverity: high, unscanned: block }]`;
     await expect.poll(async () => (await listedTags())[0]).toBe("team/web");
   });
 
-  test("shows quotas and the collection of every node", async () => {
+  test("names BuildKit's attestation after the platform that it describes", async () => {
+    const [app, provenance] = [await push(eu, "private/built:v1", "built"), await push(eu, "private/built:v1", "slsa")];
+    const annotations = { "vnd.docker.reference.digest": app.digest };
+    const entries = [
+      { ...descriptorOf(app), platform: { os: "linux", architecture: "arm64" } },
+      { ...descriptorOf(provenance), platform: { os: "unknown", architecture: "unknown" }, annotations },
+    ];
+    await eu.pushManifest("private/built", "v1", index(entries));
+    await page.goto("#/repositories/private/built:v1");
+
+    await sees("Build attestation for linux/arm64", card("Platforms"));
+  });
+
+  test("shows stored bytes, quotas and the collection of every node", async () => {
+    await eu.api("POST", "gc/run");
     await page.getByRole("link", { name: "Storage" }).click();
 
+    await sees("KiB", card("Usage"));
+    await sees("KiB", page.locator('[data-label="Stored"]'));
     await sees("private/**", card("Quotas"));
     for (const node of ["eu-1", "us-1", "ap-1"]) await sees(node, card("Garbage collection"));
     await expectAccessible();
@@ -427,10 +452,19 @@ security: [{ match: team/web, blockSeverity: high, unscanned: block }]`;
 
   test("finds an entry of the audit log that is not on its first page", async () => {
     await page.goto("#/audit");
-    await submit(page, { "From (UTC)": "2001-01-01T00:00", "Person or robot": "admin", Action: "robot" });
+    await submit(page, { "From (UTC)": "2001-01-01T00:00", Actor: "admin", Action: "robot" });
 
     await expect.poll(async () => await page.locator("tbody code").allInnerTexts()).toEqual(["robot.add"]);
-    await submit(page, { "Person or robot": "dev" });
+    await submit(page, { Actor: "dev" });
+    await sees("No entry matches");
+  });
+
+  test("lists its own rollback in the audit log, unless images are hidden", async () => {
+    await page.goto("#/audit?action=image.rollback");
+    await sees("team/app:v1", page.locator("tbody"));
+
+    await page.getByLabel("Hide images").check();
+    await button("Filter").click();
     await sees("No entry matches");
   });
 

@@ -26,10 +26,11 @@ export async function runCycle(
   };
   const stableAtMs = state.state === "on" ? startedMs : 0;
   const isBarred: SweepDeps["isBarred"] = (repo) => !policy.current().isUnknown && !transfers.residency.allows(repo);
-  await new Sweep({ ...deps, periods: config.gc, tableScan, stableAtMs, isBarred, isDryRun, onGarbage }).run();
+  const sweep = new Sweep({ ...deps, periods: config.gc, tableScan, stableAtMs, isBarred, isDryRun, onGarbage });
+  await sweep.run();
   await evictor.run(isDryRun, tableScan, ({ digest, size }) => tally.add(digest, size, "evicted"));
   if (!isDryRun) await blobs.pins.save();
-  return { ...state, cycle: tally.finish(clock.wallMs()) };
+  return { ...state, cycle: tally.finish(clock.wallMs(), sweep.visitedBytes) };
 }
 
 type Item = GcCycle["items"][number];
@@ -45,8 +46,10 @@ class CycleTally {
     if (this.#items.push({ digest, bytes, stage }) > 2 * GC_LISTED_MAX) this.#items = this.#largest();
   }
 
-  finish(wallMs: number): GcCycle {
-    return { at: new Date(wallMs).toISOString(), ...this.#sums, items: this.#largest() };
+  finish(wallMs: number, visitedBytes: number): GcCycle {
+    // A copy that arrived after the sweep can be evicted without having been visited.
+    const storedBytes = Math.max(0, visitedBytes - this.#sums.removed.bytes - this.#sums.evicted.bytes);
+    return { at: new Date(wallMs).toISOString(), storedBytes, ...this.#sums, items: this.#largest() };
   }
 
   #largest(): Item[] {

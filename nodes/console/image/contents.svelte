@@ -10,6 +10,11 @@
   const { layers, manifests, configProblem } = $derived(details);
   const isIndex = $derived(manifests.length > 0);
   const totalBytes = $derived([...layers, ...manifests].reduce((sum, { sizeBytes }) => sum + sizeBytes, 0));
+
+  function labelOf({ platform, attests }: ImageDetailsJson["manifests"][number]): string {
+    if (attests === undefined) return platform ?? "No platform";
+    return `Build attestation for ${manifests.find(({ digest }) => digest === attests)?.platform ?? shorten(attests)}`;
+  }
 </script>
 
 {#snippet digestAndSize({ digest, sizeBytes }: { digest: string; sizeBytes: number })}
@@ -24,7 +29,7 @@
   <ol class="list">
     {#each manifests as entry}
       <li>
-        <a class="grow" href={linkTo(`${name}@${entry.digest}`)}>{entry.platform ?? "No platform"}</a>
+        <a class="grow" href={linkTo(`${name}@${entry.digest}`)}>{labelOf(entry)}</a>
         {@render digestAndSize(entry)}
       </li>
     {:else}

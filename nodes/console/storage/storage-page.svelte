@@ -7,12 +7,14 @@
   import Loaded from "../ui/loaded.svelte";
   import Collection from "./collection.svelte";
   import Quota from "./quota.svelte";
+  import Usage from "./usage.svelte";
 
   const { isAdmin }: { isAdmin: boolean } = $props();
   const query = new Query(() => call(POLICIES_API.quotas, { query: {} }), 15_000);
 </script>
 
 <Heading title="Storage">What is used, and what is about to be freed</Heading>
+<Usage {isAdmin} />
 <Card title="Quotas" hint={isAdmin ? "as this node counts" : "of the repositories that you may push to"}>
   <Loaded {query}>
     {#snippet children({ quotas })}

@@ -17,6 +17,7 @@ import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import { ATTESTED } from "../upstreams/used-platforms.ts";
 import { type ImageConfig, type ImageConfigDeps, readImageConfig } from "./image-config.ts";
 
 const LISTED_MAX = 100;
@@ -26,7 +27,7 @@ const PREDICATE_TYPE = "dev.sigstore.bundle.predicateType";
 const ATTACHMENT_KINDS: readonly (readonly [RegExp, AttachmentJson["kind"]])[] = [
   [/spdx|cyclonedx|syft|sbom/, "sbom"],
   [/trivy|sarif/, "scan"],
-  [/in-toto|dsse/, "attestation"],
+  [/in-toto|dsse|docker\.attestation/, "attestation"],
   [/cosign|sigstore|signature/, "signature"],
 ];
 
@@ -135,7 +136,8 @@ export class InspectImage {
     const { digest, mediaType, size } = entry;
     const child = isSupported(entry) ? await this.#manifest(repo, entry.digest) : undefined;
     const sizeBytes = child?.kind === "image" ? blobBytesOf(child) : size;
-    return { digest, mediaType, sizeBytes, ...platformField(entry) };
+    const attests = isRunnable(entry.platform) ? undefined : entry.annotations?.[ATTESTED];
+    return { digest, mediaType, sizeBytes, ...platformField(entry), ...(attests === undefined ? {} : { attests }) };
   }
 
   async #manifest(repo: RepositoryName, digest: Digest): Promise<Manifest | undefined> {

@@ -35,6 +35,8 @@ export type SweepDeps = {
 };
 
 export class Sweep {
+  /** The size of all blobs and manifests that the pass has visited, including those that it removed. */
+  visitedBytes = 0;
   readonly #deps: SweepDeps;
   #barredDeletes: ReadonlySet<Digest> = new Set();
 
@@ -70,7 +72,10 @@ export class Sweep {
   async #sweepTable(span: keys.KeySpan, references: References, sizeOf: (row: Uint8Array) => number): Promise<void> {
     await this.#forRows(
       span,
-      (key) => this.#isGarbage(keys.digestPart(key, 0), references),
+      (key, value) => {
+        this.visitedBytes += sizeOf(value);
+        return this.#isGarbage(keys.digestPart(key, 0), references);
+      },
       async ({ key, value }) => {
         const digest = keys.digestPart(key, 0);
         this.#deps.onGarbage(digest, sizeOf(value), await this.#advance(digest));
@@ -185,11 +190,11 @@ export class Sweep {
   /** Works on the rows of a page together, so that their transactions share a commit. */
   async #forRows(
     span: keys.KeySpan,
-    shouldProcess: (key: Uint8Array) => boolean,
+    shouldProcess: (key: Uint8Array, value: Uint8Array) => boolean,
     work: (row: Row) => Promise<void>,
   ): Promise<void> {
     for await (const page of this.#deps.tableScan.pages(span)) {
-      const tasks = page.filter(({ key }) => shouldProcess(key)).map(work);
+      const tasks = page.filter(({ key, value }) => shouldProcess(key, value)).map(work);
       // Wait for all rows even after a failure, so that this pass cannot overlap the next.
       await Promise.allSettled(tasks);
       await Promise.all(tasks);

@@ -136,7 +136,7 @@ describe("a deleted image", () => {
   test("is listed by a plan, which removes nothing", async () => {
     const { cluster, world, eu, image } = await pushed({ gc: { interval: "1h", trash: "0s" } });
     await eu.deleteManifest("app", image);
-    await eu.run(async ({ gc }) => await gc.perform("run"));
+    const first = await eu.run(async ({ gc }) => await gc.perform("run"));
     await world.runFor(UNTIL_TRASHED_MS);
 
     const plan = await eu.run(async ({ gc }) => await gc.perform("plan"));
@@ -144,6 +144,7 @@ describe("a deleted image", () => {
 
     const run = await eu.run(async ({ gc }) => await gc.perform("run"));
     expect([run.cycle?.items, cluster.holders(LAYER)]).toEqual([plan.cycle?.items, []]);
+    expect([first.cycle?.storedBytes, run.cycle?.storedBytes]).toEqual([run.cycle?.removed.bytes, 0]);
   });
 });
 
