@@ -1,4 +1,5 @@
 import type { EdgeJson } from "../../../shared/api/edges.ts";
+import { type Page, pageOf } from "../state/page.ts";
 
 const PAGE_SIZE = 100;
 /** The states that need attention come first. */
@@ -8,15 +9,12 @@ export function countByState(edges: readonly EdgeJson[]): Readonly<Record<string
   return Object.fromEntries(ORDER.map((state) => [state, edges.filter((edge) => edge.state === state).length]));
 }
 
-/** `last` is the offset of the page. */
 export function pageOfEdges(
   edges: readonly EdgeJson[],
   { text, last }: { readonly text: string; readonly last: string },
-): { readonly shown: readonly EdgeJson[]; readonly next: string | undefined } {
+): Page<EdgeJson> {
   const found = edges
     .filter(({ name }) => name.includes(text.trim().toLowerCase()))
     .toSorted((left, right) => ORDER.indexOf(left.state) - ORDER.indexOf(right.state));
-  const start = /^\d+$/.test(last) ? Number(last) : 0;
-  const end = start + PAGE_SIZE;
-  return { shown: found.slice(start, end), next: end < found.length ? String(end) : undefined };
+  return pageOf(found, last, PAGE_SIZE);
 }

@@ -4,6 +4,7 @@
   import { pluralize, spacedSize } from "../../../shared/format.ts";
   import { call } from "../api/http.ts";
   import { refreshQueries } from "../api/refresh.ts";
+  import { isGuest } from "../api/session.svelte.ts";
   import { address } from "../state/address.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
   import { linkToDeleted } from "../state/route.ts";
@@ -13,6 +14,7 @@
   import OrderSelect from "./order-select.svelte";
   import { REPOSITORY_ORDERS as orders, parseOrder } from "./orders.ts";
   import Pager from "./pager.svelte";
+  import { loadPullCounts } from "./pull-counts.ts";
   import PullCoverage from "./pull-coverage.svelte";
   import RepositoryRow from "./repository-row.svelte";
   import SearchBox from "./search-box.svelte";
@@ -31,6 +33,10 @@
     if (page.isCounting) refreshQueries();
     return { ...query, ...page };
   }, 15_000);
+
+  // Counting asks every member, so it starts once the list is shown, and events do not repeat it.
+  const showsPulls = $derived(!isGuest(me) && listing.value !== undefined);
+  const pulls = new Query(async () => (showsPulls ? await loadPullCounts() : undefined), 60_000, 60_000);
 </script>
 
 <div class="row">
@@ -70,11 +76,14 @@
               <SortHeading label="Size" column="size" {orders} />
               <SortHeading label="Last push" column="pushed" {orders} />
               <SortHeading label="Last pull" column="pulled" {orders} />
+              {#if showsPulls}
+                <th>Pulls, 7 days</th>
+              {/if}
             </tr>
           </thead>
           <tbody>
             {#each entries as entry (entry.name)}
-              <RepositoryRow {entry} {page} />
+              <RepositoryRow {entry} {page} {showsPulls} pulls={pulls.value} />
             {/each}
           </tbody>
         </table>

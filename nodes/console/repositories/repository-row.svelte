@@ -6,8 +6,10 @@
   import Icon from "../ui/icon.svelte";
   import Time from "../ui/time.svelte";
   import LastPull from "./last-pull.svelte";
+  import type { PullCounts } from "./pull-counts.ts";
 
-  const { entry, page }: { entry: CatalogEntryJson; page: CatalogJson } = $props();
+  type Props = { entry: CatalogEntryJson; page: CatalogJson; showsPulls: boolean; pulls: PullCounts | undefined };
+  const { entry, page, showsPulls, pulls }: Props = $props();
   const { name, group, tags, firstTags = [], sizeBytes, lastPushed, lastPulled } = $derived(entry);
   const previews = $derived(group?.firstNames ?? firstTags);
   const hiddenCount = $derived((group?.repositories ?? tags) - previews.length);
@@ -51,6 +53,14 @@
       <LastPull at={lastPulled} coverage={page} />
     {/if}
   </td>
+  {#if showsPulls}
+    <td data-label="Pulls, 7 days" class="nowrap">
+      {pulls ? (pulls.byName.get(name) ?? 0).toLocaleString("en") : "–"}
+      {#if pulls?.isPartial}
+        <p class="muted small">or more</p>
+      {/if}
+    </td>
+  {/if}
 </tr>
 
 <style>
@@ -77,7 +87,7 @@
   }
   @media (width < 48rem) {
     tr {
-      grid-template-columns: repeat(3, 1fr);
+      grid-template-columns: repeat(4, auto);
     }
   }
 </style>

@@ -16,6 +16,7 @@
     { path: "", label: "Overview", isShown: isLoggedIn },
     { path: "repositories", label: "Repositories", isShown: true },
     { path: "vulnerabilities", label: "Vulnerabilities", isShown: true },
+    { path: "traffic", label: "Traffic", isShown: isLoggedIn },
     { path: "upstreams", label: "Upstreams", isShown: isLoggedIn },
     { path: "sync", label: "Sync", isShown: me?.admin },
     { path: "edges", label: "Edges", isShown: me?.admin },

@@ -16,6 +16,7 @@
   import { parseRoute } from "../state/route.ts";
   import StoragePage from "../storage/storage-page.svelte";
   import SyncPage from "../sync/sync-page.svelte";
+  import TrafficPage from "../traffic/traffic-page.svelte";
   import Heading from "../ui/heading.svelte";
   import UpstreamsPage from "../upstreams/upstreams-page.svelte";
   import VulnerabilitiesPage from "../vulnerabilities/vulnerabilities-page.svelte";
@@ -53,6 +54,8 @@
     <Login />
   {:else if route.page === "overview"}
     <OverviewPage {isAdmin} events={feed.recent} />
+  {:else if route.page === "traffic"}
+    <TrafficPage {isAdmin} />
   {:else if route.page === "upstreams"}
     <UpstreamsPage />
   {:else if route.page === "sync"}

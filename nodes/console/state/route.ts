@@ -8,6 +8,7 @@ export type PageRoute =
 const PLAIN_PAGES = [
   "repositories",
   "vulnerabilities",
+  "traffic",
   "upstreams",
   "sync",
   "edges",

@@ -68,7 +68,7 @@ const ALLOWED_IMPORTS: readonly { readonly packages: RegExp; readonly paths: rea
   { packages: /^@grpc\/proto-loader$/, paths: ["nodes/codec/", "proto/gen/"] },
   { packages: /^(?:level|classic-level|snappyjs|prom-client|pino|@aws-sdk\/.+)$/, paths: ["nodes/platform/"] },
   { packages: /^(?:@aws-sdk\/client-s3|jose)$/, paths: ["test/"] },
-  { packages: /^(?:svelte|vite|@sveltejs\/.+|eventsource-parser|typebox)$/, paths: ["nodes/console/"] },
+  { packages: /^(?:svelte|uplot|vite|@sveltejs\/.+|eventsource-parser|typebox)$/, paths: ["nodes/console/"] },
   { packages: /^rolldown$/, paths: ["nodes/bundle/", "test/support/bugs/"] },
   { packages: /^oxc-parser$/, paths: ["test/support/tidy/"] },
   { packages: /^p-queue$/, paths: ["nodes/cluster/", "nodes/registry/"] },

@@ -1,0 +1,92 @@
+<script lang="ts">
+  import { TRAFFIC_API } from "../../../shared/api/traffic.ts";
+  import { spacedSize } from "../../../shared/format.ts";
+  import { call } from "../api/http.ts";
+  import { address } from "../state/address.svelte.ts";
+  import { Query } from "../state/query.svelte.ts";
+  import { linkTo } from "../state/route.ts";
+  import Card from "../ui/card.svelte";
+  import Figures from "../ui/figures.svelte";
+  import Heading from "../ui/heading.svelte";
+  import Loaded from "../ui/loaded.svelte";
+  import Chart from "./chart.svelte";
+  import { COLUMNS, formatCount, headlineOf, seriesOf } from "./report.ts";
+  import TrafficTable from "./traffic-table.svelte";
+
+  /** Each report asks every member, so events do not refresh it. */
+  const REFRESH_MS = 60_000;
+  const PERIOD_DAYS = [1, 7, 30, 90];
+
+  const { isAdmin }: { isAdmin: boolean } = $props();
+  const period = $derived(PERIOD_DAYS.find((days) => `${days}d` === address.parameter("since")) ?? 7);
+  const repository = $derived(address.parameter("repository"));
+  const load = () => call(TRAFFIC_API.get, { query: { since: `${period}d`, repository } });
+  const query = new Query(load, REFRESH_MS, REFRESH_MS);
+  let adviceShown = $state(3);
+
+  // Drop the previous selection's report, which would otherwise appear under the new heading.
+  $effect.pre(() => {
+    void [period, repository];
+    query.value = undefined;
+  });
+</script>
+
+<div class="row">
+  <Heading title="Traffic">
+    {#if repository}
+      <a href={address.linkWith({ repository: "", last: "" })}>All repositories</a> /
+      <a href={linkTo(repository)}>{repository}</a>
+    {:else}
+      Pulls and cross-region copies of {isAdmin ? "all repositories" : "the repositories that you may pull"}
+    {/if}
+  </Heading>
+  <select
+    aria-label="Period"
+    value="{period}d"
+    onchange={(event) => address.refine({ since: event.currentTarget.value })}
+  >
+    {#each PERIOD_DAYS as days (days)}
+      <option value="{days}d">{days === 1 ? "Today (UTC)" : `Last ${days} days`}</option>
+    {/each}
+  </select>
+</div>
+<Loaded {query}>
+  {#snippet children(report)}
+    {const { total, rows, advice, unanswered } = $derived(report)}
+    {#if unanswered.length > 0}
+      <p class="note warn">The numbers exclude {unanswered.join(", ")}, which did not respond.</p>
+    {/if}
+    {#if rows.length === 0}
+      <p class="card empty"><strong>No traffic in this period</strong>Pull an image to see it counted here.</p>
+    {:else}
+      <Card title={headlineOf(total)}>
+        <Figures figures={Object.fromEntries(COLUMNS.map(({ key, label }) => [label, formatCount(key, total[key])]))} />
+      </Card>
+      {#if period > 1}
+        {const { dates, pulls, bytes } = $derived(seriesOf(report, period))}
+        <div class="columns halves">
+          <Chart title="Pulls per day" {dates} series={pulls} unit="count" format={(n) => formatCount("pulls", n)} />
+          <Chart title="Bytes per day" {dates} series={bytes} unit="bytes" format={spacedSize} />
+        </div>
+      {/if}
+      {#if advice.length > 0}
+        <Card title="Advice" hint="{Math.min(adviceShown, advice.length)} of {advice.length}, most bytes first">
+          {#snippet actions()}
+            {#if advice.length > adviceShown}
+              <button type="button" onclick={() => (adviceShown += 20)}>Show more</button>
+            {/if}
+            {#if isAdmin}
+              <a class="button" href="#/policy">Edit the policy</a>
+            {/if}
+          {/snippet}
+          <ul class="list">
+            {#each advice.slice(0, adviceShown) as { message }}
+              <li>{message}</li>
+            {/each}
+          </ul>
+        </Card>
+      {/if}
+      <TrafficTable {rows} />
+    {/if}
+  {/snippet}
+</Loaded>

@@ -1,0 +1,94 @@
+import type { Locator, Page } from "playwright-core";
+import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import type { TrafficJson } from "../../shared/api/traffic.ts";
+import { axeFindings, launchBrowser } from "../support/clients/browser.ts";
+import type { RegistryClient } from "../support/clients/registry-client.ts";
+import { config, image, layer } from "../support/fixtures/oci-fixtures.ts";
+import { needs } from "../support/runner/requirements.ts";
+import { startTestNode } from "../support/test-node.ts";
+
+const ROUTE = "**/api/v1/traffic*";
+const COUNTS = { pulls: 5, refusedPulls: 0, servedBytes: 1000, localBytes: 999, onDemandBytes: 1, inAdvanceBytes: 0 };
+/** A report that would take days of pulls to produce. */
+const LARGE: TrafficJson = {
+  since: "2026-03-01T00:00:00.000Z",
+  total: { ...COUNTS, savedBytes: -2048 },
+  rows: Array.from({ length: 10_000 }, (_, pulls) => ({ ...COUNTS, pulls, repository: `app${pulls}`, region: "eu" })),
+  days: ["2026-03-01", "2026-03-03"].map((day) => ({ ...COUNTS, day, region: "eu" })),
+  advice: [
+    { repository: "app0", region: "eu", kind: "unused", suggestedMode: "auto", message: "eu never pulls app0." },
+  ],
+  unanswered: ["us-1"],
+};
+
+const stack = new AsyncDisposableStack();
+const errors: string[] = [];
+let page: Page;
+let client: RegistryClient;
+
+const card = (name: string): Locator => page.getByRole("region", { name });
+const column = async (label: string) => await page.locator(`[data-label="${label}"]`).allInnerTexts();
+
+describe("the console's traffic", needs("chromium"), () => {
+  beforeAll(async () => {
+    const node = stack.use(await startTestNode());
+    client = node.client;
+    const baseURL = `http://127.0.0.1:${node.port}/`;
+    page = await stack.use(await launchBrowser()).newPage({ baseURL, reducedMotion: "reduce" });
+    // Chromium reports this invalid language tag under a POSIX locale.
+    await page.addInitScript('Object.defineProperty(navigator, "language", { value: "en-US@posix" })');
+    page.on("pageerror", (error) => errors.push(error.message));
+    page.on("console", (line) => /Content Security|Trusted/.test(line.text()) && errors.push(line.text()));
+  });
+  afterEach(async () => {
+    await page.unrouteAll();
+    expect(errors.splice(0)).toEqual([]);
+  });
+  afterAll(async () => await stack.disposeAsync());
+
+  test("is empty at first, then shows pulls for the chosen period and repository", async () => {
+    await page.goto("#/traffic");
+    await page.getByText("No traffic in this period").waitFor();
+    const blobs = [config("app"), layer("app")] as const;
+    for (const repo of ["team/api", "team/web"]) {
+      await client.pushManifest(repo, "v1", image({ config: blobs[0], layers: [blobs[1]] }), blobs);
+      await client.getManifest(repo, "v1");
+      for (const { digest } of blobs) await client.get(`/v2/${repo}/blobs/${digest}`);
+    }
+    await page.getByLabel("Period").selectOption("30d");
+
+    await card("100% of bytes were served locally").waitFor();
+    expect(await column("Pulls")).toEqual(["1", "1"]);
+    expect(await card("Pulls per day").locator("details td").count()).toBe(30);
+    await page.getByRole("link", { name: "team/web" }).click();
+    await expect.poll(async () => await column("Pulls")).toEqual(["1"]);
+  });
+
+  test("is summed by namespace in the list of repositories, which does not wait for it", async () => {
+    const listed = Promise.withResolvers<undefined>();
+    await page.route(ROUTE, async (route) => await route.continue(await listed.promise));
+    await page.goto("#/repositories");
+    await expect.poll(async () => await column("Pulls, 7 days")).toEqual(["–"]);
+
+    listed.resolve(undefined);
+    await expect.poll(async () => await column("Pulls, 7 days")).toEqual(["2"]);
+  });
+
+  test("pages and searches 10,000 repositories, with advice, missing members and days without pulls", async () => {
+    await page.route(ROUTE, async (route) => await route.fulfill({ json: LARGE }));
+    await page.goto("#/traffic");
+    await card("99% of bytes were served locally. Replication added 2 KiB").waitFor();
+    for (const text of ["eu never pulls app0.", "exclude us-1"]) await page.getByText(text).waitFor();
+    expect((await card("Pulls per day").locator("details td").allTextContents()).join(" ")).toBe("5 0 5 0 0 0 0");
+
+    await page.getByRole("link", { name: "Next page" }).click();
+    await expect.poll(async () => (await column("Pulls"))[0]).toBe("9,974");
+    await page.getByRole("searchbox").fill("APP4242");
+    await expect.poll(async () => await column("Pulls")).toEqual(["4,242"]);
+
+    expect(await axeFindings(page)).toEqual([]);
+    await page.setViewportSize({ width: 360, height: 740 });
+    await expect.poll(async () => (await page.locator("canvas").first().boundingBox())?.width).toBeLessThan(360);
+    expect(await page.evaluate("document.documentElement.scrollWidth")).toBe(360);
+  });
+});
