@@ -59,5 +59,5 @@ test("the console says which pulls a plan, a drain, a rollback and a delete make
   await page.goto("#/repositories/eu-only/api/_deleted");
   await press("Undelete all");
   await press("Undelete all", page.getByRole("dialog"));
-  expect(await shown("may be back all the same")).toContain("may undo an earlier delete");
+  expect(await shown("may have been restored anyway")).toContain("may undo an earlier delete");
 });

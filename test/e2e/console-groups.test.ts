@@ -42,7 +42,7 @@ test("in the console, a group's member manages the team's robots", needs("chromi
   await submit(card(ann, "Robots"), { Name: "a-ci" });
   const first = await takeToken(ann);
   await button(ann, "Renew a-ci").click();
-  await submit(ann.getByRole("dialog"), { "Hours until the old token ends": "0" });
+  await submit(ann.getByRole("dialog"), { "Hours until the old token expires": "0" });
   const second = await takeToken(ann);
   const logins = await Promise.all(
     [first, second].map(async (token) => await node.as(basic("a-ci", token)).get("/v2/")),

@@ -228,10 +228,10 @@ describe("the console", needs("chromium"), () => {
   test("goes back to an earlier policy", async () => {
     await eu.api("PUT", "policies", { text: "replication: []\n" });
     await page.reload();
-    await button("Go back to version 1").click();
+    await button("Roll back to version 1").click();
     await button("Apply").click();
 
-    await sees("Version 3 is in force");
+    await sees("Version 3 is active");
     expect(jsonOf(await us.api("GET", "policies"))).toMatchObject({ current: { text: EAGER, rollbackOf: 1 } });
   });
 
@@ -256,7 +256,7 @@ security: [{ match: team/web, blockSeverity: high, unscanned: block }]`;
     await sees("immutable", page.getByRole("alert"));
 
     await button("Delete edge").click();
-    await sees("Only the tag edge goes");
+    await sees("Only the tag edge is deleted");
     const moved = await push(us, "team/web:edge", "beta");
     await button("Delete tag").click();
 
@@ -391,11 +391,11 @@ security: [{ match: team/web, blockSeverity: high, unscanned: block }]`;
       .toBe(3);
     await button("us-1: healthy").click();
     await button("Isolate").click();
-    await button(/^eu ⇄ us: cut/).waitFor();
+    await button(/^eu ⇄ us: partitioned/).waitFor();
     await Promise.all([push(eu, "team/app:v2", "in eu"), push(us, "team/app:v2", "in us")]);
     await sees("us-1 is unreachable", card("Needs attention"));
-    await sees("cut off", card("Lag"));
-    await sees("eu-1 does not reach us-1. Changes made there", page.getByRole("note"));
+    await sees("unreachable", card("Lag"));
+    await sees("eu-1 cannot reach us-1. Changes made there", page.getByRole("note"));
     expect(await page.getByRole("banner").locator(".badge").innerText()).toBe("May be behind");
     await expectAccessible();
 
@@ -503,10 +503,10 @@ security: [{ match: team/web, blockSeverity: high, unscanned: block }]`;
     expect(page.url()).toContain("#/repositories/team/app:v1");
   });
 
-  test("says when its node is out of reach, and keeps what it showed", async () => {
+  test("says when its node is unreachable, and keeps what it showed", async () => {
     await lab.node("eu").kill();
 
-    await sees("is out of reach", page.getByRole("alert"));
+    await sees("is unreachable", page.getByRole("alert"));
     expect(await card("Layers").isVisible()).toBe(true);
   });
 });

@@ -17,7 +17,7 @@
 </script>
 
 <div class="row">
-  <Heading title="Access">Accounts and rights, for all regions</Heading>
+  <Heading title="Access">Accounts and permissions, for all regions</Heading>
   {#if me.accounts && !me.admin && !me.sso}
     <PasswordButton name={me.name} />
   {/if}
@@ -34,10 +34,10 @@
   {/if}
   <Grants mayGrant={me.admin || globs.length > 0} />
 {:else}
-  <Card title="Accounts are off">
+  <Card title="Authentication is disabled">
     <div class="padded stack tight">
       <p>
-        Everybody who reaches this registry may do everything. To turn accounts on, write a password for
+        Anyone who can reach this registry has full access. To enable accounts, write a password for
         <code>admin</code> to a file, and name it in a node's configuration:
       </p>
       <Copy text={"auth: { adminPasswordFile: /etc/meridian/admin-password }"} />

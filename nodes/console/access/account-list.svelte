@@ -16,7 +16,7 @@
   async function remove(account: AccountJson) {
     const confirmation = {
       title: `Remove ${account.name}?`,
-      text: `Its logins and its grants end in every region.${account.kind === "sso" ? " Only the provider can prevent a new login." : ""}`,
+      text: `Its sessions and grants are revoked in every region.${account.kind === "sso" ? " Only the provider can prevent a new login." : ""}`,
       button: "Remove",
     };
     const endpoint = account.kind === "robot" ? ACCOUNTS_API.removeRobot : ACCOUNTS_API.removeUser;

@@ -31,7 +31,7 @@
     </Heading>
     <p class="note warn">
       <strong>Did somebody send you this link or a code?</strong>
-      Then close this page. Whoever ran the command gets your rights.
+      Then close this page. Whoever ran the command gets your permissions.
     </p>
     {#if singleSignOn.error}
       <Problem text={singleSignOn.error} />

@@ -29,7 +29,7 @@
   async function revoke(grant: GrantJson) {
     const confirmation = {
       title: `Revoke from ${grant.who}?`,
-      text: `This ends the grant of ${describe(grant)}.`,
+      text: `This revokes ${describe(grant)}.`,
       button: "Revoke",
     };
     await action.run(
@@ -52,7 +52,7 @@
             <tr>
               <th>Account or group</th>
               <th>Repositories</th>
-              <th>Rights</th>
+              <th>Permissions</th>
             </tr>
           </thead>
           <tbody>
@@ -86,7 +86,7 @@
         <label
           >Repositories <input bind:value={draft.match} required placeholder="team/**" autocapitalize="none"></label
         >
-        <fieldset class="row" aria-label="Rights">
+        <fieldset class="row" aria-label="Permissions">
           {#each PERMISSIONS as right (right)}
             <label class="row"
               ><input type="checkbox" value={right} required={draft.rights.length === 0} bind:group={draft.rights}>

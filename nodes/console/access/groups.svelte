@@ -22,7 +22,7 @@
   async function removeMember(group: string, member: string) {
     const question = {
       title: `Remove ${member} from ${group}?`,
-      text: "The account loses the group's rights in every region.",
+      text: "The account loses the group's permissions in every region.",
       button: "Remove",
     };
     await action.run(async () => {
@@ -32,7 +32,11 @@
   }
 
   async function remove(group: string) {
-    const question = { title: `Remove the group ${group}?`, text: "Its grants end in every region.", button: "Remove" };
+    const question = {
+      title: `Remove the group ${group}?`,
+      text: "Its grants are revoked in every region.",
+      button: "Remove",
+    };
     await action.run(async () => {
       await call(GROUPS_API.remove, { json: { group } });
       return `${group} was removed`;

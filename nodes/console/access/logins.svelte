@@ -25,12 +25,12 @@
     const confirmation = { title: `Revoke ${name}?`, text: "It stops working in every region.", button: "Revoke" };
     await action.run(async () => {
       const { revoked } = await call(SSO_API.revokeLogin, { params: { id } });
-      return revoked ? `${name} was revoked` : `This node knows no valid login ${name}`;
+      return revoked ? `${name} was revoked` : `This node has no valid credential named ${name}`;
     }, confirmation);
   }
 </script>
 
-<Card title="Your logins" hint="Browsers, terminals and passwords for Docker">
+<Card title="Your credentials" hint="Browser sessions, CLI sessions and Docker passwords">
   <Problem text={action.error || singleSignOn.error} />
   <Loaded {query}>
     {#snippet children({ logins })}

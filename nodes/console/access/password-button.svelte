@@ -30,7 +30,7 @@
     <Form button="Save" submit={save} isStacked>
       <label>New password <input bind:value={password} required type="password" autocomplete="new-password"></label>
       <label
-        >Once more
+        >Confirm password
         <input bind:value={repeated} type="password" autocomplete="new-password" {@attach requireSame}></label
       >
     </Form>

@@ -25,7 +25,7 @@
   <Dialog title="New token for {name}" onclose={() => (isOpen = false)}>
     <Form button="Renew" submit={renew} isStacked>
       <label>Valid for days <input bind:value={days} required type="number" min="1" max="3650"></label>
-      <label>Hours until the old token ends <input bind:value={overlapHours} required type="number" min="0"></label>
+      <label>Hours until the old token expires <input bind:value={overlapHours} required type="number" min="0"></label>
     </Form>
   </Dialog>
 {/if}

@@ -22,7 +22,7 @@
   }
 </script>
 
-<Card title="Robots" hint="Programs, with a token that expires">
+<Card title="Robots" hint="Service accounts with an expiring token">
   <AccountList load={async () => (await call(ACCOUNTS_API.robots, {})).robots} />
   <div class="footer">
     <Form button="Add robot" submit={add}>

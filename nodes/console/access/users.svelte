@@ -16,7 +16,7 @@
   async function add() {
     const added = await call(ACCOUNTS_API.addUser, { json: { name: name.trim(), password } });
     [name, password] = ["", ""];
-    return `${added.name} was added, and has no rights yet`;
+    return `${added.name} was added, and has no permissions yet`;
   }
 </script>
 

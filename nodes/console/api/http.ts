@@ -11,7 +11,7 @@ export type Parameters = Readonly<Record<string, string | undefined>>;
 
 export class ApiError extends Error {
   override readonly name = "ApiError";
-  /** 0 if the node did not answer. */
+  /** 0 if the node did not respond. */
   readonly status: number;
   readonly detail: unknown;
 
@@ -28,7 +28,7 @@ export class ApiError extends Error {
 }
 
 export function apiErrorOf(cause: unknown): ApiError {
-  return cause instanceof ApiError ? cause : new ApiError(0, "The node does not answer.", cause);
+  return cause instanceof ApiError ? cause : new ApiError(0, "The node is not responding.", cause);
 }
 
 /** Leaves out empty parameters. */
@@ -46,7 +46,7 @@ export async function send(url: string, request: RequestInit = {}): Promise<Resp
   if (response.ok) return response;
   const body = await jsonOf<Partial<Static<typeof ErrorsSchema>>>(response).catch(() => undefined);
   const error = body?.errors?.[0];
-  throw new ApiError(response.status, error?.message ?? `The server answered ${response.status}.`, error?.detail);
+  throw new ApiError(response.status, error?.message ?? `The server returned HTTP ${response.status}.`, error?.detail);
 }
 
 export async function jsonOf<Value>(response: Response): Promise<Value> {

@@ -17,7 +17,7 @@
   const action = new Action();
 
   async function remove({ id, name }: EdgeJson) {
-    const text = "Nothing waits for it any more. If it still runs, its next report lists it again.";
+    const text = "meridian wait will ignore it. If it is still running, it reappears with its next report.";
     await action.run(
       async () => `${(await call(EDGES_API.remove, { params: { edge: id } })).removed.name} was removed`,
       { title: `Remove ${name}?`, text, button: "Remove" },
@@ -35,7 +35,7 @@
 <Loaded {query}>
   {#snippet children({ edges, unanswered })}
     {#if unanswered.length > 0}
-      <p class="note warn">{unanswered.join(", ")} did not answer, and may have newer reports.</p>
+      <p class="note warn">{unanswered.join(", ")} did not respond, and may have newer reports.</p>
     {/if}
     {#if edges.length === 0}
       <p class="card empty">

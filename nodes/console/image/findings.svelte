@@ -9,7 +9,11 @@
     failed: "The scan failed",
     unscanned: "Not scanned",
   };
-  const GAPS: Record<string, string> = { unsupported: "Unsupported", expired: "End of life", partial: "Partly read" };
+  const GAPS: Record<string, string> = {
+    unsupported: "Unsupported",
+    expired: "End of life",
+    partial: "Partially scanned",
+  };
 
   const { scan }: { scan: PlatformScanJson } = $props();
   const findings = $derived(scan.findings ?? []);

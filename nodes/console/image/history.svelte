@@ -18,7 +18,7 @@
   let warning = $state<string>();
 
   async function pointTo(digest: string, button: string) {
-    const text = `Every region will serve ${shorten(digest)} under this tag. The history records it as a new move.`;
+    const text = `Every region will serve ${shorten(digest)} under this tag. The history records this as a new entry.`;
     await action.run(
       async () => {
         warning = undefined;
@@ -58,10 +58,10 @@
             {/if}
           </li>
           {#if followsGap}
-            <li class="muted">Moves may be missing here.</li>
+            <li class="muted">History may be incomplete here.</li>
           {/if}
         {:else}
-          <li class="muted">No move is on record.</li>
+          <li class="muted">No history.</li>
         {/each}
       </ol>
     {/snippet}

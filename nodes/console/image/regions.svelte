@@ -15,9 +15,9 @@
   <Loaded {query}>
     {#snippet children({ regions, copies })}
       {#if copies?.state === "unavailable"}
-        <p class="note bad">A layer is on no reachable node.</p>
+        <p class="note bad">A layer is missing from all reachable nodes.</p>
       {:else if copies?.state === "under-replicated"}
-        <p class="note warn">Too few copies: the policy asks for {pluralize(copies.minRegions, "region")}.</p>
+        <p class="note warn">Under-replicated: the policy requires {pluralize(copies.minRegions, "region")}.</p>
       {/if}
       <ul class="list">
         {#each regions as { region, level, mode, target, bytesMissing, why } (region)}

@@ -26,7 +26,7 @@
     {:else}
       <li>
         <strong class="dot good">No alerts</strong>
-        <p class="muted small">Every node answers, and every image has its copies.</p>
+        <p class="muted small">All nodes are reachable, and all images are fully replicated.</p>
       </li>
     {/each}
   </ul>

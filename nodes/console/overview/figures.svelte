@@ -35,7 +35,7 @@
     `with ${pluralize(self?.tags ?? 0, "tag")}`,
   )}
   {@render figure("Worst metadata lag", isIsolated ? "–" : spacedDuration(worstLagMs(measured)), lagDetail)}
-  {@render figure("Under way", bytes === undefined ? "–" : spacedSize(bytes), "of layers to copy")}
+  {@render figure("Backlog", bytes === undefined ? "–" : spacedSize(bytes), "of layers to copy")}
 </dl>
 
 <style>

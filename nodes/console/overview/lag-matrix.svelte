@@ -9,7 +9,7 @@
 
 <Card title="Lag" hint="How far each column is behind each row">
   {#if nodes.length === 0}
-    <p class="empty">A single node has nobody to lag behind.</p>
+    <p class="empty">A single node has no replication lag.</p>
   {:else}
     <!-- svelte-ignore a11y_no_noninteractive_tabindex (a large matrix must scroll by keyboard) -->
     <div tabindex="0">

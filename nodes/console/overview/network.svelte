@@ -38,7 +38,7 @@
   {/if}
 {/snippet}
 
-<Card title="Regions" hint="with round trips and throughput">
+<Card title="Regions" hint="with round-trip time and throughput">
   {#snippet actions()}
     {@render command("Heal all links", "heal")}
   {/snippet}
@@ -50,7 +50,7 @@
       <span class="badge {link.tone}">{link.label}</span>
       <span class="muted">Throughput: {link.throughputByDirection}</span>
       <span class="muted grow">{link.backlog}</span>
-      {@render command("Cut", `cut ${pair}`, true)}
+      {@render command("Partition", `cut ${pair}`, true)}
       {@render command("Slow", `slow ${pair} 500ms 1MiB/s`)}
       {@render command("Heal", `heal ${pair}`)}
     {:else if member}
@@ -68,7 +68,7 @@
       {/if}
     {:else if lab}
       <p class="muted grow">
-        <span class="badge info">Lab</span> Select a link to cut or slow it, or a node to kill it.
+        <span class="badge info">Lab</span> Select a link to partition or slow it, or a node to kill it.
       </p>
       {@render command("Start pushes", "load 2/s")}
       {@render command("Stop pushes", "load stop")}

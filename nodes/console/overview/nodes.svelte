@@ -15,7 +15,7 @@
       <tr>
         <th>Node</th>
         <th>State</th>
-        <th>Up for</th>
+        <th>Uptime</th>
         <th>Version</th>
         <th>Disk</th>
       </tr>
@@ -28,7 +28,7 @@
             <strong>{nameOf(member)}</strong> <span class="muted small">{member.self ? "this node" : member.zone}</span>
           </td>
           <td data-label="State"><span class="badge dot {tone}">{label}</span></td>
-          <td data-label="Up for">{member.uptimeMs === undefined ? "–" : spacedDuration(member.uptimeMs)}</td>
+          <td data-label="Uptime">{member.uptimeMs === undefined ? "–" : spacedDuration(member.uptimeMs)}</td>
           <td data-label="Version">{versionLabel(member) ?? "–"}</td>
           <td data-label="Disk" class="small"><Disk disk={member.disk} /></td>
         </tr>

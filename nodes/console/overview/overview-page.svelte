@@ -18,7 +18,7 @@
   const view = $derived(overview.value?.cluster);
 </script>
 
-<Heading title="Overview">{view ? `Cluster ${view.cluster}, as ${view.node} sees it` : "Asking every node…"}</Heading>
+<Heading title="Overview">{view ? `Cluster ${view.cluster}, as ${view.node} sees it` : "Querying all nodes…"}</Heading>
 <Loaded query={overview}>
   {#snippet children({ cluster, lag, conflicts, lab })}
     {#if cluster.members[0]?.repositories === 0}

@@ -38,14 +38,14 @@ export function stateOfMember(member: MemberJson): State {
   if (member.tooOld !== undefined) return { label: "too old", tone: "bad" };
   if (member.reachability === "unreachable") return { label: "unreachable", tone: "bad" };
   if (member.reachability === "connecting") return { label: "connecting", tone: "warn" };
-  if (!hasReported(member)) return { label: "no answer", tone: "warn" };
+  if (!hasReported(member)) return { label: "no response", tone: "warn" };
   if (member.writeRefusal !== undefined) return { label: "refuses writes", tone: "warn" };
   return member.drained === true ? { label: "drained", tone: "warn" } : { label: "healthy", tone: "good" };
 }
 
 export function stateOfLag({ reachable, pendingOps, pendingBytes = 0, lagMs = 0 }: LagJsonEntry): State {
   if (pendingOps === undefined) return { label: "unknown", tone: "neutral" };
-  if (reachable === false) return { label: "cut off", tone: "bad" };
+  if (reachable === false) return { label: "unreachable", tone: "bad" };
   if (pendingOps === 0 && pendingBytes > 0) return { label: spacedSize(pendingBytes), tone: "info" };
   if (pendingOps === 0) return { label: "in sync", tone: "good" };
   return {
@@ -124,7 +124,7 @@ function stateOfLink(entries: readonly LagJsonEntry[], lab: LabJson | undefined)
   const cuts = lab?.links.filter(({ isCut, mode }) => isCut || mode !== "pass") ?? [];
   const isCut = ({ source, target }: LagJsonEntry) =>
     cuts.some((cut) => cut.source === source && cut.target === target);
-  if (entries.some(isCut)) return { label: entries.every(isCut) ? "cut" : "partly cut", tone: "bad" };
+  if (entries.some(isCut)) return { label: entries.every(isCut) ? "partitioned" : "partial partition", tone: "bad" };
 
   const reported = entries.filter(({ reachable }) => reachable !== undefined);
   const working = reported.filter(({ reachable }) => reachable === true);

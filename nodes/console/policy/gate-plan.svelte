@@ -6,8 +6,8 @@
   const EXPANDED_IMAGES_MAX = 10;
   const GROUPS = [
     { outcome: "blocked", heading: "would newly block", tone: "bad" },
-    { outcome: "warned", heading: "would warn of", tone: "warn" },
-    { outcome: "undecided", heading: "cannot judge", tone: "warn" },
+    { outcome: "warned", heading: "would warn about", tone: "warn" },
+    { outcome: "undecided", heading: "cannot evaluate", tone: "warn" },
   ] as const;
 
   const { plan }: { plan: GatePlanJson } = $props();
@@ -32,5 +32,5 @@
   </details>
 {/each}
 {#if plan.stillBlocked > 0}
-  <p class="footer">Security would go on blocking {pluralize(plan.stillBlocked, "image")}.</p>
+  <p class="footer">Security would still block {pluralize(plan.stillBlocked, "image")}.</p>
 {/if}

@@ -29,15 +29,15 @@
 
 <Card title="Plan" hint="for {pluralize(plan.images, "image")}">
   {#if unreachable.length > 0}
-    <p class="note warn">It leaves out {unreachable.join(", ")}, which did not answer.</p>
+    <p class="note warn">It excludes {unreachable.join(", ")}, which did not respond.</p>
   {/if}
   <table class="responsive">
     <thead>
       <tr>
         <th>Region</th>
         <th>Would fetch</th>
-        <th>Needs on disk</th>
-        <th>Takes at least</th>
+        <th>Disk needed</th>
+        <th>Minimum time</th>
         <th>Estimated time</th>
         <th>Would remove</th>
       </tr>
@@ -48,8 +48,8 @@
         <tr>
           <td><strong>{region}</strong></td>
           <td data-label="Would fetch">{images > 0 ? `${pluralize(images, "image")}, ${spacedSize(bytes)}` : "–"}</td>
-          <td data-label="Needs on disk">{diskBytes > 0 ? spacedSize(diskBytes) : "–"}</td>
-          <td data-label="Takes at least">{durationMs ? spacedDuration(durationMs) : "–"}</td>
+          <td data-label="Disk needed">{diskBytes > 0 ? spacedSize(diskBytes) : "–"}</td>
+          <td data-label="Minimum time">{durationMs ? spacedDuration(durationMs) : "–"}</td>
           <td data-label="Estimated time">{describeEstimate(one, spacedDuration) || "–"}</td>
           <td data-label="Would remove">
             <span class={{ "badge bad": blobsToRemove > 0 }}
@@ -64,7 +64,7 @@
     <p class="footer note warn">Warning: {message}{message.endsWith("?") ? "" : "."}</p>
   {/each}
   {#each removedProtections as { message }}
-    <p class="footer note bad">Takes away a protection: {message}.</p>
+    <p class="footer note bad">Removes a protection: {message}.</p>
   {/each}
   {#if coverage.length > 0}
     <details class="footer" open={coverage.length <= EXPANDED_RULES_MAX}>

@@ -9,7 +9,7 @@ const VALIDATE_DEBOUNCE_MS = 500;
 const TEMPLATE = `# The first rule that matches an image wins.
 replication:
   # - match: "prod/**"
-  #   regions: { "*": eager } # or lazy, or never
+  #   regions: { "*": eager } # or auto, lazy, never
   - match: "**"
 `;
 
@@ -99,7 +99,7 @@ export class PolicyDraft {
     // Keep the draft on screen until the new policy has loaded, so that the old text does not flash.
     if (text === this.text) sessionStorage.removeItem(TEXT_KEY);
     const pending = applied.pending.length === 0 ? "" : `; not yet confirmed by ${applied.pending.join(", ")}`;
-    return `Version ${applied.version} is in force${pending}`;
+    return `Version ${applied.version} is active${pending}`;
   }
 
   #showErrors(text: string, cause: unknown): void {

@@ -17,7 +17,7 @@
   const { policy }: { policy: PolicyStateJson } = $props();
   const draft = new PolicyDraft(() => policy);
   const action = new Action();
-  const inForce = $derived(policy.current ? `Version ${policy.current.version}` : "No policy yet");
+  const activeVersion = $derived(policy.current ? `Version ${policy.current.version}` : "No policy yet");
   const former = $derived(policy.formerRegions ? `; formerly ${policy.formerRegions.join(", ")}` : "");
 
   function goBack(version: string) {
@@ -27,12 +27,12 @@
 
 {#each policy.conflicts as { actor, node }}
   <p class="note warn">
-    A concurrent edit by {actor} at {node} lost. Its <code>never</code> rules hold until you apply a policy.
+    A concurrent edit by {actor} at {node} lost. Its <code>never</code> rules stay in effect until you apply a policy.
   </p>
 {/each}
 <div class="columns">
   <div class="stack">
-    <Card title={draft.isEdited ? "Draft" : inForce} hint="Regions: {policy.regions.join(", ")}{former}">
+    <Card title={draft.isEdited ? "Draft" : activeVersion} hint="Regions: {policy.regions.join(", ")}{former}">
       {#snippet actions()}
         {#if draft.isEdited}
           <button type="button" onclick={() => draft.discard()}>Discard</button>
@@ -48,7 +48,7 @@
       {/snippet}
       {#if draft.isOutdated}
         <p class="note warn">
-          {inForce} was applied by {policy.current?.actor} after you began. Your draft would replace it.
+          {activeVersion} was applied by {policy.current?.actor} after you began. Your draft would replace it.
         </p>
       {/if}
       <Editor bind:text={draft.text} mistakes={draft.mistakes} />

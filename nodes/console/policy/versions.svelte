@@ -29,15 +29,15 @@
             {#if outcome !== "current"}
               <button
                 type="button"
-                aria-label="Go back to version {version}"
+                aria-label="Roll back to version {version}"
                 onclick={() => goBack(`${version}@${node}`)}
               >
-                Go back
+                Roll back
               </button>
             {/if}
           </li>
         {:else}
-          <li class="muted">Each policy that you apply is listed here, so you can go back to it.</li>
+          <li class="muted">Each policy that you apply is listed here, so you can roll back to it.</li>
         {/each}
       </ol>
     {/snippet}

@@ -18,14 +18,14 @@
   <div class="stack tight" aria-live="polite">
     {#if choice === "tag"}
       <p>
-        Only the tag <strong>{tag}</strong> goes, in every region. The image <code>{shorten(digest)}</code> stays
+        Only the tag <strong>{tag}</strong> is deleted, in every region. The image <code>{shorten(digest)}</code> stays
         {tags.length > 1
           ? `with ${pluralize(tags.length - 1, "other tag")}`
           : "without a tag, unless retention removes it"}.
       </p>
     {:else}
       <p>
-        The image <code>{shorten(digest)}</code> goes in every region{tags.length > 0
+        The image <code>{shorten(digest)}</code> is deleted in every region{tags.length > 0
           ? `, with ${pluralize(tags.length, "tag")}:`
           : ". It has no tag."}
         <strong>{tags.join(", ")}</strong>
@@ -34,14 +34,15 @@
         <p class="note bad">This breaks {shortIndexes(pending)}: pulls that need this image will fail.</p>
       {/if}
       <p class="muted">
-        It can be undeleted until garbage collection takes it. Its signatures stay, and so do the platforms of an index.
+        It can be undeleted until garbage collection removes it. Its signatures stay, and so do the platforms of an
+        index.
       </p>
     {/if}
     {#if signs && (choice === "image" || tag?.endsWith(".sig"))}
       <p class="note bad">This is a signature: {unsignedText(pending)}.</p>
     {/if}
     {#if isCache}
-      <p class="note warn">In a cache, a tag comes back only with a pull, if the upstream still has it.</p>
+      <p class="note warn">In a cache, a tag is restored only by a pull, if the upstream still has it.</p>
     {/if}
   </div>
   <form method="dialog" class="row end">

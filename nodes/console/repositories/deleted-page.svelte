@@ -15,7 +15,7 @@
   import Pager from "./pager.svelte";
 
   const UNKNOWN_OUTCOME_WARNING =
-    "The images may be back all the same. Check the list first, because another Undelete all may undo an earlier delete.";
+    "The images may have been restored anyway. Check the list first, because another Undelete all may undo an earlier delete.";
 
   const { name }: { name: string } = $props();
   // Poll rarely, because the node reads the entire repository for each request.
@@ -52,14 +52,14 @@
   const undelete = (digest: string) =>
     action.run(() => restore(digest), {
       title: `Undelete ${shorten(digest)}?`,
-      text: "It comes back in every region, with its signatures and those of its tags that are free.",
+      text: "It is restored in every region, with its signatures and any tags that were not reused.",
       button: "Undelete",
     });
 
   const undeleteAll = () =>
     action.run(restoreAll, {
       title: `Undelete ${name}?`,
-      text: "Its deleted images come back in every region. Those that were deleted by themselves before the whole repository was, and signatures that were deleted by themselves, do not. If the repository was deleted several times, this undoes one of these deletes, the latest first.",
+      text: "Its deleted images are restored in every region, except images deleted before the repository was, and signatures deleted individually. If the repository was deleted several times, this undoes one of these deletes, the latest first.",
       button: "Undelete all",
     });
 </script>
@@ -81,7 +81,7 @@
     {#snippet children({ images, next })}
       {#if images.length === 0}
         <p class="empty">
-          <strong>Nothing to restore</strong>A deleted image is listed until garbage collection takes it.
+          <strong>Nothing to restore</strong>A deleted image is listed until garbage collection removes it.
         </p>
       {:else}
         <table class="responsive">
@@ -102,7 +102,7 @@
                     <p class="muted small">attached to <code>{shorten(subject)}</code></p>
                   {/if}
                   {#each skippedTags as { tag, reason } (tag)}
-                    <p class="muted small" title={reason}>comes back without its tag {tag}</p>
+                    <p class="muted small" title={reason}>will be restored without its tag {tag}</p>
                   {/each}
                 </td>
                 <td data-label="Deleted">

@@ -90,5 +90,5 @@ async function deleteTag(name: string, tag: string, digest: string): Promise<voi
 }
 
 function tagMovedError(tag: string): ApiError {
-  return new ApiError(412, `The tag ${tag} has moved or gone meanwhile, so nothing was deleted.`);
+  return new ApiError(412, `The tag ${tag} has moved or was already deleted, so nothing was deleted.`);
 }

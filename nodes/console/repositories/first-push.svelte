@@ -20,7 +20,9 @@
 {:else}
   <p class="empty">
     <strong>{me.admin ? "Push your first image" : "There is no repository that you may pull"}</strong>
-    {me.admin ? "It will appear here at once." : "Ask for a grant, or push to a name that yours cover."}
+    {me.admin
+      ? "It will appear here at once."
+      : "Ask an administrator for access, or push to a repository where you have permission."}
   </p>
   <div class="columns halves padded">
     {#each CLIENTS as { title, client, commands } (client)}

@@ -45,7 +45,7 @@
             <code class="nowrap">{shorten(digest)}</code>
           {/if}
           {#if image.isImmutable}
-            <span class="badge nowrap" title="The policy lets nobody move or delete this tag.">immutable</span>
+            <span class="badge nowrap" title="The policy forbids overwriting or deleting this tag.">immutable</span>
           {/if}
           {#if image.hasSignature}
             <span class="badge nowrap info" title="A signature is attached. Only a security rule verifies it.">

@@ -1,9 +1,9 @@
 <script lang="ts" module>
   export const LEVELS = {
-    resident: { sign: "●", tone: "good", meaning: "stored there" },
-    pullable: { sign: "◐", tone: "info", meaning: "fetched on a pull" },
+    resident: { sign: "●", tone: "good", meaning: "stored in the region" },
+    pullable: { sign: "◐", tone: "info", meaning: "fetched on demand" },
     known: { sign: "○", tone: "warn", meaning: "listed, but cannot be pulled" },
-    unknown: { sign: "?", tone: "neutral", meaning: "not there, or no answer" },
+    unknown: { sign: "?", tone: "neutral", meaning: "missing, or no response" },
   } as const;
 </script>
 

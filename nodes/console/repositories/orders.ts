@@ -11,8 +11,8 @@ const BY_NAME = [
   { order: "-name", label: "Name, Z to A" },
 ] as const;
 const BY_PULL = [
-  { order: "-pulled", label: "Last pulled first" },
-  { order: "pulled", label: "Longest unused first" },
+  { order: "-pulled", label: "Most recently pulled" },
+  { order: "pulled", label: "Least recently pulled" },
 ] as const;
 
 export const TAG_ORDERS: Orders<TagOrder> = [
@@ -26,8 +26,8 @@ export const REPOSITORY_ORDERS: Orders<CatalogOrder> = [
   ...BY_NAME,
   { order: "-size", label: "Largest first" },
   { order: "size", label: "Smallest first" },
-  { order: "-pushed", label: "Last pushed first" },
-  { order: "pushed", label: "Longest unchanged first" },
+  { order: "-pushed", label: "Most recently pushed" },
+  { order: "pushed", label: "Least recently pushed" },
   ...BY_PULL,
 ];
 

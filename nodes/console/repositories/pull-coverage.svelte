@@ -6,7 +6,7 @@
 </script>
 
 {#if pullsMissingFrom}
-  <p class="footer muted small">Pulls from {pullsMissingFrom.join(", ")} are left out.</p>
+  <p class="footer muted small">Pulls from {pullsMissingFrom.join(", ")} are not included.</p>
 {/if}
 {#if pullsCompleteSince}
   <p class="footer muted small">Pulls before {new Date(pullsCompleteSince).toLocaleString()} may be missing.</p>

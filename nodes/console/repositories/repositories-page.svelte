@@ -44,7 +44,7 @@
     {#if prefix}
       <a href={address.linkWith({ prefix: "", text: "", last: "" })}>Repositories</a> / {prefix}
     {:else}
-      {me.admin ? "Of all regions" : "Those that you may pull"}
+      {me.admin ? "All regions" : "Repositories that you may pull"}
     {/if}
   </Heading>
   {#if mayGroup}
@@ -54,7 +54,7 @@
         checked={isGrouped}
         onchange={(event) => address.refine({ grouped: event.currentTarget.checked ? "" : "false" })}
       >
-      Group by first part
+      Group by namespace
     </label>
   {/if}
   <OrderSelect {orders} />

@@ -24,16 +24,16 @@
     <p><strong>{[...selection.images.keys()].map(abbreviate).join(", ")}</strong></p>
     <p class="muted">
       {noun === "tag"
-        ? "Only the tags go, in every region. Their images stay, unless retention removes them."
-        : "They go in every region, and whoever pulls them by digest will fail. The platforms of an index stay, and are listed here next."}
+        ? "Only the tags are deleted, in every region. Their images stay, unless retention removes them."
+        : "They are deleted in every region, and pulls by digest will fail. The platforms of an index stay, and are listed here next."}
     </p>
     {#if immutable > 0}
       <p class="note warn">{pluralize(immutable, "immutable tag")} will stay.</p>
     {/if}
     {#if attachmentTags > 0}
       <p class="note warn">
-        This includes {pluralize(attachmentTags, "tag")} by which an image has its signature or another attachment.
-        Under a signature gate, pulls of an image that loses its signature fail.
+        This includes {pluralize(attachmentTags, "tag")} for signatures or other attachments. If the policy requires
+        signatures, pulls of an image that loses its signature fail.
       </p>
     {/if}
     <form method="dialog" class="row end">

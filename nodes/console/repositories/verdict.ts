@@ -13,7 +13,7 @@ const STATUSES = {
 
 /** Badges for the security gate's decision, the worst findings, and an incomplete scan. */
 export function verdictBadges(scan: ScanSummaryJson | undefined): readonly Badge[] {
-  if (scan === undefined) return [{ label: "no answer", tone: "neutral" }];
+  if (scan === undefined) return [{ label: "no response", tone: "neutral" }];
   const counts: Readonly<Record<string, number>> = scan.counts ?? {};
   const worst = Object.entries(SEVERITY_TONES).find(([severity]) => (counts[severity] ?? 0) > 0);
 

@@ -12,20 +12,20 @@ const LISTED_NODES_MAX = 4;
 
 export function offlineState(host: string): DataState {
   const text = "What you see may be out of date. The console keeps trying, and every other node serves it too.";
-  return { label: "Offline", tone: "bad", notice: { title: `${host} is out of reach.`, text } };
+  return { label: "Offline", tone: "bad", notice: { title: `${host} is unreachable.`, text } };
 }
 
 export function dataStateOf({ node, state, stalenessMs, unreachable = [] }: FreshnessJson): DataState {
   if (state === "current") return { label: "Live", tone: "good" };
   if (state === "catching-up") {
-    const text = "Until it has, this page may lack what other nodes show.";
+    const text = "Until it finishes, this page may lack what other nodes show.";
     return { label: "Catching up", tone: "warn", notice: { title: `${node} is catching up.`, text } };
   }
   const when = stalenessMs === undefined ? "" : ` in the last ${spacedDuration(Math.ceil(stalenessMs / 1000) * 1000)}`;
   const text =
     unreachable.length === 0
       ? `${node} may lack changes made at other nodes${when}.`
-      : `${node} does not reach ${namesOf(unreachable)}. Changes made there${when} may be missing, and those made here arrive there later.`;
+      : `${node} cannot reach ${namesOf(unreachable)}. Changes made there${when} may be missing, and those made here arrive there later.`;
   return { label: "May be behind", tone: "warn", notice: { title: "This page may be behind.", text } };
 }
 

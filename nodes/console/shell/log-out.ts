@@ -9,7 +9,7 @@ export async function logOut({ sso }: WhoAmIJson): Promise<void> {
   try {
     if (sso === true) await call(SSO_API.logOut, { json: { secret: localStorage.getItem(TOKEN_KEY) ?? "" } });
   } catch (cause) {
-    const text = `The login could not be revoked, so a copy of it would work until it expires: ${apiErrorOf(cause).message}`;
+    const text = `The session could not be revoked, so its token stays valid until it expires: ${apiErrorOf(cause).message}`;
     if (!(await overlays.confirm({ title: "Log out of this browser only?", text, button: "Log out" }))) return;
   }
   session.logOut();

@@ -31,7 +31,7 @@
   <img src={logo} alt="" width="40" height="40">
   <Heading title="Log in">Use the same account as for <code class="nowrap">docker login</code>.</Heading>
   {#if session.hasExpired}
-    <p class="note warn">Your login has ended. Log in again to go on.</p>
+    <p class="note warn">Your session has ended. Log in again to continue.</p>
   {/if}
   <Problem text={redirect.error || singleSignOn.error} />
   {#if ssoStatus.value?.offered}

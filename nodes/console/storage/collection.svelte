@@ -16,7 +16,7 @@
   <Loaded {query}>
     {#snippet children({ nodes, unreachable })}
       {#if unreachable.length > 0}
-        <p class="note warn">No answer from {unreachable.join(", ")}.</p>
+        <p class="note warn">No response from {unreachable.join(", ")}.</p>
       {/if}
       <table class="responsive">
         <thead>
@@ -39,7 +39,7 @@
                 <span class="badge dot {state === "on" && !cycle ? "neutral" : TONES[state]}">{state}</span>
                 <p class="muted small">{reason}</p>
                 {#if evictionWaits}
-                  <p class="muted small">Unwanted copies stay: {evictionWaits}</p>
+                  <p class="muted small">Eviction is delayed: {evictionWaits}</p>
                 {/if}
               </td>
               <td data-label="Last cycle">

@@ -13,9 +13,9 @@
   const query = new Query(() => call(POLICIES_API.quotas, { query: {} }), 15_000);
 </script>
 
-<Heading title="Storage">What is used, and what is about to be freed</Heading>
+<Heading title="Storage">Usage, quotas and garbage collection</Heading>
 <Usage {isAdmin} />
-<Card title="Quotas" hint={isAdmin ? "as this node counts" : "of the repositories that you may push to"}>
+<Card title="Quotas" hint={isAdmin ? "as seen by this node" : "of the repositories that you may push to"}>
   <Loaded {query}>
     {#snippet children({ quotas })}
       <ul class="list">

@@ -29,7 +29,7 @@
   {/each}
   <p class="footer muted small">
     <code>{rule}</code>
-    {nodes.length === 0 ? "runs on no node that answered." : `runs on ${nodes.join(", ")}.`}
+    {nodes.length === 0 ? "runs on no reachable node." : `runs on ${nodes.join(", ")}.`}
     {#if behindSince}
       It fell behind <Time at={behindSince} />.
     {/if}

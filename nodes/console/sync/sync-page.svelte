@@ -19,7 +19,7 @@
       </p>
     {:else}
       {#if unanswered.length > 0}
-        <p class="note warn">The numbers leave out {unanswered.join(", ")}, which did not answer.</p>
+        <p class="note warn">The numbers exclude {unanswered.join(", ")}, which did not respond.</p>
       {/if}
       {#each rules as status (status.rule)}
         <Rule {status} />

@@ -4,9 +4,9 @@
   import Problem from "./problem.svelte";
 
   const TITLES: Record<number, string> = {
-    0: "Out of reach",
-    401: "This needs an account",
-    403: "No access",
+    0: "Unreachable",
+    401: "Login required",
+    403: "Permission denied",
     404: "Not found",
   };
 

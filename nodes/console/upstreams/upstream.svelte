@@ -10,7 +10,7 @@
   const figures = $derived({
     Hits: upstream.hits,
     Misses: upstream.misses,
-    "Stale answers": upstream.stale,
+    "Stale responses": upstream.stale,
     Fetched: spacedSize(upstream.fetchedBytes),
     Saved: spacedSize(upstream.savedBytes),
     Errors: upstream.errors,
@@ -21,8 +21,8 @@
   <Figures {figures} />
   {#if rateLimit}
     <p class={["footer", { "note bad": rateLimit.remaining === 0 }]}>
-      Pulls left: {rateLimit.remaining}{rateLimit.limit === undefined ? "" : ` of ${rateLimit.limit}`}, as
-      {rateLimit.node} was told <Time at={rateLimit.at} />.
+      Pulls left: {rateLimit.remaining}{rateLimit.limit === undefined ? "" : ` of ${rateLimit.limit}`}, as reported to
+      {rateLimit.node} <Time at={rateLimit.at} />.
     </p>
   {/if}
   {#if lastError}
@@ -32,9 +32,9 @@
     </p>
   {/if}
   <p class="footer muted small">
-    Tags are trusted for {spacedDuration(tagTtlMs)}.
+    Tags are cached for {spacedDuration(tagTtlMs)}.
     {#if unusedForMs !== undefined}
-      Images go after {spacedDuration(unusedForMs)} without a pull.
+      Images are evicted after {spacedDuration(unusedForMs)} without a pull.
     {/if}
   </p>
 </Card>

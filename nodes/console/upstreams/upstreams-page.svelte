@@ -20,7 +20,7 @@
       </p>
     {:else}
       {#if unanswered.length > 0}
-        <p class="note warn">The numbers leave out {unanswered.join(", ")}, which did not answer.</p>
+        <p class="note warn">The numbers exclude {unanswered.join(", ")}, which did not respond.</p>
       {/if}
       {#each upstreams as upstream (upstream.prefix)}
         <Upstream {upstream} />

@@ -74,7 +74,7 @@
       {:else if page.coverage.images === 0}
         <p class="empty"><strong>Nothing to search</strong>These repositories have no image that you may pull.</p>
       {:else}
-        <p class="empty"><strong>None found</strong>IDs and packages match by their whole name.</p>
+        <p class="empty"><strong>None found</strong>IDs and packages match by their full name.</p>
       {/if}
       <Pager next={page.next} />
     {/snippet}

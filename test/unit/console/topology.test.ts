@@ -70,6 +70,6 @@ test("a member is called healthy only if it has reported its state", () => {
   const tooOld = { node: "ap-1", protocol: 3, protocolNeeded: 4 };
 
   expect(stateOfMember({ ...silent, uptimeMs: 1 })).toEqual({ label: "healthy", tone: "good" });
-  expect(stateOfMember(silent)).toEqual({ label: "no answer", tone: "warn" });
+  expect(stateOfMember(silent)).toEqual({ label: "no response", tone: "warn" });
   expect(stateOfMember({ ...silent, reachability: "unreachable", tooOld })).toEqual({ label: "too old", tone: "bad" });
 });

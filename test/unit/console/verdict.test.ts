@@ -25,5 +25,5 @@ test.each<[string, Partial<ScanJson>]>([
 });
 
 test("a list does not call an image clean when the node cannot tell", () => {
-  expect(verdictBadges(undefined)).toEqual([{ label: "no answer", tone: "neutral" }]);
+  expect(verdictBadges(undefined)).toEqual([{ label: "no response", tone: "neutral" }]);
 });
