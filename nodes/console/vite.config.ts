@@ -35,11 +35,18 @@ const withoutSchemas: Plugin = {
   },
 };
 
+/** uPlot throws at import if the browser's language is not a valid tag, such as `en-US@posix`. That blanks every page. */
+const fixedChartLocale: Plugin = {
+  name: "fixed-chart-locale",
+  transform: (code, file) => (file.endsWith("/uPlot.esm.js") ? code.replace("nav.language", '"en"') : undefined),
+};
+
 export default defineConfig({
   // With `tree`, Svelte never assigns innerHTML, which the content security policy forbids.
   plugins: [
     svelte({ configFile: false, compilerOptions: { runes: true, fragments: "tree" } }),
     withoutSchemas,
+    fixedChartLocale,
     precompress,
   ],
   build: {
