@@ -1,6 +1,9 @@
 /**
  * Counts failed logins in memory, and adds them once a minute to this node's replicated sum for the day, which the
  * audit log shows. An entry for each attempt would let an unauthenticated client fill the log.
+ *
+ * Expired bearer tokens and attempts that got 429 are not counted. Counts that could not be written, as after a restart
+ * while a member is unreachable, are added to the day of their eventual write.
  */
 import { FAILED_LOGIN_DAYS, FAILED_LOGINS, type FailedLoginSum } from "../../../shared/auth/failed-logins.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";

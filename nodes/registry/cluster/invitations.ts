@@ -1,6 +1,8 @@
 /**
  * Issues and redeems the tokens with which new nodes obtain their certificates. Only the node that issued a token
  * redeems it, so a mutex is enough to make it single-use.
+ *
+ * If two issuers redeem tokens for one name concurrently, the later machine replaces the earlier.
  */
 import type {
   InvitationJson,

@@ -20,6 +20,7 @@ import {
 import { followedTags } from "./newest-first.ts";
 import { absentTags, expectDeleted, expectNoneLost, type PruneScope } from "./prune.ts";
 
+/** How long a plan may query the upstream, because `policy plan` waits for it. */
 const DEADLINE_MS = 10_000;
 const CONCURRENCY = 4;
 const EXAMPLES_MAX = 5;

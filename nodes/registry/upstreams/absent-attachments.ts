@@ -1,6 +1,8 @@
 /**
  * A persistent negative cache of an upstream's signatures and other attachments. Some clients request them on every
  * pull and fail on anything but a 200 or a 404, so without it they could not pull a cached image during an outage.
+ *
+ * A signature that is added during the outage stays unknown until the upstream responds again.
  */
 import { ABSENT_ATTACHMENTS } from "../../../shared/crdt/absent-attachments.ts";
 import { UPSTREAM_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";

@@ -2,6 +2,8 @@
  * `login --sso` races two flows: a code for the web console, and the identity provider's OAuth device flow, if it
  * starts. Neither can be chosen in advance: a provider may reject the device flow only on its last page,
  * and a client that was registered for that flow alone has no console login. Only the node talks to the provider.
+ *
+ * If the console rejects the user, polling continues, so that they can try another account.
  */
 
 import { setTimeout as sleep } from "node:timers/promises";

@@ -1,6 +1,8 @@
 /**
  * Verifies cosign signatures. A pusher can attach any number of them, so each verification first yields to the event
  * loop, and its result is cached: the result depends only on the content and the trusted signers.
+ *
+ * The caches hold about 70,000 results.
  */
 import { LRUCache } from "lru-cache";
 import { sha256 } from "../../../../shared/encoding/sha256.ts";
