@@ -1,5 +1,5 @@
 # `make` alone lists the tasks. Needs make, npm and any Node from 20 on; everything else is
-# brought into this folder: Node 26 into .node/ when PATH has none, packages into node_modules/ from the lock file.
+# brought into this directory: Node 26 into .node/ when PATH has none, packages into node_modules/ from the lock file.
 
 NODE_MAJOR_MIN := 26
 NODE_VERSION := 26.10.0
@@ -34,12 +34,12 @@ VITEST := $(BIN)/vitest run --config test/vitest.config.ts
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## / && $$1 != "help" { printf "  make %-11s %s\n", $$1, $$2 }' Makefile
 
-setup: $(INSTALLED) ## bring Node 26 and the packages of the lock file into this folder
+setup: $(INSTALLED) ## bring Node 26 and the packages of the lock file into this directory
 
 run: console bundle ## run one node on loopback with its data in ./data
 	@nodes/cli/meridian serve
 
-demo: console bundle ## run three regions with wide-area latency and a prompt; DETACH=1 returns when they are ready, SECURE=1 adds TLS and accounts, FRONT=1 an address for each region's clients, SCAN=1 scans with trivy
+demo: console bundle ## run three regions with wide-area latency and a prompt; DETACH=1 returns when they are ready, SECURE=1 adds TLS and accounts, FRONT=1 a load balancer for each region's clients, SCAN=1 scans with trivy
 	@nodes/cli/meridian lab up $(if $(filter 1,$(DETACH)),--detach) $(if $(filter 1,$(SECURE)),--secure) $(if $(filter 1,$(FRONT)),--front) $(if $(filter 1,$(SCAN)),--scan)
 
 test: console bundle ## run the tests that need no root and no other program; FILES=… picks from all tests, SAMPLE=n replays a run
@@ -148,7 +148,7 @@ check-tidy: setup
 $(CONSOLE): $(CONSOLE_SOURCES) $(INSTALLED)
 	@$(BIN)/vite build nodes/console --logLevel warn
 
-# svelte-check needs TypeScript 6 under the name that TypeScript 7 has in node_modules, so it gets a folder of its own.
+# svelte-check needs TypeScript 6 under the name that TypeScript 7 has in node_modules, so it gets its own directory.
 $(SVELTE_CHECK)/installed: $(INSTALLED)
 	@$(NPM) install --prefix $(@D) --ignore-scripts --no-save --no-package-lock --no-audit --no-fund --loglevel=error \
 		svelte-check@4.8.2 typescript@6.0.3 svelte@$$(node -p "require('svelte/package.json').version") >&2

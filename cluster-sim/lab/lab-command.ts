@@ -37,14 +37,14 @@ export class LabCommandError extends Error {
 
 /** How each command is written, and what it does. */
 export const LAB_COMMANDS: readonly { readonly form: string; readonly summary: string }[] = [
-  { form: "cut A B...", summary: "drop all traffic between A and the others" },
+  { form: "cut A B...", summary: "partition A from the others" },
   { form: "cut A B --one-way", summary: "drop only what A sends to B" },
   { form: "cut A B --refuse", summary: "refuse connections instead" },
-  { form: "half-open A B", summary: "lose the far ends without telling the near ends" },
+  { form: "half-open A B", summary: "make connections half-open" },
   { form: "reset A B", summary: "reset open connections, once" },
   { form: "slow A B 300ms [1MiB/s]", summary: "change the round-trip time, and the bandwidth" },
   { form: "heal [A B]", summary: "restore the network as it was at the start" },
-  { form: "kill A", summary: "SIGKILL, as if the power had gone" },
+  { form: "kill A", summary: "SIGKILL, like a power failure" },
   { form: "destroy A", summary: "kill it and delete its disk" },
   { form: "stop A", summary: "stop it gracefully" },
   { form: "pause A, resume A", summary: "suspend it, and resume it" },
@@ -191,12 +191,12 @@ async function performCut({ one, others, how }: LabCommand & { readonly kind: "c
     else await lab.cut(one, other, { oneWay: how === "one-way" });
   }
   const names = others.join(" and ");
-  return how === "one-way" ? `nothing gets from ${one} to ${names}` : `${one} is cut off from ${names}`;
+  return how === "one-way" ? `nothing gets from ${one} to ${names}` : `${one} is partitioned from ${names}`;
 }
 
 function parseCut([one, ...others]: readonly string[], flags: readonly string[]): LabCommand {
   if (one === undefined || others.length === 0) {
-    throw new LabCommandError("write: cut A B, or cut A B C to leave A alone");
+    throw new LabCommandError("write: cut A B, or cut A B C to isolate A");
   }
   const [flag, ...more] = flags;
   if (more.length > 0) throw new LabCommandError("use --one-way or --refuse, not both");

@@ -1,5 +1,5 @@
 # eu hears the others, but nothing that it sends arrives.
-name: One-way cut
+name: One-way partition
 topology: eu,us,ap
 policy:
   replication:

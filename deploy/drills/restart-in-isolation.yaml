@@ -1,4 +1,4 @@
-# eu crashes while it is cut off, and must take pushes again without hearing from anybody.
+# eu crashes while it is partitioned, and must take pushes again without hearing from anybody.
 name: Restart in isolation
 topology: eu,us,ap
 policy:

@@ -26,12 +26,12 @@ function group(subject: string, rows: readonly Row[]): readonly CommandEntry[] {
 export const COMMANDS: readonly CommandEntry[] = [
   ...group("Images", [
     ["push", "push an image to a registry", () => import("./commands/images/push.ts")],
-    ["pull", "pull an image into a folder or a file", () => import("./commands/images/pull.ts")],
+    ["pull", "pull an image into a directory or a file", () => import("./commands/images/pull.ts")],
     ["copy", "copy an image between repositories or registries", () => import("./commands/images/copy.ts")],
     ["import", "copy a whole registry", () => import("./commands/images/import.ts")],
     ["tag", "give an image another tag", () => import("./commands/images/tag.ts")],
     ["digest", "print the digest that a tag points to", () => import("./commands/images/digest.ts")],
-    ["inspect", "show what an image is made of", () => import("./commands/images/inspect.ts")],
+    ["inspect", "show an image's platforms, config and layers", () => import("./commands/images/inspect.ts")],
     ["scan", "show the vulnerabilities of an image", () => import("./commands/security/scan.ts")],
     [
       "vulnerabilities",
@@ -55,7 +55,7 @@ export const COMMANDS: readonly CommandEntry[] = [
     ["wait", "wait until regions or edges have an image", () => import("./commands/cluster/wait.ts")],
     ["retention", "list what the retention rules would delete", () => import("./commands/policy/retention.ts")],
     ["upstream", "show or warm the cache of other registries", () => import("./commands/upstream/upstream.ts")],
-    ["sync", "show or run what is followed and exported", () => import("./commands/policy/sync.ts")],
+    ["sync", "show or run follow and export rules", () => import("./commands/policy/sync.ts")],
     ["edges", "list the edges of this hub; remove one", () => import("./commands/edges/edges.ts")],
     ["traffic", "show pulls and copied bytes by region", () => import("./commands/cluster/traffic.ts")],
     ["lag", "show how far each node is behind every other", () => import("./commands/cluster/lag.ts")],
@@ -64,14 +64,10 @@ export const COMMANDS: readonly CommandEntry[] = [
   ...group("Cluster", [
     ["status", "show the cluster at a glance", () => import("./commands/cluster/status.ts")],
     ["probe", "push and pull through a name, as a client would", () => import("./probe/probe.ts")],
-    ["events", "print or follow what happens in the cluster", () => import("./commands/cluster/events.ts")],
+    ["events", "print or follow cluster events", () => import("./commands/cluster/events.ts")],
     ["gc", "inspect and run garbage collection", () => import("./commands/gc/gc.ts")],
     ["members", "list the nodes; evict or readmit one", () => import("./commands/cluster/members.ts")],
-    [
-      "verify",
-      "check that all nodes hold the same, and list what differs",
-      () => import("./commands/cluster/verify.ts"),
-    ],
+    ["verify", "check that nodes are consistent, and list differences", () => import("./commands/cluster/verify.ts")],
     ["release", "merge changes that a node holds back", () => import("./commands/cluster/release.ts")],
   ]),
   ...group("Accounts", [
@@ -81,7 +77,7 @@ export const COMMANDS: readonly CommandEntry[] = [
     ["user", "add, list and remove users", () => import("./commands/accounts/user.ts")],
     ["robot", "add, list, renew and remove robots", () => import("./commands/accounts/robot.ts")],
     ["group", "add, list and remove groups", () => import("./commands/accounts/group.ts")],
-    ["access", "grant, revoke and test rights", () => import("./commands/accounts/access.ts")],
+    ["access", "grant, revoke and test permissions", () => import("./commands/accounts/access.ts")],
     ["audit", "show the audit log", () => import("./commands/accounts/audit.ts")],
   ]),
   ...group("Node", [
@@ -94,7 +90,7 @@ export const COMMANDS: readonly CommandEntry[] = [
       "check or print the configuration of a node, client or proxy",
       () => import("./commands/node/config.ts"),
     ],
-    ["backup", "back up a running node into a folder", () => import("./commands/node/backup.ts")],
+    ["backup", "back up a running node into a directory", () => import("./commands/node/backup.ts")],
     ["restore", "make a data directory from a backup", () => import("./commands/node/restore.ts")],
   ]),
   ...group("Other", [

@@ -1,13 +1,13 @@
 # Sourced by the launcher when an installation lacks Node or the console. Both are put into the user's cache.
 #
 # An install script of the package cannot do this: if a package has one, `npm install --global` of its git URL leaves
-# only a link to a deleted folder (https://github.com/npm/cli/issues/3692).
+# only a link to a deleted directory (https://github.com/npm/cli/issues/3692).
 
 may_download() {
   [ "${MERIDIAN_NO_DOWNLOAD:-0}" = 0 ] && [ -n "$cache" ] && command -v npm >/dev/null
 }
 
-# Runs the function $2 in a temporary folder, then moves its result $3 into the folder $1. An interrupted or concurrent
+# Runs the function $2 in a temporary directory, then moves its result $3 into $1. An interrupted or concurrent
 # start therefore never sees half of it. The command's standard input and output are left alone.
 fill_cache() (
   mkdir -p "$1" && work=$(mktemp -d "$1/partial.XXXXXX") || exit

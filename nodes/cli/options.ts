@@ -53,14 +53,14 @@ export function plainHttpOption(): Option {
 }
 
 function caFileOption(): Option {
-  return new Option("--ca-file <file>", "also trust the authorities in this PEM file; else MERIDIAN_CA_FILE");
+  return new Option("--ca-file <file>", "also trust the CAs in this PEM file; else MERIDIAN_CA_FILE");
 }
 
 export function withHttpOptions<Cmd extends Command>(command: Cmd, idleMs = IDLE_MS_DEFAULT): Cmd {
   return command
     .addOption(plainHttpOption())
     .addOption(caFileOption())
-    .addOption(timeoutOption("give up after receiving nothing for this long", idleMs).argParser(idleMsOf));
+    .addOption(timeoutOption("time out after this long without data", idleMs).argParser(idleMsOf));
 }
 
 export function withServerOption<Cmd extends Command>(command: Cmd): Cmd {
@@ -74,7 +74,7 @@ export function withServerOption<Cmd extends Command>(command: Cmd): Cmd {
 export function withNodeOptions<Cmd extends Command>(command: Cmd): Cmd {
   return withServerOption(command).option(
     "--node <name>",
-    "the member that must answer; the server passes the request on to it",
+    "the member that must answer; the server forwards the request to it",
     nodeOf,
   );
 }
@@ -100,7 +100,7 @@ export function durationOf(text: string): number {
 /** Rejects 0, which a socket treats as no timeout. */
 function idleMsOf(text: string): number {
   const ms = durationOf(text);
-  if (ms === 0) throw new InvalidArgumentError("No server answers in no time.");
+  if (ms === 0) throw new InvalidArgumentError("The timeout must be greater than 0.");
   return ms;
 }
 

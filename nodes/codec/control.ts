@@ -199,5 +199,5 @@ function lagFromMessage(message: LagFrom__Output): LagFrom {
 /** A nonce has the same format as an origin. Older nodes send none. */
 function decodeNonce(text: string): string {
   if (text === "" || isOrigin(text)) return text;
-  throw new MalformedMessageError("a greeting's nonce is no nonce");
+  throw new MalformedMessageError("a handshake has an invalid nonce");
 }

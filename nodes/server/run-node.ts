@@ -229,7 +229,7 @@ function hasPeers({ isRescue, follow }: RunConfig): boolean {
 function expectNoMembers({ operations }: Node, data: string): void {
   if (operations.clusterView.members().every(({ isSelf }) => isSelf)) return;
   const what = "the data directory belongs to a member of a cluster, and an edge has no peers";
-  throw new StartError({ kind: "conflict", what, where: data, hint: "give the edge an empty folder with `data:`" });
+  throw new StartError({ kind: "conflict", what, where: data, hint: "give the edge an empty directory with `data:`" });
 }
 
 type ListenerDeps = {
@@ -339,7 +339,7 @@ async function explainOpenFailure<Opened>(path: string, opening: Promise<Opened>
     return await opening;
   } catch (cause) {
     if (!(cause instanceof DataDirectoryError)) throw cause;
-    const [what = cause.message, hint = "choose another folder with `data:`"] = cause.message.split("; ");
+    const [what = cause.message, hint = "choose another directory with `data:`"] = cause.message.split("; ");
     throw new StartError({ kind: "conflict", what, where: path, hint, cause });
   }
 }

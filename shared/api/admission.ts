@@ -11,7 +11,7 @@ export type UnadmittedJson = Static<typeof UnadmittedSchema>;
 const AcceptedChangeSchema = Type.Object({
   action: Type.String({ description: "Such as tag.push, manifest.delete or user.passwd." }),
   subject: Type.String({ description: "What was changed." }),
-  detail: Type.Optional(Type.String({ description: "For a tag, the digest; for a grant, the rights." })),
+  detail: Type.Optional(Type.String({ description: "For a tag, the digest; for a grant, the permissions." })),
   actor: Type.Optional(Type.String({ description: "The caller's name at that node." })),
   time: Type.Optional(Type.String({ description: "When, by that node's clock." })),
 });

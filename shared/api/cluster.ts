@@ -191,7 +191,7 @@ export const ClusterSchema = Type.Object({
   cluster: text("Name of the cluster."),
   node: text("The node that answers."),
   region: text("Its region."),
-  shared: optionalText("Its `advertise.shared`: the URL that clients type."),
+  shared: optionalText("Its `advertise.shared`: the URL that clients use."),
   members: listOf(MemberSchema, "The answering node first."),
   parked: optionalList(QuarantinedSchema, "Origins that the answering node has quarantined."),
   expiringRobots: optionalList(

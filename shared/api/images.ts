@@ -49,7 +49,7 @@ const SUMMARY_FIELDS = {
 
 const PERMISSION_FIELDS = {
   mayPush: flag("Whether the caller may move the repository's tags."),
-  mayDelete: Type.Optional(flag("Whether the caller has the right to delete there.")),
+  mayDelete: Type.Optional(flag("Whether the caller has delete permission there.")),
 };
 
 const ScanSummarySchema = Type.Object(

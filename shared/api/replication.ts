@@ -57,7 +57,7 @@ export const WaitOutcomeSchema = Type.Object({
 export type WaitOutcomeJson = Static<typeof WaitOutcomeSchema>;
 
 export const WaitRequestSchema = strictObject({
-  image: text("NAME:TAG or NAME@DIGEST; a registry's host in front is ignored."),
+  image: text("NAME:TAG or NAME@DIGEST; a leading registry host is ignored."),
   regions: Type.Union([Type.Enum(["all"]), Type.Array(Type.String(), { minItems: 1, maxItems: 300 })]),
   level: Type.Enum(WAIT_LEVELS),
   edges: optionalText("Also wait for edges: `all`, or a glob on their names."),

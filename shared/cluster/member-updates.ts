@@ -73,7 +73,7 @@ function readUpdate(reader: ByteReader): MemberUpdate {
   const node = readNode(reader);
   const incarnation = reader.readVarint();
   const standing = GOSSIP_STATUSES[reader.readVarint()];
-  if (standing === undefined) throw new MalformedBytesError("a member has a standing that is not known here");
+  if (standing === undefined) throw new MalformedBytesError("a member has an unknown status");
   const evictions = reader.readVarint();
   const accusers = readList(reader, MEMBER_ACCUSERS_MAX, "accusers", () => readNode(reader));
   const descriptionBytes = reader.readBytes();
@@ -108,7 +108,7 @@ const LABEL_MAX = MEMBER_LABEL_LENGTH_MAX;
 
 function readText(reader: ByteReader, lengthMax: number): string {
   const text = reader.readString();
-  if (text.length > lengthMax) throw new MalformedBytesError("a member says something too long of itself");
+  if (text.length > lengthMax) throw new MalformedBytesError("a field of a member is too long");
   return text;
 }
 

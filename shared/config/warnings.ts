@@ -11,7 +11,7 @@ export function configWarnings(config: NodeConfig): readonly string[] {
   if (shared === undefined) return warnings;
   if (registry === shared) {
     warnings.push(
-      "advertise.registry is the same as advertise.shared; give it an address that leads to this node or its region alone, for fronts and mirror lists",
+      "advertise.registry is the same as advertise.shared; give it an address that leads to this node or its region alone, for load balancers, DNS and mirror lists",
     );
   }
   if (auth?.sso?.consoleUrls?.every((url) => new URL(url).origin !== shared) === true) {
@@ -24,7 +24,7 @@ function* edgeWarnings({ follow, listen, auth, upstreamAuthFile }: NodeConfig): 
   if (follow === undefined) return;
   const hub = new URL(follow.url);
   if (hub.protocol === "http:" && !isLoopbackHost(hostnameOf(hub))) {
-    yield `the hub ${hub.host} is read without TLS, so its tags can be forged on the way`;
+    yield `the hub ${hub.host} is read without TLS, so its tags can be forged in transit`;
   }
   const exposed = [listen.registry, listen.mirror ?? []].flat().find(({ host }) => !isLoopbackHost(host));
   if (exposed !== undefined && auth === undefined && upstreamAuthFile !== undefined) {

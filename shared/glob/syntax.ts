@@ -63,7 +63,7 @@ function classFault(glob: string, kind: GlobKind): GlobError | undefined {
   if (glob.includes("[!")) return { why: "a class is negated with ^", spellings: [glob.replaceAll("[!", "[^")] };
   if ((glob.match(CLASS) ?? []).every((one) => sampleOfClass(one, kind) !== undefined)) return undefined;
   return {
-    why: "a class lists characters of a name and rising ranges, as in [a-z0-9_]",
+    why: "a class lists characters of a name and ascending ranges, as in [a-z0-9_]",
     spellings: [glob.replaceAll(CLASS, (one) => one.replaceAll(",", ""))],
   };
 }
@@ -95,7 +95,7 @@ function punctuationFault(glob: string): GlobError | undefined {
       return { why: "braces need two or more alternatives", spellings: [glob.replaceAll(/\{([^{},]*)\}/g, "$1")] };
     }
   }
-  return commas.length > 0 || /[[\]]/.test(masked) ? { why: "a brace or bracket has no partner" } : undefined;
+  return commas.length > 0 || /[[\]]/.test(masked) ? { why: "a brace or bracket is unmatched" } : undefined;
 }
 
 function regexFault(glob: string): GlobError {

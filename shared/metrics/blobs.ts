@@ -9,12 +9,9 @@ export const BLOBS_METRICS = {
     "Transfers of blobs from other nodes that ended: fetched, unavailable, mismatched, failed or aborted.",
     ["result"],
   ),
-  meridian_blob_fetches_in_progress: gauge("Transfers of blobs from other nodes under way."),
-  meridian_blob_fetches_joined_total: counter("Reads that joined a transfer which was already under way."),
-  meridian_blob_fetches_ahead_total: counter(
-    "Transfers begun because a client was expected to ask for the blob, by kind: config or layer.",
-    ["kind"],
-  ),
+  meridian_blob_fetches_in_progress: gauge("Transfers of blobs from other nodes in progress."),
+  meridian_blob_fetches_joined_total: counter("Reads that joined a transfer already in progress."),
+  meridian_blob_fetches_ahead_total: counter("Blob prefetches started, by kind: config or layer.", ["kind"]),
   meridian_blob_fetch_duration_seconds: histogram(
     "Time from the first request for a blob until it is durable.",
     REQUEST_BUCKETS,

@@ -12,7 +12,7 @@ export const HTTP_METRICS = {
   meridian_http_received_bytes_total: counter("Bytes of request bodies.", ["route"]),
   meridian_http_sent_bytes_total: counter("Bytes of response bodies.", ["route"]),
   meridian_http_rejected_total: counter(
-    "Requests refused before they reached a route, or cut off to protect the node.",
+    "Requests refused before they reached a route, or aborted to protect the node.",
     ["reason"],
   ),
   meridian_uploads_in_progress: gauge("Upload sessions that are open."),
@@ -20,7 +20,7 @@ export const HTTP_METRICS = {
     "result",
   ]),
   meridian_reads_forwarded_total: counter(
-    "Reads passed on to another node because this one was not up to date enough: answered or unavailable.",
+    "Reads forwarded to another node because this one was too stale: answered or unavailable.",
     ["result"],
   ),
 } as const satisfies MetricTable;

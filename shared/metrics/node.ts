@@ -20,18 +20,18 @@ export const NODE_METRICS = {
     "1 while this node accepts no writes for a temporary reason: identity, name, clock, disk, leaving, membership (it was evicted) or peers (the cluster is full).",
     ["reason"],
   ),
-  meridian_writes_limited_total: counter("Writes refused because of too many changes on this node in a short time."),
+  meridian_writes_limited_total: counter("Writes refused by this node's rate limit."),
   meridian_worker_state: gauge("1 for the state that a background worker is in: busy, idle, failing or done.", [
     "worker",
     "state",
   ]),
-  meridian_worker_backlog: gauge("Items that are known to wait for a worker.", ["worker"]),
+  meridian_worker_backlog: gauge("Known backlog of a worker, in items.", ["worker"]),
   meridian_worker_errors_total: counter("Steps of a worker that failed.", ["worker"]),
   meridian_worker_last_error_timestamp_seconds: gauge("When a step of a worker last failed.", ["worker"]),
-  meridian_feed_manifests_total: counter("Manifests that a worker has looked at, by why: changes, sweep or pending.", [
-    "worker",
-    "source",
-  ]),
-  meridian_event_loop_lag_seconds: gauge("How late the event loop ran, 99th percentile of the last interval."),
+  meridian_feed_manifests_total: counter(
+    "Manifests that a worker has examined, by reason: changes, sweep or pending.",
+    ["worker", "source"],
+  ),
+  meridian_event_loop_lag_seconds: gauge("Event loop delay, 99th percentile of the last interval."),
   meridian_memory_returned_bytes_total: counter("Memory returned to the system."),
 } as const satisfies MetricTable;

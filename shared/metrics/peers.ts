@@ -13,7 +13,7 @@ export const PEERS_METRICS = {
     ["source", "target"],
   ),
   meridian_membership_doubt: gauge(
-    "How unreliable this node takes its own failure detection to be, because it is slow itself: 0 not at all, 8 most.",
+    "Local health score of the failure detector: from 0 (healthy) to 8 (this node is too slow to judge others).",
   ),
   meridian_peer_round_trip_seconds: gauge("Smoothed round-trip time to a peer that can be reached.", ["peer"]),
   meridian_clock_offset_seconds: gauge("The peer's clock minus this node's; positive when the peer is ahead.", [
@@ -35,11 +35,11 @@ export const PEERS_METRICS = {
     "TLS handshakes between nodes that failed over a certificate or the protocol.",
   ),
   meridian_certificate_expiry_timestamp_seconds: gauge(
-    "When the certificate of the registry or peer listener, or its issuer, expires, in seconds since 1970.",
+    "When the certificate of the registry or peer listener, or its issuer, expires, in Unix seconds.",
     ["listener"],
   ),
   meridian_certificate_renewal_due_timestamp_seconds: gauge(
-    "From when `status` warns of a listener's certificate or one of its CAs, in seconds since 1970.",
+    "From when `status` warns of a listener's certificate or one of its CAs, in Unix seconds.",
     ["listener"],
   ),
 } as const satisfies MetricTable;

@@ -17,7 +17,7 @@ export const PLACEMENT_METRICS = {
   meridian_early_copied_bytes_total: counter(
     "Bytes of blobs that this node copied because they were uploaded elsewhere, without waiting for a manifest.",
   ),
-  meridian_placement_paused: gauge("1 while this node holds back copies because its disk is nearly full."),
+  meridian_placement_paused: gauge("1 while this node pauses copying because its disk is nearly full."),
   meridian_write_concern_total: counter("Pushes that waited for other regions, by result: met, degraded or failed.", [
     "result",
   ]),

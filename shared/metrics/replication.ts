@@ -38,13 +38,13 @@ export const REPLICATION_METRICS = {
     ["reason"],
   ),
   meridian_replication_slowed_total: counter(
-    "Times that a stream of changes had to wait because an origin made too many of them, by the origin's region.",
+    "Times that a replication stream was throttled by an origin's rate limit, by the origin's region.",
     ["source"],
   ),
-  meridian_replication_streams: gauge("Open streams of changes: publishing or subscribing.", ["direction"]),
+  meridian_replication_streams: gauge("Open replication streams: publishing or subscribing.", ["direction"]),
   meridian_conflicts_total: counter("Conflicts: times that a tag got one more concurrent value."),
   meridian_audits_total: counter(
-    "Comparisons of all metadata with a peer: equal, different (most often because something is on its way) or failed.",
+    "Comparisons of all metadata with a peer: equal, different (most often because of replication lag) or failed.",
     ["result"],
   ),
   meridian_audit_repairs_total: counter("Tags and manifests repaired by the audit. Anything but 0 is a bug."),

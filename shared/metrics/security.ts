@@ -16,7 +16,7 @@ export const SECURITY_METRICS = {
     ["reason"],
   ),
   meridian_robot_expiry_timestamp_seconds: gauge(
-    "When the next robot expires (valid), and when the last one did (expired), in seconds since 1970.",
+    "When the next robot expires (valid), and when the last one did (expired), in Unix seconds.",
     ["state"],
   ),
 } as const satisfies MetricTable;

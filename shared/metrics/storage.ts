@@ -5,7 +5,7 @@ export const STORAGE_METRICS = {
     "Time to write and sync one batch of the metadata store.",
     FSYNC_BUCKETS,
   ),
-  meridian_kv_commit_turns: histogram("Turns of the writer that shared one synced batch.", BATCH_BUCKETS),
+  meridian_kv_commit_turns: histogram("Writes per group commit.", BATCH_BUCKETS),
   meridian_blobs_lost: gauge(
     "Blobs that were found missing, corrupt or unreadable here, and are being fetched from other nodes.",
   ),
@@ -16,7 +16,7 @@ export const STORAGE_METRICS = {
   ),
   meridian_scrubbed_bytes_total: counter("Bytes of blobs checked against their digest."),
   meridian_scrub_round_start_seconds: gauge(
-    "When the scrubber's current or last round began, in seconds since 1970; 0 when there was none.",
+    "When the scrubber's current or last round began, in Unix seconds; 0 when there was none.",
   ),
   meridian_journal_checkpoints_total: counter("Times that the journal was compacted."),
   meridian_disk_sync_duration_seconds: histogram("Time to commit a blob, until its name is durable.", FSYNC_BUCKETS),

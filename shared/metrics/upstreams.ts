@@ -14,7 +14,7 @@ export const UPSTREAM_METRICS = {
   meridian_upstream_served_bytes_total: counter("Bytes of blobs that clients read under an upstream's prefix.", [
     "upstream",
   ]),
-  meridian_upstream_rate_limit_remaining: gauge("Pulls that an upstream still allows, as it last told this node.", [
+  meridian_upstream_rate_limit_remaining: gauge("Pulls remaining in an upstream's rate limit, as last reported here.", [
     "upstream",
   ]),
 } as const satisfies MetricTable;

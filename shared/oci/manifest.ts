@@ -247,7 +247,7 @@ function refuseAmbiguousType(document: JsonObject, mediaType: string): void {
 }
 
 function readImage(document: JsonObject, mediaType: string): ImageManifest {
-  if (isPresent(document, "manifests")) throw new MalformedFieldError("manifests", "has no place in an image");
+  if (isPresent(document, "manifests")) throw new MalformedFieldError("manifests", "is not allowed in an image");
   const layerValues = listAt(document, "layers");
   checkDescriptorCount(layerValues.length + 1);
   const config = parseDescriptor(document["config"], "config");
@@ -269,8 +269,8 @@ function readImage(document: JsonObject, mediaType: string): ImageManifest {
 }
 
 function readIndex(document: JsonObject, mediaType: string): IndexManifest {
-  if (isPresent(document, "layers")) throw new MalformedFieldError("layers", "has no place in an index");
-  if (isPresent(document, "config")) throw new MalformedFieldError("config", "has no place in an index");
+  if (isPresent(document, "layers")) throw new MalformedFieldError("layers", "is not allowed in an index");
+  if (isPresent(document, "config")) throw new MalformedFieldError("config", "is not allowed in an index");
   const entryValues = listAt(document, "manifests");
   checkDescriptorCount(entryValues.length);
   const entries = entryValues.map((value, index) => parseDescriptor(value, `manifests[${index}]`));

@@ -51,7 +51,7 @@ function namesAtTarget(rule: ExportRule): Glob {
 export function exportWarnings({ exports }: Policy): readonly PolicyWarningJson[] {
   return exports
     .filter(({ to }) => to.startsWith("http:") && !isLoopbackHost(hostnameOf(new URL(to))))
-    .map((rule) => ({ section, message: `${nameOf(rule)} sends images and its login without TLS` }));
+    .map((rule) => ({ section, message: `${nameOf(rule)} sends images and its credentials without TLS` }));
 }
 
 export function exportLosses(before: Policy, after: Policy): readonly RemovedProtectionJson[] {

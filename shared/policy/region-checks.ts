@@ -64,7 +64,7 @@ export function regionWarnings(policy: Policy, regions: readonly Region[]): Poli
   const absent = Object.entries(regionsBySection(policy)).flatMap(([section, names]) =>
     [...new Set(names).difference(new Set([OTHER_REGIONS, ...regions]))].map((name) => ({
       section,
-      message: `${section} names ${name}, which has no members; its rules hold when a node of that region joins`,
+      message: `${section} names ${name}, which has no members; its rules apply when a node of that region joins`,
     })),
   );
   const unmet = policy.replication

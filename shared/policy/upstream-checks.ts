@@ -38,7 +38,7 @@ function contains(outer: UpstreamRule, inner: UpstreamRule): boolean {
 export function* upstreamWarnings({ upstreams, retention }: Policy): Generator<PolicyWarningJson> {
   for (const { prefix, url, allow, follow } of upstreams) {
     if (url.startsWith("http:") && !isLoopbackHost(hostnameOf(new URL(url)))) {
-      yield { section, message: `upstream ${prefix} is read without TLS, so its tags can be forged on the way` };
+      yield { section, message: `upstream ${prefix} is read without TLS, so its tags can be forged in transit` };
     }
     if (allow.pattern.startsWith(`${prefix}/`)) {
       yield { section, message: `upstream ${prefix}: allow is matched against names without the prefix` };

@@ -106,9 +106,7 @@ function materialFault({ verificationMaterial }: Bundle, { issuers }: Trust): st
   // Compare the raw bytes, because OpenSSL ignores data around a certificate.
   const isIssued =
     leaf.raw.equals(der) && issuers.some(({ subject, publicKey }) => subject === leaf.issuer && leaf.verify(publicKey));
-  return isIssued
-    ? undefined
-    : "has a certificate that trustedRoot does not vouch for (none of its authorities issued it)";
+  return isIssued ? undefined : "has a certificate that trustedRoot does not vouch for (none of its CAs issued it)";
 }
 
 function parseCertificate(encoded: string | Buffer): X509Certificate {

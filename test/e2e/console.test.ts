@@ -479,7 +479,7 @@ security: [{ match: team/web, blockSeverity: high, unscanned: block }]`;
     await sees("team/app", page.getByRole("table"));
     expect(await page.getByText("private").count()).toBe(0);
     await page.goto("#/repositories/private/billing:v1");
-    await sees("dev lacks the right pull on private/billing");
+    await sees("dev lacks the pull permission on private/billing");
     await page.goto("#/repositories/team/app:v1");
     await sees("replaced", card("History"));
     expect(await button(/^(Roll back|Delete)/).count()).toBe(0);

@@ -5,10 +5,10 @@ cluster: meridian
 replicas: 1
 # With peers.tlsSecrets or peers.hosts, pods are prepared for this many nodes. Scaling beyond it restarts them.
 reservedNodes: 10
-# How long uploads and pulls under way get when a pod stops. The pod's grace period is 20 seconds longer.
+# How long uploads and pulls in progress get when a pod stops. The pod's grace period is 20 seconds longer.
 shutdownGraceSeconds: 60
 
-# What clients type, the same in all regions, such as https://registry.example.com. The Ingress or HTTPRoute serves it too.
+# The URL shared by all regions, such as https://registry.example.com. The Ingress or HTTPRoute serves it too.
 sharedUrl: ""
 # Where this region alone is reached, by health checks and mirror lists. By default the host of the Ingress or
 # HTTPRoute, else each node's.
@@ -134,11 +134,11 @@ upstreams:
   # Or a second port of the Service. 0 is none.
   mirrorPort: 0
 
-# Makes the release an edge: one read-only node that serves the images of a hub. Its login is upstreams.authSecret.
+# Makes the release an edge: one read-only node that serves the images of a hub. Its credentials: upstreams.authSecret.
 follow:
   # The hub, such as https://registry.example.com.
   url: ""
-  # Glob on repository names. By default all that the login may pull.
+  # Glob on repository names. By default all that the credentials may pull.
   match: ""
 
 # Further keys of the nodes' configuration, such as gc, webhooks or auth.oidc. They override what the chart sets.

@@ -70,8 +70,8 @@ export class BackupDirectory {
     const names = (await listIfExists(this.root)) ?? [];
     const other = names.find((name) => name !== "lost+found" && !name.startsWith("."));
     if (other !== undefined && !names.includes("snapshots")) {
-      const what = `the folder is neither empty nor a backup: it holds ${other}`;
-      throw new CliError({ exitCode: EXIT.conflict, what, where: this.root, hint: "choose a new or empty folder" });
+      const what = `the directory is neither empty nor a backup: it holds ${other}`;
+      throw new CliError({ exitCode: EXIT.conflict, what, where: this.root, hint: "choose a new or empty directory" });
     }
     await makeDurableDirectory(this.#snapshots);
   }

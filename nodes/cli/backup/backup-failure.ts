@@ -9,7 +9,7 @@ const FAILURES = [
   [BlobStoreUnavailableError, EXIT.unreachable, "check storage.s3 and the credentials, and try again"],
   [DiskFullError, EXIT.failed, "free some space and try again"],
   [DurabilityError, EXIT.failed, "check the disk"],
-  [DataDirectoryError, EXIT.conflict, "choose another folder"],
+  [DataDirectoryError, EXIT.conflict, "choose another directory"],
   [ContentMismatchError, EXIT.failed, "try again; if it persists, restart the node, which then checks the blob"],
   [MalformedBytesError, EXIT.failed, "try again, and look at the node's log"],
 ] as const;

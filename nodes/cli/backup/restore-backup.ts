@@ -97,7 +97,10 @@ async function findSnapshot(directory: BackupDirectory, chosen: string | undefin
   if (name !== undefined && names.includes(name)) return name;
   const problem =
     names.length === 0
-      ? { what: "there is no complete backup in the folder", hint: "name a folder that meridian backup has written" }
+      ? {
+          what: "there is no complete backup in the directory",
+          hint: "name a directory that meridian backup has written",
+        }
       : { what: `there is no snapshot ${name}`, hint: `choose one of ${names.join(", ")}` };
   throw new CliError({ exitCode: EXIT.notFound, where: directory.root, ...problem });
 }
@@ -106,7 +109,7 @@ async function markTarget(data: string): Promise<void> {
   const [entry] = await contentsOf(data);
   if (entry !== undefined) {
     const what = `the data directory is not empty: it holds ${entry}`;
-    throw new CliError({ exitCode: EXIT.conflict, what, where: data, hint: "restore into a new or empty folder" });
+    throw new CliError({ exitCode: EXIT.conflict, what, where: data, hint: "restore into a new or empty directory" });
   }
   await makeDurableDirectory(data);
   await writeFile(join(data, RESTORE_MARKER), "", { flag: "wx" });

@@ -190,7 +190,12 @@ async function lockDirectory(root: string): Promise<() => Promise<void>> {
   } catch (cause) {
     if (codeOf(cause) !== "ELOCKED") throw cause;
     const hint = "wait for it; the lock of a killed run expires after ten seconds";
-    throw new CliError({ exitCode: EXIT.conflict, what: "another backup is writing to the folder", where: root, hint });
+    throw new CliError({
+      exitCode: EXIT.conflict,
+      what: "another backup is writing to the directory",
+      where: root,
+      hint,
+    });
   }
 }
 
@@ -215,8 +220,8 @@ async function expectSameNode(directory: BackupDirectory, { cluster, node }: Bac
   if (before === undefined || (before.cluster === cluster && before.node === node)) return;
   throw new CliError({
     exitCode: EXIT.conflict,
-    what: `the folder holds backups of ${before.node} in cluster ${before.cluster}, but this is ${node} in ${cluster}`,
+    what: `the directory holds backups of ${before.node} in cluster ${before.cluster}, but this is ${node} in ${cluster}`,
     where: directory.root,
-    hint: "give each node a folder of its own, and name the node with --node or --server",
+    hint: "give each node a directory of its own, and name the node with --node or --server",
   });
 }

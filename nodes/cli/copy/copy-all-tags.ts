@@ -155,9 +155,9 @@ export class AllTagsCopy {
     const hasCopied = this.#referrers.copied > 0 || this.#images.some(({ outcome }) => outcome !== "skipped");
     const next = hasCopied
       ? "The same command then goes on with the tags that the target lacks"
-      : "This run copied nothing. If it began with the whole allowance, the next gets no further: log in with an account that has a larger one, or copy what is left one by one";
+      : "This run copied nothing. If it began with the full rate limit, the next gets no further: log in with an account that has a larger one, or copy what is left one by one";
     if (this.#failures.every(({ error }) => error instanceof RateLimitError)) return next;
-    return `${next}. Tags that fail use the allowance in every run: repair or remove them at the source`;
+    return `${next}. Tags that fail count against the rate limit in every run: repair or remove them at the source`;
   }
 
   /** Prints the result. @throws {CliError} when anything has failed. */

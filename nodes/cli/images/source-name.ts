@@ -30,14 +30,18 @@ export function parseSourceName(text: string): SourceName {
   const bare = splitReference(text);
   if (bare.path === STANDARD_INPUT) return { kind: "docker-archive", ...bare };
   if (existsSync(bare.path)) return { kind: statSync(bare.path).isDirectory() ? "oci" : "docker-archive", ...bare };
-  throw usage(text, "is not a file, a folder or another source", `write ${FORMS}; from a registry, use meridian copy`);
+  throw usage(
+    text,
+    "is not a file, a directory or another source",
+    `write ${FORMS}; from a registry, use meridian copy`,
+  );
 }
 
 /** @throws {CliError} usage */
 export function parseTargetName(text: string): FileLocation {
   const location = parseLocation(text);
   if (location !== undefined && location.path !== STANDARD_INPUT) return location;
-  throw usage(text, "is not a place to write an image to", "write oci:DIR or docker-archive:FILE, or oci-archive:FILE");
+  throw usage(text, "is not a valid image destination", "write oci:DIR or docker-archive:FILE, or oci-archive:FILE");
 }
 
 function parseLocation(text: string): FileLocation | undefined {

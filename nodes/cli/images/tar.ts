@@ -177,7 +177,9 @@ async function addEntry({ file, entries, links }: Index, { type, path, link }: H
     if (!link.startsWith("/")) links.set(name, posix.join(posix.dirname(name), link));
     return;
   }
-  if (type !== "0" && type !== "1" && type !== "") throw new TarError(`${quoted(name)} is neither a file nor a folder`);
+  if (type !== "0" && type !== "1" && type !== "") {
+    throw new TarError(`${quoted(name)} is neither a file nor a directory`);
+  }
   const content = type === "1" ? entries.get(checkedName(link)) : entry;
   if (content === undefined) throw new TarError(`${quoted(name)} is a link to a file that is not in the archive`);
   const earlier = entries.get(name);

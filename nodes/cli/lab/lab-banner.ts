@@ -79,7 +79,7 @@ export function helpText(): string {
   const commands = [
     ...LAB_COMMANDS,
     { form: "status", summary: "nodes, links, and what each node knows" },
-    { form: "lag", summary: "how far each node is behind every other" },
+    { form: "lag", summary: "replication lag between nodes" },
     { form: "quit", summary: "stop the lab and clean up" },
   ];
   const width = Math.max(...commands.map(({ form }) => form.length));

@@ -121,7 +121,7 @@ function isRequestPage(value: unknown): value is RequestPage {
 function badResponseError(url: URL): CliError {
   return new CliError({
     exitCode: EXIT.failed,
-    what: "the lab sent an answer that this version does not understand",
+    what: "the lab sent a response that this version does not understand",
     where: url.href,
     hint: "stop it with the version of meridian that started it",
   });

@@ -10,7 +10,7 @@ import type { UpOptions } from "./up-options.ts";
 export function define(program: CliCommand, session: Session): void {
   const lab = program
     .command("lab")
-    .description("Run three regions on this machine, as real processes, on a network that you can break.")
+    .description("Run three regions on this machine, as real processes, with network fault injection.")
     .examples([
       ["meridian lab up", "three regions and a prompt; quit stops them and cleans up"],
       ["meridian lab up --detach", "return when all are ready; meridian lab down ends it"],
@@ -31,10 +31,10 @@ function defineUp(lab: CliCommand, session: Session): void {
       new Option("--latency <kind>", "wan (as between continents) or none").choices(["wan", "none"]).default("wan"),
     )
     .option("--secure", "with TLS, mutual TLS and accounts; prints how to log in")
-    .option("--front", "an address for each region's clients, which follows the health checks: 5201, 5202, …")
+    .option("--front", "a health-checked load balancer for each region's clients: 5201, 5202, …")
     .option("--scan", "the first node scans images with the trivy on PATH, which downloads its database")
     .option("--detach", "return when all are ready")
-    .option("--keep <folder>", "keep the data in this folder; otherwise it is deleted at the end")
+    .option("--keep <directory>", "keep the data in this directory; otherwise it is deleted at the end")
     .option("--port-base <number>", "first port to use; 0 takes any free ones", "5000")
     .addOption(new Option("--background", "how --detach starts the process that stays").hideHelp())
     .examples([
@@ -87,7 +87,7 @@ function defineDrill(lab: CliCommand, session: Session): void {
       "after",
       `${examples([["meridian lab drill deploy/drills/region-lost.yaml --report drill.html", "exit code 1 when an expectation is not met"]])}
 A drill:
-  name: eu is cut off and comes back
+  name: eu is partitioned and recovers
   topology: eu:2,us,ap
   policy: { replication: [{ match: "**", regions: { "*": eager } }] }
   steps:
@@ -123,7 +123,7 @@ const SUBCOMMANDS: readonly LabSubcommand[] = [
   {
     verb: "cut",
     form: "<node> <others...>",
-    summary: "Drop all traffic between a node and others, without telling either side.",
+    summary: "Partition a node from others: silently drop all traffic between them.",
     flags: [
       ["--one-way", "drop only what the first sends to the others"],
       ["--refuse", "refuse connections instead of dropping traffic"],
@@ -133,7 +133,7 @@ const SUBCOMMANDS: readonly LabSubcommand[] = [
   {
     verb: "half-open",
     form: "<node> <other>",
-    summary: "Lose the far ends of connections without telling the near ends.",
+    summary: "Make connections half-open: drop one end without notifying the other.",
     example: ["meridian lab half-open eu us", "as when a firewall forgets its connections"],
   },
   {
@@ -157,7 +157,7 @@ const SUBCOMMANDS: readonly LabSubcommand[] = [
   {
     verb: "kill",
     form: "<node>",
-    summary: "SIGKILL a node, as if the power had gone.",
+    summary: "SIGKILL a node, like a power failure.",
     example: ["meridian lab kill us", "meridian lab restart us brings it back"],
   },
   {
@@ -187,13 +187,13 @@ const SUBCOMMANDS: readonly LabSubcommand[] = [
   {
     verb: "fill",
     form: "<node>",
-    summary: "Make a node find its disk full. No real space is taken.",
+    summary: "Simulate a full disk on a node. No space is used.",
     example: ["meridian lab fill eu", "meridian lab free eu ends it"],
   },
   {
     verb: "free",
     form: "<node>",
-    summary: "Give a node whose disk was filled its space back.",
+    summary: "End a node's simulated full disk.",
     example: ["meridian lab free eu", "after fill"],
   },
   {

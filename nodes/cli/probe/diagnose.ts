@@ -22,7 +22,7 @@ const PAGE_BYTES_MAX = 64 * 1024;
 
 export const BODY_LIMIT_HINT = "lift the proxy's limit; in nginx, client_max_body_size 0";
 export const DROPPED_AUTHORIZATION = {
-  what: "the proxy drops the Authorization header: the node saw no login, although one was sent",
+  what: "the proxy drops the Authorization header: the node saw no credentials, although they were sent",
   hint: "let the proxy pass Authorization on, for /token too",
 };
 
@@ -109,8 +109,8 @@ function diagnoseProxyResponse(
   }
   if (isWebPage(response) && challenge?.scheme === "basic") {
     return {
-      what: `the proxy asks for a login of its own: ${described}`,
-      hint: "remove it (auth_basic in nginx): the nodes check logins, and need the Authorization header",
+      what: `the proxy asks for credentials of its own: ${described}`,
+      hint: "remove it (auth_basic in nginx): the nodes check credentials, and need the Authorization header",
     };
   }
   if (isWebPage(response) && challenge !== undefined) {
@@ -147,7 +147,7 @@ function diagnoseChallenge(
   const header = response.header("www-authenticate") ?? "";
   const challenge = parseChallenge(header);
   if (challenge?.scheme !== "bearer") {
-    return { what: "the proxy drops the WWW-Authenticate header", hint: "let it pass on all headers of an answer" };
+    return { what: "the proxy drops the WWW-Authenticate header", hint: "let it pass on all response headers" };
   }
   const realm = URL.parse(challenge.realm);
   if (realm?.origin !== url.origin) return wrongRealm(challenge.realm, realm, url);
@@ -169,7 +169,7 @@ function wrongRealm(text: string, realm: URL | null, url: URL): Diagnosis {
       : ["let the proxy pass Host on with its port; in nginx, proxy_set_header Host $http_host"]),
   ];
   return {
-    what: `the login's realm has the wrong ${joinWords(parts)}: it is ${text}, not ${url.origin}/token`,
+    what: `the authentication realm has the wrong ${joinWords(parts)}: it is ${text}, not ${url.origin}/token`,
     hint: hints.join("; "),
   };
 }

@@ -23,7 +23,7 @@ import { ContentMismatchError, verifyStream } from "../images/verify-stream.ts";
 import { expectOwnLocation } from "./diagnose.ts";
 
 const RANGE = { first: 500, last: 599 };
-const PASSTHROUGH_HINT = "let the proxy neither cache nor change answers";
+const PASSTHROUGH_HINT = "let the proxy neither cache nor change responses";
 
 export type ProbeTarget = { readonly base: URL; readonly repo: RepositoryName };
 type Parts = Readonly<Record<"config" | "smallLayer" | "largeLayer", SupportedDescriptor>>;

@@ -39,15 +39,15 @@ const LAYER_BYTES = 2 * 1024 * 1024;
 export function define(program: CliCommand, session: Session): void {
   withHttpOptions(withOutputOptions(program.command("probe").argument("<repository>", "HOST/REPOSITORY")), IDLE_MS)
     .description(
-      "Try a name as a client would: TLS, login, uploads, a range, a manifest, its arrival in each region and a pull. Names the node that answered, and the mistakes of proxies and certificates. It pushes one image under a random tag and removes it again, so use a repository of its own.",
+      "Try a name as a client would: TLS, login, uploads, a range, a manifest, its arrival in each region and a pull. Names the node that answered, and any proxy or certificate error. It pushes one image under a random tag and removes it again, so use a repository of its own.",
     )
     .option(
       "--watch <duration>",
-      "then keep pushing and pulling, and report failed requests and the time to move",
+      "then keep pushing and pulling, and report failed requests and the failover time",
       durationOf,
     )
     .addOption(
-      new Option("--wait <duration>", "longest wait for the image in the regions")
+      new Option("--wait <duration>", "timeout for replication to the regions")
         .argParser(durationOf)
         .default(WAIT_MS, formatDuration(WAIT_MS)),
     )
@@ -58,7 +58,7 @@ export function define(program: CliCommand, session: Session): void {
     )
     .examples([
       ["meridian probe registry.example.com/probe", "every step once"],
-      ["meridian probe registry.example.com/probe --size 1GiB", "finds a higher limit on bodies"],
+      ["meridian probe registry.example.com/probe --size 1GiB", "detects a higher request size limit"],
       ["meridian probe registry.example.com/probe --watch 5m", "meanwhile: meridian members drain NODE"],
     ])
     .action(async (text: string, options: ProbeOptions) => await probe(text, options, session));
@@ -123,7 +123,7 @@ async function accessTo(host: string, options: HttpSettings, session: Session): 
   const credentials = await findCredentials(host, session).catch((cause: unknown) => {
     // A locked keychain must not stop the probe of a registry that needs no login.
     if (!(cause instanceof RemoteError)) throw cause;
-    warn(session, `continuing without a login: ${cause.message}`);
+    warn(session, `continuing without credentials: ${cause.message}`);
     return undefined;
   });
   return { http, credentials };
@@ -147,6 +147,6 @@ function failureOf(name: string, { done, failures }: Steps, watched: WatchResult
     exitCode: EXIT.failed,
     what: `${pluralize(failed, "request")} failed during the watch`,
     where: name,
-    hint: "a drain should fail none; after the loss of a node, more frequent health checks shorten the time to move",
+    hint: "a drain should fail none; after the loss of a node, more frequent health checks shorten the failover time",
   });
 }

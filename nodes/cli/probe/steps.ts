@@ -154,7 +154,7 @@ export class Steps {
     await new RegistryClient(this.#base, this.#client).ping(signal);
     const { credentials } = this.#deps.access;
     if (credentials === undefined) {
-      return { result: "not used", detail: "no login is stored, so the probe is anonymous" };
+      return { result: "not used", detail: "no credentials are stored, so the probe is anonymous" };
     }
     // If a proxy drops the credentials, the node issues an anonymous token, which passes the ping. So check the name.
     const whoami = new ManagementClient(this.#base, this.#client).request(ACCOUNTS_API.whoami, {}, signal);

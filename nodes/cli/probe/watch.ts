@@ -153,5 +153,5 @@ function failoverText({ from, to, atMs, after, tookMs }: Failover): string {
   if (after === undefined) return `${head}, with no red check or failed request before`;
   return tookMs === undefined
     ? `${head}, and are not served there`
-    : `${head}; time to move: ${formatDuration(tookMs)} from the first ${after}`;
+    : `${head}; failover time: ${formatDuration(tookMs)} from the first ${after}`;
 }

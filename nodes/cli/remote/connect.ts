@@ -89,6 +89,6 @@ function readCertificates(path: string): string {
     exitCode: EXIT.usage,
     what: "the file holds no certificate in PEM form",
     where: path,
-    hint: "give --ca-file or MERIDIAN_CA_FILE the authority's certificate, such as ca.crt",
+    hint: "give --ca-file or MERIDIAN_CA_FILE the CA's certificate, such as ca.crt",
   });
 }

@@ -123,7 +123,7 @@ export class ManagementClient {
           exitCode: EXIT.unreachable,
           what: `${safeText(responder ?? "")} has ${wasExecuted ? "carried out" : "answered"} the request in place of ${this.node}`,
           where: displayUrl(request.url),
-          hint: `upgrade it, so that it passes requests on; or give ${this.node}'s own address as --server`,
+          hint: `upgrade it, so that it forwards requests; or give ${this.node}'s own address as --server`,
         });
       }
     }
@@ -165,7 +165,7 @@ export async function readAllPages<Page extends { readonly next?: string }>(
 function badResponseError(url: URL): CliError {
   return new CliError({
     exitCode: EXIT.failed,
-    what: `${url.host} sent an answer that this version does not understand`,
+    what: `${url.host} sent a response that this version does not understand`,
     where: displayUrl(url),
     hint: "check that it is a Meridian node (curl HOST/ says so), and use the version of meridian that it runs",
   });

@@ -2,15 +2,15 @@ import { codeOf } from "../../platform/system/system-error.ts";
 import { CliError, type CliFailure, EXIT } from "./cli-error.ts";
 
 const FAILURES: ReadonlyMap<string | undefined, Omit<CliFailure, "where" | "cause">> = new Map([
-  ["ENOENT", { exitCode: EXIT.notFound, what: "no such file or folder", hint: "check the path" }],
+  ["ENOENT", { exitCode: EXIT.notFound, what: "no such file or directory", hint: "check the path" }],
   [
     "EEXIST",
     { exitCode: EXIT.conflict, what: "a file is already there", hint: "choose another place, or remove it first" },
   ],
-  ["EACCES", { exitCode: EXIT.denied, what: "not allowed to open it", hint: "check the owner and mode" }],
-  ["EPERM", { exitCode: EXIT.denied, what: "not allowed to open it", hint: "check the owner and mode" }],
-  ["ENOTDIR", { exitCode: EXIT.failed, what: "a part of the path is not a folder", hint: "check the path" }],
-  ["EISDIR", { exitCode: EXIT.failed, what: "a folder, not a file", hint: "name a file" }],
+  ["EACCES", { exitCode: EXIT.denied, what: "permission denied", hint: "check the owner and mode" }],
+  ["EPERM", { exitCode: EXIT.denied, what: "permission denied", hint: "check the owner and mode" }],
+  ["ENOTDIR", { exitCode: EXIT.failed, what: "a part of the path is not a directory", hint: "check the path" }],
+  ["EISDIR", { exitCode: EXIT.failed, what: "a directory, not a file", hint: "name a file" }],
   ["ENOSPC", { exitCode: EXIT.failed, what: "the disk is full", hint: "free some space and try again" }],
 ]);
 

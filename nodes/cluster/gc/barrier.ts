@@ -43,7 +43,7 @@ export function removalState(deps: GcDeps): GcState {
   }
   if (upgradeState === "unknown") return waitingState("this node has not joined the cluster yet");
   if (metadata.writeGate.reason("leaving") !== undefined || formerMembers(membership).has(metadata.self.node)) {
-    return waitingState("this node is leaving, or is no member any more");
+    return waitingState("this node is leaving, or is no longer a member");
   }
   const problem = localProblem(deps);
   return problem === undefined ? ENABLED_STATE : waitingState(problem);

@@ -71,7 +71,8 @@ export async function askPeer<Answer>(
     } catch (cause) {
       if (cause instanceof PeerError && cause.kind !== "cancelled") return noAnswer(cause.kind, cause);
       if (cause instanceof InvariantError || !(cause instanceof PeerError || deadline.aborted)) throw cause;
-      const error = cause instanceof PeerError ? cause : new PeerError("cancelled", "the call was given up", { cause });
+      const error =
+        cause instanceof PeerError ? cause : new PeerError("cancelled", "the call was cancelled", { cause });
       return noAnswer(signal?.aborted === true ? "cancelled" : "late", error);
     } finally {
       if (!("link" in peer)) link.close();

@@ -51,7 +51,7 @@ export class MemberRows {
       }
     } catch (cause) {
       if (!(cause instanceof RegistryError)) throw cause;
-      telemetry.log("warn", "could not store news of members", { error: cause });
+      telemetry.log("warn", "could not store membership updates", { error: cause });
     } finally {
       this.#isSaving = false;
     }

@@ -41,7 +41,7 @@ export const BACKUP_ROUTES: readonly Route[] = [
   }),
   rawApiRoute(BACKUPS_API.metadata, {
     access: "manage",
-    summary: "All metadata of this node, as of one moment",
+    summary: "A consistent snapshot of this node's metadata",
     contentType: OCTET_STREAM,
     handle: async (call, { operations }) => {
       const dump = await operations.backups.metadata(pathParam(call, "id"), call.signal);

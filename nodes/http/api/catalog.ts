@@ -11,7 +11,7 @@ const PAGE_ENTRIES_MAX = 100;
 
 export const CATALOG_ROUTE: Route = apiRoute(CATALOG_API.list, {
   access: "catalog",
-  summary: "Repositories with size, last push and last pull, sorted, singly or by their first part",
+  summary: "Repositories with size, last push and last pull, sorted, optionally grouped by first path segment",
   handle: async ({ query, target, caller }, { operations: { catalog }, scans }) => {
     const { text = "", prefix = "", grouped, sort: order = "name" } = query;
     const { after, limit } = parsePage(target.query, PAGE_ENTRIES_DEFAULT);

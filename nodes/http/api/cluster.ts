@@ -82,7 +82,7 @@ export const CLUSTER_ROUTES: readonly Route[] = [
   }),
   apiRoute(CLUSTER_API.lag, {
     access: "observe",
-    summary: "How far each node is behind every other",
+    summary: "Replication lag between each pair of nodes",
     handle: async ({ signal }, { operations }) => {
       const [lag, census] = await Promise.all([
         operations.clusterView.lag(signal),

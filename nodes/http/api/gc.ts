@@ -27,7 +27,7 @@ export const GC_ROUTES: readonly Route[] = [
   }),
   apiRoute(GC_API.why, {
     access: "manage",
-    summary: "What keeps a blob or manifest on this node, or when it may go",
+    summary: "What keeps a blob or manifest on this node, or when it becomes collectable",
     handle: async ({ query, signal }, { operations }) => await operations.gc.why(parseDigest(query.digest), signal),
   }),
   apiRoute(GC_API.purge, {

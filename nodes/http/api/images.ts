@@ -19,7 +19,7 @@ const PAGE_ENTRIES = 25;
 export const IMAGE_ROUTES: readonly Route[] = [
   apiRoute(IMAGES_API.search, {
     access: "catalog",
-    summary: "Repositories by parts of their names",
+    summary: "Search repositories by name",
     isScan: true,
     handle: async (call, { operations }) => {
       const { entries, hasMore } = await operations.search.repositories(
@@ -32,7 +32,7 @@ export const IMAGE_ROUTES: readonly Route[] = [
   }),
   apiRoute(IMAGES_API.list, {
     access: "pull",
-    summary: "Tags by parts of their names, with size, platforms, verdict and the level in each region",
+    summary: "Search tags by name, with size, platforms, verdict and the level in each region",
     handle: async (call, deps) => {
       const repo = parseRepositoryName(pathParam(call, "name"));
       const { entries, ...page } = await findTags(call, deps, repo);

@@ -37,7 +37,7 @@ export const POLICY_ROUTES: readonly Route[] = [
   }),
   apiRoute(POLICIES_API.quotas, {
     access: "account",
-    summary: "The use of the quotas of repositories that the caller may push to",
+    summary: "Quota usage of repositories that the caller may push to",
     isScan: true,
     handle: async ({ query, caller, signal }, { operations }) => {
       const repo = query.repository === undefined ? undefined : parseRepositoryName(query.repository);
@@ -89,7 +89,7 @@ export const POLICY_ROUTES: readonly Route[] = [
   }),
   apiRoute(POLICIES_API.test, {
     access: "manage",
-    summary: "The rules that an image meets",
+    summary: "The rules that match an image",
     handle: async (call, deps) => {
       const { applyPolicy, placement } = deps.operations;
       const policy = await applyPolicy.draftOrCurrent(call.json.text);

@@ -19,7 +19,7 @@ export const SCAN_ROUTES: readonly Route[] = [
   }),
   apiRoute(SCANS_API.again, {
     access: "push",
-    summary: "Have the layers of an image scanned again; the last result stays in force meanwhile",
+    summary: "Rescan the layers of an image; the last result stays in force meanwhile",
     image: ({ json }) => json.image,
     handle: async (call, { operations }) => {
       const { repo, reference } = imageOf(call);

@@ -11,7 +11,7 @@ export const SYNC_ROUTES: readonly Route[] = [
   }),
   longApiRoute(SYNC_API.run, {
     access: "manage",
-    summary: "Work through every follow and export rule now, on this node",
+    summary: "Run every follow and export rule now, on this node",
     handle: async ({ signal }, { operations }) => await operations.describeSync.runNow(signal),
   }),
 ];

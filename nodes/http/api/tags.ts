@@ -30,7 +30,7 @@ export const TAG_ROUTES: readonly Route[] = [
   }),
   apiRoute(TAGS_API.uses, {
     access: "pull",
-    summary: "The tags that go with a manifest, and the indexes that break without it",
+    summary: "The tags that would be deleted with a manifest, and the indexes that break without it",
     isScan: true,
     handle: async (call, { operations }) => {
       const repo = parseRepositoryName(pathParam(call, "name"));

@@ -16,7 +16,7 @@ const COUNT_WAIT_MS = 4 * 60 * 1000;
 export const VERIFY_ROUTES: readonly Route[] = [
   apiRoute(VERIFY_API.state, {
     access: "manage",
-    summary: "Whether all nodes hold the same, and what differs",
+    summary: "Whether the nodes are consistent, and their differences",
     handle: async ({ json, caller, signal }, { operations, self }) => {
       const { timeoutMs = VERIFY_TIMEOUT_MS_DEFAULT } = json;
       const verified = await operations.verifyState.run(timeoutMs, signal);

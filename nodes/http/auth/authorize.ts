@@ -14,11 +14,11 @@ export function authorize(caller: Principal, access: AccessKind, repo: string | 
     const reason =
       access === "manage"
         ? "is not a cluster administrator"
-        : `lacks the right ${access === "team" ? "admin" : access} on ${repo?.slice(0, 255) ?? "any repository"}`;
+        : `lacks the ${access === "team" ? "admin" : access} permission on ${repo?.slice(0, 255) ?? "any repository"}`;
     throw new RegistryError("DENIED", undefined, { message: `${caller.name} ${reason}` });
   }
   if (caller.hasScope(access, repo)) return;
-  throw new UnauthorizedError("the token was issued for something else", "insufficient_scope");
+  throw new UnauthorizedError("the token was issued for another scope", "insufficient_scope");
 }
 
 function isAllowed(caller: Principal, access: AccessKind, repo: string | undefined): boolean {
@@ -37,7 +37,7 @@ function isAllowed(caller: Principal, access: AccessKind, repo: string | undefin
     case "manage":
       return caller.hasAdminAccount();
     default:
-      invariant(repo !== undefined, "a route that needs a right names its repository");
+      invariant(repo !== undefined, "a route that needs a permission names its repository");
       return caller.hasPermission(access, repo);
   }
 }

@@ -44,7 +44,7 @@ export async function forwardToNamedNode(call: Call, route: Route, deps: Handler
   const target = locateMember.reachable().find(({ node }) => node === name);
   if (target !== undefined) return await forwardCommand(call, target, deps);
   if (!call.caller.isAuthenticated()) {
-    throw misdirectedError("the request cannot be passed on to that node", "log in to see why");
+    throw misdirectedError("the request cannot be forwarded to that node", "log in to see why");
   }
   if (!locateMember.isKnown(name)) throw misdirectedError("no member has this name", "meridian members lists them");
   throw misdirectedError(
@@ -58,18 +58,21 @@ export async function forwardCommand(call: Call, target: Destination, deps: Hand
   const { forwarder, self } = deps;
   const { node } = target;
   const failure = (why: string, hint: string): HttpError =>
-    misdirectedError(`${self.node} cannot pass the request on to ${node}: ${why}`, hint);
+    misdirectedError(`${self.node} cannot forward the request to ${node}: ${why}`, hint);
   const ownAddressHint = "give each node an advertise.registry that leads to it alone, or use mutual TLS between nodes";
-  if (call.source.forwardedBy !== undefined) throw failure("it was passed on already", ownAddressHint);
+  if (call.source.forwardedBy !== undefined) throw failure("it was already forwarded", ownAddressHint);
   if (call.headers.authorization !== undefined && !forwarder.maySendCredentials(target)) {
-    throw failure("the login would travel unencrypted", `use mutual TLS between nodes, or give ${node}'s own address`);
+    throw failure(
+      "the credentials would travel unencrypted",
+      `use mutual TLS between nodes, or give ${node}'s own address`,
+    );
   }
 
   const body = call.json === undefined ? null : Readable.from([Buffer.from(JSON.stringify(call.json))]);
   const throwBadGateway = (cause: unknown): never => {
     call.signal.throwIfAborted();
     // 502 rather than 421, which clients retry: the target may already have executed the command.
-    const message = `${self.node} has passed the request on to ${node}, and got no answer`;
+    const message = `${self.node} has forwarded the request to ${node}, and got no answer`;
     const hint = `see meridian status, or give ${node}'s own address`;
     throw new RegistryError("UNAVAILABLE", { hint }, { status: 502, message, cause });
   };
@@ -101,7 +104,10 @@ function bodyOf({ headers, body }: Dispatcher.ResponseData, { method }: Call): B
     try {
       yield* addAbortSignal(signal, body);
     } catch (cause) {
-      throw new RegistryError("UNAVAILABLE", undefined, { message: "the other node's answer broke off", cause });
+      throw new RegistryError("UNAVAILABLE", undefined, {
+        message: "the other node's response was interrupted",
+        cause,
+      });
     }
   };
   const length = Number(headers["content-length"]);

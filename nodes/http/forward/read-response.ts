@@ -19,7 +19,7 @@ export async function readBody(
   budget?: MemoryBudget,
 ): Promise<Uint8Array> {
   const parts: Uint8Array[] = [];
-  const evict = (): void => void body.destroy(new Error("too many large answers are under way"));
+  const evict = (): void => void body.destroy(new Error("too many large responses are in progress"));
   let bytes = 0;
   try {
     for await (const part of body) {

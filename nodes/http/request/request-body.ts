@@ -291,7 +291,7 @@ class IdleTimer {
 }
 
 function clientGoneError(cause?: unknown): ClientGoneError {
-  return new ClientGoneError("the client went away while it was sending", { cause });
+  return new ClientGoneError("the client disconnected while it was sending", { cause });
 }
 
 function tooLargeError(bytesMax: number): RegistryError {

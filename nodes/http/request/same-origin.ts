@@ -18,7 +18,7 @@ export function expectSameOrigin(call: Pick<Call, "headers" | "source">): void {
   if (site === undefined && origin === undefined) return;
   const host = call.source.forwardedHost ?? call.headers.host ?? "";
   const isOwn = site === undefined ? isOriginOf(origin ?? "", host) : ALLOWED_FETCH_SITES.includes(site);
-  if (!isOwn) throw new RegistryError("DENIED", undefined, { message: "requests from other sites' pages are refused" });
+  if (!isOwn) throw new RegistryError("DENIED", undefined, { message: "cross-origin requests are refused" });
 }
 
 /** A proxy may spell out the default port, which a browser leaves out. */

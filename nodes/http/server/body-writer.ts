@@ -91,4 +91,4 @@ export function fileDescriptorOf(socket: Socket | null): number | undefined {
   return typeof handle.fd === "number" && handle.fd >= 0 ? handle.fd : undefined;
 }
 
-const CLIENT_GONE_MESSAGE = "the client went away while it was reading";
+const CLIENT_GONE_MESSAGE = "the client disconnected while it was reading";

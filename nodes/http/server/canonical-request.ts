@@ -91,7 +91,8 @@ function selectHubUpstream(
   if (namespace === undefined) return undefined;
   if (upstreams !== undefined) return upstreamForHost(upstreams, namespace);
   if (!isPublicRegistry(namespace)) return undefined;
-  const message = "this edge cannot list the upstreams of its hub to resolve ns; give it a login in upstreamAuthFile";
+  const message =
+    "this edge cannot list the upstreams of its hub to resolve ns; give it credentials in upstreamAuthFile";
   throw new RegistryError("NAME_UNKNOWN", undefined, { message });
 }
 

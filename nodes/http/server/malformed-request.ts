@@ -37,7 +37,7 @@ const FAILURES: ReadonlyMap<string, ParseFailure> = new Map([
   ],
   [
     "ERR_HTTP_REQUEST_TIMEOUT",
-    { status: 408, phrase: "Request Timeout", reason: "timeout", message: "the request headers took too long" },
+    { status: 408, phrase: "Request Timeout", reason: "timeout", message: "the request headers timed out" },
   ],
 ]);
 

@@ -34,7 +34,7 @@ export function readGroups(claims: Claims, name: string): { readonly groups: str
   if (!listed.every((group) => typeof group === "string")) {
     return {
       groups: [],
-      problem: `the claim ${name} is neither a text nor a list of texts; check auth.sso.groupsClaim`,
+      problem: `the claim ${name} is neither a string nor a list of strings; check auth.sso.groupsClaim`,
     };
   }
   // Drop invalid group names: no grant can refer to them.

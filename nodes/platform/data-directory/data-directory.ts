@@ -72,7 +72,7 @@ export async function openDataDirectory(
   try {
     if (purpose === "serve" && (await stampAt(join(root, RESTORE_MARKER))) !== undefined) {
       throw new DataDirectoryError(
-        `a restore into ${root} has not finished; wait for it, or empty the folder and restore again`,
+        `a restore into ${root} has not finished; wait for it, or empty the directory and restore again`,
       );
     }
     return await lockAndOpen(root, telemetry);

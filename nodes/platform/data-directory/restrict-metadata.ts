@@ -19,7 +19,7 @@ export async function restrictMetadata(root: string, telemetry: Telemetry): Prom
       const { mode } = await stat(directory);
       if ((mode & GROUP_AND_OTHERS) !== 0) await chmod(directory, mode & 0o7777 & ~GROUP_AND_OTHERS);
     } catch (cause) {
-      const event = "cannot keep other users from reading the metadata; make the node's user own the folder";
+      const event = "cannot keep other users from reading the metadata; make the node's user own the directory";
       telemetry.log("warn", event, { folder: directory, problem: messageOf(cause) });
     }
   }

@@ -12,8 +12,8 @@ export const NOT_TEXT = "is neither UTF-8 nor UTF-16 text";
 
 const READ_FAILURES: ReadonlyMap<string | undefined, string> = new Map([
   ["ENOENT", "no such file"],
-  ["EISDIR", "a folder, not a file"],
-  ["ENOTDIR", "a part of the path is not a folder"],
+  ["EISDIR", "a directory, not a file"],
+  ["ENOTDIR", "a part of the path is not a directory"],
   ["EACCES", "permission denied"],
 ]);
 

@@ -61,7 +61,7 @@ export async function* listNames(url: URL, field: string, get: Get): AsyncGenera
     const next = mayBeFull ? guessed : page.next;
     if (next === undefined) return;
     if (visited.has(next.href)) {
-      if (usesLinks) throw protocolFailure(url, "the pages of the list lead in a circle");
+      if (usesLinks) throw protocolFailure(url, "the list's pagination loops");
       return;
     }
     visited.add(next.href);

@@ -189,7 +189,7 @@ export class RegistryClient {
       throw protocolFailure(url, `the manifest's bytes are not ${claimed}`);
     }
     if (!isJsonObject(tryParseJson(bytes, MANIFEST_JSON_VALUES_MAX))) {
-      throw protocolFailure(url, "the answer is not a manifest");
+      throw protocolFailure(url, "the response is not a manifest");
     }
     return { digest, mediaType, bytes };
   }
@@ -241,9 +241,9 @@ export class RegistryClient {
     const url = this.#url(repo, `blobs/${digest}`);
     const response = await this.#request(repo, { method: "HEAD", url }, [200], signal);
     response.discard();
-    if (isWebPage(response)) throw protocolFailure(url, "the answer is a web page, not a blob");
+    if (isWebPage(response)) throw protocolFailure(url, "the response is a web page, not a blob");
     const size = Number(response.header("content-length"));
-    if (!Number.isSafeInteger(size)) throw protocolFailure(url, "the answer does not tell the size of the blob");
+    if (!Number.isSafeInteger(size)) throw protocolFailure(url, "the response lacks the size of the blob");
     return size;
   }
 
@@ -344,7 +344,7 @@ export class RegistryClient {
     const first = await this.#request(repo, { method: "GET", url }, [200, ...missing], signal);
     if (first.status !== 200 || isWebPage(first)) {
       first.discard();
-      if (hasApi && isWebPage(first)) throw protocolFailure(url, "the answer is a web page, not a list of referrers");
+      if (hasApi && isWebPage(first)) throw protocolFailure(url, "the response is a web page, not a list of referrers");
       if (hasApi || !UNKNOWN_ROUTE_STATUSES.includes(first.status)) {
         this.#referrersRefusals.set(repo, first.status === 200 ? "a web page" : String(first.status));
       }
@@ -360,7 +360,7 @@ export class RegistryClient {
     this.#withReferrersApi.add(repo);
     const visited = new Set<string>();
     while (page.next !== undefined) {
-      if (visited.has(page.next.href)) throw protocolFailure(url, "the pages of the list lead in a circle");
+      if (visited.has(page.next.href)) throw protocolFailure(url, "the list's pagination loops");
       visited.add(page.next.href);
       page = await readPage(
         await this.#request(repo, { method: "GET", url: page.next }, [200], signal),

@@ -179,6 +179,6 @@ function finalRequest({ descriptor }: Upload, previous: HttpResponse): HttpReque
 
 function sessionUrl(previous: HttpResponse): URL {
   const location = previous.header("location");
-  if (location === undefined) throw protocolFailure(previous.url, "the answer does not say where to upload the blob");
+  if (location === undefined) throw protocolFailure(previous.url, "the response has no upload location");
   return resolveLink(previous, location);
 }

@@ -105,7 +105,7 @@ export async function signNodeCertificate(
   lifetimeMs: number,
 ): Promise<Omit<IssuedCertificate, "key">> {
   const issuer = new X509Certificate(ca.cert);
-  if (issuer.getExtension(BasicConstraintsExtension)?.ca !== true) throw new Error("it is not a certificate authority");
+  if (issuer.getExtension(BasicConstraintsExtension)?.ca !== true) throw new Error("it is not a CA certificate");
   if (issuer.notAfter.getTime() < Date.now()) throw new Error("it has expired");
   const issuerKeyId = issuer.getExtension(SubjectKeyIdentifierExtension)?.keyId;
   const issuerKey = createPrivateKey(ca.key);

@@ -91,7 +91,7 @@ export class CertificateFiles implements TlsSource {
     const checked = checkMaterial(material, files, node);
     const problem = whyInvalid(checked.dates);
     if (problem !== undefined && this.whyInvalid() === undefined) {
-      throw new Error(`${files.certFile} or its authority ${problem}`);
+      throw new Error(`${files.certFile} or its CA ${problem}`);
     }
     this.#raw = material;
     this.#loaded = checked;

@@ -42,7 +42,7 @@ export function checkMaterial(loaded: TlsMaterial, files: TlsFiles, node?: strin
 export function checkChain(chain: Chain, { certFile, caFile }: TlsFiles, ca = ""): readonly CertificateDates[] {
   if (caFile === undefined) return registryDates(chain);
   const dates = peerDates(chain, parseCertificates(ca, caFile));
-  if (dates === undefined) throw new Error(`${certFile} is not signed by an authority in ${caFile}`);
+  if (dates === undefined) throw new Error(`${certFile} is not signed by a CA in ${caFile}`);
   return dates;
 }
 

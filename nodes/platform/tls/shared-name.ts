@@ -8,7 +8,7 @@ export function sharedNameWarning({ node, advertise, tls, peers }: NodeConfig, p
   if (advertise.shared === undefined || tls === undefined) return undefined;
   const host = new URL(advertise.shared).hostname.replaceAll(/[[\]]/g, "");
   if (isValidForHost(pem, tls.certFile, host)) return undefined;
-  const warning = `${tls.certFile} is not valid for ${host} of advertise.shared, so clients fail there unless a proxy ends TLS; have it issued for that name too`;
+  const warning = `${tls.certFile} is not valid for ${host} of advertise.shared, so clients fail there unless a proxy terminates TLS; have it issued for that name too`;
   const command = `meridian cert create-node ${node} --force`;
   if (peers?.tls?.renew !== true) return `${warning}; if meridian created it: ${command} --add-host ${host}`;
   if (tls.certFile !== peers.tls.certFile) return warning;

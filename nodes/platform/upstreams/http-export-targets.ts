@@ -134,7 +134,7 @@ export class HttpExportTargets implements ExportTargets {
 }
 
 function describeCredentials(login: string | undefined): string {
-  return login === undefined ? "; upstreamAuthFile has no login for it" : ` to the login from ${login}`;
+  return login === undefined ? "; upstreamAuthFile has no credentials for it" : ` to the credentials from ${login}`;
 }
 
 function describeCode(cause: unknown): string {

@@ -98,7 +98,7 @@ export class MeridianApi {
       maxBufferSize: EVENT_LENGTH_MAX,
       onEvent: ({ data }) => void texts.push(data),
       onError: () => {
-        throw new UpstreamError("invalid", "its answer is no stream of events");
+        throw new UpstreamError("invalid", "its response is not an event stream");
       },
     });
     const decoder = new TextDecoder();
@@ -160,7 +160,7 @@ export class MeridianApi {
       ([field, read]) => [field, (entry: unknown) => isJsonObject(entry) && read(entry)] as const,
     );
     const json = await readLists(response, new Map(readers));
-    if (json === undefined) throw new UpstreamError("invalid", "its answer is no JSON object");
+    if (json === undefined) throw new UpstreamError("invalid", "its response is not a JSON object");
     const absent = Object.keys(lists).find((field) => !isJsonArray(json[field]) && !OPTIONAL_LISTS.has(field));
     if (absent !== undefined) throw new UpstreamError("invalid", `its answer lists no ${absent}`);
     return json;

@@ -86,7 +86,7 @@ export class UpstreamSession {
       return await this.#clientFor(credentials).send(request, signal);
     } catch (cause) {
       signal.throwIfAborted();
-      const tokenService = `the login service of ${this.base.host}`;
+      const tokenService = `the token service of ${this.base.host}`;
       if (cause instanceof DOMException) return new UpstreamError("unreachable", `${tokenService} does not answer`);
       if (!(cause instanceof RemoteError) || cause.status === undefined) throw cause;
       const failure = upstreamFailure(cause, tokenService);

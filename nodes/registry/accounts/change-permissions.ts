@@ -53,7 +53,7 @@ function validate({ accounts }: Deps, { action, actor, who, rights, match }: Per
   const robotScope = current.teamRobots.get(who)?.latest.within;
   if (robotScope !== undefined && !isWithin(match, robotScope)) {
     if (current.rights.findCovering(actor, "admin", robotScope) === undefined) throw unknownAccount(who);
-    throw conflict(`${who} is a team's robot, and can have rights only within ${robotScope}`);
+    throw conflict(`${who} is a team's robot, and can have permissions only within ${robotScope}`);
   }
   // With `admin`, the robot's creator could keep control through its token after losing that permission.
   if (robotScope !== undefined && action === "grant" && rights.includes("admin")) {
@@ -61,7 +61,9 @@ function validate({ accounts }: Deps, { action, actor, who, rights, match }: Per
   }
   const group = groupIn(who);
   if (group !== undefined) {
-    if (action === "grant") accounts.expectUpgradedMembers("a group's rights", "grant the rights to each account");
+    if (action === "grant") {
+      accounts.expectUpgradedMembers("a group's permissions", "grant the permissions to each account");
+    }
     // An identity provider's group can be granted permissions before any of its members has logged in.
     if (isGroupName(group)) return;
     throw new RegistryError("NAME_INVALID", undefined, { message: `a group's name must be ${GROUP_NAME_RULE}` });

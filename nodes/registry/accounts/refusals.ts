@@ -14,7 +14,7 @@ export function conflict(message: string): RegistryError {
 }
 
 export function adminRequired(actor: string, glob: string): RegistryError {
-  return new RegistryError("DENIED", undefined, { message: `${actor} lacks the right admin on ${glob}` });
+  return new RegistryError("DENIED", undefined, { message: `${actor} lacks the admin permission on ${glob}` });
 }
 
 /** `at` names the field of the request. */

@@ -76,7 +76,9 @@ function robotOf(deps: Deps, name: string): string | undefined {
   const { phase, directory } = deps.accounts;
   if (phase === "off") return undefined;
   if (directory.current.byName.get(name)?.some(({ kind }) => kind === "robot") === true) return name;
-  throw new RegistryError("DENIED", undefined, { message: `${name} is no robot, and an edge reports under a robot` });
+  throw new RegistryError("DENIED", undefined, {
+    message: `${name} is not a robot, and an edge reports under a robot`,
+  });
 }
 
 function expectBelowEdgeLimit({ edgeTable }: Deps, robot: string | undefined): void {

@@ -114,7 +114,7 @@ export class EdgeReporter {
         this.#hasWarned = true;
         telemetry.log(
           "warn",
-          "the hub refuses this edge's reports: they need a robot's login, and room in its list of edges",
+          "the hub refuses this edge's reports: they need a robot's credentials, and room in its list of edges",
           {
             problem: cause.message,
           },

@@ -91,11 +91,11 @@ export async function listedNames(
       throw new UpstreamError("invalid", `its catalogue cannot be read (${cause.message}): check the url`);
     }
     if (!(cause instanceof UpstreamError) || cause.kind !== "denied") throw cause;
-    const login = "check the login in upstreamAuthFile";
+    const login = "check the credentials in upstreamAuthFile";
     const hint = deps.upstreamAccess.isMeridian(upstream) ? login : `${login}; ${advice}`;
     throw new UpstreamError("denied", `it refuses to list its repositories (${cause.message}): ${hint}`);
   }
-  throw new UpstreamError("missing", `it has no catalogue of repositories, or is no registry: ${advice}`);
+  throw new UpstreamError("missing", `it has no catalogue of repositories, or is not a registry: ${advice}`);
 }
 
 /** Adds the local repositories to `listed`: a catalog omits deleted ones, and those that are no longer accessible. */

@@ -265,7 +265,7 @@ export class PullManifest {
 function isRefresh(repo: RepositoryName, { askUpstream, caller }: PullOptions): boolean {
   if (askUpstream !== "now") return false;
   if (caller === undefined || caller.may("push", repo)) return true;
-  caller.requireScope("push", repo, "a refresh from the upstream needs the right to push");
+  caller.requireScope("push", repo, "a refresh from the upstream needs push permission");
   return false;
 }
 

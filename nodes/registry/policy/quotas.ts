@@ -246,7 +246,7 @@ function quotaExceeded(
   const { limitBytes, match } = quota;
   const { usedBytes, isBuilt, uploadBytes = 0 } = usage;
   const used = `${isBuilt ? "" : "at least "}${formatSize(usedBytes)} of ${formatSize(limitBytes)} used`;
-  const uploads = `; ${formatSize(uploadBytes)} of the use is unfinished uploads, which give way after ${formatDuration(UPLOAD_ABANDONED_MS)} of silence`;
+  const uploads = `; ${formatSize(uploadBytes)} of the use is unfinished uploads, which can be reclaimed after ${formatDuration(UPLOAD_ABANDONED_MS)} of inactivity`;
   const message = `quota exceeded for ${match.pattern}: ${used}, and this push adds ${formatSize(addedBytes)}${uploadBytes > 0 ? uploads : ""}`;
   const hint = "delete images by digest (meridian rm NAME@DIGEST), or ask for a larger quota";
   const detail = { rule: ruleJson(quota), usedBytes, addedBytes, limitBytes, hint };

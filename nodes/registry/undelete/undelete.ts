@@ -64,7 +64,7 @@ async function imageOf(deleted: DeletedImages, tag: Tag): Promise<{ digest: Dige
 function notFound(message: string): RegistryError {
   return new RegistryError(
     "MANIFEST_UNKNOWN",
-    { hint: "meridian undelete --list shows what can come back" },
+    { hint: "meridian undelete --list shows what can be restored" },
     { message },
   );
 }

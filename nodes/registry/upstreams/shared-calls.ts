@@ -129,12 +129,12 @@ export function staleWarning(why: string): string {
 /** Adds a hint to a denial, which Docker Hub and GHCR also send for missing images. A 404 would hide a bad login. */
 function withDenialHint(cause: unknown): unknown {
   if (!(cause instanceof UpstreamError) || cause.kind !== "denied" || isBlockedAtUpstream(cause)) return cause;
-  const message = `${cause.message}; either the repository does not exist, or this node has no valid login for it`;
+  const message = `${cause.message}; either the repository does not exist, or this node has no valid credentials for it`;
   return new UpstreamError("denied", message, cause.retryAfterMs);
 }
 
 function totalTimeoutError(): UpstreamError {
-  return new UpstreamError("unreachable", `its answer is not whole after ${TOTAL_TIMEOUT_MS / 1000} s`);
+  return new UpstreamError("unreachable", `its response is incomplete after ${TOTAL_TIMEOUT_MS / 1000} s`);
 }
 
 function timeoutError(waitedMs: number): UpstreamError {

@@ -59,7 +59,7 @@ export class MessageAssembler {
   }
 
   #begin(): void {
-    if (this.#prefix[0] !== 0) throw new MalformedMessageError("a message is packed, which was not agreed");
+    if (this.#prefix[0] !== 0) throw new MalformedMessageError("a message is compressed, which was not negotiated");
     const length = this.#prefix.readUInt32BE(1);
     if (length > this.#bytesMax) throw new MalformedMessageError(`a message has more than ${this.#bytesMax} bytes`);
     this.#filled = 0;

@@ -49,6 +49,6 @@ function parseHeader(header: Buffer, deserialize: (bytes: Buffer) => NodeInfo__O
   try {
     return deserialize(header);
   } catch (cause) {
-    throw new MalformedMessageError("the caller's greeting is no NodeInfo", { cause });
+    throw new MalformedMessageError("the caller's handshake is not a NodeInfo", { cause });
   }
 }

@@ -77,7 +77,7 @@ async function waitForSettings(session: ClientHttp2Session): Promise<void> {
   session.on("error", reject);
   session.once("close", () => reject(new Error("the connection was closed")));
   session.once("remoteSettings", () => resolve(undefined));
-  const timer = setTimeout(() => reject(new Error("the attempt took too long")), OPEN_TIMEOUT_MS);
+  const timer = setTimeout(() => reject(new Error("the connection attempt timed out")), OPEN_TIMEOUT_MS);
   try {
     await promise;
   } finally {

@@ -351,7 +351,7 @@ class Replayer {
       if (found.record.kind === "rows") await store.write(decodeBatch(found.record.payload).writes);
       isComplete = found.record.kind === "end";
     }
-    if (!isComplete) this.#lost ??= `${name} is cut short`;
+    if (!isComplete) this.#lost ??= `${name} is truncated`;
   }
 
   async #readSegment(store: StoreWriter, { name, number, size }: OpenedPart, isLast: boolean): Promise<void> {

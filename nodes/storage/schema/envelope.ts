@@ -52,7 +52,7 @@ export function hasValidChecksum(key: Uint8Array, envelope: Uint8Array): boolean
 }
 
 function faultIn(key: Uint8Array, envelope: Uint8Array, value: Uint8Array): string | undefined {
-  if (envelope.length < HEADER_BYTES) return "it is cut short";
+  if (envelope.length < HEADER_BYTES) return "it is truncated";
   if (envelope[0] !== VERSION) return "its envelope has an unknown version";
   return sumIn(envelope) === checksum(key, value) ? undefined : "its checksum differs";
 }

@@ -32,7 +32,7 @@ export const GC = section({
           }),
         ),
         interval: Type.Optional(
-          durationField({ description: "Pause between cycles; by default a quarter of grace, between 1s and 1h." }),
+          durationField({ description: "Interval between cycles; by default a quarter of grace, between 1s and 1h." }),
         ),
       }),
     ),

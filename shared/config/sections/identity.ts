@@ -26,7 +26,7 @@ export const IDENTITY = section({
       Type.String({
         minLength: 1,
         default: DATA_DEFAULT,
-        description: "Folder for everything this node stores. A relative path follows the working directory.",
+        description: "Directory for everything this node stores. A relative path follows the working directory.",
       }),
     ),
   },

@@ -15,7 +15,7 @@ export const LABELS = section({
           role: Type.Optional(
             Type.Enum(["full"], {
               default: "full",
-              description: "What the node is for: full keeps and serves all layers.",
+              description: "The node's role: full keeps and serves all layers.",
             }),
           ),
           capacity: Type.Optional(sizeField({ description: "Disk space for layers, such as 500GiB." })),
@@ -26,7 +26,7 @@ export const LABELS = section({
             }),
           ),
         },
-        { description: "What the other nodes are told about this one." },
+        { description: "Labels advertised to other nodes." },
       ),
     ),
   },

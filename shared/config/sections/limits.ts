@@ -15,19 +15,19 @@ export const LIMITS = section({
     limits: Type.Optional(
       closedObject(
         {
-          connections: limit(CONNECTIONS_MAX, "Client connections that may be open at once."),
+          connections: limit(CONNECTIONS_MAX, "Maximum concurrent client connections."),
           connectionsPerClient: limit(
             CONNECTIONS_PER_CLIENT_MAX,
             "Connections from one address, unless it is in trustedProxies.",
           ),
-          uploadsPerClient: limit(UPLOAD_SESSIONS_PER_CLIENT_MAX, "Uploads that one address may have under way."),
+          uploadsPerClient: limit(UPLOAD_SESSIONS_PER_CLIENT_MAX, "Maximum concurrent uploads per client address."),
           changesPerSecond: limit(
             CHANGES_PER_SECOND_MAX,
             "Tags and manifests that clients may set or delete per second, on average. Each change goes to every node.",
           ),
           changesBurst: limit(CHANGES_BURST_MAX, "Changes that this node may make in one burst."),
         },
-        { description: "What clients may use of this node." },
+        { description: "Resource limits for clients." },
       ),
     ),
   },

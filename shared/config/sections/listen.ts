@@ -35,7 +35,7 @@ export const LISTEN = section({
           ),
           shared: Type.Optional(
             checkedString((text) => originOf(text) !== undefined, "http:// or https:// and a host", {
-              description: "URL that clients type: one name for the whole cluster, the same at every node.",
+              description: "URL that clients use: one name for the whole cluster, the same at every node.",
             }),
           ),
           peer: Type.Optional(
@@ -44,7 +44,7 @@ export const LISTEN = section({
             }),
           ),
         },
-        { description: "Addresses that this node tells others to reach it at." },
+        { description: "Addresses advertised to clients and other nodes." },
       ),
     ),
   },

@@ -11,7 +11,7 @@ export const S3_KEYS = closedObject({
   }),
   prefix: Type.Optional(
     checkedString(isPrefix, "a path of letters, digits, dots, hyphens and underscores", {
-      description: "A folder in the bucket. The node keeps its objects below PREFIX/CLUSTER/NODE/.",
+      description: "A directory in the bucket. The node keeps its objects below PREFIX/CLUSTER/NODE/.",
     }),
   ),
   region: Type.Optional(
@@ -28,7 +28,7 @@ export const S3_KEYS = closedObject({
   forcePathStyle: Type.Optional(
     Type.Boolean({
       default: false,
-      description: "Name the bucket in the path instead of the host, as most self-hosted servers need.",
+      description: "Use path-style bucket addressing, as most self-hosted servers need.",
     }),
   ),
   redirect: Type.Optional(
@@ -40,7 +40,7 @@ export const S3_KEYS = closedObject({
   diskCacheSize: Type.Optional(
     sizeField({
       default: DISK_CACHE_DEFAULT,
-      description: "Limit on pulled layers that are kept on the local disk while it has room to spare. 0 keeps none.",
+      description: "Maximum size of the local disk cache of pulled layers, space permitting. 0 disables it.",
     }),
   ),
 });

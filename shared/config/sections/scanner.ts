@@ -31,11 +31,9 @@ export const SCANNER = section({
         {
           trivy: TRIVY,
           concurrency: Type.Optional(
-            Type.Integer({ minimum: 1, default: DEFAULTS.concurrency, description: "Scans at the same time." }),
+            Type.Integer({ minimum: 1, default: DEFAULTS.concurrency, description: "Maximum concurrent scans." }),
           ),
-          timeout: Type.Optional(
-            durationField({ default: DEFAULTS.timeout, description: "A scan that takes longer has failed." }),
-          ),
+          timeout: Type.Optional(durationField({ default: DEFAULTS.timeout, description: "Timeout for one scan." })),
           refresh: Type.Optional(
             durationField({ default: DEFAULTS.refresh, description: "How often to look for a newer database." }),
           ),

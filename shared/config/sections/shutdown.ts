@@ -13,7 +13,7 @@ export const SHUTDOWN = section({
       durationField({
         default: GRACE_DEFAULT,
         description:
-          "How long pushes and downloads under way may delay a stop, and pushes a leave. The supervisor should allow 10s more.",
+          "How long pushes and downloads in progress may delay a shutdown, and pushes a leave. The supervisor should allow 10s more.",
       }),
     ),
   },

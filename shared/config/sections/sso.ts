@@ -26,7 +26,7 @@ function isRequiredValue(value: unknown): boolean {
 const REQUIRED_VALUE = Type.Refine(
   Type.Unsafe<string | boolean | readonly (string | boolean)[]>({ type: ["string", "boolean", "array"] }),
   isRequiredValue,
-  () => "must be a text, true, false or a list of those, and not empty; put numbers in quotes",
+  () => "must be a string, true, false or a list of those, and not empty; put numbers in quotes",
 );
 
 export const SSO = closedObject({

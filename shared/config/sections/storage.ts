@@ -17,7 +17,7 @@ export const STORAGE = section({
         cacheSize: Type.Optional(
           sizeField({
             description:
-              "Limit on lazy copies, which the policy does not ask this node to keep. Without it they go only when the disk is short.",
+              "Limit on lazy copies, which the policy does not ask this node to keep. By default they are evicted only under disk pressure.",
           }),
         ),
         scrubPerSecond: Type.Optional(

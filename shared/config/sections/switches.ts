@@ -14,7 +14,7 @@ export const SWITCHES = section({
     readOnly: Type.Optional(
       Type.Boolean({
         default: false,
-        description: "Answers 405 to clients that change images, accounts or the policy. Replication goes on.",
+        description: "Answers 405 to clients that change images, accounts or the policy. Replication continues.",
       }),
     ),
     allowSparse: Type.Optional(

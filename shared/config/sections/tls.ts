@@ -21,7 +21,7 @@ export const TLS = section({
           tls: Type.Optional(
             closedObject(
               {
-                caFile: pemFile("Authorities that sign the nodes' certificates. Whoever they sign for can join."),
+                caFile: pemFile("CAs that sign node certificates. Any certificate they sign can join."),
                 certFile: pemFile(
                   "This node's certificate, with the node's name as common name, followed by its intermediates.",
                 ),
@@ -56,7 +56,7 @@ export const TLS = section({
         checkedString((text) => parseSubnet(text) !== undefined, "an IP address or a subnet such as 10.0.0.0/8"),
         {
           default: [],
-          description: "Addresses or subnets of proxies whose X-Forwarded-For, -Proto and -Host are believed.",
+          description: "Addresses or subnets of proxies whose X-Forwarded-For, -Proto and -Host are trusted.",
         },
       ),
     ),

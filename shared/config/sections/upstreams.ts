@@ -15,7 +15,9 @@ export const UPSTREAMS = section({
       }),
     ),
     upstreamBandwidth: Type.Optional(
-      rateField({ description: "Limit on all that this node downloads from upstreams and its hub, such as 5MB/s." }),
+      rateField({
+        description: "Bandwidth limit for this node's downloads from upstreams and its hub, such as 5MB/s.",
+      }),
     ),
     mirrorHosts: Type.Optional(
       Type.Array(

@@ -32,7 +32,7 @@ const WebhookSchema = closedObject({
   rejectOn: Type.Optional(
     Type.Array(Type.Integer({ minimum: 400, maximum: 499 }), {
       default: REJECT_ON_DEFAULT,
-      description: "Statuses from 400 to 499 that set an event aside, so that the next is sent.",
+      description: "Statuses from 400 to 499 that skip an event, so that the next is sent.",
     }),
   ),
 });

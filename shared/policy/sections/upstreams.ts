@@ -26,7 +26,7 @@ export const UPSTREAM_RULE = closedObject({
   ),
   url: registryUrlField("Scheme, host and port of the upstream, and optionally the path of a project there."),
   allow: Type.Optional(repositoryGlobField()),
-  tagTtl: Type.Optional(durationField({ description: `How long a tag is trusted. Default: ${DEFAULT_TAG_TTL}.` })),
+  tagTtl: Type.Optional(durationField({ description: `How long a tag is cached. Default: ${DEFAULT_TAG_TTL}.` })),
   unusedFor: Type.Optional(durationField({ description: "Delete an image this long after its last pull." })),
   default: Type.Optional(Type.Boolean({ description: "Serve it without the prefix at the mirror address." })),
   follow: Type.Optional(

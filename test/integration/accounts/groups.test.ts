@@ -77,7 +77,7 @@ test.each([
   ["admin", "access grant ci pull b/**", "only within a/**"],
   ["admin", "robot add ci", "is the name of a team's robot"],
   ["ann", "access grant ci admin a/**", "cannot be granted admin"],
-  ["ann", "robot add wide --within **", "lacks the right admin on **"],
+  ["ann", "robot add wide --within **", "lacks the admin permission on **"],
   ["ann", "robot add rescuer", "the name rescuer is taken"],
   ["ann", "robot add ann", "the name ann is taken"],
   ["ann", "robot renew global", "ann manages no robot called global"],

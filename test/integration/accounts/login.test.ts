@@ -205,7 +205,7 @@ test("the commands manage accounts and rights, each change is audited, and no se
     ["user add alice --password-stdin", 5, "exists already", "other"],
     ["access grant alise pull team/**", 3, "no account is called alise"],
     ["access grant alice read team/**", 2, "pull,push,delete,admin"],
-    ["access grant alice pull,push team/**", 0, "alice  pull,push  team/**"],
+    ["access grant alice pull,push team/**", 0, "alice  pull,push    team/**"],
     ["access revoke alice push team/app", 0, "alice keeps push there"],
     ["access test alice push team/app", 0, "alice push team/**"],
     ["access test alice delete team/app", 4, "alice lacks delete"],

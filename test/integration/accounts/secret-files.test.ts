@@ -96,7 +96,7 @@ test("spaces stay part of the password of admin, and the log says so", async () 
 test("a node names the file that it cannot use, and the cause", async () => {
   const [empty, latin] = [await fileWith("empty", utf16("\r\n")), await fileWith("latin", LATIN_1)];
   const refusals = [
-    [{ tls: { certFile: folder, keyFile: empty } }, `a folder, not a file: ${folder}`],
+    [{ tls: { certFile: folder, keyFile: empty } }, `a directory, not a file: ${folder}`],
     [{ tls: { certFile: empty, keyFile: empty } }, `${empty} is empty`],
     [{ auth: { adminPasswordFile: empty } }, "auth.adminPasswordFile: it is empty"],
     [{ auth: { adminPasswordFile: latin } }, "auth.adminPasswordFile: it is neither UTF-8 nor UTF-16 text"],

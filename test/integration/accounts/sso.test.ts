@@ -377,7 +377,7 @@ test("a password from the console is listed for its person, who alone can revoke
 
 describe("what is optional at the provider stops no login", () => {
   test.each([
-    [{ groups: [{ name: "team" }, "team"] }, /neither a text nor a list/],
+    [{ groups: [{ name: "team" }, "team"] }, /neither a string nor a list/],
     [{ _claim_names: { groups: "src1" }, _claim_sources: { src1: { endpoint: OTHER } } }, /too many groups/],
     [{}, /userinfo endpoint failed/],
   ])("an ID token with %j and no userinfo gives no groups, and says why", async (claims, why) => {

@@ -394,7 +394,7 @@ describe("an answer", () => {
     const url = await serve((_, response) => response.end("x".repeat(1000)));
     const answer = await http().send({ method: "GET", url }, NEVER);
 
-    expect((await failureOf(answer.bytes(100))).text).toContain("the answer is larger than 100 bytes");
+    expect((await failureOf(answer.bytes(100))).text).toContain("the response is larger than 100 bytes");
   });
 
   test.each([

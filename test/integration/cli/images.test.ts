@@ -416,7 +416,7 @@ describe("a tar archive", () => {
     ["a name that leads out", tarOf([{ name: "a/../../b" }]), "points outside the archive"],
     ["a backslash", tarOf([{ name: "a\\..\\b" }]), "is not a relative path"],
     ["a hard link to nothing", tarOf([{ name: "a", type: "1", link: "b" }]), "is a link"],
-    ["a device", tarOf([{ name: "a", type: "3" }]), "neither a file nor a folder"],
+    ["a device", tarOf([{ name: "a", type: "3" }]), "neither a file nor a directory"],
     ["one name for two contents", tarOf([{ name: "a", bytes: "x" }, { name: "./a" }]), "is in the archive twice"],
     ["a wrong checksum", tarOf([{ name: "a" }]).fill("9", 0, 1), "checksum does not match"],
     ["an end inside a file", tarOf([{ name: "a", bytes: "x".repeat(2000) }]).subarray(0, 1024), "ends inside"],

@@ -74,7 +74,7 @@ test("plan and apply list the protections that a change takes away, even with --
 
   expect((await meridian("policy plan -", { input: "{}" })).out).toContain(line);
   expect((await meridian("policy apply -", { input: "{}" })).err).toContain(line);
-  expect((await meridian("policy rollback")).err).not.toContain("takes away");
+  expect((await meridian("policy rollback")).err).not.toContain("removes protections");
   expect((await meridian("policy apply - --quiet", { input: "{}" })).err).toContain(line);
 });
 

@@ -74,9 +74,9 @@ test("undelete of a repository says when more can come back, and how", async () 
     await cluster.type("rm twice --all --yes");
   }
 
-  expect(await cluster.type("undelete twice")).toMatchObject(failure(0, "other deleted images can still come back"));
+  expect(await cluster.type("undelete twice")).toMatchObject(failure(0, "other deleted images can still be restored"));
   expect(await cluster.type("undelete twice")).toMatchObject(failure(0, "tags restored: v1"));
-  expect(await cluster.type("undelete twice")).toMatchObject(failure(3, "come back only by tag or digest"));
+  expect(await cluster.type("undelete twice")).toMatchObject(failure(3, "can be restored only by tag or digest"));
 });
 
 test("a node that joins later, and refuses deletes itself, restores a repository with manifests of all shapes", async () => {

@@ -44,7 +44,7 @@ async function meridian(line: string, { authorization } = admin) {
 }
 
 test("policy apply and test say what an upstream does", async () => {
-  const terms = `${upstream.url}: tags are trusted for 5m, unused images go after 1h, pushes are refused`;
+  const terms = `${upstream.url}: tags are cached for 5m, unused images go after 1h, pushes are refused`;
 
   expect(applied.err).toContain(`upstream docker.io caches ${terms}`);
   expect(applied.err).toContain("unusedFor of docker.io deletes tags: 0, manifests: 0");

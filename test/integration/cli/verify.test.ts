@@ -37,6 +37,6 @@ test("verify names the node and the tag that differ, says who wrote what, and fa
     .toEqual({
       exitCode: 1,
       out: expect.stringMatching(`\nus-1 +tag +shop/api:v1 +${digest.slice(0, 19)} by eu-1 +nothing\n$`),
-      err: expect.stringContaining("us-1 and eu-1 differ, and no change still on its way explains it"),
+      err: expect.stringContaining("us-1 and eu-1 differ, and replication lag does not explain it"),
     });
 });

@@ -87,7 +87,7 @@ test.for<[line: string, error: string, registries?: Record<string, string>]>([
   ["haproxy --shared https://10.0.0.1", "is an address"],
   ["haproxy", "also the address of eu-1", { "eu-1": SHARED }],
   ["haproxy", "in different regions", { "eu-1": "https://lb.test", "us-1": "https://lb.test" }],
-  ["nginx", "is no host name", { "eu-1": "https://a;b" }],
+  ["nginx", "is not a host name", { "eu-1": "https://a;b" }],
   ["nginx", "us-1 lack it", { "eu-1": "https://eu.test", "us-1": "http://us.test" }],
   ["gdnsd", "eu-1 is at https://127.0.1.1:5000", { "eu-1": "https://127.0.1.1:5000" }],
 ])("%s is refused: %s", async ([line, error, registries]) => {

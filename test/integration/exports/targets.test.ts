@@ -109,7 +109,7 @@ test("a refused login is named by its entry, and nothing that the target says is
     {
       repository: "prod/app",
       kind: "denied",
-      message: `the login service of ${target.host} answered 401 to the login from ${target.host}`,
+      message: `the token service of ${target.host} answered 401 to the credentials from ${target.host}`,
       since: expect.any(String),
     },
   ]);

@@ -73,7 +73,7 @@ describe("meridian lab", () => {
 
     expect(code).toBe(0);
     expect(out).toContain("push sample:hello 127.0.0.1:");
-    expect(err).toContain("eu is cut off from us\n");
+    expect(err).toContain("eu is partitioned from us\n");
     expect(err).toContain('"nonsense" is not a lab command (help lists the commands)\n');
     expect(err).toContain("the network is restored\n");
     expect(err).not.toContain("killed");

@@ -362,7 +362,7 @@ describe("the control API", () => {
     try {
       expect(await ask(control.address, "/command", command(["cut", "eu", "us"]))).toEqual({
         status: 200,
-        body: { done: "eu is cut off from us" },
+        body: { done: "eu is partitioned from us" },
       });
       expect(lab.links().every(({ isCut }) => isCut)).toBe(true);
       expect((await ask(control.address, "/status", {})).body).toMatchObject({

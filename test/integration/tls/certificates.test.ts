@@ -122,7 +122,7 @@ test.each([
   [{ keyFile: at("a/us-1.key") }, /us-1.key is not the key of/],
   [{ keyFile: at("a/eu-1.crt") }, /eu-1.crt is not a private key/],
   [{ certFile: at("a/us-1.crt"), keyFile: at("a/us-1.key") }, /is a certificate for us-1, and this node is eu-1/],
-  [{ caFile: at("b/ca.crt") }, /is not signed by an authority in/],
+  [{ caFile: at("b/ca.crt") }, /is not signed by a CA in/],
 ])("a node does not start with the wrong files (%#)", async (wrong, message) => {
   const authority = await TestAuthority.create(at("a"));
   await TestAuthority.create(at("b"));

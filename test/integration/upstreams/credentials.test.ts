@@ -127,8 +127,8 @@ test("upstream status names the entry that was used, and says where none was", a
 
   expect([await pull("acme/app"), await pull("other/app")]).toEqual([200, 503]);
   const { out } = await type(["upstream", "status"], { environment });
-  expect(out).toContain(`up: login from ${upstream.host}/acme, last for up/acme/app`);
-  expect(out).toContain("up: no login, last for up/other/app");
+  expect(out).toContain(`up: credentials from ${upstream.host}/acme, last for up/acme/app`);
+  expect(out).toContain("up: no credentials, last for up/other/app");
   expect(out).not.toContain("secret");
 });
 

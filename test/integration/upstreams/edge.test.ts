@@ -109,7 +109,10 @@ test("an edge says that a gate at the hub blocks an image, and blames no login",
     await expectBlocked(`${edge.registry}/v2/${REPO}/manifests/${reference}`, hub.registry);
   }
   const withoutRight = await edge.client.get("/v2/other/manifests/v1");
-  expect([withoutRight.status, withoutRight.body.toString()]).toEqual([503, expect.stringContaining("no valid login")]);
+  expect([withoutRight.status, withoutRight.body.toString()]).toEqual([
+    503,
+    expect.stringContaining("no valid credentials"),
+  ]);
 });
 
 test("so it does for the layers, which are all that a hub without accounts blocks", async () => {

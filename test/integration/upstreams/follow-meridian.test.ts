@@ -123,7 +123,7 @@ test("a lost right and a removed robot delete nothing, are reported, and end wha
   expectStatus(await hub.admin.api("DELETE", "robots/site"), 200);
   await push("shop/app", "v3");
   // The open stream ends, and the next is refused.
-  await eventually(async () => JSON.stringify(await status()).includes("check the login in upstreamAuthFile"));
+  await eventually(async () => JSON.stringify(await status()).includes("check the credentials in upstreamAuthFile"));
   expect(await held()).toEqual(before);
 });
 

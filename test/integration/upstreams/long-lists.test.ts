@@ -43,7 +43,7 @@ test.for<readonly [string, Ask, object, unknown]>([
 
 test.for<readonly [string, Ask, string]>([
   ["more than 10000 referrers", askReferrers, '{"manifests":['],
-  ["no JSON object", askDigests, '{"tags":[junk,'],
+  ["not a JSON object", askDigests, '{"tags":[junk,'],
   ["lists no tags", askTags, '{"tags":[junk,'],
   ["lists no repositories", askCatalog, '{"repositories":[junk,'],
 ])("a list is judged while it arrives, and not after its end: %s", async ([problem, ask, start]) => {
@@ -52,7 +52,7 @@ test.for<readonly [string, Ask, string]>([
 
 test.for<readonly [string, Ask, string]>([
   ["lists no manifests", askReferrers, `{"manifests":[[${"{},".repeat(100_000)}{}]]}`],
-  ["no JSON object", askDigests, JSON.stringify({ referrers: [], tags }).slice(0, -2)],
+  ["not a JSON object", askDigests, JSON.stringify({ referrers: [], tags }).slice(0, -2)],
   ["lists no referrers", askDigests, JSON.stringify({ tags })],
 ])(
   "a huge entry, or a list that is not whole, is an error and not a shorter list: %s",

@@ -121,8 +121,8 @@ test("while a node runs a release without groups, members can be taken out but n
 
   await leave(eu);
 
-  await expect(join(eu)).rejects.toThrow("would refuse a group's rights: ap-1");
-  await expect(grant(eu, "group:/EU Ops", "app")).rejects.toThrow("would refuse a group's rights: ap-1");
+  await expect(join(eu)).rejects.toThrow("would refuse a group's permissions: ap-1");
+  await expect(grant(eu, "group:/EU Ops", "app")).rejects.toThrow("would refuse a group's permissions: ap-1");
   expect(mayPull(eu)).toBe(false);
 });
 

@@ -46,8 +46,8 @@ test("after a region is evicted, an edit keeps every rule that names it or needs
   expect(await applyAt(eu, { ...policy, quotas: QUOTAS })).toEqual({
     removed: [],
     warnings: [
-      "replication names us, which has no members; its rules hold when a node of that region joins",
-      "bandwidth names us, which has no members; its rules hold when a node of that region joins",
+      "replication names us, which has no members; its rules apply when a node of that region joins",
+      "bandwidth names us, which has no members; its rules apply when a node of that region joins",
       "replication rule 2 (us-only/**) needs a region, but none can hold its images",
       "replication rule 3 (prod/**) has a write concern of 2 regions, but only eu can hold its images",
     ],

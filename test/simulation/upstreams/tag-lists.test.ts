@@ -33,5 +33,5 @@ test("a list that never ends is given up", async () => {
   for (let at = 0; at < 40; at += 1) publish("1", `more${at}`);
   upstream.tagPageMs = 9_000;
 
-  expect(await list()).toMatchObject({ entries: ["v1"], warning: expect.stringContaining("not whole after 300 s") });
+  expect(await list()).toMatchObject({ entries: ["v1"], warning: expect.stringContaining("incomplete after 300 s") });
 });

@@ -9,7 +9,7 @@ import { type } from "../clients/cli-session.ts";
 import { code, prose, table } from "./markdown.ts";
 
 /** Options that the page's introduction explains once. */
-const COMMON_OPTION = /^(?:-h,|-q,|--format |--server |--plain-http|--ca-file )|^--timeout .*receiving nothing/;
+const COMMON_OPTION = /^(?:-h,|-q,|--format |--server |--plain-http|--ca-file )|^--timeout .*without data/;
 
 /** Returns the entries under a heading of a help text, each on one line. */
 function entriesOf(help: string, heading: string): readonly string[] {

@@ -17,7 +17,7 @@ describe("a mistake on the command line", () => {
     [["status", "--fromat", "json"], "Did you mean --format?"],
     [["status", "--format", "xml"], "Allowed choices are table, json, yaml"],
     [["status", "--timeout", "5"], "Write a number with a unit"],
-    [["status", "--timeout", "0s"], "No server answers in no time"],
+    [["status", "--timeout", "0s"], "The timeout must be greater than 0"],
     [["status", "--server", "ftp://x"], "write http://HOST:PORT"],
     [["wait", `${NOBODY}/a:1`, "--level", "here"], "Allowed choices are known, pullable, resident"],
     [["push", "hello", `${NOBODY}/a:1`], "write oci:DIR, docker-archive:FILE or sample:NAME"],

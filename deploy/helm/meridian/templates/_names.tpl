@@ -49,12 +49,12 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end }}
 {{- end -}}
 
-{{/* The Secrets that are in use, by their folder below /etc/meridian. */}}
+{{/* The Secrets that are in use, by their directory below /etc/meridian. */}}
 {{- define "meridian.secrets" -}}
 {{- with .Values }}
-{{- range $folder, $secret := dict "admin" .auth.adminPasswordSecret "htpasswd" .auth.htpasswdSecret "sso" (.auth.sso).clientSecretSecret "tls" .tls.secret "peers" .peers.tlsSecret "upstreams" (.upstreams).authSecret }}
+{{- range $directory, $secret := dict "admin" .auth.adminPasswordSecret "htpasswd" .auth.htpasswdSecret "sso" (.auth.sso).clientSecretSecret "tls" .tls.secret "peers" .peers.tlsSecret "upstreams" (.upstreams).authSecret }}
 {{- if $secret }}
-{{ $folder }}: {{ quote $secret }}
+{{ $directory }}: {{ quote $secret }}
 {{- end }}
 {{- end }}
 {{- end }}

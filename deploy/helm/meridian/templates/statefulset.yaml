@@ -136,8 +136,8 @@ spec:
             {{- if .Values.peers.tlsSecrets }}
             - { name: peers, mountPath: /etc/meridian/peers, readOnly: true }
             {{- end }}
-            {{- range $folder, $_ := $secrets }}
-            - { name: {{ $folder }}, mountPath: /etc/meridian/{{ $folder }}, readOnly: true }
+            {{- range $directory, $_ := $secrets }}
+            - { name: {{ $directory }}, mountPath: /etc/meridian/{{ $directory }}, readOnly: true }
             {{- end }}
             {{- if .Values.scanner.enabled }}
             - { name: trivy, mountPath: /opt/trivy, readOnly: true }
@@ -150,7 +150,7 @@ spec:
         - { name: config, configMap: { name: {{ include "meridian.name" . }} } }
         {{- if .Values.peers.tlsSecrets }}
         # All pods share this template, so it names the Secrets of all nodes, including those that may be added.
-        # Mounting only a pod's own folder by subPathExpr would hide renewals from it.
+        # Mounting only a pod's own directory by subPathExpr would hide renewals from it.
         - name: peers
           projected:
             sources:
@@ -165,8 +165,8 @@ spec:
                     {{- end }}
               {{- end }}
         {{- end }}
-        {{- range $folder, $secret := $secrets }}
-        - { name: {{ $folder }}, secret: { secretName: {{ quote $secret }} } }
+        {{- range $directory, $secret := $secrets }}
+        - { name: {{ $directory }}, secret: { secretName: {{ quote $secret }} } }
         {{- end }}
         {{- if .Values.scanner.enabled }}
         - { name: trivy, emptyDir: {} }

@@ -19,14 +19,14 @@ export function define(program: CliCommand, session: Session): void {
   const access = program
     .command("access")
     .description(
-      "Manage who may do what. Everything is private until it is granted; admin on ** makes a cluster administrator.",
+      "Manage permissions. Everything is private until it is granted; admin on ** makes a cluster administrator.",
     );
-  defineChange(access, session, "grant", "Grant rights on the repositories that match a glob.");
+  defineChange(access, session, "grant", "Grant permissions on the repositories that match a glob.");
   defineChange(
     access,
     session,
     "revoke",
-    "Revoke rights that were granted on this glob. It holds for issued tokens too.",
+    "Revoke permissions that were granted on this glob. It applies to issued tokens too.",
   );
 
   apiCommand(access, "list [who]", "List the grants that you may see.").action(
@@ -44,7 +44,7 @@ export function define(program: CliCommand, session: Session): void {
   apiCommand(
     access,
     "rotate-key",
-    "Replace the key that signs bearer tokens. Clients get new ones by themselves.",
+    "Rotate the key that signs bearer tokens. Clients get new tokens automatically.",
   ).action(async (options: ServerOptions) => {
     await printCall(session, options, [ACCOUNTS_API.rotateKey, {}], () => "replaced the signing key\n");
   });
@@ -62,7 +62,7 @@ export function define(program: CliCommand, session: Session): void {
 function defineChange(access: CliCommand, session: Session, action: "grant" | "revoke", description: string): void {
   apiCommand(access, action, description)
     .argument("<who>", WHO_HELP)
-    .argument("<rights>", PERMISSIONS_HELP, parsePermissions)
+    .argument("<permissions>", PERMISSIONS_HELP, parsePermissions)
     .argument("<glob>", "* stays within one path component, ** crosses them")
     .action(async (who: string, rights: Permission[], match: string, options: ServerOptions) => {
       const call = [ACCOUNTS_API[action], { json: { who, rights, match } }] as const;
@@ -90,13 +90,13 @@ function defineChange(access: CliCommand, session: Session, action: "grant" | "r
 function defineTest(access: CliCommand, session: Session): void {
   apiCommand(access, "test", "Show what an account may do in a repository, and by which grant.")
     .argument("<who>", WHO_HELP)
-    .argument("<rights>", `${PERMISSIONS_HELP}; exits with 4 unless it has them all`, parsePermissions)
+    .argument("<permissions>", `${PERMISSIONS_HELP}; exits with 4 unless it has them all`, parsePermissions)
     .argument("<repository>", "without a host")
     .action(async (who: string, wanted: Permission[], repository: string, options: ServerOptions) => {
       const call = [ACCOUNTS_API.testAccess, { query: { who, repository } }] as const;
       const outcome = await printCall(session, options, call, ({ rights }) =>
         formatTable(
-          ["RIGHT", "ALLOWED", "BY GRANT"],
+          ["PERMISSION", "ALLOWED", "BY GRANT"],
           rights.map(({ right, allowed, grant }) => [
             right,
             allowed ? "yes" : "no",
@@ -122,7 +122,7 @@ function parsePermissions(text: string): Permission[] {
 }
 
 function grantsTable(grants: readonly GrantJson[]): string {
-  return formatTable(["WHO", "RIGHTS", "REPOSITORIES"], grants.map(cellsOf));
+  return formatTable(["WHO", "PERMISSIONS", "REPOSITORIES"], grants.map(cellsOf));
 }
 
 function cellsOf({ who, rights, match }: GrantJson): readonly string[] {

@@ -9,9 +9,9 @@ import { addExamples, apiCommand } from "./api-command.ts";
 export function define(program: CliCommand, session: Session): void {
   const parent = program
     .command("group")
-    .description("Manage groups of accounts. What is granted to group:NAME holds for all its members.");
+    .description("Manage groups of accounts. What is granted to group:NAME applies to all its members.");
 
-  apiCommand(parent, "add <group> [accounts...]", "Add accounts to a group. Makes the group if there is none.").action(
+  apiCommand(parent, "add <group> [accounts...]", "Add accounts to a group. Creates the group if needed.").action(
     async (group: string, members: string[], options: ServerOptions) => {
       await printCall(session, options, [GROUPS_API.add, { json: { group, members } }], ({ changed }) =>
         members.length === 0 ? `the group ${group} exists\n` : `added ${namesOf(changed)} to ${group}\n`,
@@ -33,7 +33,7 @@ export function define(program: CliCommand, session: Session): void {
   apiCommand(
     parent,
     "rm <group> [accounts...]",
-    "Take accounts out of a group. Without accounts, remove the group and its grants.",
+    "Remove accounts from a group. Without accounts, remove the group and its grants.",
   ).action(async (group: string, members: string[], options: ServerOptions) => {
     if (members.length === 0) {
       const text = `removed the group ${group} and its grants\n`;
@@ -51,9 +51,9 @@ export function define(program: CliCommand, session: Session): void {
   });
 
   addExamples(parent, [
-    ["meridian group add team-a alice bob", "then grant rights to group:team-a"],
+    ["meridian group add team-a alice bob", "then grant permissions to group:team-a"],
     ["meridian group list", "with their members"],
-    ["meridian group rm team-a bob", "holds for issued tokens too"],
+    ["meridian group rm team-a bob", "applies to issued tokens too"],
     ["meridian group rm team-a", "the whole group"],
   ]);
 }

@@ -12,7 +12,7 @@ export function define(program: CliCommand, session: Session): void {
     .command("robot")
     .description("Manage accounts for programs. A robot logs in with its name, and its token as the password.");
 
-  apiCommand(robot, "add <name>", "Add a robot, without rights, and print its token.")
+  apiCommand(robot, "add <name>", "Add a robot, without permissions, and print its token.")
     .addOption(expiresOption())
     .option("--within <glob>", "confine it to a team's repositories; default for a team's administrator: the team's")
     .action(async (name: string, options: ServerOptions & { readonly expires: number; readonly within?: string }) => {
@@ -20,7 +20,9 @@ export function define(program: CliCommand, session: Session): void {
       const call = [ACCOUNTS_API.addRobot, { json }] as const;
       const { expires = "", within } = await printCall(session, options, call, tokenLine);
       note(session, options.quiet, `this token of ${name} is not shown again; it expires ${safeText(expires)}`);
-      if (within !== undefined) note(session, options.quiet, `it can be granted rights within ${safeText(within)}`);
+      if (within !== undefined) {
+        note(session, options.quiet, `it can be granted permissions within ${safeText(within)}`);
+      }
     });
 
   apiCommand(robot, "list", "List the robots, and when their tokens expire.").action(async (options: ServerOptions) => {
@@ -44,8 +46,8 @@ export function define(program: CliCommand, session: Session): void {
     ["meridian robot add team-a-ci --within 'team-a/**'", "the team's administrators manage it"],
     ["meridian robot list", "shows which have expired"],
     ["meridian robot renew ci > new-token.txt", "the old token works for another day"],
-    ["meridian robot renew ci --overlap 0", "ends a leaked token at once"],
-    ["meridian robot rm ci", "ends its token at once"],
+    ["meridian robot renew ci --overlap 0", "revokes a leaked token at once"],
+    ["meridian robot rm ci", "revokes its token at once"],
   ]);
 }
 
@@ -53,7 +55,7 @@ function defineRenew(robot: CliCommand, session: Session): void {
   apiCommand(robot, "renew <name>", "Give a robot a new token, and print it. The robot keeps its grants.")
     .addOption(expiresOption())
     .addOption(
-      new Option("--overlap <duration>", "how long earlier tokens stay valid at most; 0 ends them at once")
+      new Option("--overlap <duration>", "how long earlier tokens stay valid at most; 0 revokes them at once")
         .argParser((text) => (text === "0" ? 0 : durationOf(text)))
         .default(ROBOT_OVERLAP_MS_DEFAULT, "24h"),
     )

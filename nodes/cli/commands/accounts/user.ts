@@ -16,7 +16,7 @@ export function define(program: CliCommand, session: Session): void {
     .command("user")
     .description("Manage the users of the cluster. They are the same in every region.");
 
-  apiCommand(user, "add <name>", "Add a user, without rights.")
+  apiCommand(user, "add <name>", "Add a user, without permissions.")
     .option(...FROM_STDIN)
     .action(async (name: string, options: PasswordOptions) => {
       const json = { name, password: await readNewPassword(session, options.passwordStdin) };
@@ -26,7 +26,7 @@ export function define(program: CliCommand, session: Session): void {
   apiCommand(
     user,
     "list",
-    "List the users, including those of htpasswd files and OIDC rules, and people of single sign-on.",
+    "List the users, including those of htpasswd files and OIDC rules, and single sign-on users.",
   ).action(async (options: ServerOptions) => {
     await printCall(session, options, [ACCOUNTS_API.users, {}], ({ users, people = [] }) =>
       formatTable(
@@ -45,7 +45,7 @@ export function define(program: CliCommand, session: Session): void {
     );
   });
 
-  apiCommand(user, "passwd <name>", "Set your password, or anybody's as an administrator. Ends the user's logins.")
+  apiCommand(user, "passwd <name>", "Set your password, or anybody's as an administrator. Ends the user's sessions.")
     .option(...FROM_STDIN)
     .action(async (name: string, options: PasswordOptions) => {
       const json = { password: await readNewPassword(session, options.passwordStdin) };
@@ -60,7 +60,7 @@ export function define(program: CliCommand, session: Session): void {
 
   defineRemove(user, session);
   addExamples(user, [
-    ["meridian user add alice --password-stdin < password.txt", "then give rights with meridian access grant"],
+    ["meridian user add alice --password-stdin < password.txt", "then give permissions with meridian access grant"],
     ["meridian user passwd admin", "replaces auth.adminPasswordFile on all nodes"],
     ["meridian user list", "with where each comes from"],
     ["meridian user rm alice", "in all regions"],

@@ -27,7 +27,7 @@ type EventsOptions = ServerOptions & {
 export function define(program: CliCommand, session: Session): void {
   withNodeOptions(httpCommand(program, "events"))
     .description("Print pushes, deletes, tag moves, conflicts, scans and outages, one per line.")
-    .option("-f, --follow", "keep printing new events, and reconnect when the node goes away")
+    .option("-f, --follow", "keep printing new events, and reconnect after a disconnect")
     .option("--since <duration>", "begin this long ago (default: 1h, or now with --follow)")
     .addOption(new Option("--type <types...>", "only these").choices(EVENT_TYPES))
     .option("--match <glob>", "only these repositories")

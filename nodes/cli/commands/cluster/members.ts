@@ -41,10 +41,10 @@ const LEAVE_TIMEOUT_MS = 90_000;
 export function define(program: CliCommand, session: Session): void {
   withInviteOptions(withNodeOptions(httpCommand(program, "members")))
     .description(
-      "List every node: its status in the cluster, and whether the queried node reaches it. `evict NODE` gives one up for " +
-        "good, `admit NODE` takes it back or merges what it accepted before it met the cluster, " +
-        "`leave NODE` lets one hand over what only it has, and then leave until it is admitted again. " +
-        "`drain NODE` turns its /healthz/region and /healthz/serving red while it keeps serving and replicating, until `undrain NODE`. " +
+      "List every node: its status in the cluster, and whether the queried node reaches it. `evict NODE` removes one " +
+        "permanently, `admit NODE` readmits it or merges the writes it accepted before joining, " +
+        "`leave NODE` lets one hand over its unreplicated data, and then leave until it is admitted again. " +
+        "`drain NODE` makes its /healthz/region and /healthz/serving fail while it keeps serving and replicating, until `undrain NODE`. " +
         "`invite NODE` prints the command with which a new machine joins.",
     )
     .addArgument(new Argument("[action]", "what to do").choices([...MEMBER_ACTIONS, "invite"]))

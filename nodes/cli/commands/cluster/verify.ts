@@ -30,14 +30,14 @@ type VerifyOptions = ServerOptions & { readonly deep?: boolean };
 export function define(program: CliCommand, session: Session): void {
   withServerOption(withOutputOptions(program.command("verify")))
     .description(
-      "Compare the state of every other node with that of the queried one, list what differs, have every node look for its files, and count the images with too few copies or none.",
+      "Compare the state of every other node with that of the queried one, list what differs, check every node for missing files, and count the images with too few copies or none.",
     )
     .option("--deep", "first hash every blob on every node")
     .addOption(plainHttpOption())
-    .addOption(timeoutOption("how long to wait for changes that are still on their way", VERIFY_TIMEOUT_MS_DEFAULT))
+    .addOption(timeoutOption("how long to wait for changes that are still replicating", VERIFY_TIMEOUT_MS_DEFAULT))
     .examples([
       ["meridian verify", "exit code 1: nodes differ, or an image cannot be pulled; 5, 6: not all was checked"],
-      ["meridian verify --deep", "also finds files whose bytes have changed"],
+      ["meridian verify --deep", "also finds corrupt files"],
       ["meridian verify --timeout 1m --format json", "while clients push"],
     ])
     .action(async (options: VerifyOptions) => await verify(options, session));
@@ -133,7 +133,7 @@ function abbreviate(value: string): string {
 function divergenceError(node: string, nodes: readonly NodeJson[]): CliError {
   return new CliError({
     exitCode: EXIT.failed,
-    what: `${nodes.map((one) => one.node).join(", ")} and ${node} differ, and no change still on its way explains it`,
+    what: `${nodes.map((one) => one.node).join(", ")} and ${node} differ, and replication lag does not explain it`,
     where: node,
     hint: "the audit repairs this within minutes, also after a release; if it does not, please report it as a bug",
   });
@@ -145,7 +145,7 @@ function incompleteError(host: string, what: string, hint: string): CliError {
 
 function notComparedError(host: string, nodes: readonly NodeJson[], timeoutMs: number): CliError {
   const what = `not compared: ${nodes.map(({ node, verdict }) => `${node} (${verdict})`).join(", ")} after ${formatDuration(timeoutMs)}`;
-  return incompleteError(host, what, "meridian lag shows what is on its way; a longer --timeout waits for it");
+  return incompleteError(host, what, "meridian lag shows what is still replicating; a longer --timeout waits for it");
 }
 
 function neverAnsweredError(host: string, addresses: readonly string[]): CliError {

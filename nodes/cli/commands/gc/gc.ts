@@ -41,12 +41,12 @@ export function define(program: CliCommand, session: Session): void {
   const gc = program
     .command("gc")
     .description("Inspect and run garbage collection, which frees the space of deleted images.")
-    .examples([["meridian gc status", "what is garbage, and what holds it up"]]);
+    .examples([["meridian gc status", "what is garbage, and what blocks collection"]]);
   for (const subcommand of SUBCOMMANDS) defineAction(gc, subcommand, session);
   definePurge(gc, CYCLE_TIMEOUT_MS, session);
 
   withNodeOptions(httpCommand(gc, "why"))
-    .description("Explain what keeps a blob or manifest on one node, or when it may go.")
+    .description("Explain what keeps a blob or manifest on one node, or when it becomes collectable.")
     .argument("<digest>", "of a layer, a config or a manifest", digestArgument)
     .examples([["meridian gc why $(meridian digest localhost:5001/app:v1)", "a manifest"]])
     .action(async (digest: Digest, options: ServerOptions) => {

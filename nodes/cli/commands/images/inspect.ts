@@ -18,9 +18,7 @@ const COLUMNS = ["PART", "DIGEST", alignRight("SIZE"), "TYPE"];
 
 export function define(program: CliCommand, session: Session): void {
   httpCommand(program, "inspect <image>")
-    .description(
-      "Show what an image is made of: its platforms, or its config and layers; its source commit, and its tags.",
-    )
+    .description("Show an image's platforms, or its config and layers, with its source commit and tags.")
     .option("--raw", "print the manifest byte for byte")
     .examples([
       ["meridian inspect 127.0.0.1:5001/hello:v1", "platforms, or layers"],

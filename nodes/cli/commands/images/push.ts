@@ -22,7 +22,7 @@ export function define(program: CliCommand, session: Session): void {
     .examples([
       ["meridian push sample:hello 127.0.0.1:5001/hello:v1", "made in memory, for two platforms"],
       ["meridian push sample:big:64MiB 127.0.0.1:5001/big:v1", "with a layer of that size"],
-      ["meridian push oci:./app 127.0.0.1:5001/shop/api:1.9", "a folder in OCI layout; oci:./app:NAME picks one"],
+      ["meridian push oci:./app 127.0.0.1:5001/shop/api:1.9", "a directory in OCI layout; oci:./app:NAME picks one"],
       ["meridian push docker-archive:app.tar 127.0.0.1:5001/app:1", "what docker save wrote"],
       ["docker save app:1 | meridian push - 127.0.0.1:5001/app:1", "the same, from a pipe"],
     ])

@@ -8,7 +8,7 @@ import { formatLines } from "../../terminal/table.ts";
 
 export function define(program: CliCommand, session: Session): void {
   serverCommand(program, "repos [host]")
-    .description("List the repositories of a registry that you may pull from, one a line.")
+    .description("List the repositories of a registry that you may pull from, one per line.")
     .examples([
       ["meridian repos", "at the default server"],
       ["meridian repos old.example.com", "any registry that has a catalogue"],

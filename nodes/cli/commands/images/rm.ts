@@ -31,11 +31,11 @@ export function define(program: CliCommand, session: Session): void {
   httpCommand(program, "rm <image>")
     .description("Remove a tag, or a manifest (by its digest) with every tag that points to it, in all regions.")
     .option("--all", "remove the whole repository; asks first, and a script needs --yes")
-    .option("-y, --yes", "do not ask before other tags go with the manifest or an index breaks, or before --all")
+    .option("-y, --yes", "do not ask before removing other tags or breaking an index, or before --all")
     .examples([
       ["meridian rm 127.0.0.1:5001/hello:v1", "the tag; the manifest stays, and its other tags"],
       ["meridian rm 127.0.0.1:5001/hello@sha256:…", "the manifest and all its tags"],
-      ["meridian rm 127.0.0.1:5001/hello --all", "the repository; meridian undelete brings it back"],
+      ["meridian rm 127.0.0.1:5001/hello --all", "the repository; meridian undelete restores it"],
     ])
     .action(async (text: string, options: RmOptions, command: CliCommand) => {
       const needsLongTimeout = options.all === true && command.getOptionValueSource("timeout") === "default";
@@ -158,7 +158,7 @@ async function removeRepository({ client, image }: ImageWithApi, options: RmOpti
   await printResult(session, options.format, { value: { removed: where, ...removed }, text: `${where}\n` });
   if (removed.kept === 0) return;
   const what = "images that were pushed meanwhile are still there";
-  const hint = `meridian tags ${where} lists them; run the command again only if they are to go too`;
+  const hint = `meridian tags ${where} lists them; run the command again only to remove them too`;
   throw new CliError({ exitCode: EXIT.partial, what, where, hint });
 }
 

@@ -11,7 +11,7 @@ const COLUMNS = ["TAG", "PUSHED", "LAST PULL"];
 
 export function define(program: CliCommand, session: Session): void {
   httpCommand(program, "tags <repository>")
-    .description("List the tags of a repository, one a line, in byte order.")
+    .description("List the tags of a repository, one per line, in byte order.")
     .option("-l, --long", "also show the last push, and the last pull in any region")
     .examples([
       ["meridian tags 127.0.0.1:5001/hello", "v1"],

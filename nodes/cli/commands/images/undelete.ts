@@ -17,19 +17,19 @@ type Deleted = DeletedImagesJson["images"];
 type Target = ImageWithApi & { readonly tag: string | undefined; readonly digest: string | undefined };
 
 const COLUMNS = ["DIGEST", "TAGS", "DELETED", "REGION", "BY", "NOTE"];
-const LIST_HINT = "meridian undelete NAME --list shows what can come back";
+const LIST_HINT = "meridian undelete NAME --list shows what can be restored";
 const OTHERS_NOTE =
-  "other deleted images can still come back: --list shows them, and the same command again undoes an earlier rm --all";
+  "other deleted images can still be restored: --list shows them, and the same command again undoes an earlier rm --all";
 
 export function define(program: CliCommand, session: Session): void {
   httpCommand(program, "undelete <image>")
     .description(
-      "Bring back a deleted image with its tags, children and signatures, in all regions, until garbage collection has taken it. A name alone means all deleted images, back to the last rm --all; repeat it to undo the one before.",
+      "Restore a deleted image with its tags, children and signatures, in all regions, until garbage collection removes it. A name alone means all deleted images, back to the last rm --all; repeat it to undo the one before.",
     )
-    .option("--list", "only show what can come back")
-    .option("-y, --yes", "do not ask on a terminal before a whole repository comes back")
+    .option("--list", "only show what can be restored")
+    .option("-y, --yes", "do not ask for confirmation before restoring a whole repository")
     .examples([
-      ["meridian undelete 127.0.0.1:5001/hello --list", "what can come back"],
+      ["meridian undelete 127.0.0.1:5001/hello --list", "what can be restored"],
       ["meridian undelete 127.0.0.1:5001/hello:v1", "the image that had this tag"],
       ["meridian undelete 127.0.0.1:5001/hello", "undo rm --all"],
     ])
@@ -86,7 +86,7 @@ async function printDeleted(target: Target, options: UndeleteOptions, session: S
     if (subject !== undefined) notes.push(`attached to ${subject.slice(0, DIGEST_LENGTH)}`);
     return [digest.slice(0, DIGEST_LENGTH), tags.join(", "), at, region, actor, notes.join(", ")];
   });
-  if (rows.length === 0) note(session, options.quiet, "no deleted image can come back");
+  if (rows.length === 0) note(session, options.quiet, "no deleted image can be restored");
   const text = rows.length === 0 ? "" : formatTable(COLUMNS, rows);
   await printResult(session, options.format, { value: { name: target.image.repo, images }, text });
 }
@@ -115,7 +115,7 @@ async function printUndeleted(
   const where = `${image.name.registry}/${image.repo}`;
   if (images.length + failed.length === 0) {
     const what = hasOthers
-      ? "the images that are still deleted come back only by tag or digest"
+      ? "the images that are still deleted can be restored only by tag or digest"
       : "there is nothing to restore";
     throw new CliError({ exitCode: EXIT.notFound, what, where, hint: LIST_HINT });
   }

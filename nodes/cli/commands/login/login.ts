@@ -38,7 +38,7 @@ export function define(program: Command, session: Session): void {
         "passwordStdin",
       ]),
     )
-    .option("--also <hosts...>", "store the login for these addresses of the same cluster too")
+    .option("--also <hosts...>", "store the credentials for these addresses of the same cluster too")
     .addHelpText(
       "after",
       examples([

@@ -14,7 +14,7 @@ const RESPONSE_BYTES_MAX = 4 * 1024 * 1024;
 
 export function define(program: Command, session: Session): void {
   withServerOption(withHttpOptions(withOutputOptions(program.command("whoami").argument("[host]"))))
-    .description("Check the stored login with a registry, and print the name that you have there.")
+    .description("Check the stored credentials with a registry, and print the name that you have there.")
     .addHelpText("after", examples([["meridian whoami registry.example.com", "a name, or anonymous"]]))
     .action(async (host: string | undefined, options: ServerOptions) => {
       const base = await resolveServer(host ?? options.server, options, session);

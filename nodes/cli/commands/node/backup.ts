@@ -17,13 +17,13 @@ type BackupOptions = ServerOptions & BackupFlags;
 export function define(program: CliCommand, session: Session): void {
   withNodeOptions(httpCommand(program, "backup"))
     .description(
-      "Add a consistent snapshot of a running node to a folder. Blobs that the folder has are not copied again.",
+      "Add a consistent snapshot of a running node to a directory. Blobs that the directory has are not copied again.",
     )
-    .argument("<dir>", "a new or empty folder, or one with earlier backups of this node")
+    .argument("<dir>", "a new or empty directory, or one with earlier backups of this node")
     .option("--all", "every image that the region may hold: catch up, and copy the blobs that only other nodes hold")
     .option(
       "--verify",
-      "hash the blobs that the folder has, and replace damaged ones; the default with --all or --keep",
+      "hash the blobs that the directory has, and replace damaged ones; the default with --all or --keep",
     )
     .option("--no-verify", "compare only their sizes")
     .option(

@@ -53,18 +53,18 @@ export function define(program: CliCommand, session: Session): void {
     .examples([CA_EXAMPLE, NODE_EXAMPLE]);
 
   withCertOptions(cert.command("create-ca"), 3650)
-    .description("Create a certificate authority: ca.crt and ca.key. An existing one is never replaced.")
+    .description("Create a CA: ca.crt and ca.key. An existing one is never replaced.")
     .examples([CA_EXAMPLE])
     .action(async (options: CertOptions) => {
-      expectNoFiles(options.dir, CA_NAME, "keep using this authority, or choose another --dir");
+      expectNoFiles(options.dir, CA_NAME, "keep using this CA, or choose another --dir");
       await save(CA_NAME, await createCa(options.days), options, session);
       note(session, options.quiet, "Keep ca.key off the nodes: whoever has it can join the cluster.");
     });
 
   withCertOptions(cert.command("create-node").argument("<node>", "the node's name", parseNode), 365)
-    .description("Create NODE.crt and NODE.key, signed by the authority in the folder.")
+    .description("Create NODE.crt and NODE.key, signed by the CA in the directory.")
     .option("--host <host...>", "names and IP addresses by which clients reach the node; by default loopback", addHosts)
-    .option("--add-host <host...>", "further ones, besides those that the certificate would get", addHosts)
+    .option("--add-host <host...>", "additional names and IP addresses", addHosts)
     .option("--force", "replace the node's certificate, to renew it; without --host it keeps its hosts")
     .examples([NODE_EXAMPLE, ADD_EXAMPLE])
     .action(async (node: string, options: NodeOptions) => await createNode(node, options, session));
@@ -117,7 +117,7 @@ async function existingHosts(certFile: string, session: Session): Promise<readon
 
 function withCertOptions(command: CliCommand, days: number): CliCommand {
   return withOutputOptions(command)
-    .option("--dir <folder>", "folder of the certificates and keys", "certs")
+    .option("--dir <directory>", "directory of the certificates and keys", "certs")
     .option("--days <days>", "how long the certificate is valid", parseDays, days);
 }
 
@@ -134,7 +134,7 @@ async function issue(directory: string, subject: NodeSubject): Promise<IssuedCer
     const hint = `meridian cert create-ca --dir ${directory}`;
     throw new CliError({
       exitCode: EXIT.notFound,
-      what: "there is no certificate authority",
+      what: "there is no CA",
       where: files.certFile,
       hint,
     });
@@ -143,8 +143,8 @@ async function issue(directory: string, subject: NodeSubject): Promise<IssuedCer
     const { material } = checkMaterial(await readMaterial(files), files);
     return await issueNodeCertificate(material, subject);
   } catch (cause) {
-    const what = `cannot sign with this authority: ${messageOf(cause)}`;
-    const hint = "ca.crt and ca.key must be a valid authority's certificate and key, in PEM format";
+    const what = `cannot sign with this CA: ${messageOf(cause)}`;
+    const hint = "ca.crt and ca.key must be a valid CA's certificate and key, in PEM format";
     throw new CliError({ exitCode: EXIT.failed, what, where: directory, hint, cause });
   }
 }
@@ -164,7 +164,7 @@ async function save(
 }
 
 function parseNode(text: string): string {
-  if (text === CA_NAME) throw new InvalidArgumentError("The authority's files have that name.");
+  if (text === CA_NAME) throw new InvalidArgumentError("The CA's files have that name.");
   if (!isNodeId(text)) throw new InvalidArgumentError("Use lower-case letters, digits and inner hyphens.");
   return text;
 }

@@ -60,18 +60,18 @@ type GeneratedFile = BalancerFile & { readonly nodes: readonly NodeAddress[] };
 
 export function defineBalancer(config: Command, session: Session): void {
   withServerOption(withHttpOptions(withOutputOptions(config.command("front"))))
-    .description("Print the configuration of a proxy or DNS server that leads one name to the nearest working region.")
+    .description("Print the configuration of a proxy or DNS server that routes one name to the nearest healthy region.")
     .addArgument(new Argument("<program>", "whose file to print").choices(BALANCER_PROGRAMS))
     .option("--region <name>", "where the clients are (default: the region of the node that answers)")
     .option("--regions <names>", "eu,us: only these regions as fallbacks (default: all)", parseRegions)
-    .option("--shared <url>", "what clients type (default: advertise.shared)", parseShared)
+    .option("--shared <url>", "the shared URL (default: advertise.shared)", parseShared)
     .option("--listen <address>", "HOST:PORT (default: the name's port, or 53, on all addresses)", parseListen)
     .option(
       "--cert <path>",
       `for a proxy: the name's certificate and key in one file (default: ${CERT_PATH})`,
       parsePath,
     )
-    .option("--registry-ca <path>", "for a proxy: the nodes' authority (default: those of the system)", parsePath)
+    .option("--registry-ca <path>", "for a proxy: the nodes' CA (default: those of the system)", parsePath)
     .option("--addresses", "for nginx: write the nodes' addresses, so that it starts without DNS")
     .option("--clients <subnets>", "for gdnsd: REGION=SUBNET, with commas between them", parseClients)
     .option("--check-port <port>", `for gdnsd: a port without TLS (default: the registry's, or ${OPS_PORT})`, parsePort)
@@ -80,10 +80,7 @@ export function defineBalancer(config: Command, session: Session): void {
       "after",
       examples([
         ["meridian config front haproxy --region eu > meridian.cfg", "its first line says where it belongs"],
-        [
-          "meridian config front nginx --region us --registry-ca /etc/meridian/ca.crt",
-          "nodes with a private authority",
-        ],
+        ["meridian config front nginx --region us --registry-ca /etc/meridian/ca.crt", "nodes with a private CA"],
         ["meridian config front gdnsd --clients eu=10.1.0.0/16,us=10.2.0.0/16", "by the address of the resolver"],
         ["meridian config front gdnsd --zone ns1.example.com,ns2.example.com", "the zone file for that"],
       ]),
@@ -172,7 +169,7 @@ function distinctAddresses(nodes: readonly NodeAddress[], shared: URL): readonly
         throw usageError(`${names} are in different regions, but all at ${url.origin}`, hint);
       }
       if (parseHostPort(hostPortOf(url)) === undefined) {
-        throw usageError(`${url.host} of ${names} is no host name`, hint);
+        throw usageError(`${url.host} of ${names} is not a host name`, hint);
       }
     }
     return sameOrigin.slice(0, 1);

@@ -40,7 +40,7 @@ export function defineClient(config: Command, session: Session): void {
       "the host in image names (default: that of the hub or advertise.shared, else of the nearest node)",
       parseRegistry,
     )
-    .option("--registry-ca <path>", "where the clients keep the certificate of a private authority")
+    .option("--registry-ca <path>", "where the clients keep the certificate of a private CA")
     .option(
       "--mirror <addresses>",
       "for docker: the port of listen.mirror, or URLs with commas between them",
@@ -110,7 +110,7 @@ async function printFile(runtime: Runtime, options: ClientOptions, session: Sess
 function findHubPrefix({ upstreams, hubUpstreams }: UpstreamsJson, registry: string): string | undefined {
   if (!upstreams.some(isHub) || upstreamForHost(upstreams, registry) !== undefined) return undefined;
   if (hubUpstreams === undefined && isPublicRegistry(registry)) {
-    const hint = "give the edge a login in upstreamAuthFile, and upgrade it if it runs 0.3.0";
+    const hint = "give the edge credentials in upstreamAuthFile, and upgrade it if it runs 0.3.0";
     throw usageError(`this edge cannot list the upstreams of its hub, so the prefix of ${registry} is unknown`, hint);
   }
   return upstreamForHost(hubUpstreams ?? [], registry)?.prefix;
@@ -136,7 +136,7 @@ function checkOptionsFor(isDocker: boolean, { mirror, regions, registry, registr
       "name only the URLs of those regions, or give a port",
     );
   } else if (registry !== undefined || registryCa !== undefined) {
-    const hint = "Docker has mirrors for Docker Hub only, and reads authorities from /etc/docker/certs.d/HOST/ca.crt";
+    const hint = "Docker has mirrors for Docker Hub only, and reads CAs from /etc/docker/certs.d/HOST/ca.crt";
     throw usageError("docker takes neither --registry nor --registry-ca", hint);
   }
 }

@@ -12,7 +12,7 @@ export function define(program: Command, session: Session): void {
   const config = program
     .command("config")
     .description("Check or print a node's configuration, or print a client's or a proxy's.")
-    .addHelpText("after", examples([["meridian config check node.yaml", "every mistake, with its line"]]));
+    .addHelpText("after", examples([["meridian config check node.yaml", "every error, with its line"]]));
   defineCheck(config, session);
   defineSchema(config, session);
   definePrint(config, session);
@@ -23,12 +23,9 @@ export function define(program: Command, session: Session): void {
 function defineCheck(config: Command, session: Session): void {
   withOutputOptions(config.command("check").argument("<file>"))
     .description(
-      "Check this file and the current environment for mistakes, and the certificates for their dates. Keys and passwords are not read.",
+      "Check this file and the current environment for errors, and the certificates' validity periods. Keys and passwords are not read.",
     )
-    .addHelpText(
-      "after",
-      examples([["meridian config check node.yaml", "exit code 1 and every mistake, with its line"]]),
-    )
+    .addHelpText("after", examples([["meridian config check node.yaml", "exit code 1 and every error, with its line"]]))
     .action(async (file: string, { format, quiet }: OutputOptions) => {
       const { config: checked, warnings: keyWarnings } = await loadConfig(file, session.environment);
       const warnings = [...keyWarnings, ...(await certificateWarnings(checked))];

@@ -21,7 +21,7 @@ type RestoreOptions = OutputOptions & {
 export function define(program: CliCommand, session: Session): void {
   withOutputOptions(program.command("restore"))
     .description("Verify a backup and restore it into an empty data directory, on which a node can then be started.")
-    .argument("<dir>", "a folder that meridian backup has written")
+    .argument("<dir>", "a directory that meridian backup has written")
     .option("--data <dir>", "the new or empty data directory; else that of the configuration")
     .option("-c, --config <file>", "the node's configuration, else MERIDIAN_CONFIG; with S3, blobs go to its bucket")
     .option("--snapshot <name>", "a snapshot other than the latest")

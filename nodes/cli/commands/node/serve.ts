@@ -26,7 +26,7 @@ type ServeOptions = {
 export function define(program: Command, session: Session): void {
   program
     .command("serve")
-    .description("Run a node until it is told to stop. Its log goes to standard error, one JSON object a line.")
+    .description("Run a node in the foreground. Its log goes to standard error, one JSON object per line.")
     .option("-c, --config <file>", "YAML; else MERIDIAN_CONFIG, else one node on loopback with its data in ./data")
     .option("--follow <url>", "be an edge: serve that registry's images under their own names, read-only", parseOnce)
     .option("--match <glob>", "with --follow: only these repositories, such as '{shop,base}/**'", parseOnce)
@@ -40,7 +40,7 @@ export function define(program: Command, session: Session): void {
       examples([
         ["meridian serve", "one node on 127.0.0.1:5000"],
         ["meridian serve --config eu-1.yaml", "one of several; meridian config schema lists the keys"],
-        ["meridian serve --follow https://registry.example.com", "an edge; its login is in upstreamAuthFile"],
+        ["meridian serve --follow https://registry.example.com", "an edge; its credentials are in upstreamAuthFile"],
         ["MERIDIAN_DATA=./rescue meridian serve --rescue", "to copy images out of a restored backup"],
         ["MERIDIAN_LISTEN_REGISTRY=127.0.0.1:0 meridian serve", "a key set in the environment; 0 takes a free port"],
       ]),

@@ -18,8 +18,8 @@ type PolicyChange = {
 
 export function defineApply(parent: CliCommand, session: Session): void {
   serverCommand(parent, "apply <file>")
-    .description("Replace the policy in all regions, which also settles a conflict. `-` reads standard input.")
-    .option("-y, --yes", "do not ask on a terminal")
+    .description("Replace the policy in all regions, which also resolves a conflict. `-` reads standard input.")
+    .option("-y, --yes", "skip the confirmation prompt")
     .examples([["meridian policy apply policy.yaml", "shows the plan, and asks first"]])
     .action(async (file: string, options: ApplyOptions) => {
       const client = await PolicyClient.open(options, session);
@@ -33,7 +33,7 @@ export function defineApply(parent: CliCommand, session: Session): void {
 export function defineRollback(parent: CliCommand, session: Session): void {
   serverCommand(parent, "rollback [version]")
     .description("Apply an earlier version again, as a new version. What was deleted meanwhile stays deleted.")
-    .option("-y, --yes", "do not ask on a terminal")
+    .option("-y, --yes", "skip the confirmation prompt")
     .examples([
       ["meridian policy rollback", "to the previous version"],
       ["meridian policy rollback 3", "to one that meridian policy history lists"],
@@ -68,6 +68,6 @@ async function confirmAndApply(
   await printResult(session, options.format, { value, text: `policy version ${value.version} ${outcome}\n` });
   if (options.quiet === true) session.err.write([...warningsText(value), ...removedText(value)].join(""));
   if (value.pending.length > 0) {
-    session.err.write(`! not confirmed by ${safeText(value.pending.join(", "))}: it holds there once it arrives\n`);
+    session.err.write(`! not confirmed by ${safeText(value.pending.join(", "))}: it applies there once it arrives\n`);
   }
 }

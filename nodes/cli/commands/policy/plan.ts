@@ -67,7 +67,7 @@ export function removedText({
   removedProtections = [],
 }: Pick<PolicyPlanJson, "removedProtections">): readonly string[] {
   const lines = removedProtections.map(({ message }) => `  ${safeText(message)}\n`);
-  return lines.length === 0 ? [] : [`! this change takes away protections:\n${lines.join("")}`];
+  return lines.length === 0 ? [] : [`! this change removes protections:\n${lines.join("")}`];
 }
 
 function coverageLine(coverage: RuleCoverageJson): string {

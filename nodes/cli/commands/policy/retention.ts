@@ -19,7 +19,7 @@ export function define(program: CliCommand, session: Session): void {
   const retention = program
     .command("retention")
     .description(
-      "The policy's retention rules delete old tags and manifests. They run by themselves, or with meridian gc run.",
+      "The policy's retention rules delete old tags and manifests. They run automatically, or with meridian gc run.",
     )
     .examples(EXAMPLES);
   serverCommand(retention, "plan [file]")

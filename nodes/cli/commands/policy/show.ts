@@ -8,7 +8,7 @@ import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
 import { PolicyClient, selectorOf } from "./policy-client.ts";
 
-const NO_POLICY = "# No policy was applied yet; the defaults hold.\n";
+const NO_POLICY = "# No policy was applied yet; the defaults apply.\n";
 const HISTORY_COLUMNS = ["VERSION", "WHEN", "REGION", "NODE", "BY", "OUTCOME", "NOTE"];
 
 export function defineShow(parent: CliCommand, session: Session): void {
@@ -31,7 +31,7 @@ export function defineShow(parent: CliCommand, session: Session): void {
       for (const loser of state.conflicts) {
         session.err.write(
           `! conflict: version ${safeText(selectorOf(loser))}, ${authorText(loser)}, lost to a concurrent edit.\n` +
-            "  Its never and immutable rules hold too, until meridian policy apply or rollback settles the conflict.\n",
+            "  Its never and immutable rules apply too, until meridian policy apply or rollback settles the conflict.\n",
         );
         if (hasUpstreams(loser)) {
           session.err.write(

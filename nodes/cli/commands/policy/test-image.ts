@@ -14,7 +14,7 @@ const COLUMNS = ["REGION", "MODE"];
 
 export function defineTest(parent: CliCommand, session: Session): void {
   serverCommand(parent, "test <image> [file]")
-    .description("Name the rules that an image meets, in the policy in force or in a file. The image need not exist.")
+    .description("List the rules that match an image, in the policy in force or in a file. The image need not exist.")
     .examples([
       ["meridian policy test prod/api:v1", "under the policy in force"],
       ["meridian policy test prod/api:v1 policy.yaml", "under a draft"],
@@ -44,7 +44,7 @@ function testText(test: PolicyTestJson): string {
   const { regions, timeoutMs, onTimeout } = test.writeConcern;
   const lines = [
     `image          ${test.image}`,
-    `replication    ${test.rule === undefined ? "no rule matches; the defaults hold" : formatRule(test.rule)}`,
+    `replication    ${test.rule === undefined ? "no rule matches; the defaults apply" : formatRule(test.rule)}`,
     `min. regions   ${test.minRegions}`,
     `copies         ${copiesLine(test)}`,
     `write concern  ${regions === 1 ? "1 region" : `${regions} regions within ${formatDuration(timeoutMs)}, else ${onTimeout}`}`,

@@ -3,5 +3,5 @@ import { formatDuration } from "../../../../shared/format.ts";
 
 export function describeCaching({ tagTtlMs, unusedForMs }: UpstreamJson): string {
   const expiry = unusedForMs === undefined ? "" : `, unused images go after ${formatDuration(unusedForMs)}`;
-  return `tags are trusted for ${formatDuration(tagTtlMs)}${expiry}, pushes are refused`;
+  return `tags are cached for ${formatDuration(tagTtlMs)}${expiry}, pushes are refused`;
 }

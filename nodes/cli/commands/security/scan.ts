@@ -35,7 +35,7 @@ export function define(program: CliCommand, session: Session): void {
     .description(
       "Wait for the vulnerability scan of an image, and print its findings and whether the policy blocks it.",
     )
-    .option("--again", "have the layers read again, and wait for that result; needs the right to push")
+    .option("--again", "rescan the layers, and wait for that result; needs push permission")
     .addOption(
       new Option(
         "--fail-on <severity>",

@@ -51,7 +51,7 @@ async function search(options: SearchOptions, session: Session): Promise<void> {
     throw new CliError({ exitCode: EXIT.partial, what: "the answer is incomplete", hint });
   }
   if (value.coverage?.images === value.coverage?.unscanned) {
-    const hint = "check --match and your rights, and that a node has a scanner: see docs/scanning.md";
+    const hint = "check --match and your permissions, and that a node has a scanner: see docs/scanning.md";
     throw new CliError({
       exitCode: EXIT.failed,
       what: "there is no scanned image to search",

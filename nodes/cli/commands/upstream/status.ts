@@ -46,7 +46,7 @@ function rowOf(upstream: UpstreamStatusJson): readonly string[] {
 
 function loginLines({ prefix, url, logins = [] }: UpstreamStatusJson): readonly string[] {
   return logins.map(({ entry, repository, at, node }) => {
-    const login = entry === undefined ? "no login" : `login from ${entry}`;
+    const login = entry === undefined ? "no credentials" : `credentials from ${entry}`;
     return `${upstreamName({ prefix, url })}: ${login}, last for ${repository} at ${at} on ${node}`;
   });
 }

@@ -34,8 +34,8 @@ export async function warmImage(name: ImageName, context: WarmContext): Promise<
   if (isRefresh && !mayPush(me, name.repo)) {
     throw failure(
       EXIT.denied,
-      `--refresh needs the right to push to ${name.repo}`,
-      "meridian whoami shows your rights",
+      `--refresh needs push permission on ${name.repo}`,
+      "meridian whoami shows your permissions",
     );
   }
   const endMs = performance.now() + timeoutMs;

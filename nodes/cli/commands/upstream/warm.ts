@@ -38,8 +38,8 @@ export function defineWarm(parent: CliCommand, session: Session): void {
       "linux/amd64,linux/arm64, or all; default: Linux on this machine's architecture",
       (text, earlier: readonly string[] | undefined) => [...(earlier ?? []), ...text.split(",")],
     )
-    .option("--refresh", "check the tags at the upstream now; needs the right to push")
-    .waitOptions("longest time for each image", WAIT_MS_DEFAULT)
+    .option("--refresh", "check the tags at the upstream now; needs push permission")
+    .waitOptions("timeout for each image", WAIT_MS_DEFAULT)
     .examples([
       ["meridian upstream warm alpine:3 registry.k8s.io/pause:3.10", "into every region"],
       ["meridian upstream warm nginx --regions ap --platform all", "every platform, into one region"],

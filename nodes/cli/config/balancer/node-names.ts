@@ -8,7 +8,7 @@ import type { Session } from "../../terminal/session.ts";
 import type { NodeAddress } from "../nearest-nodes.ts";
 
 const DNS_TIMEOUT_MS = 2_000;
-const HINT = "run this where the nodes' names resolve as they do for the front's clients";
+const HINT = "run this where the nodes' names resolve as they do for the clients of the load balancer or DNS";
 
 export type ResolvedNode = NodeAddress & { readonly addresses: readonly string[] };
 

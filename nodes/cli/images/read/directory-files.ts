@@ -10,7 +10,7 @@ const CHUNK_BYTES = 256 * 1024;
 /** Opens the files of an OCI layout. @throws {CliError} if a blob directory is a symbolic link. */
 export function directoryFiles(directory: string): ImageFiles {
   const linked = ["blobs", "blobs/sha256", "blobs/sha512"].map((name) => join(directory, name)).find(isLink);
-  if (linked !== undefined) throw damagedError(linked, "a symbolic link instead of a folder");
+  if (linked !== undefined) throw damagedError(linked, "a symbolic link instead of a directory");
   return {
     path: directory,
     has: async (name) => await Promise.resolve(existsSync(join(directory, name))),

@@ -52,8 +52,8 @@ async function prepare(directory: string): Promise<void> {
   const names = (await readdir(directory)).filter((name) => name !== "index.json.lock");
   if (names.length === 0) await replaceFile(join(directory, "oci-layout"), JSON.stringify(LAYOUT_MARKER));
   else if (!names.includes("oci-layout")) {
-    const what = "the folder is not empty, and not an OCI layout";
-    throw new CliError({ exitCode: EXIT.conflict, what, where: directory, hint: "choose an empty or a new folder" });
+    const what = "the directory is not empty, and not an OCI layout";
+    throw new CliError({ exitCode: EXIT.conflict, what, where: directory, hint: "choose an empty or a new directory" });
   }
   await expectLayout(directoryFiles(directory));
   for (const algorithm of DIGEST_ALGORITHMS) await makeDirectories(join(directory, "blobs", algorithm));

@@ -23,7 +23,7 @@ const OLD_CLIENT = { userAgent: "meridian/0.1.0", whoLengthMax: 64 };
 export const ACCESS_ROUTES: readonly Route[] = [
   apiRoute(ACCOUNTS_API.whoami, {
     access: "login",
-    summary: "The caller's name and rights",
+    summary: "The caller's name and permissions",
     handle: ({ caller }, { operations: { accounts } }) => ({
       name: caller.name,
       accounts: accounts.phase !== "off",
@@ -44,8 +44,8 @@ export const ACCESS_ROUTES: readonly Route[] = [
       return { grants, groups: rights.groupsOf(groupsOf).filter((group) => grantees.has(granteeOf(group))) };
     },
   }),
-  grantOrRevokeRoute("grant", "Grants rights on a glob; needs admin on all of it"),
-  grantOrRevokeRoute("revoke", "Revokes rights that were granted on exactly this glob; needs admin on all of it"),
+  grantOrRevokeRoute("grant", "Grants permissions on a glob; needs admin on all of it"),
+  grantOrRevokeRoute("revoke", "Revokes permissions that were granted on exactly this glob; needs admin on all of it"),
   apiRoute(ACCOUNTS_API.testAccess, {
     access: "account",
     summary: "What an account or group may do in a repository, and why; for another account it needs admin there",
@@ -65,7 +65,7 @@ export const ACCESS_ROUTES: readonly Route[] = [
   }),
   writeApiRoute(ACCOUNTS_API.rotateKey, {
     access: "manage",
-    summary: "Replaces the key that signs bearer tokens, which ends all of them",
+    summary: "Rotates the key that signs bearer tokens, which revokes all of them",
     handle: async ({ actor }, { operations }) => ({ keyId: await operations.accounts.rotateKey(actor) }),
   }),
   apiRoute(ACCOUNTS_API.audit, {

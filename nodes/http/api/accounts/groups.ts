@@ -19,7 +19,7 @@ export const GROUP_ROUTES: readonly Route[] = [
   }),
   writeApiRoute(GROUPS_API.add, {
     access: "manage",
-    summary: "Adds accounts to a local group, and makes the group if there is none",
+    summary: "Adds accounts to a local group, and creates the group if needed",
     handle: async ({ json: { group, members }, actor }, { operations }) => ({
       group,
       changed: await operations.manageGroups.add(actor, group, members),
@@ -27,7 +27,7 @@ export const GROUP_ROUTES: readonly Route[] = [
   }),
   writeApiRoute(GROUPS_API.removeMembers, {
     access: "manage",
-    summary: "Takes accounts out of a local group",
+    summary: "Removes accounts from a local group",
     handle: async ({ json: { group, members }, actor }, { operations }) => ({
       group,
       changed: await operations.manageGroups.removeMembers(actor, group, members),

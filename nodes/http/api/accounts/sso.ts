@@ -23,12 +23,12 @@ export const SSO_ROUTES: readonly Route[] = [
   }),
   apiRoute(SSO_API.finishBrowser, {
     ...UNAUTHENTICATED,
-    summary: "Exchanges the provider's answer for a bearer token",
+    summary: "Exchanges the provider's response for a bearer token",
     handle: async ({ json, client }, deps) => await (await requireSso(deps)).finishBrowser(json, client),
   }),
   apiRoute(SSO_API.newPassword, {
     ...UNAUTHENTICATED,
-    summary: "Exchanges the provider's answer for a password",
+    summary: "Exchanges the provider's response for a password",
     handle: async ({ json, client }, deps) => await (await requireSso(deps)).newPassword(json, client),
   }),
   apiRoute(SSO_API.startTerminal, {
@@ -43,7 +43,7 @@ export const SSO_ROUTES: readonly Route[] = [
   }),
   apiRoute(SSO_API.confirmCode, {
     ...UNAUTHENTICATED,
-    summary: "Gives the login in the provider's answer to the terminal that shows the code",
+    summary: "Gives the login in the provider's response to the terminal that shows the code",
     handle: async ({ json, client }, deps) => await (await requireSso(deps)).confirmCode(json, client),
   }),
   apiRoute(SSO_API.pollTerminal, {

@@ -21,7 +21,7 @@ const ROBOT_TOKEN_PREFIX = "mrt_";
 export const USER_ROUTES: readonly Route[] = [
   apiRoute(ACCOUNTS_API.users, {
     access: "manage",
-    summary: "Users, including those of htpasswd files and OIDC rules, and people of single sign-on",
+    summary: "Users, including those of htpasswd files and OIDC rules, and single sign-on users",
     handle: (_call, deps) => {
       const users = listAccounts(deps).filter(({ kind }) => kind !== "robot");
       const people = listSsoUsers(deps);
@@ -30,7 +30,7 @@ export const USER_ROUTES: readonly Route[] = [
   }),
   writeApiRoute(ACCOUNTS_API.addUser, {
     access: "manage",
-    summary: "Adds a user, without rights",
+    summary: "Adds a user, without permissions",
     handle: async ({ json: { name, password }, actor, caller, client }, { operations, authenticator }) => {
       const hash = await authenticator.hasher.hash(password, client);
       // Authorize again: hashing is queued, and the caller may have been removed meanwhile.
@@ -63,7 +63,7 @@ export const USER_ROUTES: readonly Route[] = [
   }),
   writeApiRoute(ACCOUNTS_API.addRobot, {
     access: "team",
-    summary: "Adds a robot, without rights, and returns its token once. A team's robot stays within its glob",
+    summary: "Adds a robot, without permissions, and returns its token once. A team's robot stays within its glob",
     handle: async ({ json, actor, caller }, { operations, authenticator }) => {
       const { name, expiresInMs = ROBOT_LIFETIME_MS_DEFAULT } = json;
       const { token, robot } = newRobotToken(authenticator.tokenContext().nowMs + expiresInMs);

@@ -84,7 +84,7 @@ export class Authenticator {
     const credentials = await this.#deps.credentials(url.host).catch((cause: unknown) => {
       // A locked keychain must not stop the use of a registry that needs no login.
       if (!(cause instanceof RemoteError)) throw cause;
-      this.#deps.onNotice?.(`continuing without a login: ${cause.message}`);
+      this.#deps.onNotice?.(`continuing without credentials: ${cause.message}`);
       return undefined;
     });
     if (credentials === undefined) return { credentials, challenge: undefined, tokens: new LRUCache(TOKEN_CACHE) };

@@ -72,6 +72,6 @@ function isNonEmpty(value: unknown): value is string {
 }
 
 export function dockerConfigError(subject: string, problem: string): RemoteError {
-  const hint = "correct that, or set DOCKER_CONFIG to another folder";
+  const hint = "correct that, or set DOCKER_CONFIG to another directory";
   return new RemoteError({ kind: "failed", what: `${subject} ${problem}`, where: undefined, hint });
 }

@@ -39,7 +39,7 @@ export async function fetchToken(send: Send, tokenRequest: TokenRequest, signal:
     response.discard();
     const { registry, credentials } = tokenRequest;
     const problem =
-      credentials === undefined ? "requires a login" : `refused the credentials of ${credentials.username}`;
+      credentials === undefined ? "requires credentials" : `refused the credentials of ${credentials.username}`;
     throw new RemoteError({
       kind: "denied",
       what: `${registry.host} ${problem}`,

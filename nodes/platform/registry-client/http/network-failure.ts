@@ -61,7 +61,7 @@ function describe(cause: unknown, { host, hostname, protocol }: URL): readonly [
       // Strip the text after the semicolon, where Node suggests one of its own command-line flags.
       return [
         `is not trusted: ${messageOf(cause).replace(/;.*/, "")}`,
-        "name the certificate of its authority with --ca-file or MERIDIAN_CA_FILE",
+        "name the certificate of its CA with --ca-file or MERIDIAN_CA_FILE",
       ];
     case "ERR_TLS_CERT_ALTNAME_INVALID":
       return [
@@ -69,7 +69,7 @@ function describe(cause: unknown, { host, hostname, protocol }: URL): readonly [
         `put ${hostname} into the certificate of every node or proxy that answers under it`,
       ];
     case "CERT_HAS_EXPIRED":
-      return ["has a certificate that has expired", "renew it, or its authority's; or correct this machine's clock"];
+      return ["has a certificate that has expired", "renew it, or its CA's; or correct this machine's clock"];
     case "CERT_NOT_YET_VALID":
       return ["has a certificate that is not valid yet", "check the clocks of this machine and of the issuer"];
     default:

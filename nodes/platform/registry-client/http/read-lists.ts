@@ -18,7 +18,7 @@ export async function readLists({ url, body }: HttpResponse, readers: EntryReade
       // A fast sender's chunks would otherwise all be parsed in one turn of the event loop.
       if (bytes > 0) await nextTurn();
       bytes += chunk.length;
-      if (bytes > BYTES_MAX) throw protocolFailure(url, `the answer is larger than ${BYTES_MAX} bytes`);
+      if (bytes > BYTES_MAX) throw protocolFailure(url, `the response is larger than ${BYTES_MAX} bytes`);
       parser.write(chunk);
     }
     return parser.end();

@@ -54,7 +54,7 @@ function hintForThirdParty(request: HttpRequest, response: HttpResponse): string
   if (status === 413) return `raise the limit on the size of requests at ${url.host}, or at the proxy in front of it`;
   const windowMs = exhaustedWindowMs(response);
   if (windowMs !== undefined && retryAfterMs(response) === undefined) {
-    return `your allowance at ${url.host} is used up; try again in ${formatDuration(windowMs)}, when all of it is back`;
+    return `your rate limit at ${url.host} is used up; try again in ${formatDuration(windowMs)}, when it has reset`;
   }
   if (method === "DELETE" && SERVER_ERROR_STATUSES.includes(status)) {
     return "it may have been removed all the same; check that before you try again";

@@ -121,7 +121,7 @@ async function readAll(body: AsyncIterable<Uint8Array>, bytesMax: number, url: U
   let length = 0;
   for await (const chunk of body) {
     length += chunk.length;
-    if (length > bytesMax) throw protocolFailure(url, `the answer is larger than ${bytesMax} bytes`);
+    if (length > bytesMax) throw protocolFailure(url, `the response is larger than ${bytesMax} bytes`);
     chunks.push(chunk);
   }
   return Buffer.concat(chunks);

@@ -15,7 +15,8 @@ import { type SecuredNode, startSecuredNode } from "../../accounts/secured-node.
 import { type Passing, probe, type Rule, startFront } from "./front.ts";
 
 const PAGE = 'with the HTML page "Oops"';
-const DROPPED = "failed: the proxy drops the Authorization header: the node saw no login, although one was sent";
+const DROPPED =
+  "failed: the proxy drops the Authorization header: the node saw no credentials, although they were sent";
 
 let node: SecuredNode;
 let port: number;
@@ -117,7 +118,7 @@ describe("meridian probe", () => {
 
 describe("the probe names the mistake of a proxy that", () => {
   const realm = (wrong: string) => ({
-    login: expect.stringContaining(`the login's realm has the wrong ${wrong}: it is`),
+    login: expect.stringContaining(`the authentication realm has the wrong ${wrong}: it is`),
   });
   const location = expect.stringContaining(
     "Location has the wrong scheme, host and port: it names http://localhost:1,",
@@ -268,7 +269,7 @@ describe("the probe names", () => {
 
 describe("the probe's clean-up", () => {
   test.each([
-    ["kept", "ci lacks the right delete on kept"],
+    ["kept", "ci lacks the delete permission on kept"],
     ["team/frozen", "is immutable"],
   ])("says what it has to leave in %s, and that is no failure", async (repo, cause) => {
     const { exitCode, tag, findings, err } = await probeThrough(() => undefined, repo);

@@ -42,7 +42,7 @@ test("a new overrideNever takes a protection away, and plain HTTP draws a warnin
 
   expect([...removedProtections(parsePolicy({ replication }), after, []), ...exportWarnings(after)]).toEqual([
     { section: "exports", message: "exports rule 1 (**): layers under a never rule may go to http://other.test" },
-    { section: "exports", message: "exports rule 1 (**) sends images and its login without TLS" },
+    { section: "exports", message: "exports rule 1 (**) sends images and its credentials without TLS" },
   ]);
   expect(removedProtections(after, after, [])).toEqual([]);
 });

@@ -23,7 +23,7 @@ test.each([
   ["match", "{a/**/,b}*", "only a star"],
   ["match", "!**", "matches nothing"],
   ["match", `${"{,}".repeat(40)}x`, "more than 256 alternatives"],
-  ["tags", "v[9-0]", "rising ranges"],
+  ["tags", "v[9-0]", "ascending ranges"],
   ["tags", "v{1..3}", 'write "v[1-3]"'],
   ["keepTags", "v*,release-*", 'write "{v*,release-*}"'],
   ["keepTags", "^v.*", 'write "v*"'],

@@ -99,7 +99,7 @@ test("a plan points out another url, a wider allow, an earlier expiry and rules 
     "upstream hub/a: more than app can be fetched",
     "upstream hub/a: images are deleted after 1h without a pull",
     "upstream old: its names can be pushed to, and what is cached is no longer refreshed",
-    "upstream hub/a is read without TLS, so its tags can be forged on the way",
+    "upstream hub/a is read without TLS, so its tags can be forged in transit",
     "upstream hub/a: allow is matched against names without the prefix",
     "retention rule 1 (hub/a/**) does not apply below hub/a, where unusedFor decides",
   ]);
