@@ -52,7 +52,7 @@ test("the manual's rescue brings back an image that retention, never and a gate 
       .replace("/backups/eu-1", dir)
       .replace("./rescue", data)
       .replace("20261201T020000000Z", snapshot)
-      .replace("127.0.0.1:5900", address)
+      .replace("127.0.0.1:5090", address)
       .replace("registry.example.com", live.registry)
       .split(" ");
     if (words.includes("serve")) address = await serve(words, cleanup);
