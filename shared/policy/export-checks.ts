@@ -1,4 +1,7 @@
-/** Errors and warnings of `policy plan` and `apply` for the `exports` section. */
+/**
+ * Errors and warnings of `policy plan` and `apply` for the `exports` section.
+ * The collision check compares globs only up to their first wildcard, so it can reject rules that never collide.
+ */
 import type { PolicyWarningJson, RemovedProtectionJson } from "../api/policies.ts";
 import { mayOverlap } from "../glob/compare.ts";
 import type { Glob } from "../glob/glob.ts";

@@ -1,6 +1,9 @@
 /**
  * Reads source images with few manifest GETs, which count against Docker Hub's rate limit. A HEAD is free and returns
  * the digest; if the target has that digest, the manifest is read there. Nothing is read twice.
+ *
+ * A manifest still costs a GET in every run if the source's HEAD fails or has no digest, if the target withholds it,
+ * or if it is never copied, like an index under `--platform`.
  */
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";

@@ -1,4 +1,7 @@
-/** Picks the image for one platform out of an index. */
+/**
+ * Picks the image for one platform out of an index.
+ * As in containerd, an exact match wins, then the newest compatible variant, then the 32-bit architecture.
+ */
 import { buffer } from "node:stream/consumers";
 import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
 import { INDEX_DEPTH_MAX, MANIFEST_BYTES_MAX } from "../../../shared/limits.ts";

@@ -6,6 +6,8 @@
  * Records can be lost, so they come with the time since which they are *complete*. That time is reset when the last
  * process left no checkpoint (a crash, a restore, a release that did not record), when a member's store is lost or was
  * rolled back, and when the memory buffer overflows.
+ *
+ * Only peers can detect a rollback, so none is detected if all nodes are rolled back together.
  */
 
 import { descendsFrom, TRACED_STARTS } from "../../../shared/cluster/identity.ts";

@@ -3,6 +3,9 @@
  *
  * Prefetching is speculative: no request waits for it, and nothing is retried. Layers are fetched at background
  * priority, within the bandwidth limits, or one request could bypass them for gigabytes that nobody reads.
+ *
+ * Behind a load balancer, this node may prefetch layers that the client then requests from another. They still enter
+ * the region only once.
  */
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";

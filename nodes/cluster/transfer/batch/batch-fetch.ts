@@ -5,6 +5,8 @@
  *
  * A batch is tried once. Undelivered blobs fall back to a *single* (per-blob) transfer, which can resume, switch
  * holders and report a failure. Clients never read from a batch: their transfer takes the blob out of it.
+ *
+ * A blob that leaves its batch after its bytes were requested may cross the link twice.
  */
 import PQueue from "p-queue";
 import type { NodeId } from "../../../../shared/cluster/identity.ts";
