@@ -16,6 +16,7 @@ export async function expireAuditLog(
 ): Promise<keys.Key | undefined> {
   const all = keys.documentsOf(collection.name, {});
   const span = { ...all, from: from ?? all.from };
+  // Tombstones are never removed, so every pass reads those of earlier passes too.
   const page = await Array.fromAsync(metadata.reader.view.rows(span, { limit: AUDIT_ENTRIES_COMPARED }));
   const origins = new Set<string>();
   const expired = page.filter(({ value }) => {
