@@ -34,6 +34,7 @@ export type Invariant =
   | "retention spares what is pulled"
   | "ended access stays ended"
   | "nothing enters unadmitted"
+  | "auto follows pulls"
   | "an upstream opens only what it has sent"
   | "a served tag is whole"
   | "no tag goes back"

@@ -9,6 +9,7 @@ import { ANTI_ENTROPY_PERIOD_MS, BLOB_INLINE_BYTES_MAX } from "../../shared/limi
 import { REGION_NAMES, type RegionName } from "../network/regions.ts";
 import type { Prng } from "../prng.ts";
 import type { AccountStep } from "./account-step.ts";
+import type { AutoStep } from "./auto-plan.ts";
 import type { EdgePlan } from "./edge-plan.ts";
 import type { UpstreamStep } from "./upstream-plan.ts";
 
@@ -39,6 +40,7 @@ export const SCENARIOS = [
   "accounts",
   "upstreams",
   "edges",
+  "auto",
   "sessions",
   "lite",
   "performance",
@@ -115,6 +117,8 @@ export type Settings = {
   readonly accountSteps?: readonly AccountStep[];
   /** The same for a run of `upstreams/`. */
   readonly upstreamSteps?: readonly UpstreamStep[];
+  /** The same for a run of `auto/`. */
+  readonly autoSteps?: readonly AutoStep[];
   /** The same for a run of `edges/`, whose hub has the `places`. */
   readonly edgePlan?: EdgePlan;
   /** Whether the cluster counts as upgraded, so that without a policy blobs move only when they are pulled. */
@@ -149,10 +153,11 @@ export type Settings = {
 const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   swarm: ["cut", "cut", "slow", "weather", "stall", "reset", "crash", "exit", "stop", "clock", "lie"],
   calm: [],
-  // These three have their faults among their steps.
+  // These four have their faults among their steps.
   accounts: [],
   upstreams: [],
   edges: [],
+  auto: [],
   cuts: ["cut", "slow"],
   weather: ["weather", "stall", "reset", "cut"],
   disks: ["ailment", "ailment", "rot", "crash"],
@@ -200,6 +205,7 @@ const FIXED: { readonly [scenario in Scenario]?: Partial<Settings> } = {
     opLogOpsMax: 20_000,
     auditPeriodMs: ANTI_ENTROPY_PERIOD_MS,
   },
+  auto: { places: placesIn(["us-east", "eu-west", "eu-west", "ap-south"]) },
   policies: { operatorMs: 400, repos: 2, releaseMs: 700 },
   retries: {
     places: placesIn(["us-east", "us-west", "eu-west", "us-east", "ap-south"]),

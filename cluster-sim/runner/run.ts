@@ -17,6 +17,7 @@ import type { NodeId } from "../../shared/cluster/identity.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import { DEFAULT_POLICY, type Policy } from "../../shared/policy/policy.ts";
 import { AccountsRun } from "../accounts/accounts-run.ts";
+import { AutoRun } from "../auto/auto-run.ts";
 import { AuditSilence } from "../checkers/audit-silence.ts";
 import { clocksMisjudged } from "../checkers/clocks.ts";
 import { Convergence } from "../checkers/convergence.ts";
@@ -84,6 +85,7 @@ export async function runStory(story: Story, telling: Telling = {}): Promise<Run
 
 function runOf(story: Story, telling: Telling): Pick<Run, "play" | "mistake"> {
   if (story.settings.accountSteps !== undefined) return new AccountsRun(story, telling);
+  if (story.settings.autoSteps !== undefined) return new AutoRun(story, telling);
   if (story.settings.edgePlan !== undefined) return new EdgesRun(story, story.settings.edgePlan, telling);
   return story.settings.upstreamSteps === undefined ? new Run(story, telling) : new UpstreamsRun(story, telling);
 }

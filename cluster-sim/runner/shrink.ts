@@ -89,6 +89,10 @@ class Shrinking {
       ...this.story,
       settings: { ...settings, upstreamSteps },
     }));
+    await this.#dropItems(settings.autoSteps ?? [], (autoSteps) => ({
+      ...this.story,
+      settings: { ...settings, autoSteps },
+    }));
     const { edgePlan } = settings;
     if (edgePlan === undefined) return;
     await this.#dropItems(edgePlan.steps, (steps) => ({

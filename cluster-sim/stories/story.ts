@@ -10,6 +10,7 @@
 
 import { type Fault, planFaults } from "../faults/faults.ts";
 import { planAccounts } from "../model/account-plan.ts";
+import { planAuto } from "../model/auto-plan.ts";
 import { planEdges } from "../model/edge-plan.ts";
 import { planOperators, planRetries } from "../model/policies.ts";
 import { planBuilds, planJobs } from "../model/release-plan.ts";
@@ -41,6 +42,10 @@ export function drawStory({ seed, scenario, safetyMs }: Drawing): Story {
   if (scenario === "edges") {
     const edgePlan = planEdges(prng.branch("edges"), nodes, safetyMs);
     return { seed, settings: { ...settings, edgePlan }, faults: [], work: [] };
+  }
+  if (scenario === "auto") {
+    const autoSteps = planAuto(prng.branch("auto"), nodes, safetyMs);
+    return { seed, settings: { ...settings, autoSteps }, faults: [], work: [] };
   }
   if (scenario === "upstreams") {
     const upstreamSteps = planUpstreams(prng.branch("upstreams"), nodes, safetyMs);

@@ -9,6 +9,7 @@ import { lastValues } from "../storage/images/deletions.ts";
 import type { Metadata } from "../storage/metadata/metadata.ts";
 import { readHistoriesPage } from "../storage/replication/history-pages.ts";
 import type { AntiEntropy } from "./anti-entropy/anti-entropy.ts";
+import type { DemandRecords } from "./demand/demand-records.ts";
 import type { EarlyCopy } from "./early-copy/early-copy.ts";
 import type { EdgeExchange } from "./edges/edge-exchange.ts";
 import { answerBarrier } from "./gc/barrier.ts";
@@ -40,6 +41,7 @@ export type PeerServiceDeps = EarlyCopy & {
   readonly edgeExchange: Pick<EdgeExchange, "answer">;
   readonly trafficStore: Pick<TrafficStore, "traffic">;
   readonly pulls: Pick<PullRecorder, "lastPulls" | "repositoryPulls">;
+  readonly demand: Pick<DemandRecords, "local">;
   readonly directory: PeerDirectory;
   readonly membership: Membership;
   readonly replicate: Replicate;
@@ -93,6 +95,7 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     edgeRecords: async (request) => deps.edgeExchange.answer(caller.node, request),
     traffic: async (request) => await deps.trafficStore.traffic(request),
     repositoryPulls: async (after) => await deps.pulls.repositoryPulls(after),
+    demand: async (repo) => await deps.demand.local(repo),
     depart: async (request, signal) => await deps.departures.answer(request, signal),
     report: async (_signal, detail) =>
       await Promise.resolve(detail === "brief" ? deps.clusterView.briefReport(caller.node) : deps.clusterView.report()),

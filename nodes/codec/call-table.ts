@@ -86,6 +86,8 @@ import {
 } from "./members.ts";
 import { offersFromMessage, offersToMessage } from "./offers.ts";
 import {
+  decodeRepository,
+  demandFromMessage,
   lastPullsRequestFromMessage,
   pullTimesFromMessage,
   pullTimesToMessage,
@@ -190,6 +192,10 @@ const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = 
   traffic: unary((proto: Proto) => proto.metadata.Traffic, "metadata", {
     request: [trafficRequestToMessage, (message, signal) => [trafficRequestFromMessage(message), signal]],
     response: [trafficToMessage, trafficFromMessage],
+  }),
+  demand: unary((proto: Proto) => proto.metadata.Demand, "metadata", {
+    request: [(repository) => ({ repository }), ({ repository }, signal) => [decodeRepository(repository), signal]],
+    response: [jsonToMessage, demandFromMessage],
   }),
   repositoryPulls: unary((proto: Proto) => proto.metadata.RepositoryPulls, "metadata", {
     request: [(after) => ({ after: after ?? "" }), ({ after }, signal) => [repositoryCursorFromMessage(after), signal]],

@@ -5,11 +5,12 @@ import type {
   RepositoryPullsAnswer,
   RepositoryPullsAnswer__Output,
 } from "../../proto/gen/meridian/v1/RepositoryPullsAnswer.ts";
+import { type Demand, isDemand } from "../../shared/cluster/demand.ts";
 import { DIGESTS_PER_CALL_MAX } from "../../shared/limits.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import { isRepositoryName, isTag, type RepositoryName, type Tag } from "../../shared/oci/reference.ts";
 import type { PullTimes, RepositoryPullTimes } from "../ports/peers.ts";
-import { decodeDigest, integer, MalformedMessageError } from "./fields.ts";
+import { decodeDigest, decodeJson, integer, MalformedMessageError } from "./fields.ts";
 
 type LastPullsArgs = [repo: RepositoryName, names: readonly (Tag | Digest)[]];
 
@@ -56,6 +57,10 @@ export function repositoryPullsFromMessage(message: RepositoryPullsAnswer__Outpu
     wallMs: integer(message.wallMs),
     next: repositoryCursorFromMessage(message.next),
   };
+}
+
+export function demandFromMessage({ json }: { readonly json: string }): Demand {
+  return decodeJson(json, isDemand, "a demand record");
 }
 
 export function decodeRepository(text: string): RepositoryName {

@@ -15,6 +15,7 @@ import type { GcAction, GcReport } from "../../shared/api/gc.ts";
 import type { SyncReport } from "../../shared/api/sync.ts";
 import type { UpstreamReport } from "../../shared/api/upstreams.ts";
 import type { DomainReport } from "../../shared/auth/trust-domain.ts";
+import type { Demand } from "../../shared/cluster/demand.ts";
 import type { NodeId, NodeIdentity, Origin, Region } from "../../shared/cluster/identity.ts";
 import type { MemberUpdate } from "../../shared/cluster/member.ts";
 import type { PurgeAnswer, PurgeStep } from "../../shared/cluster/purge-step.ts";
@@ -420,6 +421,8 @@ export type PeerCalls = {
   ) => Promise<PullTimes>;
   /** Returns when clients last pulled from each repository at the callee. Since protocol 4. */
   readonly repositoryPulls: (after: RepositoryName | undefined, signal: AbortSignal) => Promise<RepositoryPullTimes>;
+  /** Returns what the callee knows of its region's pulls from a repository. Since protocol 5. */
+  readonly demand: (repo: RepositoryName, signal: AbortSignal) => Promise<Demand>;
   /** Returns a page of the callee's records of edges. See `cluster/edges/edge-exchange.ts`. Since protocol 5. */
   readonly edgeRecords: (request: EdgeRecordsRequest, signal: AbortSignal) => Promise<EdgeRecordsPage>;
   /** Returns a page of the callee's traffic counters. Since protocol 5. */

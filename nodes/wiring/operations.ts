@@ -4,6 +4,7 @@ import { bind } from "../../shared/bind.ts";
 import { Mutex } from "../../shared/collections/mutex.ts";
 import type { RepositoryName } from "../../shared/oci/reference.ts";
 import { DEFAULT_POLICY } from "../../shared/policy/policy.ts";
+import { explainAuto } from "../cluster/demand/explain-auto.ts";
 import { describeEdges } from "../cluster/edges/describe-edges.ts";
 import { RepositoryPulls } from "../cluster/pulls/repository-pulls.ts";
 import { changePermissions } from "../registry/accounts/change-permissions.ts";
@@ -99,6 +100,7 @@ export function createOperations(parts: Parts) {
   const uploads = allowedUploads(pushes.track(storage.uploads), { names, unnamed, quotas });
   const rows = metadata.rowSource();
   const held = new LocalBlobSizes({ rows, lost: blobs.lost });
+  const { demand } = parts;
   const pullGate = new PullGate({ gate, reader, accounts, isRescue });
   const pullBlob = new PullBlob({
     ...runtime,
@@ -110,9 +112,9 @@ export function createOperations(parts: Parts) {
     held,
     outcomes: parts.outcomes,
     fetchAhead,
-    layerReads: new LayerReads(core),
+    layerReads: new LayerReads({ ...core, demand }),
   });
-  const sources = { reader, rows, probeMiss, upstreamCache, upstreamAccess, policy: policyForReads(parts) };
+  const sources = { reader, demand, rows, probeMiss, upstreamCache, upstreamAccess, policy: policyForReads(parts) };
   return {
     pullManifest: new PullManifest({ ...runtime, ...sources, pulls, fetchAhead, gate: pullGate, warnings: gate }),
     checkRepeatedPush: bind(checkRepeatedPush, {
@@ -207,6 +209,7 @@ function clusterOperations(parts: Parts) {
     verifyState: parts.verifyState,
     backups: parts.backups,
     placement: parts.placement,
+    explainAuto: bind(explainAuto, { ...parts.runtime, placement: parts.placement, demand: parts.demand }),
     copies: parts.copies,
     drain: parts.drain,
     isolation: parts.isolation,

@@ -16,6 +16,8 @@ import { Copies } from "../cluster/census/copies.ts";
 import { CertificateHealth } from "../cluster/certificates/certificate-health.ts";
 import { MemberKeys } from "../cluster/certificates/member-keys.ts";
 import { Renewal } from "../cluster/certificates/renewal.ts";
+import { AutoCopies } from "../cluster/demand/auto-copies.ts";
+import { DemandRecords } from "../cluster/demand/demand-records.ts";
 import { createEarlyCopy } from "../cluster/early-copy/early-copy.ts";
 import type { StreamThreshold } from "../cluster/early-copy/offer-uploads.ts";
 import { EdgeExchange } from "../cluster/edges/edge-exchange.ts";
@@ -263,7 +265,8 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
   const linkLimits = { upstreamBandwidth: config.upstreamBandwidth, maxConnections: config.peers?.maxConnections };
   const transfers = createTransfers({ ...core, ...linkLimits, upstreamAccess, isRescue });
   const placement = new Placement({ ...core, ...transfers, feed });
-  const pulls = await PullRecorder.open({ ...runtime, ...storage, ...members, rollbackCheck });
+  const demand = new DemandRecords({ ...core, placement });
+  const pulls = await PullRecorder.open({ ...runtime, ...storage, ...members, demand, rollbackCheck });
   const selfTests = createSelfTests({ ...core, ports, accounts, watchClock });
   const watchOutcomes = new WatchOutcomes({ ...core, outcomes, selfTests, watchClock });
   const healthSources = { watchDisk, watchOutcomes, replicate, startCatchUp, drain, certificateProblem };
@@ -275,6 +278,8 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     upstreamAccess,
     transfers,
     placement,
+    demand,
+    autoCopies: new AutoCopies({ ...core, ...transfers, feed, placement, demand }),
     pulls,
     /** `Follow` and `Exports` are added to it later, in this order. */
     sync: new SyncRules(runtime),

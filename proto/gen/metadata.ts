@@ -9,6 +9,8 @@ import type { AuditLaneRequest as _meridian_v1_AuditLaneRequest, AuditLaneReques
 import type { AuditRequest as _meridian_v1_AuditRequest, AuditRequest__Output as _meridian_v1_AuditRequest__Output } from './meridian/v1/AuditRequest.ts';
 import type { Chain as _meridian_v1_Chain, Chain__Output as _meridian_v1_Chain__Output } from './meridian/v1/Chain.ts';
 import type { Credit as _meridian_v1_Credit, Credit__Output as _meridian_v1_Credit__Output } from './meridian/v1/Credit.ts';
+import type { DemandRequest as _meridian_v1_DemandRequest, DemandRequest__Output as _meridian_v1_DemandRequest__Output } from './meridian/v1/DemandRequest.ts';
+import type { DemandResponse as _meridian_v1_DemandResponse, DemandResponse__Output as _meridian_v1_DemandResponse__Output } from './meridian/v1/DemandResponse.ts';
 import type { EdgeRecordsAnswer as _meridian_v1_EdgeRecordsAnswer, EdgeRecordsAnswer__Output as _meridian_v1_EdgeRecordsAnswer__Output } from './meridian/v1/EdgeRecordsAnswer.ts';
 import type { EdgeRecordsRequest as _meridian_v1_EdgeRecordsRequest, EdgeRecordsRequest__Output as _meridian_v1_EdgeRecordsRequest__Output } from './meridian/v1/EdgeRecordsRequest.ts';
 import type { End as _meridian_v1_End, End__Output as _meridian_v1_End__Output } from './meridian/v1/End.ts';
@@ -59,6 +61,8 @@ export interface ProtoGrpcType {
       AuditRequest: MessageTypeDefinition<_meridian_v1_AuditRequest, _meridian_v1_AuditRequest__Output>
       Chain: MessageTypeDefinition<_meridian_v1_Chain, _meridian_v1_Chain__Output>
       Credit: MessageTypeDefinition<_meridian_v1_Credit, _meridian_v1_Credit__Output>
+      DemandRequest: MessageTypeDefinition<_meridian_v1_DemandRequest, _meridian_v1_DemandRequest__Output>
+      DemandResponse: MessageTypeDefinition<_meridian_v1_DemandResponse, _meridian_v1_DemandResponse__Output>
       EdgeRecordsAnswer: MessageTypeDefinition<_meridian_v1_EdgeRecordsAnswer, _meridian_v1_EdgeRecordsAnswer__Output>
       EdgeRecordsRequest: MessageTypeDefinition<_meridian_v1_EdgeRecordsRequest, _meridian_v1_EdgeRecordsRequest__Output>
       End: MessageTypeDefinition<_meridian_v1_End, _meridian_v1_End__Output>

@@ -1,5 +1,6 @@
 import { type Static, Type } from "typebox";
 import { AUTHOR_FIELDS, count, flag, listOf, optionalList, optionalText, strictObject, text } from "./fields.ts";
+import { AutoDecisionSchema } from "./replication.ts";
 import { MOVE_OUTCOMES } from "./repositories.ts";
 import { UPSTREAM_FIELDS, UpstreamSchema } from "./upstreams.ts";
 
@@ -195,6 +196,7 @@ export const PolicyPlanSchema = Type.Object({
     }),
   ),
   unreachable: listOf(Type.String(), "Members that did not respond, and are left out."),
+  autoRegions: optionalList(Type.String(), "Regions that some rule puts in the mode `auto`, which copies nothing now."),
   retention: RetentionPlanSchema,
   quotas: Type.Array(QUOTA_USAGE),
   exports: Type.Optional(Type.Array(EXPORT_PLAN)),
@@ -215,7 +217,14 @@ export const TestPolicySchema = strictObject({
 export const PolicyTestSchema = Type.Object({
   image: Type.String(),
   rule: Type.Optional(RULE),
-  regions: Type.Array(Type.Object({ region: Type.String(), mode: Type.String(), barredBy: Type.Optional(RULE) })),
+  regions: Type.Array(
+    Type.Object({
+      region: Type.String(),
+      mode: Type.String(),
+      barredBy: Type.Optional(RULE),
+      auto: Type.Optional(AutoDecisionSchema),
+    }),
+  ),
   copies: count("Nodes in each region that keeps the image."),
   copiesByRegion: Type.Optional(
     Type.Record(Type.String(), Type.Integer(), {

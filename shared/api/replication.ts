@@ -20,6 +20,11 @@ export const WAIT_MS_MAX = 60 * 60 * 1000;
 export const REPLICATION_LEVELS = ["unknown", "known", "pullable", "resident"] as const;
 export const WAIT_LEVELS = ["known", "pullable", "resident"] as const;
 
+export const AutoDecisionSchema = Type.Object(
+  { copies: flag("Whether the region copies the image before a pull."), why: text("The reason.") },
+  { description: "Present for a region in the mode `auto`." },
+);
+
 const REPLICATION_FIELDS = {
   image: text("The image as requested."),
   digest: optionalText("Its digest; absent when no node that can be reached knows it."),
@@ -30,7 +35,9 @@ const REPLICATION_FIELDS = {
         REPLICATION_LEVELS,
         "known: the metadata is there; pullable: every layer can be pulled; resident: every layer is stored there.",
       ),
-      mode: Type.Optional(oneOf(["eager", "lazy", "never"], "The region's placement mode.")),
+      // Released command lines reject any further value.
+      mode: Type.Optional(oneOf(["eager", "lazy", "never"], "The region's placement mode; `lazy` for `auto` too.")),
+      auto: Type.Optional(AutoDecisionSchema),
       target: Type.Optional(flag("Whether the region gets a copy without a pull.")),
       partsMissing: count("Number of manifests and blobs that are missing there."),
       bytesMissing: count("Their size."),

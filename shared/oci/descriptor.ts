@@ -43,6 +43,9 @@ export type Descriptor = {
 /** A descriptor of content that this registry can hold and verify. */
 export type SupportedDescriptor = Descriptor & { readonly digest: Digest };
 
+/** The annotation by which BuildKit links an attestation to its image. Docker pulls the two together. */
+export const ATTESTED = "vnd.docker.reference.digest";
+
 const FIELDS = new FieldNames(["mediaType", "digest", "size", "urls", "artifactType", "annotations", "platform"]);
 
 /** Maximum length of a key quoted in an error; the key itself may have four megabytes. */

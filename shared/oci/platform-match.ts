@@ -37,7 +37,7 @@ export function platformDistance(machine: Platform, image: Platform): number {
   return family !== undefined && distance >= 0 && theirs.minor <= ours.minor + ARM9_MINOR_OFFSET ? distance : Infinity;
 }
 
-function normalized(platform: Platform): Platform {
+export function normalized(platform: Platform): Platform {
   const [os, name] = [platform.os.toLowerCase(), platform.architecture.toLowerCase()];
   const [architecture, variant = platform.variant?.toLowerCase()] = ALIASES.get(name) ?? [name];
   return { os: os === "macos" ? "darwin" : os, architecture, variant: variant ?? FAMILIES.get(architecture)?.baseline };

@@ -44,6 +44,15 @@ export function modeOf(policy: Policy, repo: RepositoryName, tag: Tag | undefine
   return bansRegion(policy, repo, region) ? "never" : modeInRule(ruleFor(policy, repo, tag), region);
 }
 
+export function usesAuto(policy: Policy, region: string): boolean {
+  return policy.replication.some((rule) => modeInRule(rule, region) === "auto");
+}
+
+/** Returns those of an image's tags whose rule puts the region in the mode `auto`. */
+export function autoTags(policy: Policy, image: { repo: RepositoryName; tags: readonly Tag[] }, region: Region): Tag[] {
+  return image.tags.filter((tag) => modeOf(policy, image.repo, tag, region) === "auto");
+}
+
 export type ImagePlacement = {
   /** The matching rule, which also gives `copies` and `writeConcern`. */
   readonly rule: ReplicationRule;

@@ -1,5 +1,6 @@
 /** Texts for `policy plan` results, shared by the CLI and the console. */
 import type { ExportPlanJson, PolicyPlanJson, RetentionPlanJson, RuleCoverageJson } from "../api/policies.ts";
+import { DEMAND_DAYS } from "../cluster/demand.ts";
 import { formatDuration, formatSize, pluralize } from "../format.ts";
 import { NOT_MEASURED } from "../status/throughput.ts";
 
@@ -20,6 +21,10 @@ export function describeCoverage({ repositories, tags, partial }: RuleCoverageJs
   const ofTags = tags === undefined ? "" : `${pluralize(tags, "tag")} in `;
   const amount = `${partial === true ? "at least " : ""}${ofTags}${pluralize(repositories, "repository")}`;
   return `covers ${amount}`;
+}
+
+export function describeAuto(regions: readonly string[]): string {
+  return `auto in ${regions.join(", ")} copies no existing image, only newly tagged ones of repositories that the region pulled in the last ${DEMAND_DAYS} days`;
 }
 
 /** Describes what an export rule would copy. The caller prefixes the rule's name. */

@@ -22,6 +22,7 @@ import { fileURLToPath } from "node:url";
 import { TestAuthority } from "../support/fixtures/certificates.ts";
 import { applyPolicy, LAZY_POLICY } from "../support/fixtures/lazy-policy.ts";
 import { whyNoPacketLink } from "../support/wan/packet-link.ts";
+import { judgeAuto } from "./auto.ts";
 import { type Cell, chosenCells, isChosen } from "./cells.ts";
 import { judgeFourNodes, judgeTwentyFourNodes } from "./cluster.ts";
 import { type ColdPair, pullCold } from "./cold-pull.ts";
@@ -128,6 +129,7 @@ const SOLO_CELLS = {
   stalls: judgeStalls,
   "cluster-4": judgeFourNodes,
   "cluster-24": judgeTwentyFourNodes,
+  auto: judgeAuto,
   placement: judgePlacement,
   gc: measureGc,
   scale: measureScale,

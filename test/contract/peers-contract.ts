@@ -154,6 +154,7 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         expect(await link.lastPulls(REPO, [LAYER, LAYER], NEVER)).toEqual(
           await plain.lastPulls(REPO, [LAYER, LAYER], NEVER),
         );
+        expect(await link.demand(REPO, NEVER)).toEqual(await plain.demand(REPO, NEVER));
         for (const after of [undefined, REPO]) {
           expect(await link.repositoryPulls(after, NEVER)).toEqual(await plain.repositoryPulls(after, NEVER));
           const request = { firstDay: 20_000, repo: after, after };

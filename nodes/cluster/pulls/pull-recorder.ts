@@ -30,6 +30,7 @@ import {
 } from "../../storage/images/pull-rows.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Store } from "../../storage/rows/view.ts";
+import type { DemandRecords } from "../demand/demand-records.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { RollbackCheck } from "../replication/rollback-check.ts";
 import { Notifier } from "../runtime/notifier.ts";
@@ -47,6 +48,7 @@ type PullRecorderDeps = Pick<Ports, "timers"> & {
   readonly metadata: Metadata;
   readonly ageClock: AgeClock;
   readonly rollbackCheck: Pick<RollbackCheck, "onContradicted">;
+  readonly demand: Pick<DemandRecords, "prepareFlush">;
   readonly store: Store;
   readonly membership: Pick<Membership, "members" | "onChanged">;
 };
@@ -220,9 +222,12 @@ export class PullRecorder {
     const pulls = [...this.#pending];
     for (let at = 0; at < pulls.length && this.#mayWrite(); at += PULLS_PER_TRANSACTION) {
       const batch = pulls.slice(at, at + PULLS_PER_TRANSACTION);
+      const demand = at === 0 ? await this.#deps.demand.prepareFlush() : undefined;
       await metadata.transact(metadata.self.node, async (transaction) => {
         for (const [, pull] of batch) await putPull(transaction, pull);
+        demand?.write(transaction);
       });
+      demand?.confirm();
       for (const [key, pull] of batch) if (this.#pending.get(key) === pull) this.#pending.delete(key);
     }
     return "idle";

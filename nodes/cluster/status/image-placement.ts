@@ -13,7 +13,8 @@ import type { Placement } from "../placement/placement.ts";
 import { holdersAmong, type ImageReplication, type NodeAnswer, type RegionReplication } from "./image-replication.ts";
 
 export type PlacedRegion = RegionReplication & {
-  readonly mode: ReplicationMode;
+  /** `auto` requires the same copies as `lazy`, and is reported as that. */
+  readonly mode: Exclude<ReplicationMode, "auto">;
   /** Whether the region gets a copy without a pull: it is eager, took the push, or was chosen for `minRegions`. */
   readonly isTarget: boolean;
 };

@@ -20,15 +20,18 @@
         <p class="note warn">Under-replicated: the policy requires {pluralize(copies.minRegions, "region")}.</p>
       {/if}
       <ul class="list">
-        {#each regions as { region, level, mode, target, bytesMissing, why } (region)}
+        {#each regions as { region, level, mode, auto, target, bytesMissing, why } (region)}
           <li>
             <div class="row">
-              <strong>{region}</strong><span class="muted small grow">{mode}</span><Level {level} />
+              <strong>{region}</strong><span class="muted small grow">{auto ? "auto" : mode}</span><Level {level} />
             </div>
             {#if level === "pullable" && target}
               <p class="muted small">{spacedSize(bytesMissing)} still to copy</p>
             {:else if level !== "resident"}
               <p class="muted small">{why ?? LEVELS[level].meaning}</p>
+            {/if}
+            {#if auto}
+              <p class="muted small">{auto.why}</p>
             {/if}
           </li>
         {/each}

@@ -5,6 +5,7 @@ import {
   type PolicyWarningJson,
 } from "../../../shared/api/policies.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { usesAuto } from "../../../shared/policy/evaluate.ts";
 import { explainPolicy, withAddedCopies } from "../../../shared/policy/explain.ts";
 import { upstreamJson } from "../../../shared/policy/sections/upstreams.ts";
 import type { PolicyVersion } from "../../../shared/policy/stored-policy.ts";
@@ -63,10 +64,12 @@ export const POLICY_ROUTES: readonly Route[] = [
       const follow = await operations.planFollow(policy, signal);
       const refused = await operations.refusedPulls.warningsOf(operations.policy.current(), policy);
       const removedProtections = operations.applyPolicy.removedBy(policy);
+      const autoRegions = regions.map(({ region }) => region).filter((region) => usesAuto(policy, region));
       return {
         images,
         regions: [...regions],
         unreachable: [...unreachable],
+        ...(autoRegions.length === 0 ? {} : { autoRegions }),
         retention,
         quotas,
         ...defined({ exports, security }),
@@ -96,12 +99,12 @@ export const POLICY_ROUTES: readonly Route[] = [
       const { repo, reference } = await resolveImage(call.json.image, { ...call, upstreams: policy.upstreams }, deps);
       const tag = reference.kind === "tag" ? reference.tag : undefined;
       const image = reference.kind === "tag" ? `${repo}:${reference.tag}` : `${repo}@${reference.digest}`;
-      const { copies } = targetsOf(policy, placement.map.ring, {
-        repo,
-        tags: tag === undefined ? [] : [tag],
-        authors: [],
-      });
-      return { image, ...withAddedCopies(explainPolicy(policy, repo, tag, applyPolicy.regions()), copies) };
+      const tags = tag === undefined ? [] : [tag];
+      const { copies } = targetsOf(policy, placement.map.ring, { repo, tags, authors: [] });
+      const test = withAddedCopies(explainPolicy(policy, repo, tag, applyPolicy.regions()), copies);
+      const auto = await deps.operations.explainAuto(policy, { repo, tags }, call.signal);
+      const regions = test.regions.map((one) => ({ ...one, ...defined({ auto: auto.get(one.region) }) }));
+      return { image, ...test, regions };
     },
   }),
   apiRoute(POLICIES_API.history, {

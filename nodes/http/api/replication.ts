@@ -14,7 +14,14 @@ export const REPLICATION_ROUTES: readonly Route[] = [
     handle: async (call, { operations }) => {
       const { repo, reference } = imageOf(call);
       const state = await operations.clusterView.replication(repo, reference, call.signal);
-      return replicationJson(call.query.image ?? "", state);
+      const json = replicationJson(call.query.image ?? "", state);
+      if (state.digest === undefined || state.copies === undefined) return json;
+      const auto = await operations.explainAuto(
+        operations.policy.current(),
+        { repo, digest: state.digest },
+        call.signal,
+      );
+      return { ...json, regions: json.regions.map((one) => ({ ...one, ...defined({ auto: auto.get(one.region) }) })) };
     },
   }),
   apiRoute(REPLICATION_API.wait, {

@@ -2,7 +2,7 @@
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { INDEX_DEPTH_MAX } from "../../../shared/limits.ts";
-import { isRunnable, type Platform } from "../../../shared/oci/descriptor.ts";
+import { ATTESTED, isRunnable, type Platform } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
 import { platformDistance } from "../../../shared/oci/platform-match.ts";
@@ -11,7 +11,6 @@ import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { isDeferred, platformUse } from "../../storage/images/platform-use.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { ATTESTED } from "../upstreams/used-platforms.ts";
 
 const CONCURRENCY = 4;
 

@@ -13,6 +13,7 @@ import {
   upstreamName,
   upstreamOf,
 } from "../../../shared/policy/sections/upstreams.ts";
+import type { DemandRecords } from "../../cluster/demand/demand-records.ts";
 import type { PullRecorder } from "../../cluster/pulls/pull-recorder.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
@@ -57,6 +58,7 @@ export type PullManifestDeps = {
   readonly rows: RowSource;
   readonly pulls: Pick<PullRecorder, "record">;
   readonly fetchAhead: Pick<FetchAhead, "afterManifest">;
+  readonly demand: Pick<DemandRecords, "noteManifest">;
   readonly probeMiss: Pick<ProbeMiss, "manifest">;
   readonly gate: Pick<PullGate, "isKnownToPass" | "expectManifest">;
   readonly warnings: Pick<Gate, "check" | "cachedWarning" | "warn">;
@@ -218,6 +220,7 @@ export class PullManifest {
       this.#deps.pulls.record(repo, digest);
       if (tag !== undefined) this.#deps.pulls.record(repo, tag.tag);
     }
+    if (isHead !== true && isFollowing !== true) this.#deps.demand.noteManifest(repo, digest);
     if (isHead !== true) this.#deps.fetchAhead.afterManifest(repo, pulled);
   }
 

@@ -1,4 +1,4 @@
-/** Tracks which platforms of a cached multi-platform image are in use, from reads of the layers unique to each. */
+/** Tracks which platforms of a multi-platform image are in use, from reads of the layers unique to each. */
 import { LRUCache } from "lru-cache";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -6,6 +6,7 @@ import { messageOf } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import type { DemandRecords } from "../../cluster/demand/demand-records.ts";
 import { markPlatform } from "../../cluster/placement/mark-platform.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -21,6 +22,7 @@ const PARENTS_MAX = 8;
 
 type LayerReadsDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly metadata: Pick<Metadata, "reader" | "transact">;
+  readonly demand: Pick<DemandRecords, "noteBlob">;
   readonly policy: Pick<PolicyView, "current">;
   readonly workers: Pick<Workers, "signal" | "begin" | "isStarted">;
 };
@@ -35,7 +37,8 @@ export class LayerReads {
 
   /** Records the read in the background, and never throws. */
   note(repo: RepositoryName, blob: Digest): void {
-    const { policy, workers, clock, telemetry } = this.#deps;
+    const { policy, workers, clock, telemetry, demand } = this.#deps;
+    demand.noteBlob(repo, blob);
     if (upstreamOf(policy.current().upstreams, repo) === undefined) return;
     const [key, nowMs] = [`${repo} ${blob}`, clock.monotonicMs()];
     const isDuplicate = nowMs - (this.#lastReadAtMs.get(key) ?? Number.NEGATIVE_INFINITY) < DEDUPLICATE_MS;

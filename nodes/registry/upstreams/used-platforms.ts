@@ -1,6 +1,6 @@
 /** When a cached tag moves to a new index, finds the new manifests of the platforms that clients have been pulling. */
 
-import { type Descriptor, formatPlatform, isRunnable, isSupported } from "../../../shared/oci/descriptor.ts";
+import { ATTESTED, type Descriptor, formatPlatform, isRunnable, isSupported } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { IndexManifest } from "../../../shared/oci/manifest.ts";
 import { isIndexMediaType } from "../../../shared/oci/media-types.ts";
@@ -9,9 +9,6 @@ import { isReachable, type PeerDirectory } from "../../cluster/membership/peer-d
 import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
 import { type PlatformUse, platformUse } from "../../storage/images/platform-use.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-
-/** The annotation by which BuildKit links an attestation to its image. Docker pulls the two together. */
-export const ATTESTED = "vnd.docker.reference.digest";
 
 export type UsedPlatformsDeps = {
   readonly metadata: Pick<Metadata, "reader">;

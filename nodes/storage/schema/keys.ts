@@ -143,6 +143,8 @@ export const FIRST_PUSHES = table<[RepositoryName, Digest]>("i", 2);
 export const PULLS = table<[repo: RepositoryName, name: Tag | Digest]>("s", 2);
 /** `push`: the last push that a client skipped after a HEAD. `wait`: the start of the last lease. */
 export const OTHER_USES = table<[repo: RepositoryName, name: Tag | Digest, use: "push" | "wait"]>("s", 3);
+/** What the region has pulled, and what it has copied in the mode `auto`. */
+export const DEMAND = table<[RepositoryName]>("&demand\0", 1);
 export const PULL_CHECKPOINT: Key = "Opulls\0";
 /** This node's traffic counters, by day. */
 export const TRAFFIC = table<[RepositoryName]>("&traffic\0", 1);

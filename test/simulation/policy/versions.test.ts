@@ -39,6 +39,7 @@ test("concurrent edits have one winner and a listed loser, and both nevers hold 
   await cluster.world.runFor(1_000);
   await apply(us, "replication: [{ match: app, regions: { ap: never } }]");
   expect(await us.run(async ({ applyPolicy }) => await applyPolicy.awaitMembers(SIGNAL))).toEqual(["eu-1"]);
+  expect(allowedAt(eu)).toEqual(["ap", "eu"]);
   heal();
   await cluster.world.runFor(15_000);
   await us.stop();

@@ -21,6 +21,7 @@ const register = { kind: "tag", repo, tag } as const;
 const KEYS: readonly (readonly [actual: keys.Key, expected: string])[] = [
   [keys.TAGS.row(repo, tag), `t${repo}\0v1\0`],
   [keys.MANIFESTS.row(repo, digest), `m${repo}\0${digest}\0`],
+  [keys.DEMAND.row(repo), `&demand\0${repo}\0`],
   [keys.SELF, "I"],
   [keys.CLOCK, "H"],
   [keys.WATERMARK_CEILING, "E"],

@@ -61,4 +61,20 @@ export const PLACEMENT_BUGS = [
     wrong: 'reason === "cache")',
     scenario: "lifecycle",
   },
+  {
+    name: "take a pusher's HEAD for demand",
+    breaks: "auto follows pulls",
+    file: "nodes/registry/manifests/pull-manifest.ts",
+    correct: "if (isHead !== true && isFollowing !== true) this.#deps.demand",
+    wrong: "this.#deps.demand",
+    scenario: "auto",
+  },
+  {
+    name: "forget an auto copy that could not be finished at once",
+    breaks: "auto follows pulls",
+    file: "nodes/cluster/demand/auto-copies.ts",
+    correct: "for (const image of unfinished) pending.add(image);",
+    wrong: "",
+    scenario: "auto",
+  },
 ] as const;

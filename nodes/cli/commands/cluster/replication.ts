@@ -44,7 +44,7 @@ export function replicationText({ image, digest, regions, copies, unheard }: Rep
     String(region.partsMissing),
     formatSize(region.bytesMissing),
     formatSize(region.bytesTotal),
-    region.why ?? "",
+    [region.why, region.auto && `auto, ${region.auto.why}`].filter((why) => why !== undefined).join("; "),
   ]);
   const head = `${safeText(image)}  ${safeText(digest ?? "unknown")}\n\n`;
   const summary = copies === undefined ? "" : `\ncopies: ${safeText(describeCopies(copies))}\n`;

@@ -9,7 +9,12 @@ import {
 } from "../../../../shared/api/policies.ts";
 import type { UpstreamJson } from "../../../../shared/api/upstreams.ts";
 import { formatDuration, formatSize, pluralize } from "../../../../shared/format.ts";
-import { describeCoverage, describeEstimate, describeExport } from "../../../../shared/policy/plan-text.ts";
+import {
+  describeAuto,
+  describeCoverage,
+  describeEstimate,
+  describeExport,
+} from "../../../../shared/policy/plan-text.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
 import { type CliCommand, type ServerOptions, serverCommand } from "../../options.ts";
 import { printResult } from "../../terminal/output.ts";
@@ -50,6 +55,7 @@ export function policyPlanText(plan: PolicyPlanJson): string {
   return [
     formatTable(COLUMNS, rows),
     ...(plan.coverage === undefined ? [] : [plan.coverage.map(coverageLine).join("")]),
+    ...(plan.autoRegions === undefined ? [] : [`${safeText(describeAuto(plan.autoRegions))}\n`]),
     ...(plan.upstreams === undefined ? [] : [plan.upstreams.map(upstreamLine).join("")]),
     ...(plan.follow === undefined ? [] : [plan.follow.map(followText).join("")]),
     ...(plan.exports === undefined ? [] : [plan.exports.map(exportLine).join("")]),

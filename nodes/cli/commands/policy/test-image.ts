@@ -51,9 +51,9 @@ function testText(test: PolicyTestJson): string {
     ...test.otherRules.map(({ section, rule }) => `${section.padEnd(15)}${formatRule(rule)}`),
     ...upstreamLines(test),
   ];
-  const rows = test.regions.map(({ region, mode, barredBy }) => [
+  const rows = test.regions.map(({ region, mode, barredBy, auto }) => [
     region,
-    barredBy === undefined ? mode : `${mode}, by ${formatRule(barredBy)}`,
+    [mode, barredBy && `by ${formatRule(barredBy)}`, auto?.why].filter((part) => part !== undefined).join(", "),
   ]);
   return `${lines.map(safeText).join("\n")}\n\n${formatTable(COLUMNS, rows)}`;
 }

@@ -6,6 +6,8 @@ import type { AuditAnswer as _meridian_v1_AuditAnswer, AuditAnswer__Output as _m
 import type { AuditLaneFrame as _meridian_v1_AuditLaneFrame, AuditLaneFrame__Output as _meridian_v1_AuditLaneFrame__Output } from '../../meridian/v1/AuditLaneFrame.ts';
 import type { AuditLaneRequest as _meridian_v1_AuditLaneRequest, AuditLaneRequest__Output as _meridian_v1_AuditLaneRequest__Output } from '../../meridian/v1/AuditLaneRequest.ts';
 import type { AuditRequest as _meridian_v1_AuditRequest, AuditRequest__Output as _meridian_v1_AuditRequest__Output } from '../../meridian/v1/AuditRequest.ts';
+import type { DemandRequest as _meridian_v1_DemandRequest, DemandRequest__Output as _meridian_v1_DemandRequest__Output } from '../../meridian/v1/DemandRequest.ts';
+import type { DemandResponse as _meridian_v1_DemandResponse, DemandResponse__Output as _meridian_v1_DemandResponse__Output } from '../../meridian/v1/DemandResponse.ts';
 import type { EdgeRecordsAnswer as _meridian_v1_EdgeRecordsAnswer, EdgeRecordsAnswer__Output as _meridian_v1_EdgeRecordsAnswer__Output } from '../../meridian/v1/EdgeRecordsAnswer.ts';
 import type { EdgeRecordsRequest as _meridian_v1_EdgeRecordsRequest, EdgeRecordsRequest__Output as _meridian_v1_EdgeRecordsRequest__Output } from '../../meridian/v1/EdgeRecordsRequest.ts';
 import type { HistoriesAnswer as _meridian_v1_HistoriesAnswer, HistoriesAnswer__Output as _meridian_v1_HistoriesAnswer__Output } from '../../meridian/v1/HistoriesAnswer.ts';
@@ -42,6 +44,15 @@ export interface MetadataClient extends grpc.Client {
   AuditLane(argument: _meridian_v1_AuditLaneRequest, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_AuditLaneFrame__Output>;
   auditLane(argument: _meridian_v1_AuditLaneRequest, metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_AuditLaneFrame__Output>;
   auditLane(argument: _meridian_v1_AuditLaneRequest, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_AuditLaneFrame__Output>;
+  
+  Demand(argument: _meridian_v1_DemandRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_DemandResponse__Output>): grpc.ClientUnaryCall;
+  Demand(argument: _meridian_v1_DemandRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_DemandResponse__Output>): grpc.ClientUnaryCall;
+  Demand(argument: _meridian_v1_DemandRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_DemandResponse__Output>): grpc.ClientUnaryCall;
+  Demand(argument: _meridian_v1_DemandRequest, callback: grpc.requestCallback<_meridian_v1_DemandResponse__Output>): grpc.ClientUnaryCall;
+  demand(argument: _meridian_v1_DemandRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_DemandResponse__Output>): grpc.ClientUnaryCall;
+  demand(argument: _meridian_v1_DemandRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_DemandResponse__Output>): grpc.ClientUnaryCall;
+  demand(argument: _meridian_v1_DemandRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_DemandResponse__Output>): grpc.ClientUnaryCall;
+  demand(argument: _meridian_v1_DemandRequest, callback: grpc.requestCallback<_meridian_v1_DemandResponse__Output>): grpc.ClientUnaryCall;
   
   DescribeImage(argument: _meridian_v1_ImageRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ImageState__Output>): grpc.ClientUnaryCall;
   DescribeImage(argument: _meridian_v1_ImageRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_ImageState__Output>): grpc.ClientUnaryCall;
@@ -141,6 +152,8 @@ export interface MetadataHandlers extends grpc.UntypedServiceImplementation {
   
   AuditLane: grpc.handleServerStreamingCall<_meridian_v1_AuditLaneRequest__Output, _meridian_v1_AuditLaneFrame>;
   
+  Demand: grpc.handleUnaryCall<_meridian_v1_DemandRequest__Output, _meridian_v1_DemandResponse>;
+  
   DescribeImage: grpc.handleUnaryCall<_meridian_v1_ImageRequest__Output, _meridian_v1_ImageState>;
   
   EdgeRecords: grpc.handleUnaryCall<_meridian_v1_EdgeRecordsRequest__Output, _meridian_v1_EdgeRecordsAnswer>;
@@ -168,6 +181,7 @@ export interface MetadataHandlers extends grpc.UntypedServiceImplementation {
 export interface MetadataDefinition extends grpc.ServiceDefinition {
   Audit: MethodDefinition<_meridian_v1_AuditRequest, _meridian_v1_AuditAnswer, _meridian_v1_AuditRequest__Output, _meridian_v1_AuditAnswer__Output>
   AuditLane: MethodDefinition<_meridian_v1_AuditLaneRequest, _meridian_v1_AuditLaneFrame, _meridian_v1_AuditLaneRequest__Output, _meridian_v1_AuditLaneFrame__Output>
+  Demand: MethodDefinition<_meridian_v1_DemandRequest, _meridian_v1_DemandResponse, _meridian_v1_DemandRequest__Output, _meridian_v1_DemandResponse__Output>
   DescribeImage: MethodDefinition<_meridian_v1_ImageRequest, _meridian_v1_ImageState, _meridian_v1_ImageRequest__Output, _meridian_v1_ImageState__Output>
   EdgeRecords: MethodDefinition<_meridian_v1_EdgeRecordsRequest, _meridian_v1_EdgeRecordsAnswer, _meridian_v1_EdgeRecordsRequest__Output, _meridian_v1_EdgeRecordsAnswer__Output>
   Histories: MethodDefinition<_meridian_v1_HistoriesRequest, _meridian_v1_HistoriesAnswer, _meridian_v1_HistoriesRequest__Output, _meridian_v1_HistoriesAnswer__Output>

@@ -106,6 +106,7 @@ test("a node that cannot record what a peer has answers 503 instead of 404, unle
   const pullManifest = new PullManifest({
     clock: { wallMs: () => 0 },
     ...idle,
+    demand: { noteManifest: () => undefined },
     gate,
     warnings,
     reader: fenced.reader,

@@ -68,7 +68,7 @@ test.each([
   ["replication", "match: a, regions: { us-east-1: never }", "did you mean us?"],
   ["replication", "match: a, regions: { uk: never }", 'name us in this rule too, as "us: lazy"'],
   ["replication", 'match: a, regions: { "south,north": never }', "unknown region"],
-  ["replication", "match: a, regions: { eu: soon }", "must be eager or lazy or never"],
+  ["replication", "match: a, regions: { eu: soon }", "must be eager or auto or lazy or never"],
   ["replication", "match: a, tags: v1, regions: { us: never }", "tags cannot be combined with never"],
   ["replication", 'match: a, regions: { "*": never }', "must allow at least one region"],
   ["replication", "match: a, regions: { us: never }, writeConcern: { regions: 3 }", "only ap, eu may hold"],

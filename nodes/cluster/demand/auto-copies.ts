@@ -1,0 +1,140 @@
+/**
+ * Copies newly tagged images to a region in the mode `auto`. Each node fetches the blobs for which it is first on the
+ * region's ring. Placement does not know these copies, so they are evicted like lazy ones and never reported as missing.
+ * Only changes are read from the feed, never a sweep, so a new policy copies no existing image.
+ */
+import { LRUCache } from "lru-cache";
+import { DEMAND_MS } from "../../../shared/cluster/demand.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { autoTags, usesAuto } from "../../../shared/policy/evaluate.ts";
+import { decide, hasCopy, pulledPlatforms, withCopy } from "../../protocol/demand.ts";
+import type { Image } from "../../storage/images/images.ts";
+import type { SizedBlob } from "../../storage/images/repository-graph.ts";
+import type { FeedPage } from "../images/subscriber.ts";
+import type { Subscription } from "../images/subscription.ts";
+import { COPY_RETRY } from "../placement/copy-queue.ts";
+import { canKeepData } from "../placement/keep-promises.ts";
+import type { Placement, PlacementDeps } from "../placement/placement.ts";
+import type { DemandRecords } from "./demand-records.ts";
+import { partsFor } from "./platforms.ts";
+
+/** As backfill, these copies let the required copies of new pushes go first. */
+const ORDER = { lane: "auto", isBackfill: true };
+/** Less than the backlog at which the reconciler pauses. Further images stay pending. */
+const BACKLOG_MAX = 500;
+const FETCHED_MAX = 10_000;
+const BATCH_MS = 20;
+const RECHECK_DELAY_MS = 5_000;
+
+type AutoCopiesDeps = PlacementDeps & { readonly placement: Placement; readonly demand: DemandRecords };
+
+export class AutoCopies {
+  readonly #deps: AutoCopiesDeps;
+  readonly #subscription: Subscription;
+  /** Finished jobs. Without them, a small cache would evict and fetch the blobs of a pending image again and again. */
+  readonly #fetched = new LRUCache<string, true>({ maxSize: FETCHED_MAX, sizeCalculation: () => 1 });
+
+  constructor(deps: AutoCopiesDeps) {
+    const { feed, workers, policy, metadata, directory, membership } = deps;
+    const isOn = (): boolean => usesAuto(policy.current(), metadata.self.region);
+    this.#deps = deps;
+    this.#subscription = feed.subscribe({
+      name: "auto-copies",
+      fingerprint: () => (isOn() ? { global: "", rules: [] } : "off"),
+      handle: async (page, signal) => await this.#handle(page, signal),
+      sweeps: "never",
+      revisitMs: COPY_RETRY.maxMs,
+      batchMs: BATCH_MS,
+    });
+    workers.add(this.#subscription);
+    const revisit = (): void => (isOn() ? this.#subscription.revisit() : undefined);
+    directory.onChanged(revisit);
+    membership.onChanged(revisit);
+  }
+
+  async #handle(page: FeedPage, signal: AbortSignal): Promise<void> {
+    const { pending } = this.#subscription;
+    const images = (await page.images()).filter((image) => this.#isCandidate(image));
+    const unfinished: Image[] = [];
+    for (const [repo, inRepo] of Map.groupBy(images, (image) => image.repo)) {
+      unfinished.push(...(await this.#copyWanted(repo, inRepo, page, signal)));
+    }
+    if (page.source === "pending") for (const name of page.names) pending.delete(name);
+    for (const image of unfinished) pending.add(image);
+  }
+
+  #isCandidate(image: Image): boolean {
+    const { policy, metadata, clock } = this.#deps;
+    const isRecent = clock.wallMs() - image.writtenMs <= DEMAND_MS;
+    return isRecent && autoTags(policy.current(), image, metadata.self.region).length > 0;
+  }
+
+  /** Returns the images to look at again. */
+  async #copyWanted(repo: RepositoryName, images: Image[], page: FeedPage, signal: AbortSignal): Promise<Image[]> {
+    const { demand: records, policy, metadata, clock } = this.#deps;
+    const { region } = metadata.self;
+    const { demand: known, unanswered } = await records.inRegion(region, repo, signal);
+    const nowMs = Math.floor(clock.wallMs());
+    const unfinished: Image[] = [];
+    let demand = known;
+    for (const image of images.toSorted((left, right) => right.writtenMs - left.writtenMs)) {
+      const tagged = { ...image, tags: autoTags(policy.current(), image, region) };
+      // A new signature or scan report also brings up its subject, however old that is.
+      const isNewlyTagged = page.names.some((name) => name.repo === repo && name.digest === image.digest);
+      const { copies } = decide(demand, tagged, isNewlyTagged, nowMs);
+      if (copies && (page.source === "changes" || !hasCopy(demand, tagged))) demand = withCopy(demand, tagged, nowMs);
+      const isCopying = copies && (await this.#enqueueMissing(image, pulledPlatforms(demand, nowMs)));
+      // A node that did not answer may know of pulls, or may be declared dead and leave its blobs to this one.
+      if (isCopying || (isNewlyTagged && unanswered.length > 0)) unfinished.push(image);
+    }
+    if (demand !== known) await records.save(repo, demand);
+    return unfinished;
+  }
+
+  /** Returns whether this node lacks any of its share of the image. */
+  async #enqueueMissing(image: Image, platforms: readonly string[]): Promise<boolean> {
+    const { images, map, queue } = this.#deps.placement;
+    const { node, region } = this.#deps.metadata.self;
+    const parts = await partsFor(images.graphOf(image.repo), image.digest, platforms);
+    const share = image.blobs.filter(
+      ({ digest }) => parts.has(digest) && map.ring.nodesFor(region, digest)[0] === node,
+    );
+    const stored = await images.stored(share.map(({ digest }) => digest));
+    const missing = share.filter((blob) => !stored.has(blob.digest) && !this.#fetched.has(jobKey(image, blob)));
+    // Required copies are the reconciler's. The image stays pending: they may be required only while a region is down.
+    const isRequired = map.targetsOf(image).regions.includes(region);
+    for (const blob of isRequired ? [] : missing) {
+      const key = jobKey(image, blob);
+      if (queue.has(key) || queue.backlogOf(ORDER.lane) >= BACKLOG_MAX) continue;
+      queue.add({ key, bytes: blob.size, ...ORDER, run: async (signal) => await this.#copy(image, blob, signal) });
+    }
+    return missing.length > 0;
+  }
+
+  /** A job that cannot copy leaves the queue too. Its image is pending, so the next pass decides whether to try again. */
+  async #copy(image: Image, blob: SizedBlob, signal: AbortSignal): Promise<true> {
+    const {
+      metadata,
+      fetchBlob,
+      placement: { budget },
+    } = this.#deps;
+    const isWanted = this.#isCandidate(image) && (await metadata.reader.linksBlob(image.repo, blob.digest));
+    // Ask the budget first: a copy that it defers would be reported as paused replication.
+    if (!isWanted || !budget.fits(blob.size) || !canKeepData(metadata)) return true;
+    try {
+      const hints = { ...ORDER, repo: image.repo, size: blob.size };
+      await budget.admit(blob, async () => await fetchBlob.prefetch(blob.digest, signal, "background", hints));
+      this.#fetched.set(jobKey(image, blob), true);
+    } catch (cause) {
+      if (!(cause instanceof RegistryError)) throw cause;
+      budget.forget(blob.digest);
+    }
+    this.#subscription.revisit(RECHECK_DELAY_MS);
+    return true;
+  }
+}
+
+function jobKey({ writtenMs }: Image, { digest }: SizedBlob): string {
+  return `auto ${writtenMs} ${digest}`;
+}

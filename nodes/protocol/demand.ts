@@ -1,0 +1,127 @@
+/**
+ * Decides whether a region in the mode `auto` copies a newly tagged image. Records merge in any order and include past
+ * decisions, so the nodes of a region agree without a leader.
+ *
+ * Unpulled copies are counted per tag *pattern*, so that CI builds do not stop the releases of the same repository. Only
+ * the pull of an image at least as new clears them: pods that restart with an old image say nothing about new ones.
+ */
+import {
+  DEMAND_DAYS,
+  DEMAND_ENTRIES_MAX,
+  DEMAND_MS,
+  type Demand,
+  NO_DEMAND,
+  type TagPattern,
+} from "../../shared/cluster/demand.ts";
+import { formatAge } from "../../shared/format.ts";
+
+const UNPULLED_COPIES_MAX = 3;
+
+export type TaggedImage = { readonly digest: string; readonly tags: readonly string[]; readonly writtenMs: number };
+export type Decision = { readonly copies: boolean; readonly why: string };
+type Entry = { readonly name: string; readonly atMs: number };
+
+/** Replaces commit hashes and numbers: `v1.2.3` becomes `v#.#.#`, and `main-3f9c2ab` becomes `main-#`. */
+function patternOf(tag: string): string {
+  return tag.replaceAll(/[0-9a-f]{7,}|[0-9]+/g, "#");
+}
+
+export function mergeDemand(records: readonly Demand[]): Demand {
+  const mergePatterns = (left: TagPattern, right: TagPattern): TagPattern => ({
+    ...later(left, right),
+    copies: latest([...left.copies, ...right.copies], (one, other) =>
+      one.atMs === other.atMs ? { ...one, decidedMs: Math.min(one.decidedMs, other.decidedMs) } : later(one, other),
+    ),
+  });
+  const mergeTwo = (left: Demand, right: Demand): Demand => ({
+    pulledMs: Math.max(left.pulledMs, right.pulledMs),
+    platforms: latest([...left.platforms, ...right.platforms], later),
+    patterns: latest([...left.patterns, ...right.patterns], mergePatterns),
+    others: mergePatterns(left.others, right.others),
+  });
+  return records.reduce(mergeTwo, NO_DEMAND);
+}
+
+/** A pull by digest names no tag. It counts for the patterns with the fewest unpulled copies: a release's, not its build's. */
+export function withPull(demand: Demand, image: TaggedImage, platforms: readonly string[], atMs: number): Demand {
+  // A tag such as `latest` may have moved on since the pull.
+  const copiedAs = demand.patterns.filter(({ copies }) => copies.some(({ name }) => name === image.digest));
+  const names = [...new Set([...image.tags.map(patternOf), ...copiedAs.map(({ name }) => name)])];
+  const countOf = (name: string): number => Math.min(UNPULLED_COPIES_MAX, unpulled(find(demand, name)).length);
+  const fewest = names.reduce((count, name) => Math.min(count, countOf(name)), UNPULLED_COPIES_MAX);
+  const pulled = (name: string): TagPattern => ({ name, atMs: image.writtenMs, copies: [] });
+  const patterns = names.filter((name) => countOf(name) === fewest).map(pulled);
+  const others = names.length === 0 ? pulled("") : demand.others;
+  return mergeDemand([
+    demand,
+    { pulledMs: atMs, platforms: platforms.map((name) => ({ name, atMs })), patterns, others },
+  ]);
+}
+
+export function withCopy(demand: Demand, image: TaggedImage, decidedMs: number): Demand {
+  const matching = patternsOf(demand, image);
+  const copies = [{ name: image.digest, atMs: image.writtenMs, decidedMs }];
+  const add = (pattern: TagPattern): TagPattern => (matching.includes(pattern) ? { ...pattern, copies } : pattern);
+  return mergeDemand([demand, { ...demand, patterns: demand.patterns.map(add), others: add(demand.others) }]);
+}
+
+/** Whether the region has decided to copy the image since it was last tagged. */
+export function hasCopy({ patterns, others }: Demand, { digest, writtenMs }: TaggedImage): boolean {
+  return [...patterns, others].some(({ copies }) =>
+    copies.some(({ name, atMs }) => name === digest && atMs >= writtenMs),
+  );
+}
+
+/** Empty if the region has pulled no platform of an index. */
+export function pulledPlatforms({ platforms }: Demand, nowMs: number): readonly string[] {
+  return platforms.flatMap(({ name, atMs }) => (nowMs - atMs > DEMAND_MS ? [] : name)).toSorted();
+}
+
+/** Unless `isNewlyTagged`, only an earlier decision makes the region copy the image. */
+export function decide(demand: Demand, image: TaggedImage, isNewlyTagged: boolean, nowMs: number): Decision {
+  const no = (why: string): Decision => ({ copies: false, why: `not copied in advance: ${why}` });
+  if (image.tags.length === 0) return no("the image has no tag");
+  if (nowMs - demand.pulledMs > DEMAND_MS) return no(`no pull from this repository in ${DEMAND_DAYS} days`);
+  if (nowMs - image.writtenMs > DEMAND_MS) return no(`the image was tagged over ${DEMAND_DAYS} days ago`);
+  if (!hasCopy(demand, image)) {
+    const newer = patternsOf(demand, image).filter(({ atMs }) => atMs <= image.writtenMs);
+    if (newer.length === 0) return no("a newer image has been pulled");
+    if (newer.every((pattern) => isStopped(pattern, image))) {
+      return no(`${UNPULLED_COPIES_MAX} copies in a row with such tags were not pulled`);
+    }
+    if (!isNewlyTagged) return no("the region was not copying such tags when it was tagged");
+  }
+  const platforms = pulledPlatforms(demand, nowMs).join(", ");
+  const pulled = `the repository was pulled ${formatAge(Math.max(0, nowMs - demand.pulledMs))}`;
+  return { copies: true, why: `copied in advance: ${pulled}${platforms === "" ? "" : `, for ${platforms}`}` };
+}
+
+function isStopped(pattern: TagPattern, { writtenMs }: TaggedImage): boolean {
+  const copies = unpulled(pattern);
+  // After a partition, the older images that arrive just ahead of this one have had no chance to be pulled.
+  const counted = copies.filter(({ atMs, decidedMs }) => decidedMs <= writtenMs || atMs >= writtenMs);
+  return counted.length >= UNPULLED_COPIES_MAX || copies.length === DEMAND_ENTRIES_MAX;
+}
+
+function unpulled({ copies, atMs }: TagPattern): TagPattern["copies"] {
+  return copies.filter((copy) => copy.atMs > atMs);
+}
+
+function patternsOf(demand: Demand, { tags }: TaggedImage): readonly TagPattern[] {
+  return [...new Set(tags.map((tag) => find(demand, patternOf(tag))))];
+}
+
+function find({ patterns, others }: Demand, name: string): TagPattern {
+  return patterns.find((pattern) => pattern.name === name) ?? others;
+}
+
+function later<One extends Entry>(left: One, right: One): One {
+  return right.atMs > left.atMs ? right : left;
+}
+
+/** Merges the entries of each name, and keeps the latest. */
+function latest<One extends Entry>(entries: readonly One[], merge: (left: One, right: One) => One): One[] {
+  return Array.from(Map.groupBy(entries, ({ name }) => name).values(), (group) => group.reduce(merge))
+    .toSorted((left, right) => right.atMs - left.atMs || (left.name < right.name ? -1 : 1))
+    .slice(0, DEMAND_ENTRIES_MAX);
+}
