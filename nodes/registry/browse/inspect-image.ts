@@ -2,6 +2,7 @@ import type { AttachmentJson, ImageDetailsJson } from "../../../shared/api/image
 import type { ManifestUsesJson } from "../../../shared/api/tags.ts";
 import type { Author, Version } from "../../../shared/crdt/register.ts";
 import {
+  ATTESTED,
   type Descriptor,
   formatPlatform,
   isRunnable,
@@ -17,7 +18,6 @@ import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import { ATTESTED } from "../upstreams/used-platforms.ts";
 import { type ImageConfig, type ImageConfigDeps, readImageConfig } from "./image-config.ts";
 
 const LISTED_MAX = 100;
