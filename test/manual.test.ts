@@ -10,12 +10,32 @@ const ROOT = join(import.meta.dirname, "..");
 const PAGES = globSync(["*.md", "{docs,deploy,nodes,shared,proto,cluster-sim,test}/**/*.md"], { cwd: ROOT });
 const read = (file: string): string => readFileSync(join(ROOT, file), "utf8");
 
-test.each([
+const GENERATED = new Map<string, () => string | Promise<string>>([
   ["docs/reference/cli.md", cliReference],
   ["docs/reference/configuration.md", configurationReference],
   ["docs/reference/metrics.md", metricsReference],
-])("%s is as `make docs` writes it", async (file, reference) => {
+]);
+
+test.each([...GENERATED])("%s is as `make docs` writes it", async (file, reference) => {
   await expect(withReference(read(file), await reference())).toMatchFileSnapshot(join(ROOT, file));
+});
+
+/** Words for which readers search under another name. Code spans and link targets may hold them, as in a JSON field. */
+const NONSTANDARD_TERM = /\b(?:folders?|rights|(?<!(?:certificate|timestamp|unknown)\s+)authorit(?:y|ies))\b/gi;
+
+test("the manual and the help say directory, permissions and CA", async () => {
+  const pages = PAGES.filter((file) => file === "README.md" || file.startsWith("docs/"));
+  const found = await Promise.all(
+    pages.map(async (file) => {
+      const reference = await GENERATED.get(file)?.();
+      const page = reference === undefined ? read(file) : withReference(read(file), reference);
+      const terms = page.replaceAll(/`[^`\n]+`|\]\([^)]*\)/g, "").match(NONSTANDARD_TERM) ?? [];
+      return terms.map((term) => `${file}: ${term}`);
+    }),
+  );
+
+  expect(pages).toContain("docs/reference/cli.md");
+  expect(found.flat()).toEqual([]);
 });
 
 /** The anchors that GitHub gives to the headings of a page. */

@@ -58,7 +58,7 @@ export const COMMANDS: readonly CommandEntry[] = [
     ["sync", "show or run follow and export rules", () => import("./commands/policy/sync.ts")],
     ["edges", "list the edges of this hub; remove one", () => import("./commands/edges/edges.ts")],
     ["traffic", "show pulls and copied bytes by region", () => import("./commands/cluster/traffic.ts")],
-    ["lag", "show how far each node is behind every other", () => import("./commands/cluster/lag.ts")],
+    ["lag", "show the replication lag between nodes", () => import("./commands/cluster/lag.ts")],
     ["conflicts", "list tags that were moved concurrently", () => import("./commands/cluster/conflicts.ts")],
   ]),
   ...group("Cluster", [

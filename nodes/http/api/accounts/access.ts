@@ -70,7 +70,7 @@ export const ACCESS_ROUTES: readonly Route[] = [
   }),
   apiRoute(ACCOUNTS_API.audit, {
     access: "manage",
-    summary: "Who changed accounts, rights, the policy and members; deletes, rollbacks, backups and failed logins",
+    summary: "Who changed accounts, permissions, policy and members; deletes, rollbacks, backups and failed logins",
     isScan: true,
     handle: async ({ target, query }, { operations: { accounts } }) => {
       accounts.expectReady();
