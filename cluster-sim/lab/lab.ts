@@ -290,6 +290,11 @@ export class Lab {
     return this.#network.status();
   }
 
+  /** Returns the bytes that the links have carried into a region from the others. */
+  bytesInto(region: string): number {
+    return this.#network.bytesInto(region);
+  }
+
   /** Gives the clients of each region their address, unless they have one. */
   async openFront(): Promise<void> {
     this.#opening ??= Front.open({ nodes: this.nodes, roundTrips: this.#roundTrips, ports: this.ports.fronts });

@@ -88,6 +88,12 @@ export class Network {
     this.#lineBetween(source, target).proxy.setMode("pass");
   }
 
+  bytesInto(region: string): number {
+    return this.#lines
+      .filter(({ source, target }) => source.region !== region && target.region === region)
+      .reduce((sum, { source, target }) => sum + this.#directionBetween(source.name, target.name).sentBytes, 0);
+  }
+
   get isWhole(): boolean {
     return this.status().every(({ mode, isCut }) => mode === "pass" && !isCut);
   }

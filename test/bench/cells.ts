@@ -20,7 +20,7 @@ type Shared = {
   readonly isOnS3?: true;
   /** On S3, `cold` pulls each layer once. Otherwise one layer is pulled again and again. */
   readonly diskCache?: "cold";
-  readonly security?: "token" | "tls" | "gate" | "keyless" | "groups" | "released";
+  readonly security?: "token" | "tls" | "gate" | "keyless" | "groups" | "released" | "counting";
 };
 
 export type Cell =
@@ -104,6 +104,8 @@ export const CELLS: readonly Cell[] = [
   { ...manifest("GET", 64), name: "gate-GET-manifest-c64", security: "gate", target: { ratio: 0.95 } },
   { ...manifest("GET", 64), name: "keyless-GET-manifest-c64", security: "keyless", target: { ratio: 0.95 } },
   { ...manifest("GET", 64), name: "released-gate-GET-manifest-c64", security: "released", target: { ratio: 0.95 } },
+  { ...manifest("GET", 64), name: "traffic-GET-manifest-c64", security: "counting", target: { ratio: 0.97 } },
+  { ...blob("4K", 4 * KIB, 64, { ratio: 0.97 }), name: "traffic-GET-4K-c64", security: "counting" },
   ...[
     ...both((connections) => ({ ...manifest("GET", connections), target: { ratio: 2 } })),
     blob("4K", 4 * KIB, 64, { ratio: 1.5 }),

@@ -57,6 +57,7 @@ import {
   resultOf,
 } from "./harness/results.ts";
 import {
+  startCountingPair,
   startGatePair,
   startGroupsPair,
   startKeylessPair,
@@ -70,6 +71,7 @@ import { runOnS3 } from "./s3.ts";
 import { measureScale } from "./scale.ts";
 import { judgeSmallImages } from "./small-images.ts";
 import { judgeStalls } from "./stalls/stalls.ts";
+import { judgeTrafficReport } from "./traffic.ts";
 import { judgeTransferMemory } from "./transfer-memory.ts";
 import {
   judgeUpstreamHit,
@@ -134,6 +136,7 @@ const SOLO_CELLS = {
   gc: measureGc,
   scale: measureScale,
   vulnerabilities: measureVulnerabilities,
+  "traffic-report": judgeTrafficReport,
   "console-pages": measureConsole,
 };
 
@@ -283,6 +286,7 @@ async function runSecure(cell: WarmCell, pool: ServerPool): Promise<CellResult> 
     gate: startGatePair,
     keyless: startKeylessPair,
     groups: startGroupsPair,
+    counting: startCountingPair,
     released: startReleasePair,
   };
   const servers = await starts[cell.security ?? "token"](pool);

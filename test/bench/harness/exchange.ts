@@ -18,6 +18,8 @@ export type Address = {
   readonly isTls?: boolean;
   /** Sent with every request. */
   readonly authorization?: string;
+  /** Sent as `Meridian-Purpose`, unless there is an `authorization`. */
+  readonly purpose?: string;
 };
 
 export type Answer = { readonly status: number; readonly head: string; readonly bodyBytes: number };
@@ -34,7 +36,7 @@ export class Exchange {
   readonly #socket: Socket;
   readonly #onBytes: (bytes: number) => void;
   /** The end of a head, with the credentials. */
-  readonly #credentials: Buffer | undefined;
+  readonly #lastHeader: Buffer | undefined;
   #asked: Asked | undefined;
   #head: Buffer = Buffer.alloc(0);
   /** Head of the last answer: the next is often the same, and then need not be parsed. */
@@ -48,7 +50,12 @@ export class Exchange {
   #hasBody = false;
 
   /** Calls `onBytes` with the number of bytes whenever a part of a body arrives. */
-  constructor({ host, port, isTls, authorization }: Address, onBytes: (bytes: number) => void = () => undefined) {
+  constructor(
+    { host, port, isTls, authorization, purpose }: Address,
+    onBytes: (bytes: number) => void = () => undefined,
+  ) {
+    const header =
+      authorization === undefined ? purpose && `Meridian-Purpose: ${purpose}` : `Authorization: ${authorization}`;
     this.#onBytes = onBytes;
     const onread = {
       buffer: SHARED_BUFFER,
@@ -57,8 +64,7 @@ export class Exchange {
         return true;
       },
     };
-    this.#credentials =
-      authorization === undefined ? undefined : Buffer.from(`Authorization: ${authorization}\r\n\r\n`);
+    this.#lastHeader = header === undefined ? undefined : Buffer.from(`${header}\r\n\r\n`);
     // Handshakes are not timed, and the servers on this machine have throwaway certificates.
     const options = { host, port, onread, rejectUnauthorized: false };
     this.#socket = (isTls === true ? connectTls(options) : connect(options)).setNoDelay();
@@ -80,7 +86,7 @@ export class Exchange {
     this.#bodyBytes = 0;
     this.#hasBody = false;
     if (parts.length > 1) this.#socket.cork();
-    for (const part of parts) this.#socket.write(part === parts[0] ? this.#withCredentials(part) : part);
+    for (const part of parts) this.#socket.write(part === parts[0] ? this.#withLastHeader(part) : part);
     if (parts.length > 1) this.#socket.uncork();
   }
 
@@ -89,8 +95,8 @@ export class Exchange {
     this.#socket.destroy();
   }
 
-  #withCredentials(head: Uint8Array): Uint8Array {
-    return this.#credentials === undefined ? head : Buffer.concat([head.subarray(0, -2), this.#credentials]);
+  #withLastHeader(head: Uint8Array): Uint8Array {
+    return this.#lastHeader === undefined ? head : Buffer.concat([head.subarray(0, -2), this.#lastHeader]);
   }
 
   #read(chunk: Buffer): void {

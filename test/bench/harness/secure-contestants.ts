@@ -27,6 +27,17 @@ export async function startGatePair(pool: ServerPool): Promise<readonly BenchSer
   return [await pool.startNode(OWN), await pool.startNode("meridian-open")];
 }
 
+/** For the cost of counting traffic: a probe's reads differ from any others only in not being counted. */
+export async function startCountingPair(pool: ServerPool): Promise<readonly BenchServer[]> {
+  return await Array.fromAsync(
+    Object.entries({ [OWN]: "bench", "meridian-uncounted": "probe" }),
+    async ([name, purpose]) => {
+      const node = await pool.startNode(name);
+      return { ...node, address: { ...node.address, purpose } };
+    },
+  );
+}
+
 /** Both get the same gate. */
 export async function startReleasePair(pool: ServerPool): Promise<readonly BenchServer[]> {
   return [await pool.startNode(OWN), await pool.startLastRelease()];

@@ -1,0 +1,99 @@
+/** Which requests count as traffic, and who sees the counts. */
+import { once } from "node:events";
+import { connect } from "node:net";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import type { TrafficJson } from "../../../shared/api/traffic.ts";
+import { type } from "../../support/clients/cli-session.ts";
+import type { RegistryClient } from "../../support/clients/registry-client.ts";
+import { eventually } from "../../support/eventually.ts";
+import { config, content, descriptorOf, image, index, layer } from "../../support/fixtures/oci-fixtures.ts";
+import { Signer } from "../../support/security/signer.ts";
+import { startTestNode, type TestNode } from "../../support/test-node.ts";
+import { startSecuredNode } from "../accounts/secured-node.ts";
+
+const [CONFIG, LAYER] = [config("traffic"), layer("traffic", 1_000)];
+const IMAGE = image({ config: CONFIG, layers: [LAYER] });
+let node: TestNode;
+
+beforeAll(async () => {
+  node = await startTestNode();
+});
+afterAll(async () => await node[Symbol.asyncDispose]());
+
+async function traffic(query: string, client: RegistryClient = node.client): Promise<TrafficJson> {
+  const report: TrafficJson = JSON.parse((await client.get(`/api/v1/traffic?${query}`)).body.toString());
+  return report;
+}
+
+test("HEADs, indexes, attachments, scans, probes and the console count for nothing", async () => {
+  const { client } = node;
+  const statement = content("{ }", "application/vnd.in-toto+json");
+  await client.pushManifest("app", "v1", IMAGE, [CONFIG, LAYER]);
+  const others = {
+    index: index([IMAGE]),
+    attestation: image({ config: CONFIG, layers: [statement] }),
+    referrer: image({ config: CONFIG, layers: [LAYER], fields: { subject: descriptorOf(IMAGE) } }),
+  };
+  const read = async (headers = {}): Promise<void> => {
+    for (const path of ["manifests/v1", `blobs/${LAYER.digest}`]) await client.get(`/v2/app/${path}`, headers);
+  };
+
+  for (const [tag, manifest] of Object.entries(others)) {
+    await client.pushManifest("app", tag, manifest, [statement]);
+    await client.getManifest("app", tag);
+    await client.head("/v2/app/manifests/v1");
+    await read({ "user-agent": "trivy/0.60" });
+  }
+  expect((await client.get("/api/v1/image?image=app:v1")).status).toBe(200);
+  expect(await type(["probe", `127.0.0.1:${node.port}/app`])).toMatchObject({ exitCode: 0 });
+  expect((await traffic("repository=app")).rows).toEqual([]);
+
+  for (let pulls = 0; pulls < 3; pulls += 1) await read();
+  await client.getBlob("app", LAYER.digest, { range: "bytes=10-19" });
+  expect((await traffic("repository=app")).total).toMatchObject({ pulls: 3, servedBytes: 3_010, localBytes: 3_010 });
+});
+
+test("an aborted download counts as far as it was sent", async () => {
+  const large = content(Buffer.alloc(64 * 2 ** 20), LAYER.mediaType);
+  await node.client.pushManifest("large", "v1", image({ config: CONFIG, layers: [large] }), [CONFIG, large]);
+  const socket = connect(node.port, "127.0.0.1");
+  socket.write(`GET /v2/large/blobs/${large.digest} HTTP/1.1\r\nHost: test\r\n\r\n`);
+
+  socket.on("data", () => socket.bytesRead > 2 ** 21 && socket.destroy());
+  await once(socket, "close");
+
+  await eventually(async () => (await traffic("repository=large")).rows.length > 0);
+  const { servedBytes } = (await traffic("repository=large")).total;
+  expect(servedBytes).toBeGreaterThan(2 ** 20);
+  expect(servedBytes).toBeLessThan(large.bytes.length);
+});
+
+test.each(["0d", "91d", "12h", "7"])("the period %s is refused", async (since) => {
+  const { err } = await type(["traffic", "--since", since, "--server", `127.0.0.1:${node.port}`]);
+
+  expect(err).toContain("--since must be a number of days from 1d to 90d");
+  expect((await node.client.get(`/api/v1/traffic?since=${since}`)).status).toBe(400);
+});
+
+test("a caller sees rows, totals and days only of what it may pull, with each refused pull once", async ({
+  onTestFinished,
+}) => {
+  const secured = await startSecuredNode();
+  onTestFinished(async () => await secured.stop());
+  const { admin } = secured;
+  const text = JSON.stringify({ security: [{ match: "app", signedBy: [new Signer().publicKey] }] });
+  await admin.api("PUT", "policies", { text });
+  for (const repo of ["app", "secret"]) await admin.pushManifest(repo, "v1", IMAGE, [CONFIG, LAYER]);
+  const reader = await secured.robot("reader", "pull app");
+
+  await admin.getManifest("secret", "v1");
+  for (const request of ["HEAD docker/20", "GET docker/20", "HEAD containerd/1.6", "GET containers/5"]) {
+    const [method = "", agent = ""] = request.split(" ");
+    await reader.send(method, "/v2/app/manifests/v1", { headers: { "user-agent": agent } });
+  }
+
+  const counts = { pulls: 0, refusedPulls: 3 };
+  expect(await traffic("", reader)).toMatchObject({ total: counts, days: [counts], rows: [{ repository: "app" }] });
+  expect((await reader.get("/api/v1/traffic?repository=secret")).status).toBe(404);
+  expect((await traffic("", admin)).total.pulls).toBe(1);
+});

@@ -1,0 +1,192 @@
+/** Traffic counters and advice on whole simulated nodes. */
+import { expect, test } from "vitest";
+import { PENDING_REPOSITORIES_MAX, TrafficCounter } from "../../../nodes/cluster/traffic/traffic-counter.ts";
+import { listTraffic } from "../../../nodes/storage/images/traffic-rows.ts";
+import { addChecksum } from "../../../nodes/storage/schema/envelope.ts";
+import * as keys from "../../../nodes/storage/schema/keys.ts";
+import { encodeRepository } from "../../../nodes/storage/schema/rows.ts";
+import { DAY_MS, dayOf, encodeDays, zeroCounts } from "../../../shared/cluster/traffic-counts.ts";
+import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
+import { parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
+
+const APP = parseRepositoryName("app");
+const SIZE = 100_000;
+const HOUR_MS = 3_600_000;
+
+function blobsOf(release: string, length = 2): readonly Buffer[] {
+  return Array.from({ length }, (_, index) => Buffer.alloc(SIZE, `${release} ${index}`));
+}
+
+async function report(member: Member, days = 7) {
+  const query = { days, repo: undefined, caller: { mayList: () => true } };
+  return await member.run(async ({ describeTraffic }) => await describeTraffic(query, SIGNAL));
+}
+
+/** Reads and counts as the HTTP handlers do, with pauses in which layers are fetched ahead. */
+async function pull({ world }: SimCluster, member: Member, digest: Digest, blobs: readonly Buffer[]): Promise<void> {
+  await member.run(async ({ pullManifest, pullBlob, countReads }) => {
+    countReads.manifest(APP, await pullManifest.run(APP, { kind: "digest", digest }));
+    for (const bytes of blobs) {
+      const blob = await pullBlob.run(APP, digestOf(bytes), SIGNAL);
+      await blob.stored;
+      countReads.blob(APP, digestOf(bytes), blob.size, blob);
+      await blob.close();
+      await world.delay(1_000);
+    }
+  });
+}
+
+async function releaseTo(cluster: SimCluster, node: string, blobs: readonly Buffer[]): Promise<Digest> {
+  const digest = await cluster.at("eu-1").push(APP, ...blobs);
+  await cluster.world.runFor(3_000);
+  await pull(cluster, cluster.at(node), digest, blobs);
+  return digest;
+}
+
+async function startWithPull() {
+  const cluster = await SimCluster.start(["eu-1"]);
+  await releaseTo(cluster, "eu-1", blobsOf("v1"));
+  const eu = cluster.at("eu-1");
+  const stored = async () => await cluster.world.run(listTraffic(eu.kv, undefined, 9));
+  return { world: cluster.world, eu, stored };
+}
+
+test("layers that a pull fetches ahead, or through a gateway, are on demand and were not in the region", async () => {
+  const cluster = await SimCluster.start(["eu-1", "us-1", "us-2"]);
+  await cluster.apply({ replication: [{ match: "**", minRegions: 1 }] });
+  const blobs = blobsOf("v1", 8);
+
+  const digest = await releaseTo(cluster, "us-1", blobs);
+  await pull(cluster, cluster.at("us-2"), digest, blobs);
+
+  const size = 8 * SIZE;
+  expect(cluster.at("us-1").telemetry.read("meridian_blob_fetches_ahead_total", { kind: "layer" })).toBeGreaterThan(0);
+  expect((await report(cluster.at("eu-1"))).total).toEqual({
+    pulls: 2,
+    refusedPulls: 0,
+    servedBytes: 2 * size,
+    localBytes: size,
+    onDemandBytes: size,
+    inAdvanceBytes: 0,
+    savedBytes: size,
+  });
+});
+
+test.each([
+  [{ minRegions: 1 }, 2],
+  [{ minRegions: 2 }, 1],
+  [{ minRegions: 1, writeConcern: { regions: 3 } }, 0],
+])("with %j, the advice names %i of two eager regions that never pull", async (rule, named) => {
+  const cluster = await SimCluster.start(["eu-1", "us-1", "ap-1"]);
+  await cluster.apply({ replication: [{ match: "a*", regions: { "*": "eager" }, ...rule }] });
+
+  await releaseTo(cluster, "eu-1", blobsOf("v1"));
+
+  const { total, advice } = await report(cluster.at("us-1"));
+  expect(total).toMatchObject({ onDemandBytes: 0, inAdvanceBytes: 4 * SIZE, savedBytes: -4 * SIZE });
+  expect(advice).toMatchObject(Array.from({ length: named }, () => ({ kind: "unused", rule: "a*" })));
+});
+
+test("a region that waits for three releases is told the rule, unless a member is missing", async () => {
+  const cluster = await SimCluster.start(["eu-1", "us-1", "ap-1"]);
+  await cluster.apply({ replication: [{ match: "a*", minRegions: 1 }] });
+
+  const messages = await Array.fromAsync(["v1", "v2", "v3"], async (release) => {
+    await releaseTo(cluster, "us-1", blobsOf(release));
+    return (await report(cluster.at("eu-1"))).advice.map(({ message }) => message);
+  });
+  cluster.isolate(cluster.at("ap-1"));
+
+  expect(messages).toEqual([
+    [],
+    [],
+    ['us keeps waiting for app: it copied 586KiB on demand. Set "us: auto" in replication rule 1 (a*).'],
+  ]);
+  expect(await report(cluster.at("eu-1"))).toMatchObject({ total: { pulls: 3 }, advice: [], unanswered: ["ap-1"] });
+});
+
+test("counts are stored after a minute, and only for repositories that exist", async () => {
+  const { world, eu, stored } = await startWithPull();
+  eu.node.operations.countReads.refusal(parseRepositoryName("absent"));
+  const { rows } = await report(eu);
+  expect(await stored()).toEqual([]);
+
+  await world.runFor(60_000);
+
+  expect(await stored()).toEqual([APP]);
+  expect(rows).toMatchObject([{ repository: APP, pulls: 1 }]);
+  expect((await report(eu)).rows).toEqual(rows);
+});
+
+test("on a full disk, counts stay in memory until there is space", async () => {
+  const { world, eu, stored } = await startWithPull();
+  await world.runFor(20_000);
+  eu.storageFaults.takenBytes = 2 ** 40;
+  await world.run(eu.disk.reserve.release());
+  await world.runFor(70_000);
+  expect([await stored(), (await report(eu)).total.pulls]).toEqual([[], 1]);
+
+  eu.storageFaults.takenBytes = 0;
+  await world.runFor(120_000);
+  expect([await stored(), (await report(eu)).total.pulls]).toEqual([[APP], 1]);
+});
+
+test.each([
+  ["elapse", 89, [APP], 1],
+  ["elapse", 91, [], 0],
+  ["shift", 400, [APP], 0],
+] as const)(
+  "after the clock's %s by %i days, the rows are %j with %i pulls in the period",
+  async (move, days, rows, pulls) => {
+    const { world, eu, stored } = await startWithPull();
+
+    eu.clock[move](days * DAY_MS);
+    await world.runFor(HOUR_MS);
+
+    expect([await stored(), (await report(eu, 90)).total.pulls]).toEqual([rows, pulls]);
+  },
+);
+
+test("a damaged row counts as empty, and is replaced", async () => {
+  const { world, eu } = await startWithPull();
+  await eu.stop();
+  await world.run(
+    eu.kv.commit([{ kind: "put", key: keys.bytesOf(keys.TRAFFIC.row(APP)), value: Buffer.alloc(20, 1) }]),
+  );
+  await eu.start();
+  expect((await report(eu)).rows).toEqual([]);
+
+  eu.node.operations.countReads.refusal(APP);
+  await eu.stop();
+  await eu.start();
+
+  expect((await report(eu)).total).toMatchObject({ pulls: 0, refusedPulls: 1 });
+});
+
+test("a report reads every page of a member, and leaves out days far in the future", async () => {
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
+  const eu = cluster.at("eu-1");
+  const firstDay = dayOf(eu.clock.wallMs()) - 89;
+  const days = Array.from({ length: 120 }, (_, at) => firstDay + (at < 90 ? at : at + 9));
+  const row = encodeDays(days.map((day) => [day, { ...zeroCounts(), pulls: 1 }] as const));
+  const rows = Array.from({ length: 260 }, (_, index) => parseRepositoryName(`app${index}`)).flatMap((repo) => [
+    { key: keys.bytesOf(keys.REPOSITORIES.row(repo)), value: encodeRepository({ manifests: 1, tags: 0 }) },
+    { key: keys.bytesOf(keys.TRAFFIC.row(repo)), value: row },
+  ]);
+  await cluster.world.run(
+    eu.kv.commit(rows.map(({ key, value }) => ({ kind: "put", key, value: addChecksum(key, value) }))),
+  );
+
+  const request = { firstDay, repo: undefined, after: undefined };
+  expect((await cluster.world.run(eu.node.peerService(eu.node.self).traffic(request, SIGNAL))).rows).toHaveLength(250);
+  expect((await report(cluster.at("us-1"), 90)).total.pulls).toBe(260 * 90);
+});
+
+test("memory holds a limited number of repositories", () => {
+  const counter = new TrafficCounter({ wallMs: () => 0, monotonicMs: () => 0 });
+
+  for (let index = 0; index <= PENDING_REPOSITORIES_MAX; index += 1) counter.of(parseRepositoryName(`app${index}`));
+
+  expect(counter.pending.size).toBe(PENDING_REPOSITORIES_MAX);
+});
