@@ -141,6 +141,7 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         isRelayed: true,
         isFromUpstream: true,
         isPiece: true,
+        isOnDemand: true,
       };
 
       await pair.run(async () => {

@@ -67,7 +67,7 @@ export async function describeTraffic(
   const days = sortedByKey(sums.byRegion)
     .flatMap(([region, daily]) => [...daily].map(([day, counts]) => ({ day, region, counts })))
     .toSorted((left, right) => left.day - right.day)
-    .map(({ day, region, counts }) => Object.assign({ day: startOf(day).slice(0, 10), region }, countsJson(counts)));
+    .map(({ day, region, counts }) => dayJson(day, region, counts));
 
   // A missing member may have served the pulls that would disprove the advice.
   const context = { policy, ring: new Ring(membership.members()), view: metadata.bulkReads };
@@ -107,6 +107,10 @@ function savedBytesOf({ pulls, remotePulls, servedBytes, onDemandBytes, inAdvanc
 function modesOf(policy: Policy, repo: RepositoryName, region: Region): string {
   if (bansRegion(policy, repo, region)) return "never";
   return [...new Set(possibleRules(policy, repo).map((rule) => modeInRule(rule, region)))].join("/");
+}
+
+function dayJson(day: number, region: Region, counts: TrafficCounts): TrafficJson["days"][number] {
+  return { day: startOf(day).slice(0, 10), region, ...countsJson(counts) };
 }
 
 function countsJson(counts: TrafficCounts): TrafficCountsJson {
