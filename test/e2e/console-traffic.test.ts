@@ -83,6 +83,7 @@ describe("the console's traffic", needs("chromium"), () => {
 
     await page.getByRole("link", { name: "Next page" }).click();
     await expect.poll(async () => (await column("Pulls"))[0]).toBe("9,974");
+    expect(await page.evaluate("scrollY")).toBeGreaterThan(0);
     await page.getByRole("searchbox").fill("APP4242");
     await expect.poll(async () => await column("Pulls")).toEqual(["4,242"]);
 

@@ -130,8 +130,9 @@ describe("the console", needs("chromium"), () => {
     await expectAccessible();
 
     await page.keyboard.type("/BILL");
+    // The debounce can end between two keys, so a filtered list does not prove that the whole text was searched.
+    await page.waitForURL(/\?text=BILL$/);
     await page.getByText("team/app").waitFor({ state: "detached" });
-    expect(page.url()).toContain("?text=BILL");
     await page.getByText("private/billing").click();
 
     await page.getByRole("img", { name: "us: resident" }).waitFor();

@@ -85,9 +85,4 @@
   td:first-child {
     min-width: 13rem;
   }
-  @media (width < 48rem) {
-    tr {
-      grid-template-columns: repeat(4, auto);
-    }
-  }
 </style>

@@ -80,7 +80,7 @@
   nav {
     display: flex;
     flex-wrap: wrap;
-    gap: 0 1rem;
+    gap: 0 0.75rem;
   }
   nav a {
     align-content: center;

@@ -54,10 +54,12 @@
   {#snippet children(report)}
     {const { total, rows, advice, unanswered } = $derived(report)}
     {#if unanswered.length > 0}
-      <p class="note warn">The numbers exclude {unanswered.join(", ")}, which did not respond.</p>
+      <p class="note warn">
+        The numbers exclude {unanswered.join(", ")}, which did not respond. Advice needs all members.
+      </p>
     {/if}
     {#if rows.length === 0}
-      <p class="card empty"><strong>No traffic in this period</strong>Pull an image to see it counted here.</p>
+      <p class="card empty"><strong>No traffic in this period</strong>Pulls appear here within a minute.</p>
     {:else}
       <Card title={headlineOf(total)}>
         <Figures figures={Object.fromEntries(COLUMNS.map(({ key, label }) => [label, formatCount(key, total[key])]))} />
@@ -73,7 +75,7 @@
         <Card title="Advice" hint="{Math.min(adviceShown, advice.length)} of {advice.length}, most bytes first">
           {#snippet actions()}
             {#if advice.length > adviceShown}
-              <button type="button" onclick={() => (adviceShown += 20)}>Show more</button>
+              <button type="button" onclick={() => (adviceShown = advice.length)}>Show all</button>
             {/if}
             {#if isAdmin}
               <a class="button" href="#/policy">Edit the policy</a>

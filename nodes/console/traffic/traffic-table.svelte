@@ -14,6 +14,12 @@
   const { rows }: { rows: TrafficJson["rows"] } = $props();
   const found = $derived(selectRows(rows, address.list.text, address.parameter("sort")));
   const { shown, next } = $derived(pageOf(found, address.list.last, PAGE_SIZE));
+
+  // Following a link scrolls to the top, which would hide the next page below the charts.
+  let table = $state<HTMLElement>();
+  $effect(() => {
+    if (address.list.last !== "") table?.scrollIntoView();
+  });
 </script>
 
 <Card title="By repository and region" hint={pluralize(found.length, "row")}>
@@ -24,7 +30,7 @@
   {#if shown.length === 0}
     <p class="empty">No repository or region matches.</p>
   {:else}
-    <table class="responsive">
+    <table class="responsive" bind:this={table}>
       <thead>
         <tr>
           <th>Repository</th>
