@@ -3,6 +3,7 @@
   import type { PolicyPlanJson } from "../../../shared/api/policies.ts";
   import { pluralize, spacedDuration, spacedSize } from "../../../shared/format.ts";
   import {
+    describeAuto,
     describeClockJump,
     describeCoverage,
     describeDeletedTags,
@@ -77,6 +78,9 @@
   {/if}
   {#if plan.security}
     <GatePlan plan={plan.security} />
+  {/if}
+  {#if plan.autoRegions}
+    <p class="footer">The mode {describeAuto(plan.autoRegions)}.</p>
   {/if}
   {#each plan.upstreams ?? [] as { prefix, url }}
     <p class="footer"><code>{prefix}</code> caches {url}, and refuses pushes.</p>

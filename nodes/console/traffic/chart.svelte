@@ -38,6 +38,8 @@
 
 <style>
   div {
+    /* Room for two lines of legend, so that neighbouring charts are equally high. */
+    min-height: 16rem;
     margin: 0.5rem;
     overflow: hidden;
   }

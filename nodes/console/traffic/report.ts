@@ -5,6 +5,7 @@ import { type Orders, parseOrder } from "../repositories/orders.ts";
 import { DAY_MS } from "../ui/format.ts";
 
 export type Series = { readonly label: string; readonly values: number[] };
+type DailySeries = { readonly dates: string[]; readonly pulls: Series[]; readonly bytes: Series[] };
 
 export const COLUMNS = [
   { key: "pulls", label: "Pulls" },
@@ -39,7 +40,7 @@ export function headlineOf(total: TrafficJson["total"]): string {
 }
 
 /** The report omits days without traffic, which the charts must show as 0. */
-export function seriesOf({ since, days }: Pick<TrafficJson, "since" | "days">, length: number) {
+export function seriesOf({ since, days }: Pick<TrafficJson, "since" | "days">, length: number): DailySeries {
   const dates = Array.from({ length }, (_, at) => new Date(Date.parse(since) + at * DAY_MS).toISOString().slice(0, 10));
   const sums = (rows: typeof days, key: keyof TrafficCountsJson): number[] =>
     dates.map((date) => rows.reduce((sum, row) => sum + (row.day === date ? row[key] : 0), 0));
