@@ -246,3 +246,20 @@ test("the commands manage accounts and rights, each change is audited, and no se
   const wanted = ["$argon2id$", "pässword", "plain text", ADMIN_PASSWORD, token, "Bearer eyJ", eu.admin.authorization];
   expect(wanted.filter((text) => everything.some((bytes) => bytes.includes(text)))).toEqual(["$argon2id$"]);
 }, 60_000);
+
+test("a node that reaches no other checks passwords and permissions, and issues tokens", async () => {
+  await using first = await startSecuredNode();
+  await first.admin.pushManifest("team/app", "v1", IMAGE, [EMPTY]);
+  const { authorization } = await first.robot("reader", "pull team/**");
+  // Shows that the accounts have arrived, without putting the reader's password into a cache.
+  const witness = await first.robot("witness", "pull team/**");
+  await using alone = await startSecuredNode({ seed: first });
+  await expect.poll(async () => await statusIn(alone, witness.authorization, PRIVATE), SOON).toBe(200);
+  await first.stop();
+
+  const bearer = `Bearer ${await alone.as(authorization).token("repository:team/app:pull")}`;
+
+  expect(await statusIn(alone, bearer, PRIVATE)).toBe(200);
+  expect(await statusIn(alone, authorization, "/v2/other/manifests/v1")).toBe(403);
+  expect(await statusIn(alone, basic("reader", "wrong"))).toBe(401);
+});

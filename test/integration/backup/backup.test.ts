@@ -153,3 +153,22 @@ describe("refusals", () => {
     await expect(startConfiguredNode({ data })).rejects.toThrow("has not finished");
   });
 });
+
+test("an interrupted run leaves the earlier snapshot intact, even with --keep 1", async () => {
+  const [dir, interrupt] = [newFolder(), new AbortController()];
+  await using node = await startConfiguredNode({ data: newFolder() });
+  await pushImage(node.client, "v1");
+  await backup(node, dir);
+  // More blobs than are copied at once, so that some are left when the first is reported.
+  for (const tag of "abcdefgh") await pushImage(node.client, tag);
+
+  const { exitCode, err } = await type(["backup", dir, "--keep", "1", "--server", `http://${node.registry}`], {
+    signal: interrupt.signal,
+    onErr: () => interrupt.abort(),
+  });
+
+  expect([exitCode, err]).toEqual([130, expect.stringContaining("copied")]);
+  await using restored = await startConfiguredNode({ data: await restore(dir) });
+  await expectImages(restored.client, ["v1"]);
+  expect((await restored.client.getManifest(REPO, "a")).status).toBe(404);
+});

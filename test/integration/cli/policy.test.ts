@@ -117,3 +117,11 @@ test.each(["", "---\n# nothing was rendered\n"])("the empty file %j is refused w
   await put({ text: "immutable: []" });
   expect((await meridian(`policy apply ${file}`)).exitCode).toBe(0);
 });
+
+test("apply names the node that has not confirmed the new policy", async () => {
+  await cluster.ap.stop();
+
+  const applied = await meridian("policy apply -", { input: `${FIRST}# edited\n` });
+
+  expect(applied).toMatchObject({ exitCode: 0, err: expect.stringMatching(/not confirmed by ap[\w-]*[:;]/) });
+});

@@ -22,6 +22,14 @@ describe("the chart's pods", needs("helm"), () => {
     expect(await template({ replicas: 3, peers: after })).toEqual(await template({ replicas: 1, peers: before }));
   });
 
+  test("have volumes that neither Helm nor the StatefulSet deletes", async () => {
+    const rendered = await render({});
+
+    // Kubernetes retains the claims of a template unless a retention policy says otherwise.
+    expect(rendered).toMatch(/volumeClaimTemplates:/);
+    expect(rendered).not.toMatch(/persistentVolumeClaimRetentionPolicy|^kind: PersistentVolumeClaim/m);
+  });
+
   test("restart when the configuration changes", async () => {
     const changes = [
       {},

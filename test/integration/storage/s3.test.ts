@@ -312,6 +312,23 @@ describe("a node on S3", needs("seaweedfs"), () => {
     }
   });
 
+  test.for([
+    ["onS3", "onDisk"],
+    ["onDisk", "onS3"],
+  ] as const)("shares its backup format with a node on a disk: taken %s, restored %s", async ([from, to]) => {
+    await using eu = await startConfiguredNode(setUp()[from]);
+    await pushImage(eu.client, "v1");
+    const target = setUp()[to];
+    const [dir, file] = [`${target.data}-backup`, `${target.data}.yaml`];
+    await writeFile(file, JSON.stringify(target));
+
+    expect(await type(["backup", dir, "--server", `http://${eu.registry}`])).toMatchObject({ exitCode: 0 });
+    expect(await type(["restore", dir, "--config", file])).toMatchObject({ exitCode: 0 });
+
+    await using restored = await startConfiguredNode(target);
+    await expectImages(restored.client, ["v1"]);
+  });
+
   test("is backed up, and restored into another bucket", async () => {
     await using eu = await startConfiguredNode(setUp({ redirect: true }).onS3);
     await pushImage(eu.client, "v1");

@@ -197,3 +197,21 @@ test("a node does not start with a wrong CA key, or if a renewal would overwrite
   await expect(startMachine("eu-1", { ...files, caKey: createKey() })).rejects.toThrow("is not the key of a CA in");
   await expect(startMachine("eu-1", { ...files, cert: files.cert + files.key })).rejects.toThrow("would overwrite");
 });
+
+test("a one-year certificate is renewed after four months", async () => {
+  const eu = await startFounder();
+  const issueAged = async (node: string, days: number) => {
+    const clock = vi.spyOn(Date, "now").mockReturnValue(Date.now() - days * 86_400_000);
+    return await eu.issueByHand(node).finally(() => clock.mockRestore());
+  };
+  // No node may run while the clock is set back: it would renew a certificate that is not valid yet.
+  await eu.stop();
+  const [newer, older] = [await issueAged("us-1", 120), await issueAged("ap-1", 123)];
+  await eu.start();
+  const early = await startMachine("us-1", newer, { join: [eu.peer] });
+  const due = await startMachine("ap-1", older, { join: [eu.peer] });
+
+  await expect.poll(() => renewalsOf(due)).toBe(1);
+
+  expect(renewalsOf(early)).toBe(0);
+});

@@ -270,3 +270,12 @@ test("a server's certificate names no node, lacks clientAuth, and never replaces
     refusal(2, "not valid for 127.0.0.1"),
   );
 });
+
+test("the certificates of init and join last a year, and are set to renew", async () => {
+  for (const machine of Object.values(await twoNodes())) {
+    const { validToDate } = new X509Certificate(await machine.read("state/node.crt"));
+
+    expect((validToDate.getTime() - Date.now()) / 86_400_000).toBeCloseTo(365, 0);
+    expect(parse(await machine.read("config.yaml"))).toMatchObject({ peers: { tls: { renew: true } } });
+  }
+});

@@ -7,6 +7,7 @@ import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
 import { SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { addScanner } from "../security/scanning-cluster.ts";
+import { Following, policyOf } from "../upstreams/following.ts";
 import { built, push, statusAt, TO, tagsAt, writerAndOther } from "./exporting.ts";
 
 const RULE = { match: "prod/**", to: TO };
@@ -342,4 +343,18 @@ test("stripPrefix shortens the names at the target, and a change of it exports e
     behind: 0,
     problems: [{ repository: "prod/team", kind: "blocked", message: "stripPrefix leaves nothing of its name" }],
   });
+});
+
+test("no layer of a blocked platform is exported, although its cached index passes the gate", async () => {
+  const it = await Following.start();
+  const platform = it.store("app", ...alpineWithMusl("1"));
+  const { digest } = it.store("app:v1", index([platform]));
+  const policy = { ...policyOf([{}]), exports: [{ match: "hub/**", tags: "v*", to: TO }] };
+
+  await it.follow({ ...policy, security: [{ match: "**", unscanned: "block" }] });
+  expect(await it.tags()).toEqual({ v1: digest });
+  expect([it.cluster.target.blobs.size, it.cluster.target.manifests.size]).toEqual([0, 0]);
+
+  await it.follow(policy);
+  expect(tagsAt(it.cluster)).toEqual({ "mirror/hub/app:v1": digest });
 });

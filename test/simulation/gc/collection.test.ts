@@ -2,7 +2,7 @@ import { describe, expect, test, vi } from "vitest";
 import { RESERVE_PARTS_FOR_DELETES } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
-import { parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { indexOf } from "../../unit/registry/regions.ts";
 import { push, tag } from "../placement/placing.ts";
@@ -25,6 +25,18 @@ async function pushed({ minRegions = 1, gc = {} } = {}) {
 
 async function stageOf(member: Member, bytes: Buffer): Promise<string> {
   return (await member.run(async ({ gc }) => await gc.why(digestOf(bytes), SIGNAL))).stage;
+}
+
+async function isServed(member: Member, reference: string): Promise<boolean> {
+  try {
+    await member.run(
+      async ({ pullManifest }) => await pullManifest.run(parseRepositoryName("app"), parseReference(reference)),
+    );
+    return true;
+  } catch (cause) {
+    expect(cause).toMatchObject({ status: 404 });
+    return false;
+  }
 }
 
 /** Letters of the rows about blobs, manifest bytes, links, pins and marks. */
@@ -311,4 +323,52 @@ describe("collection", () => {
     expect(await afterRestart(us, {})).toEqual(["the cluster was upgraded; set gc.enabled: true to collect", ["eu-1"]]);
     expect(await afterRestart(eu, { enabled: true })).toEqual([undefined, []]);
   });
+});
+
+test("without a retention rule, tagged and untagged images outlast years of collection", async () => {
+  const { cluster, world, eu, us, image } = await pushed();
+  const [tagged, garbage] = [Buffer.from("tagged"), Buffer.from("garbage")];
+  await push(eu, "app:v1", tagged);
+  await eu.upload("app", garbage);
+
+  for (const { clock } of cluster.members) clock.elapse(1_000 * 86_400_000);
+  await world.runFor(2 * UNTIL_REMOVED_MS);
+
+  expect([LAYER, tagged, garbage].map((blob) => cluster.holders(blob))).toEqual([["eu-1"], ["eu-1"], []]);
+  expect([await isServed(us, image), await isServed(us, "v1")]).toEqual([true, true]);
+});
+
+test.for([{}, { opLogOpsMax: 2 }])("a node that was offline brings no deleted image back (%j)", async (tunables) => {
+  const cluster = await SimCluster.start(BOTH, { config: { gc: GC }, tunables });
+  const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+  const image = await us.push("app", BASE, LAYER);
+  await tag(us, "app:v1", manifestOf([BASE, LAYER]));
+  await cluster.world.runFor(1_000);
+  await us.crash();
+  await eu.deleteManifest("app", image);
+  for (const name of ["a", "b", "c"]) await push(eu, `app:${name}`, Buffer.from(name));
+  await cluster.world.runFor(UNTIL_REMOVED_MS);
+
+  await us.start();
+  await cluster.world.runFor(UNTIL_REMOVED_MS);
+
+  for (const at of [eu, us]) {
+    expect([await isServed(at, image), await isServed(at, "v1"), await isServed(at, "c")]).toEqual([
+      false,
+      false,
+      true,
+    ]);
+  }
+});
+
+test("a push by digest, unlike a tag, loses to a later delete that has not seen it", async () => {
+  const { cluster, world, eu, us, image } = await pushed();
+  const heal = cluster.isolate(us);
+  await us.push("app", BASE, LAYER);
+  await eu.deleteManifest("app", image);
+
+  heal();
+  await world.runFor(UNTIL_REMOVED_MS);
+
+  expect([await isServed(eu, image), await isServed(us, image)]).toEqual([false, false]);
 });

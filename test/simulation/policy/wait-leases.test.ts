@@ -4,7 +4,6 @@ import { EVICTION_FREE_BYTES_MIN } from "../../../nodes/cluster/gc/evictor.ts";
 import { COPY_FREE_BYTES_MIN } from "../../../nodes/cluster/placement/disk-budget.ts";
 import type { WaitedLevel } from "../../../nodes/cluster/status/image-replication.ts";
 import { parseRegion } from "../../../shared/cluster/identity.ts";
-import { WAIT_LEASE_MS } from "../../../shared/limits.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { content, descriptorOf, image } from "../../support/fixtures/oci-fixtures.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
@@ -12,6 +11,8 @@ import { blob, LAZY, push, SETTLE_MS } from "../placement/placing.ts";
 import { named, signatureTag, startRegions } from "./repository.ts";
 
 const MINUTE_MS = 60_000;
+/** Not imported, because docs/pipelines.md promises this figure. */
+const WAIT_LEASE_MS = 15 * MINUTE_MS;
 const BOTH = ["eu-1", "us-1"];
 const [LAYER, OTHER] = [blob("layer", 10_000), blob("other", 10_000)];
 const repo = parseRepositoryName("ci/app");

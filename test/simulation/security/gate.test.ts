@@ -4,7 +4,7 @@ import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference } from "../../../shared/oci/reference.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
-import { SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { LAZY, THREE, tag } from "../placement/placing.ts";
 import { addScanner, pushImage, REPO, SCAN_MS, scanAt } from "./scanning-cluster.ts";
 
@@ -42,6 +42,11 @@ test("a signature that is out of reach blocks only until the cut heals, and is t
   await cluster.world.runFor(15_000);
   expect((await scanAt(ap, digest)).gate).toEqual({ blocked: false });
   expect(cluster.holders(parts[1].bytes)).toContain("ap-1");
+
+  cluster.isolate(ap);
+  await ap.stop();
+  await ap.start();
+  expect((await scanAt(ap, digest)).gate).toEqual({ blocked: false });
 });
 
 test("a gate holds although its policy lost to a concurrent edit", async () => {
@@ -114,4 +119,26 @@ test("a cached decision ends when the signature's blob is deleted", async () => 
   await eu.run(async ({ deleteBlob }) => await deleteBlob({ repo: REPO, digest: payload, actor: "test" }, SIGNAL));
 
   expect((await scanAt(eu, digest)).gate?.reason).toContain("the image's signature cannot be read");
+});
+
+test("a blocked image is replicated, rescanned and deletable, and a partitioned region uses its last result", async () => {
+  const cluster = await SimCluster.start(["eu-1", "ap-1"]);
+  const [eu, ap] = [cluster.at("eu-1"), cluster.at("ap-1")];
+  const scanner = await addScanner(cluster, "eu-1");
+  await cluster.apply({ security: [{ match: "**", blockSeverity: "high", unscanned: "block" }] });
+  const digest = await pushImage(eu);
+  const pullAt = async (member: Member) =>
+    await member.run(async ({ pullManifest }) => await pullManifest.run(REPO, parseReference(digest)));
+  await cluster.world.runFor(5 * SCAN_MS);
+  expect(cluster.holders(alpineWithMusl("1")[1][1].bytes)).toEqual(["eu-1", "ap-1"]);
+
+  cluster.isolate(ap);
+  scanner.severity = "LOW";
+  scanner.advisories.push("CVE-2099-2");
+  await cluster.world.runFor(20_000);
+  expect(await pullAt(eu)).toMatchObject({ digest });
+  await expect(pullAt(ap)).rejects.toThrow("CVE-2099-1 (high)");
+
+  await ap.deleteManifest(REPO, digest);
+  await expect(pullAt(ap)).rejects.toMatchObject({ status: 404 });
 });

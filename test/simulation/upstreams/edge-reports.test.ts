@@ -3,7 +3,9 @@ import { EDGE_WAITS_MAX } from "../../../nodes/cluster/edges/edge-exchange.ts";
 import { EDGES_MAX } from "../../../nodes/registry/edges/accept-edge-report.ts";
 import { EDGE_PULLS_MAX, EDGE_SILENT_MS, type EdgeReport } from "../../../shared/api/edges.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
+import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { built, push } from "../exports/exporting.ts";
 
@@ -229,4 +231,26 @@ test("an edge whose reports are refused warns once, and goes on following", asyn
 
   expect(await edge.run(async ({ manifestTags }) => await manifestTags.tag(repo, parseTag("v2")))).toBeDefined();
   expect(edge.telemetry.told.filter(({ event }) => event.includes("reports"))).toHaveLength(1);
+});
+
+test("an edge follows a signed release and a delete within seconds, and catches up after an outage", async () => {
+  const { world, eu, edge, link, digest } = await startHub(["eu-1"]);
+  const tagsAtEdge = async () => {
+    const { tags } = await edge.run(async ({ listDigests }) => await listDigests.run(repo));
+    return Object.fromEntries(tags.map((one) => [one.tag, one.digest]));
+  };
+  const v2 = await push(eu, `${repo}:v2`, built("second"));
+  const signature = await push(eu, `${repo}:${signatureTag(v2)}`, new Signer().sign(v2));
+  await eu.deleteManifest(repo, parseDigest(digest));
+  await world.runFor(5_000);
+  link.routeTo(undefined);
+  const v3 = await push(eu, `${repo}:v3`, built("third"));
+  await world.runFor(60_000);
+  expect(await tagsAtEdge()).toEqual({ v2, [signatureTag(v2)]: signature });
+
+  link.routeTo(eu);
+  await world.runFor(60_000);
+  link.routeTo(undefined);
+
+  expect(await tagsAtEdge()).toMatchObject({ v3 });
 });

@@ -1,10 +1,13 @@
 import { expect, test } from "vitest";
 import type { SimUpstream } from "../../../cluster-sim/ports/sim-upstreams.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference } from "../../../shared/oci/reference.ts";
-import { artifact, descriptorOf, EMPTY, index } from "../../support/fixtures/oci-fixtures.ts";
+import { artifact, type Content, descriptorOf, EMPTY, index } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
+import { alpineWithMusl } from "../../support/security/trivy-data.ts";
 import { built, push } from "../exports/exporting.ts";
+import { addScanner } from "../security/scanning-cluster.ts";
 import { REPO } from "./caching-regions.ts";
 import { Following, policyOf, ROUND_MS } from "./following.ts";
 
@@ -316,4 +319,48 @@ test("an immutable image keeps its signature", async () => {
 
   expect(await it.holds(signature)).toBe(true);
   expect(await it.status()).toMatchObject({ state: "current", pruned: 0 });
+});
+
+test("a manifest that gets a tag while its delete is being confirmed is not pruned", async () => {
+  const it = await Following.start(["eu-1", "us-1"]);
+  const [us, image] = [it.cluster.at("us-1"), built("old")];
+  it.publish("app:v2");
+  const { digest, bytes } = it.store("app:v1", ...image);
+  const heal = it.cluster.isolate(us);
+  await push(us, "hub/app:own", image);
+  await it.follow(policyOf([{ prune: true }]));
+  await it.pass(ROUND_MS);
+
+  // The manifest's delete is confirmed right after the tag's. `own` arrives during that slow request.
+  it.source.fault = ({ call, name }) => {
+    if (call !== "resolve" || name !== "v1") return undefined;
+    it.source.roundTripMs = 10_000;
+    heal();
+    return undefined;
+  };
+  it.source.withdraw("app:v1");
+  it.source.withdraw("app", bytes);
+  await it.pass(2 * ROUND_MS);
+
+  expect(await it.tags()).toEqual({ own: digest, v2: expect.any(String) });
+});
+
+test("scan reports, which the upstream never had, stay as long as their image", async () => {
+  const it = await Following.start();
+  await addScanner(it.cluster, "eu-1");
+  const [kept, deleted] = [it.store("app:v1", ...alpineWithMusl("1")), it.store("app:v2", ...alpineWithMusl("2"))];
+  const countReports = async ({ digest }: Content): Promise<number> => {
+    const request = { repo: REPO, subject: parseDigest(digest), artifactTypes: [], after: undefined, limit: 10 };
+    return (await it.first.run(async ({ listReferrers }) => await listReferrers(request))).entries.length;
+  };
+  await it.follow(policyOf([{ prune: true }]));
+  await it.pass(ROUND_MS);
+  expect([await countReports(kept), await countReports(deleted)]).toEqual([2, 2]);
+  expect(await it.status()).toMatchObject({ pruned: 0 });
+
+  it.source.withdraw("app:v2");
+  it.source.withdraw("app", deleted.bytes);
+  await it.pass(ROUND_MS);
+
+  expect([await countReports(kept), await countReports(deleted)]).toEqual([2, 0]);
 });

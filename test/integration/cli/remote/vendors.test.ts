@@ -124,6 +124,17 @@ describe.each(Object.entries<Profile>(PROFILES))("%s", (_, profile) => {
 });
 
 describe("import", () => {
+  test("only reads from Harbor", async () => {
+    const { succeed, release, expectHere, count } = await start({ ...HARBOR, hasCatalogue: true });
+    const parts = release("team/app", "1");
+
+    await succeed("import THERE/team HERE");
+
+    await expectHere("app", parts);
+    expect(count(/^GET /)).toBeGreaterThan(0);
+    expect(count(/^(?!GET |HEAD )/)).toBe(0);
+  });
+
   test("fails when the catalogue's second page is denied", async () => {
     const { vendor, run } = await start(ARTIFACTORY);
     for (let at = 0; at < 20; at += 1) vendor.store(`a${at}`, "v1", image({}), [EMPTY]);

@@ -1,0 +1,167 @@
+# The tests that hold each line under "What you can rely on"; promises.test.ts checks this list.
+# guide → the line's first words → test file: its title's first words. When a line changes, read it against its tests.
+accounts:
+  Permissions are checked:
+    - integration/accounts/login: from one region works in another
+  Every node checks passwords:
+    - integration/accounts/login: a node that reaches no other
+    - simulation/accounts/login-replication: a cut delays tokens only for seconds
+  If one region grants:
+    - simulation/accounts/accounts: across cuts and restarts
+  A new account inherits nothing:
+    - simulation/accounts/accounts: the removal of an account beats
+    - integration/accounts/login: from one region works in another
+  Lists and searches:
+    - integration/accounts/authorization: leaves no gap in a page
+    - integration/accounts/authorization: is named by no route
+    - integration/accounts/browsing: a search pages through the names
+backup:
+  A snapshot includes:
+    - integration/backup/backup: taken under pushes restores every image
+  An interrupted run:
+    - integration/backup/backup: an interrupted run leaves
+  If the node has lost data:
+    - integration/backup/keep: the last snapshot before a wipe stays
+  A backup can be restored:
+    - integration/storage/s3: shares its backup format
+    - integration/storage/s3: is backed up, and restored into another bucket
+clean-up:
+  Without a retention rule:
+    - simulation/gc/collection: without a retention rule
+  Retention keeps the platforms:
+    - simulation/policy/retention: an index keeps its children
+    - simulation/gc/collection: leaves the layers that another repository names
+  If somebody tags:
+    - simulation/policy/overruled-deletes: a tag overrules an unseen
+    - simulation/gc/collection: a push by digest, unlike a tag
+  A node that was offline:
+    - simulation/gc/collection: a node that was offline
+  A clock that jumps:
+    - simulation/gc/clock-jumps: a clock that jumps a year ahead
+deployment:
+  During a partition:
+    - simulation/placement/availability: each side of a partition
+  By default each layer:
+    - simulation/placement/availability: by default a layer is copied
+  A node refuses to listen:
+    - unit/shared/config/config: is refused unless insecure is set
+    - unit/shared/config/config: needs encryption and authentication
+  Certificates last a year:
+    - integration/tls/setup: the certificates of init and join last a year
+    - integration/tls/renewal: a one-year certificate is renewed
+    - integration/tls/renewal: the cluster serves through three renewals
+  A node that loses its data:
+    - integration/tls/setup: the first password works in every region
+    - integration/tls/setup: invite --replace and join give a node a new key
+drills:
+  The lab's faults:
+    - integration/lab/lab: refuses a node that does not exist
+    - e2e/readme: the README's commands work # CI runs it without root
+  An expectation:
+    - e2e/drills: an expectation that has examined nothing
+edges:
+  An edge gets new images:
+    - simulation/upstreams/edge-reports: an edge follows a signed release
+    - simulation/upstreams/edge-reports: an offline pull counts
+  While the hub is unreachable:
+    - simulation/upstreams/edge: an edge answers at once while its hub hangs
+    - simulation/upstreams/edge-reports: an edge follows a signed release
+  Edges, `follow` and `exports`:
+    - simulation/upstreams/edge-reports: an edge follows a signed release
+    - simulation/upstreams/follow: signatures of both formats follow
+    - simulation/exports/exports: an index arrives with its platforms
+    - simulation/upstreams/follow: wrong bytes leave the tag
+kubernetes:
+  With two nodes:
+    - kubernetes/manual: no pull and no push fails through a rolling upgrade
+    - kubernetes/manual: none fails while a node is added and removed
+  Neither scaling down:
+    - integration/deploy/chart-rollout: have volumes that neither Helm
+  Nodes load renewed certificates:
+    - integration/tls/cert-manager: a renewed Secret replaces
+    - integration/tls/certificates: both listeners use the new certificate
+moving-from-harbor:
+  "`import` changes nothing":
+    - integration/cli/remote/vendors: only reads from Harbor
+    - integration/cli/images/copy: is imported with its indexes
+    - integration/cli/remote/vendors: that ends stops an import
+  A broken image:
+    - integration/cli/images/copy: with a lost layer has its other images imported
+on-call:
+  A crash or a power failure:
+    - torture/kill-control: ${CYCLES} times, under the load
+    - torture/power-cut: ${CYCLES} times, half of them
+  A node that was offline:
+    - simulation/gc/collection: a node that was offline
+  A node automatically replaces:
+    - simulation/placement/availability: a %s layer is replaced
+one-name:
+  Accounts, permissions and logins:
+    - integration/accounts/login: from one region works in another
+    - e2e/shared-name: meridian login holds when the name has moved
+  Behind HAProxy or gdnsd:
+    - e2e/one-name: a drain fails no request
+    - integration/cli/failing-pulls: a drain names the pulls
+  A proxy needs no sticky sessions:
+    - integration/accounts/login: an upload goes on through another node
+  If every check fails:
+    - e2e/one-name: the nearest region serves when every check
+pipelines:
+  A login is valid:
+    - integration/accounts/login: logs in as the name of its rule
+    - e2e/shared-name: meridian login holds when the name has moved
+  Under a [write concern]:
+    - simulation/placement/attachment-concern: is acknowledged when two regions hold it
+    - e2e/release-recipe: leaves a release that another region serves
+  What `wait` has confirmed:
+    - simulation/policy/wait-leases: keeps it beyond the size of its cache
+    - simulation/policy/wait-leases: keeps it on a short disk
+    - simulation/policy/wait-leases: $what, also after the node that was asked
+  "`wait` does not succeed":
+    - integration/security/trivy: wait does not call a blocked image pullable
+policy:
+  A file with a mistake:
+    - integration/cli/policy: a mistake gets its line
+  A push that has met:
+    - simulation/placement/availability: a signed image under a write concern
+  Bandwidth limits:
+    - simulation/blobs/transfers: ends for a blob as soon as a client waits
+  A partitioned node:
+    - simulation/placement/availability: a partitioned node obeys
+    - integration/cli/policy: apply names the node that has not confirmed
+scanning:
+  Each node enforces gates:
+    - simulation/security/gate: a blocked image is replicated
+    - simulation/security/gate: a signature that is out of reach
+  A result belongs to the digest:
+    - simulation/security/verdicts: a copy is blocked at once
+  An image with an unsupported:
+    - integration/security/coverage: the %s image is not called clean
+    - integration/security/coverage: an image with a %s part
+    - integration/security/coverage: --fail-on does not pass
+  Blocked images are still:
+    - simulation/security/gate: a blocked image is replicated
+    - integration/security/cosign: as a %s, only the image's own signature
+upgrading:
+  Images, accounts:
+    - e2e/upgrade: a cluster is upgraded node by node
+  Exports and edges:
+    - e2e/upgrade: a cluster is upgraded node by node
+    - e2e/upgrade-edges: an upgraded edge of a
+  A node that goes back:
+    - e2e/upgrade: a cluster is upgraded node by node
+  A node that cannot obey:
+    - simulation/policy/added-keys: an old node that comes later is kept out
+    - simulation/policy/added-keys: a node that learns the policy after
+upstreams:
+  A cached image keeps its digest:
+    - simulation/upstreams/gates: "gates: the first pull waits for the scan"
+    - simulation/upstreams/whole-images: a platform is placed by the tags
+  Each layer is downloaded once:
+    - simulation/upstreams/blob-transfers: when all nodes miss
+    - simulation/upstreams/blob-transfers: wrong bytes poison nothing
+  When the upstream is down:
+    - simulation/upstreams/manifests: "outage: after '%s' the cache answers"
+    - simulation/upstreams/whole-images: an image of which no layer was read survives
+  A region that cannot reach:
+    - simulation/upstreams/peer-routes: a region whose route $route pulls
