@@ -57,6 +57,7 @@ async function readManifest(call: Call, { operations }: HandlerDeps, mode: "run"
       isLookup: isLookup(call),
       isFollowing: isFollowing(call),
       isInspecting: isInspecting(call),
+      isTraffic: isTraffic(call),
       isHead,
       askUpstream: revalidationMode(call),
       onBlocked: () => void (gate.isBlocked = true),
@@ -108,6 +109,7 @@ export function cachedManifest(
   const pulled = operations.pullManifest.getCached(repo, reference, {
     isFollowing: isFollowing(read),
     isInspecting: isInspecting(read),
+    isTraffic: isTraffic(read),
     isHead: head !== undefined,
     askUpstream: revalidationMode(read),
   });

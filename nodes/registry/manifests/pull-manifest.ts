@@ -75,6 +75,8 @@ type PullOptions = Puller & {
   readonly isInspecting?: boolean;
   /** The client is a follower: another Meridian registry that mirrors the image. */
   readonly isFollowing?: boolean;
+  /** False for a read that `meridian traffic` does not count, such as a probe's. It is no demand for `auto` either. */
+  readonly isTraffic?: boolean;
   /** A HEAD request, which triggers no blob prefetch. */
   readonly isHead?: boolean;
   /** `never` skips the upstream. `now` revalidates a tag regardless of its age, if the caller may push. */
@@ -213,14 +215,15 @@ export class PullManifest {
     return gateWarning === undefined ? pulled : { ...pulled, gateWarning };
   }
 
-  #recordPull(repo: RepositoryName, pulled: PulledManifest, { isInspecting, isFollowing, isHead }: PullOptions): void {
+  #recordPull(repo: RepositoryName, pulled: PulledManifest, puller: PullOptions): void {
+    const { isInspecting, isFollowing, isHead, isTraffic = true } = puller;
     if (isInspecting === true) return;
     const { digest, tag, version } = pulled;
     if (isFollowing !== true || this.#deps.clock.wallMs() - wallMsOf(version.hlc) < NEW_IMAGE_MS) {
       this.#deps.pulls.record(repo, digest);
       if (tag !== undefined) this.#deps.pulls.record(repo, tag.tag);
     }
-    if (isHead !== true && isFollowing !== true) this.#deps.demand.noteManifest(repo, digest);
+    if (isTraffic && isHead !== true && isFollowing !== true) this.#deps.demand.noteManifest(repo, digest);
     if (isHead !== true) this.#deps.fetchAhead.afterManifest(repo, pulled);
   }
 
