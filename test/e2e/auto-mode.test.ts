@@ -28,6 +28,7 @@ test("under auto, the next release is local where the last was pulled, and the c
   const [layer, next] = [randomBytes(50_000), `${eu.registry}/app:v2`];
   await applyPolicy(eu.registry, 'replication: [{ match: "**", regions: { "*": auto }, minRegions: 1 }]');
   await new RegionClient(eu).pushImage("app", ["v1"], [randomBytes(50_000)]);
+  await meridian("wait", `${eu.registry}/app:v1`, "--regions", "all", "--level", "pullable");
   await meridian("pull", `${us.registry}/app:v1`, `oci:${join(directory.path, "image")}`);
   await meridian("inspect", `${ap.registry}/app:v1`);
   for (const headers of [{ "meridian-purpose": "probe" }, { "user-agent": "cosign/2" }, { "user-agent": "trivy/1" }]) {
