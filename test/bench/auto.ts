@@ -7,9 +7,8 @@
  * layer that changes weekly, and a layer of its own of a quarter that size. The month begins with an empty registry.
  */
 import { digestOf } from "../../shared/oci/digest.ts";
-import { parseReference, parseRepositoryName } from "../../shared/oci/reference.ts";
-import { blob, push, tag } from "../simulation/placement/placing.ts";
-import { manifestOf, SimCluster } from "../support/simulated/sim-cluster.ts";
+import { parseReference, parseRepositoryName, type RepositoryName } from "../../shared/oci/reference.ts";
+import { type Member, manifestOf, SIGNAL, SimCluster } from "../support/simulated/sim-cluster.ts";
 import { atMost, type Judgement } from "./harness/results.ts";
 
 const PULLERS = ["us-1", "ap-1", "sa-1", "af-1"];
@@ -58,19 +57,20 @@ async function playDay(cluster: SimCluster, day: number): Promise<readonly boole
     period: 1 + (at % 3),
   }));
   const layersOf = (repo: string, build: number): readonly Buffer[] => [
-    blob(`${repo} week ${Math.floor(day / 5)}`, 4 * LAYER_BYTES),
-    blob(`${repo} ${day} ${build}`, LAYER_BYTES),
+    Buffer.alloc(4 * LAYER_BYTES, `${repo} week ${Math.floor(day / 5)} `),
+    Buffer.alloc(LAYER_BYTES, `${repo} ${day} ${build} `),
   ];
   for (const build of [1, 2]) {
     for (const { repo } of services) {
       const layers = layersOf(repo, build);
-      await push(eu, `${repo}:sha-${digestOf(manifestOf(layers)).slice(-7)}`, ...layers);
+      for (const layer of layers) await eu.upload(repo, layer);
+      await tag(eu, repo, `sha-${digestOf(manifestOf(layers)).slice(-7)}`, manifestOf(layers));
     }
     await cluster.world.runFor(STEP_MS);
   }
 
   const released = services.filter(({ period }) => day % period === 0);
-  for (const { repo } of released) await tag(eu, `${repo}:v1.${day}.0`, manifestOf(layersOf(repo, 2)));
+  for (const { repo } of released) await tag(eu, repo, `v1.${day}.0`, manifestOf(layersOf(repo, 2)));
   await cluster.world.runFor(STEP_MS);
   const pulls: boolean[] = [];
   for (const { repo, nodes } of released) {
@@ -81,4 +81,10 @@ async function playDay(cluster: SimCluster, day: number): Promise<readonly boole
     }
   }
   return pulls;
+}
+
+async function tag(member: Member, repo: RepositoryName, name: string, bytes: Buffer): Promise<void> {
+  const precondition = { oneOf: undefined, noneOf: undefined };
+  const request = { repo, reference: parseReference(name), tags: [], bytes, contentType: undefined, precondition };
+  await member.run(async ({ pushManifest }) => await pushManifest.run({ ...request, actor: "ci" }, SIGNAL));
 }
