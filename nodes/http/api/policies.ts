@@ -69,7 +69,7 @@ export const POLICY_ROUTES: readonly Route[] = [
         images,
         regions: [...regions],
         unreachable: [...unreachable],
-        ...(autoRegions.length === 0 ? {} : { autoRegions }),
+        ...(autoRegions.length === 0 ? {} : { autoRegions: autoRegions.toSorted() }),
         retention,
         quotas,
         ...defined({ exports, security }),

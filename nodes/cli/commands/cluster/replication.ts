@@ -44,10 +44,14 @@ export function replicationText({ image, digest, regions, copies, unheard }: Rep
     String(region.partsMissing),
     formatSize(region.bytesMissing),
     formatSize(region.bytesTotal),
-    [region.why, region.auto && `auto, ${region.auto.why}`].filter((why) => why !== undefined).join("; "),
+    region.why ?? "",
   ]);
+  // These reasons go below the table, which truncates long cells.
+  const autoLines = regions.flatMap(({ region, auto }) =>
+    auto ? `${safeText(`${region} is auto, ${auto.why}`)}\n` : [],
+  );
   const head = `${safeText(image)}  ${safeText(digest ?? "unknown")}\n\n`;
   const summary = copies === undefined ? "" : `\ncopies: ${safeText(describeCopies(copies))}\n`;
   const unreachedLines = unheard.map((address) => `${safeText(alertSentence(neverAnsweredAlert(address)))}\n`);
-  return `${head}${formatTable(COLUMNS, rows)}${summary}${unreachedLines.join("")}`;
+  return `${head}${formatTable(COLUMNS, rows)}${summary}${autoLines.join("")}${unreachedLines.join("")}`;
 }
