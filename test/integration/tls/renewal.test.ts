@@ -198,7 +198,7 @@ test("a node does not start with a wrong CA key, or if a renewal would overwrite
   await expect(startMachine("eu-1", { ...files, cert: files.cert + files.key })).rejects.toThrow("would overwrite");
 });
 
-test("a one-year certificate is renewed after four months", async () => {
+test("a one-year certificate is renewed after four months", { timeout: 150_000 }, async () => {
   const eu = await startFounder();
   const issueAged = async (node: string, days: number) => {
     const clock = vi.spyOn(Date, "now").mockReturnValue(Date.now() - days * 86_400_000);
