@@ -4,6 +4,7 @@
  * The rare releases that were pushed amid the faults must arrive without a pull, and so must the next busy one.
  */
 import { invariant } from "../../shared/invariant.ts";
+import type { Digest } from "../../shared/oci/digest.ts";
 import type { NodeHost } from "../host/node-host.ts";
 import { WELL } from "../host/storage-fault.ts";
 import type { AutoStep } from "../model/auto-plan.ts";
@@ -29,6 +30,8 @@ export class AutoRun {
   readonly #rare: readonly Service[];
   /** Releases that `minRegions` may have placed in another region, while that region took the source for dead. */
   readonly #displaced = new Set<Release>();
+  /** Layers that their region has held. A full disk may evict them again, like any lazy copy. */
+  readonly #arrived = new Set<Digest>();
   #isOver = false;
 
   constructor(story: Story, telling: Telling) {
@@ -58,7 +61,7 @@ export class AutoRun {
       async ({ operations }) => await operations.applyPolicy.run({ text: POLICY, actor: "operator" }),
     );
     await world.delay(SETTLE_MS);
-    const watching = this.#watchSource();
+    const watching = this.#watch();
     await this.#releaseAndPull([...this.#busy, ...this.#rare]);
 
     const requests = await this.#run.begin(settings.autoSteps ?? [], async (step) => await this.#perform(step));
@@ -126,9 +129,13 @@ export class AutoRun {
     }
   }
 
-  async #watchSource(): Promise<void> {
+  async #watch(): Promise<void> {
     while (!this.#isOver) {
       for (const { repo, region, releases } of [...this.#busy, ...this.#rare]) {
+        const hosts = this.#hosts.filter((host) => host.region === region);
+        for (const digest of releases.flatMap(({ blobs }) => blobs)) {
+          if (!this.#arrived.has(digest) && hosts.some((host) => host.holdsWhole(digest))) this.#arrived.add(digest);
+        }
         const rings = this.#hosts.flatMap((host) =>
           host.region === region ? [] : (host.node?.operations.placement.map.ring ?? []),
         );
@@ -141,11 +148,10 @@ export class AutoRun {
 
   async #expectCopied({ repo, region }: Service, releases: readonly Release[]): Promise<void> {
     const { world } = this.#run.deps;
-    const hosts = this.#hosts.filter((host) => host.region === region);
     const untilMs = world.nowMs + COPY_MS_MAX;
     for (const { blobs } of releases.filter(({ isAcknowledged }) => isAcknowledged)) {
-      const missing = () => blobs.filter((digest) => !hosts.some((host) => host.holdsWhole(digest)));
-      while (missing().length > 0 && world.nowMs < untilMs && this.#run.isClean()) await world.delay(POLL_MS);
+      const missing = () => blobs.filter((digest) => !this.#arrived.has(digest));
+      while (missing().length > 0 && world.nowMs < untilMs) await world.delay(POLL_MS);
       this.#run.count("releases expected in advance");
       this.#run.findings.expect(
         missing().length === 0,
