@@ -10,7 +10,7 @@ const ROOT = join(import.meta.dirname, "..");
 const PAGES = globSync(["*.md", "{docs,deploy,nodes,shared,proto,cluster-sim,test}/**/*.md"], { cwd: ROOT });
 const read = (file: string): string => readFileSync(join(ROOT, file), "utf8");
 
-const GENERATED = new Map<string, () => string | Promise<string>>([
+const GENERATED = new Map<string, () => readonly string[] | Promise<readonly string[]>>([
   ["docs/reference/cli.md", cliReference],
   ["docs/reference/configuration.md", configurationReference],
   ["docs/reference/metrics.md", metricsReference],
