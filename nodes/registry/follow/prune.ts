@@ -10,14 +10,15 @@ import { pluralize } from "../../../shared/format.ts";
 import { ACTOR_LENGTH_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { Tag } from "../../../shared/oci/reference.ts";
+import type { Reference, Tag } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { FollowRule } from "../../../shared/policy/sections/follow.ts";
 import { followRuleOf, upstreamName } from "../../../shared/policy/sections/upstreams.ts";
 import type { CacheFacts } from "../../protocol/unused-images.ts";
-import { readCacheFacts } from "../../storage/images/cache-facts.ts";
+import { isPush, readCacheFacts } from "../../storage/images/cache-facts.ts";
 import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Store } from "../../storage/rows/view.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
 import { type DeleteManifestDeps, type DeleteManifestRequest, deleteManifest } from "../manifests/delete-manifest.ts";
 import { desiredStateOf } from "../upstreams/followed-tags.ts";
 import { digestAtUpstream, type FollowedRepository, type Listing, type ListingDeps } from "./listing.ts";
@@ -101,7 +102,8 @@ export async function prune(deps: PruneDeps, pruning: PruneRun): Promise<void> {
     if (unsettled !== undefined) throw new PruneRefusedError(`nothing is pruned: ${unsettled}`);
     signal.throwIfAborted();
     try {
-      await deleteManifest(deps, { ...request, repo: from.repo, actor });
+      const guard = async (transaction: Transaction) => await expectNotPushed(transaction, from, request.reference);
+      await deleteManifest(deps, { ...request, repo: from.repo, actor, guard });
       pruning.onPruned();
     } catch (cause) {
       if (!(cause instanceof RegistryError) || cause.status >= 429) throw cause;
@@ -129,6 +131,18 @@ export async function prune(deps: PruneDeps, pruning: PruneRun): Promise<void> {
   }
   expectNoneLost(pruning, pruning.absent);
   if (refusals.length > 0) throw new PruneRefusedError(`the upstream has deleted what must stay here: ${refusals[0]}`);
+}
+
+/** A push from across a partition can arrive while the upstream confirms a delete. */
+async function expectNotPushed(
+  transaction: Transaction,
+  { repo }: FollowedRepository,
+  reference: Reference,
+): Promise<void> {
+  const { versions } = await transaction.register(
+    reference.kind === "tag" ? { ...reference, repo } : { kind: "manifest", repo, digest: reference.digest },
+  );
+  if (versions.some(isPush)) throw new RegistryError("DENIED", undefined, { status: 412, message: "pushed meanwhile" });
 }
 
 /** Finds the tags to prune. A signature's tag is kept if its image is protected from pruning. */

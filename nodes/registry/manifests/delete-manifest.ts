@@ -19,6 +19,8 @@ export type DeleteManifestRequest = {
   readonly precondition?: Precondition;
   /** A delete by digest succeeds only if the manifest has exactly these tags. */
   readonly expectedTags?: ReadonlySet<Tag>;
+  /** Runs in the delete's transaction, and throws to refuse it. */
+  readonly guard?: (transaction: Transaction) => Promise<void>;
   readonly actor: string;
 };
 
@@ -51,6 +53,7 @@ export async function deleteManifest(
     const digest = await currentDigest(transaction, request);
     if (digest === undefined) throw new RegistryError("MANIFEST_UNKNOWN");
     if (request.precondition !== undefined) await expectPrecondition(transaction, request, request.precondition);
+    if (request.guard !== undefined) await request.guard(transaction);
     await expectSignaturesKept(transaction);
     if (reference.kind === "tag") {
       await expectTagWritable(transaction, policy.current(), { repo, tag: reference.tag }, undefined);

@@ -68,7 +68,7 @@ export async function readCacheFacts(
 }
 
 /** Scan reports and add-wins repairs are written by the registry itself, so they do not count as pushes. */
-function isPush(version: Version): boolean {
+export function isPush(version: Version): boolean {
   const { actor } = version.author;
   return version.value.kind !== "removed" && !isFromUpstream(version) && ![SCANNER_ACTOR, REPAIR_ACTOR].includes(actor);
 }

@@ -321,29 +321,33 @@ test("an immutable image keeps its signature", async () => {
   expect(await it.status()).toMatchObject({ state: "current", pruned: 0 });
 });
 
-test("a manifest that gets a tag while its delete is being confirmed is not pruned", async () => {
-  const it = await Following.start(["eu-1", "us-1"]);
-  const [us, image] = [it.cluster.at("us-1"), built("old")];
-  it.publish("app:v2");
-  const { digest, bytes } = it.store("app:v1", ...image);
-  const heal = it.cluster.isolate(us);
-  await push(us, "hub/app:own", image);
-  await it.follow(policyOf([{ prune: true }]));
-  await it.pass(ROUND_MS);
+test.each(["tag", "digest"])(
+  "a manifest that is pushed by %s while its delete is being confirmed stays",
+  async (by) => {
+    const it = await Following.start(["eu-1", "us-1"]);
+    const [us, image] = [it.cluster.at("us-1"), built("old")];
+    it.publish("app:v2");
+    const { digest, bytes } = it.store("app:v1", ...image);
+    const heal = it.cluster.isolate(us);
+    await push(us, by === "tag" ? "hub/app:own" : "hub/app", image);
+    await it.follow(policyOf([{ prune: true }]));
+    await it.pass(ROUND_MS);
 
-  // The manifest's delete is confirmed right after the tag's. `own` arrives during that slow request.
-  it.source.fault = ({ call, name }) => {
-    if (call !== "resolve" || name !== "v1") return undefined;
-    it.source.roundTripMs = 10_000;
-    heal();
-    return undefined;
-  };
-  it.source.withdraw("app:v1");
-  it.source.withdraw("app", bytes);
-  await it.pass(2 * ROUND_MS);
+    // The manifest's delete is confirmed right after the tag's. The push arrives during that slow request.
+    it.source.fault = ({ call, name }) => {
+      if (call !== "resolve" || name !== "v1") return undefined;
+      it.source.roundTripMs = 10_000;
+      heal();
+      return undefined;
+    };
+    it.source.withdraw("app:v1");
+    it.source.withdraw("app", bytes);
+    await it.pass(2 * ROUND_MS);
 
-  expect(await it.tags()).toEqual({ own: digest, v2: expect.any(String) });
-});
+    expect(await it.tags()).toEqual({ own: by === "tag" ? digest : undefined, v2: expect.any(String) });
+    expect(await it.holds(image[0])).toBe(true);
+  },
+);
 
 test("scan reports, which the upstream never had, stay as long as their image", async () => {
   const it = await Following.start();
