@@ -296,7 +296,7 @@ export class CachedManifests {
     await storeManifest(this.#deps, from, fetched);
     const blobs = fetched.manifest.blobs.filter(({ digest }) => digest !== EMPTY_JSON);
     await forEachConcurrently(blobs, CONCURRENCY, async ({ digest }) => {
-      await this.#deps.fetchBlob.prefetch(digest, signal, "client", { repo: from.repo });
+      await this.#deps.fetchBlob.prefetch(digest, signal, "client", { repo: from.repo, trigger: "read" });
     });
   }
 

@@ -74,7 +74,7 @@ export class TagMoves {
     const isCurrent = (): boolean => this.#moves.peek(key) === move;
     const complete = async (): Promise<void> => {
       await forEachConcurrently(blobs, CONCURRENCY, async ({ digest }) => {
-        await this.#deps.fetchBlob.prefetch(digest, signal, "client", { repo });
+        await this.#deps.fetchBlob.prefetch(digest, signal, "client", { repo, trigger: "read" });
       });
       if (isCurrent()) await write(signal);
       if (isCurrent()) this.#moves.delete(key);
