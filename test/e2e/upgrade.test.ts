@@ -20,20 +20,36 @@ type Release = {
   readonly version: string;
   /** It is given an upstream. */
   readonly caches: boolean;
-  readonly hasEdges: boolean;
+  /** It is given two edges and an export. */
+  readonly syncs: boolean;
   /** A part of the policy that it cannot read, and the peer protocol by which others know that. */
-  readonly tooOld?: { readonly newKey: object; readonly protocol: number };
+  readonly tooOld: { readonly newKey: object; readonly protocol: number };
 };
 
 const CURRENT = join(PROJECT, "nodes/cli/meridian");
-/** The cache doubles the pushes and pulls. */
-const LAST: Release = { ...LAST_RELEASE, caches: IS_SOAK, hasEdges: true };
+const POLICY = {
+  replication: [
+    { match: "team/**", regions: { "*": "eager" }, writeConcern: { regions: 2, timeout: "60s" } },
+    { match: "eu-only/**", regions: { eu: "eager", "*": "never" } },
+  ],
+  immutable: [{ match: "team/**", tags: "v*" }],
+};
+const LAST: Release = {
+  ...LAST_RELEASE,
+  // The cache doubles the pushes and pulls.
+  caches: IS_SOAK,
+  syncs: true,
+  tooOld: {
+    protocol: 4,
+    newKey: { replication: [...POLICY.replication, { match: "ci/**", regions: { "*": "auto" } }] },
+  },
+};
 const EARLIER: readonly Release[] = [
   {
     commit: "4976a135",
     version: "0.1.0",
     caches: false,
-    hasEdges: false,
+    syncs: false,
     tooOld: {
       protocol: 2,
       newKey: { upstreams: [{ prefix: "hub", url: `http://127.0.0.1:${await reservedPort()}` }] },
@@ -43,18 +59,11 @@ const EARLIER: readonly Release[] = [
     commit: "9bd62fee",
     version: "0.2.0",
     caches: true,
-    hasEdges: false,
+    syncs: false,
     tooOld: { protocol: 3, newKey: { retention: [{ match: "ci/**", keepImages: 3 }] } },
   },
 ];
 const RELEASES = effort([LAST], [...EARLIER, LAST]);
-const POLICY = {
-  replication: [
-    { match: "team/**", regions: { "*": "eager" }, writeConcern: { regions: 2, timeout: "60s" } },
-    { match: "eu-only/**", regions: { eu: "eager", "*": "never" } },
-  ],
-  immutable: [{ match: "team/**", tags: "v*" }],
-};
 /** Images that no peer can restore. A small layer is kept in the database, a large one as a file. */
 const EU_ONLY = { "eu-only/app:small": "sample:secret", "eu-only/app:large": "sample:secret:256KiB" };
 const PATIENCE_MS = 120_000;
@@ -65,18 +74,22 @@ function digestIn(output: string): string {
   return digest;
 }
 
-describe.each(RELEASES)("release $version", async ({ commit, version, caches, hasEdges, tooOld }) => {
+describe.each(RELEASES)("release $version", async ({ commit, version, caches, syncs, tooOld }) => {
   const { path: root, remove } = await temporaryFolder();
   const access = new LabAccess(root);
   const [eu, us, ap] = [await newRegion("eu"), await newRegion("us"), await newRegion("ap")];
   const regions = [eu, us, ap];
   /** A lone node without accounts. */
   const upstream = await newNode("upstream");
+  /** Another such node, which receives the export. */
+  const target = await newNode("target");
   /** The first is upgraded before its hub, and the second after it. */
-  const edges = hasEdges ? [await newEdge("shop"), await newEdge("ship")] : [];
-  const policy = caches
-    ? { ...POLICY, upstreams: [{ prefix: "hub", url: `http://${upstream.listen.registry}` }] }
-    : POLICY;
+  const edges = syncs ? [await newEdge("shop"), await newEdge("ship")] : [];
+  const policy = {
+    ...POLICY,
+    ...(caches && { upstreams: [{ prefix: "hub", url: `http://${upstream.listen.registry}` }] }),
+    ...(syncs && { exports: [{ match: "team/**", to: `http://${target.listen.registry}/mirror` }] }),
+  };
   const processes = new Map<NodeConfig, ChildProcess>();
   type NodeConfig = typeof upstream;
   type Region = typeof eu;
@@ -85,6 +98,7 @@ describe.each(RELEASES)("release $version", async ({ commit, version, caches, ha
   const pushed: Images = new Map();
   const pushedToEuOnly: Images = new Map();
   const cached: Images = new Map();
+  const seenAtTarget: Images = new Map();
   /** What the release has cached in each region. Nobody pulls it again while the upstream runs. */
   const cachedByRelease = new Map<string, Images>();
   /** A copy of each data folder as the release left it, with the images that it had served. */
@@ -152,6 +166,7 @@ describe.each(RELEASES)("release $version", async ({ commit, version, caches, ha
   async function startReleasedCluster(released: string): Promise<void> {
     await Promise.all(regions.map(async (region) => await start(region, released)));
     if (caches) await start(upstream, CURRENT);
+    if (syncs) await start(target, CURRENT);
 
     const logIn = async (who: string, password: string) => {
       for (const region of regions) await meridian(who, region, `login HOST -u ${who} --password-stdin`, password);
@@ -231,6 +246,18 @@ describe.each(RELEASES)("release $version", async ({ commit, version, caches, ha
       await expect.poll(status, { timeout: PATIENCE_MS }).toContain("3 of 3 nodes reachable");
     });
     await underLoad(regions);
+    await expectUpgraded(regions.slice(0, regions.indexOf(region) + 1));
+    await expectExported(pushed);
+  }
+
+  async function expectExported(images: Images): Promise<void> {
+    if (!syncs) return;
+    for (const [image, digest] of images) {
+      if (seenAtTarget.get(image) === digest) continue;
+      const exported = async () => await pull(target, `mirror/${image}`, "stranger").catch(String);
+      await expect.poll(exported, { timeout: PATIENCE_MS }).toBe(digest);
+      seenAtTarget.set(image, digest);
+    }
   }
 
   /** Unlike a pull, this fetches nothing: the edges must copy the images by themselves. */
@@ -259,18 +286,25 @@ describe.each(RELEASES)("release $version", async ({ commit, version, caches, ha
     }
   }
 
-  async function versions(): Promise<readonly string[]> {
-    const { members }: { members: { version: string }[] } = JSON.parse(
-      await meridian("admin", eu, "members --format json"),
+  /** The version of each member or edge by its name, as `region` lists them. */
+  async function versions(region: Region, list: "members" | "edges"): Promise<Record<string, string>> {
+    const listed: Record<typeof list, { node: string; version: string }[]> = JSON.parse(
+      await meridian("admin", region, `${list} --format json`),
     );
-    return members.map((member) => member.version).toSorted();
+    return Object.fromEntries(listed[list].map((one) => [one.node, one.version]));
+  }
+
+  async function expectUpgraded(upgraded: readonly Region[]): Promise<void> {
+    const expected = Object.fromEntries(regions.map((one) => [one.node, upgraded.includes(one) ? VERSION : version]));
+    for (const region of regions) await expect.poll(async () => await versions(region, "members")).toEqual(expected);
   }
 
   test("a cluster is upgraded node by node under pushes and pulls, and loses nothing", {
     ...needs("history"),
     timeout: 900_000,
   }, async () => {
-    const withNewKey = { ...policy, ...tooOld?.newKey };
+    expect(VERSION, "equal versions would hide a node that was not upgraded").not.toBe(version);
+    const withNewKey = { ...policy, ...tooOld.newKey };
     const released = await unpackRelease(commit, join(root, "release"));
     await startReleasedCluster(released);
     await underLoad(regions);
@@ -278,6 +312,8 @@ describe.each(RELEASES)("release $version", async ({ commit, version, caches, ha
       await pullThrough([region], cachedByRelease.getOrInsert(region.node, new Map()), region.region);
     }
     const grants = await meridian("admin", eu, "access list");
+    await expectUpgraded([]);
+    await expectExported(pushed);
 
     if (edges[0] !== undefined) {
       await expectEdgesToFollow();
@@ -286,7 +322,6 @@ describe.each(RELEASES)("release $version", async ({ commit, version, caches, ha
       await expectEdgesToFollow();
     }
     await upgrade(eu);
-    expect(await versions()).toEqual([version, version, VERSION]);
     // A tag is moved at a node of each release, and rolled back at one of the other.
     for (const [writer, other] of [
       [eu, us],
@@ -297,12 +332,14 @@ describe.each(RELEASES)("release $version", async ({ commit, version, caches, ha
       const [previous] = [await push(`${writer.region}1`), await push(`${writer.region}2`)];
       await meridian("admin", writer, "verify");
       expect(digestIn(await meridian("ci", other, "rollback HOST/team/app:stable"))).toBe(previous);
+      await expectExported(new Map([["team/app:stable", previous]]));
     }
     await upgrade(us);
-    if (tooOld !== undefined) await expect(applyPolicy(withNewKey)).rejects.toThrow("ap-1");
+    const traffic: unknown = JSON.parse(await meridian("admin", eu, "traffic --format json"));
+    expect(traffic).toMatchObject({ unanswered: [ap.node] });
+    await expect(applyPolicy(withNewKey)).rejects.toThrow("ap-1");
     await upgrade(ap);
 
-    await expect.poll(versions).toEqual([VERSION, VERSION, VERSION]);
     expect(new Set(pushed.values()).size).toBeGreaterThanOrEqual(18);
     expect(new Set(cached.values()).size).toBe(caches ? pushed.size : 0);
     await stop(upstream);
@@ -315,15 +352,19 @@ describe.each(RELEASES)("release $version", async ({ commit, version, caches, ha
     const history = async (region: Region) => await meridian("admin", region, "history HOST/team/app:stable");
     expect([await history(us), await history(ap)]).toEqual([await history(eu), await history(eu)]);
     await expectEdgesToFollow();
-    if (tooOld !== undefined) {
-      await applyPolicy(withNewKey);
-      expect(await meridian("admin", eu, "policy show")).toContain(Object.keys(tooOld.newKey).join());
+    // Only the upgraded edge reports.
+    const reporting = Object.fromEntries(edges.slice(0, 1).map(({ node }) => [node, VERSION]));
+    await expect.poll(async () => await versions(eu, "edges"), { timeout: PATIENCE_MS }).toEqual(reporting);
 
-      // A node that goes back to the release can no longer obey the policy.
-      await restart(ap, released);
-      await restart(us, CURRENT);
-      await expectCalledTooOld(ap, [eu, us], tooOld.protocol);
-    }
+    expect(await meridian("admin", eu, "policy show")).toContain(JSON.stringify(policy));
+    await applyPolicy(withNewKey);
+    expect(await meridian("admin", eu, "policy show")).toContain(JSON.stringify(withNewKey));
+
+    // A node that goes back to the release can no longer obey the policy, but reads its upgraded data directory.
+    await restart(ap, released);
+    await restart(us, CURRENT);
+    await expectCalledTooOld(ap, [eu, us], tooOld.protocol);
+    if (commit === LAST.commit) await expectToServe(ap, pushed, grants);
 
     // In a cluster, peers would repair what an upgrade lost. So each edge and copy is upgraded with no peer running.
     await Promise.all(regions.map(stop));
