@@ -52,7 +52,7 @@ provide_node() {
 build_console() {
   tools=$("$node" -p 'const [file, ...names] = process.argv.slice(1);
     names.map((name) => `${name}@${require(file).devDependencies[name]}`).join(" ")' \
-    "$package/package.json" vite svelte @sveltejs/vite-plugin-svelte) || return
+    "$package/package.json" vite svelte @sveltejs/vite-plugin-svelte uplot) || return
   modules=$package/node_modules
   [ -d "$modules/typebox" ] || modules=$package/..
   # npm leaves out the bundler's native part if it runs on a Node that is too old for that.

@@ -2,7 +2,7 @@
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdir, readdir, readFile, rename, stat, symlink, utimes, writeFile } from "node:fs/promises";
+import { glob, mkdir, readdir, readFile, rename, stat, symlink, utimes, writeFile } from "node:fs/promises";
 import { delimiter, dirname, join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { digestOf } from "../../../shared/oci/digest.ts";
@@ -11,6 +11,7 @@ import { CHART } from "../../support/deploy/chart.ts";
 import { expectConsoleAt } from "../../support/deploy/console-check.ts";
 import { PROJECT, run } from "../../support/deploy/programs.ts";
 import { noise } from "../../support/fixtures/oci-fixtures.ts";
+import { reservedPort } from "../../support/reserved-port.ts";
 import { IS_SOAK } from "../../support/runner/effort.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
@@ -49,6 +50,41 @@ async function expectLabAndConsole(
   return up.stderr;
 }
 
+/** Sets up a node with `init`, starts it, and pulls what it has pushed there, with TLS and accounts. */
+async function expectInitAndPull(name: string, launcher: string, variables: NodeJS.ProcessEnv = {}): Promise<void> {
+  const home = join(root, `home for ${name}`);
+  await mkdir(home);
+  const env = {
+    PATH,
+    HOME: home,
+    XDG_CONFIG_HOME: home,
+    DOCKER_CONFIG: home,
+    MERIDIAN_NO_DOWNLOAD: "1",
+    XDG_CACHE_HOME: join(root, name),
+    ...variables,
+  };
+  const meridian = async (line: string) => (await run(launcher, line.split(" "), { cwd: home, env })).stdout;
+  const ports = [await reservedPort(), await reservedPort(), await reservedPort()];
+  const image = `127.0.0.1:${ports[0]}/team/app:v1`;
+
+  await meridian(`init --region eu --host 127.0.0.1 --ports ${ports.join()}`);
+  using node = spawn(launcher, ["serve", "--config=meridian/config.yaml"], { cwd: home, env });
+  const closed = once(node, "close");
+  let log = "";
+  node.stderr.on("data", (chunk) => (log += String(chunk)));
+  await expect.poll(() => log).toContain("the node is ready");
+  const pushed = /sha256:\w{64}/.exec(await meridian(`push sample:hello ${image}`))?.[0] ?? "no digest";
+  await meridian(`pull ${image} oci:pulled`);
+  node.kill("SIGTERM");
+
+  expect(await readFile(join(home, "pulled/index.json"), "utf8")).toContain(pushed);
+  expect(await closed).toEqual([0, null]);
+}
+
+test("a clone runs init and serves a pull", async () => {
+  await expectInitAndPull("clone", join(PROJECT, "nodes/cli/meridian"));
+});
+
 test("make, the launcher, the image and the chart name the same versions", async () => {
   expect(await read("nodes/cli/meridian")).toContain(`NODE_VERSION=${NODE_VERSION}\n`);
   expect(await read("deploy/Dockerfile")).toContain(`NODE_IMAGE=node:${NODE_VERSION}-slim`);
@@ -57,6 +93,17 @@ test("make, the launcher, the image and the chart name the same versions", async
 
 test("the package has no script that would break a global installation from git", async () => {
   expect(await read("package.json")).not.toMatch(/"(?:prepare|prepack|build|(?:pre|post)?install)":/);
+});
+
+test("an installation from git fetches each development package that the console imports", async () => {
+  const { devDependencies }: { devDependencies: object } = JSON.parse(await read("package.json"));
+  const sources = (await Array.fromAsync(glob("nodes/console/**/*.{ts,svelte}", { cwd: PROJECT }), read)).join("");
+  const imported = Object.keys(devDependencies).filter((name) =>
+    new RegExp(`(from|import) "${name}["/]`).test(sources),
+  );
+  const fetched = /package\.json" (vite .*)\)/.exec(await read("nodes/cli/first-run.sh"))?.[1]?.split(" ");
+
+  expect(fetched?.toSorted()).toEqual(imported.toSorted());
 });
 
 test("the container image and the lab give Node the same options as the launcher", async () => {
@@ -114,6 +161,10 @@ describe("the packed file, where npm installs it,", async () => {
   test("runs from its bundle, including its worker threads", async () => {
     expect(await run(bundled.launcher, ["version"])).toEqual({ stdout: `${VERSION}\n`, stderr: "" });
     await expectToServe(bundled);
+  });
+
+  test("runs init and serves a pull", async () => {
+    await expectInitAndPull("packed", bundled.launcher);
   });
 
   test("names the sources and their lines in a stack trace", async () => {
@@ -189,7 +240,7 @@ if (IS_SOAK) {
     { name: "the packed file", source: packed, buildsConsole: false },
     { name: "a git URL", source: `git+file://${PROJECT}`, buildsConsole: true },
   ])(
-    "installed from $name, it runs the lab and its console on the machine's own Node",
+    "installed from $name, it runs the lab, its console and init on the machine's own Node",
     { timeout: 900_000 },
     async ({ name, source, buildsConsole }) => {
       const withoutOwnNode = PATH.split(delimiter).filter((folder) => !folder.includes("/.node/"));
@@ -203,6 +254,7 @@ if (IS_SOAK) {
       expect(notes.includes("installing Node")).toBe(isTooOld);
       expect(notes.includes("building the web console")).toBe(buildsConsole);
       expect(await user(launcher, "version")).toEqual({ stdout: `${VERSION}\n`, stderr: "" });
+      await expectInitAndPull(name, launcher, { PATH: withoutOwnNode.join(delimiter) });
     },
   );
 }
