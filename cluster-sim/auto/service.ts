@@ -43,8 +43,9 @@ export class Service {
     };
     this.releases.push(release);
     await host.ask(async ({ operations }) => {
-      for (const blob of blobs)
+      for (const blob of blobs) {
         await operations.pushBlob({ repo, digest: digestOf(blob), body: once(blob), actor }, signal);
+      }
       const precondition = { oneOf: undefined, noneOf: undefined };
       const content = { bytes, contentType: undefined, tags: [] };
       await operations.pushManifest.run(

@@ -122,6 +122,7 @@ function later<One extends Entry>(left: One, right: One): One {
 /** Merges the entries of each name, and keeps the latest. */
 function latest<One extends Entry>(entries: readonly One[], merge: (left: One, right: One) => One): One[] {
   return Array.from(Map.groupBy(entries, ({ name }) => name).values(), (group) => group.reduce(merge))
-    .toSorted((left, right) => right.atMs - left.atMs || (left.name < right.name ? -1 : 1))
+    .toSorted((left, right) => (left.name < right.name ? -1 : 1))
+    .toSorted((left, right) => right.atMs - left.atMs)
     .slice(0, DEMAND_ENTRIES_MAX);
 }

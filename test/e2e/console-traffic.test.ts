@@ -57,7 +57,7 @@ describe("the console's traffic", needs("chromium"), () => {
     }
     await page.getByLabel("Period").selectOption("30d");
 
-    await card("100% of bytes were served locally").waitFor();
+    await page.getByText(/^100% of the .+ served was already in the region/).waitFor();
     expect(await column("Pulls")).toEqual(["1", "1"]);
     expect(await card("Pulls per day").locator("details td").count()).toBe(30);
     await page.getByRole("link", { name: "team/web" }).click();
@@ -77,7 +77,7 @@ describe("the console's traffic", needs("chromium"), () => {
   test("pages and searches 10,000 repositories, with advice, missing members and days without pulls", async () => {
     await page.route(ROUTE, async (route) => await route.fulfill({ json: LARGE }));
     await page.goto("#/traffic");
-    await card("99% of bytes were served locally. Replication added 2 KiB").waitFor();
+    await page.getByText(/^99% of the .+ Replication copied 2 KiB more/).waitFor();
     for (const text of ["eu never pulls app0.", "exclude us-1"]) await page.getByText(text).waitFor();
     expect((await card("Pulls per day").locator("details td").allTextContents()).join(" ")).toBe("5 0 5 0 0 0 0");
 

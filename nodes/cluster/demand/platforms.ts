@@ -34,7 +34,7 @@ export async function pulledImages(graph: RepositoryGraph, { manifests, blobs }:
       (layer) => layer,
     );
     const proven = read.filter(({ digest }) =>
-      layers.get(digest)?.some((layer) => blobs.has(layer) && uses.get(layer)?.length === 1),
+      (layers.get(digest) ?? []).some((layer) => blobs.has(layer) && uses.get(layer)?.length === 1),
     );
     return { root, platforms: (proven.length > 0 ? proven : read).flatMap((entry) => nameOf(entry) ?? []) };
   });
@@ -54,8 +54,9 @@ export async function partsFor(
     if (linked === undefined) continue;
     const entries = linked.manifest?.kind === "index" ? linked.manifest.entries : [];
     const wanted = new Set<string>(entries.filter((entry) => isWanted(nameOf(entry))).map((entry) => entry.digest));
-    for (const entry of entries)
+    for (const entry of entries) {
       if (!wanted.has(entry.annotations?.[ATTESTED] ?? entry.digest)) wanted.delete(entry.digest);
+    }
     for (const part of await graph.directPartsOf(linked)) {
       if (entries.length === 0 || wanted.has(part.digest)) parts.add(part.digest);
     }

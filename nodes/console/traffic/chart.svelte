@@ -1,4 +1,5 @@
 <script lang="ts">
+  // oxlint-disable-next-line import/no-unassigned-import -- Vite bundles the style sheet
   import "uplot/dist/uPlot.min.css";
   import Card from "../ui/card.svelte";
   import { type Chart, drawChart } from "./draw-chart.ts";

@@ -1,4 +1,4 @@
-/** Turns the traffic report into the page's headline, chart series and table rows. */
+/** Turns the traffic report into the page's chart series and table rows. */
 import type { TrafficCountsJson, TrafficJson } from "../../../shared/api/traffic.ts";
 import { spacedSize } from "../../../shared/format.ts";
 import { type Orders, parseOrder } from "../repositories/orders.ts";
@@ -24,19 +24,6 @@ export const ORDERS: Orders = [
 
 export function formatCount(key: keyof TrafficCountsJson, value: number): string {
   return key.endsWith("Bytes") ? spacedSize(value) : value.toLocaleString("en");
-}
-
-/** Rounds down, so that 100% means that no client waited for another region. */
-export function localShare({ localBytes, servedBytes }: TrafficCountsJson): string {
-  return `${Math.floor((100 * localBytes) / servedBytes)}%`;
-}
-
-export function headlineOf(total: TrafficJson["total"]): string {
-  const served =
-    total.servedBytes === 0 ? "No layers were served." : `${localShare(total)} of bytes were served locally.`;
-  const size = spacedSize(Math.abs(total.savedBytes));
-  if (total.savedBytes === 0) return served;
-  return `${served} Replication ${total.savedBytes > 0 ? "saved" : "added"} ${size} of cross-region traffic.`;
 }
 
 /** The report omits days without traffic, which the charts must show as 0. */

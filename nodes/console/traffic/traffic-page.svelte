@@ -1,6 +1,7 @@
 <script lang="ts">
   import { TRAFFIC_API } from "../../../shared/api/traffic.ts";
   import { spacedSize } from "../../../shared/format.ts";
+  import { trafficHeadline } from "../../../shared/status/traffic-text.ts";
   import { call } from "../api/http.ts";
   import { address } from "../state/address.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
@@ -10,7 +11,7 @@
   import Heading from "../ui/heading.svelte";
   import Loaded from "../ui/loaded.svelte";
   import Chart from "./chart.svelte";
-  import { COLUMNS, formatCount, headlineOf, seriesOf } from "./report.ts";
+  import { COLUMNS, formatCount, seriesOf } from "./report.ts";
   import TrafficTable from "./traffic-table.svelte";
 
   /** Each report asks every member, so events do not refresh it. */
@@ -61,7 +62,7 @@
     {#if rows.length === 0}
       <p class="card empty"><strong>No traffic in this period</strong>Pulls appear here within a minute.</p>
     {:else}
-      <Card title={headlineOf(total)}>
+      <Card title={trafficHeadline(total)}>
         <Figures figures={Object.fromEntries(COLUMNS.map(({ key, label }) => [label, formatCount(key, total[key])]))} />
       </Card>
       {#if period > 1}

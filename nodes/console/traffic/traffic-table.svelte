@@ -1,13 +1,14 @@
 <script lang="ts">
   import type { TrafficJson } from "../../../shared/api/traffic.ts";
   import { pluralize } from "../../../shared/format.ts";
+  import { localShare } from "../../../shared/status/traffic-text.ts";
   import OrderSelect from "../repositories/order-select.svelte";
   import Pager from "../repositories/pager.svelte";
   import SearchBox from "../repositories/search-box.svelte";
   import { address } from "../state/address.svelte.ts";
   import { pageOf } from "../state/page.ts";
   import Card from "../ui/card.svelte";
-  import { COLUMNS, formatCount, localShare, ORDERS, selectRows } from "./report.ts";
+  import { COLUMNS, formatCount, ORDERS, selectRows } from "./report.ts";
 
   const PAGE_SIZE = 25;
 

@@ -54,8 +54,8 @@ export class Exchange {
     { host, port, isTls, authorization, purpose }: Address,
     onBytes: (bytes: number) => void = () => undefined,
   ) {
-    const header =
-      authorization === undefined ? purpose && `Meridian-Purpose: ${purpose}` : `Authorization: ${authorization}`;
+    const purposeHeader = purpose === undefined ? undefined : `Meridian-Purpose: ${purpose}`;
+    const header = authorization === undefined ? purposeHeader : `Authorization: ${authorization}`;
     this.#onBytes = onBytes;
     const onread = {
       buffer: SHARED_BUFFER,

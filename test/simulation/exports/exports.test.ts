@@ -5,10 +5,10 @@ import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { artifact, EMPTY, index } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
+import { built, push, statusAt, TO, tagsAt, writerAndOther } from "../../support/simulated/exporting.ts";
 import { SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { addScanner } from "../security/scanning-cluster.ts";
 import { Following, policyOf } from "../upstreams/following.ts";
-import { built, push, statusAt, TO, tagsAt, writerAndOther } from "./exporting.ts";
 
 const RULE = { match: "prod/**", to: TO };
 const POLICY = { exports: [RULE] };

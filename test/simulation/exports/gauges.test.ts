@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { built, push, TO } from "../../support/simulated/exporting.ts";
 import { SimCluster } from "../../support/simulated/sim-cluster.ts";
-import { built, push, TO } from "./exporting.ts";
 
 test("the gauges show how long a rule has been behind, and end with the rule", async () => {
   const cluster = await SimCluster.start(["eu-1"]);

@@ -4,8 +4,8 @@ import { expect, test } from "vitest";
 import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import type { ExportTargets } from "../../../nodes/ports/export-targets.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
+import { built, push, pushRequest } from "../../support/simulated/exporting.ts";
 import { type Member, SimCluster } from "../../support/simulated/sim-cluster.ts";
-import { built, push, pushRequest } from "./exporting.ts";
 
 const [ONE, TWO] = [built("1"), built("2")];
 const ONE_WAY_MS = 50;

@@ -4,8 +4,8 @@ import { SCRUB_START_MS } from "../../../nodes/cluster/health/scrub-blobs.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
+import { type Built, built, push } from "../../support/simulated/exporting.ts";
 import { type Member, SimCluster } from "../../support/simulated/sim-cluster.ts";
-import { type Built, built, push } from "../exports/exporting.ts";
 import { THREE } from "./placing.ts";
 
 const repo = parseRepositoryName("app");

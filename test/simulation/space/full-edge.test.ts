@@ -3,8 +3,8 @@ import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { artifact, type Content, config, EMPTY, image, index, layer } from "../../support/fixtures/oci-fixtures.ts";
+import { built, push, statusAt } from "../../support/simulated/exporting.ts";
 import { SimCluster } from "../../support/simulated/sim-cluster.ts";
-import { built, push, statusAt } from "../exports/exporting.ts";
 import { HUB, pullManifest } from "../upstreams/cached-image.ts";
 import { leaveFree } from "./uploader.ts";
 

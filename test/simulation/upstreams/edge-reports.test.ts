@@ -6,8 +6,8 @@ import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
+import { built, push } from "../../support/simulated/exporting.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
-import { built, push } from "../exports/exporting.ts";
 
 const repo = parseRepositoryName("shop/app");
 const HOUR_MS = 3_600_000;

@@ -3,8 +3,8 @@ import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { noise } from "../../support/fixtures/oci-fixtures.ts";
+import { built, push, statusAt } from "../../support/simulated/exporting.ts";
 import { manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
-import { built, push, statusAt } from "../exports/exporting.ts";
 import { BLOBS, CONFIG, HUB, LAYER, pullingImage, pullManifest, timesSent } from "./cached-image.ts";
 
 const APP = parseRepositoryName("shop/app");

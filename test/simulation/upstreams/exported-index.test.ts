@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
-import { statusAt, TO, tagsAt } from "../exports/exporting.ts";
+import { statusAt, TO, tagsAt } from "../../support/simulated/exporting.ts";
 import { cachingRegions, HUB, pull, pullPlatform } from "./caching-regions.ts";
 
 const POLICY = { exports: [{ match: "hub/**", to: TO }] };

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { built, push, statusAt } from "../../support/simulated/exporting.ts";
 import { SimCluster } from "../../support/simulated/sim-cluster.ts";
-import { built, push, statusAt } from "../exports/exporting.ts";
 
 test("an edge follows another node of its hub when the first one dies, and then serves the release offline", async () => {
   const hub = await SimCluster.start(["eu-1", "us-1"]);

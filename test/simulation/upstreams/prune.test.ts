@@ -6,7 +6,7 @@ import { parseReference } from "../../../shared/oci/reference.ts";
 import { artifact, type Content, descriptorOf, EMPTY, index } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
-import { built, push } from "../exports/exporting.ts";
+import { built, push } from "../../support/simulated/exporting.ts";
 import { addScanner } from "../security/scanning-cluster.ts";
 import { REPO } from "./caching-regions.ts";
 import { Following, policyOf, ROUND_MS } from "./following.ts";

@@ -6,8 +6,8 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { artifact, config, descriptorOf, EMPTY, image, index, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
+import { type Built, built, push, statusAt } from "../../support/simulated/exporting.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
-import { type Built, built, push, statusAt } from "../exports/exporting.ts";
 import { Following, policyOf, ROUND_MS } from "./following.ts";
 
 const APP = parseRepositoryName("shop/app");

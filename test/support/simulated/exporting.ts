@@ -1,10 +1,10 @@
-/** What the tests of exports share. */
+/** Pushes images in a simulated cluster, and reads the state of its exports. */
 import type { PushManifestRequest } from "../../../nodes/registry/manifests/push-manifest.ts";
 import type { SyncRuleJson } from "../../../shared/api/sync.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { type Content, config, image, layer } from "../../support/fixtures/oci-fixtures.ts";
-import { type Member, SIGNAL, type SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { type Content, config, image, layer } from "../fixtures/oci-fixtures.ts";
+import { type Member, SIGNAL, type SimCluster } from "./sim-cluster.ts";
 
 export const TO = "https://other.test/mirror";
 export type Built = readonly [Content, readonly Content[]];
