@@ -16,6 +16,7 @@ import {
 import { formatAge } from "../../shared/format.ts";
 
 const UNPULLED_COPIES_MAX = 3;
+const CLOCK_SKEW_MS_MAX = 3_600_000;
 
 export type TaggedImage = { readonly digest: string; readonly tags: readonly string[]; readonly writtenMs: number };
 export type Decision = { readonly copies: boolean; readonly why: string };
@@ -56,6 +57,13 @@ export function withPull(demand: Demand, image: TaggedImage, platforms: readonly
     demand,
     { pulledMs: atMs, platforms: platforms.map((name) => ({ name, atMs })), patterns, others },
   ]);
+}
+
+/** Moves pulls that a wrong clock dated in the future to the present. They would not expire, and win every merge. */
+export function withoutFuturePulls(demand: Demand, nowMs: number): Demand {
+  if (demand.pulledMs <= nowMs + CLOCK_SKEW_MS_MAX) return demand;
+  const platforms = demand.platforms.map(({ name, atMs }) => ({ name, atMs: Math.min(atMs, nowMs) }));
+  return { ...demand, pulledMs: nowMs, platforms };
 }
 
 export function withCopy(demand: Demand, image: TaggedImage, decidedMs: number): Demand {

@@ -266,6 +266,8 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
   const transfers = createTransfers({ ...core, ...linkLimits, upstreamAccess, isRescue });
   const placement = new Placement({ ...core, ...transfers, feed });
   const demand = new DemandRecords({ ...core, placement });
+  // Workers close in reverse order, so the pull records get the time and disk space of a shutdown first.
+  const trafficStore = new TrafficStore({ ...core, traffic: transfers.traffic });
   const pulls = await PullRecorder.open({ ...runtime, ...storage, ...members, demand, rollbackCheck });
   const selfTests = createSelfTests({ ...core, ports, accounts, watchClock });
   const watchOutcomes = new WatchOutcomes({ ...core, outcomes, selfTests, watchClock });
@@ -283,7 +285,7 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     pulls,
     /** `Follow` and `Exports` are added to it later, in this order. */
     sync: new SyncRules(runtime),
-    trafficStore: new TrafficStore({ ...core, traffic: transfers.traffic }),
+    trafficStore,
     watchOutcomes,
     impairments: new WatchImpairments({ ...core, ...healthSources, isReadOnly: config.readOnly }),
     departures: new Departures({ ...core, config, peers, ownInfo, pushes }),

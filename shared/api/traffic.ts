@@ -30,7 +30,7 @@ const AdviceSchema = Type.Object({
   repository: Type.String(),
   region: Type.String(),
   kind: oneOf(["unused", "waiting"], "The region copies the repository and never pulls it, or keeps waiting for it."),
-  rule: optionalText("`match` of the replication rule to change. Absent if no rule matches the repository."),
+  rule: optionalText("`match` of the replication rule to change. Only for administrators, and if a rule matches."),
   suggestedMode: text("The mode to give the region."),
   message: text("The finding and the change, in full sentences."),
 });

@@ -4,9 +4,19 @@ import type { RepositoryName } from "../oci/reference.ts";
 
 export const DAY_MS = 86_400_000;
 
-/** `shared/api/traffic.ts` describes the fields. `remotePulls` are the pulls of images that were pushed in another region. */
+/**
+ * `shared/api/traffic.ts` describes the fields, except two. `remotePulls` are the pulls of images that were pushed in
+ * another region. `prefetchedBytes` came from outside the region for a pull, before its client asked for them.
+ */
 export type TrafficCounts = Record<
-  "pulls" | "remotePulls" | "refusedPulls" | "servedBytes" | "localBytes" | "onDemandBytes" | "inAdvanceBytes",
+  | "pulls"
+  | "remotePulls"
+  | "refusedPulls"
+  | "servedBytes"
+  | "localBytes"
+  | "onDemandBytes"
+  | "inAdvanceBytes"
+  | "prefetchedBytes",
   number
 >;
 /** By UTC day since 1970. */
@@ -40,6 +50,7 @@ export function addCounts(sum: TrafficCounts, counts: TrafficCounts): void {
   sum.localBytes += counts.localBytes;
   sum.onDemandBytes += counts.onDemandBytes;
   sum.inAdvanceBytes += counts.inAdvanceBytes;
+  sum.prefetchedBytes += counts.prefetchedBytes;
 }
 
 export function addDays(sum: DailyCounts, days: DailyCounts | undefined): DailyCounts {
@@ -52,7 +63,7 @@ export function encodeDays(days: Iterable<readonly [number, TrafficCounts]>): Ui
   for (const [day, counts] of days) {
     writer.writeVarint(day).writeVarint(counts.pulls).writeVarint(counts.remotePulls).writeVarint(counts.refusedPulls);
     writer.writeVarint(counts.servedBytes).writeVarint(counts.localBytes);
-    writer.writeVarint(counts.onDemandBytes).writeVarint(counts.inAdvanceBytes);
+    writer.writeVarint(counts.onDemandBytes).writeVarint(counts.inAdvanceBytes).writeVarint(counts.prefetchedBytes);
   }
   return writer.finish();
 }
@@ -80,5 +91,6 @@ function countsFrom(next: () => number): TrafficCounts {
     localBytes: next(),
     onDemandBytes: next(),
     inAdvanceBytes: next(),
+    prefetchedBytes: next(),
   };
 }

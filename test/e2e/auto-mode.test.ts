@@ -8,6 +8,7 @@ import { type } from "../support/clients/cli-session.ts";
 import { RegionClient, sha256 } from "../support/clients/region-client.ts";
 import { eventually } from "../support/eventually.ts";
 import { applyPolicy } from "../support/fixtures/lazy-policy.ts";
+import { Signer } from "../support/security/signer.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 
 const WITHIN_MS = 60_000;
@@ -26,7 +27,9 @@ test("under auto, the next release is local where the last was pulled, and the c
   await isMeshedWithin(lab.nodes, WITHIN_MS);
   const [eu, us, ap] = [lab.node("eu-1"), lab.node("us-1"), lab.node("ap-1")];
   const [layer, next] = [randomBytes(50_000), `${eu.registry}/app:v2`];
-  await applyPolicy(eu.registry, 'replication: [{ match: "**", regions: { "*": auto }, minRegions: 1 }]');
+  const replication = [{ match: "**", regions: { "*": "auto" }, minRegions: 1 }];
+  const security = [{ match: "unsigned", signedBy: [new Signer().publicKey] }];
+  await applyPolicy(eu.registry, JSON.stringify({ replication, security }));
   await new RegionClient(eu).pushImage("app", ["v1"], [randomBytes(50_000)]);
   await meridian("wait", `${eu.registry}/app:v1`, "--regions", "all", "--level", "pullable");
   await meridian("pull", `${us.registry}/app:v1`, `oci:${join(directory.path, "image")}`);
@@ -54,4 +57,9 @@ test("under auto, the next release is local where the last was pulled, and the c
     expect(text).toMatch(/^ap .*auto, not copied in advance: no pull from this repository in 14 days/m);
   }
   expect(await meridian("policy", "plan", "--server", eu.registry)).toContain("auto in ap, eu, us copies no existing");
+
+  // Without accounts, a refused client gets the manifest, but not the layers.
+  await new RegionClient(eu).pushImage("unsigned", ["v1"], [layer]);
+  expect(await (await fetch(`http://${eu.registry}/v2/unsigned/manifests/v1`)).json()).toHaveProperty("layers");
+  expect(await meridian("policy", "test", `${eu.registry}/unsigned:v2`)).toMatch(/^eu .*no pull from this repository/m);
 });

@@ -1,5 +1,5 @@
 /**
- * Keeps this node's record of its region's demand. Reads are buffered, and stored with the pull records. Those records
+ * Keeps this node's record of its region's demand. Reads are buffered, and stored after the pull records. Those records
  * cannot serve instead: they count the HEADs of pushes, and are deleted with their images. Demand is recorded under every
  * policy, so that `auto` works from the moment it is applied.
  */
@@ -9,7 +9,7 @@ import { Mutex } from "../../../shared/collections/mutex.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Ports } from "../../ports/ports.ts";
-import { mergeDemand, withPull } from "../../protocol/demand.ts";
+import { mergeDemand, withoutFuturePulls, withPull } from "../../protocol/demand.ts";
 import { expiredDemand, putDemand, readDemand } from "../../storage/images/demand-rows.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { writeIfPossible } from "../../storage/metadata/saved-state.ts";
@@ -55,7 +55,7 @@ export class DemandRecords {
 
   /** Returns this node's record, with the buffered reads and `learned` merged into it. Answers `PeerCalls.demand`. */
   async local(repo: RepositoryName, learned?: Demand): Promise<Demand> {
-    const { metadata, placement } = this.#deps;
+    const { metadata, placement, clock } = this.#deps;
     return await this.#mutex.run(async () => {
       const known = this.#unsaved.get(repo) ?? (await readDemand(metadata.bulkReads, repo));
       let demand = learned === undefined ? known : mergeDemand([known, learned]);
@@ -65,6 +65,7 @@ export class DemandRecords {
         const pulled = (await unlessDamaged(pulledImages(placement.images.graphOf(repo), reads))) ?? [];
         for (const { root, platforms } of pulled) demand = withPull(demand, root, platforms, reads.atMs);
       }
+      demand = withoutFuturePulls(demand, Math.floor(clock.wallMs()));
       if (demand !== known) this.#unsaved.set(repo, demand);
       return demand;
     });
@@ -92,8 +93,8 @@ export class DemandRecords {
     await writeIfPossible(this.#deps.metadata, async (transaction) => this.#put(transaction, repo));
   }
 
-  /** Returns the writes for the next flush of the pull records. Call `confirm` after their commit. */
-  async prepareFlush(): Promise<{ readonly write: (transaction: Transaction) => void; readonly confirm: () => void }> {
+  /** Stores the buffered reads, and deletes expired records. */
+  async flush(): Promise<void> {
     const { metadata, clock } = this.#deps;
     for (const repo of Array.from(this.#reads.keys())) await this.local(repo);
     if (this.#unsaved.size > 0 && clock.wallMs() - this.#expiredAtMs > DEMAND_MS) {
@@ -102,14 +103,11 @@ export class DemandRecords {
       for (const repo of expired ?? []) this.#unsaved.getOrInsert(repo, NO_DEMAND);
     }
     const flushed = new Map(this.#unsaved);
-    return {
-      write: (transaction) => {
-        for (const repo of flushed.keys()) this.#put(transaction, repo);
-      },
-      confirm: () => {
-        for (const [repo, demand] of flushed) if (this.#unsaved.get(repo) === demand) this.#unsaved.delete(repo);
-      },
-    };
+    if (flushed.size === 0) return;
+    await metadata.transact(metadata.self.node, async (transaction) => {
+      for (const repo of flushed.keys()) this.#put(transaction, repo);
+    });
+    for (const [repo, demand] of flushed) if (this.#unsaved.get(repo) === demand) this.#unsaved.delete(repo);
   }
 
   #put(transaction: Transaction, repo: RepositoryName): void {

@@ -48,7 +48,7 @@ type PullRecorderDeps = Pick<Ports, "timers"> & {
   readonly metadata: Metadata;
   readonly ageClock: AgeClock;
   readonly rollbackCheck: Pick<RollbackCheck, "onContradicted">;
-  readonly demand: Pick<DemandRecords, "prepareFlush">;
+  readonly demand: Pick<DemandRecords, "flush">;
   readonly store: Store;
   readonly membership: Pick<Membership, "members" | "onChanged">;
 };
@@ -217,30 +217,34 @@ export class PullRecorder {
     await this.#bufferFilled.nextWithin(this.#deps.timers, FLUSH_DELAY_MS, signal);
   }
 
+  /** Demand comes last, here and at shutdown, so that it cannot hold back the records that retention needs. */
   async #flush(): Promise<Progress> {
+    await this.#flushPulls();
+    if (this.#mayWrite()) await this.#deps.demand.flush();
+    return "idle";
+  }
+
+  async #flushPulls(): Promise<void> {
     const { metadata } = this.#deps;
     const pulls = [...this.#pending];
     for (let at = 0; at < pulls.length && this.#mayWrite(); at += PULLS_PER_TRANSACTION) {
       const batch = pulls.slice(at, at + PULLS_PER_TRANSACTION);
-      const demand = at === 0 ? await this.#deps.demand.prepareFlush() : undefined;
       await metadata.transact(metadata.self.node, async (transaction) => {
         for (const [, pull] of batch) await putPull(transaction, pull);
-        demand?.write(transaction);
       });
-      demand?.confirm();
       for (const [key, pull] of batch) if (this.#pending.get(key) === pull) this.#pending.delete(key);
     }
-    return "idle";
   }
 
   async #close(): Promise<void> {
     const { metadata } = this.#deps;
-    await this.#flush();
+    await this.#flushPulls();
     if (this.#pending.size > 0 || !this.#mayWrite()) return;
     const { node, boot } = metadata.self;
     await metadata.transact(node, async (transaction) =>
       putCheckpoint(transaction, { boot, completeSinceMs: this.#completeSinceMs, starts: this.#knownBoots }),
     );
+    await this.#deps.demand.flush();
   }
 
   /** On a full disk, the remaining space is left to writes that free some, except during shutdown. */

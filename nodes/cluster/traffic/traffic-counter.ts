@@ -44,7 +44,8 @@ export class TrafficCounter {
   }
 
   /** Notes that a pull is fetching a blob from outside the region before its client asks for it. */
-  noteFetchedAhead(digest: Digest): void {
+  noteFetchedAhead(repo: RepositoryName | undefined, digest: Digest, bytes: number): void {
+    if (repo !== undefined) this.of(repo).prefetchedBytes += bytes;
     this.#fetchedAheadMs.set(digest, this.#clock.monotonicMs());
   }
 

@@ -143,9 +143,10 @@ export class TrafficStore {
     return repos.length > 0 ? "busy" : "idle";
   }
 
-  /** On a full disk, the remaining space is left to writes that free some. */
+  /** On a full disk, the remaining space is left to writes that free some, except during shutdown. */
   #mayWrite(): boolean {
-    const { metadata } = this.#deps;
-    return metadata.writeGate.reason("disk") === undefined && metadata.fenceReason() === undefined;
+    const { metadata, workers } = this.#deps;
+    const isFull = !workers.signal.aborted && metadata.writeGate.reason("disk") !== undefined;
+    return !isFull && metadata.fenceReason() === undefined;
   }
 }

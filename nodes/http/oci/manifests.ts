@@ -57,7 +57,10 @@ async function readManifest(call: Call, { operations }: HandlerDeps, mode: "run"
       isLookup: isLookup(call),
       isFollowing: isFollowing(call),
       isInspecting: isInspecting(call),
-      isTraffic: isTraffic(call),
+      // Read after the gate has decided: a refused pull is no demand, even if its client may read the manifest.
+      get isTraffic() {
+        return isTraffic(call) && !gate.isBlocked;
+      },
       isHead,
       askUpstream: revalidationMode(call),
       onBlocked: () => void (gate.isBlocked = true),

@@ -223,7 +223,7 @@ export class PullManifest {
       this.#deps.pulls.record(repo, digest);
       if (tag !== undefined) this.#deps.pulls.record(repo, tag.tag);
     }
-    if (isTraffic && isHead !== true && isFollowing !== true) this.#deps.demand.noteManifest(repo, digest);
+    if (isTraffic && isHead !== true) this.#deps.demand.noteManifest(repo, digest);
     if (isHead !== true) this.#deps.fetchAhead.afterManifest(repo, pulled);
   }
 

@@ -26,7 +26,7 @@ const WAITS_MIN = 3;
 const UNUSED_DAYS_MIN = 2;
 
 type Advice = TrafficJson["advice"][number];
-type Context = { readonly policy: Policy; readonly ring: Ring; readonly view: View };
+type Context = { readonly policy: Policy; readonly ring: Ring; readonly view: View; readonly isAdmin: boolean };
 
 type Finding = {
   readonly repo: RepositoryName;
@@ -45,7 +45,7 @@ export async function advise(context: Context, { byRepository }: TrafficSums): P
   for (const finding of findings.toSorted((left, right) => right.bytes - left.bytes).slice(0, CHECKED_MAX)) {
     const pushedIn = await samplePushRegions(context.view, finding.repo);
     const rules = finding.rules.filter((rule) => pushedIn.some((author) => wouldHelp(context, finding, rule, author)));
-    if (rules.length > 0) advice.push(adviceOf({ ...finding, rules }));
+    if (rules.length > 0) advice.push(adviceOf({ ...finding, rules }, context));
     if (advice.length === ADVICE_MAX) break;
   }
   return advice;
@@ -87,15 +87,17 @@ function wouldHelp({ policy, ring }: Context, finding: Finding, rule: Replicatio
   return !after.includes(region) && after.length < before.length;
 }
 
-function adviceOf({ repo, region, kind, bytes, rules }: Finding): Advice {
+/** Only administrators see a rule's globs, which can name repositories that the caller may not pull. */
+function adviceOf({ repo, region, kind, bytes, rules }: Finding, { isAdmin }: Context): Advice {
   const finding =
     kind === "unused"
       ? `${region} copied ${formatSize(bytes)} of ${repo} in advance and pulled none of it`
       : `${region} keeps waiting for ${repo}: it copied ${formatSize(bytes)} on demand`;
+  const nameOf = (rule: ReplicationRule): string => (isAdmin ? formatRule(ruleJson(rule)) : `rule ${rule.number}`);
   const places = rules.map((rule) =>
-    rule === DEFAULT_RULE ? `a new replication rule for ${repo}` : `replication ${formatRule(ruleJson(rule))}`,
+    rule === DEFAULT_RULE ? `a new replication rule for ${repo}` : `replication ${nameOf(rule)}`,
   );
-  const rule = rules.find((one) => one !== DEFAULT_RULE)?.match.pattern;
+  const rule = isAdmin ? rules.find((one) => one !== DEFAULT_RULE)?.match.pattern : undefined;
   const message = `${finding}. Set "${region}: auto" in ${places.join(" and ")}.`;
   return { repository: repo, region, kind, ...(rule === undefined ? {} : { rule }), suggestedMode: "auto", message };
 }

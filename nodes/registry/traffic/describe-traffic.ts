@@ -36,7 +36,7 @@ type TrafficQuery = {
   /** UTC days, including today. */
   readonly days: number;
   readonly repo: RepositoryName | undefined;
-  readonly caller: Pick<Caller, "mayList">;
+  readonly caller: Pick<Caller, "mayList" | "isClusterAdmin">;
 };
 
 /** @throws {RegistryError} `NAME_UNKNOWN` if `repo` does not exist, or the caller may not pull it. */
@@ -70,7 +70,12 @@ export async function describeTraffic(
     .map(({ day, region, counts }) => dayJson(day, region, counts));
 
   // A missing member may have served the pulls that would disprove the advice.
-  const context = { policy, ring: new Ring(membership.members()), view: metadata.bulkReads };
+  const context = {
+    policy,
+    ring: new Ring(membership.members()),
+    view: metadata.bulkReads,
+    isAdmin: caller.isClusterAdmin(),
+  };
   const advice = unanswered.length === 0 ? await advise(context, sums) : [];
   return { since: startOf(firstDay), total: { ...countsJson(total), savedBytes }, rows, days, advice, unanswered };
 }
@@ -96,12 +101,16 @@ async function gather(deps: DescribeTrafficDeps, { days, repo, caller }: Traffic
     askMembers(deps, options, async (peer, deadline, node) => await ask(peer, regions.get(node), deadline)),
     ask(deps.trafficStore, deps.metadata.self.region, signal),
   ]);
+  sums.finish();
   return { sums, firstDay, unanswered: [...unanswered.keys()].toSorted() };
 }
 
 /** Compares with serving each image from the region of its push. A blob request names no image, so pulls apportion the bytes. */
 function savedBytesOf({ pulls, remotePulls, servedBytes, onDemandBytes, inAdvanceBytes }: TrafficCounts): number {
-  return Math.round(servedBytes * (remotePulls / Math.max(1, pulls))) - onDemandBytes - inAdvanceBytes;
+  const copiedBytes = onDemandBytes + inAdvanceBytes;
+  // A client with a cached manifest reads layers without a pull. Only copies then show that the push was elsewhere.
+  const remoteShare = pulls === 0 ? Math.sign(copiedBytes) : remotePulls / pulls;
+  return Math.round(servedBytes * remoteShare) - copiedBytes;
 }
 
 function modesOf(policy: Policy, repo: RepositoryName, region: Region): string {

@@ -40,4 +40,21 @@ export class TrafficSums {
       usage.waitingDays = Math.max(usage.waitingDays, waitingDays);
     }
   }
+
+  /** Call this once, after the last `add`. */
+  finish(): void {
+    for (const regions of this.byRepository.values()) {
+      for (const { counts } of regions.values()) deductPrefetched(counts);
+    }
+    for (const days of this.byRegion.values()) for (const counts of days.values()) deductPrefetched(counts);
+  }
+}
+
+/**
+ * Behind a load balancer, one node prefetches layers that another then serves and counts as local. Only the region's
+ * sums show them, as copies on demand for which no client seems to have waited. A scan's copies are never prefetched.
+ */
+function deductPrefetched(counts: TrafficCounts): void {
+  const unawaitedBytes = Math.max(0, counts.onDemandBytes - (counts.servedBytes - counts.localBytes));
+  counts.localBytes -= Math.min(counts.localBytes, counts.prefetchedBytes, unawaitedBytes);
 }

@@ -18,15 +18,21 @@ function blobsOf(release: string, length = 2): readonly Buffer[] {
   return Array.from({ length }, (_, index) => Buffer.alloc(SIZE, `${release} ${index}`));
 }
 
-async function report(member: Member, days = 7) {
-  const query = { days, repo: undefined, caller: { mayList: () => true } };
+async function report(member: Member, days = 7, isAdmin = true) {
+  const query = { days, repo: undefined, caller: { mayList: () => true, isClusterAdmin: () => isAdmin } };
   return await member.run(async ({ describeTraffic }) => await describeTraffic(query, SIGNAL));
 }
 
 /** Reads and counts as the HTTP handlers do, with pauses in which layers are fetched ahead. */
-async function pull({ world }: SimCluster, member: Member, digest: Digest, blobs: readonly Buffer[]): Promise<void> {
-  await member.run(async ({ pullManifest, pullBlob, countReads }) => {
+async function pull(cluster: SimCluster, member: Member, digest: Digest, blobs: readonly Buffer[]): Promise<void> {
+  await member.run(async ({ pullManifest, countReads }) => {
     countReads.manifest(APP, await pullManifest.run(APP, { kind: "digest", digest }));
+  });
+  await pullBlobs(cluster, member, blobs);
+}
+
+async function pullBlobs({ world }: SimCluster, member: Member, blobs: readonly Buffer[]): Promise<void> {
+  await member.run(async ({ pullBlob, countReads }) => {
     for (const bytes of blobs) {
       const blob = await pullBlob.run(APP, digestOf(bytes), SIGNAL);
       await blob.stored;
@@ -35,6 +41,14 @@ async function pull({ world }: SimCluster, member: Member, digest: Digest, blobs
       await world.delay(1_000);
     }
   });
+}
+
+async function startLazyWith(blobs: readonly Buffer[]) {
+  const cluster = await SimCluster.start(["eu-1", "us-1", "us-2"]);
+  await cluster.apply({ replication: [{ match: "**", minRegions: 1 }] });
+  const digest = await cluster.at("eu-1").push(APP, ...blobs);
+  await cluster.world.runFor(3_000);
+  return { cluster, digest, us: cluster.at("us-1") };
 }
 
 async function releaseTo(cluster: SimCluster, node: string, blobs: readonly Buffer[]): Promise<Digest> {
@@ -71,6 +85,39 @@ test("layers that a pull fetches ahead, or through a gateway, are on demand and 
     inAdvanceBytes: 0,
     savedBytes: size,
   });
+});
+
+test("behind a load balancer, layers that one node prefetches and another serves were not in the region", async () => {
+  const blobs = blobsOf("v1", 8);
+  const { cluster, digest, us } = await startLazyWith(blobs);
+
+  await pull(cluster, us, digest, blobs.slice(0, 2));
+  await pullBlobs(cluster, cluster.at("us-2"), blobs.slice(2));
+
+  const counts = { servedBytes: 8 * SIZE, localBytes: 0 };
+  expect(await report(us)).toMatchObject({ total: counts, rows: [counts], days: [counts] });
+});
+
+test("layers that a scan copied are local, and save bytes even if the clients have cached the manifest", async () => {
+  const blobs = blobsOf("v1");
+  const { cluster, us } = await startLazyWith(blobs);
+  for (const bytes of blobs) await us.pull(APP, bytes);
+  await cluster.world.runFor(1_000);
+
+  await pullBlobs(cluster, us, [...blobs, ...blobs]);
+
+  expect((await report(us)).total).toMatchObject({ pulls: 0, localBytes: 4 * SIZE, savedBytes: 2 * SIZE });
+});
+
+test("advice shows a rule's glob only to administrators, since it can name other repositories", async () => {
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
+  await cluster.apply({ replication: [{ match: "{app,secret}", regions: { us: "eager" }, minRegions: 1 }] });
+  await releaseTo(cluster, "eu-1", blobsOf("v1"));
+
+  const { advice } = await report(cluster.at("eu-1"), 7, false);
+
+  expect(JSON.stringify(advice)).not.toContain("secret");
+  expect(advice[0]?.message).toContain('Set "us: auto" in replication rule 1.');
 });
 
 test.each([
@@ -130,6 +177,19 @@ test("on a full disk, counts stay in memory until there is space", async () => {
   eu.storageFaults.takenBytes = 0;
   await world.runFor(120_000);
   expect([await stored(), (await report(eu)).total.pulls]).toEqual([[APP], 1]);
+});
+
+test("a stop on a full disk stores the counts in the space that is left", async () => {
+  const { world, eu, stored } = await startWithPull();
+  eu.storageFaults.takenBytes = 2 ** 40;
+  await world.run(eu.disk.reserve.release());
+  await world.runFor(70_000);
+  expect(await stored()).toEqual([]);
+
+  eu.storageFaults.takenBytes = 0;
+  await eu.stop();
+
+  expect(await stored()).toEqual([APP]);
 });
 
 test.each([

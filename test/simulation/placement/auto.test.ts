@@ -1,14 +1,15 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { runStory } from "../../../cluster-sim/runner/run.ts";
 import { drawStory } from "../../../cluster-sim/stories/story.ts";
+import { DemandRecords } from "../../../nodes/cluster/demand/demand-records.ts";
 import { COPY_FREE_BYTES_MIN } from "../../../nodes/cluster/placement/disk-budget.ts";
 import { bytesOf, DEMAND } from "../../../nodes/storage/schema/keys.ts";
 import { DEMAND_MS } from "../../../shared/cluster/demand.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_INDEX } from "../../../shared/oci/media-types.ts";
-import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { sampleSeeds } from "../../support/runner/effort.ts";
-import { type Member, manifestOf, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, censusAt, descriptorOf, LAZY, push, SETTLE_MS, tag } from "./placing.ts";
 
 const APP = parseRepositoryName("app");
@@ -171,6 +172,50 @@ test("demand ends after 14 days, and its row is deleted", async () => {
   await us.run(async ({ pullManifest }) => await pullManifest.run(parseRepositoryName("other"), other));
   await us.stop();
   expect(await cluster.world.run(us.kv.get(bytesOf(DEMAND.row(APP))))).toBeUndefined();
+});
+
+test("an edge's download is demand, as it is a pull in the traffic report, and survives a restart", async () => {
+  const { cluster, release } = await start(["ap-1"]);
+  const ap = cluster.at("ap-1");
+  await cluster.world.runFor(60_000);
+  await ap.run(async ({ pullManifest }) => await pullManifest.run(APP, parseReference("v1"), { isFollowing: true }));
+  await ap.stop();
+  await ap.start();
+  await cluster.world.runFor(10_000);
+
+  await release("v3");
+
+  expect(cluster.holders(blob("v3"))).toContain("ap-1");
+});
+
+test("demand that a wrong clock dated in the future ends too", async () => {
+  const { cluster, us, release } = await start();
+  us.clock.shift(10 * DEMAND_MS);
+  await pull(us, "v1");
+  us.clock.shift(-10 * DEMAND_MS);
+  await cluster.world.runFor(10_000);
+  expect(await release("v3")).toEqual(["v3"]);
+
+  await us.stop();
+  for (const { clock } of cluster.members) clock.elapse(DEMAND_MS);
+  await us.start();
+  await cluster.world.runFor(10_000);
+
+  expect(await release("v4")).toEqual([]);
+});
+
+test("a failure to store demand loses no pull record, so retention does not pause", async () => {
+  const { cluster, us } = await start();
+  const lastPulls = async () =>
+    await cluster.world.run(us.node.peerService(us.node.self).lastPulls(APP, [parseTag("v1")], SIGNAL));
+  const { pulledMs, completeSinceMs } = await lastPulls();
+  using failing = vi.spyOn(DemandRecords.prototype, "local").mockRejectedValue(new Error("read failed"));
+
+  await us.stop();
+  expect(failing).toHaveBeenCalled();
+  await us.start();
+
+  expect(await lastPulls()).toMatchObject({ pulledMs, completeSinceMs });
 });
 
 test("copies obey bandwidth limits and never", async () => {

@@ -335,7 +335,7 @@ test("a pull that finds no room in memory makes the records incomplete", async (
   const others = { ageClock: new AgeClock({ ...ports, metadata }), rollbackCheck: { onContradicted: () => {} } };
   const pulls = await world.run(
     PullRecorder.open({
-      demand: { prepareFlush: async () => ({ write: () => undefined, confirm: () => undefined }) },
+      demand: { flush: async () => {} },
       ...ports,
       ...others,
       metadata,

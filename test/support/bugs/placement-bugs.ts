@@ -65,7 +65,7 @@ export const PLACEMENT_BUGS = [
     name: "take a pusher's HEAD for demand",
     breaks: "auto follows pulls",
     file: "nodes/registry/manifests/pull-manifest.ts",
-    correct: "if (isTraffic && isHead !== true && isFollowing !== true) this.#deps.demand",
+    correct: "if (isTraffic && isHead !== true) this.#deps.demand",
     wrong: "this.#deps.demand",
     scenario: "auto",
   },

@@ -366,7 +366,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
         if (chunk.length === 0 && !isSplit) continue;
         if (peer !== undefined) countWanBytes(telemetry, link, chunk.length);
         traffic.addCopied(repo, link, chunk.length, trigger !== undefined);
-        if (trigger === "fetch-ahead" && this.isFromOutside) traffic.noteFetchedAhead(digest);
+        if (trigger === "fetch-ahead" && this.isFromOutside) traffic.noteFetchedAhead(repo, digest, chunk.length);
         const arrivedAtMs = clock.monotonicMs();
         if (chunk.length > 0) await this.#receive(read, chunk);
         // Postpone the comparison while the target (a slow disk or client) is the bottleneck.
