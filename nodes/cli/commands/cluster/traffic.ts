@@ -20,7 +20,9 @@ export function define(program: CliCommand, session: Session): void {
     ])
     .action(async (repository: string | undefined, options: ServerOptions & { readonly since: string }) => {
       const { since } = options;
-      if (parseTrafficDays(since) === undefined) throw usageError(`--since ${TRAFFIC_DAYS_RULE}`, "try --since 30d");
+      if (parseTrafficDays(since) === undefined) {
+        throw usageError(`--since ${TRAFFIC_DAYS_RULE}`, "for example: --since 30d");
+      }
       await printCall(session, options, [TRAFFIC_API.get, { query: { since, repository } }], trafficText);
     });
 }
