@@ -332,9 +332,15 @@ export class FetchBlob {
   }
 
   async #open(demand: FetchRequest, signal: AbortSignal): Promise<FetchedBlob> {
+    const { repo, digest, priority, purpose = "pull", isRelay = false } = demand;
+    const from = repo === undefined ? undefined : this.#deps.cachedBlobs.upstreamOf(repo);
+    const wasVerifying = from !== undefined && this.#transfers.has(keyOf(digest, from));
     const verification = await this.#verificationFor(demand);
-    if (verification !== undefined) return await this.#join(demand, verification, signal);
-    const { digest, priority, purpose = "pull", isRelay = false } = demand;
+    if (verification !== undefined) {
+      // A download that ended during the lookup has outdated its result, and must not be repeated.
+      const isOutdated = wasVerifying && !this.#transfers.has(keyOf(digest, verification));
+      return await (isOutdated ? this.#open(demand, signal) : this.#join(demand, verification, signal));
+    }
     const waitsForBatch = priority === "background" && !isRelay;
     // Loop, because a batch may start to fetch the blob during the store lookup.
     do {

@@ -1,5 +1,6 @@
 /** An upstream names a layer that the cluster already has for another repository. */
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
+import { FetchBlob } from "../../../nodes/cluster/transfer/fetch-blob.ts";
 import { MetadataReader } from "../../../nodes/storage/reader/metadata-reader.ts";
 import { StoredView } from "../../../nodes/storage/rows/view.ts";
 import type { Caller } from "../../../shared/auth/caller.ts";
@@ -142,6 +143,29 @@ test("an honest upstream sends a shared layer once, for all its images and regio
   await world.runFor(1_000);
   upstream.kill();
   await us.pull(REPO, SHARED);
+
+  expect(upstream.sentBytes(SHARED)).toBe(SHARED.length);
+});
+
+test("a layer is sent once if its download ends while another read looks up its verification", async () => {
+  const { world, upstream, eu, store } = await cachingRegions();
+  store("v1", PUBLISHED, [CONFIG, LAYER]);
+  upstream.roundTripMs = 500;
+  await pull(eu);
+  const first = eu.pulling(REPO, SHARED);
+  await world.runFor(100);
+  using lookup = vi.spyOn(MetadataReader.prototype, "accessTo");
+  using opening = vi.spyOn(FetchBlob.prototype, "open");
+  lookup.mockImplementation(async () => {
+    // Only the lookup that decides on a download is slow.
+    if (opening.mock.calls.length === 0) return "unverified";
+    lookup.mockRestore();
+    await first;
+    await world.delay(1_000);
+    return "unverified";
+  });
+
+  await eu.pull(REPO, SHARED);
 
   expect(upstream.sentBytes(SHARED)).toBe(SHARED.length);
 });
