@@ -26,6 +26,8 @@ export async function judgeTrafficReport(): Promise<readonly Judgement[]> {
     const eu = await pool.startNode("eu-1", [us.peer], { cluster: "lab", region: "eu" });
     const read = async (path: string): Promise<string> =>
       await (await fetch(`http://${eu.address.host}:${eu.address.port}/api/v1/${path}`)).text();
+    // A new node answers 503 until it has caught up.
+    await eventually(async () => (await read("traffic?since=1d")).includes('"unanswered":[]'), FIRST_START_MS_MAX);
     await eventually(async () => !(await read("cluster")).includes('"state":"busy"'), FIRST_START_MS_MAX);
 
     const reportMs = async (days: number): Promise<number> => {
