@@ -154,7 +154,9 @@ test("a layer is sent once if its download ends while another read looks up its 
   await pull(eu);
   const first = eu.pulling(REPO, SHARED);
   await world.runFor(100);
+  // oxlint-disable-next-line vitest/no-restricted-vi-methods -- delays one read to force the race; asserts no call
   using lookup = vi.spyOn(MetadataReader.prototype, "accessTo");
+  // oxlint-disable-next-line vitest/no-restricted-vi-methods -- selects the read to delay
   using opening = vi.spyOn(FetchBlob.prototype, "open");
   lookup.mockImplementation(async () => {
     // Only the lookup that decides on a download is slow.
