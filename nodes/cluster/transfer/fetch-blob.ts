@@ -400,7 +400,7 @@ export class FetchBlob {
         verification === undefined || isHub(verification.rule),
       ),
       {
-        onEnded: () => {
+        onUnjoinable: () => {
           this.#transfers.delete(key);
           this.#updateGauge();
         },

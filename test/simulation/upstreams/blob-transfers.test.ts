@@ -1,5 +1,6 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { Prng } from "../../../cluster-sim/prng.ts";
+import { MetadataReader } from "../../../nodes/storage/reader/metadata-reader.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -254,6 +255,27 @@ describe("a failing upstream", () => {
     hub.mend();
     await cluster.world.runFor(SETTLE_MS);
     for (const member of cluster.members) await cluster.world.run(pullingImage(member));
+  });
+
+  test("a pull succeeds while a background copy in backoff is giving up", async () => {
+    const { cluster, hub } = await startCache(["eu-1"]);
+    const eu = cluster.at("eu-1");
+    hub.fault = () => "wrong-bytes";
+    await pullManifest(eu);
+    await expect(eu.pull(APP, LAYER)).rejects.toMatchObject({ code: "UNAVAILABLE" });
+    hub.mend();
+    const givingUp = Promise.withResolvers();
+    // oxlint-disable-next-line vitest/no-restricted-vi-methods -- delays the read for the error message; asserts no call
+    using _ = vi.spyOn(MetadataReader.prototype, "blobAuthors").mockImplementation(async (_repo, digest) => {
+      if (digest === digestOf(LAYER)) givingUp.resolve(undefined);
+      await cluster.world.delay(100);
+      return [];
+    });
+    await cluster.world.run(givingUp.promise);
+
+    await eu.pull(APP, LAYER);
+
+    expect(hub.sentBytes(LAYER)).toBe(2 * LAYER.length);
   });
 
   test("what came before an unusable answer is not kept for the next pull", async () => {

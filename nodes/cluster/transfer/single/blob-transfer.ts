@@ -64,7 +64,7 @@ export type WantedBlob = {
 /** Lifecycle callbacks, each called exactly once. */
 export type TransferListener = {
   /** Called when no reader may join any more. */
-  readonly onEnded: () => void;
+  readonly onUnjoinable: () => void;
   readonly onCleanedUp: () => void;
 };
 
@@ -105,6 +105,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   #throttled: Stream | undefined;
   /** Whether a background copy wants the blob, and will try again if this transfer fails. */
   #isResumable = false;
+  #isJoinable = true;
   #hasEnded = false;
   #cleanup = Promise.resolve();
 
@@ -415,6 +416,8 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   }
 
   async #giveUp(reason: GiveUpReason): Promise<void> {
+    // A client that joined while the error is prepared would get it, although clients have routes that copies lack.
+    this.#refuseJoins();
     await this.#runOrFail(async () => {
       const error =
         this.#routes.error ?? blobUnavailable(this.#deps, this.wanted.digest, await this.#holders.authors(), reason);
@@ -438,10 +441,15 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     }
   }
 
+  #refuseJoins(): void {
+    if (this.#isJoinable) this.#listener.onUnjoinable();
+    this.#isJoinable = false;
+  }
+
   #end(result: Result, error?: unknown): void {
     if (this.#hasEnded) return;
     this.#hasEnded = true;
-    this.#listener.onEnded();
+    this.#refuseJoins();
     if (result === "fetched") this.#finished.resolve(undefined);
     else this.target.fail(error);
     this.#finished.reject(error);

@@ -136,7 +136,7 @@ export class StreamThrough {
     const target = new StreamedCopy(read);
     // A separate scheduler, because a slow client must not hold a slot that stored transfers need.
     const deps = { ...this.#deps, scheduler: new TransferScheduler(), isClientPaced: true };
-    const listener = { onEnded: () => undefined, onCleanedUp: () => this.#unfinished.delete(transfer) };
+    const listener = { onUnjoinable: () => undefined, onCleanedUp: () => this.#unfinished.delete(transfer) };
     const transfer: BlobTransfer = new BlobTransfer(deps, wanted, target, listener);
     this.#unfinished.add(transfer);
     transfer.begin();
