@@ -5,6 +5,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { connect } from "node:tls";
 import { expect, test, vi } from "vitest";
 import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
+import { Renewal } from "../../../nodes/cluster/certificates/renewal.ts";
 import { createKey } from "../../../nodes/platform/tls/ca.ts";
 import { saveCertificate } from "../../../nodes/platform/tls/certificate-directory.ts";
 import type { TlsMaterial } from "../../../nodes/ports/tls.ts";
@@ -107,6 +108,21 @@ test("a replaced machine that still runs turns red and refuses writes", async ()
   const { bytes: body, mediaType } = index([]);
   const headers = { "content-type": mediaType, authorization: AUTHORIZATION };
   expect((await old.request("/v2/app/manifests/v1", { method: "PUT", headers, body })).statusCode).toBe(503);
+});
+
+test("a replaced machine learns of it from a member that takes four seconds to respond", async () => {
+  // oxlint-disable-next-line typescript/unbound-method -- called with its instance
+  const { reissue } = Renewal.prototype;
+  using _ = vi.spyOn(Renewal.prototype, "reissue").mockImplementation(async function (this: Renewal, certificate) {
+    await delay(4_000);
+    return await reissue.call(this, certificate);
+  });
+  const eu = await startFounder();
+  const old = await enroll(eu, "us-1");
+
+  await redeem(eu, await invite(eu, "us-1 --replace"));
+
+  await expect.poll(async () => await healthOf(old)).toMatch(/^503 .*was replaced/s);
 });
 
 test("evict revokes the key of a machine that has redeemed its token but never connected", async () => {

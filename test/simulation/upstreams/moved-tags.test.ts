@@ -1,7 +1,8 @@
 import { expect, test } from "vitest";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { config, image, layer } from "../../support/fixtures/oci-fixtures.ts";
-import { cachingRegions, pull, REPO, TTL_MS } from "./caching-regions.ts";
+import { SIGNAL } from "../../support/simulated/sim-cluster.ts";
+import { cachingRegions, pull, pullPlatform, REPO, TTL_MS } from "./caching-regions.ts";
 
 const DOWN = new UpstreamError("unreachable", "503");
 const [CONFIG, LAYER] = [config("next"), layer("next", 1536 * 1024)];
@@ -23,6 +24,25 @@ test("a pull that finds a tag moved at a distant upstream gets the new image", a
   upstream.roundTripMs = 750;
 
   expect(await pull(eu)).toBe(next);
+});
+
+test("layers that a moved tag brings from another region count as copied on demand", async () => {
+  const { world, eu, us, publish, store } = await cachingRegions({ replication: [{ match: "**", minRegions: 1 }] });
+  publish("1");
+  await pull(eu);
+  const small = layer("small");
+  const next = image({ config: CONFIG, layers: [small] });
+  store("v2", next, [CONFIG, small]);
+  await pullPlatform(eu, "v2");
+  await world.runFor(TTL_MS);
+  store("v1", next);
+
+  expect(await pull(us)).toBe(next.digest);
+
+  const query = { days: 1, repo: REPO, caller: { mayList: () => true, isClusterAdmin: () => true } };
+  const { rows } = await us.run(async ({ describeTraffic }) => await describeTraffic(query, SIGNAL));
+  const copied = { onDemandBytes: CONFIG.bytes.length + small.bytes.length, inAdvanceBytes: 0 };
+  expect(rows.find(({ region }) => region === "us")).toMatchObject(copied);
 });
 
 test.for([DOWN, "silent"] as const)("a tag stays while the upstream serves no layers: %s", async (fault) => {
