@@ -4,6 +4,7 @@
  */
 const KIB = 1024;
 const KILO = 1000;
+export const DAY_MS = 86_400_000;
 
 const SIZE_UNITS: ReadonlyMap<string, number> = new Map([
   ["", 1],
@@ -23,7 +24,7 @@ const DURATION_UNITS: ReadonlyMap<string, number> = new Map([
   ["s", 1000],
   ["m", 60_000],
   ["h", 3_600_000],
-  ["d", 86_400_000],
+  ["d", DAY_MS],
 ]);
 
 const LENGTH_MAX = 64;

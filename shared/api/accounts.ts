@@ -2,6 +2,7 @@ import { type Static, Type } from "typebox";
 import { ACCOUNT_NAME_RULE, isAccountName } from "../auth/account.ts";
 import { PERMISSIONS } from "../auth/caller.ts";
 import { repositoryGlobField } from "../glob/glob.ts";
+import { DAY_MS } from "../units.ts";
 import { checkedString } from "../yaml/fields.ts";
 import { PATHS } from "./endpoint.ts";
 import {
@@ -53,7 +54,6 @@ export const RobotsSchema = Type.Object({ robots: Type.Array(AccountSchema) });
 export const AddUserSchema = strictObject({ name: NEW_NAME, password: PASSWORD });
 export const SetPasswordSchema = strictObject({ password: PASSWORD });
 
-const DAY_MS = 86_400_000;
 export const ROBOT_LIFETIME_MS_DEFAULT = 90 * DAY_MS;
 export const ROBOT_OVERLAP_MS_DEFAULT = DAY_MS;
 const ROBOT_LIFETIME_MS_MAX = 3650 * DAY_MS;

@@ -1,8 +1,7 @@
 /** A node's traffic counters for one repository, and their encoding in the store and between nodes. */
 import { ByteReader, ByteWriter } from "../encoding/bytes.ts";
 import type { RepositoryName } from "../oci/reference.ts";
-
-export const DAY_MS = 86_400_000;
+import { DAY_MS } from "../units.ts";
 
 /**
  * `shared/api/traffic.ts` describes the fields, except two. `remotePulls` are the pulls of images that were pushed in

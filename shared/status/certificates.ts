@@ -1,11 +1,11 @@
 /** Certificate renewal dates, and the alerts of `status`, the console, `probe` and `config check`. */
 import type { CertificateJson, MemberJson } from "../api/cluster.ts";
+import { DAY_MS } from "../units.ts";
 import { type Alert, critical, warning } from "./alert.ts";
 import { isFormerMember } from "./members.ts";
 
 export const RENEWAL_WORKER = "certificate-renewal";
 
-const DAY_MS = 86_400_000;
 const LEAF_NOTICE_MS_MAX = 14 * DAY_MS;
 /** The warning period is longer for a CA, because its successor must reach every node and client before it signs. */
 const CA_NOTICE_MS_MAX = 90 * DAY_MS;

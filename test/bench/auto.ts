@@ -8,13 +8,14 @@
  */
 import { digestOf } from "../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName, type RepositoryName } from "../../shared/oci/reference.ts";
+import { DAY_MS } from "../../shared/units.ts";
+import { pushRequest } from "../support/simulated/exporting.ts";
 import { type Member, manifestOf, SIGNAL, SimCluster } from "../support/simulated/sim-cluster.ts";
 import { atMost, type Judgement } from "./harness/results.ts";
 
 const PULLERS = ["us-1", "ap-1", "sa-1", "af-1"];
 const PAIRS = PULLERS.flatMap((first, at) => PULLERS.slice(at + 1).map((second) => [first, second]));
 const WORKING_DAYS = 22;
-const DAY_MS = 24 * 60 * 60 * 1000;
 const LAYER_BYTES = 10_000;
 /** The time between two builds, and from a release to its first pull. */
 const STEP_MS = 2_000;
@@ -84,7 +85,5 @@ async function playDay(cluster: SimCluster, day: number): Promise<readonly boole
 }
 
 async function tag(member: Member, repo: RepositoryName, name: string, bytes: Buffer): Promise<void> {
-  const precondition = { oneOf: undefined, noneOf: undefined };
-  const request = { repo, reference: parseReference(name), tags: [], bytes, contentType: undefined, precondition };
-  await member.run(async ({ pushManifest }) => await pushManifest.run({ ...request, actor: "ci" }, SIGNAL));
+  await member.run(async ({ pushManifest }) => await pushManifest.run(pushRequest(repo, name, bytes), SIGNAL));
 }

@@ -7,11 +7,11 @@
  */
 import { FAILED_LOGIN_DAYS, FAILED_LOGINS, type FailedLoginSum } from "../../../shared/auth/failed-logins.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import { DAY_MS } from "../../../shared/units.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { AuditLog } from "./audit-log.ts";
 
-const DAY_MS = 86_400_000;
 const FLUSH_INTERVAL_MS = 60_000;
 const ACCOUNTS_STORED_MAX = 50;
 

@@ -1,6 +1,7 @@
 /** A subscriber's cursor in the feed. It gets changes, *sweeps* (rescans) and its *pending* (unfinished) images. */
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { changedScope, matcherOf, mergeScopes, type RepositoryScope } from "../../../shared/policy/fingerprint.ts";
+import { DAY_MS } from "../../../shared/units.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { ChangeLog } from "../../storage/feed/change-log.ts";
 import type { Cursor, RowsFlush, SweepProgress } from "../../storage/feed/checkpoint.ts";
@@ -19,7 +20,6 @@ import type { FeedPage, Subscriber } from "./subscriber.ts";
 /** A subscriber that is further behind gets a sweep instead, so that the log can be trimmed. */
 const UNREAD_CHANGES_MAX = 1_000_000;
 const IDLE_MS_MAX = 60 * 60 * 1000;
-const DAY_MS = 24 * 60 * 60 * 1000;
 
 type SubscriptionDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly log: ChangeLog;

@@ -33,6 +33,7 @@ import type { Store } from "../../storage/rows/view.ts";
 import type { DemandRecords } from "../demand/demand-records.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { RollbackCheck } from "../replication/rollback-check.ts";
+import { mayWriteStatistics } from "../runtime/may-write-statistics.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 
@@ -135,7 +136,7 @@ export class PullRecorder {
     const wait = { kind: "wait", repo, name, atMs: this.#nowMs() } as const;
     const isPending = this.#pending.has(keyOf(wait));
     this.record(repo, name, "wait");
-    if (isPending || !this.#mayWrite()) return;
+    if (isPending || !mayWriteStatistics(this.#deps)) return;
     workers.begin(async () => {
       try {
         await metadata.transact(metadata.self.node, async (transaction) => await putPull(transaction, wait));
@@ -213,21 +214,21 @@ export class PullRecorder {
 
   async #waitForPulls(signal: AbortSignal): Promise<void> {
     while (this.#pending.size === 0 && !signal.aborted) await this.#recorded.next(signal);
-    if (this.#pending.size >= FLUSH_THRESHOLD && this.#mayWrite()) return;
+    if (this.#pending.size >= FLUSH_THRESHOLD && mayWriteStatistics(this.#deps)) return;
     await this.#bufferFilled.nextWithin(this.#deps.timers, FLUSH_DELAY_MS, signal);
   }
 
   /** Demand comes last, here and at shutdown, so that it cannot hold back the records that retention needs. */
   async #flush(): Promise<Progress> {
     await this.#flushPulls();
-    if (this.#mayWrite()) await this.#deps.demand.flush();
+    if (mayWriteStatistics(this.#deps)) await this.#deps.demand.flush();
     return "idle";
   }
 
   async #flushPulls(): Promise<void> {
     const { metadata } = this.#deps;
     const pulls = [...this.#pending];
-    for (let at = 0; at < pulls.length && this.#mayWrite(); at += PULLS_PER_TRANSACTION) {
+    for (let at = 0; at < pulls.length && mayWriteStatistics(this.#deps); at += PULLS_PER_TRANSACTION) {
       const batch = pulls.slice(at, at + PULLS_PER_TRANSACTION);
       await metadata.transact(metadata.self.node, async (transaction) => {
         for (const [, pull] of batch) await putPull(transaction, pull);
@@ -239,19 +240,12 @@ export class PullRecorder {
   async #close(): Promise<void> {
     const { metadata } = this.#deps;
     await this.#flushPulls();
-    if (this.#pending.size > 0 || !this.#mayWrite()) return;
+    if (this.#pending.size > 0 || !mayWriteStatistics(this.#deps)) return;
     const { node, boot } = metadata.self;
     await metadata.transact(node, async (transaction) =>
       putCheckpoint(transaction, { boot, completeSinceMs: this.#completeSinceMs, starts: this.#knownBoots }),
     );
     await this.#deps.demand.flush();
-  }
-
-  /** On a full disk, the remaining space is left to writes that free some, except during shutdown. */
-  #mayWrite(): boolean {
-    const { metadata, workers } = this.#deps;
-    const isFull = !workers.signal.aborted && metadata.writeGate.reason("disk") !== undefined;
-    return !isFull && metadata.fenceReason() === undefined;
   }
 }
 

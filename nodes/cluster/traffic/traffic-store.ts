@@ -3,7 +3,6 @@
 import { TRAFFIC_DAYS_MAX } from "../../../shared/api/traffic.ts";
 import {
   addDays,
-  DAY_MS,
   dayOf,
   decodeDays,
   type TrafficPage,
@@ -11,11 +10,13 @@ import {
 } from "../../../shared/cluster/traffic-counts.ts";
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { DAY_MS } from "../../../shared/units.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { AgeClock } from "../../storage/expiry/age-clock.ts";
 import { addTraffic, expireTraffic, listTraffic, readTraffic } from "../../storage/images/traffic-rows.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { pause } from "../runtime/deadline.ts";
+import { mayWriteStatistics } from "../runtime/may-write-statistics.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import type { TrafficCounter } from "./traffic-counter.ts";
 
@@ -95,7 +96,7 @@ export class TrafficStore {
 
   async #flush(): Promise<Progress> {
     const repos = [...this.#deps.traffic.pending.keys()];
-    while (repos.length > 0 && this.#mayWrite()) {
+    while (repos.length > 0 && mayWriteStatistics(this.#deps)) {
       const existing = await this.#selectExisting(repos.splice(0, ROWS_PER_TRANSACTION));
       if (existing.length > 0) await this.#mutex.run(async () => await this.#write(existing));
     }
@@ -132,7 +133,7 @@ export class TrafficStore {
 
   async #expire(): Promise<Progress> {
     const { kv, metadata, ageClock } = this.#deps;
-    const repos = this.#mayWrite() ? await listTraffic(kv, this.#expiredUpTo, ROWS_PER_TRANSACTION) : [];
+    const repos = mayWriteStatistics(this.#deps) ? await listTraffic(kv, this.#expiredUpTo, ROWS_PER_TRANSACTION) : [];
     const firstDay = dayOf(ageClock.now().cutoffMs(TRAFFIC_DAYS_MAX * DAY_MS));
     if (repos.length > 0) {
       await metadata.transact(metadata.self.node, async (transaction) => {
@@ -141,12 +142,5 @@ export class TrafficStore {
     }
     this.#expiredUpTo = repos.at(-1);
     return repos.length > 0 ? "busy" : "idle";
-  }
-
-  /** On a full disk, the remaining space is left to writes that free some, except during shutdown. */
-  #mayWrite(): boolean {
-    const { metadata, workers } = this.#deps;
-    const isFull = !workers.signal.aborted && metadata.writeGate.reason("disk") !== undefined;
-    return !isFull && metadata.fenceReason() === undefined;
   }
 }

@@ -18,13 +18,13 @@ import {
   X509CertificateGenerator,
 } from "@peculiar/x509";
 import { BACKDATE_MS, BACKDATED_SERIAL_PREFIX } from "../../../shared/cluster/node-certificate.ts";
+import { DAY_MS } from "../../../shared/units.ts";
 import type { CertificateRequest } from "../../ports/pki.ts";
 import type { TlsMaterial } from "../../ports/tls.ts";
 import { leafFirst, parseCertificates } from "./chain.ts";
 import { SERVER_AND_CLIENT_AUTH } from "./check-material.ts";
 
 const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" } as const;
-const DAY_MS = 86_400_000;
 
 export type IssuedCertificate = TlsMaterial & { readonly expires: Date };
 export type NodeSubject = {

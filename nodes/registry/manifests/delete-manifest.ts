@@ -63,8 +63,11 @@ export async function deleteManifest(
     } else {
       await expectTags(transaction, request, reference.digest);
       await expectDeletable(transaction, policy.current(), repo, reference.digest);
-      const detail = describeTags(await transaction.tagsAt(repo, digest));
-      await auditLog?.appendDelete(transaction, { action: "image.delete", subject: `${repo}@${digest}`, detail });
+      await auditLog?.appendDelete(transaction, {
+        action: "image.delete",
+        subject: `${repo}@${digest}`,
+        detail: describeTags(await transaction.tagsAt(repo, digest)),
+      });
       await removeManifest(transaction, repo, reference.digest);
     }
   });

@@ -2,7 +2,7 @@
 import type { TrafficCountsJson, TrafficJson } from "../../../shared/api/traffic.ts";
 import type { Caller } from "../../../shared/auth/caller.ts";
 import type { Region } from "../../../shared/cluster/identity.ts";
-import { addCounts, DAY_MS, dayOf, type TrafficCounts, zeroCounts } from "../../../shared/cluster/traffic-counts.ts";
+import { addCounts, dayOf, type TrafficCounts, zeroCounts } from "../../../shared/cluster/traffic-counts.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -10,6 +10,7 @@ import { bansRegion, possibleRules } from "../../../shared/policy/evaluate.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { modeInRule } from "../../../shared/policy/sections/replication.ts";
 import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import { DAY_MS } from "../../../shared/units.ts";
 import { type AskMembersDeps, askMembers } from "../../cluster/membership/ask-members.ts";
 import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
 import type { Clock } from "../../ports/clock.ts";

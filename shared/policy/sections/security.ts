@@ -4,10 +4,9 @@ import { SEVERITIES, type Severity } from "../../api/scans.ts";
 import { repositoryGlobField } from "../../glob/glob.ts";
 import { parseSigners, SIGNER, type Signers } from "../../security/signers.ts";
 import type { TrustedRoot } from "../../security/trusted-root.ts";
+import { DAY_MS } from "../../units.ts";
 import { checkedString, closedObject } from "../../yaml/fields.ts";
 import { parseRule, type Rule } from "../rule.ts";
-
-const DAY_MS = 24 * 60 * 60 * 1000;
 
 const EXCEPTION = closedObject({
   id: Type.String({ minLength: 1, description: "Such as CVE-2024-3094." }),

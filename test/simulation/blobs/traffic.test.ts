@@ -5,9 +5,10 @@ import { listTraffic } from "../../../nodes/storage/images/traffic-rows.ts";
 import { addChecksum } from "../../../nodes/storage/schema/envelope.ts";
 import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { encodeRepository } from "../../../nodes/storage/schema/rows.ts";
-import { DAY_MS, dayOf, encodeDays, zeroCounts } from "../../../shared/cluster/traffic-counts.ts";
+import { dayOf, encodeDays, zeroCounts } from "../../../shared/cluster/traffic-counts.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { DAY_MS } from "../../../shared/units.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 const APP = parseRepositoryName("app");
