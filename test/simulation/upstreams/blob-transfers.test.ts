@@ -265,7 +265,7 @@ describe("a failing upstream", () => {
     await expect(eu.pull(APP, LAYER)).rejects.toMatchObject({ code: "UNAVAILABLE" });
     hub.mend();
     const givingUp = Promise.withResolvers();
-    // oxlint-disable-next-line vitest/no-restricted-vi-methods -- delays the read for the error message; asserts no call
+    // A transfer that gives up reads the authors for its error message.
     using _ = vi.spyOn(MetadataReader.prototype, "blobAuthors").mockImplementation(async (_repo, digest) => {
       if (digest === digestOf(LAYER)) givingUp.resolve(undefined);
       await cluster.world.delay(100);
