@@ -9,14 +9,14 @@ import path from "node:path";
 import process from "node:process";
 import { FAULT_SHAPES } from "./faults/faults.ts";
 import { PROBES, type Probe } from "./model/probes.ts";
-import { type Order, OrderError, type Play, readOrder, USAGE } from "./runner/command-line.ts";
+import { parseRunOptions, type RunOptions, type RunSpec, USAGE, UsageError } from "./runner/command-line.ts";
 import { type RunOutcome, runStory } from "./runner/run.ts";
 import { shrink } from "./runner/shrink.ts";
 import { StoryFileError, storyToText } from "./runner/story-file.ts";
 import { runAll } from "./runner/worker-pool.ts";
 import type { Story } from "./stories/story.ts";
 
-const LINES_TOLD = 60;
+const LINES_PRINTED = 60;
 /** Maximum number of runs for making a story smaller. */
 const TRIES_MAX = 400;
 /** Number of seeds from which on probes are reported: fewer say nothing about rare events. */
@@ -33,15 +33,19 @@ function commit(): string {
   }
 }
 
-function complain({ name, again }: Play, { story, findings, lines }: RunOutcome, { isVerbose, isTwice }: Order): void {
+function complain(
+  { name, again }: RunSpec,
+  { story, findings, lines }: RunOutcome,
+  { isVerbose, isTwice }: RunOptions,
+): void {
   console.log(`${name}: FAILED with ${findings.length} findings, at commit ${commit()}`);
   for (const { invariant, what } of findings) console.log(`  ${invariant}: ${what}`);
   console.log(`  settings: ${JSON.stringify(story.settings)}`);
-  for (const line of isVerbose ? lines : lines.slice(-LINES_TOLD)) console.log(`  ${line}`);
+  for (const line of isVerbose ? lines : lines.slice(-LINES_PRINTED)) console.log(`  ${line}`);
   console.log(`  play it again: make sim ${again}${isTwice ? " TWICE=1" : ""} VERBOSE=1`);
 }
 
-async function makeSmall({ name }: Play, story: Story, out: string): Promise<void> {
+async function makeSmall({ name }: RunSpec, story: Story, out: string): Promise<void> {
   const small = await shrink(
     story,
     async (smaller) => {
@@ -81,7 +85,7 @@ function add(sums: Sums, { virtualMs, ops, agreedAfterMs, requests, probes }: Ru
 }
 
 /** Prints for each probe and each fault how many seeds hit it, the rarest first. */
-function tellProbes({ probes }: Sums): void {
+function printProbes({ probes }: Sums): void {
   console.log("what must happen sometimes, by the seeds in which it did:");
   const names = new Set([...PROBES, ...FAULT_SHAPES.map((shape) => `fault ${shape}`), ...probes.keys()]);
   const counts = [...names].map((name) => [name, probes.get(name) ?? 0] as const);
@@ -106,8 +110,8 @@ function msOf(duration: number | undefined): string {
 }
 
 async function main(): Promise<number> {
-  const order = readOrder(process.argv.slice(2));
-  if (order.isHelp) {
+  const options = parseRunOptions(process.argv.slice(2));
+  if (options.isHelp) {
     console.log(USAGE);
     return 0;
   }
@@ -115,20 +119,20 @@ async function main(): Promise<number> {
   const failed: string[] = [];
   const sums: Sums = { virtualMs: 0, ops: 0, agreed: [], requests: new Map(), probes: new Map() };
   let runsWithJobs = 0;
-  for await (const { play, outcome } of runAll(order)) {
+  for await (const { spec, outcome } of runAll(options)) {
     if (outcome.story.settings.buildMs !== undefined) runsWithJobs += 1;
     add(sums, outcome);
     if (outcome.findings.length > 0) {
-      failed.push(play.name);
-      complain(play, outcome, order);
-      if (order.isShrunk) await makeSmall(play, outcome.story, order.out);
-    } else if (order.isVerbose) for (const line of outcome.lines) console.log(line);
+      failed.push(spec.name);
+      complain(spec, outcome, options);
+      if (options.isShrunk) await makeSmall(spec, outcome.story, options.out);
+    } else if (options.isVerbose) for (const line of outcome.lines) console.log(line);
   }
-  const isOfSeeds = order.plays[0]?.name.startsWith("seed ") === true;
+  const isOfSeeds = options.specs[0]?.name.startsWith("seed ") === true;
   const names = failed.map((name) => name.replace("seed ", "")).join(isOfSeeds ? " " : ", ");
   const what = isOfSeeds ? "seeds" : "stories";
-  if (isOfSeeds && order.plays.length >= SEEDS_OF_REPORT) tellProbes(sums);
-  console.log(`${order.plays.length} ${what}, ${failed.length} failed${failed.length > 0 ? `: ${names}` : ""}`);
+  if (isOfSeeds && options.specs.length >= SEEDS_OF_REPORT) printProbes(sums);
+  console.log(`${options.specs.length} ${what}, ${failed.length} failed${failed.length > 0 ? `: ${names}` : ""}`);
   summarise(sums, performance.now() - startedMs);
   const isVacuous = runsWithJobs > 1 && !sums.probes.has(RELEASE_EXAMINED);
   if (isVacuous) console.log("FAILED: no release job has succeeded during the faults, so none was examined");
@@ -139,7 +143,7 @@ try {
   process.exitCode = await main();
 } catch (cause) {
   const isReadersFault = cause instanceof StoryFileError || (cause instanceof Error && "code" in cause);
-  if (cause instanceof OrderError) console.error(`${cause.message}\n${USAGE}`);
+  if (cause instanceof UsageError) console.error(`${cause.message}\n${USAGE}`);
   else if (isReadersFault) console.error(cause instanceof Error ? cause.message : cause);
   else throw cause;
   process.exitCode = 2;

@@ -12,7 +12,7 @@ import type { Oracle, Written } from "../model/oracle.ts";
 import { Durability } from "./durability.ts";
 import { Sessions } from "./sessions.ts";
 
-type Told = {
+type TagRequest = {
   readonly client: string;
   readonly node: string;
   readonly key: RegisterKey & { readonly kind: "tag" };
@@ -21,7 +21,7 @@ type Told = {
   readonly endedMs: number;
 };
 
-type Read = Told & {
+type Read = TagRequest & {
   /** Whether the request had a causal token of all that the client had seen. */
   readonly isAfter: boolean;
   /** Whether `node` knew less than that, and another node gave the answer. */
@@ -30,7 +30,7 @@ type Read = Told & {
 
 /** A request about a tag that succeeded, or a read that found no such tag. `token` is the answer's `Meridian-Version`. */
 export type Answered =
-  | (Told & { readonly kind: "write"; readonly token: string; readonly value: RegisterValue })
+  | (TagRequest & { readonly kind: "write"; readonly token: string; readonly value: RegisterValue })
   | (Read & { readonly kind: "read"; readonly token: string })
   | (Read & { readonly kind: "miss" });
 

@@ -12,7 +12,7 @@ import {
 } from "../../shared/api/metrics.ts";
 import { InvariantError, invariant } from "../../shared/invariant.ts";
 
-export type Told = { readonly level: LogLevel; readonly event: string; readonly fields: LogFields };
+export type LogEntry = { readonly level: LogLevel; readonly event: string; readonly fields: LogFields };
 
 /** Called for each log message and each increment of a counter. */
 export type TelemetryWatch = {
@@ -22,7 +22,7 @@ export type TelemetryWatch = {
 
 export class SimTelemetry implements Telemetry {
   readonly #watch: TelemetryWatch | undefined;
-  readonly #told: Told[] = [];
+  readonly #logs: LogEntry[] = [];
   readonly #values = new Map<string, number>();
   readonly #observed = new Map<string, number[]>();
 
@@ -31,12 +31,12 @@ export class SimTelemetry implements Telemetry {
   }
 
   /** What was logged, in order. */
-  get told(): readonly Told[] {
-    return this.#told;
+  get logs(): readonly LogEntry[] {
+    return this.#logs;
   }
 
   readonly log = (level: LogLevel, event: string, fields: LogFields | (() => LogFields) = {}): void => {
-    this.#told.push({ level, event, fields: typeof fields === "function" ? fields() : fields });
+    this.#logs.push({ level, event, fields: typeof fields === "function" ? fields() : fields });
     this.#watch?.logged(event);
   };
 

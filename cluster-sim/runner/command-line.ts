@@ -22,17 +22,17 @@ export const USAGE = [
 ].join("\n");
 
 /** A story to run. */
-export type Play = {
+export type RunSpec = {
   readonly name: string;
   /** Arguments of `make sim` that run it again. */
   readonly again: string;
-} & ({ readonly tell: () => Story } | { readonly file: string });
+} & ({ readonly story: () => Story } | { readonly file: string });
 
-export type Order = {
+export type RunOptions = {
   /** The command-line arguments that it was parsed from. */
   readonly args: readonly string[];
-  readonly plays: readonly Play[];
-  /** How many plays run at once, each on its own thread. */
+  readonly specs: readonly RunSpec[];
+  /** How many stories run at once, each on its own thread. */
   readonly jobs: number;
   readonly isTwice: boolean;
   /** Whether to stop after the first story that fails. */
@@ -48,23 +48,23 @@ export type Order = {
 };
 
 /** A command line that makes no sense; the message says why. */
-export class OrderError extends Error {
-  override readonly name = "OrderError";
+export class UsageError extends Error {
+  override readonly name = "UsageError";
 }
 
-/** @throws {OrderError} */
-export function readOrder(args: readonly string[]): Order {
+/** @throws {UsageError} */
+export function parseRunOptions(args: readonly string[]): RunOptions {
   const { values } = parse(args);
   const { seed, count, ticks, scenario, replay, svg } = values;
   const numbers = { seed: numberOf("SEED", seed, 0), count: numberOf("COUNT", count, 1) };
-  const plays =
+  const specs =
     replay === undefined
-      ? playsOf(scenario, { ...numbers, ticks: numberOf("TICKS", ticks, 1) })
+      ? specsOf(scenario, { ...numbers, ticks: numberOf("TICKS", ticks, 1) })
       : [{ name: replay, again: `REPLAY=${replay}`, file: replay }];
-  if (svg !== undefined && plays.length > 1) throw new OrderError("SVG is the picture of one run: ask for one");
+  if (svg !== undefined && specs.length > 1) throw new UsageError("SVG is the picture of one run: ask for one");
   return {
     args,
-    plays,
+    specs,
     jobs: numberOf("JOBS", values.jobs, 1),
     isTwice: values.twice,
     isFirst: values.first,
@@ -97,42 +97,42 @@ function parse(args: readonly string[]) {
       },
     });
   } catch (cause) {
-    throw new OrderError(messageOf(cause), { cause });
+    throw new UsageError(messageOf(cause), { cause });
   }
 }
 
 function numberOf(name: string, text: string, min: number): number {
   const value = Number(text);
   if (Number.isSafeInteger(value) && value >= min) return value;
-  throw new OrderError(`${name} must be an integer from ${min} on, and is ${text}`);
+  throw new UsageError(`${name} must be an integer from ${min} on, and is ${text}`);
 }
 
 type Numbers = { readonly seed: number; readonly count: number; readonly ticks: number };
 
-function playsOf(name: string, { seed, count, ticks }: Numbers): readonly Play[] {
+function specsOf(name: string, { seed, count, ticks }: Numbers): readonly RunSpec[] {
   if (name === "stories" || /^story-[0-9]+$/.test(name)) {
     return Array.from({ length: count }, (_, index) => storiesNamed(name, seed + index)).flat();
   }
   const scenario = SCENARIOS.find((one) => one === name);
-  if (scenario === undefined) throw new OrderError(`no scenario is called ${name}`);
+  if (scenario === undefined) throw new UsageError(`no scenario is called ${name}`);
   return Array.from({ length: count }, (_, index) => {
     const drawing: Drawing = { seed: seed + index, scenario, safetyMs: ticks * 1000 };
     const again = `SEED=${drawing.seed} TICKS=${ticks} SCENARIO=${scenario}`;
-    return { name: `seed ${drawing.seed}`, again, tell: () => drawStory(drawing) };
+    return { name: `seed ${drawing.seed}`, again, story: () => drawStory(drawing) };
   });
 }
 
-function storiesNamed(name: string, seed: number): readonly Play[] {
+function storiesNamed(name: string, seed: number): readonly RunSpec[] {
   const chosen = CATALOGUE.filter(({ row }) => name === "stories" || name === `story-${row}`);
   const [only, ...others] = chosen;
-  if (only === undefined) throw new OrderError(`there is no ${name}; the catalogue has rows 1 to ${CATALOGUE.length}`);
-  if (others.length === 0) expectTold(name, only);
-  const [told, again] = seed === 1 ? ["", ""] : [`, seed ${seed}`, `SEED=${seed} `];
+  if (only === undefined) throw new UsageError(`there is no ${name}; the catalogue has rows 1 to ${CATALOGUE.length}`);
+  if (others.length === 0) expectStory(name, only);
+  const [suffix, again] = seed === 1 ? ["", ""] : [`, seed ${seed}`, `SEED=${seed} `];
   return chosen.flatMap(({ row, how, injects, holds }) => {
     if (how.kind !== "story") return [];
-    const tell = (): Story => inOtherMoments(how.story(), seed);
+    const story = (): Story => inOtherMoments(how.story(), seed);
     const about = `${injects}; ${holds.join(" ")}`;
-    return [{ name: `story ${row} (${about})${told}`, again: `${again}SCENARIO=story-${row}`, tell }];
+    return [{ name: `story ${row} (${about})${suffix}`, again: `${again}SCENARIO=story-${row}`, story }];
   });
 }
 
@@ -141,19 +141,19 @@ function inOtherMoments(story: Story, seed: number): Story {
   return { ...story, seed: story.seed + SEEDS_BETWEEN_STORIES * (seed - 1) };
 }
 
-/** @throws {OrderError} when the row has no story to run. */
-function expectTold(name: string, { how }: Row): void {
+/** @throws {UsageError} when the row has no story to run. */
+function expectStory(name: string, { how }: Row): void {
   switch (how.kind) {
     case "story":
       return;
     case "bug":
-      throw new OrderError(
+      throw new UsageError(
         `${name} is a mistake in the code, which test/support/bugs/deliberate-bugs.ts plants: ${how.name}`,
       );
     case "test":
-      throw new OrderError(`${name} is no run of its own: see ${how.file}`);
+      throw new UsageError(`${name} is no run of its own: see ${how.file}`);
     case "later":
-      throw new OrderError(`${name} needs a feature that is not built: ${how.feature}`);
+      throw new UsageError(`${name} needs a feature that is not built: ${how.feature}`);
     default:
       unreachable(how);
   }

@@ -30,10 +30,10 @@ const AFTER_FAULT_MS = 500;
 const SHORTEST_MS = 50;
 
 /** @returns `undefined` when the story does not fail at all. */
-export async function shrink(story: Story, tell: StoryRunner, limits: ShrinkLimits): Promise<Shrunk | undefined> {
-  const first = await tell(story);
+export async function shrink(story: Story, runOne: StoryRunner, limits: ShrinkLimits): Promise<Shrunk | undefined> {
+  const first = await runOne(story);
   if (first === undefined) return undefined;
-  const shrinking = new Shrinking(story, first.finding, tell, limits.triesMax);
+  const shrinking = new Shrinking(story, first.finding, runOne, limits.triesMax);
   await shrinking.endAt(first.atMs);
   for (let before = Number.POSITIVE_INFINITY; sizeOf(shrinking.story) < before; ) {
     before = sizeOf(shrinking.story);
@@ -50,13 +50,13 @@ class Shrinking {
   story: Story;
   finding: Finding;
   tries = 1;
-  readonly #tell: StoryRunner;
+  readonly #runOne: StoryRunner;
   readonly #triesMax: number;
 
-  constructor(story: Story, finding: Finding, tell: StoryRunner, triesMax: number) {
+  constructor(story: Story, finding: Finding, runOne: StoryRunner, triesMax: number) {
     this.story = story;
     this.finding = finding;
-    this.#tell = tell;
+    this.#runOne = runOne;
     this.#triesMax = triesMax;
   }
 
@@ -149,7 +149,7 @@ class Shrinking {
   async #try(smaller: Story): Promise<boolean> {
     if (this.tries >= this.#triesMax) return false;
     this.tries += 1;
-    const found = await this.#tell(smaller);
+    const found = await this.#runOne(smaller);
     if (found?.finding.invariant !== this.finding.invariant) return false;
     this.story = smaller;
     this.finding = found.finding;

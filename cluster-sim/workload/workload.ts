@@ -339,9 +339,10 @@ export class Workload {
     const { token } = await node.operations.pushManifest.commit({ ...request, actor: "client" }, signal);
     const size = bytes.length;
     const { mediaType } = imageWith(digest);
-    const told = { client, host, token };
-    this.#told(told, { kind: "manifest", repo, digest }, { kind: "manifest", mediaType, size }, []);
-    if (tag !== undefined) this.#told(told, { kind: "tag", repo, tag }, { kind: "tag", digest }, before);
+    const acknowledgement = { client, host, token };
+    this.#acknowledged(acknowledgement, { kind: "manifest", repo, digest }, { kind: "manifest", mediaType, size }, []);
+    if (tag !== undefined)
+      this.#acknowledged(acknowledgement, { kind: "tag", repo, tag }, { kind: "tag", digest }, before);
     const push = { repo, digest, tags: tag === undefined ? [] : [tag], token };
     await this.#deps.policyRules.awaitWriteConcern(host, node, push, signal);
     return token;
@@ -362,7 +363,7 @@ export class Workload {
         : { kind: "manifest", repo, digest: reference.digest };
     const before = key.kind === "tag" ? this.#deps.sessions.before(host.name, key) : [];
     const token = await node.operations.deleteManifest({ repo, reference, actor: "client" });
-    this.#told({ client, host, token }, key, { kind: "removed" }, before);
+    this.#acknowledged({ client, host, token }, key, { kind: "removed" }, before);
   }
 
   async #deleteBlob({ client, host, repo, number }: Target, { node, signal }: Request): Promise<void> {
@@ -370,7 +371,7 @@ export class Workload {
     if (bytes === undefined) return;
     const digest = digestOf(bytes);
     const token = await node.operations.deleteBlob({ repo, digest, actor: "client" }, signal);
-    this.#told({ client, host, token }, { kind: "blob", repo, digest }, { kind: "removed" }, []);
+    this.#acknowledged({ client, host, token }, { kind: "blob", repo, digest }, { kind: "removed" }, []);
   }
 
   async #readTag(target: Target, { node }: Request): Promise<void> {
@@ -458,7 +459,12 @@ export class Workload {
   }
 
   /** Reports an acknowledged write to the checkers. `before` is what the node had shown when the request began. */
-  #told({ client, host, token }: Told, key: RegisterKey, value: RegisterValue, before: readonly Written[]): void {
+  #acknowledged(
+    { client, host, token }: Acknowledgement,
+    key: RegisterKey,
+    value: RegisterValue,
+    before: readonly Written[],
+  ): void {
     const { durability, sessions, staleness } = this.#deps;
     const written = durability.acknowledged({ host, key, value, token });
     if (written !== undefined) staleness.acknowledged(written);
@@ -468,7 +474,7 @@ export class Workload {
   }
 }
 
-type Told = { readonly client: string; readonly host: NodeHost; readonly token: string | undefined };
+type Acknowledgement = { readonly client: string; readonly host: NodeHost; readonly token: string | undefined };
 type Request = { readonly node: Node; readonly skipsKnown: boolean; readonly signal: AbortSignal };
 
 function byDigest({ digest }: Image): Reference {

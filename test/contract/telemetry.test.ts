@@ -25,7 +25,7 @@ function makeSimulated(): TelemetryUnderTest {
   return {
     telemetry,
     read: async (metric, labels) => await Promise.resolve(telemetry.read(metric, labels)),
-    events: () => telemetry.told.map(({ event }) => event),
+    events: () => telemetry.logs.map(({ event }) => event),
     dispose: () => undefined,
   };
 }

@@ -97,7 +97,7 @@ describe("when the files change", () => {
     await writeFile(files.keyFile, key);
     await writeFile(files.certFile, cert);
 
-    await expect.poll(() => String(telemetry.told.at(-1)?.fields["problem"])).toContain(problem);
+    await expect.poll(() => String(telemetry.logs.at(-1)?.fields["problem"])).toContain(problem);
     expect(source.current()).toEqual(before);
   });
 
@@ -111,7 +111,7 @@ describe("when the files change", () => {
     await writeFile(files.certFile, before.cert.slice(0, 200));
 
     await expect
-      .poll(() => telemetry.told.at(-1)?.fields["problem"])
+      .poll(() => telemetry.logs.at(-1)?.fields["problem"])
       .toBe(`${files.certFile} is not a certificate in PEM format`);
     expect(source.current()).toEqual(before);
   });

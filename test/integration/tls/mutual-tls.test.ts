@@ -166,7 +166,7 @@ describe("a node does not believe a listener", () => {
 
     await expect(link.handshake(nodeInfo("ap-1"), NEVER)).rejects.toMatchObject({ kind: "unreachable" });
     await expect(bytesRead(link)).rejects.toMatchObject({ kind: "unreachable" });
-    expect(telemetry.told.map(({ fields }) => fields)).toContainEqual({
+    expect(telemetry.logs.map(({ fields }) => fields)).toContainEqual({
       address,
       problem: "UNABLE_TO_VERIFY_LEAF_SIGNATURE",
     });

@@ -22,7 +22,7 @@ function selfTests({ telemetry }: Member): number {
 
 /** Returns the log's lines about operations: none if no operation has ever failed. */
 function alarms({ telemetry }: Member): readonly string[] {
-  const lines = telemetry.told.filter(({ event }) => event.startsWith("an operation"));
+  const lines = telemetry.logs.filter(({ event }) => event.startsWith("an operation"));
   return lines.map(({ event, fields }) => `${String(fields["operation"])}: ${event}`);
 }
 

@@ -230,7 +230,7 @@ test("an edge whose reports are refused warns once, and goes on following", asyn
   await world.runFor(5_000);
 
   expect(await edge.run(async ({ manifestTags }) => await manifestTags.tag(repo, parseTag("v2")))).toBeDefined();
-  expect(edge.telemetry.told.filter(({ event }) => event.includes("reports"))).toHaveLength(1);
+  expect(edge.telemetry.logs.filter(({ event }) => event.includes("reports"))).toHaveLength(1);
 });
 
 test("an edge follows a signed release and a delete within seconds, and catches up after an outage", async () => {

@@ -59,7 +59,7 @@ describe("a blob", () => {
     await store(node);
 
     expect(await node.content(DIGEST)).toEqual(HELLO);
-    expect(node.telemetry.told).toEqual([]);
+    expect(node.telemetry.logs).toEqual([]);
   });
 
   test("whose file is missing or has the wrong size is not opened, and is reported", async () => {
@@ -73,7 +73,7 @@ describe("a blob", () => {
     expect(await node.blobs.open(DIGEST)).toBeUndefined();
 
     expect(node.telemetry.read("meridian_storage_errors_total", { operation: "open-blob" })).toBe(2);
-    expect(node.telemetry.told).toEqual([
+    expect(node.telemetry.logs).toEqual([
       {
         level: "error",
         event: "a blob on disk is corrupt",

@@ -52,7 +52,7 @@ describe("blob files without a record", () => {
 
     expect([await node.blobs.size(DIGEST), node.disk.quarantined(DIGEST)]).toEqual([undefined, HELLO.length]);
     expect([[...node.blobs.orphaned], [...node.blobs.lost]]).toEqual([[], []]);
-    expect(node.telemetry.told).toEqual([
+    expect(node.telemetry.logs).toEqual([
       {
         level: "warn",
         event: "an unlisted blob on disk does not match its digest",

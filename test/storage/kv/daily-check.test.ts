@@ -46,7 +46,7 @@ describe("the daily check", () => {
     for (let count = 0; count < 50; count += 1) await store.world.run(push(metadata, imageNamed(`later ${count}`)));
     await store.world.runFor(METADATA_CHECK_MS);
 
-    expect(store.telemetry.told.filter(({ level }) => level !== "info")).toEqual([]);
+    expect(store.telemetry.logs.filter(({ level }) => level !== "info")).toEqual([]);
   });
 
   test.each([
@@ -108,6 +108,6 @@ describe("the daily check", () => {
     await store.world.runFor(METADATA_CHECK_MS);
 
     expect(store.telemetry.read(ERRORS, { operation: "count-rows" })).toBe(1);
-    expect(store.telemetry.told.at(-1)).toMatchObject({ level: "error", fields: { wrong: ["tags", "stateSum"] } });
+    expect(store.telemetry.logs.at(-1)).toMatchObject({ level: "error", fields: { wrong: ["tags", "stateSum"] } });
   });
 });

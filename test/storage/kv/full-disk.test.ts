@@ -104,7 +104,7 @@ describe("a metadata store on a disk that is full", () => {
 
     expect(first).toHaveLength(1);
     expect(store.filesOf("checkpoint")).toEqual(first);
-    expect(store.telemetry.told.map(({ event }) => event)).toContain("could not compact the journal");
+    expect(store.telemetry.logs.map(({ event }) => event)).toContain("could not compact the journal");
   });
 
   test("starts no first checkpoint of more rows than there is room for", async () => {
@@ -116,7 +116,7 @@ describe("a metadata store on a disk that is full", () => {
     await store.world.runUntilIdle();
 
     expect(store.filesOf("checkpoint")).toEqual([]);
-    expect(store.telemetry.told.map(({ event }) => event)).toContain("could not compact the journal");
+    expect(store.telemetry.logs.map(({ event }) => event)).toContain("could not compact the journal");
   });
 
   test("abandons a checkpoint when others fill the disk in the meantime, and leaves nothing of it", async () => {
@@ -130,7 +130,7 @@ describe("a metadata store on a disk that is full", () => {
     store.freeBytes = CHECKPOINT_HEADROOM_BYTES - 1;
     await store.world.runUntilIdle();
 
-    expect(store.telemetry.told.map(({ event }) => event)).toEqual(["could not compact the journal"]);
+    expect(store.telemetry.logs.map(({ event }) => event)).toEqual(["could not compact the journal"]);
     expect([...store.files.contents.keys()].filter((name) => !name.startsWith("segment"))).toEqual([]);
   });
 

@@ -70,7 +70,7 @@ describe("a store behind its journal", () => {
     await store.close();
     await store.world.runFor(1_000);
 
-    expect(store.telemetry.told).toEqual([]);
+    expect(store.telemetry.logs).toEqual([]);
     await store.open();
     expect([store.kv.report, await store.contents()]).toEqual([WHOLE, pairs(1, 2, 3, 4)]);
   });
@@ -611,7 +611,7 @@ describe("the journal", () => {
       await store.open();
       for (
         let count = 0;
-        store.telemetry.told.every(({ event }) => event !== "could not compact the journal");
+        store.telemetry.logs.every(({ event }) => event !== "could not compact the journal");
         count += 1
       ) {
         store.files.setCapacity(Number.POSITIVE_INFINITY);

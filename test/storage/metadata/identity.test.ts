@@ -90,7 +90,7 @@ describe("a node whose writes are on hold", () => {
     writeGate.defer(() => undefined);
     writeGate.hold("clock", "its clock is off");
 
-    expect(telemetry.told.map(({ level }) => level)).toEqual(["warn"]);
+    expect(telemetry.logs.map(({ level }) => level)).toEqual(["warn"]);
   });
 
   test("refuses writes that need an op, with when to retry, and accepts those that need none", async () => {

@@ -71,7 +71,7 @@ test("a closed timestamp from a clock that was far ahead is reported at each sta
   await openMetadata(kv, "eu", { clock, telemetry });
 
   const until = new Date(NOW_MS + CLOCK_AHEAD_MS_MAX - CLOCK_QUARANTINE_MS).toISOString();
-  expect(telemetry.told.filter(({ level }) => level === "warn")).toEqual([
+  expect(telemetry.logs.filter(({ level }) => level === "warn")).toEqual([
     {
       level: "warn",
       event: expect.stringContaining("this node's clock was far ahead"),

@@ -470,7 +470,7 @@ describe("the final request", () => {
     expect(node.telemetry.read("meridian_uploads_in_progress")).toBe(1);
     expect(node.telemetry.read("meridian_storage_errors_total", { operation: "commit-blob" })).toBe(1);
     expect(node.telemetry.read("meridian_fenced")).toBe(1);
-    expect(node.telemetry.told).toContainEqual({
+    expect(node.telemetry.logs).toContainEqual({
       level: "error",
       event: "fenced: this node accepts no more writes until it is restarted",
       fields: { reason: "EIO" },
@@ -761,7 +761,7 @@ describe("after a restart", () => {
       await node.world.run(node.kv.close());
       await node.world.runFor(UPLOAD_IDLE_MS_MAX);
 
-      expect([stopMs, node.telemetry.told]).toEqual([stopMs, []]);
+      expect([stopMs, node.telemetry.logs]).toEqual([stopMs, []]);
       expect([stopMs, node.world.pending]).toEqual([stopMs, 0]);
     }
   });
@@ -843,7 +843,7 @@ describe("a session whose record is damaged", () => {
     expect(await node.uploads.status(REPO, damaged)).toEqual({ id: damaged, offset: 0 });
     expect(await started(node)).toMatch(/eu-1$/);
     expect(node.telemetry.read("meridian_storage_errors_total", { operation: "read-upload" })).toBe(1);
-    expect(node.telemetry.told.map(({ event }) => event)).toContain(
+    expect(node.telemetry.logs.map(({ event }) => event)).toContain(
       "an upload's record is damaged: the upload is lost",
     );
   });

@@ -1,7 +1,7 @@
 /** Runs the simulator with the arguments of `make sim`: as a process of its own, or in this one. */
 import { spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import { readOrder } from "../../../cluster-sim/runner/command-line.ts";
+import { parseRunOptions } from "../../../cluster-sim/runner/command-line.ts";
 import { runAll } from "../../../cluster-sim/runner/worker-pool.ts";
 import { Mutex } from "../../../shared/collections/mutex.ts";
 
@@ -33,13 +33,14 @@ const worlds = new Mutex();
 
 /** Returns what the simulator finds, and how to replay it. In this process, because a new one takes seconds to warm up. */
 export async function findingsOf(args: readonly string[]): Promise<readonly string[]> {
-  const order = readOrder(args);
+  const options = parseRunOptions(args);
   const runs = await worlds.run(
     async () =>
-      await Array.fromAsync(runAll(order), ({ play, outcome }) =>
-        outcome.findings.map(({ invariant, what }) => `make sim ${play.again}: ${invariant}: ${what}`),
+      await Array.fromAsync(runAll(options), ({ spec, outcome }) =>
+        outcome.findings.map(({ invariant, what }) => `make sim ${spec.again}: ${invariant}: ${what}`),
       ),
   );
-  if (runs.length !== order.plays.length) throw new Error(`only ${runs.length} of ${order.plays.length} stories ran`);
+  if (runs.length !== options.specs.length)
+    throw new Error(`only ${runs.length} of ${options.specs.length} stories ran`);
   return runs.flat();
 }

@@ -202,7 +202,7 @@ describe("the scrubber", () => {
     await node.world.runFor(SCRUB_START_MS + 10_000);
 
     expect(scrubber.progress).toMatchObject({ after: undefined, blobs: 2 });
-    expect(node.telemetry.told.filter(({ event }) => event === "scrubbing was interrupted")).toHaveLength(1);
+    expect(node.telemetry.logs.filter(({ event }) => event === "scrubbing was interrupted")).toHaveLength(1);
     await scrubber.stop();
   });
 

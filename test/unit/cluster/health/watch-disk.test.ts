@@ -79,14 +79,14 @@ describe("the disk monitor", () => {
     await node.world.runFor(DISK_WATCH_MS);
 
     expect(node.metadata.writeGate.reason("disk")).toBeUndefined();
-    expect(node.telemetry.told.map(({ event }) => event)).toContain("the disk was full: metadata now uses the reserve");
+    expect(node.telemetry.logs.map(({ event }) => event)).toContain("the disk was full: metadata now uses the reserve");
   });
 
   test("reports once that uploads are refused for lack of space, and once that they are accepted again", async () => {
     const it = await watched(PLENTY);
     const { node, watch } = it;
     const told = (): readonly string[] =>
-      node.telemetry.told.flatMap(({ level, event }) => (event.startsWith("uploads") ? [`${level}: ${event}`] : []));
+      node.telemetry.logs.flatMap(({ level, event }) => (event.startsWith("uploads") ? [`${level}: ${event}`] : []));
     await node.world.runFor(3 * DISK_WATCH_MS);
     expect([told(), watch.shortage]).toEqual([[], undefined]);
 

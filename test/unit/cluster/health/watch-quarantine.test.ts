@@ -29,7 +29,7 @@ test("a parked origin is reported at startup, unless its time has come and it is
     void new WatchQuarantine({ metadata: us, clock, timers, workers, telemetry });
     workers.start();
     await world.run(workers.stop());
-    return telemetry.told.map(({ event }) => event);
+    return telemetry.logs.map(({ event }) => event);
   };
 
   const early = await startAndStop();
@@ -64,7 +64,7 @@ test("an origin stays parked, which is logged once, if it has more ops of a late
   await world.runFor(3_000);
   await world.run(workers.stop());
 
-  expect(telemetry.told.filter(({ level }) => level !== "debug").map(({ event }) => event)).toEqual([
+  expect(telemetry.logs.filter(({ level }) => level !== "debug").map(({ event }) => event)).toEqual([
     "background work failed",
   ]);
   expect(workers.status()[0]?.lastError?.message).toContain(`held back can't be merged: origin ${eu.self.origin}`);

@@ -38,8 +38,8 @@ function directoryWith(handshake: (address: string) => Promise<NodeInfo>): {
   return { world, telemetry, writeGate, directory };
 }
 
-function toldOfRefusals({ told }: SimTelemetry): readonly unknown[] {
-  return told.filter(({ event }) => event === "a peer refuses this node");
+function logsOfRefusals({ told }: SimTelemetry): readonly unknown[] {
+  return logs.filter(({ event }) => event === "a peer refuses this node");
 }
 
 test("a peer that refuses this node is reported once, with its reason, however often it is asked", async () => {

@@ -51,7 +51,7 @@ test("a malformed answer of a peer to a lookup is refused, counted and logged", 
   const { telemetry } = deps;
   expect(isFound).toBe(false);
   expect(telemetry.read("meridian_replication_refused_total", { reason: "malformed" })).toBe(1);
-  expect(telemetry.told.map(({ level, event }) => [level, event])).toEqual([
+  expect(telemetry.logs.map(({ level, event }) => [level, event])).toEqual([
     ["error", "could not store what a peer sent"],
   ]);
   expect(metadata.stateHash()).toBe("0".repeat(32));

@@ -83,7 +83,7 @@ describe("pipelined requests", () => {
     await other.write(WELCOME);
     await other.reply();
 
-    expect(node.telemetry.told.filter(({ event }) => event === "request").length).toBeLessThan(PIPELINED_REQUESTS_MAX);
+    expect(node.telemetry.logs.filter(({ event }) => event === "request").length).toBeLessThan(PIPELINED_REQUESTS_MAX);
   });
 });
 

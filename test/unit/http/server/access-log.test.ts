@@ -4,9 +4,9 @@ import { RegistryError } from "../../../../shared/oci/errors.ts";
 import { type ListeningNode, listen } from "../listening-node.ts";
 
 async function lineOf({ port, telemetry }: ListeningNode, path: string, method = "GET"): Promise<unknown> {
-  const before = telemetry.told.length;
+  const before = telemetry.logs.length;
   await (await fetch(`http://127.0.0.1:${port}${path}`, { method })).arrayBuffer();
-  const line = (): unknown => telemetry.told.slice(before).find(({ event }) => event === "request")?.fields;
+  const line = (): unknown => telemetry.logs.slice(before).find(({ event }) => event === "request")?.fields;
   await expect.poll(line).toBeDefined();
   return line();
 }

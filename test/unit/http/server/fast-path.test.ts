@@ -31,7 +31,7 @@ function comparable({ status, fields, body }: RawReply): unknown {
 }
 
 function wasCached({ telemetry }: ListeningNode): boolean {
-  return telemetry.told.findLast(({ event }) => event === "request")?.fields["cached"] === true;
+  return telemetry.logs.findLast(({ event }) => event === "request")?.fields["cached"] === true;
 }
 
 async function pushImage(node: ListeningNode, name: string, more: object = {}): Promise<string> {
@@ -174,7 +174,7 @@ describe("a repeated read", () => {
 
     await ask(node.port, "GET", blob, ["User-Agent: crane/1"]);
 
-    const lines = node.telemetry.told.filter(({ event }) => event === "request").map(({ fields }) => fields);
+    const lines = node.telemetry.logs.filter(({ event }) => event === "request").map(({ fields }) => fields);
     expect(lines.at(-1)).toEqual({
       ...lines.at(-2),
       durationMs: expect.any(Number),
@@ -215,7 +215,7 @@ describe("pipelined reads", () => {
     await connection.write(requestHead("GET", blob).repeat(90));
     await expect.poll(() => node.telemetry.read("meridian_http_connections", { listener: "registry" })).toBe(0);
 
-    const begun = node.telemetry.told.filter(({ event }) => event === "request").length - 2;
+    const begun = node.telemetry.logs.filter(({ event }) => event === "request").length - 2;
     expect(begun).toBeLessThan(90);
   });
 
@@ -252,7 +252,7 @@ describe("pipelined reads", () => {
     using connection = await RawConnection.open(node.port);
     const isGivenUp = (): boolean => node.telemetry.read("meridian_http_connections", { listener: "registry" }) === 0;
     const answered = (): readonly unknown[] =>
-      node.telemetry.told.filter(({ event }) => event === "request").map(({ fields }) => fields["status"]);
+      node.telemetry.logs.filter(({ event }) => event === "request").map(({ fields }) => fields["status"]);
 
     // One at a time, so that none waits behind the one that the system does not take.
     for (let asked = 3; !isGivenUp(); asked += 1) {
@@ -262,7 +262,7 @@ describe("pipelined reads", () => {
     }
 
     expect(new Set(answered())).toEqual(new Set([200]));
-    expect(node.telemetry.told.map(({ event }) => event)).toContain("a client stopped reading");
+    expect(node.telemetry.logs.map(({ event }) => event)).toContain("a client stopped reading");
   });
 });
 
@@ -345,7 +345,7 @@ describe("over TLS", () => {
 
     await Promise.all(readers.map(async (read) => await read()));
 
-    const lines = node.telemetry.told.filter(({ event }) => event === "request").slice(targets.length);
+    const lines = node.telemetry.logs.filter(({ event }) => event === "request").slice(targets.length);
     expect(lines.map(({ fields }) => fields["cached"])).toEqual(targets.map(() => true));
   });
 
@@ -411,6 +411,6 @@ describe("over TLS", () => {
     await connection.write(requestHead("GET", blob).repeat(90));
     await expect.poll(() => node.telemetry.read("meridian_http_connections", { listener: "registry" })).toBe(0);
 
-    expect(node.telemetry.told.map(({ event }) => event)).toContain("a client stopped reading");
+    expect(node.telemetry.logs.map(({ event }) => event)).toContain("a client stopped reading");
   });
 });

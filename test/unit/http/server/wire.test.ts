@@ -202,7 +202,7 @@ describe("a response", () => {
     await connection.write(requestHead("GET", path));
 
     await expect(connection.reply()).rejects.toThrow("the connection ended");
-    expect(node.telemetry.told.filter(({ level }) => level === "error").map(({ event }) => event)).toEqual([
+    expect(node.telemetry.logs.filter(({ level }) => level === "error").map(({ event }) => event)).toEqual([
       "a blob on disk cannot be read",
       "a response broke off",
     ]);
@@ -294,7 +294,7 @@ describe("what a node reports about its requests", () => {
     await ask(node.port, "GET", "/nowhere/secret/../x");
     await ask(node.opsPort, "GET", "/livez");
 
-    const lines = node.telemetry.told.filter(({ event }) => event === "request");
+    const lines = node.telemetry.logs.filter(({ event }) => event === "request");
     expect(lines.map(({ level, fields }) => ({ level, fields }))).toEqual([
       {
         level: "info",
@@ -315,7 +315,7 @@ describe("what a node reports about its requests", () => {
       { level: "info", fields: expect.objectContaining({ route: "none", status: 400, code: "NAME_INVALID" }) },
       { level: "debug", fields: expect.objectContaining({ route: "/livez", status: 200 }) },
     ]);
-    expect(JSON.stringify(node.telemetry.told)).not.toMatch(/last=|c2VjcmV0/);
+    expect(JSON.stringify(node.telemetry.logs)).not.toMatch(/last=|c2VjcmV0/);
     const series = { method: "GET", route: "/v2/<name>/tags/list" };
     expect(node.telemetry.read("meridian_http_requests_total", { ...series, code: "404" })).toBe(1);
     expect(node.telemetry.observed("meridian_http_request_duration_seconds", series)).toHaveLength(1);
