@@ -38,7 +38,7 @@ function directoryWith(handshake: (address: string) => Promise<NodeInfo>): {
   return { world, telemetry, writeGate, directory };
 }
 
-function logsOfRefusals({ told }: SimTelemetry): readonly unknown[] {
+function logsOfRefusals({ logs }: SimTelemetry): readonly unknown[] {
   return logs.filter(({ event }) => event === "a peer refuses this node");
 }
 
