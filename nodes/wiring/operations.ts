@@ -115,6 +115,7 @@ export function createOperations(parts: Parts) {
     layerReads: new LayerReads({ ...core, demand }),
   });
   const sources = { reader, demand, rows, probeMiss, upstreamCache, upstreamAccess, policy: policyForReads(parts) };
+  const { versionWaitMsMax } = parts.tunables;
   return {
     pullManifest: new PullManifest({ ...runtime, ...sources, pulls, fetchAhead, gate: pullGate, warnings: gate }),
     checkRepeatedPush: bind(checkRepeatedPush, {
@@ -142,9 +143,9 @@ export function createOperations(parts: Parts) {
     addWins: parts.addWins,
 
     /** Runs before a read that carries a causal token. */
-    awaitVersion: bind(awaitVersion, { ...runtime, metadata }),
+    awaitVersion: bind(awaitVersion, { ...runtime, metadata, versionWaitMsMax }),
     /** Runs before a read that carries a maximum staleness. */
-    awaitFreshness: new AwaitFreshness({ ...runtime, metadata, clusterView }),
+    awaitFreshness: new AwaitFreshness({ ...runtime, metadata, clusterView, versionWaitMsMax }),
     /** Finds the nodes to forward a read to when either wait times out. */
     findNodesAhead: bind(findNodesAhead, members),
     awaitReplication: bind(awaitReplication, core),

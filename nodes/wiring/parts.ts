@@ -113,6 +113,7 @@ export type Tunables = Pick<MetadataDeps, "opLogOpsMax" | "read"> & {
   readonly receivedRate?: Rate;
   readonly evictionWindow?: number;
   readonly windowScans?: number;
+  readonly versionWaitMsMax?: number;
   readonly followThreshold?: StreamThreshold;
   /** Makes a new data directory count as one from a release without policies. */
   readonly isUpgraded?: boolean;

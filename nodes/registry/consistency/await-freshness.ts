@@ -12,6 +12,7 @@ export type AwaitFreshnessDeps = {
   readonly clusterView: Pick<ClusterView, "stalenessMs">;
   readonly metadata: Pick<Metadata, "reader" | "unapplied">;
   readonly timers: Timers;
+  readonly versionWaitMsMax?: number | undefined;
 };
 
 export type FreshnessRequest = ReadTarget & { readonly maxMs: string };
@@ -41,16 +42,17 @@ export class AwaitFreshness {
       const message = "Meridian-Max-Staleness-Ms must be a number of milliseconds";
       throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message });
     }
+    const { timers, versionWaitMsMax = VERSION_WAIT_MS_MAX } = this.#deps;
     for (let waitedMs = 0; ; waitedMs += POLL_MS) {
       const stalenessMs = Math.ceil(await this.stalenessMs(read));
       if (stalenessMs <= Number(maxMs)) return;
-      if (waitedMs >= VERSION_WAIT_MS_MAX) {
+      if (waitedMs >= versionWaitMsMax) {
         throw new RegistryError("UNAVAILABLE", Number.isFinite(stalenessMs) ? { stalenessMs } : undefined, {
           message: "this node may be more out of date than Meridian-Max-Staleness-Ms allows",
           retryAfterSeconds: VERSION_RETRY_AFTER_SECONDS,
         });
       }
-      await this.#deps.timers.sleep(POLL_MS, signal);
+      await timers.sleep(POLL_MS, signal);
     }
   }
 }

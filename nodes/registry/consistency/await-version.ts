@@ -11,6 +11,7 @@ import { isReadStale, type ReadTarget } from "./read-behind.ts";
 export type AwaitVersionDeps = {
   readonly metadata: Pick<Metadata, "versionVector" | "onCommitted" | "reader" | "unapplied">;
   readonly timers: Timers;
+  readonly versionWaitMsMax?: number | undefined;
 };
 
 export type VersionRequest = ReadTarget & { readonly token: string };
@@ -21,7 +22,7 @@ export type VersionRequest = ReadTarget & { readonly token: string };
  * @throws {RegistryError} `UNAVAILABLE` on a timeout; `UNSUPPORTED` (400) for an invalid `token`.
  */
 export async function awaitVersion(
-  { metadata, timers }: AwaitVersionDeps,
+  { metadata, timers, versionWaitMsMax = VERSION_WAIT_MS_MAX }: AwaitVersionDeps,
   { token, ...read }: VersionRequest,
   signal: AbortSignal,
 ): Promise<void> {
@@ -44,7 +45,7 @@ export async function awaitVersion(
       }
       return false;
     };
-    if (await withTimeout(timers, VERSION_WAIT_MS_MAX, wait, signal)) return;
+    if (await withTimeout(timers, versionWaitMsMax, wait, signal)) return;
   } finally {
     stopListening();
   }

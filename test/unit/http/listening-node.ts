@@ -4,7 +4,7 @@ import { SimDisk, type SimDiskOptions } from "../../../cluster-sim/ports/sim-dis
 import { type Pause, SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
 import { type Http, startHttp } from "../../../nodes/http/server/server.ts";
-import { createNode, type Node } from "../../../nodes/node.ts";
+import { createNode, type Node, type Tunables } from "../../../nodes/node.ts";
 import { HttpClient } from "../../../nodes/platform/outbound/http-client.ts";
 import { systemClock } from "../../../nodes/platform/system/system-clock.ts";
 import { systemRandom } from "../../../nodes/platform/system/system-random.ts";
@@ -44,6 +44,7 @@ export type ListeningOptions = {
   readonly clock?: Clock;
   /** Peer at the one address that the node joins; by default, nobody answers there. */
   readonly peer?: PeerLink;
+  readonly tunables?: Tunables;
 };
 
 export async function listen({
@@ -53,6 +54,7 @@ export async function listen({
   name = "eu-1",
   clock = systemClock,
   peer,
+  tunables,
   ...options
 }: ListeningOptions = {}): Promise<ListeningNode> {
   const parsed = parseNodeConfig({
@@ -78,7 +80,12 @@ export async function listen({
       },
     }),
   };
-  const node = await createNode(parsed.config, { registry: "http://127.0.0.1:1", peer: "127.0.0.1:1" }, ports);
+  const node = await createNode(
+    parsed.config,
+    { registry: "http://127.0.0.1:1", peer: "127.0.0.1:1" },
+    ports,
+    tunables,
+  );
   const http = await startHttp({
     httpGet: new HttpClient({}).get,
     listen: { registry: LOOPBACK, ops: LOOPBACK },

@@ -35,7 +35,12 @@ function tellingNothing(ahead: ListeningNode, registry: string): PeerLink {
 }
 
 async function behind(ahead: ListeningNode, registry = `http://127.0.0.1:${ahead.port}`): Promise<ListeningNode> {
-  const node = await listen({ name: "us-1", peer: tellingNothing(ahead, registry), heldBytesMax: HELD_BYTES_MAX });
+  const node = await listen({
+    name: "us-1",
+    peer: tellingNothing(ahead, registry),
+    heldBytesMax: HELD_BYTES_MAX,
+    tunables: { versionWaitMsMax: 20 },
+  });
   await eventually(async () => node.node.operations.findNodesAhead(undefined).length === 1);
   return node;
 }
