@@ -9,12 +9,20 @@ import { digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { imageNamed, push, REPO } from "../../support/fixtures/metadata-fixture.ts";
-import { bytesIn, bytesOf, type Holder, PullingNode, wholeOf } from "../../support/simulated/pulling-node.ts";
+import {
+  bytesIn,
+  bytesOf,
+  fixtureDigest,
+  type Holder,
+  PullingNode,
+  wholeOf,
+} from "../../support/simulated/pulling-node.ts";
 
 const MIB = 1024 * 1024;
 const CHUNK = BLOB_READ_CHUNK_BYTES;
 const SIZE = 2 * MIB + 12_345;
 const BLOB = bytesOf(SIZE);
+const MANY_BLOBS = Array.from({ length: BLOB_FETCHES_MAX + 8 }, (_, index) => bytesOf(CHUNK + 1, `blob ${index}`));
 const SMALL = bytesOf(5_000, "small");
 const NEVER = new AbortController().signal;
 
@@ -569,7 +577,7 @@ describe("a blob that this node lacks", () => {
   test("is 404 when no node has it, after every reachable node was asked once", async () => {
     const holders = ["eu", "us", "sa", "af"].map((region, index) => ({ region, distanceMs: 20 + 50 * index }));
     const node = await PullingNode.start({ holders });
-    const digest = digestOf(BLOB);
+    const digest = fixtureDigest(BLOB);
 
     const error = await refusalOfOpening(node, node.fetch.open(REPO, digest, NEVER));
 
@@ -616,7 +624,7 @@ describe("a blob that this node lacks", () => {
 
   test("is 503 without holders when only this node had it and lost it, because it is known to exist", async () => {
     const node = await PullingNode.start();
-    const digest = digestOf(BLOB);
+    const digest = fixtureDigest(BLOB);
     const layers = [{ mediaType: "application/octet-stream", digest, size: SIZE }];
     await node.world.run(push(node.metadata, imageNamed("own", { layers })));
 
@@ -635,7 +643,7 @@ describe("a blob that this node lacks", () => {
     const node = await PullingNode.start();
     node.holder("us").put(BLOB);
 
-    expect((await node.pull(digestOf(BLOB))).equals(BLOB)).toBe(true);
+    expect((await node.pull(fixtureDigest(BLOB))).equals(BLOB)).toBe(true);
   });
 
   test("is 404 in one repository even while it is being fetched for another", async () => {
@@ -685,10 +693,10 @@ describe("a blob that this node lacks", () => {
 describe("the node's own limits", () => {
   test("only a limited number of blobs is streamed at once, and all of them arrive", async () => {
     const node = await PullingNode.start({ holders: [{ region: "eu", distanceMs: 50 }] });
-    const blobs = Array.from({ length: BLOB_FETCHES_MAX + 8 }, (_, index) => bytesOf(CHUNK + 1, `blob ${index}`));
+    const blobs = MANY_BLOBS;
     for (const blob of blobs) await node.know(blob, ["eu"]);
 
-    const pulls = blobs.map(async (blob) => await wholeOf(await node.fetch.open(REPO, digestOf(blob), NEVER)));
+    const pulls = blobs.map(async (blob) => await wholeOf(await node.fetch.open(REPO, fixtureDigest(blob), NEVER)));
     const read = await node.world.run(Promise.all(pulls));
 
     expect(read.every((bytes, index) => bytes.equals(blobs[index] ?? Buffer.alloc(0)))).toBe(true);
@@ -697,11 +705,11 @@ describe("the node's own limits", () => {
 
   test("among queued blobs, one that a reader waits for comes before one whose readers have gone", async () => {
     const node = await PullingNode.start({ holders: [{ region: "eu", distanceMs: 50 }] });
-    const blobs = Array.from({ length: BLOB_FETCHES_MAX + 3 }, (_, index) => bytesOf(CHUNK + 1, `blob ${index}`));
+    const blobs = MANY_BLOBS.slice(0, BLOB_FETCHES_MAX + 3);
     for (const blob of blobs) await node.know(blob, ["eu"]);
 
     const open = await node.world.run(
-      Promise.all(blobs.map(async (blob) => await node.fetch.open(REPO, digestOf(blob), NEVER))),
+      Promise.all(blobs.map(async (blob) => await node.fetch.open(REPO, fixtureDigest(blob), NEVER))),
     );
     await open[BLOB_FETCHES_MAX]?.close();
     await node.world.runFor(5_000);
@@ -737,7 +745,7 @@ describe("the node's own limits", () => {
     for (const blob of abandoned) await node.know(blob, ["far"]);
     const small = bytesOf(10_000, "small");
     await node.know(small, ["eu"]);
-    for (const blob of abandoned) await (await node.open(digestOf(blob))).close();
+    for (const blob of abandoned) await (await node.open(fixtureDigest(blob))).close();
     await node.world.runFor(12_000);
     const startedMs = node.world.nowMs;
 
@@ -748,7 +756,7 @@ describe("the node's own limits", () => {
     expect(pulled.equals(small)).toBe(true);
     expect(tookMs).toBeLessThan(100);
     expect(far.reads.filter(({ offset }) => offset > 0)).toEqual([{ offset: 2_000, sent: 2_000 }]);
-    for (const blob of abandoned) expect(await node.world.run(node.blobs.size(digestOf(blob)))).toBe(blob.length);
+    for (const blob of abandoned) expect(await node.world.run(node.blobs.size(fixtureDigest(blob)))).toBe(blob.length);
   });
 
   test("a transfer that is paused while its file is still being created has one file, and later readers read that file", async () => {
@@ -763,7 +771,7 @@ describe("the node's own limits", () => {
     for (const blob of busy) await node.know(blob, ["far"], "far");
     await node.know(left, ["eu"]);
     await node.know(wanted, ["eu"], "sa");
-    for (const blob of busy) await node.open(digestOf(blob));
+    for (const blob of busy) await node.open(fixtureDigest(blob));
     await node.world.runFor(5_000);
     const stage = node.blobs.stage.bind(node.blobs);
     node.blobs.stage = async (bytes) => {

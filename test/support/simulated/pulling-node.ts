@@ -47,6 +47,13 @@ export function bytesOf(size: number, seed = "blob"): Buffer {
   return Buffer.from(words.buffer, 0, size);
 }
 
+const fixtureDigests = new WeakMap<Buffer, Digest>();
+
+/** Hashes each buffer once, since many tests and holders share it. A test that needs other bytes changes a copy. */
+export function fixtureDigest(blob: Buffer): Digest {
+  return fixtureDigests.getOrInsertComputed(blob, () => digestOf(blob));
+}
+
 /** One read that a holder was asked for. */
 export type HolderRead = { readonly offset: number; readonly sent: number };
 
@@ -104,7 +111,7 @@ export class Holder {
 
   /** `sends` is what a reader gets instead of the blob. */
   put(blob: Buffer, sends = blob): void {
-    this.#blobs.set(digestOf(blob), sends);
+    this.#blobs.set(fixtureDigest(blob), sends);
   }
 
   drop(digest: Digest): void {
@@ -311,7 +318,7 @@ export class PullingNode {
 
   /** Tells the node of `blob`, by an image of `REPO` that was pushed in `region`. The bytes are in `heldIn`. */
   async know(blob: Buffer, heldIn: readonly string[], region = "eu"): Promise<Digest> {
-    const digest = digestOf(blob);
+    const digest = fixtureDigest(blob);
     const layers = [{ mediaType: "application/octet-stream", digest, size: blob.length }];
     const author = await this.#authorIn(region);
     await this.world.run(push(author, imageNamed(digest, { layers })));
