@@ -313,7 +313,8 @@ class Replayer {
     if (this.#checkpoint !== undefined && this.#checkpoint.id === undefined) {
       this.#damage ??= `${this.#checkpoint.name} is damaged at its beginning`;
     }
-    const first = this.#segments.findLastIndex(({ number }) => number <= from + 1);
+    // A segment whose start record is torn says nothing of the batches before it, so reading begins at an earlier one.
+    const first = this.#segments.findLastIndex(({ number, id }) => number <= from + 1 && id !== undefined);
     const segments = this.#segments.slice(Math.max(0, first));
     for (const segment of segments) await this.#readSegment(store, segment, segment === segments.at(-1));
   }

@@ -65,6 +65,7 @@ const ONCE_FAILED: readonly {
     what: "a node whose clock is behind leaves before its peers have closed their history gaps",
   },
   { seed: 730_419_026, ticks: 12, what: "an eviction ends while its node is retired" },
+  { seed: 621_659_437, ticks: 60, what: "a power cut tears the start of a journal segment after a flush" },
 ];
 
 test.for(sample(ONCE_FAILED, 2))(

@@ -4,7 +4,7 @@
  * and nothing else.
  */
 import { expect, test } from "vitest";
-
+import { HEADER_BYTES } from "../../../nodes/storage/kv/journal-record.ts";
 import { JournaledStore, putOf } from "../../support/simulated/journaled-store.ts";
 
 const SEEDS = 200;
@@ -71,6 +71,40 @@ test("every acknowledged batch survives every crash and every power cut as a who
   // Proves that the runs have included checkpoints and replays.
   expect(checkpoints).toBeGreaterThan(SEEDS);
   expect(replays).toBeGreaterThan(SEEDS);
+}, 120_000);
+
+test("power cuts after an idle time, and during the recovery from them, are never taken for damage", async () => {
+  let tornStarts = 0;
+  for (let seed = 0; seed < SEEDS; seed += 1) {
+    const store = new JournaledStore({ seed, pauseMs: 2, segmentBytes: 150, checkpointBytesMin: 400 });
+    const { prng, world } = store;
+    const cutPowerDuring = async (work: Promise<void>, withinMs: number): Promise<void> => {
+      work.catch(() => undefined);
+      await world.runFor(withinMs * prng.fraction());
+      store.end("power");
+      await world.runUntilIdle();
+    };
+    const acknowledged: Pairs = {};
+    await store.open();
+    for (let life = 0; life < LIVES; life += 1) {
+      const batch = { [`key ${life}`]: "x".repeat(prng.integer(0, 100)) };
+      await world.run(store.put(batch));
+      Object.assign(acknowledged, batch);
+      // Under steady load, the next segment has begun before the store is flushed.
+      await world.runUntilIdle();
+      await cutPowerDuring(store.put({ "under way": `${life}` }), 10);
+      const lastBytes = store.files.contents.get(store.filesOf("segment").at(-1) ?? "")?.length ?? 0;
+      if (lastBytes > 0 && lastBytes < HEADER_BYTES) tornStarts += 1;
+      if (prng.chance(1 / 2)) await cutPowerDuring(store.beginOpening(), 30);
+      await store.open();
+
+      const when = `seed ${seed}, life ${life}`;
+      expect(store.kv.report, when).toMatchObject({ rebuilt: undefined, lost: undefined, journalDamage: undefined });
+      expect(await store.contents(), when).toMatchObject(acknowledged);
+    }
+  }
+
+  expect(tornStarts).toBeGreaterThan(0);
 }, 120_000);
 
 test("rows that a damaged store has and its journal lacks survive a crash during their recovery", async () => {

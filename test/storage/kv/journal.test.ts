@@ -38,6 +38,17 @@ async function withoutSecondSegment(): Promise<JournaledStore> {
   return store;
 }
 
+/** Returns a closed store with two flushed batches, a segment for each, and a part of the record that starts a third. */
+async function withTornThirdSegment(): Promise<JournaledStore> {
+  const store = new JournaledStore({ segmentBytes: 1, checkpointBytesMin: 1_000_000 });
+  await store.open();
+  for (const seq of [1, 2]) await store.put(pairs(seq));
+  await store.close();
+  const file = await store.files.open("segment-0000000000000003");
+  await file.append(new Uint8Array(20));
+  return store;
+}
+
 const SEGMENT = "segment-0000000000000001";
 
 describe("a store behind its journal", () => {
@@ -361,6 +372,29 @@ describe("damage in the journal", () => {
     }
 
     expect(store.filesOf("segment")).toEqual([SEGMENT]);
+  });
+
+  test("does not include the torn start of a segment, when the store has flushed every batch before it", async () => {
+    const store = await withTornThirdSegment();
+
+    await store.open();
+    expect(store.kv.report).toEqual(WHOLE);
+    await store.put(pairs(3));
+    await store.close();
+    store.rows.damage();
+    await store.open();
+
+    expect(store.kv.report).toEqual({ ...WHOLE, rebuilt: "it could not be opened", replayed: 3 });
+    expect(await store.contents()).toEqual(pairs(1, 2, 3));
+  });
+
+  test("includes a missing segment before one whose start is torn", async () => {
+    const store = await withTornThirdSegment();
+    await store.files.remove("segment-0000000000000002");
+
+    await store.open();
+
+    expect(store.kv.report).toEqual({ ...WHOLE, journalDamage: "it ends at batch 1, and the store has batch 2" });
   });
 
   test("includes a whole segment that is missing", async () => {

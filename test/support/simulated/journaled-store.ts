@@ -67,6 +67,11 @@ export class JournaledStore {
   }
 
   async open(): Promise<void> {
+    await this.world.run(this.beginOpening());
+  }
+
+  /** Like `open`, but the caller lets the time pass, and so can interrupt it. */
+  async beginOpening(): Promise<void> {
     this.#lives += 1;
     const { rows: place, telemetry, reserve } = this;
     const files = this.files.connect();
@@ -75,7 +80,7 @@ export class JournaledStore {
       this.damaged += 1;
     };
     const deps = { files, place, random, telemetry, reserve, onDamaged, ...this.#sizes };
-    this.#kv = await this.world.run(JournaledKv.open(deps));
+    this.#kv = await JournaledKv.open(deps);
   }
 
   async put(pairs: Readonly<Record<string, string>>): Promise<void> {
