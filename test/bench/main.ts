@@ -9,7 +9,8 @@
  *   CELLS=GET-4K,push   beginnings of cell names           ROUNDS=7      SECONDS=0.8  of one measurement
  *   PEERS="zot=http://127.0.0.1:5104"                      servers that run already
  *   COLD_PEERS="zot=http://asked:port,http://source:port"  a server that fetches from another what it lacks
- *   TLS_PEERS="zot=https://user:password@127.0.0.1:5105"   servers for the TLS cells
+ *   TLS_PEERS="zot=https://user:password@127.0.0.1:5105"   servers for the TLS cells and the rollout
+ *   TLS_THREADS=2,0     values of `tls.threads` to compare there
  *   OUT=folder          where results.json, results.txt and the picture go (.cache/bench)
  *   CHART=1             replaces the manual's pictures of the chosen cells, although CELLS leaves some out
  *   PROFILE=folder      where the nodes write CPU profiles
@@ -67,6 +68,7 @@ import {
 } from "./harness/secure-contestants.ts";
 import { positive } from "./harness/variables.ts";
 import { judgePlacement } from "./placement.ts";
+import { measureRollout } from "./rollout.ts";
 import { runOnS3 } from "./s3.ts";
 import { measureScale } from "./scale.ts";
 import { judgeSmallImages } from "./small-images.ts";
@@ -142,7 +144,7 @@ const SOLO_CELLS = {
 
 async function main(): Promise<void> {
   const words = process.env["CELLS"] ?? "";
-  const cells = chosenCells(words, ["start", ...Object.keys({ ...WAN_CELLS, ...SOLO_CELLS })]);
+  const cells = chosenCells(words, ["start", "rollout", ...Object.keys({ ...WAN_CELLS, ...SOLO_CELLS })]);
   const report = new Report({ folder: OUT, rounds: ROUNDS, seconds: SECONDS }, say);
   const runIfChosen = async (name: string, work: () => Promise<void>): Promise<void> => {
     if (isChosen(name, words)) await report.attempt(name, async () => await profiled(name, work));
@@ -165,6 +167,12 @@ async function main(): Promise<void> {
       if (PULLS.some(({ cell }) => isChosen(cell, words))) await replacePullChart();
     });
   }
+  await runIfChosen("rollout", async () => {
+    for (const result of await withServerPool(async (pool) => await measureRollout(pool, say))) {
+      say(...linesOfWan(result));
+      await report.keep(result);
+    }
+  });
   for (const [name, judge] of Object.entries(SOLO_CELLS)) {
     await runIfChosen(name, async () => {
       const judgements = await judge();

@@ -44,13 +44,14 @@ type NodePorts = { readonly registry: number; readonly peer: number; readonly op
 
 export const OWN = "meridian";
 export const OWN_AGAIN = "meridian-again";
+export const OWN_WITH_THREADS = "meridian-threads-";
 const RELEASED = "meridian-released";
 export const DOCKER_REGISTRY = "docker-registry";
 export const BARE = "bare-node-http";
 
-/** Reports whether targets apply to the comparison with a contestant. The others show the noise and the ceiling. */
+/** Reports whether targets apply to the comparison with a contestant. The others show noise, ceiling and variants. */
 export function isDuplicate({ name }: { readonly name: string }): boolean {
-  return name !== OWN_AGAIN && name !== BARE;
+  return name !== OWN_AGAIN && name !== BARE && !name.startsWith(OWN_WITH_THREADS);
 }
 
 const HOST = "127.0.0.1";

@@ -8,7 +8,15 @@ const LISTENING = "0A";
 
 /** User and system time of all threads, in seconds. */
 export async function cpuSeconds(pid: number): Promise<number> {
-  const stat = await readFile(`/proc/${pid}/stat`, "utf8");
+  return await secondsIn(`/proc/${pid}/stat`);
+}
+
+export async function mainThreadSeconds(pid: number): Promise<number> {
+  return await secondsIn(`/proc/${pid}/task/${pid}/stat`);
+}
+
+async function secondsIn(statFile: string): Promise<number> {
+  const stat = await readFile(statFile, "utf8");
   // The name of the program is in brackets, and may contain anything.
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
   return (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND;
@@ -23,10 +31,15 @@ export async function residentMiB(pid: number, field: "VmRSS" | "RssAnon" = "VmR
 /** Returns by how much the process grows at most while `work` runs. */
 export async function growthMiB(pid: number, work: () => Promise<unknown>, sampleMs = 10): Promise<number> {
   const before = await residentMiB(pid);
-  let peak = before;
-  const done = work().then(() => true);
+  return Math.max(before, await peakMiB(pid, work(), sampleMs)) - before;
+}
+
+/** Returns the largest of the samples until `work` ends; 0 if it ends before the first. */
+export async function peakMiB(pid: number, work: Promise<unknown>, sampleMs: number): Promise<number> {
+  let peak = 0;
+  const done = work.then(() => true);
   while (!(await Promise.race([done, setTimeout(sampleMs, false)]))) peak = Math.max(peak, await residentMiB(pid));
-  return peak - before;
+  return peak;
 }
 
 /** @throws when no process listens there, or none that we may see. */

@@ -47,7 +47,7 @@ export type CellResult = {
   readonly judgements: readonly Judgement[];
 };
 
-/** The result of a replication cell, which has times instead of rates. */
+/** The result of a replication cell or a rollout, which has times instead of rates. */
 export type WanResult = {
   readonly cell: string;
   /** What was measured and compared. */

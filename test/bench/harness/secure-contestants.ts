@@ -7,6 +7,7 @@ import process from "node:process";
 import { basicAuthorization } from "../../../nodes/platform/registry-client/http/message.ts";
 import { requestWith, TestAuthority } from "../../support/fixtures/certificates.ts";
 import { type BenchServer, DOCKER_REGISTRY, OWN, peersOf, type ServerPool } from "./contestants.ts";
+import { type TlsVariant, tlsVariants } from "./tls-variants.ts";
 
 const REPOSITORY = "bench/img";
 const SERVICE = "bench";
@@ -14,7 +15,7 @@ const GROUPS = 50;
 
 /** For the cost of a token: our node with accounts and without, both on plain HTTP. */
 export async function startTokenPair(pool: ServerPool): Promise<readonly BenchServer[]> {
-  return [await startWithAccounts(pool), await pool.startNode("meridian-open")];
+  return [await startWithAccounts(pool, { name: OWN }), await pool.startNode("meridian-open")];
 }
 
 /** For the cost of groups: a robot whose right comes through the last of its groups, and one that has its own grant. */
@@ -55,18 +56,27 @@ export async function startTlsContestants(pool: ServerPool): Promise<readonly Be
   const tls = { certificate: certFile, key: keyFile };
   const auth = { token: { realm: "unused", service: SERVICE, issuer: SERVICE, rootcertbundle: caFile } };
   const docker = await pool.startDockerRegistry(DOCKER_REGISTRY, undefined, undefined, { tls, auth });
+  // The first variant is the one that is judged.
+  const [first, ...others] = tlsVariants();
+  const variants = [{ ...first, name: OWN }, ...others];
   return [
-    await startWithAccounts(pool, authority),
+    ...(await Array.fromAsync(variants, async (variant) => await startWithAccounts(pool, variant, authority))),
     withToken(docker, await dockerToken(authority)),
     await pool.startDockerRegistry("docker-registry-open", undefined, undefined, { tls }),
     ...(await peersOf(process.env["TLS_PEERS"] ?? "")),
   ];
 }
 
-async function startWithAccounts(pool: ServerPool, authority?: TestAuthority): Promise<BenchServer> {
-  const [adminPasswordFile, password] = [join(pool.folder, "password"), randomUUID()];
+async function startWithAccounts(
+  pool: ServerPool,
+  { name, threads }: TlsVariant,
+  authority?: TestAuthority,
+): Promise<BenchServer> {
+  const [adminPasswordFile, password] = [join(pool.folder, `${name}-password`), randomUUID()];
   await writeFile(adminPasswordFile, password, { mode: 0o600 });
-  const node = await pool.startNode(OWN, [], { ...(await authority?.configure(OWN)), auth: { adminPasswordFile } });
+  const files = await authority?.configure(name);
+  const secure = files === undefined ? {} : { ...files, tls: { ...files.tls, threads } };
+  const node = await pool.startNode(name, [], { ...secure, auth: { adminPasswordFile } });
 
   const origin = `${authority === undefined ? "http" : "https"}://${node.address.host}:${node.address.port}`;
   const headers = { authorization: basicAuthorization("admin", password) };

@@ -41,6 +41,7 @@ export type RequirementName =
   | "cosign"
   | "crane"
   | "curl"
+  | "go"
   | "haproxy"
   | "nginx"
   | "gdnsd"
@@ -167,6 +168,11 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
     requiredBy: "REQUIRE_TOOLS",
     remedy: "apt-get install curl",
     probe: () => probeProgram("curl", ["--version"], "curl does not run"),
+  },
+  go: {
+    requiredBy: "REQUIRE_TOOLS",
+    remedy: "apt-get install golang-go",
+    probe: () => probeProgram("go", ["version"], "Go does not run"),
   },
   haproxy: {
     requiredBy: "REQUIRE_TOOLS",
