@@ -1,4 +1,4 @@
-/** An edge and its hub as real processes, one of them of the last release. The hub has accounts. */
+/** An edge and its hub as real processes, one of them of a release. The hub has accounts. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, writeFile } from "node:fs/promises";
@@ -8,7 +8,7 @@ import { AccountClient, ADMIN_PASSWORD, basic, tokenIn } from "../integration/ac
 import { type } from "../support/clients/cli-session.ts";
 import { expectStatus, RegistryClient } from "../support/clients/registry-client.ts";
 import { PROJECT } from "../support/deploy/programs.ts";
-import { LAST_RELEASE, unpackRelease } from "../support/deploy/release.ts";
+import { LAST_RELEASE, RELEASE_0_3, unpackRelease } from "../support/deploy/release.ts";
 import { eventually } from "../support/eventually.ts";
 import { artifact, type Content, config, EMPTY, image, layer } from "../support/fixtures/oci-fixtures.ts";
 import { reservedPort } from "../support/reserved-port.ts";
@@ -16,7 +16,7 @@ import { needs } from "../support/runner/requirements.ts";
 import { Signer, signatureTag } from "../support/security/signer.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 
-type Version = "released" | "current";
+type Version = "0.3.0" | "released" | "current";
 type Listed = readonly { readonly tag?: string; readonly digest: string }[];
 
 const REPO = "shop/app";
@@ -25,12 +25,12 @@ const OPTIONS = { ...needs("history"), timeout: 600_000 };
 
 const root = await temporaryFolder();
 afterAll(root.remove);
-let released: Promise<string> | undefined;
+const programs = new Map<Version, Promise<string>>();
 
 async function programOf(version: Version): Promise<string> {
   if (version === "current") return join(PROJECT, "nodes/cli/meridian");
-  released ??= unpackRelease(LAST_RELEASE.commit, join(root.path, "release"));
-  return await released;
+  const { commit } = version === "released" ? LAST_RELEASE : RELEASE_0_3;
+  return await programs.getOrInsertComputed(version, async () => await unpackRelease(commit, join(root.path, version)));
 }
 
 async function newNode(folder: string, node: string, keys: object) {
@@ -116,8 +116,21 @@ async function blobDownloads(ops: string): Promise<readonly string[]> {
 }
 
 test.for([
-  { edge: "released", hub: "current" },
-  { edge: "current", hub: "released" },
+  { edge: "released", hub: "current", timeoutMs: PATIENCE_MS, waited: { exitCode: 0 } },
+  { edge: "current", hub: "released", timeoutMs: PATIENCE_MS, waited: { exitCode: 0 } },
+  // These pairs have no reports, which must not pass for a finished rollout.
+  {
+    edge: "0.3.0",
+    hub: "current",
+    timeoutMs: 100,
+    waited: { exitCode: 7, err: expect.stringContaining("no edge follows this image") },
+  },
+  {
+    edge: "current",
+    hub: "0.3.0",
+    timeoutMs: 100,
+    waited: { exitCode: 1, err: expect.stringContaining("too old to wait for edges") },
+  },
 ] as const)(
   "a $edge edge follows releases, signatures, a rollback and deletes of a $hub hub",
   OPTIONS,
@@ -138,21 +151,22 @@ test.for([
     }
 
     expect(await edge.meridian("sync run")).toMatchObject({ exitCode: 0 });
-    // Neither pair has reports, which must not pass for a finished rollout.
-    expect(await hub.meridian(`wait HOST/${REPO}:stable --edges all --timeout 100ms`)).toMatchObject(
-      pair.hub === "released"
-        ? { exitCode: 1, err: expect.stringContaining("too old to wait for edges") }
-        : { exitCode: 7, err: expect.stringContaining("no edge follows this image") },
-    );
+    const waited = await hub.meridian(`wait HOST/${REPO}:stable --edges all --timeout ${pair.timeoutMs}ms`);
+    expect(waited).toMatchObject(pair.waited);
     await expectToServeOffline("stable", first.manifest, [...first.blobs, ...signatures]);
   },
 );
 
-test.for(["released", "current"] as const)(
-  "an upgraded edge of a %s hub downloads no layer again, and follows a rollback and deletes",
+test.for([
+  { edge: "released", hub: "released" },
+  { edge: "released", hub: "current" },
+  { edge: "0.3.0", hub: "0.3.0" },
+  { edge: "0.3.0", hub: "current" },
+] as const)(
+  "an upgraded edge of a $hub hub downloads no layer again, and follows a rollback and deletes (from $edge)",
   OPTIONS,
-  async (version) => {
-    const site = await startPair({ hub: version, edge: "released" });
+  async (pair) => {
+    const site = await startPair(pair);
     const { hub, edge, admin, expectToFollow } = site;
     const [first] = [await push(admin, "stable"), await push(admin, "v1"), await push(admin, "v2")];
     const signatures = await sign(admin, first.manifest);

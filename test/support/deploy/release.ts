@@ -1,24 +1,29 @@
 /** Earlier releases as real programs, from the git history. A test that uses one declares `needs("history")`. */
 import { existsSync } from "node:fs";
-import { mkdir, symlink } from "node:fs/promises";
+import { mkdir, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { PROJECT, run } from "./programs.ts";
 
-export const LAST_RELEASE = { commit: "911bdef9", version: "0.3.0" } as const;
+export const LAST_RELEASE = { commit: "a2939892", version: "0.4.0" } as const;
+/** The last one without traffic counts, reports of edges and pulls in pieces. */
+export const RELEASE_0_3 = { commit: "911bdef9", version: "0.3.0" } as const;
 
 const SOURCES = ["package.json", "nodes", "shared", "proto", "cluster-sim"];
 
 /**
  * Unpacks `commit` into the new `folder`, and returns the path of its `meridian`. It uses this checkout's packages and
- * has no console, so it downloads nothing.
+ * has no console, so it downloads nothing. `version` replaces the version that it reports.
  */
-export async function unpackRelease(commit: string, folder: string): Promise<string> {
+export async function unpackRelease(commit: string, folder: string, version?: string): Promise<string> {
   const archive = join(folder, "sources.tar");
   await mkdir(folder, { recursive: true });
   // With a Makefile the launcher takes the folder for a checkout, and does not try to build the console.
   await run("git", ["archive", "--output", archive, commit, "Makefile", ...SOURCES]);
   await run("tar", ["-xf", archive, "-C", folder]);
   await symlink(join(PROJECT, "node_modules"), join(folder, "node_modules"));
+  if (version !== undefined) {
+    await writeFile(join(folder, "shared/version.ts"), `export const VERSION = "${version}";\n`);
+  }
   // As released: a bundle also starts in half the time.
   const build = join(folder, "nodes/bundle/build.ts");
   if (existsSync(build)) await run(process.execPath, [build]);

@@ -1,0 +1,353 @@
+/** Upgrades real processes of a release to this checkout, node by node, under pushes and pulls. */
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import { cp, readdir, readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { expect, onTestFinished } from "vitest";
+import { LabAccess } from "../../nodes/cli/lab/lab-access.ts";
+import { VERSION } from "../../shared/version.ts";
+import { type } from "../support/clients/cli-session.ts";
+import { PROJECT } from "../support/deploy/programs.ts";
+import { unpackRelease } from "../support/deploy/release.ts";
+import { eventually } from "../support/eventually.ts";
+import { reservedPort } from "../support/reserved-port.ts";
+import { temporaryFolder } from "../support/temporary-folder.ts";
+
+export type Release = {
+  readonly commit: string;
+  readonly version: string;
+  /** It is given an upstream. */
+  readonly caches: boolean;
+  /** It is given two edges and an export. */
+  readonly syncs: boolean;
+  /** Its members count traffic, and its edges report to their hub. */
+  readonly reports: boolean;
+  /** It serves from a data directory that this checkout has written to. */
+  readonly allowsDowngrade: boolean;
+  /** A part of the policy that it cannot read, and the peer protocol by which others know that. */
+  readonly tooOld?: { readonly newKey: object; readonly protocol: number };
+};
+
+const CURRENT = join(PROJECT, "nodes/cli/meridian");
+export const POLICY = {
+  replication: [
+    { match: "team/**", regions: { "*": "eager" }, writeConcern: { regions: 2, timeout: "60s" } },
+    { match: "eu-only/**", regions: { eu: "eager", "*": "never" } },
+  ],
+  immutable: [{ match: "team/**", tags: "v*" }],
+};
+/** Images that no peer can restore. A small layer is kept in the database, a large one as a file. */
+const EU_ONLY = { "eu-only/app:small": "sample:secret", "eu-only/app:large": "sample:secret:256KiB" };
+const PATIENCE_MS = 120_000;
+
+function digestIn(output: string): string {
+  const digest = /@(sha256:[0-9a-f]{64})$/.exec(output)?.[1];
+  if (digest === undefined) throw new Error(`no digest in: ${output}`);
+  return digest;
+}
+
+export async function expectUpgradeFrom(release: Release): Promise<void> {
+  const { commit, caches, syncs, reports, allowsDowngrade, tooOld } = release;
+  // A checkout keeps the version of the last release until the next, which would hide a node that was not upgraded.
+  const version = release.version === VERSION ? `${VERSION}+${commit}` : release.version;
+  const { path: root, remove } = await temporaryFolder();
+  const access = new LabAccess(root);
+  const [eu, us, ap] = [await newRegion("eu"), await newRegion("us"), await newRegion("ap")];
+  const regions = [eu, us, ap];
+  /** A lone node without accounts. */
+  const upstream = await newNode("upstream");
+  /** Another such node, which receives the export. */
+  const target = await newNode("target");
+  /** The first is upgraded before its hub, and the second after it. */
+  const edges = syncs ? [await newEdge("shop"), await newEdge("ship")] : [];
+  const policy = {
+    ...POLICY,
+    ...(caches && { upstreams: [{ prefix: "hub", url: `http://${upstream.listen.registry}` }] }),
+    ...(syncs && { exports: [{ match: "team/**", to: `http://${target.listen.registry}/mirror` }] }),
+  };
+  const processes = new Map<NodeConfig, ChildProcess>();
+  type NodeConfig = typeof upstream;
+  type Region = typeof eu;
+  /** The digest of each image, by name. */
+  type Images = Map<string, string>;
+  const pushed: Images = new Map();
+  const pushedToEuOnly: Images = new Map();
+  const cached: Images = new Map();
+  const seenAtTarget: Images = new Map();
+  /** What the release has cached in each region. Nobody pulls it again while the upstream runs. */
+  const cachedByRelease = new Map<string, Images>();
+  /** A copy of each data folder as the release left it, with the images that it had served. */
+  const copies = new Map<Region, Images>();
+
+  onTestFinished(async () => {
+    await Promise.all([...processes.keys()].map(stop));
+    await remove();
+  });
+
+  async function newNode(region: string) {
+    const address = async () => `127.0.0.1:${await reservedPort()}`;
+    const listen = { registry: await address(), peer: await address(), ops: await address() };
+    return { node: `${region}-1`, region, data: join(root, region), listen };
+  }
+
+  async function newRegion(region: string) {
+    return { ...(await newNode(region)), ...(await access.secure(`${region}-1`)) };
+  }
+
+  async function newEdge(name: string) {
+    const follow = { url: `https://${eu.listen.registry}`, match: "team/**" };
+    // The robot's login.
+    return { ...(await newNode(name)), follow, upstreamAuthFile: join(root, "ci/config.json") };
+  }
+
+  function isMember({ node }: NodeConfig): boolean {
+    return regions.some((region) => region.node === node);
+  }
+
+  async function start(region: NodeConfig, program: string): Promise<void> {
+    const file = `${region.data}.json`;
+    const others = isMember(region) ? regions.filter(({ node }) => node !== region.node) : [];
+    await writeFile(file, JSON.stringify({ ...region, join: others.map(({ listen }) => listen.peer) }));
+    const words = ["serve", "--config", file, "--stop-with-input"];
+    const env = { ...process.env, NODE_EXTRA_CA_CERTS: access.caFile };
+    processes.set(region, spawn(program, words, { env, stdio: ["pipe", "ignore", "ignore"] }));
+    const isReady = async () => (await fetch(`http://${region.listen.ops}/readyz`).catch(() => undefined))?.ok === true;
+    await eventually(isReady, PATIENCE_MS);
+  }
+
+  async function stop(region: NodeConfig): Promise<void> {
+    const child = processes.get(region);
+    if (child?.kill() === true) await once(child, "exit");
+  }
+
+  /** `HOST` in the line stands for the region's address. @throws unless the command succeeds. */
+  async function meridian(who: string, node: NodeConfig, line: string, input = ""): Promise<string> {
+    const { listen } = node;
+    const environment = {
+      MERIDIAN_SERVER: `${isMember(node) ? "https" : "http"}://${listen.registry}`,
+      MERIDIAN_CA_FILE: access.caFile,
+      DOCKER_CONFIG: join(root, who),
+    };
+    const { exitCode, out, err } = await type(line.replace("HOST", listen.registry).split(" "), { environment, input });
+    if (exitCode !== 0) throw new Error(`${line} at ${listen.registry}: ${out}${err}`);
+    return out.trim();
+  }
+
+  async function applyPolicy(document: object): Promise<string> {
+    await writeFile(join(root, "policy.yaml"), JSON.stringify(document));
+    return await meridian("admin", eu, `policy apply ${root}/policy.yaml`);
+  }
+
+  async function startReleasedCluster(released: string): Promise<void> {
+    await Promise.all(regions.map(async (region) => await start(region, released)));
+    if (caches) await start(upstream, CURRENT);
+    if (syncs) await start(target, CURRENT);
+
+    const logIn = async (who: string, password: string) => {
+      for (const region of regions) await meridian(who, region, `login HOST -u ${who} --password-stdin`, password);
+    };
+    await logIn("admin", await readFile(access.passwordFile, "utf8"));
+    await meridian("admin", eu, "user add reader --password-stdin", "a long password");
+    const token = await meridian("admin", eu, "robot add ci");
+    await meridian("admin", eu, "access grant reader pull team/**");
+    await meridian("admin", eu, "access grant ci pull,push team/**");
+    await meridian("admin", eu, "access grant reader pull hub/**");
+    await applyPolicy(policy);
+    for (const [image, sample] of Object.entries(EU_ONLY)) {
+      pushedToEuOnly.set(image, digestIn(await meridian("admin", eu, `push ${sample} HOST/${image}`)));
+    }
+    await meridian("admin", eu, "verify");
+    await logIn("reader", "a long password");
+    await logIn("ci", token);
+    await Promise.all(edges.map(async (edge) => await start(edge, released)));
+  }
+
+  let pulls = 0;
+  /** Pulls into a new folder, so that every layer is read. */
+  async function pull(region: NodeConfig, image: string, who = "reader"): Promise<string> {
+    pulls += 1;
+    return digestIn(await meridian(who, region, `pull HOST/${image} oci:${root}/pulled-${pulls}`));
+  }
+
+  /** Publishes a new image at the upstream, and pulls it through the cache at each of `serving` in turn. */
+  async function pullThrough(serving: readonly Region[], images: Images, tag: string): Promise<void> {
+    if (!caches) return;
+    const digest = digestIn(await meridian("stranger", upstream, `push sample:${tag}:256KiB HOST/base/os:${tag}`));
+    images.set(`hub/base/os:${tag}`, digest);
+    for (const region of serving) expect(await pull(region, `hub/base/os:${tag}`)).toBe(digest);
+  }
+
+  async function expectToServe(region: Region, images: Images, grants: string): Promise<void> {
+    // A rebuild from the journal would hide that the old store was not understood.
+    expect(await readdir(region.data)).not.toContainEqual(expect.stringContaining("meta.damaged"));
+    for (const [image, digest] of images) expect(await pull(region, image)).toBe(digest);
+    for (const [image, digest] of pushedToEuOnly) {
+      const answer = await pull(region, image, "admin").catch(String);
+      expect(answer).toEqual(region.node === eu.node ? digest : expect.stringContaining("does not allow"));
+    }
+    expect(await meridian("admin", region, "access list")).toBe(grants);
+    await expect(pull(region, "team/app:v0", "stranger")).rejects.toThrow("UNAUTHORIZED");
+    // Not a push: without peers, its first manifest would wait for the write concern.
+    await expect(meridian("ci", region, "tag HOST/team/app:v1 v0")).rejects.toThrow("immutable");
+  }
+
+  /** Pushes to each of `serving` and pulls from all of them, also through the cache, again and again until `work` is done. */
+  async function underLoad(serving: readonly Region[], work = async () => {}): Promise<void> {
+    const done = new AbortController();
+    const load = async (): Promise<void> => {
+      do {
+        for (const region of serving) {
+          const image = `team/app:v${pushed.size}`;
+          const digest = digestIn(await meridian("ci", region, `push sample:n${pushed.size}:256KiB HOST/${image}`));
+          pushed.set(image, digest);
+          for (const other of serving) expect(await pull(other, image)).toBe(digest);
+          await pullThrough([region, ...serving.filter((other) => other !== region)], cached, `c${cached.size}`);
+        }
+      } while (!done.signal.aborted);
+    };
+    await Promise.all([load(), work().finally(() => done.abort())]);
+  }
+
+  async function upgrade(region: Region): Promise<void> {
+    const others = regions.filter((other) => other !== region);
+    for (const [image, digest] of pushed) expect(await pull(region, image)).toBe(digest);
+    const copy = { ...region, data: `${region.data}-copy` };
+    copies.set(copy, new Map([...pushed, ...(cachedByRelease.get(region.node) ?? [])]));
+    await underLoad(others, async () => {
+      await stop(region);
+      await cp(region.data, copy.data, { recursive: true });
+      await start(region, CURRENT);
+      const status = async () => await meridian("admin", region, "status").catch(String);
+      await expect.poll(status, { timeout: PATIENCE_MS }).toContain("3 of 3 nodes reachable");
+    });
+    await underLoad(regions);
+    await expectUpgraded(regions.slice(0, regions.indexOf(region) + 1));
+    await expectExported(pushed);
+  }
+
+  async function expectExported(images: Images): Promise<void> {
+    if (!syncs) return;
+    for (const [image, digest] of images) {
+      if (seenAtTarget.get(image) === digest) continue;
+      const exported = async () => await pull(target, `mirror/${image}`, "stranger").catch(String);
+      await expect.poll(exported, { timeout: PATIENCE_MS }).toBe(digest);
+      seenAtTarget.set(image, digest);
+    }
+  }
+
+  /** Unlike a pull, this fetches nothing: the edges must copy the images by themselves. */
+  async function expectEdgesToFollow(): Promise<void> {
+    for (const edge of edges) {
+      for (const image of pushed.keys()) {
+        await meridian("stranger", edge, `wait HOST/${image} --level resident --timeout ${PATIENCE_MS}ms`);
+      }
+    }
+  }
+
+  async function restart(node: NodeConfig, program: string): Promise<void> {
+    await stop(node);
+    await start(node, program);
+  }
+
+  async function expectCalledTooOld({ node }: Region, others: readonly Region[], protocol: number): Promise<void> {
+    for (const other of others) {
+      const status = async () => await meridian("admin", other, "status").catch(String);
+      await expect
+        .poll(status, { timeout: PATIENCE_MS })
+        .toContain(`! ${node} is too old: it speaks peer protocol ${protocol}`);
+      expect(await meridian("admin", other, "members")).toMatch(
+        new RegExp(`^${node} .* too old .* protocol ${protocol}$`, "m"),
+      );
+    }
+  }
+
+  /** The version of each member or edge by its name, as `region` lists them. */
+  async function versions(region: Region, list: "members" | "edges"): Promise<Record<string, string>> {
+    const listed: Record<typeof list, { node: string; version: string }[]> = JSON.parse(
+      await meridian("admin", region, `${list} --format json`),
+    );
+    return Object.fromEntries(listed[list].map((one) => [one.node, one.version]));
+  }
+
+  async function expectUpgraded(upgraded: readonly Region[]): Promise<void> {
+    const expected = Object.fromEntries(regions.map((one) => [one.node, upgraded.includes(one) ? VERSION : version]));
+    for (const region of regions) await expect.poll(async () => await versions(region, "members")).toEqual(expected);
+  }
+
+  const withNewKey = { ...policy, ...tooOld?.newKey };
+  const released = await unpackRelease(commit, join(root, "release"), version);
+  await startReleasedCluster(released);
+  await underLoad(regions);
+  for (const region of regions) {
+    await pullThrough([region], cachedByRelease.getOrInsert(region.node, new Map()), region.region);
+  }
+  const grants = await meridian("admin", eu, "access list");
+  await expectUpgraded([]);
+  await expectExported(pushed);
+
+  if (edges[0] !== undefined) {
+    await expectEdgesToFollow();
+    await restart(edges[0], CURRENT);
+    await underLoad(regions);
+    await expectEdgesToFollow();
+  }
+  await upgrade(eu);
+  // A tag is moved at a node of each release, and rolled back at one of the other.
+  for (const [writer, other] of [
+    [eu, us],
+    [us, eu],
+  ] as const) {
+    const push = async (name: string) =>
+      digestIn(await meridian("ci", writer, `push sample:${name} HOST/team/app:stable`));
+    const [previous] = [await push(`${writer.region}1`), await push(`${writer.region}2`)];
+    await meridian("admin", writer, "verify");
+    expect(digestIn(await meridian("ci", other, "rollback HOST/team/app:stable"))).toBe(previous);
+    await expectExported(new Map([["team/app:stable", previous]]));
+  }
+  await upgrade(us);
+  const traffic: unknown = JSON.parse(await meridian("admin", eu, "traffic --format json"));
+  expect(traffic).toMatchObject({ unanswered: reports ? [] : [ap.node] });
+  if (tooOld !== undefined) await expect(applyPolicy(withNewKey)).rejects.toThrow("ap-1");
+  await upgrade(ap);
+
+  expect(new Set(pushed.values()).size).toBeGreaterThanOrEqual(18);
+  expect(new Set(cached.values()).size).toBe(caches ? pushed.size : 0);
+  await stop(upstream);
+  const all = new Map([pushed, cached, ...cachedByRelease.values()].flatMap((images) => [...images]));
+  for (const region of regions) {
+    await expectToServe(region, all, grants);
+    await expect(meridian("ci", region, "push sample:other HOST/team/app:v0")).rejects.toThrow("immutable");
+  }
+  expect(await meridian("admin", ap, "verify --deep")).toMatch(/eu-1 .* equal.*\nus-1 .* equal/);
+  const history = async (region: Region) => await meridian("admin", region, "history HOST/team/app:stable");
+  expect([await history(us), await history(ap)]).toEqual([await history(eu), await history(eu)]);
+  await expectEdgesToFollow();
+  const edgeVersions = edges.map(({ node }, index) => [node, index === 0 ? VERSION : version] as const);
+  const reporting = Object.fromEntries(reports ? edgeVersions : edgeVersions.slice(0, 1));
+  await expect.poll(async () => await versions(eu, "edges"), { timeout: PATIENCE_MS }).toEqual(reporting);
+
+  expect(await meridian("admin", eu, "policy show")).toContain(JSON.stringify(policy));
+  await applyPolicy(withNewKey);
+  expect(await meridian("admin", eu, "policy show")).toContain(JSON.stringify(withNewKey));
+
+  // A node that goes back to the release cannot obey a new key of the policy, but reads its upgraded data directory.
+  await restart(ap, released);
+  await restart(us, CURRENT);
+  if (tooOld === undefined) await expectUpgraded([eu, us]);
+  else await expectCalledTooOld(ap, [eu, us], tooOld.protocol);
+  if (allowsDowngrade) await expectToServe(ap, pushed, grants);
+
+  // In a cluster, peers would repair what an upgrade lost. So each edge and copy is upgraded with no peer running.
+  await Promise.all(regions.map(stop));
+  for (const edge of edges) {
+    await restart(edge, CURRENT);
+    expect(await readdir(edge.data)).not.toContainEqual(expect.stringContaining("meta.damaged"));
+    for (const [image, digest] of pushed) expect(await pull(edge, image, "stranger")).toBe(digest);
+    await stop(edge);
+  }
+  for (const [copy, images] of copies) {
+    await start(copy, CURRENT);
+    await expectToServe(copy, images, grants);
+    await stop(copy);
+  }
+}

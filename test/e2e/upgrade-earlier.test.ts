@@ -1,0 +1,51 @@
+/** Upgrades from the release before the last, and in a soak from every earlier one. */
+import { test } from "vitest";
+import { RELEASE_0_3 } from "../support/deploy/release.ts";
+import { reservedPort } from "../support/reserved-port.ts";
+import { effort, IS_SOAK } from "../support/runner/effort.ts";
+import { needs } from "../support/runner/requirements.ts";
+import { expectUpgradeFrom, POLICY, type Release } from "./cluster-upgrade.ts";
+
+const RECENT: Release = {
+  ...RELEASE_0_3,
+  // The cache doubles the pushes and pulls.
+  caches: IS_SOAK,
+  syncs: true,
+  reports: false,
+  allowsDowngrade: true,
+  tooOld: {
+    protocol: 4,
+    newKey: { replication: [...POLICY.replication, { match: "ci/**", regions: { "*": "auto" } }] },
+  },
+};
+const EARLIER: readonly Release[] = [
+  {
+    commit: "4976a135",
+    version: "0.1.0",
+    caches: false,
+    syncs: false,
+    reports: false,
+    allowsDowngrade: false,
+    tooOld: {
+      protocol: 2,
+      newKey: { upstreams: [{ prefix: "hub", url: `http://127.0.0.1:${await reservedPort()}` }] },
+    },
+  },
+  {
+    commit: "9bd62fee",
+    version: "0.2.0",
+    caches: true,
+    syncs: false,
+    reports: false,
+    allowsDowngrade: false,
+    tooOld: { protocol: 3, newKey: { retention: [{ match: "ci/**", keepImages: 3 }] } },
+  },
+];
+
+test.for(effort([RECENT], [...EARLIER, RECENT]))(
+  "a cluster of release $version is upgraded node by node under pushes and pulls, and loses nothing",
+  { ...needs("history"), timeout: 900_000 },
+  async (release) => {
+    await expectUpgradeFrom(release);
+  },
+);
