@@ -1,4 +1,4 @@
-/** The npm package outside the checkout. Installing it takes a registry and minutes, so only a soak does that. */
+/** The npm package outside the checkout. Only a soak installs it here; `e2e/npm-install.test.ts` always does. */
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -9,9 +9,9 @@ import { digestOf } from "../../../shared/oci/digest.ts";
 import { VERSION } from "../../../shared/version.ts";
 import { CHART } from "../../support/deploy/chart.ts";
 import { expectConsoleAt } from "../../support/deploy/console-check.ts";
+import { expectInitAndPull } from "../../support/deploy/init-and-pull.ts";
 import { PROJECT, run } from "../../support/deploy/programs.ts";
 import { noise } from "../../support/fixtures/oci-fixtures.ts";
-import { reservedPort } from "../../support/reserved-port.ts";
 import { IS_SOAK } from "../../support/runner/effort.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
@@ -50,39 +50,8 @@ async function expectLabAndConsole(
   return up.stderr;
 }
 
-/** Sets up a node with `init`, starts it, and pulls what it has pushed there, with TLS and accounts. */
-async function expectInitAndPull(name: string, launcher: string, variables: NodeJS.ProcessEnv = {}): Promise<void> {
-  const home = join(root, `home for ${name}`);
-  await mkdir(home);
-  const env = {
-    PATH,
-    HOME: home,
-    XDG_CONFIG_HOME: home,
-    DOCKER_CONFIG: home,
-    MERIDIAN_NO_DOWNLOAD: "1",
-    XDG_CACHE_HOME: join(root, name),
-    ...variables,
-  };
-  const meridian = async (line: string) => (await run(launcher, line.split(" "), { cwd: home, env })).stdout;
-  const ports = [await reservedPort(), await reservedPort(), await reservedPort()];
-  const image = `127.0.0.1:${ports[0]}/team/app:v1`;
-
-  await meridian(`init --region eu --host 127.0.0.1 --ports ${ports.join()}`);
-  using node = spawn(launcher, ["serve", "--config=meridian/config.yaml"], { cwd: home, env });
-  const closed = once(node, "close");
-  let log = "";
-  node.stderr.on("data", (chunk) => (log += String(chunk)));
-  await expect.poll(() => log).toContain("the node is ready");
-  const pushed = /sha256:\w{64}/.exec(await meridian(`push sample:hello ${image}`))?.[0] ?? "no digest";
-  await meridian(`pull ${image} oci:pulled`);
-  node.kill("SIGTERM");
-
-  expect(await readFile(join(home, "pulled/index.json"), "utf8")).toContain(pushed);
-  expect(await closed).toEqual([0, null]);
-}
-
 test("a clone runs init and serves a pull", async () => {
-  await expectInitAndPull("clone", join(PROJECT, "nodes/cli/meridian"));
+  await expectInitAndPull(join(root, "clone"), join(PROJECT, "nodes/cli/meridian"));
 });
 
 test("make, the launcher, the image and the chart name the same versions", async () => {
@@ -164,7 +133,7 @@ describe("the packed file, where npm installs it,", async () => {
   });
 
   test("runs init and serves a pull", async () => {
-    await expectInitAndPull("packed", bundled.launcher);
+    await expectInitAndPull(join(root, "packed"), bundled.launcher);
   });
 
   test("names the sources and their lines in a stack trace", async () => {
@@ -248,13 +217,13 @@ if (IS_SOAK) {
       const isTooOld = Number.parseInt((await user("node", "-p", "process.versions.node")).stdout, 10) < 26;
       const launcher = join(root, name, "global/bin/meridian");
 
-      await user("npm", "install", "--global", "--prefix", join(root, name, "global"), source);
+      await user("npm", "install", "--global", "--allow-git=root", "--prefix", join(root, name, "global"), source);
       const notes = await expectLabAndConsole(user, launcher, "eu,us,ap");
 
       expect(notes.includes("installing Node")).toBe(isTooOld);
       expect(notes.includes("building the web console")).toBe(buildsConsole);
       expect(await user(launcher, "version")).toEqual({ stdout: `${VERSION}\n`, stderr: "" });
-      await expectInitAndPull(name, launcher, { PATH: withoutOwnNode.join(delimiter) });
+      await expectInitAndPull(join(root, name), launcher, { PATH: withoutOwnNode.join(delimiter) });
     },
   );
 }

@@ -7,22 +7,24 @@ import { docker, run } from "./programs.ts";
 
 export const IMAGE = "meridian:test";
 export const NODE_IMAGE = "meridian-node:test";
-const NPM_IMAGE = "meridian-npm:test";
 
 /** Builds `IMAGE` with `make image`; in a soak with plain `docker build`, which downloads all packages. */
 export async function buildImage(): Promise<void> {
-  if (!IS_SOAK) {
-    await run("make", ["image", `IMAGE=${IMAGE}`, `NODE_IMAGE=${NODE_IMAGE}`]);
-    return;
-  }
-  await buildNpmImage();
-  const base = `--build-arg=NODE_IMAGE=${NPM_IMAGE}`;
-  await docker("build", "--network=host", base, "--file=deploy/Dockerfile", `--tag=${IMAGE}`, ".");
+  if (IS_SOAK) await buildImageFromSources(IMAGE, NODE_IMAGE);
+  else await run("make", ["image", `IMAGE=${IMAGE}`, `NODE_IMAGE=${NODE_IMAGE}`]);
+}
+
+/** Runs the manual's `docker build`, on a base that it makes under the name `nodeImage`. */
+export async function buildImageFromSources(image: string, nodeImage: string): Promise<void> {
+  const npmImage = `${nodeImage}-npm`;
+  await buildNpmImage(nodeImage, npmImage);
+  const base = `--build-arg=NODE_IMAGE=${npmImage}`;
+  await docker("build", "--network=host", base, "--file=deploy/Dockerfile", `--tag=${image}`, ".");
 }
 
 /** Stands in for the official image: this machine's Node and npm, set to this machine's package registry. */
-async function buildNpmImage(): Promise<void> {
-  await run("deploy/base-image", [process.execPath, NODE_IMAGE]);
+async function buildNpmImage(nodeImage: string, npmImage: string): Promise<void> {
+  await run("deploy/base-image", [process.execPath, nodeImage]);
   const { path, remove } = await temporaryFolder();
   await using cleanUp = new AsyncDisposableStack();
   cleanUp.defer(remove);
@@ -36,11 +38,11 @@ async function buildNpmImage(): Promise<void> {
   }
   if (authorities !== undefined) await cp(authorities, join(path, "ca.crt"), { dereference: true });
   const lines = [
-    `FROM ${NODE_IMAGE}`,
+    `FROM ${nodeImage}`,
     "COPY . /",
     `RUN ["node", "-e", "fs.symlinkSync('/npm/bin/npm-cli.js', '/usr/local/bin/npm')"]`,
     `ENV npm_config_registry=${registry} ${authorities === undefined ? "" : "npm_config_cafile=/ca.crt"}`,
   ];
   await writeFile(join(path, "Dockerfile"), lines.join("\n"));
-  await docker("build", `--tag=${NPM_IMAGE}`, path);
+  await docker("build", `--tag=${npmImage}`, path);
 }
