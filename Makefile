@@ -28,7 +28,7 @@ KEYCLOAK := .cache/keycloak-$(KEYCLOAK_VERSION)
 SVELTE_CHECK := .cache/svelte-check
 VITEST := $(BIN)/vitest run --config test/vitest.config.ts
 
-.PHONY: help setup run demo test test-all test-rest test-times check unit sim e2e containers kubernetes keycloak bench fuzz torture soak docs proto image console bundle clean
+.PHONY: help setup run demo test test-all test-rest test-gate test-slow test-times check unit sim e2e containers kubernetes keycloak bench fuzz torture soak docs proto image console bundle clean
 .PHONY: check-types check-console check-lint check-format check-dead check-tidy
 
 help: ## list the targets
@@ -50,6 +50,12 @@ test-all: console bundle ## run every test that this machine can run; REQUIRE_DO
 
 test-rest: console bundle ## run what test-all adds to test
 	@MERIDIAN_SUITE=rest MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(FILES)
+
+test-gate: console bundle ## run the part of test-rest that .ci/run runs on every change; SHARD=1/4 runs a quarter of it
+	@MERIDIAN_SUITE=gate MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(if $(SHARD),--shard=$(SHARD)) $(FILES)
+
+test-slow: console bundle ## run the other part, which .ci/run --full adds; SHARD=1/4 runs a quarter of it
+	@MERIDIAN_SUITE=slow MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(if $(SHARD),--shard=$(SHARD)) $(FILES)
 
 test-times: setup ## record how long the files of the last run took, so that the longest start first
 	@$(NODE) test/support/runner/record-times.ts

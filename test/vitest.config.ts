@@ -25,7 +25,7 @@ import { isInSuite, suiteOf } from "./support/runner/suites.ts";
 type Phase = { readonly order: number; readonly workers: number };
 
 const ROOT = fileURLToPath(new URL("..", import.meta.url));
-const SAMPLE = sampleNumber(process.env["SAMPLE"], ROOT);
+const SAMPLE = sampleNumber(process.env["SAMPLE"]);
 const SUITE = suiteOf(process.env);
 const CORES = availableParallelism();
 const COMPUTING: Phase = { order: 0, workers: CORES };
@@ -93,7 +93,7 @@ export default defineConfig({
         env: ENVIRONMENT,
         include: globSync(include, { cwd: ROOT }).filter((file) => isInSuite(file, SUITE)),
         exclude: IS_SOAK ? [] : ["**/*.soak.test.ts"],
-        setupFiles: ["test/support/runner/property-seed.ts"],
+        setupFiles: ["test/support/runner/property-seed.ts", "test/support/runner/cpu-time.ts"],
         pool: "forks",
         execArgv: ["--disable-warning=ExperimentalWarning"],
         // Files share a process: loading the sources anew would take longer than most of their tests. The fuzzer must

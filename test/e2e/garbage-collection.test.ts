@@ -1,15 +1,16 @@
 /** Collection on real processes, with the shortest periods and next to no pause between cycles. */
-import { randomBytes, randomInt } from "node:crypto";
+import { randomBytes } from "node:crypto";
 import { readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { type Lab, type LabNode, startLab } from "../../cluster-sim/lab/lab.ts";
 import { isMeshedWithin } from "../../cluster-sim/lab/mesh.ts";
+import { Prng } from "../../cluster-sim/prng.ts";
 import { type } from "../support/clients/cli-session.ts";
 import { RegionClient, sha256 } from "../support/clients/region-client.ts";
 import { eventually } from "../support/eventually.ts";
-import { effort } from "../support/runner/effort.ts";
+import { effort, SAMPLE } from "../support/runner/effort.ts";
 import { manifestOf } from "../support/simulated/sim-cluster.ts";
 
 const PUSHES = effort(100, 2_000);
@@ -105,8 +106,10 @@ test(`no acknowledged image breaks in ${PUSHES} pushes that reuse deleted layers
   expect(Math.min(churn.kept.length, churn.reused)).toBeGreaterThan(PUSHES / 10);
 });
 
+const choices = new Prng(SAMPLE);
+
 function anyNode(): LabNode {
-  return lab.nodes[randomInt(lab.nodes.length)] ?? lab.node("eu");
+  return choices.pick(lab.nodes);
 }
 
 async function injectFault(kind: "cut" | "kill"): Promise<void> {
@@ -138,7 +141,7 @@ class Churn {
   async #pushOnce(node: LabNode): Promise<void> {
     const fresh = randomBytes(LAYER_BYTES);
     const recent = Math.min(this.#deleted.length, 200);
-    const old = this.#deleted.splice(-1 - randomInt(recent + 1), 1);
+    const old = this.#deleted.splice(-1 - choices.integer(0, recent), 1);
     const missing: Buffer[] = [fresh];
     for (const layer of old) {
       if (await succeeds(node, `blobs/${sha256(layer)}`, { method: "HEAD" })) this.reused += 1;

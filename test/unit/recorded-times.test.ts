@@ -4,7 +4,8 @@ import { readSeconds, writeSeconds } from "../support/runner/file-seconds.ts";
 import { longestFirst } from "../support/runner/longest-first.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 
-const SECONDS = new Map(Object.entries({ a1: 9, a2: 20.5, b1: 4, b2: 100 }));
+const TIMES = { a1: { seconds: 9 }, a2: { seconds: 20.5, cpuSeconds: 2.5 }, b1: { seconds: 4 }, b2: { seconds: 100 } };
+const SECONDS = new Map(Object.entries(TIMES));
 
 test("the longest files start first, kind by kind, and those without a time last", () => {
   const files = ["a4", "a3", "a1", "a2", "b1", "b2"].map((path) => ({ path, kind: path.charAt(0) }));
@@ -19,5 +20,5 @@ test("a table of times is read as it was written, with the longest first", async
 
   writeSeconds(table, SECONDS);
 
-  expect([...readSeconds(table)]).toEqual(Object.entries({ b2: 100, a2: 20.5, a1: 9, b1: 4 }));
+  expect([...readSeconds(table)]).toEqual(Object.entries({ b2: TIMES.b2, a2: TIMES.a2, a1: TIMES.a1, b1: TIMES.b1 }));
 });

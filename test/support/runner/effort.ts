@@ -1,6 +1,6 @@
 /**
- * `make test-all` runs a sample of every long sweep, and `make soak` runs the same tests in full. The sample moves with the
- * commit, so that CI comes to every case in time; it never holds a case that the soak leaves out.
+ * `make test-all` runs a sample of every long sweep, and `make soak` runs the same tests in full. `.ci/run --full` draws
+ * a new sample each time, and so comes to every case in time. A sample never holds a case that the soak leaves out.
  */
 import process from "node:process";
 

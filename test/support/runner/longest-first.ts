@@ -23,6 +23,7 @@ export function longestFirst<File extends { readonly path: string; readonly kind
   files: readonly File[],
   seconds: FileSeconds,
 ): readonly File[] {
-  const sorted = files.toSorted((left, right) => (seconds.get(right.path) ?? 0) - (seconds.get(left.path) ?? 0));
+  const secondsOf = ({ path }: File): number => seconds.get(path)?.seconds ?? 0;
+  const sorted = files.toSorted((left, right) => secondsOf(right) - secondsOf(left));
   return [...Map.groupBy(sorted, ({ kind }) => kind).values()].flat();
 }

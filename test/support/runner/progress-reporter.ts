@@ -2,17 +2,25 @@
 import process from "node:process";
 import type { Reporter, TestModule, TestSpecification } from "vitest/node";
 import { IS_SOAK } from "./effort.ts";
-import { LAST_RUN, writeSeconds } from "./file-seconds.ts";
+import { type FileTime, LAST_RUN, writeSeconds } from "./file-seconds.ts";
 import type { Suite } from "./suites.ts";
 
-const TARGETS: Readonly<Record<Suite, string>> = { basic: "test", rest: "test-rest", all: "test-all" };
+const TARGETS: Readonly<Record<Suite, string>> = {
+  basic: "test",
+  gate: "test-gate",
+  slow: "test-slow",
+  rest: "test-rest",
+  all: "test-all",
+};
 
 export class ProgressReporter implements Reporter {
   readonly #replay: string;
   readonly #filesLeft = new Map<string, number>();
 
   constructor(suite: Suite, sample: number) {
-    this.#replay = `make ${IS_SOAK ? "soak" : TARGETS[suite]} SAMPLE=${sample}`;
+    const propertySeed = process.env["PROPERTY_SEED"];
+    const seeds = propertySeed === undefined ? `SAMPLE=${sample}` : `SAMPLE=${sample} PROPERTY_SEED=${propertySeed}`;
+    this.#replay = `make ${IS_SOAK ? "soak" : TARGETS[suite]} ${seeds}`;
   }
 
   onTestRunStart(files: readonly TestSpecification[]): void {
@@ -27,14 +35,17 @@ export class ProgressReporter implements Reporter {
   }
 
   onTestRunEnd(modules: readonly TestModule[]): void {
-    writeSeconds(LAST_RUN, new Map(modules.map((module) => [module.relativeModuleId, secondsOf(module)])));
+    writeSeconds(LAST_RUN, new Map(modules.map((module) => [module.relativeModuleId, timeOf(module)])));
 
     const failed = modules.filter((module) => !module.ok()).map(({ relativeModuleId }) => relativeModuleId);
     if (failed.length > 0) process.stdout.write(`Replay: ${this.#replay} FILES="${failed.join(" ")}"\n`);
   }
 }
 
-function secondsOf(module: TestModule): number {
+function timeOf(module: TestModule): FileTime {
   const { collectDuration, duration } = module.diagnostic();
-  return (collectDuration + duration) / 1000;
+  // `cpu-time.ts` sets it, unless every test was skipped.
+  const meta = module.meta();
+  const cpuSeconds = "cpuSeconds" in meta ? Number(meta.cpuSeconds) : undefined;
+  return { seconds: (collectDuration + duration) / 1000, cpuSeconds };
 }

@@ -8,5 +8,5 @@ const SECONDS_MIN = 3;
 const merged = new Map([...readSeconds(RECORDED), ...readSeconds(LAST_RUN)]);
 writeSeconds(
   RECORDED,
-  new Map(merged.entries().filter(([file, seconds]) => seconds >= SECONDS_MIN && existsSync(file))),
+  new Map(merged.entries().filter(([file, { seconds }]) => seconds >= SECONDS_MIN && existsSync(file))),
 );

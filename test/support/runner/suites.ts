@@ -1,10 +1,16 @@
 /**
- * Divides the test files into two suites. The basic one, `make test`, needs nothing that the README does not list, so it
- * is the same on every machine. `make test-rest` runs the other files, and `make test-all` both.
+ * Divides the test files into three suites:
+ *
+ * - `basic` is `make test`. It needs nothing that the README does not list, so it is the same on every machine.
+ * - `gate` is what `.ci/run` adds: every file that no list here names, so a new one runs on each change.
+ * - `slow` is what `.ci/run --full` adds.
+ *
+ * `rest` is the last two together, and `all` is all three.
  */
 import { matchesGlob } from "node:path";
 
-export type Suite = "basic" | "rest" | "all";
+const SUITES = ["basic", "gate", "slow", "rest", "all"] as const;
+export type Suite = (typeof SUITES)[number];
 
 /** Paths below `test/`, without `.test.ts`. Every area has some; whole kinds are here if they are fast. */
 const BASIC = [
@@ -21,19 +27,19 @@ const BASIC = [
   "integration/rpc/rpc",
   "integration/security/gate",
   "integration/storage/{released-data,s3-credentials}",
-  "integration/tls/mutual-tls",
+  "integration/tls/{chains,https-listener}",
   "integration/upstreams/manifests",
   "simulation/accounts/accounts",
-  "simulation/blobs/blob-fetch",
+  "simulation/blobs/{holder-search,never}",
   "simulation/events/events",
   "simulation/exports/exports",
   "simulation/feed/image-feed",
   "simulation/gc/collection",
   "simulation/health/outcomes",
-  "simulation/membership/members",
+  "simulation/membership/{reachability,seed-discovery}",
   "simulation/placement/write-concern",
   "simulation/policy/{immutable-tags,quotas,retention}",
-  "simulation/replication/replication",
+  "simulation/replication/staleness",
   "simulation/runner/first-seeds",
   "simulation/security/gate",
   "simulation/space/margin",
@@ -41,13 +47,12 @@ const BASIC = [
   "e2e/readme",
 ];
 
-/** Files of the kinds above that declare a need, or that take long. */
+/** Files of the kinds above that declare a need, or that take long, but are not slow. */
 const NOT_BASIC = [
   "**/*.soak",
-  "contract/{disk,journal-files,row-store,s3}",
+  "contract/{disk,journal-files,row-store}",
   "property/metadata-convergence",
-  "registry-api/hostile/advisories",
-  "storage/kv/{damaged-store,journal-crashes}",
+  "storage/kv/journal-crashes",
   "storage/uploads/upload-interleavings",
   "unit/http/response/body-writer",
   "unit/http/server/fast-path",
@@ -55,23 +60,74 @@ const NOT_BASIC = [
   "unit/platform/staging/staging-writer",
 ];
 
-export const PATTERNS = [...BASIC, ...NOT_BASIC];
+/**
+ * Files of 14 seconds or more, and simulations of 8 or more. The gate keeps the upgrade from the last release, and the
+ * main tests of each area.
+ */
+const SLOW = [
+  "containers/docker-build",
+  "contract/s3",
+  "e2e/{console,drills,follow,histories,long-link,npm-install,one-name,release-recipe,shared-name,sso}",
+  "e2e/{three-regions,traffic,upgrade-earlier,upgrade-edges}",
+  "e2e/guides/{access,deployment,other-registries,policy,setup}",
+  "integration/accounts/sso",
+  "integration/cli/{members,serve,shared-name,upstream}",
+  "integration/cli/probe/{mistakes,regions}",
+  "integration/cli/remote/vendors",
+  "integration/deploy/{front,front-names,installation}",
+  "integration/lab/{lab,lab-command,peer-connections}",
+  "integration/node/{head-first-clients,node-recovery,public-health,repeated-push,rollout}",
+  "integration/rpc/hostile-subscribers",
+  "integration/security/{coverage,trivy}",
+  "integration/storage/{s3,true-answers}",
+  "integration/tls/{invitations,renewal}",
+  "integration/upstreams/{cached-blobs,follow-meridian}",
+  "registry-api/hostile/{advisories,limits,no-effect}",
+  "registry-api/three-nodes",
+  "simulation/accounts/{admission,seeds}",
+  "simulation/blobs/{batches,blob-repair,corrupt-large-layer,fetch-ahead,long-links,parallel-ranges,resume}",
+  "simulation/blobs/{short-disk,transfers}",
+  "simulation/feed/rows-read",
+  "simulation/gc/{clock-jumps,purge}",
+  "simulation/health/every-method",
+  "simulation/membership/{leaving,members,region-health}",
+  "simulation/placement/{attachment-concern,auto,census,early-copy,head-first,leaving,spreading}",
+  "simulation/policy/{first-catch-up,overruled-deletes,quota-totals,retention-pulls,wait-leases}",
+  "simulation/replication/{anti-entropy,many-origins,replication-schedules,sealed-origins,spread,tag-histories}",
+  "simulation/runner/{crash-sweep,process-faults,seeds,shrink,stories,worker-pool}",
+  "simulation/security/{scan-again,scanning,verdicts}",
+  "simulation/space/{abandoned-uploads,upload-quotas}",
+  "simulation/upstreams/{blob-transfers,edge,edge-reports,edge-seeds,follow,hub-pieces,moved-tags,peer-routes}",
+  "simulation/upstreams/{seeds,shared-layers,wanted-images,whole-images}",
+  "storage/kv/damaged-store",
+  "torture/{corruption,exhaustion,kill-control,lost-sectors,power-cut,sweep,sync-order}",
+];
+
+export const PATTERNS = [...BASIC, ...NOT_BASIC, ...SLOW];
 
 export function matches(file: string, pattern: string): boolean {
   return matchesGlob(file, `test/${pattern}.test.ts`);
 }
 
+function suiteOfFile(file: string): Suite {
+  const isIn = (patterns: readonly string[]): boolean => patterns.some((pattern) => matches(file, pattern));
+  if (isIn(SLOW)) return "slow";
+  return isIn(BASIC) && !isIn(NOT_BASIC) ? "basic" : "gate";
+}
+
 /** `file` is a path from the top of the repository. */
 export function isInSuite(file: string, suite: Suite): boolean {
-  const isBasic = BASIC.some((one) => matches(file, one)) && !NOT_BASIC.some((one) => matches(file, one));
-  return suite === "all" || isBasic === (suite === "basic");
+  if (suite === "all") return true;
+  if (suite === "rest") return suiteOfFile(file) !== "basic";
+  return suiteOfFile(file) === suite;
 }
 
 /** `make test` chooses among all tests when it is given files or any REQUIRE_ variable. */
 export function suiteOf(env: Readonly<Record<string, string | undefined>>): Suite {
-  const suite = env["MERIDIAN_SUITE"] ?? "all";
-  if (suite === "all" || suite === "rest") return suite;
-  if (suite !== "basic") throw new Error(`MERIDIAN_SUITE: \`${suite}\` is none of basic, rest and all`);
+  const wanted = env["MERIDIAN_SUITE"] ?? "all";
+  const suite = SUITES.find((name) => name === wanted);
+  if (suite === undefined) throw new Error(`MERIDIAN_SUITE: \`${wanted}\` is none of ${SUITES.join(", ")}`);
+  if (suite !== "basic") return suite;
   const given = Object.keys(env).filter((name) => env[name] !== "");
   return given.some((name) => name === "FILES" || name.startsWith("REQUIRE_")) ? "all" : "basic";
 }
