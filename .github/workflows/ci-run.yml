@@ -1,0 +1,29 @@
+# Runs .ci/run for the other workflows, as root on Debian 12.
+name: ci-run
+on:
+  workflow_call:
+    inputs:
+      arguments:
+        type: string
+        default: ""
+permissions:
+  contents: read
+jobs:
+  run:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: node:24-bookworm
+      # The tests start a Docker daemon, mount loop devices and make network namespaces.
+      options: --privileged --init --shm-size=1g
+      volumes:
+        - /var/lib/docker
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+      # The checkout belongs to the runner's user.
+      - run: git config --system safe.directory '*'
+      - run: .ci/run ${{ inputs.arguments }}
