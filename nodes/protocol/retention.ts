@@ -84,6 +84,8 @@ export type Expired = {
     })
 );
 
+type ExpiredTag = Extract<Expired, { readonly kind: "tag" }>;
+
 export type RetentionDecision = {
   readonly expired: readonly Expired[];
   /** The manifests that no remaining tag reaches and that a rule will delete, with the time they became unreachable. */
@@ -96,40 +98,71 @@ export function decideRetention(
   pulls: PullFacts,
   ages: Ages,
 ): RetentionDecision {
-  const usedWithin = new Map<number, ReadonlySet<Tag | Digest>>();
-  const leased = leasedManifests(facts, pulls, ages);
-  const isInUse = (name: Tag | Digest, forMs: number): boolean =>
-    leased.has(name) ||
-    (forMs > 0 &&
-      ((pulls.completeSinceMs > 0 && !ages.hasAge(pulls.completeSinceMs, forMs)) ||
-        usedWithin.getOrInsertComputed(forMs, () => usedSince(facts, pulls, ages.cutoffMs(forMs))).has(name)));
-
+  const isInUse = usageCheck(facts, pulls, ages);
   // A push inferred from a HEAD keeps its own tag and displaces no other: looking up old tags must not expire new ones.
   const renewed = withSkippedPushes(facts, pulls);
-  const stillExpired = renewed === facts ? undefined : new Set(expiredTags(policy, renewed, ages).map(nameOf));
-  const expired = expiredTags(policy, facts, ages).filter(
-    (one) => stillExpired?.has(nameOf(one)) !== false && !namesOf(one).some((name) => isInUse(name, one.pulledForMs)),
-  );
+  const candidates = expiredTags(policy, facts, ages);
+  const stillExpired = tagsOf(renewed === facts ? candidates : expiredTags(policy, renewed, ages));
+
+  const expired: Expired[] = [];
+  for (const candidate of candidates) {
+    const { tag, digest, pulledForMs } = candidate;
+    const isRenewedByHead = !stillExpired.has(tag);
+    if (isRenewedByHead || isInUse(tag, pulledForMs) || isInUse(digest, pulledForMs)) continue;
+    expired.push(candidate);
+  }
+
   const unreachable = new Map<Digest, KeepTerms & { readonly sinceMs: number }>();
   if (!mayDeleteManifests(policy.retention, facts.repo)) return { expired, unreachable };
 
-  const expiring = new Set(expired.flatMap((one) => (one.kind === "tag" ? one.tag : [])));
+  const expiring = tagsOf(expired);
   const ownTermsOf = ownTerms(policy, facts);
   const deleted = new Set<Digest>();
   for (const [digest, sinceMs] of unreachableSince(renewed, expiring, ages.nowMs)) {
     const manifest = facts.manifests.get(digest);
     if (manifest === undefined) continue;
     const { hlc, parents, formerTags } = manifest;
-    const terms = [...ownTermsOf(manifest), ...parents.map((parent) => unreachable.get(parent))].reduce(longerTerms);
+    const parentTerms = parents.map((parent) => unreachable.get(parent));
+    const terms = [...ownTermsOf(manifest), ...parentTerms].reduce(longerTerms);
     if (terms?.rule.untaggedMs === undefined) continue;
     unreachable.set(digest, { ...terms, sinceMs });
-    if (!ages.hasAge(sinceMs, terms.rule.untaggedMs) || isInUse(digest, terms.pulledForMs)) continue;
+
+    if (!ages.hasAge(sinceMs, terms.rule.untaggedMs)) continue;
+    if (isInUse(digest, terms.pulledForMs)) continue;
     if (!parents.every((parent) => deleted.has(parent))) continue;
     deleted.add(digest);
-    const onePerRule = new Map(formerTags.map((tag) => [firstMatch(policy.retention, facts.repo, tag), tag]));
-    expired.push({ kind: "manifest", ...terms, digest, hlc, parents, formerTags: [...onePerRule.values()] });
+    const tagPerRule = oneTagPerRule(policy, facts.repo, formerTags);
+    expired.push({ kind: "manifest", ...terms, digest, hlc, parents, formerTags: tagPerRule });
   }
   return { expired, unreachable };
+}
+
+/** Returns a check of whether a name is leased, or may have been pulled within the last `pulledForMs`. */
+function usageCheck(
+  facts: RepositoryFacts,
+  pulls: PullFacts,
+  ages: Ages,
+): (name: Tag | Digest, pulledForMs: number) => boolean {
+  const leased = leasedManifests(facts, pulls, ages);
+  const usedWithin = new Map<number, ReadonlySet<Tag | Digest>>();
+  return (name, pulledForMs) => {
+    if (leased.has(name)) return true;
+    if (pulledForMs <= 0) return false;
+    const mayHaveLostPulls = pulls.completeSinceMs > 0 && !ages.hasAge(pulls.completeSinceMs, pulledForMs);
+    if (mayHaveLostPulls) return true;
+    const used = usedWithin.getOrInsertComputed(pulledForMs, () => usedSince(facts, pulls, ages.cutoffMs(pulledForMs)));
+    return used.has(name);
+  };
+}
+
+function tagsOf(expired: readonly Expired[]): ReadonlySet<Tag> {
+  return new Set(expired.filter((one) => one.kind === "tag").map(({ tag }) => tag));
+}
+
+function oneTagPerRule({ retention }: Policy, repo: RepositoryName, tags: readonly Tag[]): readonly Tag[] {
+  const byRule = new Map<RetentionRule | undefined, Tag>();
+  for (const tag of tags) byRule.set(firstMatch(retention, repo, tag), tag);
+  return [...byRule.values()];
 }
 
 /** Returns the next time at which another item may expire if nothing changes, or infinity. */
@@ -229,8 +262,8 @@ function longerTerms(left: KeepTerms | undefined, right: KeepTerms | undefined):
   return { rule, pulledForMs: Math.max(left.pulledForMs, right.pulledForMs) };
 }
 
-function expiredTags(policy: Policy, { repo, tags, manifests }: RepositoryFacts, ages: Ages): Expired[] {
-  const expired: Expired[] = [];
+function expiredTags(policy: Policy, { repo, tags, manifests }: RepositoryFacts, ages: Ages): ExpiredTag[] {
+  const expired: ExpiredTag[] = [];
   const from = upstreamOf(policy.upstreams, repo);
   const newestFirst = tags.toSorted((left, right) => Number(right.hlc - left.hlc));
   for (const [rule, own] of Map.groupBy(newestFirst, ({ tag }) => firstMatch(policy.retention, repo, tag))) {
@@ -278,7 +311,7 @@ function newestImages(
 
 /** Returns the newest tag that stays, for each image that has one. */
 export function remainingTags(tags: readonly TagFacts[], expired: readonly Expired[]): ReadonlyMap<Digest, Tag> {
-  const expiring = new Set(expired.flatMap((one) => (one.kind === "tag" ? one.tag : [])));
+  const expiring = tagsOf(expired);
   const remaining = tags
     .filter(({ tag }) => !expiring.has(tag))
     .toSorted((left, right) => Number(left.hlc - right.hlc));
@@ -293,7 +326,10 @@ function unreachableSince(
 ): Map<Digest, number> {
   const kept = new Set<Digest>();
   const losingTag = new Set<Digest>();
-  for (const { tag, digest } of tags) (expiring.has(tag) ? losingTag : kept).add(digest);
+  for (const { tag, digest } of tags) {
+    if (expiring.has(tag)) losingTag.add(digest);
+    else kept.add(digest);
+  }
 
   const since = new Map<Digest, number>();
   const children = new Map<Digest, Digest[]>();

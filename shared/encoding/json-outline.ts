@@ -81,7 +81,8 @@ export class JsonOutline {
   }
 
   #keepInOutline(bytes: Uint8Array): void {
-    if (this.#outline.push(bytes) > VALUES_MAX) throw new SyntaxError(`more than ${VALUES_MAX} values`);
+    this.#outline.push(bytes);
+    if (this.#outline.length > VALUES_MAX) throw new SyntaxError(`more than ${VALUES_MAX} values`);
   }
 
   #openList(): void {

@@ -187,7 +187,12 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         [{ method: "referrers", subject: LAYER }, { referrers: [{ digest: LAYER, annotations: { a: "b" } }] }],
       ];
       const asked: unknown[] = [];
-      const link = await linkTo({ askUpstream: async (question) => exchanges[asked.push(question) - 1]?.[1] ?? {} });
+      const link = await linkTo({
+        askUpstream: async (question) => {
+          asked.push(question);
+          return exchanges[asked.length - 1]?.[1] ?? {};
+        },
+      });
 
       await pair.run(async () => {
         for (const [question, answer] of exchanges) {
@@ -306,7 +311,12 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
 
     test("delivers requests to hold an image, with and without a causal token", async () => {
       const asked: unknown[] = [];
-      const link = await linkTo({ hold: async (request) => asked.push(request) === 1 });
+      const link = await linkTo({
+        hold: async (request) => {
+          asked.push(request);
+          return asked.length === 1;
+        },
+      });
       const plain = { repo: REPO, manifest: LAYER, token: undefined, blobs: [], isUrgent: false };
       const token = encodeCausalToken([{ origin: EU_ORIGIN, seq: 4 }]);
       const urgent = { ...plain, token, blobs: [LAYER], isUrgent: true };

@@ -43,7 +43,8 @@ class CycleTally {
   add(digest: Digest, bytes: number, stage: Item["stage"]): void {
     this.#sums[stage].count += 1;
     this.#sums[stage].bytes += bytes;
-    if (this.#items.push({ digest, bytes, stage }) > 2 * GC_LISTED_MAX) this.#items = this.#largest();
+    this.#items.push({ digest, bytes, stage });
+    if (this.#items.length > 2 * GC_LISTED_MAX) this.#items = this.#largest();
   }
 
   finish(wallMs: number, visitedBytes: number): GcCycle {

@@ -112,7 +112,10 @@ async function readCandidates(
 
 async function readPartsUpToLimit(graph: RepositoryGraph, manifest: Digest): Promise<readonly Part[]> {
   const parts: Part[] = [];
-  for await (const part of graph.partsOf(manifest)) if (parts.push(part) > ATTACHMENT_PARTS_MAX) break;
+  for await (const part of graph.partsOf(manifest)) {
+    parts.push(part);
+    if (parts.length > ATTACHMENT_PARTS_MAX) break;
+  }
   return parts;
 }
 

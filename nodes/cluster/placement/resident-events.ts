@@ -88,7 +88,8 @@ export class ResidentEvents {
     await forEachConcurrently([...new Set(stored)], SEARCH_CONCURRENCY, async (digest) => {
       const own: ManifestName[] = [];
       for await (const name of this.#deps.images.manifestsReferencing(digest)) {
-        if (parents.length + own.push(name) > PARENTS_MAX) return this.#subscription.requestSweep("all");
+        own.push(name);
+        if (parents.length + own.length > PARENTS_MAX) return this.#subscription.requestSweep("all");
       }
       parents.push(...own);
     });

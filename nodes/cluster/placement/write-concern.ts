@@ -105,7 +105,8 @@ async function replicate(
       const region = candidates.shift();
       if (region === undefined) return;
       if (await fillRegion(deps, region, requests, doneSignal)) {
-        if (held.push(region) >= required) finished.abort();
+        held.push(region);
+        if (held.length >= required) finished.abort();
         return;
       }
       candidates.push(region);

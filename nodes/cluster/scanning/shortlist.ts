@@ -19,7 +19,8 @@ export class Shortlist<Item> {
   }
 
   set(key: string, item: Item, order: number): void {
-    if (this.#entries.set(key, { item, order }).size <= 2 * this.#limit) return;
+    this.#entries.set(key, { item, order });
+    if (this.#entries.size <= 2 * this.#limit) return;
     for (const [last, entry] of [...this.#entries].toSorted(([, a], [, b]) => a.order - b.order).slice(this.#limit)) {
       this.#minDroppedOrder = Math.min(this.#minDroppedOrder, entry.order);
       this.#entries.delete(last);

@@ -7,6 +7,7 @@ import { readLists } from "./http/read-lists.ts";
 const PAGE_ENTRIES = 1000;
 /** A page whose length is a multiple of this may have been cut at the registry's own limit, so more may follow. */
 const PAGE_SIZE_MULTIPLE = 10;
+const NEXT_LINK = /<([^>]*)>[^<]*;\s*rel="?next"?/i;
 
 /** @throws {RemoteError} unless the response has one of `statuses`. */
 type Get = (url: URL, statuses: readonly number[]) => Promise<HttpResponse>;
@@ -21,31 +22,32 @@ export async function readPage(
   const list = document?.[field];
   // Go writes an empty list as null.
   if (list !== null && !isJsonArray(list)) throw protocolFailure(response.url, `the answer lists no ${field}`);
-  const [, link] = /<([^>]*)>[^<]*;\s*rel="?next"?/i.exec(response.header("link") ?? "") ?? [];
+  const link = NEXT_LINK.exec(response.header("link") ?? "")?.[1];
   return { name: document?.["name"], next: link === undefined ? undefined : resolveLink(response, link) };
 }
 
 /** Yields every name once. `Link` is optional, so a page that may be full is not assumed to be the last. */
 export async function* listNames(url: URL, field: string, get: Get): AsyncGenerator<string> {
-  let response = await get(pageUrl(url, undefined), [200, 400]);
-  if (response.status === 400) {
-    // distribution refuses a page size above its configured limit.
-    response.discard();
-    response = await get(url, [200]);
-  }
-  const [names, visited] = [new Set<string>(), new Set<string>()];
+  let response = await getFirstPage(url, get);
+  const names = new Set<string>();
+  const visited = new Set<string>();
   let usesLinks = false;
   let longestPage = 0;
   let repository: unknown;
   while (true) {
     const added: string[] = [];
-    let [length, last] = [0, ""];
+    let length = 0;
+    let last = "";
     const page = await readPage(response, field, (entry) => {
-      [length, last] = [length + 1, String(entry)];
-      if (names.size < names.add(last).size) added.push(last);
+      length += 1;
+      last = String(entry);
+      if (names.has(last)) return;
+      names.add(last);
+      added.push(last);
     });
     repository ??= page.name;
-    if ((page.name ?? repository) !== repository) {
+    const namesRepository = page.name !== undefined && page.name !== null;
+    if (namesRepository && page.name !== repository) {
       throw protocolFailure(url, "the list goes on with another repository");
     }
     for (let at = 0; at < added.length; at += PAGE_ENTRIES) {
@@ -53,7 +55,7 @@ export async function* listNames(url: URL, field: string, get: Get): AsyncGenera
       yield* added.slice(at, at + PAGE_ENTRIES);
     }
 
-    usesLinks ||= page.next !== undefined;
+    if (page.next !== undefined) usesLinks = true;
     longestPage = Math.max(longestPage, length);
     const mayBeFull = !usesLinks && length === longestPage && isLikelyPageLimit(length);
     // A registry that repeats its page ignores `last`, and may send everything when it is given no `n`.
@@ -74,10 +76,19 @@ export async function* listNames(url: URL, field: string, get: Get): AsyncGenera
   }
 }
 
+async function getFirstPage(url: URL, get: Get): Promise<HttpResponse> {
+  const response = await get(pageUrl(url, undefined), [200, 400]);
+  if (response.status === 200) return response;
+  // distribution refuses a page size above its configured limit.
+  response.discard();
+  return await get(url, [200]);
+}
+
 function isLikelyPageLimit(length: number): boolean {
   return length > 0 && length <= PAGE_ENTRIES && length % PAGE_SIZE_MULTIPLE === 0;
 }
 
 function pageUrl(url: URL, last: string | undefined): URL {
-  return new URL(`?n=${PAGE_ENTRIES}${last === undefined ? "" : `&last=${encodeURIComponent(last)}`}`, url);
+  const cursor = last === undefined ? "" : `&last=${encodeURIComponent(last)}`;
+  return new URL(`?n=${PAGE_ENTRIES}${cursor}`, url);
 }

@@ -352,7 +352,9 @@ export class RegistryClient {
     }
     const entries: JsonObject[] = [];
     const addEntry = (entry: unknown): void => {
-      if (isJsonObject(entry) && entries.push(entry) > entriesMax) {
+      if (!isJsonObject(entry)) return;
+      entries.push(entry);
+      if (entries.length > entriesMax) {
         throw protocolFailure(url, `the list has more than ${entriesMax} referrers`);
       }
     };

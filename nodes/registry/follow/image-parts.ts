@@ -32,7 +32,8 @@ export async function walkManifests(
     if (depth > INDEX_DEPTH_MAX) throw new UpstreamError("invalid", `its indexes nest deeper than ${INDEX_DEPTH_MAX}`);
     const manifest = await visit(digest);
     if (manifest === undefined || manifest.children.length === 0) return;
-    const children = childrenFor(manifest, platforms).filter((child) => visited.size < visited.add(child).size);
+    const children = [...new Set(childrenFor(manifest, platforms))].filter((child) => !visited.has(child));
+    for (const child of children) visited.add(child);
     // Attestations come last. Placement counts them as in use, so they alone would make the index look resident.
     const platformImages = new Set(
       manifest.children.filter(({ platform }) => isRunnable(platform)).map((one) => one.digest),

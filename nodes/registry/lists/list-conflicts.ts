@@ -24,7 +24,9 @@ export class ListConflicts {
     return await pageOf(page, async ({ after, limit }) => {
       const visible: OverriddenDelete[] = [];
       for await (const entry of readOverriddenDeletes(this.#reader, { after })) {
-        if ((caller?.mayList(entry.repo) ?? true) && visible.push(entry) === limit) break;
+        if (caller !== undefined && !caller.mayList(entry.repo)) continue;
+        visible.push(entry);
+        if (visible.length === limit) break;
       }
       return visible;
     });

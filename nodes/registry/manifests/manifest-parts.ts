@@ -37,7 +37,8 @@ export async function expectParts(
     // A linked blob is merely unreachable. Recording it as absent would keep it from being replicated.
     const isUnreachable = !manifest.children.includes(part) && (await transaction.linksBlob(repo, part.digest));
     if (isAllowed && !isUnreachable) absent.push(part.digest);
-    else if (refusals.push(refusalFor(part)) === ERRORS_LISTED_MAX) break;
+    else refusals.push(refusalFor(part));
+    if (refusals.length === ERRORS_LISTED_MAX) break;
   }
 
   const [first, ...others] = refusals;

@@ -87,7 +87,10 @@ export class PlanExports {
         else if (await this.#isBlocked(draft, image, signal)) plan.blocked += 1;
         else {
           plan.toCopy += 1;
-          for (const { digest, size } of image.blobs) if (blobs.size < blobs.add(digest).size) plan.bytes += size;
+          for (const { digest, size } of image.blobs) {
+            if (!blobs.has(digest)) plan.bytes += size;
+            blobs.add(digest);
+          }
         }
         onProgress?.("images", 1);
       });

@@ -93,17 +93,19 @@ export class DeletedImages {
   }
 
   #removedWith(digest: Digest, deletion: Deletion): readonly FormerTag[] {
-    const seen = new Set<Tag>();
-    return (this.#tags.get(digest) ?? [])
-      .filter((removal) => isSameDeletion(removal, deletion))
-      .filter(({ tag }) => seen.size < seen.add(tag).size);
+    const byTag = new Map<Tag, FormerTag>();
+    for (const removal of this.#tags.get(digest) ?? []) {
+      if (isSameDeletion(removal, deletion) && !byTag.has(removal.tag)) byTag.set(removal.tag, removal);
+    }
+    return [...byTag.values()];
   }
 
   async #readTags(): Promise<void> {
     const removals = (await this.content.tagRemovals()).toSorted((left, right) => Number(right.hlc - left.hlc));
     const seen = new Set<Tag>();
     for (const { from, ...removal } of removals) {
-      const isLatest = seen.size < seen.add(removal.tag).size;
+      const isLatest = !seen.has(removal.tag);
+      seen.add(removal.tag);
       if (from === undefined) continue;
       const tag = { ...removal, ...from };
       this.#tags.getOrInsert(tag.digest, []).push(tag);

@@ -23,8 +23,8 @@ export async function expireAuditLog(
     const entry = winnerOf(decodeRegister(value));
     if (entry?.value.kind !== "document") return false;
     // Keep each origin's first entry: trust-domain admission derives the cluster's age and past members from them.
-    const isFirstOfOrigin =
-      collection === AUDIT_LOG && from === undefined && origins.size < origins.add(entry.dot.origin).size;
+    const isFirstOfOrigin = collection === AUDIT_LOG && from === undefined && !origins.has(entry.dot.origin);
+    origins.add(entry.dot.origin);
     return !isFirstOfOrigin && wallMsOf(entry.hlc) < beforeMs;
   });
   if (expired.length > 0) {

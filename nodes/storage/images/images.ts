@@ -174,7 +174,14 @@ export function distinct<Named extends ManifestName>(
   all: readonly Named[],
   seen = new Set<string>(),
 ): readonly Named[] {
-  return all.filter((one) => seen.size < seen.add(formatManifestName(one)).size);
+  const unseen: Named[] = [];
+  for (const one of all) {
+    const name = formatManifestName(one);
+    if (seen.has(name)) continue;
+    seen.add(name);
+    unseen.push(one);
+  }
+  return unseen;
 }
 
 export function formatManifestName({ repo, digest }: ManifestName): string {

@@ -241,7 +241,11 @@ export class RepositoryGraph {
     const visited = new Set([part]);
     for (const next of visited) {
       for (const parents of [this.parentsOf(next), this.optionalParentsOf(next), this.unindexedParentsOf(next)]) {
-        for await (const parent of parents) if (visited.size < visited.add(parent).size) yield parent;
+        for await (const parent of parents) {
+          if (visited.has(parent)) continue;
+          visited.add(parent);
+          yield parent;
+        }
       }
     }
   }
@@ -288,12 +292,13 @@ export class RepositoryGraph {
   }
 
   async *#walkParts(top: Digest, visited: Set<string>): AsyncGenerator<Part, void> {
-    // The same bytes may be a manifest in one place and a layer in another, and are stored once as each.
-    const markVisited = ({ kind, digest }: Part): boolean => visited.size < visited.add(`${kind} ${digest}`).size;
     const size = (await this.linked(top))?.size;
     const stack: Part[] = size === undefined ? [] : [{ kind: "manifest", digest: top, size, state: "linked" }];
     for (let part = stack.pop(); part !== undefined; part = stack.pop()) {
-      if (!markVisited(part)) continue;
+      // The same bytes may be a manifest in one place and a layer in another, and are stored once as each.
+      const key = `${part.kind} ${part.digest}`;
+      if (visited.has(key)) continue;
+      visited.add(key);
       if (part.kind === "blob" || part.state !== "linked") {
         yield part;
         continue;

@@ -26,7 +26,9 @@ export class OfferedLinks {
   /** Queued links share one transaction. When the queue is full, the link is dropped. */
   async add({ repo, digest }: Link): Promise<void> {
     const links = this.#queued;
-    if (links.length >= OFFERS_PER_CALL_MAX || links.push({ repo, digest }) > 1) return;
+    if (links.length >= OFFERS_PER_CALL_MAX) return;
+    links.push({ repo, digest });
+    if (links.length > 1) return;
     const closeBatch = (): void => {
       if (this.#queued === links) this.#queued = [];
     };

@@ -82,7 +82,8 @@ async function waitAgainst(answers: readonly Scripted[], ...words: readonly stri
   await using server = await startScriptedServer(({ method, body }) => {
     if (method !== "POST") return { json: {} };
     const { timeoutMs }: { timeoutMs: number } = JSON.parse(body);
-    return answers[Math.min(timeouts.push(timeoutMs), answers.length) - 1] ?? {};
+    timeouts.push(timeoutMs);
+    return answers[Math.min(timeouts.length, answers.length) - 1] ?? {};
   });
   return { ...(await type(["wait", `${server.host}/shop/app:v1`, "--edges", "all", ...words])), timeouts };
 }

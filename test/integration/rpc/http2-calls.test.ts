@@ -107,7 +107,8 @@ test("a read that waits loses nothing while another on its connection goes on", 
   const streams: ServerHttp2Stream[] = [];
   // Both are answered at once, so that their pieces arrive in the same memory.
   await using peer = new WrittenPeer((stream) => {
-    if (streams.push(stream) === 2) for (const one of streams) ends(body, { "grpc-status": "0" })(one);
+    streams.push(stream);
+    if (streams.length === 2) for (const one of streams) ends(body, { "grpc-status": "0" })(one);
   });
   await using rpc = new Rpc();
   const link = rpc.dial(await peer.listen());

@@ -35,7 +35,8 @@ async function drain(blob: StoredBlob | undefined, midway?: () => Promise<unknow
   const chunks: Buffer[] = [];
   try {
     for await (const chunk of blob.read(wholeSpan(blob.size))) {
-      if (chunks.push(Buffer.from(chunk)) === 1) await midway?.();
+      chunks.push(Buffer.from(chunk));
+      if (chunks.length === 1) await midway?.();
     }
   } finally {
     await blob.close();

@@ -240,7 +240,8 @@ describe("a disk that fills during a pull", () => {
     let systemBytes = 0;
     const sendfile: Sendfile = async (_file, { start, end }) => {
       systemBytes += end - start;
-      return await Promise.resolve(got.push(large.subarray(start, end)) > 0);
+      got.push(large.subarray(start, end));
+      return await Promise.resolve(true);
     };
 
     const chunks = blob.read({ start: 0, end: blob.size }, NEVER, sendfile);

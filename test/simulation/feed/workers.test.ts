@@ -18,7 +18,8 @@ test("a worker that fails is tried again after growing pauses, and keeps its las
   const { world, telemetry, workers, waitForWork } = setUp();
   const startsMs: number[] = [];
   const work = async () => {
-    if (startsMs.push(world.nowMs) <= 3) throw new Error("no luck");
+    startsMs.push(world.nowMs);
+    if (startsMs.length <= 3) throw new Error("no luck");
     return "idle" as const;
   };
   workers.add({ name: "a", work, waitForWork, backlog: () => 7 });

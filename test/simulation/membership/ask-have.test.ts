@@ -19,7 +19,8 @@ test("a long question goes in batches, ends at the first that is late, and keeps
   const absent = Array.from({ length: DIGESTS_PER_CALL_MAX }, (_, index) => digestOf(Buffer.from(String(index))));
   const sizes: number[] = [];
   const have: PeerCalls["have"] = async (repo, digests, signal) => {
-    if (sizes.push(digests.length) === 3) network.cut(cluster.name(0), cluster.name(1));
+    sizes.push(digests.length);
+    if (sizes.length === 3) network.cut(cluster.name(0), cluster.name(1));
     return await peer.link.have(repo, digests, signal);
   };
 

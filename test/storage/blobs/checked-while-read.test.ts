@@ -50,7 +50,8 @@ async function restarted() {
     let problem: string | undefined;
     try {
       for await (const chunk of blob.read(span)) {
-        if (chunks.push({ bytes: Buffer.from(chunk), reads: disk.reads, atMs: node.world.nowMs }) >= chunksMax) break;
+        chunks.push({ bytes: Buffer.from(chunk), reads: disk.reads, atMs: node.world.nowMs });
+        if (chunks.length >= chunksMax) break;
       }
     } catch (cause) {
       problem = messageOf(cause);

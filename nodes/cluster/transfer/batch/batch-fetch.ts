@@ -135,7 +135,8 @@ export class BatchFetch {
     const blob = new BatchedBlob(this.#deps, demand);
     this.#blobs.set(blob.digest, blob);
     this.#deps.onSizeChanged();
-    if (this.#gathered.push(blob) > 1) return blob;
+    this.#gathered.push(blob);
+    if (this.#gathered.length > 1) return blob;
     const create = (): BatchQueue =>
       new BatchQueue(this.#tasks, SEARCH_LIMITS, async (batch) => await this.#locate(batch));
     this.#batchTimer = this.#deps.timers.after(BATCH_DELAY_MS, () =>

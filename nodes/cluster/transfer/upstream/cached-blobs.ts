@@ -112,7 +112,9 @@ export class CachedBlobs {
   async repositoriesWith(digest: Digest): Promise<readonly RepositoryName[]> {
     const repos: RepositoryName[] = [];
     for await (const repo of this.#deps.metadata.reader.repositoriesOfBlob(digest)) {
-      if (this.upstreamOf(repo) !== undefined && repos.push(repo) === REPOSITORIES_MAX) break;
+      if (this.upstreamOf(repo) === undefined) continue;
+      repos.push(repo);
+      if (repos.length === REPOSITORIES_MAX) break;
     }
     return repos;
   }

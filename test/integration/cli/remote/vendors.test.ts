@@ -358,7 +358,11 @@ describe("a passing failure", () => {
     const { vendor, succeed, release } = await start(QUAY);
     release("app", "v1");
     const seen = new Set<string>();
-    vendor.fault = (request) => (seen.size < seen.add(lineOf(request)).size ? failing(status) : undefined);
+    vendor.fault = (request) => {
+      const isFirstAttempt = !seen.has(lineOf(request));
+      seen.add(lineOf(request));
+      return isFirstAttempt ? failing(status) : undefined;
+    };
 
     await succeed("import THERE THERE/new");
 

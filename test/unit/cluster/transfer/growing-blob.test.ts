@@ -75,8 +75,10 @@ describe("a reader to whose connection the system can send", () => {
       toReaderError: (cause) => cause,
     });
     const got: string[] = [];
-    const sendfile: Sendfile = async (_file, { start, end }) =>
-      await Promise.resolve(got.push(`${(end - start) / CHUNK} by the system`) > 0);
+    const sendfile: Sendfile = async (_file, { start, end }) => {
+      got.push(`${(end - start) / CHUNK} by the system`);
+      return await Promise.resolve(true);
+    };
     await blob.append(BYTES);
     const chunks = blob.read({ start: 0, end: blob.size }, blob.size, new AbortController().signal, sendfile);
     const reading = Array.fromAsync(chunks, ({ length }) => got.push(`${length / CHUNK} by hand`));
