@@ -50,7 +50,7 @@ test("a peer that refuses this node is reported once, with its reason, however o
   directory.start();
   await world.runFor(20_000);
 
-  expect(toldOfRefusals(telemetry)).toEqual([
+  expect(logsOfRefusals(telemetry)).toEqual([
     { level: "error", event: "a peer refuses this node", fields: { address: ADDRESS, problem: REFUSAL } },
   ]);
   expect(directory.reachable()).toEqual([]);
@@ -71,7 +71,7 @@ test("a refusal is reported again when the peer had answered in between", async 
   isRefusing = true;
   await world.runFor(10_000);
 
-  expect(toldOfRefusals(telemetry)).toHaveLength(2);
+  expect(logsOfRefusals(telemetry)).toHaveLength(2);
   await world.run(directory.stop());
 });
 
