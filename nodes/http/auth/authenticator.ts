@@ -140,11 +140,10 @@ export class Authenticator {
     // Skip robot, OIDC and SSO credentials: an account may have many, and each would cost a slow hash.
     const passwords = candidates.filter(({ kind }) => kind !== "robot" && kind !== "oidc" && kind !== "sso");
     const login = await this.#throttle.run(client, name, async () => {
-      if (passwords.length === 0) await this.hasher.verify(password, undefined, client);
-      for (const candidate of passwords) {
-        if (await this.hasher.verify(password, candidate.hash, client)) return toLogin(candidate);
-      }
-      return undefined;
+      const hashes = passwords.flatMap(({ hash }) => hash ?? []);
+      const match = await this.hasher.findMatch(password, hashes, client);
+      const credential = match === undefined ? undefined : passwords.find(({ hash }) => hash === match);
+      return credential === undefined ? undefined : toLogin(credential);
     });
     return login ?? refusal;
   }
