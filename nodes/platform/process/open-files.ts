@@ -12,6 +12,8 @@ const RESERVED_FILES = 128;
 /** The socket, a blob, an open upload, and one set aside for peer, monitoring and rejected connections. */
 const FILES_PER_CONNECTION = 4;
 const CONNECTIONS_MIN = 8;
+/** Connections that one client leaves to all others when descriptors are scarce. */
+const OTHER_CLIENTS_CONNECTIONS = 512;
 /** Client connections per pooled outbound connection to a peer. Pools use the descriptors that clients leave idle. */
 const CLIENT_TO_POOL_RATIO = 14;
 
@@ -25,11 +27,16 @@ export async function openFilesMax(): Promise<number> {
   return Number(/^Max open files +(\d+)/m.exec(limits)?.[1] ?? Number.POSITIVE_INFINITY);
 }
 
-/** Lowers the connection limit to fit `filesMax` descriptors, and the per-client limit in proportion. */
+/** Lowers the connection limit to fit `filesMax` descriptors, and the per-client limit with it. */
 export function clampToFileLimit(limits: Limits, filesMax: number): Limits {
   const connections = connectionsFor(filesMax);
   if (connections >= limits.connections) return limits;
-  const connectionsPerClient = Math.ceil((connections * limits.connectionsPerClient) / limits.connections);
+  const proportional = Math.ceil((connections * limits.connectionsPerClient) / limits.connections);
+  // One address may be a whole fleet behind NAT, so it loses no more than the others need.
+  const connectionsPerClient = Math.max(
+    proportional,
+    Math.min(limits.connectionsPerClient, connections - OTHER_CLIENTS_CONNECTIONS),
+  );
   return { ...limits, connections, connectionsPerClient };
 }
 

@@ -19,6 +19,12 @@ test.for([
   expect(clampToFileLimit(LIMITS, filesMax)).toEqual({ ...LIMITS, ...fitted });
 });
 
+test("20,000 open files serve a thousand hosts behind one address with four connections each, and others too", () => {
+  const limits = { ...LIMITS, connections: 16_384, connectionsPerClient: 8_192 };
+
+  expect(clampToFileLimit(limits, 20_000)).toEqual({ ...LIMITS, connections: 4_968, connectionsPerClient: 4_456 });
+});
+
 test.for([
   { filesMax: Number.POSITIVE_INFINITY, wanted: undefined, connections: 16 },
   { filesMax: 4_096, wanted: 64, connections: 64 },
