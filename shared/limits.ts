@@ -135,12 +135,6 @@ export const HEADERS_TIMEOUT_MS = 15_000;
 export const KEEP_ALIVE_MS = 75_000;
 
 export const BLOB_READ_CHUNK_BYTES = 256 * KIB;
-/**
- * Memory for the buffers of all blob readers. The more of it is in use, the smaller new buffers are, down to
- * `READ_BUFFER_BYTES_MIN`.
- */
-export const READ_BUFFERS_BYTES_MAX = 16 * MIB;
-export const READ_BUFFER_BYTES_MIN = 8 * KIB;
 
 /** Cache of manifests that were pulled lately, with their bytes. */
 export const MANIFEST_MEMORY_BYTES_MAX = 32 * MIB;

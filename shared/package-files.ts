@@ -13,6 +13,7 @@ export const START_FILE: URL = packageFile("nodes/bundle/start.mjs");
 export const THREAD_SOURCES = {
   "password-thread": "nodes/http/auth/password-thread.ts",
   "send-thread": "nodes/platform/sendfile/send-thread.ts",
+  "tls-thread": "nodes/http/tls/tls-thread.ts",
   "watchdog-thread": "nodes/platform/process/watchdog-thread.ts",
   "write-thread": "nodes/platform/staging/write-thread.ts",
 } as const;

@@ -5,7 +5,7 @@
  */
 import type { ByteSpan } from "../../shared/oci/byte-range.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
-import type { Sendable } from "./sendable.ts";
+import type { Sendable, Sendfile } from "./sendable.ts";
 import type { Staging } from "./staging.ts";
 
 export type StoredBlob = Sendable & {
@@ -17,6 +17,8 @@ export type StoredBlob = Sendable & {
   readonly stamp: string;
   /** Streams `span`. Each chunk is valid only until the next is requested. */
   readonly read: (span: ByteSpan) => AsyncIterable<Uint8Array>;
+  /** Like `read`, but passes what it can to `sendfile`. Replaces `sendTo` while the blob's end must be withheld. */
+  readonly readWithSendfile?: (span: ByteSpan, sendfile: Sendfile) => AsyncIterable<Uint8Array>;
   /** Returns a presigned download URL. Absent unless client redirects are enabled. */
   readonly url?: () => Promise<string>;
   readonly close: () => Promise<void>;

@@ -11,13 +11,31 @@ export type SendTarget = {
   readonly onIncomplete?: (sentBytes: number) => void;
 };
 
-/** Content that supports zero-copy sending if it is in a file. */
+/** A connection that reads the file itself, as one must that encrypts. */
+export type CopyTarget = {
+  /** `file` is a descriptor that stays open until this resolves. */
+  readonly copy: (file: number, span: ByteSpan) => Promise<CopyResult>;
+};
+
+export type CopyResult = {
+  readonly sentBytes: number;
+  /** The error from reading the file, as plain data: structured cloning would drop an Error's `code`. */
+  readonly failure?: { readonly code: string | undefined; readonly message: string };
+};
+
+/**
+ * Sends `span` of `file` to the client, after the chunks that were yielded so far, of which there must be at least one.
+ * Resolves with false when that is not possible at the moment: nothing was sent then.
+ * @throws when the client has not received all of it.
+ */
+export type Sendfile = (file: Sendable, span: ByteSpan) => Promise<boolean>;
+
+/** Content that a connection can take straight from its file. */
 export type Sendable = {
   /**
-   * Lets the operating system send `span` to a connection, without the bytes passing through this process. Nothing else
-   * may write to the connection until this resolves. Returns or resolves with `undefined` when that is not possible at
-   * the moment; nothing was sent then. Otherwise resolves with whether every byte was sent; if not, or if the bytes
-   * can't be read, the connection is ended.
+   * Sends `span` to a connection, to which nothing else may write until this resolves. Returns or resolves with
+   * `undefined` when that is not possible at the moment; nothing was sent then. Otherwise resolves with whether every
+   * byte was sent; if not, or if the bytes can't be read, the connection is unusable.
    */
-  readonly sendTo?: (span: ByteSpan, target: SendTarget) => Promise<boolean | undefined> | undefined;
+  readonly sendTo?: (span: ByteSpan, target: SendTarget | CopyTarget) => Promise<boolean | undefined> | undefined;
 };

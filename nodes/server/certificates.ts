@@ -6,7 +6,7 @@ import type { MutualTls } from "../http/request/forwarder.ts";
 import type { HttpDeps } from "../http/server/server.ts";
 import { CertificateFiles } from "../platform/tls/certificate-files.ts";
 import type { TlsFiles } from "../platform/tls/check-material.ts";
-import { joinContextOf, openPki } from "../platform/tls/file-pki.ts";
+import { joinTlsOf, openPki } from "../platform/tls/file-pki.ts";
 import { sharedNameWarning } from "../platform/tls/shared-name.ts";
 import type { Pki } from "../ports/pki.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
@@ -19,7 +19,7 @@ export type Certificates = {
   readonly registry: TlsSource | undefined;
   readonly peer?: PeerTls;
   readonly pki?: Pki;
-  readonly joinContext?: HttpDeps["joinContext"];
+  readonly joinTls?: HttpDeps["joinTls"];
   /** Returns why clients would reject the registry's certificate now; `undefined` while it is valid. */
   readonly invalidReason: () => string | undefined;
   readonly list: () => readonly CertificateJson[];
@@ -31,7 +31,7 @@ export async function openCertificates(config: NodeConfig, telemetry: Telemetry)
   const { node, tls, peers } = config;
   let registry: CertificateFiles | undefined;
   let peer: CertificateFiles | undefined;
-  let mutual: Pick<Certificates, "peer" | "pki" | "joinContext"> = {};
+  let mutual: Pick<Certificates, "peer" | "pki" | "joinTls"> = {};
   const depsOf = (files: TlsFiles) => {
     const isRenewed = peers?.tls?.renew === true && resolve(files.certFile) === resolve(peers.tls.certFile);
     return { files, isRenewed, telemetry };
@@ -46,7 +46,7 @@ export async function openCertificates(config: NodeConfig, telemetry: Telemetry)
       peer = await CertificateFiles.open({ ...depsOf(peers.tls), listener: "peer", node });
       const peerTls = new PeerTls(peer, telemetry);
       const pki = { ...(await openPki(peers.tls, peer)), requestRenewal: renewalClient(peerTls) };
-      mutual = { peer: peerTls, pki, joinContext: peers.tls.caKeyFile === undefined ? undefined : joinContextOf(peer) };
+      mutual = { peer: peerTls, pki, joinTls: peers.tls.caKeyFile === undefined ? undefined : joinTlsOf(peer) };
     }
   } catch (cause) {
     close();
@@ -74,11 +74,11 @@ export async function openCertificates(config: NodeConfig, telemetry: Telemetry)
 }
 
 export function httpTlsOf(
-  { registry, peer, joinContext }: Certificates,
+  { registry, peer, joinTls }: Certificates,
   isEvicted: MutualTls["isEvicted"],
-): Pick<HttpDeps, "tls" | "mutualTls" | "joinContext"> {
+): Pick<HttpDeps, "tls" | "mutualTls" | "joinTls"> {
   if (peer === undefined) return { tls: registry };
   const connect: MutualTls["connect"] = (node, address) =>
     peer.connect({ address, protocol: "http/1.1", accepts: (certified) => certified === node });
-  return { tls: registry, joinContext, mutualTls: { connect, isEvicted } };
+  return { tls: registry, joinTls, mutualTls: { connect, isEvicted } };
 }

@@ -277,6 +277,7 @@ async function openListeners(
       mirrorHosts,
       labControlPort: config.labControlPort,
       sharedUrl: config.advertise.shared,
+      tlsThreads: config.tls?.threads,
       ...httpTlsOf(certificates, node.isEvicted),
     }),
   );

@@ -31,14 +31,18 @@ export class ClientConnections {
     return this.#open;
   }
 
+  hasRoomFor({ remoteAddress }: Socket, isProxy: boolean): boolean {
+    const { connections, connectionsPerClient } = this.#limits;
+    if (this.#open >= connections) return false;
+    // A trusted proxy carries many clients, so it has no per-client limit.
+    return isProxy || (this.#byClient.get(clientOf(remoteAddress)) ?? 0) < connectionsPerClient;
+  }
+
   /** Refused connections are counted separately, so that they cannot use up other clients' slots. */
   admit(socket: Socket, isProxy = false): ConnectionDecision {
+    if (!this.hasRoomFor(socket, isProxy)) return this.#refuse(socket);
     const client = clientOf(socket.remoteAddress);
-    const clientCount = this.#byClient.get(client) ?? 0;
-    const { connections, connectionsPerClient } = this.#limits;
-    // A trusted proxy carries many clients, so it has no per-client limit.
-    if (this.#open >= connections || (clientCount >= connectionsPerClient && !isProxy)) return this.#refuse(socket);
-    this.#byClient.set(client, clientCount + 1);
+    this.#byClient.set(client, (this.#byClient.get(client) ?? 0) + 1);
     this.#open += 1;
     socket.once("close", () => this.#onClosed(client));
     return "serve";

@@ -9,6 +9,11 @@ export const HTTP_METRICS = {
   ),
   meridian_http_in_flight_requests: gauge("Requests being answered.", ["listener"]),
   meridian_http_connections: gauge("Open client connections.", ["listener"]),
+  meridian_http_queue_seconds_total: counter(
+    "Time that layers have waited for a core or the disk, by direction: download or upload. Its rate is the queue's length.",
+    ["direction"],
+  ),
+  meridian_tls_threads: gauge("Running threads that encrypt clients' connections; 0 if the main thread does."),
   meridian_http_received_bytes_total: counter("Bytes of request bodies.", ["route"]),
   meridian_http_sent_bytes_total: counter("Bytes of response bodies.", ["route"]),
   meridian_http_rejected_total: counter(

@@ -1,6 +1,7 @@
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
-import { readStored, type Sendfile } from "./sendfile.ts";
+import type { Sendfile } from "../../ports/sendable.ts";
+import { readStored } from "../../storage/blobs/sendfile.ts";
 
 /** Where bytes come from: `local`, `peer:` and the region of the holder, or `upstream:` and its prefix. */
 export type FetchedFrom = "local" | `peer:${string}` | `upstream:${string}`;

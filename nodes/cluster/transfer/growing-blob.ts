@@ -15,19 +15,18 @@
  */
 
 import { invariant } from "../../../shared/invariant.ts";
-import { BLOB_READ_CHUNK_BYTES } from "../../../shared/limits.ts";
+import { BLOB_READ_CHUNK_BYTES, SMALL_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { retryableError } from "../../../shared/oci/errors.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
+import type { Sendfile } from "../../ports/sendable.ts";
 import type { Staging } from "../../ports/staging.ts";
-import { readStored, type Sendfile } from "./sendfile.ts";
+import { BUFFERED_PREFIX_BYTES, readStored } from "../../storage/blobs/sendfile.ts";
 import type { ArrivingBlob } from "./single/target.ts";
 import { restartedError } from "./unavailable.ts";
 
 /** Bytes at the end of each reader's span that it gets only when the blob is verified. */
 const HELD_BACK_BYTES = BLOB_READ_CHUNK_BYTES;
-/** For shorter spans, repeated `sendfile` calls cost more than they save. */
-const SENDFILE_BYTES_MIN = 8 * 1024 * 1024;
 
 type State =
   | { readonly kind: "growing" }
@@ -115,7 +114,7 @@ export class GrowingBlob implements ArrivingBlob {
     invariant(0 <= span.start && span.start <= span.end && span.end <= announcedSize, "a span lies within its blob");
     let at = span.start;
     let attempt = this.#attempt;
-    let zeroCopy = span.end - span.start >= SENDFILE_BYTES_MIN ? sendfile : undefined;
+    let zeroCopy = span.end - span.start > SMALL_BLOB_BYTES_MAX ? sendfile : undefined;
     while (true) {
       signal.throwIfAborted();
       if (this.#state.kind === "failed") throw this.#state.error;
@@ -138,7 +137,7 @@ export class GrowingBlob implements ArrivingBlob {
         continue;
       }
       // The response headers go out with the first chunk, so that one is not sent by `sendfile`.
-      const buffered = { start: at, end: zeroCopy === undefined ? end : Math.min(end, at + BLOB_READ_CHUNK_BYTES) };
+      const buffered = { start: at, end: zeroCopy === undefined ? end : Math.min(end, at + BUFFERED_PREFIX_BYTES) };
       for await (const chunk of this.#readStaged(buffered, attempt)) {
         at += chunk.length;
         yield chunk;
@@ -151,7 +150,7 @@ export class GrowingBlob implements ArrivingBlob {
     yield* this.#readStored({ start: at, end: span.end }, signal, sendfile);
   }
 
-  /** Sends staged bytes by `sendfile`, which saves two memory copies. Returns whether it did. */
+  /** Sends staged bytes by `sendfile`. Returns whether it did. */
   async #trySendfile(span: ByteSpan, sendfile: Sendfile): Promise<boolean> {
     try {
       const file = await this.#staging.fileUpTo?.(span.end);

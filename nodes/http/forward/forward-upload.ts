@@ -27,7 +27,7 @@ const IDLE_TIMEOUT_MS = 2 * BODY_IDLE_MS_MAX;
 
 /** Forwards a request to the node with the upload session. @throws {RegistryError} `UNAVAILABLE` if unreachable. */
 export async function forwardUpload(call: Call, owner: Destination, deps: HandlerDeps): Promise<Reply> {
-  const body = call.body.isUnread ? Readable.from(call.body.chunks(), { objectMode: false }) : null;
+  const body = call.body.isUnread ? Readable.from(call.body.paced(call.body.chunks()), { objectMode: false }) : null;
   const headerNames = REQUEST_HEADERS.filter((name) => body !== null || name !== "content-length");
   try {
     return await abortOnNodeLoss(call, owner.node, deps, async (request) => {

@@ -211,10 +211,10 @@ function multipartReply(blob: PulledBlob, spans: readonly ByteSpan[], headers: H
     body: {
       kind: "stream",
       length,
-      async *chunks(signal) {
+      async *chunks(signal, sendfile) {
         for (const { span, head } of parts) {
           yield head;
-          yield* blob.read(span, signal);
+          yield* blob.read(span, signal, sendfile);
         }
         yield end;
       },

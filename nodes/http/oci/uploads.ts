@@ -44,7 +44,7 @@ export async function patchUpload(call: Call, deps: HandlerDeps): Promise<Reply>
     const status = await uploads.append({
       repo,
       id,
-      body: call.body.borrowedChunks(),
+      body: call.body.paced(call.body.borrowedChunks()),
       declaredBytes: call.body.declaredBytes,
       abortBody: (reason) => call.body.abort(reason),
       range: range(),
@@ -62,7 +62,7 @@ export async function putUpload(call: Call, deps: HandlerDeps): Promise<Reply> {
       repo,
       id,
       digest,
-      body: call.body.borrowedChunks(),
+      body: call.body.paced(call.body.borrowedChunks()),
       declaredBytes: call.body.declaredBytes,
       abortBody: (reason: RegistryError) => call.body.abort(reason),
       range: range(),
@@ -147,7 +147,7 @@ async function pushMonolithic(repo: RepositoryName, call: Call, { operations }: 
   const request = {
     repo,
     digest,
-    body: call.body.borrowedChunks(),
+    body: call.body.paced(call.body.borrowedChunks()),
     declaredBytes: call.body.declaredBytes,
     actor: call.actor,
     client: call.client,

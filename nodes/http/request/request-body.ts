@@ -16,6 +16,8 @@ import { DRAIN_BYTES_MAX, DRAIN_MS_MAX, UNAVAILABLE_RETRY_AFTER_SECONDS } from "
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Timer } from "../../ports/timers.ts";
+import type { BulkScheduler } from "../bulk/bulk-scheduler.ts";
+import { Pacer } from "../bulk/pacer.ts";
 import type { LoopBudget } from "../limits/loop-budget.ts";
 import type { MemoryBudget } from "../limits/memory-budget.ts";
 
@@ -35,6 +37,9 @@ export type RequestBodyDeps = Pick<Ports, "clock" | "timers"> & {
   readonly isContinueExpected: boolean;
   readonly budget: MemoryBudget;
   readonly loopBudget: LoopBudget;
+  readonly scheduler: BulkScheduler;
+  /** Aborts when the client disconnects. */
+  readonly signal: AbortSignal;
 };
 
 /** A fully received body. It counts against the server's memory budget until `take` is called. */
@@ -133,6 +138,17 @@ export class RequestBody {
       if (chunk.length === chunk.buffer.byteLength) freeMemory(chunk.buffer);
     }
     if (pending !== undefined) yield pending;
+  }
+
+  /** Yields the `chunks` of a layer as the scheduler admits them, so that many uploads delay no other request. */
+  async *paced(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    const { scheduler, signal } = this.#deps;
+    // One rank for all makes the queue round-robin. A client that has written its last byte already awaits the response.
+    const pacer = new Pacer(scheduler.uploads, 0);
+    for await (const chunk of chunks) {
+      if (!this.isComplete) await pacer.admit(chunk.length, signal);
+      yield chunk;
+    }
   }
 
   /** Returns the whole body. @throws {RegistryError} as `buffer` and `BufferedBody.take` do. */

@@ -3,7 +3,7 @@
  * `Content-Length`, omit the body of a HEAD and decide whether to close the connection, once the status is final.
  */
 import { unreachable } from "../../../shared/invariant.ts";
-import type { Sendfile } from "../../cluster/transfer/sendfile.ts";
+import type { Sendfile } from "../../ports/sendable.ts";
 
 /** Values by header name, spelled as it is sent. */
 export type Headers = Readonly<Record<string, string>>;

@@ -2,11 +2,22 @@ import type { ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 
 import { invariant } from "../../../shared/invariant.ts";
-import type { Sendfile } from "../../cluster/transfer/sendfile.ts";
+import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
+import type { CopyTarget, Sendable, Sendfile } from "../../ports/sendable.ts";
 import type { Timers } from "../../ports/timers.ts";
+import type { BulkScheduler } from "../bulk/bulk-scheduler.ts";
+import type { FileCopier } from "../bulk/file-copier.ts";
+import { Pacer } from "../bulk/pacer.ts";
 import { ClientGoneError } from "../request/request-body.ts";
+import { type Body, lengthOf } from "../response/reply.ts";
+import { ThreadSocket } from "../tls/thread-socket.ts";
+
+/** For a shorter body, the kernel's `sendfile` costs more than it saves. */
+export const SENDFILE_BYTES_MIN = 1024 * 1024;
 
 export type BodyWriterDeps = {
+  readonly scheduler: BulkScheduler;
+  readonly copier: FileCopier;
   readonly response: ServerResponse;
   readonly timers: Timers;
   /** Write timeout per chunk. */
@@ -17,15 +28,19 @@ export type BodyWriterDeps = {
 export class BodyWriter {
   readonly #deps: BodyWriterDeps;
   readonly #length: number;
+  readonly #startedMs = performance.now();
+  /** Only for layers: manifests, lists and events are never queued. */
+  readonly #pacer: Pacer | undefined;
   #sentBytes = 0;
   #rejectWrite: (cause: ClientGoneError) => void = () => undefined;
-  /** After one sendfile failure the rest is written normally: a retry for each chunk would cost more than it saves. */
+  /** After one sendfile failure the rest is copied: a retry for each span would cost more than it saves. */
   #hasSendfileFailed = false;
   readonly #onAbort = (): void => this.#rejectWrite(new ClientGoneError(CLIENT_GONE_MESSAGE));
 
-  constructor(deps: BodyWriterDeps, length: number) {
+  constructor(deps: BodyWriterDeps, body: Body) {
     this.#deps = deps;
-    this.#length = length;
+    this.#length = lengthOf(body);
+    this.#pacer = body.kind === "stream" ? new Pacer(deps.scheduler.streams, this.#startedMs) : undefined;
     deps.signal.addEventListener("abort", this.#onAbort, { once: true });
   }
 
@@ -39,9 +54,17 @@ export class BodyWriter {
 
   /** Resolves when the kernel has accepted the bytes: only then may their memory be used again. */
   async send(chunk: Uint8Array): Promise<void> {
-    const { response, timers, idleMs, signal } = this.#deps;
-    if (chunk.length === 0) return;
     this.#expectRemaining(chunk.length);
+    for (let at = 0; at < chunk.length; ) {
+      const wanted = chunk.length - at;
+      const admitted = (await this.#pacer?.admit(wanted, this.#deps.signal)) ?? wanted;
+      await this.#write(chunk.subarray(at, at + admitted));
+      at += admitted;
+    }
+  }
+
+  async #write(chunk: Uint8Array): Promise<void> {
+    const { response, timers, idleMs, signal } = this.#deps;
     this.#sentBytes += chunk.length;
     if (signal.aborted || response.destroyed) throw new ClientGoneError(CLIENT_GONE_MESSAGE);
     const written = Promise.withResolvers<undefined>();
@@ -59,19 +82,34 @@ export class BodyWriter {
   }
 
   readonly sendfile: Sendfile = async (file, span) => {
-    const { response, idleMs, signal } = this.#deps;
-    invariant(response.headersSent, "the head of a response goes out with its first chunk");
+    invariant(this.#deps.response.headersSent, "the head of a response goes out with its first chunk");
     this.#expectRemaining(span.end - span.start);
+    const isSent = (await this.#sendByKernel(file, span)) ?? (await file.sendTo?.(span, { copy: this.#copy }));
+    if (isSent === false) throw new ClientGoneError(CLIENT_GONE_MESSAGE);
+    return isSent === true;
+  };
+
+  async #sendByKernel(file: Sendable, span: ByteSpan): Promise<boolean | undefined> {
+    const { response, idleMs, signal } = this.#deps;
+    if (this.#length < SENDFILE_BYTES_MIN || signal.aborted || this.#hasSendfileFailed) return undefined;
     const socket = fileDescriptorOf(response.socket);
-    if (socket === undefined || signal.aborted || this.#hasSendfileFailed) return false;
+    if (socket === undefined) return undefined;
     const onIncomplete = (bytes: number): void => void (this.#sentBytes += bytes);
     const sending = file.sendTo?.(span, { socket, idleMs, signal, onIncomplete });
-    if (sending === undefined) return false;
+    if (sending === undefined) return undefined;
     const isSent = await sending;
-    if (isSent === false) throw new ClientGoneError(CLIENT_GONE_MESSAGE);
     if (isSent === true) this.#sentBytes += span.end - span.start;
     else this.#hasSendfileFailed = true;
-    return isSent === true;
+    return isSent;
+  }
+
+  readonly #copy: CopyTarget["copy"] = async (file, span) => {
+    const { response, copier, idleMs, signal } = this.#deps;
+    const { socket } = response.req;
+    const request = { file, span, startedMs: this.#startedMs, idleMs };
+    const result = await (socket instanceof ThreadSocket ? socket.copy(request) : copier.copy(request, socket, signal));
+    this.#sentBytes += result.sentBytes;
+    return result;
   };
 
   #expectRemaining(bytes: number): void {

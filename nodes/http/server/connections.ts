@@ -1,7 +1,8 @@
-/** What happens to a connection before its first request: limits, TLS, and the hand-over from the peer listener. */
+/** What happens to a connection before its first request: limits, and hand-overs between threads and listeners. */
 import { once } from "node:events";
 import type { Server } from "node:http";
 import { createServer, type Server as NetServer, type Socket } from "node:net";
+import type { Duplex } from "node:stream";
 import { type TLSSocket, Server as TlsServer } from "node:tls";
 
 import { certifiedNode } from "../../../shared/cluster/certified-node.ts";
@@ -9,64 +10,85 @@ import { ClientConnections, type ConnectionLimits } from "../../../shared/collec
 import type { HostPort } from "../../../shared/host-port.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import type { TlsSource } from "../../ports/tls.ts";
+import type { BulkScheduler } from "../bulk/bulk-scheduler.ts";
 import type { Listener } from "../request/call.ts";
 import type { RequestSources } from "../request/request-source.ts";
+import type { TlsThreads } from "../tls/tls-threads.ts";
 import { refuseConnection } from "./malformed-request.ts";
+
+/** Connections that may wait to be accepted. The kernel lowers it to its own limit, on Linux `net.core.somaxconn`. */
+export const LISTEN_BACKLOG = 65_535;
 
 type ConnectionsDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly listener: Listener;
   readonly limits: ConnectionLimits;
   readonly sources: RequestSources;
+  readonly scheduler: BulkScheduler;
+  readonly threads: TlsThreads | undefined;
 };
 
-export function limitConnections(
-  server: Server,
-  { listener, limits, sources, timers, telemetry }: ConnectionsDeps,
-): void {
-  const connections = new ClientConnections(limits);
-  const updateGauge = (): void => telemetry.set("meridian_http_connections", { listener }, connections.open);
-  // Runs before Node's own listener, so that nothing is read from a refused connection.
-  server.prependListener("connection", (socket: Socket) => {
+/** Limits and tracks the connections of a server, including those in their handshakes, which Node does not track. */
+export class Connections {
+  readonly #server: Server;
+  readonly #deps: ConnectionsDeps;
+  readonly #clients: ClientConnections;
+  readonly #open = new Set<Duplex>();
+
+  constructor(server: Server, deps: ConnectionsDeps) {
+    this.#server = server;
+    this.#deps = deps;
+    this.#clients = new ClientConnections(deps.limits);
+    // Node's own listener starts to read, so it runs last, and only for a connection that stays on this thread.
+    const listeners = server.listeners("connection");
+    server.removeAllListeners("connection");
+    server.on("connection", (socket: Socket) => {
+      this.#accept(socket);
+      if (socket.destroyed) return;
+      for (const listener of listeners) listener.call(server, socket);
+    });
+  }
+
+  /** Resolves when the connections that are open now have closed. */
+  async waitUntilClosed(): Promise<void> {
+    await Promise.allSettled([...this.#open].map(async (socket) => await once(socket, "close")));
+  }
+
+  disconnectAll(): void {
+    this.#server.closeAllConnections();
+    for (const socket of this.#open) socket.destroy();
+  }
+
+  #accept(socket: Socket): void {
+    const { sources, scheduler, threads, timers, telemetry } = this.#deps;
     // Connections from peers are already limited by the peer listener.
-    if (sources.isPeer(socket)) return;
-    const admission = connections.admit(socket, sources.isProxy(socket.remoteAddress));
+    if (sources.isPeer(socket)) return this.#track(socket);
+    scheduler.onConnection();
+    const isProxy = sources.isProxy(socket.remoteAddress);
+    const moved = this.#clients.hasRoomFor(socket, isProxy) ? threads?.handOver(socket) : undefined;
+    moved?.once("secure", () => this.#server.emit("secureConnection", moved));
+    const connection = moved ?? socket;
+    this.#track(connection);
+    const admission = this.#clients.admit(connection, isProxy);
     if (admission === "serve") {
-      updateGauge();
-      socket.once("close", updateGauge);
+      this.#updateGauge();
+      connection.once("close", this.#updateGauge);
       return;
     }
     telemetry.count("meridian_http_rejected_total", { reason: "connections" });
     // Under TLS, sending a 429 would cost a handshake.
-    if (admission === "refuse" && !(server instanceof TlsServer)) refuseConnection(socket, timers);
+    if (admission === "refuse" && !(this.#server instanceof TlsServer)) refuseConnection(socket, timers);
     else socket.destroy();
-  });
-}
+  }
 
-/** Returns a function that ends all connections of the server. */
-export function trackConnections(server: Server): () => void {
-  const sockets = new Set<Socket>();
-  server.on("connection", (socket: Socket) => {
-    sockets.add(socket);
-    socket.once("close", () => sockets.delete(socket));
-  });
-  return () => {
-    server.closeAllConnections();
-    for (const socket of sockets) socket.destroy();
+  #track(socket: Duplex): void {
+    this.#open.add(socket);
+    socket.once("close", () => this.#open.delete(socket));
+  }
+
+  readonly #updateGauge = (): void => {
+    const { listener, telemetry } = this.#deps;
+    telemetry.set("meridian_http_connections", { listener }, this.#clients.open);
   };
-}
-
-/** Keeps the certificate of an HTTPS server current, and ends connections whose handshake failed. */
-export function manageTls(server: Server, source: TlsSource | undefined, telemetry: Telemetry): void {
-  if (!(server instanceof TlsServer)) return;
-  source?.onChange((material) => server.setSecureContext(material));
-  // Prepended, or the failure would be handled as a malformed request.
-  server.prependListener("tlsClientError", ({ code }: NodeJS.ErrnoException, socket: TLSSocket) => {
-    telemetry.log("debug", "a TLS handshake with a client failed", { remote: socket.remoteAddress, problem: code });
-    // A TCP health check ends as a reset.
-    if (code !== "ECONNRESET") telemetry.count("meridian_http_rejected_total", { reason: "tls" });
-    socket.destroy();
-  });
 }
 
 /** Serves HTTP on a connection whose certificate the peer listener has verified. */
@@ -85,6 +107,9 @@ export async function listenOnSecondAddress(
 ): Promise<NetServer> {
   const options = { allowHalfOpen: !(server instanceof TlsServer), noDelay: true };
   const second = createServer(options, (socket) => void server.emit("connection", socket));
-  await once(second.listen({ host: host === "localhost" ? "127.0.0.1" : host, port }), "listening");
+  await once(
+    second.listen({ host: host === "localhost" ? "127.0.0.1" : host, port, backlog: LISTEN_BACKLOG }),
+    "listening",
+  );
   return second.on("error", (cause) => telemetry.log("error", "a listener failed", { listener: "mirror", cause }));
 }

@@ -8,6 +8,7 @@ import type { ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { BODY_IDLE_MS_MAX, BUFFERED_SMALL_BYTES, MEDIUM_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Principal } from "../auth/principal.ts";
+import { ROUND_ROBIN_LENGTH_MAX } from "../bulk/slot-queue.ts";
 import { MAX_STALENESS, MIN_VERSION } from "../request/meridian-headers.ts";
 import { lengthOf, type Reply } from "../response/reply.ts";
 import { commonHeaders, withNamespace } from "./common-headers.ts";
@@ -54,8 +55,10 @@ export class FastPath {
     if (rawTarget.includes("?") && !ONLY_NAMESPACE.test(rawTarget)) return false;
     for (const name of SLOW_PATH_HEADERS) if (headers[name] !== undefined) return false;
 
-    const { handlerDeps, accessLog, clock } = this.#deps;
-    const bytesMax = this.#unsent.size >= UNSENT_RESPONSES_MAX ? BUFFERED_SMALL_BYTES : MEDIUM_BLOB_BYTES_MAX;
+    const { handlerDeps, accessLog, clock, scheduler } = this.#deps;
+    // A layer from memory costs as much to encrypt as any other, so it does not pass a queue.
+    const isBusy = this.#unsent.size >= UNSENT_RESPONSES_MAX || scheduler.waitingDownloads > ROUND_ROBIN_LENGTH_MAX;
+    const bytesMax = isBusy ? BUFFERED_SMALL_BYTES : MEDIUM_BLOB_BYTES_MAX;
     const reply = route.getCached({ params, headers, caller, bytesMax }, handlerDeps);
     if (reply === undefined) return false;
     const bytes = reply.body.kind === "bytes" && request.method !== "HEAD" ? reply.body.bytes : undefined;

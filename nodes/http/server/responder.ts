@@ -7,6 +7,8 @@ import type { ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { BODY_IDLE_MS_MAX, BUFFERED_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Ports } from "../../ports/ports.ts";
+import type { BulkScheduler } from "../bulk/bulk-scheduler.ts";
+import { FileCopier } from "../bulk/file-copier.ts";
 import { LoopBudget } from "../limits/loop-budget.ts";
 import { MemoryBudget } from "../limits/memory-budget.ts";
 import { destroyAndStopParser } from "../limits/stop-parser.ts";
@@ -25,6 +27,7 @@ export type ResponderDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly listener: Listener;
   readonly accessLog: AccessLog;
   readonly pipelining: Pipelining;
+  readonly scheduler: BulkScheduler;
   readonly handlerDeps: HandlerDeps;
   /** How long a body or a reader may be idle; `BODY_IDLE_MS_MAX` unless a test shortens it. */
   readonly idleMs?: number;
@@ -40,6 +43,7 @@ export class Responder {
   readonly budget: MemoryBudget;
   readonly #deps: ResponderDeps;
   readonly #loopBudget: LoopBudget;
+  readonly #copier: FileCopier;
   readonly #inFlight = new Map<Exchange, AbortController>();
   readonly #endlessStreams = new Set<ServerResponse>();
   #idle: PromiseWithResolvers<undefined> | undefined;
@@ -49,6 +53,7 @@ export class Responder {
     this.#deps = deps;
     this.budget = new MemoryBudget(deps.heldBytesMax ?? BUFFERED_BYTES_MAX);
     this.#loopBudget = new LoopBudget(deps.clock);
+    this.#copier = new FileCopier(deps.scheduler.files);
   }
 
   /** Whether responses close their connections: DNS or a load balancer can only move a client when it reconnects. */
@@ -92,7 +97,7 @@ export class Responder {
   open(exchange: Exchange): ResponseContext {
     if (exchange.responseContext !== undefined) return exchange.responseContext;
     const { request, response } = exchange;
-    const { clock, timers, idleMs = BODY_IDLE_MS_MAX } = this.#deps;
+    const { clock, timers, scheduler, idleMs = BODY_IDLE_MS_MAX } = this.#deps;
     const controller = new AbortController();
     const onClose = (): void => this.#inFlight.get(exchange)?.abort(new ClientGoneError("the client went away"));
     // A broken connection closes as well, but an `error` event without a listener would end the process.
@@ -103,7 +108,8 @@ export class Responder {
 
     const isContinueExpected = request.httpVersion === "1.1" && EXPECTS_CONTINUE.test(request.headers.expect ?? "");
     const limits = { clock, timers, idleMs, budget: this.budget, loopBudget: this.#loopBudget };
-    const body = new RequestBody({ request, response, isContinueExpected, ...limits });
+    const { signal } = controller;
+    const body = new RequestBody({ request, response, isContinueExpected, scheduler, signal, ...limits });
     const isLast = (): boolean => this.isClosing;
     exchange.responseContext = {
       method: request.method ?? "",
@@ -112,7 +118,9 @@ export class Responder {
       timers,
       idleMs,
       isLast,
-      signal: controller.signal,
+      scheduler,
+      copier: this.#copier,
+      signal,
     };
     return exchange.responseContext;
   }

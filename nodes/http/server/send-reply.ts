@@ -11,7 +11,7 @@
  */
 import { invariant } from "../../../shared/invariant.ts";
 import { BLOB_READ_CHUNK_BYTES } from "../../../shared/limits.ts";
-import type { Sendfile } from "../../cluster/transfer/sendfile.ts";
+import type { Sendfile } from "../../ports/sendable.ts";
 import type { RequestBody } from "../request/request-body.ts";
 import { type Body, lengthOf, type Reply } from "../response/reply.ts";
 import { BodyWriter, type BodyWriterDeps } from "./body-writer.ts";
@@ -30,7 +30,7 @@ export type ResponseContext = BodyWriterDeps & {
  */
 export async function sendReply(reply: Reply, context: ResponseContext): Promise<number> {
   const { response, body } = context;
-  const writer = hasBody(reply, context) ? new BodyWriter(context, lengthOf(reply.body)) : undefined;
+  const writer = hasBody(reply, context) ? new BodyWriter(context, reply.body) : undefined;
   let chunks: AsyncIterator<Uint8Array> | undefined;
   try {
     if (writer !== undefined) chunks = chunksOf(reply.body, context.signal, writer.sendfile);

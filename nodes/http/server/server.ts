@@ -7,10 +7,9 @@
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
-import type { SecureContext, TLSSocket, TlsOptions } from "node:tls";
+import { type TLSSocket, Server as TlsServer } from "node:tls";
 import { type FastifyInstance, fastify } from "fastify";
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
-import { JOIN_SERVER_NAME } from "../../../shared/cluster/invitation-token.ts";
 import type { ConnectionLimits } from "../../../shared/collections/client-connections.ts";
 import { FairQueue } from "../../../shared/collections/fair-queue.ts";
 import type { HostPort } from "../../../shared/host-port.ts";
@@ -35,6 +34,7 @@ import type { TlsSource } from "../../ports/tls.ts";
 import type { Operations } from "../../wiring/operations.ts";
 import { Authenticator } from "../auth/authenticator.ts";
 import { LoginThrottle } from "../auth/login-throttle.ts";
+import { BulkScheduler, type OnWaited } from "../bulk/bulk-scheduler.ts";
 import type { HandlerDeps, Listener, RenderedMetrics } from "../request/call.ts";
 import { CoalescingRequest } from "../request/coalescing-request.ts";
 import { Forwarder, type MutualTls } from "../request/forwarder.ts";
@@ -44,7 +44,10 @@ import { ROUTES } from "../routes.ts";
 import { OPS_ROUTES } from "../site/health.ts";
 import { collectOpenApi } from "../site/open-api.ts";
 import type { SsoSettings } from "../sso/settings.ts";
-import { limitConnections, listenOnSecondAddress, manageTls, servePeer, trackConnections } from "./connections.ts";
+import { ServerCredentials } from "../tls/credentials.ts";
+import { manageTls } from "../tls/manage-tls.ts";
+import { defaultTlsThreads, type TlsThreads } from "../tls/tls-threads.ts";
+import { Connections, LISTEN_BACKLOG, listenOnSecondAddress, servePeer } from "./connections.ts";
 import { rejectConnectMethod, rejectMalformed } from "./malformed-request.ts";
 import { Pipelining } from "./pipelining.ts";
 import { RequestPipeline } from "./request-pipeline.ts";
@@ -68,8 +71,10 @@ export type HttpDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly sso?: SsoSettings | undefined;
   /** Certificate of the registry's listener. The ops listener is always plain HTTP. */
   readonly tls?: TlsSource | undefined;
-  /** TLS context for joining nodes, which send `JOIN_SERVER_NAME` as their SNI. */
-  readonly joinContext?: (() => SecureContext) | undefined;
+  /** Certificate for joining nodes. */
+  readonly joinTls?: TlsSource | undefined;
+  /** By default, the number follows the cores. */
+  readonly tlsThreads?: number | undefined;
   readonly mutualTls?: MutualTls | undefined;
   readonly trustedProxies?: readonly string[];
   /** Limits of the registry's listener; by default `CONNECTIONS_MAX` and `CONNECTIONS_PER_CLIENT_MAX`. */
@@ -111,8 +116,8 @@ type OpenListener = {
   readonly requestPipeline: RequestPipeline;
   readonly sources: RequestSources;
   readonly address: HostPort;
-  /** Destroys all sockets, including those still in their TLS handshake, which the HTTP server does not track. */
-  readonly disconnectAll: () => void;
+  readonly connections: Connections;
+  readonly threads: TlsThreads | undefined;
 };
 
 async function createAuthentication({ sso, ...deps }: HttpDeps): Promise<Pick<HandlerDeps, "authenticator" | "sso">> {
@@ -159,7 +164,7 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     deps.listen.mirror &&
     (await listenOnSecondAddress(registry.app.server, deps.listen.mirror, deps.telemetry).catch(
       async (cause: unknown) => {
-        await Promise.all([ops.app.close(), registry.app.close()]);
+        await Promise.all([ops.app.close(), registry.app.close(), registry.threads?.stop()]);
         throw cause;
       },
     ));
@@ -203,17 +208,31 @@ async function open(
   shared: Omit<HandlerDeps, "openApi">,
   deps: HttpDeps,
 ): Promise<OpenListener> {
-  const { timers, telemetry } = deps;
+  const { timers, telemetry, tls, headersTimeoutMs: handshakeTimeoutMs = HEADERS_TIMEOUT_MS } = deps;
   const router = new Router(listener === "registry" ? ROUTES : OPS_ROUTES);
   const mirror =
     listener === "registry" ? { port: deps.listen.mirror?.port, hosts: deps.mirrorHosts ?? [] } : undefined;
   const sources = new RequestSources(deps.trustedProxies ?? [], deps.mutualTls, mirror);
   const pipelining = new Pipelining();
-  const app = createApp(deps, router, (error, socket) =>
+  const onWaited: OnWaited = (direction, seconds) =>
+    telemetry.count("meridian_http_queue_seconds_total", { direction }, seconds);
+  // Prometheus misses the first increase of a series that does not begin at 0.
+  for (const direction of ["download", "upload"] as const) onWaited(direction, 0);
+  const scheduler = new BulkScheduler(onWaited);
+  const serverCredentials = new ServerCredentials();
+  const app = createApp(deps, router, serverCredentials, (error, socket) =>
     rejectMalformed(error, socket, { pipelining, timers, telemetry }),
   );
   const handlerDeps = { ...shared, openApi: () => app.swagger() };
-  const requestPipeline = new RequestPipeline({ ...deps, listener, router, sources, pipelining, handlerDeps });
+  const requestPipeline = new RequestPipeline({
+    ...deps,
+    listener,
+    router,
+    sources,
+    pipelining,
+    scheduler,
+    handlerDeps,
+  });
   await collectOpenApi(app);
   requestPipeline.install(app);
   // A request with `Expect` is handled like any other, but its body comes only after `100 Continue`.
@@ -225,18 +244,28 @@ async function open(
   );
   // An accept error, as when file descriptors run out, loses one connection but does not stop the listener.
   app.server.on("error", (cause: Error) => telemetry.log("error", "a listener failed", { listener, cause }));
-  const disconnectAll = trackConnections(app.server);
-  limitConnections(app.server, { listener, limits: limitsOf(listener, deps), sources, timers, telemetry });
-  manageTls(app.server, deps.tls, telemetry);
+  const threads =
+    tls !== undefined && app.server instanceof TlsServer
+      ? manageTls(app.server, { ...deps, tls, serverCredentials, handshakeTimeoutMs, onWaited })
+      : undefined;
+  const limits = limitsOf(listener, deps);
+  const connections = new Connections(app.server, { listener, limits, sources, scheduler, threads, timers, telemetry });
 
-  // For `localhost` fastify would open a second server, for IPv6; the configuration asks for one.
-  await app.listen({ host: host === "localhost" ? "127.0.0.1" : host, port });
-  return { app, requestPipeline, sources, address: addressOf(app), disconnectAll };
+  await threads?.start(deps.tlsThreads ?? defaultTlsThreads());
+  try {
+    // For `localhost` fastify would open a second server, for IPv6; the configuration asks for one.
+    await app.listen({ host: host === "localhost" ? "127.0.0.1" : host, port, backlog: LISTEN_BACKLOG });
+  } catch (cause) {
+    await threads?.stop();
+    throw cause;
+  }
+  return { app, requestPipeline, sources, address: addressOf(app), connections, threads };
 }
 
 function createApp(
-  { headersTimeoutMs = HEADERS_TIMEOUT_MS, tls, joinContext }: HttpDeps,
+  { headersTimeoutMs = HEADERS_TIMEOUT_MS, tls }: HttpDeps,
   router: Router,
+  credentials: ServerCredentials,
   onMalformed: (error: { readonly code?: string }, socket: Socket) => void,
 ): FastifyInstance {
   const http = {
@@ -249,10 +278,7 @@ function createApp(
     // `RequestPipeline` checks this itself, and answers in the format of this API.
     requireHostHeader: false,
   };
-  const handshake: TlsOptions = { handshakeTimeout: headersTimeoutMs };
-  if (joinContext !== undefined) {
-    handshake.SNICallback = (name, callback) => callback(null, name === JOIN_SERVER_NAME ? joinContext() : undefined);
-  }
+  const handshake = { handshakeTimeout: headersTimeoutMs, SNICallback: credentials.selectContext };
   return fastify({
     logger: false,
     // The request pipeline brings its own compilers. Without this, fastify would load ajv all the same.
@@ -266,7 +292,7 @@ function createApp(
     forceCloseConnections: "idle",
     return503OnClosing: false,
     trustProxy: false,
-    ...(tls === undefined ? { http } : { https: { ...http, ...tls.current(), ...handshake } }),
+    ...(tls === undefined ? { http } : { https: { ...http, ...handshake } }),
     clientErrorHandler: onMalformed,
   });
 }
@@ -276,13 +302,17 @@ function noCompiler(): never {
 }
 
 async function close(
-  { app, requestPipeline, disconnectAll }: OpenListener,
+  { app, requestPipeline, connections, threads }: OpenListener,
   timers: Timers,
   graceMs: number,
 ): Promise<void> {
   const { responder, fastPath } = requestPipeline;
   responder.close();
-  const closing = fastPath.flush().then(async () => await app.close());
+  const closing = fastPath.flush().then(async () => {
+    await app.close();
+    // Node does not wait for the connections that have moved to a TLS thread.
+    await connections.waitUntilClosed();
+  });
   const drainRequests = async (): Promise<void> => {
     await fastPath.flush();
     // `closing` alone would miss forwarded requests, and wait for clients that only keep a connection open.
@@ -293,8 +323,9 @@ async function close(
   };
   await waitAtMost(timers, graceMs, drainRequests());
   responder.abortAll();
-  disconnectAll();
+  connections.disconnectAll();
   await closing;
+  await threads?.stop();
   // Writes continue after their clients disconnect, and must finish before the store is closed.
   await waitAtMost(timers, STOP_GRACE_MS_MAX, responder.waitUntilIdle());
 }

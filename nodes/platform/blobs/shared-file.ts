@@ -9,11 +9,12 @@
 import { read } from "node:fs";
 import type { FileHandle } from "node:fs/promises";
 import { invariant } from "../../../shared/invariant.ts";
-import { BLOB_READ_CHUNK_BYTES } from "../../../shared/limits.ts";
+import { BLOB_READ_CHUNK_BYTES, SMALL_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
-import type { SendTarget } from "../../ports/sendable.ts";
+import type { CopyTarget, SendTarget } from "../../ports/sendable.ts";
 import { classifyDiskError } from "../files/disk-failure.ts";
 import type { FileSender } from "../sendfile/file-sender.ts";
+import { ThreadError } from "../system/system-error.ts";
 import type { BufferPool } from "./buffer-pool.ts";
 
 /** Bytes of a file that is still being received. */
@@ -51,6 +52,7 @@ export class SharedFile {
    */
   async *read({ start, end }: ByteSpan, incoming?: Incoming): AsyncGenerator<Uint8Array, void> {
     if (this.#references === 0) throw new Error("the file is closed");
+    if (end - start <= SMALL_BLOB_BYTES_MAX) return yield* this.#readSmall({ start, end }, incoming);
     this.#references += 1;
     let buffer = this.#pool.acquire();
     let spare = this.#pool.acquire();
@@ -78,11 +80,33 @@ export class SharedFile {
     }
   }
 
+  /** Takes no pooled buffers, because thousands of downloads may be reading their first bytes at once. */
+  async *#readSmall({ start, end }: ByteSpan, incoming: Incoming | undefined): AsyncGenerator<Uint8Array, void> {
+    const buffer = Buffer.allocUnsafeSlow(end - start);
+    this.#references += 1;
+    try {
+      for (let at = start; at < end; ) {
+        const chunk = await this.#fill(buffer, { start: at, end }, incoming);
+        at += chunk.length;
+        yield chunk;
+      }
+    } finally {
+      await this.release();
+    }
+  }
+
   /** See `Sendable.sendTo`. Holds a reference to the file until sendfile has finished. */
-  sendTo(span: ByteSpan, socket: SendTarget): Promise<boolean | undefined> | undefined {
+  sendTo(span: ByteSpan, target: SendTarget | CopyTarget): Promise<boolean | undefined> | undefined {
     if (this.#references === 0) throw new Error("the file is closed");
-    const sending = this.#sender.send(this.handle.fd, span, socket);
+    const sending = "copy" in target ? this.#copyTo(span, target) : this.#sender.send(this.handle.fd, span, target);
     return sending === undefined ? undefined : this.#keepOpenDuring(sending);
+  }
+
+  async #copyTo(span: ByteSpan, target: CopyTarget): Promise<boolean> {
+    const { sentBytes, failure } = await target.copy(this.handle.fd, span);
+    if (failure !== undefined)
+      throw classifyDiskError("sending a blob", new ThreadError(failure.code, failure.message));
+    return sentBytes === span.end - span.start;
   }
 
   async #keepOpenDuring<Result>(work: Promise<Result>): Promise<Result> {

@@ -13,6 +13,7 @@ import { unlessAborted } from "../../cluster/runtime/deadline.ts";
 import { GrowingBlob } from "../../cluster/transfer/growing-blob.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { CacheSource } from "../../ports/disk-cache.ts";
+import type { Sendfile } from "../../ports/sendable.ts";
 import type { Staging, StagingArea, StagingName } from "../../ports/staging.ts";
 import type { VerifiedBlobs } from "../../storage/blobs/verified-blobs.ts";
 import { failedCheckError, watchReads } from "../../storage/blobs/watch-reads.ts";
@@ -110,8 +111,9 @@ export class CachedCopy {
     const fill = await unlessAborted(this.#starting, signal);
     if (fill === undefined) return undefined;
     if (fill === "no file") return await this.#source.bypass({ start: 0, end: this.size });
-    const read: StoredBlob["read"] = (span) => this.#read(fill, span, signal);
-    return { size: this.size, stamp: fill.stamp, read, close: closerOf(reader.move()) };
+    const read = (span: ByteSpan, sendfile?: Sendfile): AsyncIterable<Uint8Array> =>
+      this.#read(fill, span, signal, sendfile);
+    return { size: this.size, stamp: fill.stamp, read, readWithSendfile: read, close: closerOf(reader.move()) };
   }
 
   /** Removes the file, without waiting for the bucket: a download ends at its next chunk. */
@@ -173,15 +175,30 @@ export class CachedCopy {
     await staging.close();
   }
 
-  async *#read({ growing, stamp }: Fill, span: ByteSpan, signal: AbortSignal): AsyncGenerator<Uint8Array, void> {
+  async *#read(
+    { growing, stamp }: Fill,
+    span: ByteSpan,
+    signal: AbortSignal,
+    sendfile?: Sendfile,
+  ): AsyncGenerator<Uint8Array, void> {
     let sentBytes = 0;
+    const sending = { isIncomplete: false };
+    const trackedSendfile: Sendfile = async (file, part) => {
+      sending.isIncomplete = true;
+      const isSent = (await sendfile?.(file, part)) === true;
+      sending.isIncomplete = false;
+      if (isSent) sentBytes += part.end - part.start;
+      return isSent;
+    };
     try {
-      for await (const chunk of growing.read(span, this.size, signal)) {
+      for await (const chunk of growing.read(span, this.size, signal, sendfile && trackedSendfile)) {
         sentBytes += chunk.length;
         yield chunk;
       }
     } catch (cause) {
       if (cause instanceof BlobStoreUnavailableError || cause instanceof InvariantError || signal.aborted) throw cause;
+      // After a failed `sendfile`, it is unknown where the response would have to continue.
+      if (sending.isIncomplete) throw cause;
       // The bytes already sent may be corrupt, and completing the response would hide that.
       if (this.#isCorrupt && sentBytes > 0) throw cause;
       yield* this.#readFromBucket(span, sentBytes, stamp);

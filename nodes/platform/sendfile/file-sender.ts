@@ -19,7 +19,7 @@ import { SEND_THREAD, SENDFILE } from "./send-thread.ts";
 
 /**
  * Maximum concurrent `sendfile` transfers. Each takes four file descriptors instead of two. Beyond this the node copies
- * the bytes itself, which holds buffers for every stalled client.
+ * the bytes itself.
  */
 export const SENDFILE_TRANSFERS_MAX = 1_024;
 

@@ -3,7 +3,6 @@ import { X509Certificate } from "node:crypto";
 import { chmod, realpath, stat } from "node:fs/promises";
 import { BlockList, connect } from "node:net";
 import { basename, dirname } from "node:path";
-import { createSecureContext, type SecureContext } from "node:tls";
 
 import { caFingerprintOf } from "../../../shared/cluster/invitation-token.ts";
 import { lifetimeMsOf } from "../../../shared/cluster/node-certificate.ts";
@@ -12,7 +11,7 @@ import { invariant } from "../../../shared/invariant.ts";
 import { LINK_LOCAL_SUBNETS } from "../../../shared/link-local.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Pki } from "../../ports/pki.ts";
-import type { TlsMaterial } from "../../ports/tls.ts";
+import type { TlsMaterial, TlsSource } from "../../ports/tls.ts";
 import { writeAtomically } from "../files/directories.ts";
 import { readPemFile } from "../files/secret-file.ts";
 import { type CertificateFiles, readMaterial } from "./certificate-files.ts";
@@ -63,17 +62,13 @@ export async function openPki(files: PkiFiles, source: CertificateFiles): Promis
   };
 }
 
-/** Returns a getter of the TLS context for joiners: the peer certificate, followed by its CA. */
-export function joinContextOf(source: CertificateFiles): () => SecureContext {
-  let context: SecureContext | undefined;
-  source.onChange(() => {
-    context = undefined;
-  });
-  return () => {
+/** Returns the certificate for joiners: the peer certificate, followed by its CA. */
+export function joinTlsOf(source: CertificateFiles): TlsSource {
+  const current = (): TlsMaterial => {
     const material = source.current();
-    context ??= createSecureContext({ key: material.key, cert: material.cert + trustAnchorOf(material).toString() });
-    return context;
+    return { key: material.key, cert: material.cert + trustAnchorOf(material).toString() };
   };
+  return { current, onChange: (listener) => source.onChange(() => listener(current())) };
 }
 
 function trustAnchorOf({ cert, ca = "" }: TlsMaterial): X509Certificate {

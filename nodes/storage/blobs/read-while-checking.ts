@@ -7,7 +7,9 @@
  */
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
+import type { Sendfile } from "../../ports/sendable.ts";
 import type { RunningCheck } from "./running-check.ts";
+import { readStored } from "./sendfile.ts";
 
 /** The withheld tail: enough to send at least one byte a second during the longest hash. */
 const TAIL_BYTES_MAX = 16 * 1024;
@@ -22,13 +24,20 @@ export async function* readWhileChecking(
   blob: StoredBlob,
   span: ByteSpan,
   verifier: Verifier,
+  sendfile?: Sendfile,
 ): AsyncGenerator<Uint8Array, void> {
   const { check, expectValid } = verifier;
   if (span.start === span.end) return;
   const tail = Buffer.allocUnsafeSlow(Math.min(TAIL_BYTES_MAX, Math.ceil((span.end - span.start) / 2)));
   const tailStart = span.end - tail.length;
   let at = span.start;
-  for await (const chunk of blob.read(span)) {
+  if (sendfile !== undefined) {
+    // The hash never sees the bytes that `sendfile` sends, so it reads the file itself. Its result is awaited below.
+    expectValid().catch(() => undefined);
+    yield* readStored(blob, { start: at, end: tailStart }, sendfile);
+    at = tailStart;
+  }
+  for await (const chunk of blob.read({ start: at, end: span.end })) {
     check.add(at, chunk);
     if (check.result !== undefined) await expectValid();
     const head = chunk.subarray(0, Math.max(0, tailStart - at));

@@ -75,6 +75,7 @@ export class VerifiedBlobs {
       size: blob.size,
       stamp: blob.stamp,
       read: (span) => readWhileChecking(blob, span, { check, expectValid }),
+      readWithSendfile: (span, sendfile) => readWhileChecking(blob, span, { check, expectValid }, sendfile),
       close: async () => {
         await validating?.catch(() => undefined);
         leave();

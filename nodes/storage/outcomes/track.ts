@@ -16,12 +16,21 @@ export function trackIn(outcomes: Pick<OperationOutcomes, "begin" | "end">, self
 }
 
 /** Tracks each `next()` of the iterator as an attempt, which excludes the time that the consumer spends between items. */
-export function trackEach<Item>(track: Track, call: StorageCall, items: AsyncIterable<Item>): AsyncIterable<Item> {
+export function trackEach<Item>(
+  track: Track,
+  call: StorageCall,
+  items: AsyncIterable<Item>,
+  { stepsMax = Number.POSITIVE_INFINITY } = {},
+): AsyncIterable<Item> {
   return {
     [Symbol.asyncIterator]: () => {
       const iterator = items[Symbol.asyncIterator]();
+      let steps = 0;
       return {
-        next: () => track(call, iterator.next()),
+        next: () => {
+          steps += 1;
+          return steps <= stepsMax ? track(call, iterator.next()) : iterator.next();
+        },
         return: () => iterator.return?.() ?? Promise.resolve({ done: true, value: undefined }),
       };
     },

@@ -128,10 +128,14 @@ function trackedCache(cache: DiskCache, track: Track): DiskCache {
 
 /** `sendTo` is not tracked: it runs at the client's pace, and a tracked `read` of the same file precedes it. */
 function trackedBlob(blob: StoredBlob, callOf: (method: string) => StorageCall, track: Track): StoredBlob {
-  const { url } = blob;
+  const { url, readWithSendfile } = blob;
   return {
     ...blob,
     read: (span) => trackEach(track, callOf("read"), blob.read(span)),
+    ...(readWithSendfile && {
+      readWithSendfile: (span, sendfile) =>
+        trackEach(track, callOf("read"), readWithSendfile(span, sendfile), { stepsMax: 1 }),
+    }),
     close: () => track(callOf("close"), blob.close()),
     ...(url && { url: () => track(callOf("url"), url()) }),
   };

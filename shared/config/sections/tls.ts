@@ -5,13 +5,25 @@ import { POOL_CONNECTIONS_DEFAULT, POOL_CONNECTIONS_MAX } from "../../limits.ts"
 import { checkedString, closedObject } from "../../yaml/fields.ts";
 import { section } from "../section.ts";
 
+const TLS_THREADS_MAX = 64;
 const KEY_FILE = pemFile("The certificate's private key, without a passphrase.");
 
 export const TLS = section({
   keys: {
     tls: Type.Optional(
       closedObject(
-        { certFile: pemFile("Certificate that clients see, followed by its intermediates."), keyFile: KEY_FILE },
+        {
+          certFile: pemFile("Certificate that clients see, followed by its intermediates."),
+          keyFile: KEY_FILE,
+          threads: Type.Optional(
+            Type.Integer({
+              minimum: 0,
+              maximum: TLS_THREADS_MAX,
+              description:
+                "Threads that encrypt clients' connections; with 0 the main thread does. By default one for each core, up to 8.",
+            }),
+          ),
+        },
         { description: "Serves the registry over HTTPS. The PEM files are reloaded when they change." },
       ),
     ),

@@ -1,8 +1,8 @@
 /** Pulls at a node that has no room for the blob. */
 import { describe, expect, test } from "vitest";
-import type { Sendfile } from "../../../nodes/cluster/transfer/sendfile.ts";
 import { STREAM_WAIT_MS } from "../../../nodes/cluster/transfer/single/stream-through.ts";
 import { BLOB_FETCHES_MAX } from "../../../nodes/cluster/transfer/transfer-scheduler.ts";
+import type { Sendfile } from "../../../nodes/ports/sendable.ts";
 import type { IncomingBytes } from "../../../nodes/storage/blobs/incoming-bytes.ts";
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import { UPLOAD_FREE_BYTES_MIN, UPLOAD_SPACE_CHECK_BYTES } from "../../../shared/limits.ts";

@@ -90,6 +90,7 @@ const TABLE: Readonly<Record<Method, Row>> = {
   "BlobStore.stat": "unused",
   // Only real files have these.
   "Staging.fileUpTo": "unused",
+  "StoredBlob.readWithSendfile": "unused",
   "StoredBlob.sendTo": "unused",
 };
 

@@ -1,5 +1,5 @@
 import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
-import type { Sendfile } from "../sendfile.ts";
+import type { Sendfile } from "../../../ports/sendable.ts";
 
 /** A blob in transit, as its readers see it. */
 export type ArrivingBlob = {

@@ -3,7 +3,7 @@ import { SimDisk } from "../../../../cluster-sim/ports/sim-disk.ts";
 import { Prng } from "../../../../cluster-sim/prng.ts";
 import { World } from "../../../../cluster-sim/world.ts";
 import { GrowingBlob } from "../../../../nodes/cluster/transfer/growing-blob.ts";
-import type { Sendfile } from "../../../../nodes/cluster/transfer/sendfile.ts";
+import type { Sendfile } from "../../../../nodes/ports/sendable.ts";
 import { BLOB_READ_CHUNK_BYTES as CHUNK } from "../../../../shared/limits.ts";
 import { digestOf } from "../../../../shared/oci/digest.ts";
 

@@ -5,6 +5,7 @@ import { describe, expect, test } from "vitest";
 import { SimClock } from "../../../../cluster-sim/ports/sim-clock.ts";
 import { SimTimers } from "../../../../cluster-sim/ports/sim-timers.ts";
 import { World } from "../../../../cluster-sim/world.ts";
+import { BulkScheduler } from "../../../../nodes/http/bulk/bulk-scheduler.ts";
 import { LoopBudget } from "../../../../nodes/http/limits/loop-budget.ts";
 import { MemoryBudget } from "../../../../nodes/http/limits/memory-budget.ts";
 import { BODY_PROGRESS_BYTES_MIN, ClientGoneError, RequestBody } from "../../../../nodes/http/request/request-body.ts";
@@ -29,6 +30,8 @@ function clientIn(
     idleMs: IDLE_MS,
     isContinueExpected: false,
     budget,
+    scheduler: new BulkScheduler(() => undefined),
+    signal: new AbortController().signal,
     loopBudget: new LoopBudget(new SimClock(world)),
   });
   return {

@@ -5,17 +5,19 @@ import { connect, Socket } from "node:net";
 import { setTimeout as delay, setImmediate as nextTurn } from "node:timers/promises";
 import { TLSSocket } from "node:tls";
 import { describe, expect, test } from "vitest";
-import { BUFFERED_PREFIX_BYTES, readStored, SENDFILE_BYTES_MIN } from "../../../../nodes/cluster/transfer/sendfile.ts";
+import { BulkScheduler } from "../../../../nodes/http/bulk/bulk-scheduler.ts";
+import { FileCopier } from "../../../../nodes/http/bulk/file-copier.ts";
 import { LoopBudget } from "../../../../nodes/http/limits/loop-budget.ts";
 import { MemoryBudget } from "../../../../nodes/http/limits/memory-budget.ts";
 import { RequestBody } from "../../../../nodes/http/request/request-body.ts";
 import type { Body } from "../../../../nodes/http/response/reply.ts";
-import { fileDescriptorOf } from "../../../../nodes/http/server/body-writer.ts";
+import { fileDescriptorOf, SENDFILE_BYTES_MIN } from "../../../../nodes/http/server/body-writer.ts";
 import { type ResponseContext, sendReply } from "../../../../nodes/http/server/send-reply.ts";
 import { systemClock } from "../../../../nodes/platform/system/system-clock.ts";
 import { codeOf } from "../../../../nodes/platform/system/system-error.ts";
 import { SystemTimers } from "../../../../nodes/platform/system/system-timers.ts";
 import type { Sendable, SendTarget } from "../../../../nodes/ports/sendable.ts";
+import { BUFFERED_PREFIX_BYTES, readStored } from "../../../../nodes/storage/blobs/sendfile.ts";
 import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
 import { narrow } from "../../../support/clients/narrow-socket.ts";
 import { RawConnection, requestHead } from "../../../support/clients/raw-http.ts";
@@ -27,8 +29,9 @@ const TEXT = "meridian".repeat(SENDFILE_BYTES_MIN / 4);
 const CHUNK_BYTES = TEXT.length / 4;
 const IDLE_MS = 1_000;
 
-/** The body of a stored blob, for which the operating system does `sendTo`. */
-function streamed(sendTo: NonNullable<Sendable["sendTo"]>): Stream {
+/** A stored blob in two spans, for which the operating system does `byKernel`. It cannot be copied from a file. */
+function streamed(byKernel: (span: ByteSpan, target: SendTarget) => Promise<boolean | undefined> | undefined): Stream {
+  const sendTo: Sendable["sendTo"] = (span, target) => ("copy" in target ? undefined : byKernel(span, target));
   const close = async (): Promise<void> => await Promise.resolve();
   async function* read({ start, end }: ByteSpan): AsyncGenerator<Uint8Array> {
     for (let at = start; at < end; at += CHUNK_BYTES) {
@@ -36,8 +39,11 @@ function streamed(sendTo: NonNullable<Sendable["sendTo"]>): Stream {
     }
   }
   const blob = { size: TEXT.length, stamp: "", read, sendTo, close };
-  const whole = { start: 0, end: blob.size };
-  return { kind: "stream", length: blob.size, chunks: (_signal, sendfile) => readStored(blob, whole, sendfile), close };
+  const chunks: Stream["chunks"] = async function* (_signal, sendfile) {
+    yield* readStored(blob, { start: 0, end: 2 * CHUNK_BYTES }, sendfile);
+    yield* readStored(blob, { start: 2 * CHUNK_BYTES, end: blob.size }, sendfile);
+  };
+  return { kind: "stream", length: blob.size, chunks, close };
 }
 
 /** Sends the span in capitals, so that it shows who has sent what. */
@@ -62,9 +68,11 @@ function wireOf(request: IncomingMessage, response: ServerResponse): ResponseCon
     isContinueExpected: false,
     budget: new MemoryBudget(1024 * 1024),
     loopBudget: new LoopBudget(systemClock),
+    scheduler: new BulkScheduler(() => undefined),
+    signal: new AbortController().signal,
   };
-  const { signal } = new AbortController();
-  return { ...deps, method: "GET", body: new RequestBody(deps), isLast: () => false, signal };
+  const copier = new FileCopier(deps.scheduler.files);
+  return { ...deps, method: "GET", body: new RequestBody(deps), isLast: () => false, copier };
 }
 
 /** Sends two requests at once. Returns the answers, and how many bytes each is said to have sent. */
@@ -93,7 +101,9 @@ describe("a body that the operating system can send", () => {
   ])("is handed to it %s, once everything before has been sent", async (_when, from) => {
     const body = streamed((span, outlet) => (span.start < from ? undefined : inCapitals(span, outlet)));
 
-    const text = TEXT.slice(0, from) + TEXT.slice(from).toUpperCase();
+    const half = TEXT.slice(2 * CHUNK_BYTES);
+    const handedOver = half.slice(0, BUFFERED_PREFIX_BYTES) + half.slice(BUFFERED_PREFIX_BYTES).toUpperCase();
+    const text = (from === BUFFERED_PREFIX_BYTES ? handedOver : half) + handedOver;
     expect(await answers(body)).toEqual({ texts: [text, text], sent: [TEXT.length, TEXT.length] });
   });
 

@@ -1,0 +1,92 @@
+/**
+ * Decides which transfers use a thread next. Each asks for a slot when its next bytes are ready, moves at most the
+ * slot's bytes, and releases it before it waits for its client or for another node.
+ */
+
+export const SLOT_BYTES = 1024 * 1024;
+/** A transfer that has waited this long gets a small slot, so that no client or proxy takes it for stalled. */
+export const WAIT_MS_MAX = 3_000;
+export const SMALL_SLOT_BYTES = 8 * 1024;
+const SMALL_SLOTS = 32;
+/** A queue up to this length is served round-robin, so that a few long transfers do not hold up a short one. */
+export const ROUND_ROBIN_LENGTH_MAX = 32;
+
+export type Slot = { readonly bytes: number; readonly release: () => void };
+
+type Waiter = { readonly rank: number; readonly sinceMs: number; readonly grant: (slot: Slot) => void };
+
+export type SlotQueueDeps = {
+  readonly slots: number;
+  readonly nowMs: () => number;
+  /** Asks for a call of `dispatch` soon. */
+  readonly onChange: () => void;
+};
+
+export class SlotQueue {
+  readonly #deps: SlotQueueDeps;
+  /** In the order in which they began to wait. */
+  readonly #waiters = new Set<Waiter>();
+  readonly #free: { large: number; small: number };
+
+  constructor(deps: SlotQueueDeps) {
+    this.#deps = deps;
+    this.#free = { large: deps.slots, small: SMALL_SLOTS };
+  }
+
+  get length(): number {
+    return this.#waiters.size;
+  }
+
+  /** Waits for a slot. In a long queue the lowest `rank` goes first. @throws the reason of `signal`. */
+  async acquire(rank: number, signal: AbortSignal): Promise<Slot> {
+    signal.throwIfAborted();
+    const { promise, resolve, reject } = Promise.withResolvers<Slot>();
+    const waiter = { rank, sinceMs: this.#deps.nowMs(), grant: resolve };
+    const onAbort = (): void => {
+      this.#waiters.delete(waiter);
+      reject(signal.reason);
+    };
+    signal.addEventListener("abort", onAbort);
+    this.#waiters.add(waiter);
+    this.#deps.onChange();
+    try {
+      return await promise;
+    } finally {
+      signal.removeEventListener("abort", onAbort);
+    }
+  }
+
+  /** Hands out the free slots. */
+  dispatch(): void {
+    while (this.#free.large > 0) {
+      const next = this.#next();
+      if (next === undefined) return;
+      this.#grant(next, "large");
+    }
+    const nowMs = this.#deps.nowMs();
+    for (const waiter of this.#waiters) {
+      if (this.#free.small === 0 || nowMs - waiter.sinceMs < WAIT_MS_MAX) return;
+      this.#grant(waiter, "small");
+    }
+  }
+
+  /** A scan of thousands of waiters takes a hundredth of the time that the slot's bytes take. */
+  #next(): Waiter | undefined {
+    let [next] = this.#waiters;
+    if (next === undefined || this.#waiters.size <= ROUND_ROBIN_LENGTH_MAX) return next;
+    for (const waiter of this.#waiters) {
+      if (waiter.rank < next.rank) next = waiter;
+    }
+    return next;
+  }
+
+  #grant(waiter: Waiter, size: "large" | "small"): void {
+    this.#waiters.delete(waiter);
+    this.#free[size] -= 1;
+    const release = (): void => {
+      this.#free[size] += 1;
+      if (this.#waiters.size > 0) this.#deps.onChange();
+    };
+    waiter.grant({ bytes: size === "large" ? SLOT_BYTES : SMALL_SLOT_BYTES, release });
+  }
+}

@@ -1,0 +1,137 @@
+/**
+ * Spreads clients' TLS connections over worker threads, so that a rollout is encrypted on all cores.
+ *
+ * A thread knows nothing of HTTP. It passes plaintext to and from the main thread, where the one request pipeline
+ * decides everything, and sends spans of files on that thread's order. A thread that dies loses only its connections,
+ * and is replaced. While none is running, the main thread keeps new connections.
+ */
+import type { Socket } from "node:net";
+import { availableParallelism } from "node:os";
+import { Worker } from "node:worker_threads";
+import { threadFile } from "../../../shared/package-files.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
+import type { OnWaited } from "../bulk/bulk-scheduler.ts";
+import type { Credentials } from "./credentials.ts";
+import { type Command, type HandshakeFailure, Outbox, type ThreadEvent } from "./messages.ts";
+import { ThreadSocket } from "./thread-socket.ts";
+
+/** Each thread takes memory even when it is idle, and this many fill the network of most machines. */
+const DEFAULT_THREADS_MAX = 8;
+const RESTART_DELAY_MS = 1_000;
+
+export function defaultTlsThreads(cores = availableParallelism()): number {
+  return cores < 2 ? 0 : Math.min(cores, DEFAULT_THREADS_MAX);
+}
+
+type TlsThreadsDeps = {
+  readonly handshakeTimeoutMs: number;
+  readonly telemetry: Telemetry;
+  readonly credentials: () => Credentials;
+  readonly onHandshakeFailed: (failure: HandshakeFailure) => void;
+  readonly onWaited: OnWaited;
+};
+
+type Thread = {
+  readonly worker: Worker;
+  readonly outbox: Outbox<Command>;
+  readonly sockets: Map<number, ThreadSocket>;
+};
+
+export class TlsThreads {
+  readonly #deps: TlsThreadsDeps;
+  readonly #workers = new Set<Worker>();
+  readonly #ready = new Set<Thread>();
+  #lastId = 0;
+  #isStopped = false;
+
+  constructor(deps: TlsThreadsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Resolves when each thread is ready or has failed. */
+  async start(count: number): Promise<void> {
+    this.#updateGauge();
+    await Promise.all(Array.from({ length: count }, async () => await this.#startThread()));
+  }
+
+  /** Moves a socket that was just accepted to the thread with the fewest. Returns `undefined` if it stays here. */
+  handOver(accepted: Socket): ThreadSocket | undefined {
+    const [thread] = [...this.#ready].toSorted((one, other) => one.sockets.size - other.sockets.size);
+    if (thread === undefined) return undefined;
+    this.#lastId += 1;
+    const id = this.#lastId;
+    const socket = new ThreadSocket(id, accepted, thread.outbox);
+    try {
+      // Not batched: a socket can be moved only before it has read anything.
+      thread.worker.postMessage([{ kind: "accept", id, socket: accepted } satisfies Command], [accepted]);
+    } catch (cause) {
+      this.#deps.telemetry.log("debug", "cannot pass a connection to a TLS thread", { problem: String(cause) });
+      return undefined;
+    }
+    thread.sockets.set(id, socket);
+    return socket;
+  }
+
+  updateCredentials(): void {
+    const command: Command = { kind: "credentials", credentials: this.#deps.credentials() };
+    for (const { worker } of this.#ready) worker.postMessage([command], []);
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    await Promise.all([...this.#workers].map(async (worker) => await worker.terminate()));
+  }
+
+  async #startThread(): Promise<void> {
+    if (this.#isStopped) return;
+    const { promise, resolve } = Promise.withResolvers<undefined>();
+    let worker: Worker;
+    try {
+      worker = new Worker(threadFile("tls-thread"), { workerData: this.#deps.handshakeTimeoutMs });
+    } catch (cause) {
+      return this.#replaceThread(cause);
+    }
+    const thread: Thread = { worker, outbox: new Outbox(worker), sockets: new Map() };
+    let failure: unknown;
+    this.#workers.add(worker);
+    worker.on("message", (events: readonly ThreadEvent[]) => {
+      for (const event of events) this.#handle(thread, event);
+    });
+    worker.once("message", () => resolve(undefined));
+    worker.on("error", (cause) => (failure = cause));
+    worker.once("exit", () => {
+      this.#workers.delete(worker);
+      this.#ready.delete(thread);
+      this.#updateGauge();
+      for (const [id, socket] of thread.sockets) socket.handle({ kind: "closed", id });
+      this.#replaceThread(failure);
+      resolve(undefined);
+    });
+    await promise;
+  }
+
+  #replaceThread(cause: unknown): void {
+    if (this.#isStopped) return;
+    this.#deps.telemetry.log("error", "a TLS thread failed, and is restarted", { cause });
+    setTimeout(() => void this.#startThread(), RESTART_DELAY_MS).unref();
+  }
+
+  #handle(thread: Thread, event: ThreadEvent): void {
+    if (event.kind === "ready") {
+      this.#ready.add(thread);
+      this.updateCredentials();
+      this.#updateGauge();
+    } else if (event.kind === "waited") {
+      this.#deps.onWaited(event.direction, event.seconds);
+    } else if (event.kind === "handshake-failed") {
+      this.#deps.onHandshakeFailed(event);
+    } else {
+      thread.sockets.get(event.id)?.handle(event);
+      if (event.kind === "closed") thread.sockets.delete(event.id);
+    }
+  }
+
+  #updateGauge(): void {
+    this.#deps.telemetry.set("meridian_tls_threads", {}, this.#ready.size);
+  }
+}
