@@ -7,7 +7,7 @@ import { describe, expect, test } from "vitest";
 import { UNSENT_RESPONSES_MAX } from "../../../../nodes/http/server/fast-path.ts";
 import { digestOf } from "../../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../../shared/oci/media-types.ts";
-import { narrow } from "../../../support/clients/narrow-socket.ts";
+import { narrowListener } from "../../../support/clients/narrow-socket.ts";
 import { field, RawConnection, type RawReply, requestHead } from "../../../support/clients/raw-http.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { CERTIFICATE, SELF_SIGNED } from "../../../support/fixtures/tls-server.ts";
@@ -224,7 +224,7 @@ describe("pipelined reads", () => {
     await using node = await listen({ idleMs });
     const blob = await node.push("team/app", Buffer.alloc(1_000_000, "x"));
     for (let read = 0; read < 2; read += 1) await ask(node.port, "GET", blob);
-    using _ = new AnsweringSockets((socket) => narrow(socket, 32 * KIB));
+    narrowListener(node.port, 32 * KIB);
     const reader = connect({ host: "127.0.0.1", port: node.port });
     await once(reader, "connect");
     const startedMs = performance.now();
@@ -274,7 +274,8 @@ test(
     const subject = { mediaType: OCI_IMAGE_MANIFEST, digest: digestOf(SMALL), size: SMALL.length };
     await pushImage(node, "x".repeat(1_000_000), { subject });
     const page = `/v2/team/app/referrers/${subject.digest}`;
-    const sockets = new AnsweringSockets((socket) => narrow(socket, 32 * KIB));
+    narrowListener(node.port, 32 * KIB);
+    const sockets = new AnsweringSockets();
     using still = await RawConnection.open(node.port);
     await still.write(requestHead("GET", page));
     await eventually(async () => await Promise.resolve(sockets.isAnyHeldBack()));
@@ -295,7 +296,7 @@ test("only a few stalled clients are served a medium blob from memory", needs("l
   const blob = await node.push("team/app", Buffer.alloc(1_000_000));
   for (let read = 0; read < 2; read += 1) await ask(node.port, "GET", blob);
   using stack = new DisposableStack();
-  stack.use(new AnsweringSockets((socket) => narrow(socket, 32 * KIB)));
+  narrowListener(node.port, 32 * KIB);
   opened = 0;
 
   for (let count = 0; count < UNSENT_RESPONSES_MAX + 3; count += 1) {
@@ -405,7 +406,7 @@ describe("over TLS", () => {
   test("a client that stops reading small answers is given up", needs("linux"), async () => {
     await using node = await listen({ tls: SELF_SIGNED, idleMs: 100 });
     const blob = await node.push("team/app", Buffer.alloc(16 * KIB));
-    using _ = new AnsweringSockets((socket) => narrow(socket, 32 * KIB));
+    narrowListener(node.port, 32 * KIB);
     using connection = await RawConnection.open(node.port, CERTIFICATE);
 
     await connection.write(requestHead("GET", blob).repeat(90));
