@@ -12,6 +12,7 @@ import { threadFile } from "../../../shared/package-files.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { OnWaited } from "../bulk/bulk-scheduler.ts";
 import type { Credentials } from "./credentials.ts";
+import { Inbox } from "./inbox.ts";
 import { type Command, type HandshakeFailure, Outbox, type ThreadEvent } from "./messages.ts";
 import { ThreadSocket } from "./thread-socket.ts";
 
@@ -41,6 +42,7 @@ export class TlsThreads {
   readonly #deps: TlsThreadsDeps;
   readonly #workers = new Set<Worker>();
   readonly #ready = new Set<Thread>();
+  readonly #inbox = new Inbox();
   #lastId = 0;
   #isStopped = false;
 
@@ -103,7 +105,7 @@ export class TlsThreads {
       this.#workers.delete(worker);
       this.#ready.delete(thread);
       this.#updateGauge();
-      for (const [id, socket] of thread.sockets) socket.handle({ kind: "closed", id });
+      for (const id of thread.sockets.keys()) this.#handle(thread, { kind: "closed", id });
       this.#replaceThread(failure);
       resolve(undefined);
     });
@@ -126,7 +128,8 @@ export class TlsThreads {
     } else if (event.kind === "handshake-failed") {
       this.#deps.onHandshakeFailed(event);
     } else {
-      thread.sockets.get(event.id)?.handle(event);
+      const socket = thread.sockets.get(event.id);
+      this.#inbox.add(() => socket?.handle(event));
       if (event.kind === "closed") thread.sockets.delete(event.id);
     }
   }
