@@ -47,6 +47,11 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} fails {{ $value | humanizePercentage }} of its registry requests."
+      - alert: MeridianClientsWaiting
+        expr: sum without (direction) (rate(meridian_http_queue_seconds_total[5m])) > 50
+        labels: { severity: warning }
+        annotations:
+          summary: "Clients of {{ $labels.instance }} wait for their layers: its region needs more cores or nodes."
       - alert: MeridianWorkerFailing
         expr: >-
           max without (state) (meridian_worker_state{state="failing"}) == 1
