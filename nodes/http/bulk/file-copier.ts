@@ -10,6 +10,7 @@ import type { Writable } from "node:stream";
 import { promisify } from "node:util";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { asError } from "../../../shared/oci/errors.ts";
+import { unlessAborted } from "../../cluster/runtime/deadline.ts";
 import type { CopyResult } from "../../ports/sendable.ts";
 import { SLOT_BYTES, type SlotQueue } from "./slot-queue.ts";
 
@@ -51,7 +52,7 @@ export class FileCopier {
         const { bytes, pending } = await this.#copyChunk(file, { start: at, end }, socket).finally(slot.release);
         if (pending !== undefined) {
           using _ = setTimeout(() => socket.destroy(), idleMs);
-          if (!(await pending)) break;
+          if (!(await unlessAborted(pending, closed))) break;
         }
         at += bytes;
         // Read about as much as the socket takes at a time, so that little is read twice.

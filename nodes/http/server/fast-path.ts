@@ -56,7 +56,7 @@ export class FastPath {
     for (const name of SLOW_PATH_HEADERS) if (headers[name] !== undefined) return false;
 
     const { handlerDeps, accessLog, clock, scheduler } = this.#deps;
-    // A layer from memory costs as much to encrypt as any other, so it does not pass a queue.
+    // A layer from memory must be encrypted too, so it does not pass a queue.
     const isBusy = this.#unsent.size >= UNSENT_RESPONSES_MAX || scheduler.waitingDownloads > ROUND_ROBIN_LENGTH_MAX;
     const bytesMax = isBusy ? BUFFERED_SMALL_BYTES : MEDIUM_BLOB_BYTES_MAX;
     const reply = route.getCached({ params, headers, caller, bytesMax }, handlerDeps);

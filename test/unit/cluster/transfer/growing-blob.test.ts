@@ -4,6 +4,7 @@ import { Prng } from "../../../../cluster-sim/prng.ts";
 import { World } from "../../../../cluster-sim/world.ts";
 import { GrowingBlob } from "../../../../nodes/cluster/transfer/growing-blob.ts";
 import type { Sendfile } from "../../../../nodes/ports/sendable.ts";
+import { BUFFERED_PREFIX_BYTES } from "../../../../nodes/storage/blobs/sendfile.ts";
 import { BLOB_READ_CHUNK_BYTES as CHUNK } from "../../../../shared/limits.ts";
 import { digestOf } from "../../../../shared/oci/digest.ts";
 
@@ -93,7 +94,8 @@ describe("a reader to whose connection the system can send", () => {
     blob.markVerified();
     await reading;
 
-    expect([before, got]).toEqual([["1 by hand", "38 by the system"], ["1 by the system"]]);
+    const prefix = BUFFERED_PREFIX_BYTES / CHUNK;
+    expect([before, got]).toEqual([[`${prefix} by hand`, `${39 - prefix} by the system`], ["1 by the system"]]);
   });
 
   test("fails when the bytes turn out to be wrong, even if a right copy follows at once", async () => {
