@@ -1,5 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
+import { readSync } from "node:fs";
 import { readdir, rm, stat, truncate, writeFile } from "node:fs/promises";
 import { createServer, request } from "node:http";
 import { join } from "node:path";
@@ -11,12 +12,14 @@ import { S3BlobStore } from "../../../nodes/platform/s3/s3-blob-store.ts";
 import { systemClock } from "../../../nodes/platform/system/system-clock.ts";
 import { systemRandom } from "../../../nodes/platform/system/system-random.ts";
 import type { BlobStore, StoredBlob } from "../../../nodes/ports/blob-store.ts";
+import type { CopyTarget, Sendfile } from "../../../nodes/ports/sendable.ts";
 import type { Telemetry } from "../../../nodes/ports/telemetry.ts";
 import { wholeSpan } from "../../../nodes/storage/blobs/blob-reader.ts";
 import { Blobs } from "../../../nodes/storage/blobs/blobs.ts";
+import { readStored } from "../../../nodes/storage/blobs/sendfile.ts";
 import { DurabilityError } from "../../../shared/disk-errors.ts";
 import { invariant } from "../../../shared/invariant.ts";
-import { HASHED_FIRST_BYTES_MAX, UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
+import { HASHED_FIRST_BYTES_MAX, SMALL_BLOB_BYTES_MAX, UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { openMetadata, SILENT } from "../../support/fixtures/metadata-fixture.ts";
 import { noise } from "../../support/fixtures/oci-fixtures.ts";
@@ -42,6 +45,25 @@ async function drain(blob: StoredBlob | undefined, midway?: () => Promise<unknow
     await blob.close();
   }
   return digestOf(Buffer.concat(chunks));
+}
+
+/** Like `drain`, for a connection that reads files itself. Also returns how many bytes came in buffers instead. */
+async function drainBySendfile(blob: StoredBlob | undefined) {
+  invariant(blob !== undefined, "the blob was opened");
+  const chunks: Buffer[] = [];
+  const copy: CopyTarget["copy"] = async (file, { start, end }) => {
+    const chunk = Buffer.alloc(end - start);
+    chunks.push(chunk);
+    return { sentBytes: readSync(file, chunk, { position: start }) };
+  };
+  const sendfile: Sendfile = async (file, span) => (await file.sendTo?.(span, { copy })) === true;
+  let bufferedBytes = 0;
+  for await (const chunk of readStored(blob, wholeSpan(blob.size), sendfile)) {
+    chunks.push(Buffer.from(chunk));
+    bufferedBytes += chunk.length;
+  }
+  await blob.close();
+  return { digest: digestOf(Buffer.concat(chunks)), bufferedBytes };
 }
 
 /** Returns `store`, whose reads wait for `gate` before their last chunk. */
@@ -157,6 +179,20 @@ describe("the disk cache of a node on S3", needs("seaweedfs"), () => {
 
     expect([...pulled, await drain(stalled), await drain(later)]).toEqual([digest, digest, digest, digest]);
     expect([requests(), later?.sendTo]).toEqual([["get"], expect.any(Function)]);
+  });
+
+  test("lets connections send from the file while it fills, and while it is verified again", async () => {
+    const size = HASHED_FIRST_BYTES_MAX + MIB;
+    const { blobs, push } = await openNode(server, size);
+    const digest = await push("layer", size);
+
+    const pulls = [
+      await drainBySendfile(await blobs.open(digest, PULL)),
+      await drainBySendfile(await blobs.open(digest, PULL)),
+    ];
+
+    expect(pulls).toMatchObject([{ digest }, { digest }]);
+    expect(Math.max(...pulls.map(({ bufferedBytes }) => bufferedBytes))).toBeLessThan(SMALL_BLOB_BYTES_MAX);
   });
 
   test("without room, downloads a blob once for its client and the memory", async () => {

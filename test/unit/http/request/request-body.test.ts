@@ -1,5 +1,6 @@
 import { IncomingMessage, ServerResponse } from "node:http";
 import { Socket } from "node:net";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
 
 import { SimClock } from "../../../../cluster-sim/ports/sim-clock.ts";
@@ -9,7 +10,7 @@ import { BulkScheduler } from "../../../../nodes/http/bulk/bulk-scheduler.ts";
 import { LoopBudget } from "../../../../nodes/http/limits/loop-budget.ts";
 import { MemoryBudget } from "../../../../nodes/http/limits/memory-budget.ts";
 import { BODY_PROGRESS_BYTES_MIN, ClientGoneError, RequestBody } from "../../../../nodes/http/request/request-body.ts";
-import { BUFFERED_SMALL_BYTES, DRAIN_BYTES_MAX } from "../../../../shared/limits.ts";
+import { BUFFERED_SMALL_BYTES, DRAIN_BYTES_MAX, SMALL_BLOB_BYTES_MAX } from "../../../../shared/limits.ts";
 import { RegistryError } from "../../../../shared/oci/errors.ts";
 
 const IDLE_MS = 60_000;
@@ -22,6 +23,7 @@ function clientIn(
 ) {
   const request = new IncomingMessage(new Socket());
   Object.assign(request.headers, headers);
+  const scheduler = new BulkScheduler(() => undefined);
   const body = new RequestBody({
     request,
     response: new ServerResponse(request),
@@ -30,13 +32,14 @@ function clientIn(
     idleMs: IDLE_MS,
     isContinueExpected: false,
     budget,
-    scheduler: new BulkScheduler(() => undefined),
+    scheduler,
     signal: new AbortController().signal,
     loopBudget: new LoopBudget(new SimClock(world)),
   });
   return {
     request,
     body,
+    scheduler,
     sends: (bytes: number): boolean => request.push(Buffer.alloc(bytes)),
     ends: (): void => {
       request.complete = true;
@@ -75,6 +78,20 @@ describe("a body", () => {
     await chunks.next();
 
     expect([whileBorrowed, own.length, shared.length]).toEqual([5_000, 0, 5_000]);
+  });
+
+  test("of a layer is queued after its first bytes", async () => {
+    const { body, scheduler, sends } = clientIn(new World());
+    const chunks = body.paced(body.chunks());
+    sends(SMALL_BLOB_BYTES_MAX);
+    await chunks.next();
+
+    sends(1);
+    const second = chunks.next();
+    await nextTurn();
+
+    expect(scheduler.uploads).toHaveLength(1);
+    expect((await second).value).toHaveLength(1);
   });
 
   test("that trickles is lent a kibibyte at a time, and what is left at its end", async () => {
