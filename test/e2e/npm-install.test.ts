@@ -8,6 +8,8 @@ import { PROJECT, run } from "../support/deploy/programs.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 
 const GIT_FLAG = "--allow-git=root";
+/** An installation from git has no bundle, so its first start compiles all sources. */
+const FIRST_START_MS_MAX = 240_000;
 const QUIET = ["--no-audit", "--no-fund", "--no-update-notifier"];
 
 test("the reference names the flag of the installation from git", async () => {
@@ -30,7 +32,7 @@ describe.each(["11.19.1", "12.2.3"])("npm %s", { timeout: 900_000 }, async (vers
 
     await npm("install", "--global", "--prefix", prefix, ...words);
 
-    await expectInitAndPull(prefix, join(prefix, "bin/meridian"), env);
+    await expectInitAndPull(prefix, join(prefix, "bin/meridian"), env, FIRST_START_MS_MAX);
   }
 
   test("installs the packed file, which runs init and serves a pull", async () => {

@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { mkdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "vitest";
+import { WAIT_MS_MAX } from "../eventually.ts";
 import { reservedPort } from "../reserved-port.ts";
 import { run } from "./programs.ts";
 
@@ -11,6 +12,7 @@ export async function expectInitAndPull(
   folder: string,
   launcher: string,
   variables: NodeJS.ProcessEnv = {},
+  startMsMax = WAIT_MS_MAX,
 ): Promise<void> {
   const home = join(folder, "a home");
   await mkdir(home, { recursive: true });
@@ -32,7 +34,7 @@ export async function expectInitAndPull(
   const closed = once(node, "close");
   let log = "";
   node.stderr.on("data", (chunk) => (log += String(chunk)));
-  await expect.poll(() => log).toContain("the node is ready");
+  await expect.poll(() => log, { timeout: startMsMax }).toContain("the node is ready");
   const pushed = /sha256:\w{64}/.exec(await meridian(`push sample:hello ${image}`))?.[0] ?? "no digest";
   await meridian(`pull ${image} oci:pulled`);
   node.kill("SIGTERM");

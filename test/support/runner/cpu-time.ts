@@ -20,7 +20,7 @@ function cpuSeconds(): number {
 }
 
 const before = cpuSeconds();
-// oxlint-disable-next-line no-empty-pattern -- the runner reads the wanted fixtures from this pattern
+// oxlint-disable-next-line eslint/no-empty-pattern -- the runner reads the wanted fixtures from this pattern
 afterAll(({}, file) => {
   Object.assign(file.meta, { cpuSeconds: cpuSeconds() - before });
 });
