@@ -19,7 +19,7 @@ import { ProgressReporter } from "./support/runner/progress-reporter.ts";
 import { REQUIREMENTS } from "./support/runner/requirements.ts";
 import { RequirementsReporter } from "./support/runner/requirements-reporter.ts";
 import { sampleNumber } from "./support/runner/sample-number.ts";
-import { isInSuite, suiteOf } from "./support/runner/suites.ts";
+import { isInSuite, isInSuiteOverTls, suiteOf } from "./support/runner/suites.ts";
 
 /** A phase with a lower order finishes before the next begins. */
 type Phase = { readonly order: number; readonly workers: number };
@@ -37,6 +37,8 @@ type Kind = {
   readonly include: string;
   readonly phase: Phase;
   readonly timeoutMs: number;
+  /** Runs files of other kinds again, over TLS with this many threads. */
+  readonly tlsThreads?: number;
 };
 
 const KINDS: readonly Kind[] = [
@@ -48,6 +50,8 @@ const KINDS: readonly Kind[] = [
   { name: "storage", include: "test/storage/**/*.test.ts", phase: COMPUTING, timeoutMs: 60_000 },
   { name: "registry-api", include: "test/registry-api/**/*.test.ts", phase: PROCESSES, timeoutMs: 60_000 },
   { name: "integration", include: "test/integration/**/*.test.ts", phase: PROCESSES, timeoutMs: 60_000 },
+  { name: "tls-main", include: "test/**/*.test.ts", phase: PROCESSES, timeoutMs: 60_000, tlsThreads: 0 },
+  { name: "tls-threads", include: "test/**/*.test.ts", phase: PROCESSES, timeoutMs: 60_000, tlsThreads: 2 },
   { name: "simulation", include: "test/simulation/**/*.test.ts", phase: COMPUTING, timeoutMs: 300_000 },
   { name: "torture", include: "test/torture/**/*.test.ts", phase: PROCESSES, timeoutMs: 1_800_000 },
   { name: "e2e", include: "test/e2e/**/*.test.ts", phase: CLUSTERS, timeoutMs: 300_000 },
@@ -86,12 +90,14 @@ export default defineConfig({
     sequence: { sequencer: LongestFirst },
     tags: Object.keys(REQUIREMENTS).map((name) => ({ name })),
     expect: { poll: { timeout: WAIT_MS_MAX } },
-    projects: CHOSEN.map(({ name, include, phase: { order, workers }, timeoutMs }) => ({
+    projects: CHOSEN.map(({ name, include, phase: { order, workers }, timeoutMs, tlsThreads }) => ({
       extends: true,
       test: {
         name,
-        env: ENVIRONMENT,
-        include: globSync(include, { cwd: ROOT }).filter((file) => isInSuite(file, SUITE)),
+        env: tlsThreads === undefined ? ENVIRONMENT : { ...ENVIRONMENT, MERIDIAN_TEST_TLS_THREADS: `${tlsThreads}` },
+        include: globSync(include, { cwd: ROOT }).filter((file) =>
+          tlsThreads === undefined ? isInSuite(file, SUITE) : isInSuiteOverTls(file, SUITE),
+        ),
         exclude: IS_SOAK ? [] : ["**/*.soak.test.ts"],
         setupFiles: ["test/support/runner/property-seed.ts", "test/support/runner/cpu-time.ts"],
         pool: "forks",

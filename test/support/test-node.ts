@@ -19,6 +19,7 @@ import { type NodeConfig, parseNodeConfig } from "../../shared/config/config.ts"
 import { formatHostPort } from "../../shared/host-port.ts";
 import { RegistryClient } from "./clients/registry-client.ts";
 import { eventually } from "./eventually.ts";
+import { configureTls, registerTlsPort } from "./transport.ts";
 
 const HOST = "127.0.0.1";
 
@@ -45,6 +46,7 @@ export class TestNode {
   readonly client: RegistryClient;
   readonly #config: NodeConfig;
   readonly #patience: Patience;
+  readonly #tlsPort: Disposable | undefined;
   readonly #telemetry = new RecordingTelemetry();
   /** Milliseconds by which the node's clock is ahead. */
   #aheadMs = 0;
@@ -54,6 +56,7 @@ export class TestNode {
     this.dataFolder = config.data;
     this.#config = config;
     this.#patience = patience;
+    this.#tlsPort = config.tls && registerTlsPort(config.listen.registry.port);
     this.client = new RegistryClient(HOST, config.listen.registry.port);
   }
 
@@ -131,6 +134,7 @@ export class TestNode {
   /** @throws when the node has logged an internal error. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.stop();
+    this.#tlsPort?.[Symbol.dispose]();
     await rm(this.dataFolder, { recursive: true, force: true });
     const { faults } = this.#telemetry;
     if (faults.length === 0) return;
@@ -188,11 +192,13 @@ async function configFor({
   allowSparse = false,
   forceSolo = false,
 }: Place): Promise<NodeConfig> {
+  const data = await mkdtemp(path.join(tmpdir(), `meridian-${region}-`));
   const parsed = parseNodeConfig({
     cluster,
     node: `${region}-1`,
     region,
-    data: await mkdtemp(path.join(tmpdir(), `meridian-${region}-`)),
+    data,
+    ...(await configureTls(data)),
     listen: { registry: `${HOST}:${ports.registry}`, peer: `${HOST}:${ports.peer}`, ops: `${HOST}:0` },
     advertise: advertised === undefined ? {} : { peer: advertised },
     join,

@@ -26,7 +26,7 @@ const AUTH = btoa(`admin:${PASSWORD}`);
 export const AUTHORIZATION = `Basic ${AUTH}`;
 
 type Files = Required<TlsMaterial> & { readonly caKey?: string | undefined };
-type Settings = { readonly join?: readonly string[]; readonly renew?: boolean };
+type Settings = { readonly join?: readonly string[]; readonly renew?: boolean; readonly threads?: number };
 export type Machine = Readonly<Record<"registry" | "peer" | "ops" | "directory" | "data", string>> & {
   readonly files: Files;
   readonly logged: readonly string[];
@@ -40,14 +40,14 @@ export type Machine = Readonly<Record<"registry" | "peer" | "ops" | "directory" 
 type Founder = Machine & { readonly issueByHand: (node: string, lifetimeMs?: number) => Promise<Files> };
 
 /** Starts `eu-1`, which has the CA's key. */
-export async function startFounder(lifetimeMs = YEAR_MS): Promise<Founder> {
+export async function startFounder(lifetimeMs = YEAR_MS, settings: Settings = {}): Promise<Founder> {
   const ca = await createCa(3650);
   const issueByHand = async (node: string, forMs = lifetimeMs): Promise<Files> => {
     const key = createKey();
     const { cert } = await signNodeCertificate(ca, await verifyCsr(await createCsr(key, node, [HOST])), forMs);
     return { cert, key, ca: ca.cert };
   };
-  return { ...(await startMachine("eu-1", { ...(await issueByHand("eu-1")), caKey: ca.key })), issueByHand };
+  return { ...(await startMachine("eu-1", { ...(await issueByHand("eu-1")), caKey: ca.key }, settings)), issueByHand };
 }
 
 /** Resolves when the node knows the cluster's accounts. */
@@ -61,7 +61,7 @@ export async function startMachine(node: string, files: Files, settings: Setting
 export async function createMachine(
   node: string,
   files: Files,
-  { renew = true, ...keys }: Settings = {},
+  { renew = true, threads, ...keys }: Settings = {},
 ): Promise<Machine> {
   const root = await temporaryFolder();
   const write = async (name: string, text: string): Promise<string> => {
@@ -78,7 +78,7 @@ export async function createMachine(
     node,
     region: node.slice(0, 2),
     data: await mkdtemp(join(root.path, "data-")),
-    tls,
+    tls: threads === undefined ? tls : { ...tls, threads },
     listen: { registry, peer, ops },
     advertise: { shared: "https://registry.test" },
     peers: { tls: { ...peers.tls, ...caKey, renew } },

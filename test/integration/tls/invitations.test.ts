@@ -131,21 +131,24 @@ test("of two joiners at once, with one token or two for one name, one succeeds",
   }
 });
 
-test("a joiner can verify the issuer by the token, and learns whether it can be dialled", async () => {
-  const eu = await startFounder();
-  const [token, peerPort, nonce] = [await invite(eu, "us-1"), await reservedPort(), "0123456789abcdef"];
-  const socket = connect({ ...parseHostPort(eu.registry), servername: JOIN_SERVER_NAME, rejectUnauthorized: false });
-  await once(socket, "secureConnect");
-  const { issuerCertificate } = socket.getPeerCertificate(true);
-  socket.destroy();
+test.each([0, 2])(
+  "a joiner can verify the issuer by the token, and learns whether it can be dialled (%i TLS threads)",
+  async (threads) => {
+    const eu = await startFounder(undefined, { threads });
+    const [token, peerPort, nonce] = [await invite(eu, "us-1"), await reservedPort(), "0123456789abcdef"];
+    const socket = connect({ ...parseHostPort(eu.registry), servername: JOIN_SERVER_NAME, rejectUnauthorized: false });
+    await once(socket, "secureConnect");
+    const { issuerCertificate } = socket.getPeerCertificate(true);
+    socket.destroy();
 
-  expect(caFingerprintOf(issuerCertificate.raw)).toBe(parseToken(token).caFingerprint);
-  expect(await post(eu, "check", { token, peerPort, nonce })).toContain("ECONNREFUSED");
-  await using listener = createServer((connection) => connection.end(nonce));
-  await once(listener.listen(peerPort, HOST), "listening");
-  expect(await post(eu, "check", { token, peerPort, nonce })).not.toContain("dialProblem");
-  expect(await post(eu, "check", { token, peerPort, nonce: "x".repeat(16) })).toContain("another program");
-});
+    expect(caFingerprintOf(issuerCertificate.raw)).toBe(parseToken(token).caFingerprint);
+    expect(await post(eu, "check", { token, peerPort, nonce })).toContain("ECONNREFUSED");
+    await using listener = createServer((connection) => connection.end(nonce));
+    await once(listener.listen(peerPort, HOST), "listening");
+    expect(await post(eu, "check", { token, peerPort, nonce })).not.toContain("dialProblem");
+    expect(await post(eu, "check", { token, peerPort, nonce: "x".repeat(16) })).toContain("another program");
+  },
+);
 
 test("invite refuses a member's name without --replace, and bad input", async () => {
   const eu = await startFounder();

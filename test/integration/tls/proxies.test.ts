@@ -3,18 +3,21 @@ import { connect } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 
 import { requestWith } from "../../support/fixtures/certificates.ts";
+import { CERTIFICATE } from "../../support/fixtures/tls-server.ts";
 import { type ConfiguredNode, startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
+import { configureTls, TLS_THREADS } from "../../support/transport.ts";
 
 async function startNode(trustedProxies: readonly string[], limits: object): Promise<ConfiguredNode> {
   const folder = await temporaryFolder();
   onTestFinished(folder.remove);
-  return await startConfiguredNode({ data: folder.path, trustedProxies, limits });
+  return await startConfiguredNode({ data: folder.path, trustedProxies, limits, ...(await configureTls(folder.path)) });
 }
 
 async function startUploadFor({ registry }: ConfiguredNode, hops: string): Promise<number> {
   const headers = { "x-forwarded-for": hops };
-  return (await requestWith({}, `http://${registry}/v2/app/blobs/uploads/`, { method: "POST", headers })).statusCode;
+  const url = `${TLS_THREADS === undefined ? "http" : "https"}://${registry}/v2/app/blobs/uploads/`;
+  return (await requestWith({ ca: CERTIFICATE }, url, { method: "POST", headers })).statusCode;
 }
 
 test("behind trusted proxies each client has its own limits, and cannot choose its address", async () => {

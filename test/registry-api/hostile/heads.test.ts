@@ -1,11 +1,11 @@
 /** Hostile methods and headers: repeated, contradictory, too long, incomplete, or of another protocol. */
 import { once } from "node:events";
-import { connect } from "node:net";
 import { describe, expect } from "vitest";
 
 import { HEADERS_MAX } from "../../../shared/limits.ts";
 import { requestHead } from "../../support/clients/raw-http.ts";
 import type { RegistryClient } from "../../support/clients/registry-client.ts";
+import { connectTo } from "../../support/transport.ts";
 import {
   cut,
   type HostileCase,
@@ -386,9 +386,8 @@ describe("requests with hostile headers", () => {
     node,
   }) => {
     for (let times = 0; times < 20; times += 1) {
-      const socket = connect({ host: "127.0.0.1", port: node.port });
-      await once(socket, "connect");
-      socket.write(requestHead("CONNECT", "elsewhere.example:443"), () => socket.resetAndDestroy());
+      const { socket, tcp } = await connectTo(node.port);
+      socket.write(requestHead("CONNECT", "elsewhere.example:443"), () => tcp.resetAndDestroy());
       await once(socket, "close");
     }
 

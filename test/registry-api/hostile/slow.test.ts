@@ -2,17 +2,19 @@
  * A hundred clients at once that hold a connection without using it, on a node with short timeouts.
  * The tests don't check how soon they are cut off, only that all of them are, and that others are served.
  */
-import { once } from "node:events";
-import { connect, type Socket } from "node:net";
+import type { Socket } from "node:net";
 import { expect } from "vitest";
 import { requestHead } from "../../support/clients/raw-http.ts";
 import { eventually } from "../../support/eventually.ts";
 import { digestOf, index, noise } from "../../support/fixtures/oci-fixtures.ts";
 import { startTestNode, type TestNode } from "../../support/test-node.ts";
+import { connectTo, TLS_THREADS } from "../../support/transport.ts";
 import { test as base } from "../one-node.ts";
 
 const CLIENTS = 100;
-const PATIENCE = { idleMs: 500, headersTimeoutMs: 500 };
+/** Under TLS, it also bounds the handshakes of the clients that behave. */
+const TIMEOUT_MS = TLS_THREADS === undefined ? 500 : 2_000;
+const PATIENCE = { idleMs: TIMEOUT_MS, headersTimeoutMs: TIMEOUT_MS };
 const GIVEN_UP_WITHIN_MS = 40_000;
 /** Often enough never to be idle, and too seldom ever to finish. */
 const DRIBBLE_MS = 100;
@@ -80,9 +82,8 @@ const READERS: readonly Slow[] = [
 async function hold(port: number, slow: Slow | undefined, session: string, large: string): Promise<Socket> {
   const { sends, dribbles } = slow ?? { sends: () => "", dribbles: undefined };
   const bytes = sends(session, large);
-  const socket = connect({ host: "127.0.0.1", port });
+  const { socket } = await connectTo(port);
   socket.on("error", () => undefined);
-  await once(socket, "connect");
   socket.pause();
   if (bytes !== "") socket.write(bytes);
   if (dribbles === undefined) return socket;
@@ -116,8 +117,10 @@ test.for([
     await eventually(async () => node.connections.open === 0, GIVEN_UP_WITHIN_MS);
 
     const takenBefore = node.connections.taken;
-    const sockets = await Promise.all(
-      sessions.map(async (session, at) => await hold(node.port, kinds[at % kinds.length], session, large)),
+    // One after the other: a hundred handshakes at once would outlast the node's short timeout.
+    const sockets = await Array.fromAsync(
+      sessions,
+      async (session, at) => await hold(node.port, kinds[at % kinds.length], session, large),
     );
     let areGone = false;
     const others = serveOthersUntil(node, repo, () => areGone);

@@ -2,9 +2,8 @@
  * HTTP/1.1 by hand, for what no client library would send and for answers whose every byte counts: duplicated headers,
  * a body cut in the middle, two requests on one connection, an interim answer.
  */
-import { once } from "node:events";
-import { connect, type Socket } from "node:net";
-import { connect as connectTls } from "node:tls";
+import type { Socket } from "node:net";
+import { connectTo } from "../transport.ts";
 
 export type RawReply = {
   readonly status: number;
@@ -34,11 +33,9 @@ export class RawConnection {
     this.#chunks = socket.iterator({ destroyOnReturn: false });
   }
 
-  /** With `ca`, over TLS. */
+  /** Over TLS with `ca`, or if the port is registered for it. */
   static async open(port: number, ca?: string): Promise<RawConnection> {
-    const target = { host: "127.0.0.1", port };
-    const socket = (ca === undefined ? connect(target) : connectTls({ ...target, ca })).setNoDelay();
-    await once(socket, ca === undefined ? "connect" : "secureConnect");
+    const { socket } = await connectTo(port, ca);
     // Errors show in the answers, but an error event without a listener would end the process.
     socket.on("error", () => undefined);
     return new RawConnection(socket);

@@ -3,10 +3,12 @@
  * decode anything, and returns the whole answer.
  */
 import { Agent, request as httpRequest, type IncomingMessage } from "node:http";
+import { Agent as HttpsAgent } from "node:https";
 import { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 
 import { type Algorithm, type Content, digestOf } from "../fixtures/oci-fixtures.ts";
+import { caOf } from "../transport.ts";
 
 export type Reply = {
   readonly status: number;
@@ -31,11 +33,16 @@ export class RegistryClient {
   /** Address of the registry listener. */
   readonly host: string;
   readonly port: number;
-  readonly #agent = new Agent({ keepAlive: true, maxSockets: CONNECTIONS_MAX });
+  readonly #agent: Agent;
+  readonly #protocol: string;
 
   constructor(host: string, port: number) {
     this.host = host;
     this.port = port;
+    const ca = caOf(port);
+    const options = { keepAlive: true, maxSockets: CONNECTIONS_MAX };
+    this.#agent = ca === undefined ? new Agent(options) : new HttpsAgent({ ...options, ca });
+    this.#protocol = ca === undefined ? "http:" : "https:";
   }
 
   async send(method: string, path: string, { headers = {}, body }: RequestOptions = {}): Promise<Reply> {
@@ -44,6 +51,7 @@ export class RegistryClient {
     const { promise, resolve, reject } = Promise.withResolvers<IncomingMessage>();
     const request = httpRequest(
       {
+        protocol: this.#protocol,
         host: this.host,
         port: this.port,
         method,

@@ -82,7 +82,7 @@ const SLOW = [
   "integration/storage/{s3,true-answers}",
   "integration/tls/{invitations,renewal}",
   "integration/upstreams/{cached-blobs,follow-meridian}",
-  "registry-api/hostile/{advisories,limits,no-effect}",
+  "registry-api/hostile/{advisories,limits,no-effect,wire-limits}",
   "registry-api/three-nodes",
   "simulation/accounts/{admission,seeds}",
   "simulation/blobs/{batches,blob-repair,corrupt-large-layer,fetch-ahead,long-links,parallel-ranges,resume}",
@@ -103,7 +103,18 @@ const SLOW = [
   "torture/{corruption,exhaustion,kill-control,lost-sectors,power-cut,sweep,sync-order}",
 ];
 
-export const PATTERNS = [...BASIC, ...NOT_BASIC, ...SLOW];
+/** Tests of connections, which run twice more over TLS: without and with TLS threads. See `../transport.ts`. */
+const OVER_TLS = {
+  gate: ["integration/tls/{ciphers,https-listener,proxies}"],
+  slow: [
+    "integration/tls/certificates",
+    "registry-api/hostile/{bodies,framing,heads,slow,wire-limits}",
+    "unit/http/limits/floods",
+    "unit/http/server/{fast-path,wire}",
+  ],
+};
+
+export const PATTERNS = [...BASIC, ...NOT_BASIC, ...SLOW, ...OVER_TLS.gate, ...OVER_TLS.slow];
 
 export function matches(file: string, pattern: string): boolean {
   return matchesGlob(file, `test/${pattern}.test.ts`);
@@ -120,6 +131,12 @@ export function isInSuite(file: string, suite: Suite): boolean {
   if (suite === "all") return true;
   if (suite === "rest") return suiteOfFile(file) !== "basic";
   return suiteOfFile(file) === suite;
+}
+
+export function isInSuiteOverTls(file: string, suite: Suite): boolean {
+  if (suite === "basic") return false;
+  const patterns = suite === "gate" || suite === "slow" ? OVER_TLS[suite] : [...OVER_TLS.gate, ...OVER_TLS.slow];
+  return patterns.some((pattern) => matches(file, pattern));
 }
 
 /** `make test` chooses among all tests when it is given files or any REQUIRE_ variable. */

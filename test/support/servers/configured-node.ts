@@ -2,8 +2,9 @@
 import { createLog, type Log } from "../../../nodes/platform/telemetry/log.ts";
 import { rescueConfig } from "../../../nodes/server/rescue.ts";
 import { type RunningNode, runNode } from "../../../nodes/server/run-node.ts";
-import { parseNodeConfig } from "../../../shared/config/config.ts";
+import { type NodeConfig, parseNodeConfig } from "../../../shared/config/config.ts";
 import { RegistryClient } from "../clients/registry-client.ts";
+import { TLS_THREADS } from "../transport.ts";
 
 const ANY = "127.0.0.1:0";
 
@@ -18,6 +19,11 @@ export type ConfiguredNode = AsyncDisposable & {
   readonly metrics: () => Promise<string>;
   readonly stop: () => Promise<void>;
 };
+
+function withTlsThreads(config: NodeConfig): NodeConfig {
+  if (config.tls === undefined || TLS_THREADS === undefined) return config;
+  return { ...config, tls: { threads: TLS_THREADS, ...config.tls } };
+}
 
 export async function startConfiguredNode(
   {
@@ -39,7 +45,8 @@ export async function startConfiguredNode(
     ...keys,
   });
   if (parsed.kind === "invalid") throw new Error(JSON.stringify(parsed.problems));
-  const node = await runNode(isRescue === true ? await rescueConfig(parsed.config) : parsed.config, {
+  const config = withTlsThreads(parsed.config);
+  const node = await runNode(isRescue === true ? await rescueConfig(config) : config, {
     ...createLog({ level: "error", bound: {} }),
     log,
   });

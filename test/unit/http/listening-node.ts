@@ -15,12 +15,16 @@ import type { TlsSource } from "../../../nodes/ports/tls.ts";
 import { parseNodeConfig } from "../../../shared/config/config.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { RegistryClient } from "../../support/clients/registry-client.ts";
+import { SELF_SIGNED } from "../../support/fixtures/tls-server.ts";
+import { registerTlsPort, TLS_THREADS } from "../../support/transport.ts";
 
 const LOOPBACK = { host: "127.0.0.1", port: 0 };
 
 export type ListeningNode = AsyncDisposable & {
   readonly node: Node;
   readonly http: Http;
+  readonly client: RegistryClient;
   readonly port: number;
   readonly opsPort: number;
   readonly telemetry: SimTelemetry;
@@ -55,6 +59,7 @@ export async function listen({
   clock = systemClock,
   peer,
   tunables,
+  tls = TLS_THREADS === undefined ? undefined : SELF_SIGNED,
   ...options
 }: ListeningOptions = {}): Promise<ListeningNode> {
   const parsed = parseNodeConfig({
@@ -96,12 +101,17 @@ export async function listen({
     clock: systemClock,
     timers,
     telemetry,
+    tls,
+    tlsThreads: TLS_THREADS ?? 0,
     ...options,
   });
+  const tlsPort = tls && registerTlsPort(http.registryAddress.port);
+  const client = new RegistryClient(LOOPBACK.host, http.registryAddress.port);
   node.start();
   return {
     node,
     http,
+    client,
     port: http.registryAddress.port,
     opsPort: http.opsAddress.port,
     telemetry,
@@ -112,6 +122,8 @@ export async function listen({
       return `/v2/${repo}/blobs/${digest}`;
     },
     [Symbol.asyncDispose]: async () => {
+      client.close();
+      tlsPort?.[Symbol.dispose]();
       await http.stop();
       await node.stop();
     },

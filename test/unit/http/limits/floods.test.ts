@@ -8,6 +8,7 @@ import { PIPELINED_REQUESTS_MAX, PIPELINED_TOTAL_MAX } from "../../../../nodes/h
 import { OPS_CONNECTIONS_MAX } from "../../../../shared/limits.ts";
 import { RawConnection, requestHead } from "../../../support/clients/raw-http.ts";
 import { descriptorOf, digestOf, EMPTY, image } from "../../../support/fixtures/oci-fixtures.ts";
+import { TLS_THREADS } from "../../../support/transport.ts";
 import { type ListeningNode, listen } from "../listening-node.ts";
 
 const CROWD = 32;
@@ -87,7 +88,7 @@ describe("pipelined requests", () => {
   });
 });
 
-test("a flood of one-byte chunks is cut off, while an upload line by line is not", async () => {
+test("a flood of one-byte chunks is cut off or spread over turns, while an upload line by line is served", async () => {
   await using node = await listen();
   using stack = new DisposableStack();
   const crowd: RawConnection[] = [];
@@ -98,7 +99,13 @@ test("a flood of one-byte chunks is cut off, while an upload line by line is not
   await Promise.allSettled(
     crowd.map(async (connection) => await connection.write(uploadIn(ITERATION_CHUNKS_MAX / 16, "x"))),
   );
-  await expect.poll(() => rejected(node, "chunks")).toBeGreaterThan(0);
+  const statuses = await Promise.all(
+    crowd.map(async (connection) => ((await connection.isAtEnd()) ? "cut" : (await connection.reply()).status)),
+  );
+  // What TLS threads receive is parsed over many turns, of which none reaches the limit.
+  const isSpread = (TLS_THREADS ?? 0) > 0;
+  expect(statuses.every((status) => status === 201)).toBe(isSpread);
+  expect((rejected(node, "chunks") ?? 0) > 0).toBe(!isSpread);
   using honest = await sent(node.port, uploadIn(2 * ITERATION_CHUNKS_MAX, "x".repeat(40)));
 
   expect((await honest.reply()).status).toBe(201);
@@ -138,12 +145,7 @@ test.for([
   };
   await using node = await listen({ storePause });
   await node.push("a", EMPTY.bytes);
-  const { bytes: body, mediaType } = image({ fields: { subject: descriptorOf(EMPTY) } });
-  await fetch(`http://127.0.0.1:${node.port}/v2/a/manifests/v1`, {
-    method: "PUT",
-    headers: { "content-type": mediaType },
-    body,
-  });
+  await node.client.putManifest("a", "v1", image({ fields: { subject: descriptorOf(EMPTY) } }));
   using crowd = new DisposableStack();
   crowd.defer(() => gate.resolve(undefined));
   const parsed = countParsed();

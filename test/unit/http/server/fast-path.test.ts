@@ -1,6 +1,6 @@
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
-import { connect, type Socket } from "node:net";
+import type { Socket } from "node:net";
 import { setTimeout as delay, setImmediate as nextTurn } from "node:timers/promises";
 import { connect as connectTls } from "node:tls";
 import { describe, expect, test } from "vitest";
@@ -12,16 +12,33 @@ import { field, RawConnection, type RawReply, requestHead } from "../../../suppo
 import { eventually } from "../../../support/eventually.ts";
 import { CERTIFICATE, SELF_SIGNED } from "../../../support/fixtures/tls-server.ts";
 import { needs } from "../../../support/runner/requirements.ts";
+import { connectTo } from "../../../support/transport.ts";
 import { type ListeningNode, listen } from "../listening-node.ts";
 
 const KIB = 1024;
+/** Long enough for a write to reach a TLS thread and be reported back on a busy machine. */
+const IDLE_MS = 500;
 const SMALL = Buffer.alloc(4 * KIB, "small");
 const CONFIG = Buffer.from("{}");
 
-async function ask(port: number, method: string, target: string, headers: readonly string[] = []): Promise<RawReply> {
+async function ask(
+  node: ListeningNode,
+  method: string,
+  target: string,
+  headers: readonly string[] = [],
+): Promise<RawReply> {
+  return await exchange(node, method, requestHead(method, target, headers));
+}
+
+/** Also waits for the log: a client may have its answer before a TLS thread has reported it as sent. */
+async function exchange({ port, telemetry }: ListeningNode, method: string, request: string): Promise<RawReply> {
+  const logged = (): number => telemetry.logs.filter(({ event }) => event === "request").length;
+  const before = logged();
   using connection = await RawConnection.open(port);
-  await connection.write(requestHead(method, target, headers));
-  return await connection.reply(method);
+  await connection.write(request);
+  const reply = await connection.reply(method);
+  await expect.poll(logged).toBeGreaterThan(before);
+  return reply;
 }
 
 /** Returns an answer without the headers that always differ. */
@@ -46,10 +63,8 @@ async function pushImage(node: ListeningNode, name: string, more: object = {}): 
     ...more,
   };
   const body = JSON.stringify(document);
-  using connection = await RawConnection.open(node.port);
   const headers = [`Content-Type: ${OCI_IMAGE_MANIFEST}`, `Content-Length: ${Buffer.byteLength(body)}`];
-  await connection.write(requestHead("PUT", "/v2/team/app/manifests/v1", headers) + body);
-  const reply = await connection.reply();
+  const reply = await exchange(node, "PUT", requestHead("PUT", "/v2/team/app/manifests/v1", headers) + body);
   return field(reply, "docker-content-digest") ?? "";
 }
 
@@ -95,12 +110,12 @@ describe("a repeated read", () => {
 
       for (const target of ["/v2/team/app/manifests/v1", `/v2/team/app/manifests/${digest}`, blob]) {
         // A query keeps a request from the cache.
-        const first = await ask(node.port, method, `${target}?`);
+        const first = await ask(node, method, `${target}?`);
         expect(wasCached(node)).toBe(false);
         // A GET puts the bytes into memory, so that the next request takes the fast path.
-        await ask(node.port, "GET", target);
+        await ask(node, "GET", target);
 
-        expect(comparable(await ask(node.port, method, target))).toEqual(comparable(first));
+        expect(comparable(await ask(node, method, target))).toEqual(comparable(first));
         expect(wasCached(node)).toBe(true);
       }
     },
@@ -109,20 +124,20 @@ describe("a repeated read", () => {
   test("takes the fast path with containerd's ns too", async () => {
     await using node = await listen();
     const target = `${await node.push("team/app", SMALL)}?ns=registry.test`;
-    const slow = await ask(node.port, "GET", `${target}&`);
-    await ask(node.port, "GET", target);
+    const slow = await ask(node, "GET", `${target}&`);
+    await ask(node, "GET", target);
 
-    expect(comparable(await ask(node.port, "GET", target))).toEqual(comparable(slow));
+    expect(comparable(await ask(node, "GET", target))).toEqual(comparable(slow));
     expect(wasCached(node)).toBe(true);
   });
 
   test("returns what a tag names now, not what it named before", async () => {
     await using node = await listen();
     const first = await pushImage(node, "one");
-    await ask(node.port, "GET", "/v2/team/app/manifests/v1");
+    await ask(node, "GET", "/v2/team/app/manifests/v1");
 
     const second = await pushImage(node, "two");
-    const reply = await ask(node.port, "GET", "/v2/team/app/manifests/v1");
+    const reply = await ask(node, "GET", "/v2/team/app/manifests/v1");
 
     expect(field(reply, "docker-content-digest")).toBe(second);
     expect(second).not.toBe(first);
@@ -132,22 +147,22 @@ describe("a repeated read", () => {
     await using node = await listen();
     const digest = await pushImage(node, "one");
     const target = kind === "blob" ? await node.push("team/app", SMALL) : `/v2/team/app/manifests/${digest}`;
-    for (const method of ["GET", "HEAD"]) expect((await ask(node.port, method, target)).status).toBe(200);
+    for (const method of ["GET", "HEAD"]) expect((await ask(node, method, target)).status).toBe(200);
 
-    expect((await ask(node.port, "DELETE", target)).status).toBe(202);
+    expect((await ask(node, "DELETE", target)).status).toBe(202);
 
-    for (const method of ["GET", "HEAD"]) expect((await ask(node.port, method, target)).status).toBe(404);
+    for (const method of ["GET", "HEAD"]) expect((await ask(node, method, target)).status).toBe(404);
   });
 
   test("gives no access to another repository", async () => {
     await using node = await listen();
     const blob = await node.push("team/app", SMALL);
-    await ask(node.port, "GET", blob);
+    await ask(node, "GET", blob);
     const elsewhere = blob.replace("team/app", "other/app");
 
-    expect((await ask(node.port, "GET", elsewhere)).status).toBe(404);
-    expect((await ask(node.port, "GET", blob)).status).toBe(200);
-    expect((await ask(node.port, "HEAD", elsewhere)).status).toBe(404);
+    expect((await ask(node, "GET", elsewhere)).status).toBe(404);
+    expect((await ask(node, "GET", blob)).status).toBe(200);
+    expect((await ask(node, "HEAD", elsewhere)).status).toBe(404);
   });
 
   test("respects conditions and ranges", async () => {
@@ -155,24 +170,24 @@ describe("a repeated read", () => {
     const digest = await pushImage(node, "one");
     const blob = await node.push("team/app", SMALL);
     const targets = ["/v2/team/app/manifests/v1", blob];
-    for (const target of targets) await ask(node.port, "GET", target);
+    for (const target of targets) await ask(node, "GET", target);
 
     const statusOf = async (target: string, header: string): Promise<number> =>
-      (await ask(node.port, "GET", target, [header])).status;
+      (await ask(node, "GET", target, [header])).status;
     expect(await statusOf("/v2/team/app/manifests/v1", `If-None-Match: "${digest}"`)).toBe(304);
     expect(await statusOf("/v2/team/app/manifests/v1", 'If-Match: "sha256:other"')).toBe(412);
     expect(await statusOf(blob, `If-None-Match: "${digestOf(SMALL)}"`)).toBe(304);
     expect(await statusOf(blob, 'If-Match: "sha256:other"')).toBe(412);
-    const part = await ask(node.port, "GET", blob, ["Range: bytes=1-3"]);
+    const part = await ask(node, "GET", blob, ["Range: bytes=1-3"]);
     expect([part.status, part.body.toString()]).toEqual([206, "mal"]);
   });
 
   test("is logged and counted like any other: one line, one sample, its bytes", async () => {
     await using node = await listen();
     const blob = await node.push("team/app", SMALL);
-    await ask(node.port, "GET", blob);
+    await ask(node, "GET", blob);
 
-    await ask(node.port, "GET", blob, ["User-Agent: crane/1"]);
+    await ask(node, "GET", blob, ["User-Agent: crane/1"]);
 
     const lines = node.telemetry.logs.filter(({ event }) => event === "request").map(({ fields }) => fields);
     expect(lines.at(-1)).toEqual({
@@ -193,7 +208,7 @@ describe("pipelined reads", () => {
     await using node = await listen();
     const blob = await node.push("team/app", SMALL);
     const other = await node.push("team/app", Buffer.from("other"));
-    await ask(node.port, "GET", blob);
+    await ask(node, "GET", blob);
     using connection = await RawConnection.open(node.port);
     const targets = Array.from({ length: 60 }, (_, index) => [blob, "/v2/", other, "/v2/a/tags/list"][index % 4] ?? "");
 
@@ -205,11 +220,11 @@ describe("pipelined reads", () => {
   });
 
   test("by a client that stops reading are not all held in memory, and the client is disconnected", async () => {
-    await using node = await listen({ idleMs: 100 });
+    await using node = await listen({ idleMs: IDLE_MS });
     const bytes = Buffer.alloc(256 * KIB, "x");
     const blob = await node.push("team/app", bytes);
     // A blob of medium size is kept in memory from the second read on.
-    for (let read = 0; read < 2; read += 1) await ask(node.port, "GET", blob);
+    for (let read = 0; read < 2; read += 1) await ask(node, "GET", blob);
     using connection = await RawConnection.open(node.port);
 
     await connection.write(requestHead("GET", blob).repeat(90));
@@ -223,10 +238,9 @@ describe("pipelined reads", () => {
     const idleMs = 1_000;
     await using node = await listen({ idleMs });
     const blob = await node.push("team/app", Buffer.alloc(1_000_000, "x"));
-    for (let read = 0; read < 2; read += 1) await ask(node.port, "GET", blob);
+    for (let read = 0; read < 2; read += 1) await ask(node, "GET", blob);
     narrowListener(node.port, 32 * KIB);
-    const reader = connect({ host: "127.0.0.1", port: node.port });
-    await once(reader, "connect");
+    const { socket: reader } = await connectTo(node.port);
     const startedMs = performance.now();
 
     // The second answer takes longer than a reader may be idle, but this reader is never idle.
@@ -245,25 +259,30 @@ describe("pipelined reads", () => {
     expect(performance.now() - startedMs).toBeGreaterThan(3 * idleMs);
   });
 
-  test("are abandoned as well when a client stops reading before the last of them and sends no more requests", async () => {
-    await using node = await listen({ idleMs: 50 });
-    const blob = await node.push("team/app", Buffer.alloc(256 * KIB, "x"));
-    for (let read = 0; read < 2; read += 1) await ask(node.port, "GET", blob);
-    using connection = await RawConnection.open(node.port);
-    const isGivenUp = (): boolean => node.telemetry.read("meridian_http_connections", { listener: "registry" }) === 0;
-    const answered = (): readonly unknown[] =>
-      node.telemetry.logs.filter(({ event }) => event === "request").map(({ fields }) => fields["status"]);
+  test(
+    "are abandoned as well when a client stops reading before the last of them and sends no more requests",
+    needs("linux"),
+    async () => {
+      await using node = await listen({ idleMs: IDLE_MS });
+      const blob = await node.push("team/app", Buffer.alloc(256 * KIB, "x"));
+      for (let read = 0; read < 2; read += 1) await ask(node, "GET", blob);
+      narrowListener(node.port, 32 * KIB);
+      using connection = await RawConnection.open(node.port);
+      const isGivenUp = (): boolean => node.telemetry.read("meridian_http_connections", { listener: "registry" }) === 0;
+      const answered = (): readonly unknown[] =>
+        node.telemetry.logs.filter(({ event }) => event === "request").map(({ fields }) => fields["status"]);
 
-    // One at a time, so that none waits behind the one that the system does not take.
-    for (let asked = 3; !isGivenUp(); asked += 1) {
-      await connection.write(requestHead("GET", blob));
-      await expect.poll(() => answered().length === asked || isGivenUp()).toBe(true);
-      await eventually(async () => await Promise.resolve(isGivenUp()), 100).catch(() => undefined);
-    }
+      // One at a time, so that none waits behind the one that the system does not take.
+      for (let asked = 3; !isGivenUp(); asked += 1) {
+        await connection.write(requestHead("GET", blob));
+        await expect.poll(() => answered().length === asked || isGivenUp()).toBe(true);
+        await eventually(async () => await Promise.resolve(isGivenUp()), 2 * IDLE_MS).catch(() => undefined);
+      }
 
-    expect(new Set(answered())).toEqual(new Set([200]));
-    expect(node.telemetry.logs.map(({ event }) => event)).toContain("a client stopped reading");
-  });
+      expect(new Set(answered())).toEqual(new Set([200]));
+      expect(node.telemetry.logs.map(({ event }) => event)).toContain("a client stopped reading");
+    },
+  );
 });
 
 test(
@@ -281,7 +300,7 @@ test(
     await eventually(async () => await Promise.resolve(sockets.isAnyHeldBack()));
     sockets[Symbol.dispose]();
 
-    const served = await ask(node.port, "GET", page);
+    const served = await ask(node, "GET", page);
 
     expect(served.status).toBe(200);
     expect(node.telemetry.read("meridian_http_rejected_total", { reason: "memory" })).toBe(1);
@@ -294,7 +313,7 @@ test("only a few stalled clients are served a medium blob from memory", needs("l
   const fault = (operation: string): undefined => void (opened += operation === "open" ? 1 : 0);
   await using node = await listen({ disk: { fault } });
   const blob = await node.push("team/app", Buffer.alloc(1_000_000));
-  for (let read = 0; read < 2; read += 1) await ask(node.port, "GET", blob);
+  for (let read = 0; read < 2; read += 1) await ask(node, "GET", blob);
   using stack = new DisposableStack();
   narrowListener(node.port, 32 * KIB);
   opened = 0;
@@ -313,7 +332,7 @@ test("only a few stalled clients are served a medium blob from memory", needs("l
 test("an answer that is still buffered when the node stops is sent to the end", async () => {
   await using node = await listen();
   const target = await node.push("team/app", Buffer.alloc(1_000_000));
-  for (let time = 0; time < 3; time += 1) await ask(node.port, "GET", target);
+  for (let time = 0; time < 3; time += 1) await ask(node, "GET", target);
   using answering = new AnsweringSockets();
   using reader = await RawConnection.open(node.port);
 
@@ -322,7 +341,7 @@ test("an answer that is still buffered when the node stops is sent to the end", 
     asked += 1;
     await reader.write(requestHead("GET", target));
     // Once this is answered, so is the request before: the node reads one connection after the other.
-    await ask(node.port, "GET", "/v2/");
+    await ask(node, "GET", "/v2/");
   }
   const stopping = node.http.stop();
 
@@ -404,7 +423,7 @@ describe("over TLS", () => {
   });
 
   test("a client that stops reading small answers is given up", needs("linux"), async () => {
-    await using node = await listen({ tls: SELF_SIGNED, idleMs: 100 });
+    await using node = await listen({ tls: SELF_SIGNED, idleMs: IDLE_MS });
     const blob = await node.push("team/app", Buffer.alloc(16 * KIB));
     narrowListener(node.port, 32 * KIB);
     using connection = await RawConnection.open(node.port, CERTIFICATE);

@@ -1,10 +1,9 @@
-import { once } from "node:events";
-import { connect } from "node:net";
 import { describe, expect, test } from "vitest";
 
 import { HEADERS_MAX, UPLOAD_FREE_BYTES_MIN } from "../../../../shared/limits.ts";
 import { field, RawConnection, type RawReply, requestHead } from "../../../support/clients/raw-http.ts";
 import { content, image } from "../../../support/fixtures/oci-fixtures.ts";
+import { connectTo } from "../../../support/transport.ts";
 import { listen } from "../listening-node.ts";
 
 const MIB = 1024 * 1024;
@@ -135,7 +134,7 @@ describe("a refusal before the body was read", () => {
 
   test("reads no more of the body than it must: a client that never stops sending is disconnected", async () => {
     await using node = await listen();
-    const socket = connect({ host: "127.0.0.1", port: node.port });
+    const { socket } = await connectTo(node.port);
     const { promise: closed, resolve: close } = Promise.withResolvers<undefined>();
     // The server may close or reset the connection.
     socket.on("error", () => undefined).on("close", () => close(undefined));
@@ -176,9 +175,7 @@ test("a blob that can't be read is unknown to a HEAD, so that the next push repa
   await using node = await listen({ disk: { fault } });
   const bytes = Buffer.alloc(2 * MIB, 7);
   const path = await node.push("a", bytes);
-  const { bytes: body, mediaType } = image({ config: content(bytes, "a/b") });
-  const manifest = { method: "PUT", headers: { "content-type": mediaType }, body };
-  await fetch(`http://127.0.0.1:${node.port}/v2/a/manifests/v1`, manifest);
+  await node.client.putManifest("a", "v1", image({ config: content(bytes, "a/b") }));
   await ask(node.port, "GET", path);
 
   expect((await ask(node.port, "HEAD", path)).status).toBe(404);
@@ -221,9 +218,8 @@ describe("a response", () => {
   test("to a client that stops reading is abandoned", async () => {
     await using node = await listen({ idleMs: 100 });
     const path = await node.push("a", Buffer.alloc(64 * MIB, 7));
-    const socket = connect({ host: "127.0.0.1", port: node.port });
+    const { socket } = await connectTo(node.port);
     socket.on("error", () => undefined);
-    await once(socket, "connect");
 
     socket.write(requestHead("GET", path));
     socket.pause();
