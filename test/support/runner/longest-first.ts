@@ -4,6 +4,12 @@ import { BaseSequencer, type TestSpecification } from "vitest/node";
 import { type FileSeconds, RECORDED, readSeconds } from "./file-seconds.ts";
 
 export class LongestFirst extends BaseSequencer {
+  /** The runner lists the kinds in no fixed order, so two shards could disagree on a file that runs in several. */
+  override async shard(specifications: TestSpecification[]): Promise<TestSpecification[]> {
+    const byKind = specifications.toSorted((left, right) => left.project.name.localeCompare(right.project.name));
+    return await super.shard(byKind);
+  }
+
   override async sort(specifications: TestSpecification[]): Promise<TestSpecification[]> {
     // oxlint-disable-next-line unicorn/no-array-sort -- the runner's own order of files, and no array's
     const files = (await super.sort(specifications)).map((specification) => ({
