@@ -107,13 +107,11 @@ test(`no acknowledged image breaks in ${PUSHES} pushes that reuse deleted layers
 });
 
 const choices = new Prng(SAMPLE);
-
-function anyNode(): LabNode {
-  return choices.pick(lab.nodes);
-}
+/** Apart from the clients' choices, whose number depends on timing. */
+const victims = choices.branch("victims");
 
 async function injectFault(kind: "cut" | "kill"): Promise<void> {
-  const victim = anyNode();
+  const victim = victims.pick(lab.nodes);
   if (kind === "kill") await victim.kill();
   else for (const other of lab.nodes) if (other !== victim) await lab.cut(victim.name, other.name);
   await delay(FAULT_MS);
@@ -134,7 +132,7 @@ class Churn {
   async run(): Promise<void> {
     while (!this.isOver) {
       // A refusal or a dead node acknowledges nothing.
-      await this.#pushOnce(anyNode()).catch(async () => await delay(50));
+      await this.#pushOnce(choices.pick(lab.nodes)).catch(async () => await delay(50));
     }
   }
 
