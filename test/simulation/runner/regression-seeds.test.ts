@@ -1,6 +1,5 @@
 import { expect, test } from "vitest";
 import type { Scenario } from "../../../cluster-sim/model/settings.ts";
-import { sample } from "../../support/runner/effort.ts";
 import { findingsOf } from "../../support/simulated/simulate.ts";
 
 /** Runs that once failed. Most have a test of their own too, since a seed changes with the code. */
@@ -68,7 +67,7 @@ const ONCE_FAILED: readonly {
   { seed: 621_659_437, ticks: 60, what: "a power cut tears the start of a journal segment after a flush" },
 ];
 
-test.for(sample(ONCE_FAILED, 2))(
+test.for(ONCE_FAILED)(
   "whole nodes keep every promise when $what (seed $seed)",
   async ({ seed, ticks = 8, scenario = "swarm" }) => {
     expect(await findingsOf(["--seed", `${seed}`, "--ticks", `${ticks}`, "--scenario", scenario])).toEqual([]);

@@ -94,7 +94,7 @@ const SLOW = [
   "simulation/placement/{attachment-concern,auto,census,early-copy,head-first,leaving,spreading}",
   "simulation/policy/{first-catch-up,overruled-deletes,quota-totals,retention-pulls,wait-leases}",
   "simulation/replication/{anti-entropy,many-origins,replication-schedules,sealed-origins,spread,tag-histories}",
-  "simulation/runner/{crash-sweep,process-faults,seeds,shrink,stories,worker-pool}",
+  "simulation/runner/{crash-sweep,process-faults,regression-seeds,seeds,shrink,stories,worker-pool}",
   "simulation/security/{scan-again,scanning,verdicts}",
   "simulation/space/{abandoned-uploads,upload-quotas}",
   "simulation/upstreams/{blob-transfers,edge,edge-reports,edge-seeds,follow,hub-pieces,moved-tags,peer-routes}",
