@@ -341,8 +341,9 @@ export class Workload {
     const { mediaType } = imageWith(digest);
     const acknowledgement = { client, host, token };
     this.#acknowledged(acknowledgement, { kind: "manifest", repo, digest }, { kind: "manifest", mediaType, size }, []);
-    if (tag !== undefined)
+    if (tag !== undefined) {
       this.#acknowledged(acknowledgement, { kind: "tag", repo, tag }, { kind: "tag", digest }, before);
+    }
     const push = { repo, digest, tags: tag === undefined ? [] : [tag], token };
     await this.#deps.policyRules.awaitWriteConcern(host, node, push, signal);
     return token;

@@ -40,7 +40,8 @@ export async function findingsOf(args: readonly string[]): Promise<readonly stri
         outcome.findings.map(({ invariant, what }) => `make sim ${spec.again}: ${invariant}: ${what}`),
       ),
   );
-  if (runs.length !== options.specs.length)
+  if (runs.length !== options.specs.length) {
     throw new Error(`only ${runs.length} of ${options.specs.length} stories ran`);
+  }
   return runs.flat();
 }
