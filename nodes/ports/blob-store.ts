@@ -5,23 +5,18 @@
  */
 import type { ByteSpan } from "../../shared/oci/byte-range.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
-import type { Sendable, Sendfile } from "./sendable.ts";
+import type { OpenFile } from "./sendable.ts";
 import type { Staging } from "./staging.ts";
 
-export type StoredBlob = Sendable & {
+export type StoredBlob = OpenFile & {
   readonly size: number;
   /**
    * A version token that changes when the file or object is modified or replaced. A verified blob need not be
    * hashed again while their stamp is the same. It does not reveal bit rot.
    */
   readonly stamp: string;
-  /** Streams `span`. Each chunk is valid only until the next is requested. */
-  readonly read: (span: ByteSpan) => AsyncIterable<Uint8Array>;
-  /** Like `read`, but passes what it can to `sendfile`. Replaces `sendTo` while the blob's end must be withheld. */
-  readonly readWithSendfile?: (span: ByteSpan, sendfile: Sendfile) => AsyncIterable<Uint8Array>;
   /** Returns a presigned download URL. Absent unless client redirects are enabled. */
   readonly url?: () => Promise<string>;
-  readonly close: () => Promise<void>;
 };
 
 /** A hint of the first range to be read, so that a remote store can open the blob and fetch it in one request. */

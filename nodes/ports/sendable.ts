@@ -39,3 +39,11 @@ export type Sendable = {
    */
   readonly sendTo?: (span: ByteSpan, target: SendTarget | CopyTarget) => Promise<boolean | undefined> | undefined;
 };
+
+export type OpenFile = Sendable & {
+  /** Streams `span`. Each chunk is valid only until the next is requested. */
+  readonly read: (span: ByteSpan) => AsyncIterable<Uint8Array>;
+  /** Like `read`, but passes what it can to `sendfile`. Replaces `sendTo` while the end must be withheld. */
+  readonly readWithSendfile?: (span: ByteSpan, sendfile: Sendfile) => AsyncIterable<Uint8Array>;
+  readonly close: () => Promise<void>;
+};

@@ -1,7 +1,7 @@
 /** Local space for bytes that are being received, until they are verified and go to the blob store. */
 import type { ByteSpan } from "../../shared/oci/byte-range.ts";
 import type { Digest, DigestAlgorithm } from "../../shared/oci/digest.ts";
-import type { Sendable } from "./sendable.ts";
+import type { OpenFile, Sendable } from "./sendable.ts";
 
 /** Name of a {@link Staging}: lower-case letters, digits and hyphens, at most 64 characters. */
 export type StagingName = string;
@@ -36,6 +36,8 @@ export type Staging = {
    * Absent in implementations without real files.
    */
   readonly fileUpTo?: (end: number) => Promise<Sendable | undefined>;
+  /** Opens what was appended, readable until it is closed, even after a commit or discard. Absent like `fileUpTo`. */
+  readonly retain?: () => Promise<OpenFile | undefined>;
   /** Moves the file into the local blob store and closes it. The local store's `put` calls this. */
   readonly commit: (digest: Digest) => Promise<void>;
   /**

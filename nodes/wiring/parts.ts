@@ -152,6 +152,7 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
     diskCache,
     metadata,
     clock,
+    timers,
     random,
     telemetry,
     graceMs: gc.graceMs,

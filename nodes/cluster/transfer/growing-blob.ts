@@ -11,7 +11,7 @@
  * always ends in a thrown error, which becomes a broken response, never in a complete one. A reader that has been given
  * nothing yet (its span is one chunk or less, or has not arrived) doesn't notice that a wrong copy was dropped, and
  * continues with the next. Readers don't wait for the fsync or the bucket upload: only this node's copy depends on
- * those.
+ * those. Clients that are still reading then keep the verified file open, and finish from it whatever the commit does.
  */
 
 import { invariant } from "../../../shared/invariant.ts";
@@ -19,7 +19,7 @@ import { BLOB_READ_CHUNK_BYTES, SMALL_BLOB_BYTES_MAX } from "../../../shared/lim
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { retryableError } from "../../../shared/oci/errors.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
-import type { Sendfile } from "../../ports/sendable.ts";
+import type { OpenFile, Sendfile } from "../../ports/sendable.ts";
 import type { Staging } from "../../ports/staging.ts";
 import { BUFFERED_PREFIX_BYTES, readStored } from "../../storage/blobs/sendfile.ts";
 import type { ArrivingBlob } from "./single/target.ts";
@@ -52,6 +52,9 @@ export class GrowingBlob implements ArrivingBlob {
   #attempt = 1;
   /** Readable bytes of the current copy. The staging file may hold more, of a copy that is being dropped. */
   #readableBytes: number;
+  /** Readers with a `sendfile`, and the verified file that they share. */
+  #clients = 0;
+  #verifiedFile: Promise<OpenFile | undefined> | undefined;
 
   constructor(staging: Staging, size: number, deps: GrowingBlobDeps) {
     this.#staging = staging;
@@ -93,6 +96,7 @@ export class GrowingBlob implements ArrivingBlob {
   /** Called when the digest matches: readers may now get their last bytes. */
   markVerified(): void {
     this.#settle({ kind: "verified" });
+    this.#retainVerifiedFile();
   }
 
   /** Called when the blob is in the store, from where readers get the rest. */
@@ -105,7 +109,36 @@ export class GrowingBlob implements ArrivingBlob {
     this.#settle({ kind: "failed", error });
   }
 
-  async *read(
+  read(
+    span: ByteSpan,
+    announcedSize: number,
+    signal: AbortSignal,
+    sendfile?: Sendfile,
+  ): AsyncGenerator<Uint8Array, void, undefined> {
+    const chunks = this.#read(span, announcedSize, signal, sendfile);
+    return sendfile === undefined ? chunks : this.#asClient(chunks);
+  }
+
+  async *#asClient(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void, undefined> {
+    this.#clients += 1;
+    this.#retainVerifiedFile();
+    try {
+      yield* chunks;
+    } finally {
+      this.#clients -= 1;
+      if (this.#clients === 0) {
+        const retained = this.#verifiedFile;
+        this.#verifiedFile = undefined;
+        await (await retained)?.close();
+      }
+    }
+  }
+
+  #retainVerifiedFile(): void {
+    if (this.#clients > 0 && this.#state.kind === "verified") this.#verifiedFile ??= this.#staging.retain?.();
+  }
+
+  async *#read(
     span: ByteSpan,
     announcedSize: number,
     signal: AbortSignal,
@@ -117,9 +150,11 @@ export class GrowingBlob implements ArrivingBlob {
     let zeroCopy = span.end - span.start > SMALL_BLOB_BYTES_MAX ? sendfile : undefined;
     while (true) {
       signal.throwIfAborted();
-      if (this.#state.kind === "failed") throw this.#state.error;
+      const file = sendfile === undefined || this.#verifiedFile === undefined ? undefined : await this.#verifiedFile;
+      if (this.#state.kind === "failed" && file === undefined) throw this.#state.error;
       const hasBegun = at > span.start;
       if (this.#size !== announcedSize || (this.#attempt !== attempt && hasBegun)) throw restartedError();
+      if (file !== undefined) return yield* this.#readVerified(file, { start: at, end: span.end }, sendfile);
       if (this.#state.kind === "durable") break;
 
       attempt = this.#attempt;
@@ -171,6 +206,18 @@ export class GrowingBlob implements ArrivingBlob {
       const readerError = this.#deps.toReaderError(cause);
       // The staging file may have been truncated or closed during this read, which must then fail.
       if (this.#attempt === attempt && this.#state.kind === "growing") throw readerError;
+    }
+  }
+
+  async *#readVerified(
+    file: OpenFile,
+    span: ByteSpan,
+    sendfile?: Sendfile,
+  ): AsyncGenerator<Uint8Array, void, undefined> {
+    try {
+      yield* readStored(file, span, sendfile);
+    } catch (cause) {
+      throw this.#deps.toReaderError(cause);
     }
   }
 

@@ -28,7 +28,7 @@ export class BulkScheduler {
   readonly #onWaited: OnWaited;
   #hasNewConnection = false;
   #isScheduled = false;
-  #sampler: NodeJS.Timeout | undefined;
+  #isSampling = false;
 
   constructor(onWaited: OnWaited) {
     this.#onWaited = onWaited;
@@ -63,14 +63,15 @@ export class BulkScheduler {
     }
     this.#isScheduled = false;
     for (const queue of [this.files, this.streams, this.uploads]) queue.dispatch();
-    if (this.waitingDownloads + this.uploads.length === 0) return;
+    if (this.#isSampling || this.waitingDownloads + this.uploads.length === 0) return;
     const sinceMs = performance.now();
-    this.#sampler ??= setTimeout(() => this.#sample(sinceMs), SAMPLE_MS).unref();
+    this.#isSampling = true;
+    setTimeout(() => this.#sample(sinceMs), SAMPLE_MS).unref();
   }
 
   /** Also dispatches, because a waiter becomes overdue even if no slot is released. */
   #sample(sinceMs: number): void {
-    this.#sampler = undefined;
+    this.#isSampling = false;
     const seconds = (performance.now() - sinceMs) / 1000;
     this.#onWaited("download", this.waitingDownloads * seconds);
     this.#onWaited("upload", this.uploads.length * seconds);

@@ -24,8 +24,8 @@ export type CopyRequest = {
   /** Descriptor of the file, which stays open until the result. */
   readonly file: number;
   readonly span: ByteSpan;
-  /** When the response began: older downloads go first. */
-  readonly startedMs: number;
+  /** The lowest goes first. */
+  readonly rank: number;
   readonly idleMs: number;
 };
 
@@ -42,12 +42,12 @@ export class FileCopier {
 
   /** Nothing else may write to `socket` meanwhile. `closed` must abort when the socket closes. Never rejects. */
   async copy(request: CopyRequest, socket: Writable, closed: AbortSignal): Promise<CopyResult> {
-    const { file, span, startedMs, idleMs } = request;
+    const { file, span, rank, idleMs } = request;
     let at = span.start;
     let readBytesMax = SLOT_BYTES;
     try {
       while (at < span.end && socket.writable) {
-        const slot = await this.#queue.acquire(startedMs, closed);
+        const slot = await this.#queue.acquire(rank, closed);
         const end = Math.min(span.end, at + slot.bytes, at + readBytesMax);
         const { bytes, pending } = await this.#copyChunk(file, { start: at, end }, socket).finally(slot.release);
         if (pending !== undefined) {

@@ -14,6 +14,8 @@ import { ThreadSocket } from "../tls/thread-socket.ts";
 
 /** For a shorter body, the kernel's `sendfile` costs more than it saves. */
 export const SENDFILE_BYTES_MIN = 1024 * 1024;
+/** Bodies up to this size, such as large configs, charts and SBOMs, go before all layers. Layers go oldest first. */
+const SHORT_BODY_BYTES_MAX = 256 * 1024;
 
 export type BodyWriterDeps = {
   readonly scheduler: BulkScheduler;
@@ -28,7 +30,7 @@ export type BodyWriterDeps = {
 export class BodyWriter {
   readonly #deps: BodyWriterDeps;
   readonly #length: number;
-  readonly #startedMs = performance.now();
+  readonly #rank: number;
   /** Only for layers: manifests, lists and events are never queued. */
   readonly #pacer: Pacer | undefined;
   #sentBytes = 0;
@@ -40,7 +42,8 @@ export class BodyWriter {
   constructor(deps: BodyWriterDeps, body: Body) {
     this.#deps = deps;
     this.#length = lengthOf(body);
-    this.#pacer = body.kind === "stream" ? new Pacer(deps.scheduler.streams, this.#startedMs) : undefined;
+    this.#rank = this.#length <= SHORT_BODY_BYTES_MAX ? 0 : performance.now();
+    this.#pacer = body.kind === "stream" ? new Pacer(deps.scheduler.streams, this.#rank) : undefined;
     deps.signal.addEventListener("abort", this.#onAbort, { once: true });
   }
 
@@ -106,7 +109,7 @@ export class BodyWriter {
   readonly #copy: CopyTarget["copy"] = async (file, span) => {
     const { response, copier, idleMs, signal } = this.#deps;
     const { socket } = response.req;
-    const request = { file, span, startedMs: this.#startedMs, idleMs };
+    const request = { file, span, rank: this.#rank, idleMs };
     const result = await (socket instanceof ThreadSocket ? socket.copy(request) : copier.copy(request, socket, signal));
     this.#sentBytes += result.sentBytes;
     return result;

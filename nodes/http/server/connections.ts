@@ -50,7 +50,7 @@ export class Connections {
 
   /** Resolves when the connections that are open now have closed. */
   async waitUntilClosed(): Promise<void> {
-    await Promise.allSettled([...this.#open].map(async (socket) => await once(socket, "close")));
+    await Promise.allSettled([...this.#open].map(async (socket): Promise<unknown> => await once(socket, "close")));
   }
 
   disconnectAll(): void {

@@ -43,16 +43,14 @@ class TlsThread {
     const addresses = addressesOf(socket);
     this.#accepted.set(id, socket);
     if (addresses !== undefined) this.#idsByAddresses.set(addresses, id);
-    socket.once("close", () => {
-      if (addresses !== undefined && this.#idsByAddresses.get(addresses) === id) this.#idsByAddresses.delete(addresses);
-      void this.#onClosed(id);
-    });
+    socket.once("close", () => void this.#onClosed(id, addresses));
     this.#scheduler.onConnection();
     this.#server.emit("connection", socket);
   }
 
   /** `closed` is a connection's last event, after which the main thread may close the file of its copy. */
-  async #onClosed(id: number): Promise<void> {
+  async #onClosed(id: number, addresses: string | undefined): Promise<void> {
+    if (addresses !== undefined && this.#idsByAddresses.get(addresses) === id) this.#idsByAddresses.delete(addresses);
     const connection = this.#secured.get(id);
     this.#accepted.delete(id);
     this.#secured.delete(id);

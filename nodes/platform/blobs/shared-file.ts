@@ -11,7 +11,7 @@ import type { FileHandle } from "node:fs/promises";
 import { invariant } from "../../../shared/invariant.ts";
 import { BLOB_READ_CHUNK_BYTES, SMALL_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
-import type { CopyTarget, SendTarget } from "../../ports/sendable.ts";
+import type { CopyTarget, OpenFile, SendTarget } from "../../ports/sendable.ts";
 import { classifyDiskError } from "../files/disk-failure.ts";
 import type { FileSender } from "../sendfile/file-sender.ts";
 import { ThreadError } from "../system/system-error.ts";
@@ -36,6 +36,17 @@ export class SharedFile {
     this.handle = handle;
     this.#pool = pool;
     this.#sender = sender;
+  }
+
+  /** Takes another reference, which `close` drops. */
+  retain(): OpenFile {
+    invariant(this.#references > 0, "only an open file is retained");
+    this.#references += 1;
+    return {
+      read: (span) => this.read(span),
+      sendTo: (span, target) => this.sendTo(span, target),
+      close: async () => await this.release(),
+    };
   }
 
   /** Drops one reference, and closes the file after the last. */
@@ -104,8 +115,9 @@ export class SharedFile {
 
   async #copyTo(span: ByteSpan, target: CopyTarget): Promise<boolean> {
     const { sentBytes, failure } = await target.copy(this.handle.fd, span);
-    if (failure !== undefined)
+    if (failure !== undefined) {
       throw classifyDiskError("sending a blob", new ThreadError(failure.code, failure.message));
+    }
     return sentBytes === span.end - span.start;
   }
 

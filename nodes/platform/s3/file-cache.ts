@@ -15,6 +15,7 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import { isCacheName } from "../../storage/blobs/staging-names.ts";
 import { VerifiedBlobs } from "../../storage/blobs/verified-blobs.ts";
 import { systemClock } from "../system/system-clock.ts";
+import { SystemTimers } from "../system/system-timers.ts";
 import { CachedCopy, type CacheFiles } from "./cached-copy.ts";
 
 /** The cache takes at most half of the free space above this, so it is empty long before uploads are refused. */
@@ -35,7 +36,7 @@ export async function removeCacheFiles(files: CacheFiles): Promise<void> {
 
 export class FileCache implements DiskCache {
   readonly #deps: FileCacheDeps;
-  readonly #verified = new VerifiedBlobs(systemClock);
+  readonly #verified = new VerifiedBlobs(systemClock, new SystemTimers());
   /** The least recently used comes first. */
   readonly #copies = new Map<Digest, CachedCopy>();
   /** Evicted copies whose files are not removed yet. */

@@ -13,7 +13,7 @@ import { invariant } from "../../../shared/invariant.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest, DigestAlgorithm } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
-import type { Sendable } from "../../ports/sendable.ts";
+import type { OpenFile, Sendable } from "../../ports/sendable.ts";
 import type { Staging, StagingName } from "../../ports/staging.ts";
 import { isCacheName } from "../../storage/blobs/staging-names.ts";
 import type { BlobDirectories } from "../blobs/blob-directories.ts";
@@ -112,6 +112,16 @@ export class FileStaging implements Staging {
       return undefined;
     }
     return { sendTo: (span, outlet) => (this.#state === "open" ? this.#file.sendTo(span, outlet) : undefined) };
+  }
+
+  async retain(): Promise<OpenFile | undefined> {
+    // Not under the mutex, which a commit holds while it syncs.
+    if (this.#state !== "open") return undefined;
+    const file = this.#file.retain();
+    if ((await this.fileUpTo(this.#size)) !== undefined) return file;
+    // The writer reports the failed write.
+    await file.close().catch(() => undefined);
+    return undefined;
   }
 
   async commit(digest: Digest): Promise<void> {

@@ -15,6 +15,7 @@ import { VerifiedBlobs } from "./verified-blobs.ts";
 
 type BlobStateDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly metadata: Metadata;
+  readonly timers?: Ports["timers"];
   readonly diskCache?: DiskCache | undefined;
 };
 
@@ -40,12 +41,12 @@ export class BlobState {
   onProblem: (digest: Digest) => void = () => undefined;
   readonly #locks = new Map<Digest, Mutex>();
 
-  constructor(store: BlobStore, { metadata, clock, telemetry, diskCache }: BlobStateDeps) {
+  constructor(store: BlobStore, { metadata, clock, timers, telemetry, diskCache }: BlobStateDeps) {
     this.store = store;
     this.diskCache = diskCache;
     this.metadata = metadata;
     this.telemetry = telemetry;
-    this.verified = new VerifiedBlobs(clock);
+    this.verified = new VerifiedBlobs(clock, timers);
     this.fileSum = store.isRemote ? undefined : new FileSum(metadata);
   }
 

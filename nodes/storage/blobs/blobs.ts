@@ -46,6 +46,7 @@ export type BlobsDeps = Pick<Ports, "disk" | "clock" | "random" | "telemetry"> &
   readonly blobStore?: BlobStore | undefined;
   readonly diskCache?: DiskCache | undefined;
   readonly metadata: Metadata;
+  readonly timers?: Ports["timers"];
   /** Maximum size of inline blobs; `BLOB_INLINE_BYTES_MAX` unless a simulation picks another. */
   readonly blobInlineBytesMax?: number;
   /** How long an upload, mount or HEAD pins a blob. */

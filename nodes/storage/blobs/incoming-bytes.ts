@@ -12,7 +12,7 @@ import { invariant } from "../../../shared/invariant.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { type Digest, type DigestAlgorithm, digestFromHex } from "../../../shared/oci/digest.ts";
 import type { Disk } from "../../ports/disk.ts";
-import type { Sendable } from "../../ports/sendable.ts";
+import type { OpenFile, Sendable } from "../../ports/sendable.ts";
 import type { Staging, StagingName } from "../../ports/staging.ts";
 import type { UploadSpace } from "./upload-space.ts";
 
@@ -100,6 +100,10 @@ export class IncomingBytes implements Staging {
     const inlineBytes = this.#inline;
     if (inlineBytes === undefined) yield* (await this.#spillToFile()).read(span);
     else if (span.start < span.end) yield inlineBytes.subarray(span.start, span.end);
+  }
+
+  async retain(): Promise<OpenFile | undefined> {
+    return await this.#file?.retain?.();
   }
 
   async fileUpTo(end: number): Promise<Sendable | undefined> {

@@ -12,10 +12,12 @@
  * other is hashed first: if it is corrupt, the same request is served from another node, and the client never notices.
  */
 import { LRUCache } from "lru-cache";
+import { Mutex } from "../../../shared/collections/mutex.ts";
 import { BLOB_VERIFIED_MS_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { Clock } from "../../ports/clock.ts";
+import type { Timers } from "../../ports/timers.ts";
 import { readWhileChecking } from "./read-while-checking.ts";
 import { type BlobCheck, type Pace, RunningCheck } from "./running-check.ts";
 
@@ -31,9 +33,13 @@ export class VerifiedBlobs {
   readonly #clock: Clock;
   readonly #verified = new LRUCache<string, Verified>({ maxSize: VERIFIED_BLOBS_MAX, sizeCalculation: () => 1 });
   readonly #inFlight = new Map<string, SharedCheck>();
+  readonly #takeTurn: Pace;
 
-  constructor(clock: Clock) {
+  /** With `timers`, the checks that run beside downloads together hash one chunk per iteration of the event loop. */
+  constructor(clock: Clock, timers?: Pick<Timers, "sleep">) {
     this.#clock = clock;
+    const mutex = new Mutex();
+    this.#takeTurn = async () => await mutex.run(async () => await timers?.sleep(0));
   }
 
   trust(digest: Digest, stamp: string): void {
@@ -66,16 +72,18 @@ export class VerifiedBlobs {
   checkWhileRead(digest: Digest, blob: StoredBlob, onFailed: (result: BlobCheck) => Promise<never>): StoredBlob {
     const { check, leave } = this.#join(digest, blob);
     let validating: Promise<void> | undefined;
-    const validate = async (): Promise<void> => {
-      const result = await check.finish(blob);
+    const validate = async (pace?: Pace): Promise<void> => {
+      const result = await check.finish(blob, pace);
       if (result !== "valid") await onFailed(result);
     };
     const expectValid = async (): Promise<void> => await (validating ??= validate());
+    const expectValidInTurns = async (): Promise<void> => await (validating ??= validate(this.#takeTurn));
     return {
       size: blob.size,
       stamp: blob.stamp,
       read: (span) => readWhileChecking(blob, span, { check, expectValid }),
-      readWithSendfile: (span, sendfile) => readWhileChecking(blob, span, { check, expectValid }, sendfile),
+      readWithSendfile: (span, sendfile) =>
+        readWhileChecking(blob, span, { check, expectValid: expectValidInTurns }, sendfile),
       close: async () => {
         await validating?.catch(() => undefined);
         leave();

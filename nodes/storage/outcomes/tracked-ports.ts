@@ -75,6 +75,7 @@ function trackedReserve(reserve: DiskReserve, track: Track): DiskReserve {
 
 function trackedStaging(staging: Staging, track: Track): Staging {
   const fileUpTo = staging.fileUpTo?.bind(staging);
+  const retain = staging.retain?.bind(staging);
   return {
     name: staging.name,
     size: () => staging.size(),
@@ -84,6 +85,7 @@ function trackedStaging(staging: Staging, track: Track): Staging {
     digest: (algorithm) => track(storeCall("staging.digest"), staging.digest(algorithm)),
     read: (span) => trackEach(track, storeCall("staging.read"), staging.read(span)),
     ...(fileUpTo && { fileUpTo: (end) => track(storeCall("staging.fileUpTo"), fileUpTo(end)) }),
+    ...(retain && { retain }),
     commit: (digest) => track(storeCall("staging.commit"), staging.commit(digest)),
     discard: () => track(storeCall("staging.discard"), staging.discard()),
     close: () => track(storeCall("staging.close"), staging.close()),

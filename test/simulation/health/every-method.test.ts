@@ -89,6 +89,7 @@ const TABLE: Readonly<Record<Method, Row>> = {
   "BlobStore.blobs": "unused",
   "BlobStore.stat": "unused",
   // Only real files have these.
+  "Staging.retain": "unused",
   "Staging.fileUpTo": "unused",
   "StoredBlob.readWithSendfile": "unused",
   "StoredBlob.sendTo": "unused",

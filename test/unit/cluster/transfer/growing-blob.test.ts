@@ -1,12 +1,16 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { SimDisk } from "../../../../cluster-sim/ports/sim-disk.ts";
 import { Prng } from "../../../../cluster-sim/prng.ts";
 import { World } from "../../../../cluster-sim/world.ts";
 import { GrowingBlob } from "../../../../nodes/cluster/transfer/growing-blob.ts";
+import { openDataDirectory } from "../../../../nodes/platform/data-directory/data-directory.ts";
 import type { Sendfile } from "../../../../nodes/ports/sendable.ts";
 import { BUFFERED_PREFIX_BYTES } from "../../../../nodes/storage/blobs/sendfile.ts";
 import { BLOB_READ_CHUNK_BYTES as CHUNK } from "../../../../shared/limits.ts";
 import { digestOf } from "../../../../shared/oci/digest.ts";
+import { SILENT } from "../../../support/fixtures/metadata-fixture.ts";
+import { noise } from "../../../support/fixtures/oci-fixtures.ts";
+import { temporaryFolder } from "../../../support/temporary-folder.ts";
 
 const BYTES = Buffer.alloc(40 * CHUNK);
 
@@ -108,4 +112,39 @@ describe("a reader to whose connection the system can send", () => {
     await expect(Promise.all([reading, replacing])).rejects.toMatchObject({ code: "UNAVAILABLE" });
     expect(got).toHaveLength(2);
   });
+});
+
+test.for([
+  ["succeeds", (blob: GrowingBlob) => blob.complete()],
+  ["fails", (blob: GrowingBlob) => blob.fail(new Error("the bucket is down"))],
+] as const)("a queued client finishes from the verified file when the upload to the bucket %s", async ([, settle]) => {
+  const folder = await temporaryFolder();
+  const { disk, close } = await openDataDirectory(folder.path, SILENT);
+  onTestFinished(async () => {
+    await close();
+    await folder.remove();
+  });
+  const bytes = noise(4 * CHUNK, "a layer");
+  const staging = await disk.stage("growing");
+  const blob = new GrowingBlob(staging, bytes.length, {
+    openStored: async () => undefined,
+    toReaderError: (cause) => cause,
+  });
+  await blob.append(bytes);
+
+  const got: Buffer[] = [];
+  for await (const chunk of blob.read(
+    { start: 0, end: blob.size },
+    blob.size,
+    new AbortController().signal,
+    async () => false,
+  )) {
+    got.push(Buffer.from(chunk));
+    if (got.length > 1) continue;
+    blob.markVerified();
+    await staging.discard();
+    settle(blob);
+  }
+
+  expect(digestOf(Buffer.concat(got))).toBe(digestOf(bytes));
 });

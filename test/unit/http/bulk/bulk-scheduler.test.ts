@@ -55,11 +55,12 @@ test("the time in the queue is reported, summed over the downloads that have no 
 
 test("streams begin at once, then move two per iteration, and hold no slot while they wait for their sources", async () => {
   const { scheduler } = schedulerWithStoppedClock();
+  const admitted = [];
   for (let rank = 0; rank < 6; rank += 1) {
     const pacer = new Pacer(scheduler.streams, rank);
     const { signal } = new AbortController();
     await pacer.admit(SMALL_BLOB_BYTES_MAX, signal);
-    void pacer.admit(1, signal);
+    admitted.push(pacer.admit(1, signal));
   }
 
   const lengths = [];
@@ -69,4 +70,5 @@ test("streams begin at once, then move two per iteration, and hold no slot while
   }
 
   expect(lengths).toEqual([6, 4, 2, 0]);
+  expect(await Promise.all(admitted)).toEqual([1, 1, 1, 1, 1, 1]);
 });

@@ -50,7 +50,7 @@ async function copierOfLayer() {
   return async (client: Client, { start = 0, end = BYTES.length, idleMs = 60_000 } = {}) => {
     const closed = new AbortController();
     client.once("close", () => closed.abort());
-    return await copier.copy({ file: file.fd, span: { start, end }, startedMs: start, idleMs }, client, closed.signal);
+    return await copier.copy({ file: file.fd, span: { start, end }, rank: start, idleMs }, client, closed.signal);
   };
 }
 

@@ -15,7 +15,9 @@ function queueOf(ranks: readonly number[]) {
   const queue = new SlotQueue({ slots: 2, nowMs: () => clock.nowMs, onChange: () => undefined });
   const granted: (Slot & { rank: number })[] = [];
   for (const rank of ranks) {
-    void queue.acquire(rank, new AbortController().signal).then((slot) => granted.push({ ...slot, rank }));
+    void queue
+      .acquire(rank, new AbortController().signal)
+      .then((slot) => granted.push({ ...slot, rank }), expect.unreachable);
   }
   const dispatch = async () => {
     queue.dispatch();
