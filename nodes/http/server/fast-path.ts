@@ -6,8 +6,10 @@
 
 import type { ServerResponse } from "node:http";
 import type { Socket } from "node:net";
+import { TLSSocket } from "node:tls";
 import { BODY_IDLE_MS_MAX, BUFFERED_SMALL_BYTES, MEDIUM_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Principal } from "../auth/principal.ts";
+import { WRITE_BYTES_MAX } from "../bulk/file-copier.ts";
 import { ROUND_ROBIN_LENGTH_MAX } from "../bulk/slot-queue.ts";
 import { MAX_STALENESS, MIN_VERSION } from "../request/meridian-headers.ts";
 import { lengthOf, type Reply } from "../response/reply.ts";
@@ -17,7 +19,7 @@ import type { ResponderDeps } from "./responder.ts";
 import type { Routed } from "./router.ts";
 import { WriteBatch } from "./write-batch.ts";
 
-/** Responses that may be buffered for slow readers. Beyond that, only small responses take the fast path. */
+/** Medium responses that may be buffered for slow readers. Beyond that, only small responses take the fast path. */
 export const UNSENT_RESPONSES_MAX = 16;
 
 /** Request headers that may change the response, announce a body, or ask for `100 Continue`. */
@@ -40,6 +42,7 @@ export class FastPath {
   /** Responses not yet flushed to the kernel. Each keeps its bytes in memory, even if the cache evicts them. */
   readonly #unsent = new Set<Promise<undefined>>();
   readonly #batch = new WriteBatch((exchange) => this.#releaseWhenSent(exchange));
+  #unsentMedium = 0;
 
   constructor(deps: ResponderDeps) {
     this.#deps = deps;
@@ -57,7 +60,7 @@ export class FastPath {
 
     const { handlerDeps, accessLog, clock, scheduler } = this.#deps;
     // A layer from memory must be encrypted too, so it does not pass a queue.
-    const isBusy = this.#unsent.size >= UNSENT_RESPONSES_MAX || scheduler.waitingDownloads > ROUND_ROBIN_LENGTH_MAX;
+    const isBusy = this.#unsentMedium >= UNSENT_RESPONSES_MAX || scheduler.waitingDownloads > ROUND_ROBIN_LENGTH_MAX;
     const bytesMax = isBusy ? BUFFERED_SMALL_BYTES : MEDIUM_BLOB_BYTES_MAX;
     const reply = route.getCached({ params, headers, caller, bytesMax }, handlerDeps);
     if (reply === undefined) return false;
@@ -68,7 +71,9 @@ export class FastPath {
     response.writeHead(reply.status, this.#rawHeadersOf(withNamespace(reply, target)));
     if (sentBytes <= BUFFERED_SMALL_BYTES) this.#batch.add(exchange, bytes);
     else {
-      response.end(bytes);
+      if (bytes !== undefined && request.socket instanceof TLSSocket) endInPieces(response, bytes);
+      else response.end(bytes);
+      this.#countUntilSent(exchange);
       this.#releaseWhenSent(exchange);
     }
     const durationMs = clock.monotonicMs() - exchange.startedMs;
@@ -88,6 +93,13 @@ export class FastPath {
   async flush(): Promise<void> {
     this.#batch.flush();
     await Promise.all(this.#unsent);
+  }
+
+  /** Small responses do not count: each is unsent until a TLS thread reports back, however fast its client is. */
+  #countUntilSent({ request: { socket }, response }: Exchange): void {
+    if (socket.writableLength === 0 || response.closed) return;
+    this.#unsentMedium += 1;
+    response.once("close", () => (this.#unsentMedium -= 1));
   }
 
   #releaseWhenSent({ request: { socket }, response }: Exchange): void {
@@ -124,4 +136,12 @@ export class FastPath {
       this.#deps.pipelining.leave(socket);
     });
   }
+}
+
+/** The timeout of a TLS socket sees no progress within one write, and would take a slow reader for a stalled one. */
+function endInPieces(response: ServerResponse, bytes: Uint8Array): void {
+  if (bytes.length <= WRITE_BYTES_MAX) return void response.end(bytes);
+  response.write(bytes.subarray(0, WRITE_BYTES_MAX), (error) => {
+    if (!(error instanceof Error)) endInPieces(response, bytes.subarray(WRITE_BYTES_MAX));
+  });
 }

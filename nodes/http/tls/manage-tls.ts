@@ -6,7 +6,6 @@ import type { OnWaited } from "../bulk/bulk-scheduler.ts";
 import type { Credentials, ServerCredentials } from "./credentials.ts";
 import type { HandshakeFailure } from "./messages.ts";
 import { TlsThreads } from "./tls-threads.ts";
-import { exposeWriteProgress } from "./write-progress.ts";
 
 const TICKET_KEYS_BYTES = 48;
 
@@ -32,7 +31,6 @@ export function manageTls(server: Server, deps: ManageTlsDeps): TlsThreads {
     onHandshakeFailed({ remote: socket.remoteAddress, code });
     socket.destroy();
   });
-  server.on("secureConnection", exposeWriteProgress);
 
   const load = (): Credentials => ({
     registry: tls.current(),

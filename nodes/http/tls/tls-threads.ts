@@ -67,7 +67,9 @@ export class TlsThreads {
       // Not batched: a socket can be moved only before it has read anything.
       thread.worker.postMessage([{ kind: "accept", id, socket: accepted } satisfies Command], [accepted]);
     } catch (cause) {
-      this.#deps.telemetry.log("debug", "cannot pass a connection to a TLS thread", { problem: String(cause) });
+      this.#deps.telemetry.log("info", "cannot pass a connection to a TLS thread", { problem: String(cause) });
+      // A failure at the very first connection means that this version of Node cannot pass sockets.
+      if (id === 1) this.stop().catch(() => undefined);
       return undefined;
     }
     thread.sockets.set(id, socket);
@@ -81,6 +83,7 @@ export class TlsThreads {
 
   async stop(): Promise<void> {
     this.#isStopped = true;
+    this.#ready.clear();
     await Promise.all([...this.#workers].map(async (worker) => await worker.terminate()));
   }
 
