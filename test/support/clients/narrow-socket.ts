@@ -10,6 +10,7 @@ import type { Socket } from "node:net";
 /** Constants of include/uapi/asm-generic/socket.h. */
 const SOL_SOCKET = 1;
 const SO_SNDBUF = 7;
+const SO_RCVBUF = 8;
 const SO_ACCEPTCONN = 30;
 
 const AF_INET = 2;
@@ -22,7 +23,12 @@ const SIGNATURES = {
 } as const;
 
 export function narrow(socket: Socket, bytes: number): void {
-  setSendBuffer(fileOf(socket), bytes);
+  setBuffer(fileOf(socket), SO_SNDBUF, bytes);
+}
+
+/** Keeps a client's receive buffer from growing. A large one opens its window so seldom that a slow reader looks idle. */
+export function fixReceiveBuffer(socket: Socket, bytes: number): void {
+  setBuffer(fileOf(socket), SO_RCVBUF, bytes);
 }
 
 /** Narrows what a listener of this process accepts from now on, whichever thread then owns the connection. */
@@ -30,7 +36,7 @@ export function narrowListener(port: number, bytes: number): void {
   const files = readdirSync("/proc/self/fd").map(Number);
   const listener = files.find((file) => isListener(file, port));
   if (listener === undefined) throw new Error(`this process does not listen on port ${port}`);
-  setSendBuffer(listener, bytes);
+  setBuffer(listener, SO_SNDBUF, bytes);
 }
 
 function isListener(file: number, port: number): boolean {
@@ -43,9 +49,9 @@ function isListener(file: number, port: number): boolean {
   return address.readUInt16LE(0) === AF_INET && address.readUInt16BE(2) === port;
 }
 
-function setSendBuffer(file: number, bytes: number): void {
+function setBuffer(file: number, option: number, bytes: number): void {
   const size = int32(bytes);
-  const failed = dlopen(null, SIGNATURES).functions.setsockopt(file, SOL_SOCKET, SO_SNDBUF, size, size.length);
+  const failed = dlopen(null, SIGNATURES).functions.setsockopt(file, SOL_SOCKET, option, size, size.length);
   if (failed !== 0) throw new Error("the system does not let a socket be narrowed");
 }
 

@@ -1,13 +1,15 @@
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { once } from "node:events";
 import type { Socket } from "node:net";
+import { Writable } from "node:stream";
+import { pipeline } from "node:stream/promises";
 import { setTimeout as delay, setImmediate as nextTurn } from "node:timers/promises";
 import { connect as connectTls } from "node:tls";
 import { describe, expect, test } from "vitest";
 import { UNSENT_RESPONSES_MAX } from "../../../../nodes/http/server/fast-path.ts";
 import { digestOf } from "../../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../../shared/oci/media-types.ts";
-import { narrowListener } from "../../../support/clients/narrow-socket.ts";
+import { fixReceiveBuffer, narrowListener } from "../../../support/clients/narrow-socket.ts";
 import { field, RawConnection, type RawReply, requestHead } from "../../../support/clients/raw-http.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { CERTIFICATE, SELF_SIGNED } from "../../../support/fixtures/tls-server.ts";
@@ -240,19 +242,24 @@ describe("pipelined reads", () => {
     const blob = await node.push("team/app", Buffer.alloc(1_000_000, "x"));
     for (let read = 0; read < 2; read += 1) await ask(node, "GET", blob);
     narrowListener(node.port, 32 * KIB);
-    const { socket: reader } = await connectTo(node.port);
+    const { socket: reader, tcp } = await connectTo(node.port);
+    fixReceiveBuffer(tcp, 64 * KIB);
     const startedMs = performance.now();
 
     // The second answer takes longer than a reader may be idle, but this reader is never idle.
     const wait = JSON.stringify({ image: "team/app:v1", regions: "all", level: "known", timeoutMs: 2 * idleMs });
     const headers = [`Content-Length: ${wait.length}`, "Connection: close"];
     reader.write(`${requestHead("GET", blob)}${requestHead("POST", "/api/v1/wait", headers)}${wait}`);
-    reader.setEncoding("latin1");
     let answers = "";
-    for await (const text of reader) {
-      answers += String(text);
-      await delay(((idleMs / 4) * String(text).length) / (64 * KIB));
-    }
+    // Iterating over the socket would take all that it has buffered at once, and then pause for that long.
+    const slowly = new Writable({
+      highWaterMark: 1,
+      write(chunk: Buffer, _encoding, done) {
+        answers += chunk.toString("latin1");
+        setTimeout(done, ((idleMs / 4) * chunk.length) / (64 * KIB));
+      },
+    });
+    await pipeline(reader, slowly);
 
     expect(answers.match(/HTTP\/1\.1 \d+/g)).toEqual(["HTTP/1.1 200", "HTTP/1.1 200"]);
     expect(answers.match(/x{1000000}/)).not.toBeNull();
