@@ -11,7 +11,7 @@ import { SlotQueue } from "./slot-queue.ts";
 /** Several, so that the disk reads while the thread encrypts. */
 const FILE_SLOTS = 4;
 /** Longest pause for new connections, so that a steady stream of them does not stop the transfers. */
-const PAUSE_MS_MAX = 25;
+const PAUSE_MS_MAX = 50;
 const SAMPLE_MS = 250;
 
 export type Direction = "download" | "upload";

@@ -13,6 +13,7 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import type { BulkScheduler } from "../bulk/bulk-scheduler.ts";
 import type { Listener } from "../request/call.ts";
 import type { RequestSources } from "../request/request-source.ts";
+import { interceptConnections } from "../tls/intercept-connections.ts";
 import type { TlsThreads } from "../tls/tls-threads.ts";
 import { refuseConnection } from "./malformed-request.ts";
 
@@ -38,13 +39,10 @@ export class Connections {
     this.#server = server;
     this.#deps = deps;
     this.#clients = new ClientConnections(deps.limits);
-    // Node's own listener starts to read, so it runs last, and only for a connection that stays on this thread.
-    const listeners = server.listeners("connection");
-    server.removeAllListeners("connection");
-    server.on("connection", (socket: Socket) => {
+    interceptConnections(server, (socket, proceed) => {
       this.#accept(socket);
-      if (socket.destroyed) return;
-      for (const listener of listeners) listener.call(server, socket);
+      // A socket that has moved to a thread is destroyed here.
+      if (!socket.destroyed) proceed();
     });
   }
 

@@ -11,6 +11,7 @@
  */
 
 import type { IncomingMessage } from "node:http";
+import { TLSSocket } from "node:tls";
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import { pathOf } from "../../../shared/api/endpoint.ts";
 import { POLICIES_API } from "../../../shared/api/policies.ts";
@@ -37,6 +38,7 @@ import { parseTarget, type Target } from "../request/target.ts";
 import { validateHead } from "../request/validate-head.ts";
 import { type Reply, withHeaders } from "../response/reply.ts";
 import { HttpError, replyToError } from "../response/reply-error.ts";
+import type { Inbox } from "../tls/inbox.ts";
 import { AccessLog } from "./access-log.ts";
 import { canonicalRequest, withRequestedName } from "./canonical-request.ts";
 import { withNamespace } from "./common-headers.ts";
@@ -48,6 +50,8 @@ import type { Routed, Router } from "./router.ts";
 export type RequestPipelineDeps = Omit<ResponderDeps, "accessLog"> & {
   readonly router: Router;
   readonly sources: RequestSources;
+  /** Present under TLS. */
+  readonly inbox: Inbox | undefined;
 };
 
 type Next = (error?: Error) => void;
@@ -106,7 +110,11 @@ export class RequestPipeline {
       if (revalidation === undefined) proceed();
       else void revalidation.then(proceed, fail);
     };
-    if (!this.#deps.pipelining.enter(raw.socket, reply.raw, start)) this.responder.disconnect(raw.socket, "pipeline");
+    const { inbox, pipelining } = this.#deps;
+    // A request from a TLS thread has already been through the inbox.
+    const isDeferred = inbox?.isBacklogged === true && raw.socket instanceof TLSSocket;
+    const begin = isDeferred ? () => inbox.add(start) : start;
+    if (!pipelining.enter(raw.socket, reply.raw, begin)) this.responder.disconnect(raw.socket, "pipeline");
   }
 
   /** At an edge, the `ns` query parameter may name an upstream that the hub has added since it was last polled. */

@@ -44,7 +44,6 @@ import { ROUTES } from "../routes.ts";
 import { OPS_ROUTES } from "../site/health.ts";
 import { collectOpenApi } from "../site/open-api.ts";
 import type { SsoSettings } from "../sso/settings.ts";
-import { ServerCredentials } from "../tls/credentials.ts";
 import { manageTls } from "../tls/manage-tls.ts";
 import { defaultTlsThreads, type TlsThreads } from "../tls/tls-threads.ts";
 import { Connections, LISTEN_BACKLOG, listenOnSecondAddress, servePeer } from "./connections.ts";
@@ -219,10 +218,14 @@ async function open(
   // Prometheus misses the first increase of a series that does not begin at 0.
   for (const direction of ["download", "upload"] as const) onWaited(direction, 0);
   const scheduler = new BulkScheduler(onWaited);
-  const serverCredentials = new ServerCredentials();
-  const app = createApp(deps, router, serverCredentials, (error, socket) =>
+  const app = createApp(deps, router, (error, socket) =>
     rejectMalformed(error, socket, { pipelining, timers, telemetry }),
   );
+  const threads =
+    tls !== undefined && app.server instanceof TlsServer
+      ? manageTls(app.server, { ...deps, tls, handshakeTimeoutMs, onWaited })
+      : undefined;
+  const inbox = threads?.inbox;
   const handlerDeps = { ...shared, openApi: () => app.swagger() };
   const requestPipeline = new RequestPipeline({
     ...deps,
@@ -231,6 +234,7 @@ async function open(
     sources,
     pipelining,
     scheduler,
+    inbox,
     handlerDeps,
   });
   await collectOpenApi(app);
@@ -244,10 +248,6 @@ async function open(
   );
   // An accept error, as when file descriptors run out, loses one connection but does not stop the listener.
   app.server.on("error", (cause: Error) => telemetry.log("error", "a listener failed", { listener, cause }));
-  const threads =
-    tls !== undefined && app.server instanceof TlsServer
-      ? manageTls(app.server, { ...deps, tls, serverCredentials, handshakeTimeoutMs, onWaited })
-      : undefined;
   const limits = limitsOf(listener, deps);
   const connections = new Connections(app.server, { listener, limits, sources, scheduler, threads, timers, telemetry });
 
@@ -265,7 +265,6 @@ async function open(
 function createApp(
   { headersTimeoutMs = HEADERS_TIMEOUT_MS, tls }: HttpDeps,
   router: Router,
-  credentials: ServerCredentials,
   onMalformed: (error: { readonly code?: string }, socket: Socket) => void,
 ): FastifyInstance {
   const http = {
@@ -278,7 +277,6 @@ function createApp(
     // `RequestPipeline` checks this itself, and answers in the format of this API.
     requireHostHeader: false,
   };
-  const handshake = { handshakeTimeout: headersTimeoutMs, SNICallback: credentials.selectContext };
   return fastify({
     logger: false,
     // The request pipeline brings its own compilers. Without this, fastify would load ajv all the same.
@@ -292,7 +290,7 @@ function createApp(
     forceCloseConnections: "idle",
     return503OnClosing: false,
     trustProxy: false,
-    ...(tls === undefined ? { http } : { https: { ...http, ...handshake } }),
+    ...(tls === undefined ? { http } : { https: { ...http, handshakeTimeout: headersTimeoutMs } }),
     clientErrorHandler: onMalformed,
   });
 }

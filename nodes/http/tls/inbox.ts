@@ -1,28 +1,66 @@
 /**
- * Spreads the TLS threads' events over iterations of the main thread's event loop. Node delivers all waiting messages
- * at once, and a thousand requests in one iteration would delay new connections, health checks and gossip.
+ * Runs the requests of TLS clients on the main thread, in short slices. Node delivers all waiting messages of a thread
+ * at once, and a thousand requests in one iteration of the event loop would delay health checks and gossip.
+ *
+ * Between two slices, handshakes go first: containerd waits 10 s for one, and 30 s for a response. That is also
+ * backpressure, because a host that gets its manifest opens more connections.
  */
-const ITERATION_MS_MAX = 2;
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+
+const SLICE_MS = 2;
+/** Longest pause between slices, so that a steady stream of connections does not stop the requests. */
+const PAUSE_MS_MAX = 25;
+const THREADS_POLL_MS = 5;
+/** A longer streak of accepts means that clients are waiting in the listen backlog. */
+const ACCEPT_STREAK_MAX = 64;
 
 export class Inbox {
+  readonly #areThreadsBehind: () => boolean;
   readonly #tasks: (() => void)[] = [];
-  /** When the time of the current iteration ends; `undefined` until it runs a task. */
-  #deadlineMs: number | undefined;
+  /** When the current slice ends; `undefined` when the next may begin. */
+  #sliceEndMs: number | undefined;
+  /** Consecutive iterations that have each brought a connection. */
+  #acceptStreak = 0;
 
-  /** Runs `task` after those that were added earlier, and at once if this iteration has time left. */
+  constructor(areThreadsBehind: () => boolean) {
+    this.#areThreadsBehind = areThreadsBehind;
+  }
+
+  /** Whether requests that the main thread has decrypted itself must wait here too. */
+  get isBacklogged(): boolean {
+    return this.#acceptStreak > ACCEPT_STREAK_MAX || this.#tasks.length > 0;
+  }
+
+  /** Runs `task` after those that were added earlier, and at once if the slice has time left. */
   add(task: () => void): void {
     this.#tasks.push(task);
     this.#runTasks();
   }
 
+  /** An iteration accepts one connection, so the listen backlog is empty only after one that brings none. */
+  onConnection(): void {
+    this.#acceptStreak += 1;
+    const streak = this.#acceptStreak;
+    const endStreak = (): void => {
+      if (this.#acceptStreak === streak) this.#acceptStreak = 0;
+    };
+    setImmediate(() => setImmediate(endStreak));
+  }
+
   #runTasks(): void {
-    if (this.#deadlineMs === undefined) {
-      this.#deadlineMs = performance.now() + ITERATION_MS_MAX;
-      setImmediate(() => {
-        this.#deadlineMs = undefined;
-        if (this.#tasks.length > 0) this.#runTasks();
-      });
+    if (this.#sliceEndMs === undefined) {
+      this.#sliceEndMs = performance.now() + SLICE_MS;
+      setImmediate(() => void this.#pause());
     }
-    while (this.#tasks.length > 0 && performance.now() < this.#deadlineMs) this.#tasks.shift()?.();
+    while (this.#tasks.length > 0 && performance.now() < this.#sliceEndMs) this.#tasks.shift()?.();
+  }
+
+  async #pause(): Promise<void> {
+    const endMs = performance.now() + PAUSE_MS_MAX;
+    while (performance.now() < endMs && (this.#acceptStreak > 0 || this.#areThreadsBehind())) {
+      await (this.#acceptStreak > 0 ? nextTurn() : sleep(THREADS_POLL_MS));
+    }
+    this.#sliceEndMs = undefined;
+    if (this.#tasks.length > 0) this.#runTasks();
   }
 }

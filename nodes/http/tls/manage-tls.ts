@@ -3,7 +3,7 @@ import type { Server, TLSSocket } from "node:tls";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { TlsSource } from "../../ports/tls.ts";
 import type { OnWaited } from "../bulk/bulk-scheduler.ts";
-import type { Credentials, ServerCredentials } from "./credentials.ts";
+import { type Credentials, ServerCredentials } from "./credentials.ts";
 import type { HandshakeFailure } from "./messages.ts";
 import { TlsThreads } from "./tls-threads.ts";
 
@@ -12,7 +12,6 @@ const TICKET_KEYS_BYTES = 48;
 type ManageTlsDeps = {
   readonly tls: TlsSource;
   readonly joinTls?: TlsSource | undefined;
-  readonly serverCredentials: ServerCredentials;
   readonly handshakeTimeoutMs: number;
   readonly telemetry: Telemetry;
   readonly onWaited: OnWaited;
@@ -20,7 +19,8 @@ type ManageTlsDeps = {
 
 /** Keeps the certificates of an HTTPS server and its threads current, and reports failed handshakes. */
 export function manageTls(server: Server, deps: ManageTlsDeps): TlsThreads {
-  const { tls, joinTls, serverCredentials, telemetry } = deps;
+  const { tls, joinTls, handshakeTimeoutMs, telemetry } = deps;
+  const serverCredentials = new ServerCredentials(server, handshakeTimeoutMs);
   const onHandshakeFailed = ({ remote, code }: HandshakeFailure): void => {
     telemetry.log("debug", "a TLS handshake with a client failed", { remote, problem: code });
     // A TCP health check ends as a reset.
@@ -38,11 +38,11 @@ export function manageTls(server: Server, deps: ManageTlsDeps): TlsThreads {
     ticketKeys: randomBytes(TICKET_KEYS_BYTES),
   });
   let credentials = load();
-  serverCredentials.apply(server, credentials);
+  serverCredentials.apply(credentials);
   const threads = new TlsThreads({ ...deps, credentials: () => credentials, onHandshakeFailed });
   const reload = (): void => {
     credentials = load();
-    serverCredentials.apply(server, credentials);
+    serverCredentials.apply(credentials);
     threads.updateCredentials();
   };
   tls.onChange(reload);

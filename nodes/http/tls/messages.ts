@@ -32,6 +32,7 @@ export type ConnectionEvent = { readonly id: number } & (
 export type ThreadEvent =
   | ConnectionEvent
   | { readonly kind: "ready" }
+  | { readonly kind: "accepted" }
   | ({ readonly kind: "handshake-failed" } & HandshakeFailure)
   | { readonly kind: "waited"; readonly direction: Direction; readonly seconds: number };
 

@@ -11,7 +11,7 @@ import { ThreadConnection } from "./thread-connection.ts";
 class TlsThread {
   readonly #outbox: Outbox<ThreadEvent>;
   readonly #server: Server;
-  readonly #credentials = new ServerCredentials();
+  readonly #credentials: ServerCredentials;
   readonly #scheduler = new BulkScheduler((direction, seconds) =>
     this.#outbox.add({ kind: "waited", direction, seconds }),
   );
@@ -23,8 +23,9 @@ class TlsThread {
 
   constructor(port: MessagePort, handshakeTimeout: number) {
     this.#outbox = new Outbox(port);
-    const options = { handshakeTimeout, ALPNProtocols: ["http/1.1"], SNICallback: this.#credentials.selectContext };
+    const options = { handshakeTimeout, ALPNProtocols: ["http/1.1"] };
     this.#server = createServer(options, (socket) => this.#onSecure(socket));
+    this.#credentials = new ServerCredentials(this.#server, handshakeTimeout);
     this.#server.on("tlsClientError", ({ code }: NodeJS.ErrnoException, socket) => {
       this.#outbox.add({ kind: "handshake-failed", remote: socket.remoteAddress, code });
       socket.destroy();
@@ -33,7 +34,7 @@ class TlsThread {
   }
 
   handle(command: Command): void {
-    if (command.kind === "credentials") this.#credentials.apply(this.#server, command.credentials);
+    if (command.kind === "credentials") this.#credentials.apply(command.credentials);
     else if (command.kind === "accept") this.#accept(command.id, command.socket);
     else if (command.kind === "destroy") (this.#secured.get(command.id) ?? this.#accepted.get(command.id))?.destroy();
     else this.#secured.get(command.id)?.handle(command);
@@ -46,6 +47,8 @@ class TlsThread {
     socket.once("close", () => void this.#onClosed(id, addresses));
     this.#scheduler.onConnection();
     this.#server.emit("connection", socket);
+    // Reported after the next iteration, in which the ClientHello is answered.
+    setImmediate(() => setImmediate(() => this.#outbox.add({ kind: "accepted" })));
   }
 
   /** `closed` is a connection's last event, after which the main thread may close the file of its copy. */

@@ -18,6 +18,8 @@ import { ThreadSocket } from "./thread-socket.ts";
 
 /** Each thread takes memory even when it is idle, and this many fill the network of most machines. */
 const DEFAULT_THREADS_MAX = 8;
+/** With more new connections waiting at a thread, requests pause for their handshakes. */
+const BACKLOG_MAX = 64;
 const RESTART_DELAY_MS = 1_000;
 
 export function defaultTlsThreads(cores = availableParallelism()): number {
@@ -36,13 +38,15 @@ type Thread = {
   readonly worker: Worker;
   readonly outbox: Outbox<Command>;
   readonly sockets: Map<number, ThreadSocket>;
+  /** Connections that the thread has not got to yet. */
+  backlog: number;
 };
 
 export class TlsThreads {
   readonly #deps: TlsThreadsDeps;
   readonly #workers = new Set<Worker>();
   readonly #ready = new Set<Thread>();
-  readonly #inbox = new Inbox();
+  readonly inbox = new Inbox(() => this.#ready.values().some(({ backlog }) => backlog > BACKLOG_MAX));
   #lastId = 0;
   #isStopped = false;
 
@@ -58,6 +62,7 @@ export class TlsThreads {
 
   /** Moves a socket that was just accepted to the thread with the fewest. Returns `undefined` if it stays here. */
   handOver(accepted: Socket): ThreadSocket | undefined {
+    this.inbox.onConnection();
     const [thread] = [...this.#ready].toSorted((one, other) => one.sockets.size - other.sockets.size);
     if (thread === undefined) return undefined;
     this.#lastId += 1;
@@ -73,6 +78,7 @@ export class TlsThreads {
       return undefined;
     }
     thread.sockets.set(id, socket);
+    thread.backlog += 1;
     return socket;
   }
 
@@ -96,7 +102,7 @@ export class TlsThreads {
     } catch (cause) {
       return this.#replaceThread(cause);
     }
-    const thread: Thread = { worker, outbox: new Outbox(worker), sockets: new Map() };
+    const thread: Thread = { worker, outbox: new Outbox(worker), sockets: new Map(), backlog: 0 };
     let failure: unknown;
     this.#workers.add(worker);
     worker.on("message", (events: readonly ThreadEvent[]) => {
@@ -126,13 +132,15 @@ export class TlsThreads {
       this.#ready.add(thread);
       this.updateCredentials();
       this.#updateGauge();
+    } else if (event.kind === "accepted") {
+      thread.backlog -= 1;
     } else if (event.kind === "waited") {
       this.#deps.onWaited(event.direction, event.seconds);
     } else if (event.kind === "handshake-failed") {
       this.#deps.onHandshakeFailed(event);
     } else {
       const socket = thread.sockets.get(event.id);
-      this.#inbox.add(() => socket?.handle(event));
+      this.inbox.add(() => socket?.handle(event));
       if (event.kind === "closed") thread.sockets.delete(event.id);
     }
   }

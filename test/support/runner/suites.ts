@@ -105,7 +105,7 @@ const SLOW = [
 
 /** Tests of connections, which run twice more over TLS: without and with TLS threads. See `../transport.ts`. */
 const OVER_TLS = {
-  gate: ["integration/tls/{ciphers,https-listener,proxies}"],
+  gate: ["integration/tls/{ciphers,https-listener,proxies}", "unit/http/server/client-hello"],
   slow: [
     "integration/tls/certificates",
     "registry-api/hostile/{bodies,framing,heads,slow,wire-limits}",

@@ -37,6 +37,8 @@ export type ListeningOptions = {
   readonly stopGraceMs?: number;
   readonly heldBytesMax?: number;
   readonly tls?: TlsSource;
+  readonly headersTimeoutMs?: number;
+  readonly joinTls?: TlsSource;
   readonly disk?: SimDiskOptions;
   /** Awaited in every call to the metadata store. */
   readonly storePause?: Pause;
@@ -60,6 +62,7 @@ export async function listen({
   peer,
   tunables,
   tls = TLS_THREADS === undefined ? undefined : SELF_SIGNED,
+  joinTls,
   ...options
 }: ListeningOptions = {}): Promise<ListeningNode> {
   const parsed = parseNodeConfig({
@@ -102,6 +105,7 @@ export async function listen({
     timers,
     telemetry,
     tls,
+    joinTls,
     tlsThreads: TLS_THREADS ?? 0,
     ...options,
   });
