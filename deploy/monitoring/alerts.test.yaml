@@ -103,6 +103,20 @@ tests:
           - exp_labels: { instance: eu-1, severity: critical }
             exp_annotations: { summary: "eu-1 fails 10% of its registry requests." }
 
+  - name: a rollout that queues for a minute is reported, but not a few downloads that share a core
+    interval: 1m
+    input_series:
+      - { series: 'meridian_http_queue_seconds_total{instance="eu-1",direction="download"}', values: "0x9 60000x10" }
+      - { series: 'meridian_http_queue_seconds_total{instance="us-1",direction="download"}', values: "0+600x20" }
+    alert_rule_test:
+      - { alertname: MeridianClientsWaiting, eval_time: 9m, exp_alerts: [] }
+      - alertname: MeridianClientsWaiting
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { instance: eu-1, severity: warning }
+            exp_annotations: { summary: "Clients of eu-1 wait for their layers: its region needs more cores or nodes." }
+      - { alertname: MeridianClientsWaiting, eval_time: 16m, exp_alerts: [] }
+
   - name: a worker keeps failing, and another recovers
     interval: 1m
     input_series:
@@ -415,17 +429,3 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations: { summary: "Edges that fail to copy images: 2." }
-
-  - name: a rollout that queues for a minute is reported, but not a few downloads that share a core
-    interval: 1m
-    input_series:
-      - { series: 'meridian_http_queue_seconds_total{instance="eu-1",direction="download"}', values: "0x9 60000x10" }
-      - { series: 'meridian_http_queue_seconds_total{instance="us-1",direction="download"}', values: "0+600x20" }
-    alert_rule_test:
-      - { alertname: MeridianClientsWaiting, eval_time: 9m, exp_alerts: [] }
-      - alertname: MeridianClientsWaiting
-        eval_time: 11m
-        exp_alerts:
-          - exp_labels: { instance: eu-1, severity: warning }
-            exp_annotations: { summary: "Clients of eu-1 wait for their layers: its region needs more cores or nodes." }
-      - { alertname: MeridianClientsWaiting, eval_time: 16m, exp_alerts: [] }
