@@ -1,10 +1,12 @@
 /** The copy of a large stored layer, for which no client waits. */
+
 import { applyPolicy } from "../../support/fixtures/lazy-policy.ts";
+import { settledBytes } from "../../support/wan/wan-link.ts";
 import { growthMiB } from "../harness/processes.ts";
 import { atLeast, atMost, medianAtMost, spreadOf, type WanResult } from "../harness/results.ts";
 import { warmUp } from "./first-pull.ts";
 import { bytesOf, type Image, pushLikeDocker, uniqueImage } from "./images.ts";
-import { BYTES_PER_BYTE_MAX, describeLink, longLink, MIB, scaled, settledBytes } from "./link.ts";
+import { BYTES_PER_BYTE_MAX, describeLink, longLink, MIB, scaled } from "./link.ts";
 import { figuresOf, inRounds, timed } from "./rounds.ts";
 import { expectLocal, inTwoRegions, policyOf, type TwoRegions } from "./two-regions.ts";
 

@@ -1,9 +1,10 @@
 /** A client beside the near node pulls an image that only the far node has: there, straight, and through a cache. */
+import { settledBytes } from "../../support/wan/wan-link.ts";
 import { DOCKER_REGISTRY } from "../harness/contestants.ts";
 import { atLeast, medianAtMost, spreadOf, type WanResult } from "../harness/results.ts";
 import { pullWithCurl } from "./curl-pull.ts";
 import { bytesOf, type Image, pushLikeDocker, uniqueImage } from "./images.ts";
-import { BYTES_PER_BYTE_MAX, describeLink, longLink, MIB, scaled, settledBytes } from "./link.ts";
+import { BYTES_PER_BYTE_MAX, describeLink, longLink, MIB, scaled } from "./link.ts";
 import { figuresOf, inRounds } from "./rounds.ts";
 import { expectLocal, inTwoRegions, type TwoRegions } from "./two-regions.ts";
 

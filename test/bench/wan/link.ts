@@ -2,11 +2,9 @@
 
 import { LinkDirection } from "../../../cluster-sim/lab/link-direction.ts";
 import { LinkProxy } from "../../../cluster-sim/lab/link-proxy.ts";
-import { eventually } from "../../support/eventually.ts";
 import { openPacketLink, whyNoPacketLink } from "../../support/wan/packet-link.ts";
 import { openProxyLink } from "../../support/wan/proxy-link.ts";
 import type { LinkShape, WanLink } from "../../support/wan/wan-link.ts";
-import { pause } from "../harness/contestants.ts";
 import type { Address } from "../harness/exchange.ts";
 import { SkippedCell } from "../harness/report.ts";
 import { positive } from "../harness/variables.ts";
@@ -16,8 +14,6 @@ export const LINK_BYTES_PER_SECOND = 50 * MIB;
 /** The headers of IP and TCP alone make it 1.036. */
 export const BYTES_PER_BYTE_MAX = 1.05;
 const MBIT_BYTES = 125_000;
-/** More than idle nodes send in a round trip. */
-const IDLE_BYTES_MAX = 8 * 1024;
 
 export function longLink(roundTripMs: number, lossPercent: number): LinkShape {
   return { roundTripMs, lossPercent, bytesPerSecond: 400 * MBIT_BYTES };
@@ -35,16 +31,6 @@ export async function openWanLink(shape: LinkShape, folder: string): Promise<Wan
   if (shape.lossPercent > 0) throw new SkippedCell(`only the packet link loses packets, and ${why}`);
   process.stdout.write(`no packet link: ${why}. Measuring over the lab's proxy, which is faster than real TCP.\n`);
   return openProxyLink(shape);
-}
-
-/** Returns the bytes that have crossed, once those that nobody waits for any more have done so too. */
-export async function settledBytes(link: WanLink): Promise<number> {
-  await eventually(async () => {
-    const before = await link.carriedBytes();
-    await pause(1.5 * link.shape.roundTripMs);
-    return (await link.carriedBytes()) - before < IDLE_BYTES_MAX;
-  });
-  return await link.carriedBytes();
 }
 
 /** Puts the lab's proxy in front of any server, for clients on loopback. */

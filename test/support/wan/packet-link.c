@@ -1,7 +1,7 @@
 // Two new network namespaces and a long link between them. It delays and drops packets, so the kernel's TCP sees the
 // distance and the loss. netem would do the same, but many kernels are built without it.
 //
-//     packet-link ROUND_TRIP_MS BYTES_PER_SECOND LOSS_PERCENT
+//     packet-link ROUND_TRIP_MS BYTES_PER_SECOND LOSS_PERCENT QUEUE_MS
 //
 // Prints the paths of the namespaces on one line. Each has a device `wan`. Ends when its standard input does.
 #define _GNU_SOURCE
@@ -22,7 +22,7 @@ enum { PACKETS_MAX = 1 << 16, MTU = 1500, TICK_MICROSECONDS = 500 };
 
 // All times are in seconds.
 typedef struct {
-  double round_trip, bytes_per_second, loss;
+  double round_trip, bytes_per_second, loss, queue;
 } Shape;
 
 typedef struct {
@@ -57,7 +57,7 @@ static int create_namespace(void) {
   return device;
 }
 
-// Like a router, the bottleneck queues the bytes of one round trip, and drops what exceeds that.
+// Like a router, the bottleneck queues packets, and drops those that would wait longer than `shape.queue`.
 static void take(Direction *direction, int source, Shape shape) {
   double time = now();
   if (direction->busy_until < time) direction->busy_until = time;
@@ -65,7 +65,7 @@ static void take(Direction *direction, int source, Shape shape) {
     Packet *packet = &direction->ring[direction->tail % PACKETS_MAX];
     packet->length = read(source, packet->bytes, MTU);
     if (packet->length <= 0) return;
-    if (drand48() < shape.loss || direction->busy_until - time > shape.round_trip) continue;
+    if (drand48() < shape.loss || direction->busy_until - time > shape.queue) continue;
     direction->busy_until += packet->length / shape.bytes_per_second;
     packet->due = direction->busy_until + shape.round_trip / 2;
     direction->tail++;
@@ -82,8 +82,8 @@ static void deliver(Direction *direction, int target) {
 }
 
 int main(int count, char **words) {
-  if (count != 4) errx(2, "usage: packet-link ROUND_TRIP_MS BYTES_PER_SECOND LOSS_PERCENT");
-  Shape shape = {atof(words[1]) / 1000, atof(words[2]), atof(words[3]) / 100};
+  if (count != 5) errx(2, "usage: packet-link ROUND_TRIP_MS BYTES_PER_SECOND LOSS_PERCENT QUEUE_MS");
+  Shape shape = {atof(words[1]) / 1000, atof(words[2]), atof(words[3]) / 100, atof(words[4]) / 1000};
   if (!(shape.round_trip > 0 && shape.bytes_per_second > 0)) errx(2, "the round trip and the rate must be above 0");
   srand48(getpid());
 

@@ -26,7 +26,8 @@ export async function openPacketLink(shape: LinkShape, folder: string): Promise<
   const program = join(folder, "packet-link");
   await run("cc", ["-O2", "-o", program, join(import.meta.dirname, "packet-link.c")]);
   await using opening = new AsyncDisposableStack();
-  const words = [shape.roundTripMs, shape.bytesPerSecond, shape.lossPercent].map(String);
+  const { roundTripMs, bytesPerSecond, lossPercent, queueMs = roundTripMs } = shape;
+  const words = [roundTripMs, bytesPerSecond, lossPercent, queueMs].map(String);
   const child = spawn(program, words, { stdio: ["pipe", "pipe", "inherit"] });
   const exited = once(child, "exit");
   opening.defer(async () => {
