@@ -9,6 +9,7 @@ import path from "node:path";
 import process from "node:process";
 import { FAULT_SHAPES } from "./faults/faults.ts";
 import { PROBES, type Probe } from "./model/probes.ts";
+import { PULLS_JUDGED } from "./pulls/pulls-run.ts";
 import { parseRunOptions, type RunOptions, type RunSpec, USAGE, UsageError } from "./runner/command-line.ts";
 import { type RunOutcome, runStory } from "./runner/run.ts";
 import { shrink } from "./runner/shrink.ts";
@@ -119,8 +120,10 @@ async function main(): Promise<number> {
   const failed: string[] = [];
   const sums: Sums = { virtualMs: 0, ops: 0, agreed: [], requests: new Map(), probes: new Map() };
   let runsWithJobs = 0;
+  let isOfPulls = false;
   for await (const { spec, outcome } of runAll(options)) {
     if (outcome.story.settings.buildMs !== undefined) runsWithJobs += 1;
+    isOfPulls ||= outcome.story.settings.pullPlan !== undefined;
     add(sums, outcome);
     if (outcome.findings.length > 0) {
       failed.push(spec.name);
@@ -136,7 +139,9 @@ async function main(): Promise<number> {
   summarise(sums, performance.now() - startedMs);
   const isVacuous = runsWithJobs > 1 && !sums.probes.has(RELEASE_EXAMINED);
   if (isVacuous) console.log("FAILED: no release job has succeeded during the faults, so none was examined");
-  return failed.length > 0 || isVacuous ? 1 : 0;
+  const isUnjudged = isOfPulls && !sums.requests.has(PULLS_JUDGED);
+  if (isUnjudged) console.log("FAILED: no pull was judged");
+  return failed.length > 0 || isVacuous || isUnjudged ? 1 : 0;
 }
 
 try {

@@ -2,7 +2,6 @@
 import type { Region } from "../../shared/cluster/identity.ts";
 import { invariant } from "../../shared/invariant.ts";
 import { type Digest, digestOf } from "../../shared/oci/digest.ts";
-import { OCI_IMAGE_MANIFEST } from "../../shared/oci/media-types.ts";
 import {
   parseReference,
   parseRepositoryName,
@@ -10,9 +9,9 @@ import {
   type RepositoryName,
 } from "../../shared/oci/reference.ts";
 import type { NodeHost } from "../host/node-host.ts";
+import { pushImage } from "../steps/push-image.ts";
 
 const { signal } = new AbortController();
-const actor = "client";
 
 export type Release = { readonly reference: Reference; readonly blobs: readonly Digest[]; isAcknowledged: boolean };
 
@@ -30,29 +29,13 @@ export class Service {
     const { repo } = this;
     const tag = `v${this.releases.length}`;
     const blobs = [100, 2_000, 30_000].map((size) => Buffer.alloc(size, `${repo}:${tag} `));
-    const [config, ...layers] = blobs.map((blob) => ({
-      mediaType: "application/octet-stream",
-      digest: digestOf(blob),
-      size: blob.length,
-    }));
-    const bytes = Buffer.from(JSON.stringify({ schemaVersion: 2, mediaType: OCI_IMAGE_MANIFEST, config, layers }));
     const release = {
       reference: parseReference(tag),
       blobs: blobs.map((blob) => digestOf(blob)),
       isAcknowledged: false,
     };
     this.releases.push(release);
-    await host.ask(async ({ operations }) => {
-      for (const blob of blobs) {
-        await operations.pushBlob({ repo, digest: digestOf(blob), body: once(blob), actor }, signal);
-      }
-      const precondition = { oneOf: undefined, noneOf: undefined };
-      const content = { bytes, contentType: undefined, tags: [] };
-      await operations.pushManifest.run(
-        { repo, reference: release.reference, ...content, precondition, actor },
-        signal,
-      );
-    });
+    await host.ask(async (node) => await pushImage(node, { repo, reference: release.reference, blobs }));
     release.isAcknowledged = true;
   }
 
@@ -85,8 +68,4 @@ export class Service {
     invariant(release !== undefined, "a run begins with a release");
     return release;
   }
-}
-
-async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
-  yield bytes;
 }

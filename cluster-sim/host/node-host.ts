@@ -8,7 +8,7 @@
  */
 import { type Advertised, createNode, type Node } from "../../nodes/node.ts";
 import type { Kv, KvWrite } from "../../nodes/ports/kv.ts";
-import type { NodeReport } from "../../nodes/ports/peers.ts";
+import type { NodeInfo, NodeReport } from "../../nodes/ports/peers.ts";
 import type { Random } from "../../nodes/ports/random.ts";
 import type { NodeId, Region } from "../../shared/cluster/identity.ts";
 import { type NodeConfig, parseNodeConfig } from "../../shared/config/config.ts";
@@ -31,7 +31,7 @@ import { BUILDS, type Build } from "./builds.ts";
 import type { Footprint, Footprints } from "./footprint.ts";
 import { hostKv } from "./host-kv.ts";
 import { EMPTY_STORE, everyRowOf, type HostStore, journaledStore, plainStore, type StoreImage } from "./host-store.ts";
-import { chopped, type Lie, lying, observed } from "./service-wrappers.ts";
+import { chopped, type Lie, lying, observed, tapped } from "./service-wrappers.ts";
 import { diskError, mayFence, type StorageFault } from "./storage-fault.ts";
 import { StoredOps } from "./stored-ops.ts";
 
@@ -62,6 +62,8 @@ export type HostDeps = {
   readonly onNamed: (blob: Digest, kept: Digest | undefined, holder: NodeHost) => void;
   /** Called when `holder`'s store no longer lists the blob. */
   readonly onRemoved?: (blob: Digest, holder: NodeHost) => void;
+  /** Called with each chunk of a blob that the node sends to a peer. */
+  readonly onSent?: (chunk: Uint8Array, receiver: NodeInfo) => void;
   /** Called when `holder` begins to wait for its disk or its store: one step on the way to being durable. */
   readonly onStep?: ((holder: NodeHost, forMs: number) => void) | undefined;
   readonly settings: Pick<
@@ -230,7 +232,7 @@ export class NodeHost {
   /** Starts the process, when none is alive. */
   async start(): Promise<void> {
     if (this.#life !== undefined || this.#isGone) return;
-    const { world, network, note } = this.#deps;
+    const { world, network, note, onSent } = this.#deps;
     const { opLogOpsMax, blobInlineBytesMax = 0, auditPeriodMs, isChopped, isUpgraded = false } = this.#deps.settings;
     this.#lives += 1;
     this.#commits = 0;
@@ -286,7 +288,7 @@ export class NodeHost {
       boot: node.self.boot,
       durableBoot: this.#self?.boot ?? 0,
     });
-    const honest = this.#deps.bounds.watching(node.peerService, this.name);
+    const honest = this.#deps.bounds.watching(tapped(node.peerService, onSent), this.name);
     const service = this.#deps.probes.watching(
       observed(
         lying(honest, () => this.lie),

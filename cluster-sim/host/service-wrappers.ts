@@ -3,7 +3,7 @@
  * session into frames as finely as it likes, and a faulty one may answer with anything. A lying node's own store is
  * intact, so a run goes on normally once the lie is over; what must never happen is that another node believes the lie.
  */
-import type { OpBatch, PeerService, PullFrame } from "../../nodes/ports/peers.ts";
+import type { NodeInfo, OpBatch, PeerService, PullFrame } from "../../nodes/ports/peers.ts";
 import type { Origin } from "../../shared/cluster/identity.ts";
 import { mapAsync } from "../../shared/collections/map-async.ts";
 import { decodeOp, encodeChange } from "../../shared/crdt/change.ts";
@@ -20,6 +20,24 @@ export function chopped(service: PeerService): PeerService {
   return (caller) => {
     const calls = service(caller);
     return { ...calls, pull: (have, signal) => oneByOne(calls.pull(have, signal)) };
+  };
+}
+
+/** Calls `onSent` with each chunk of a blob that leaves the node. */
+export function tapped(service: PeerService, onSent?: (chunk: Uint8Array, receiver: NodeInfo) => void): PeerService {
+  if (onSent === undefined) return service;
+  return (caller) => {
+    const calls = service(caller);
+    const tap = (chunk: Uint8Array): Uint8Array => {
+      onSent(chunk, caller);
+      return chunk;
+    };
+    return {
+      ...calls,
+      readUpload: (...read) => mapAsync(calls.readUpload(...read), tap),
+      readBatch: (...read) => mapAsync(calls.readBatch(...read), tap),
+      readBlob: (...read) => mapAsync(calls.readBlob(...read), tap),
+    };
   };
 }
 

@@ -22,6 +22,7 @@ export type Invariant =
   | "I21 availability"
   | "I22 liveness"
   | "I26 determinism"
+  | "I27 pull availability"
   | "counters agree"
   | "staleness as told"
   | "reports are true"

@@ -11,6 +11,7 @@ import type { Prng } from "../prng.ts";
 import type { AccountStep } from "./account-step.ts";
 import type { AutoStep } from "./auto-plan.ts";
 import type { EdgePlan } from "./edge-plan.ts";
+import type { PullPlan } from "./pull-plan.ts";
 import type { UpstreamStep } from "./upstream-plan.ts";
 
 export const SCENARIOS = [
@@ -41,6 +42,7 @@ export const SCENARIOS = [
   "upstreams",
   "edges",
   "auto",
+  "pulls",
   "sessions",
   "lite",
   "performance",
@@ -121,6 +123,8 @@ export type Settings = {
   readonly autoSteps?: readonly AutoStep[];
   /** The same for a run of `edges/`, whose hub has the `places`. */
   readonly edgePlan?: EdgePlan;
+  /** The same for a run of `pulls/`. */
+  readonly pullPlan?: PullPlan;
   /** Whether the cluster counts as upgraded, so that without a policy blobs move only when they are pulled. */
   readonly isUpgraded?: boolean;
   /** Keys of every node's configuration. With `gc`, garbage must be gone at the end. */
@@ -153,11 +157,12 @@ export type Settings = {
 const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   swarm: ["cut", "cut", "slow", "weather", "stall", "reset", "crash", "exit", "stop", "clock", "lie"],
   calm: [],
-  // These four have their faults among their steps.
+  // These five have their faults among their steps.
   accounts: [],
   upstreams: [],
   edges: [],
   auto: [],
+  pulls: [],
   cuts: ["cut", "slow"],
   weather: ["weather", "stall", "reset", "cut"],
   disks: ["ailment", "ailment", "rot", "crash"],
@@ -300,6 +305,7 @@ export function drawSettings(prng: Prng, scenario: Scenario, safetyMs: number): 
     auditPeriodMs: prng.branch("audit").pick([500, 5_000, ANTI_ENTROPY_PERIOD_MS]),
   };
   if (scenario === "promotions") return { ...drawn, ...drawBuilds(prng.branch("builds"), safetyMs) };
+  if (scenario === "pulls") return { ...drawn, ...drawRegions(prng.branch("regions"), count) };
   if (scenario === "garbage") return { ...drawn, ...drawGarbage(prng.branch("garbage"), drawn) };
   if (scenario === "lifecycle") {
     const garbage = drawGarbage(prng.branch("garbage"), drawn);
@@ -321,6 +327,13 @@ function drawFaults(prng: Prng, scenario: Scenario): readonly FaultKind[] {
 
 function placesIn(regions: readonly RegionName[]): readonly Place[] {
   return regions.map((region, index) => ({ name: parseNodeId(`n${index + 1}`), region, aheadMs: 0 }));
+}
+
+/** At least three regions, so that a broken link has a detour. */
+function drawRegions(prng: Prng, nodes: number): Partial<Settings> {
+  const regions: RegionName[] = ["us-east", "eu-west", "ap-south"];
+  while (regions.length < nodes) regions.push(prng.pick<RegionName>([...regions, "sa-east"]));
+  return { places: placesIn(regions), auditPeriodMs: ANTI_ENTROPY_PERIOD_MS };
 }
 
 /** Short periods, more deletes than pushes, and calm stretches in which all members can confirm them. */

@@ -24,6 +24,8 @@ export type LineQuality = {
   readonly connectionBytesPerSecond: number;
   /** Share of the calls with one request and one answer whose request arrives twice. */
   readonly repeats: number;
+  /** A larger message is lost each time that it is sent, as with a wrong MTU, and holds up the rest of its stream. */
+  readonly messageBytesMax: number;
 };
 
 /** Calls `deliver` when the message has arrived. `bytes` is its size, which matters where bandwidth is limited. */
@@ -37,9 +39,10 @@ const CLEAR: LineQuality = {
   bytesPerSecond: 0,
   connectionBytesPerSecond: 0,
   repeats: 0,
+  messageBytesMax: Number.POSITIVE_INFINITY,
 };
 /** Size of the frame around each message. */
-const ENVELOPE_BYTES = 60;
+export const ENVELOPE_BYTES = 60;
 /** Minimum time before a sender sends again, as in Linux; it doubles each time. */
 const RESEND_MS_MIN = 200;
 const RESENDS_MAX = 6;
@@ -48,6 +51,8 @@ export class SimLine {
   readonly #world: World;
   readonly #prng: Prng;
   readonly #held: (() => void)[] = [];
+  /** Deliveries that wait for a larger `messageBytesMax`. */
+  readonly #blocked: (() => void)[] = [];
   readonly #weather = new Set<Partial<LineQuality>>();
   #baseline: LineQuality = CLEAR;
   #quality: LineQuality = CLEAR;
@@ -109,11 +114,14 @@ export class SimLine {
   transport(connection?: number): Carry {
     let lastMs = 0;
     // Each arrival delivers the oldest message: a cut and a stall may release them in another order.
-    const underWay: (() => void)[] = [];
-    const deliverOldest = (): void => underWay.shift()?.();
+    const underWay: { readonly deliver: () => void; readonly bytes: number }[] = [];
+    const deliverOldest = (): void => {
+      if ((underWay[0]?.bytes ?? 0) > this.#quality.messageBytesMax) this.#blocked.push(deliverOldest);
+      else underWay.shift()?.deliver();
+    };
     return (deliver, bytes = 0) => {
       lastMs = Math.max(lastMs, this.#arrivalMs(bytes), this.#arrivalMsOn(connection, bytes));
-      underWay.push(deliver);
+      underWay.push({ deliver, bytes });
       this.#carryUntil(lastMs, deliverOldest);
     };
   }
@@ -123,6 +131,7 @@ export class SimLine {
       (mixed, weather) => ({ ...mixed, ...weather }),
       this.#baseline,
     );
+    for (const deliver of this.#blocked.splice(0)) this.#carryUntil(this.#world.nowMs, deliver);
   }
 
   #arrivalMs(bytes: number): number {

@@ -9,6 +9,7 @@ import type { NodeInfo, PeerAddress, PeerLink, PeerService, Peers } from "../../
 import type { Timer } from "../../nodes/ports/timers.ts";
 import type { NodeId } from "../../shared/cluster/identity.ts";
 import type { World } from "../world.ts";
+import { Bottleneck, type ThinLink } from "./bottleneck.ts";
 import type { Message } from "./event-log.ts";
 import {
   type Ask,
@@ -59,6 +60,8 @@ export class SimNetwork {
   readonly #listeners = new Map<PeerAddress, Listener>();
   /** By source, then by target. */
   readonly #lines = new Map<NodeId, Map<NodeId, Partial<Record<Plane, SimLine>>>>();
+  /** By source, then by target. */
+  readonly #bottlenecks = new Map<NodeId, Map<NodeId, Bottleneck>>();
   readonly #running = new Set<Connection>();
   readonly #links = new Set<Link>();
   /** Number of calls that their callers wait for, by the nonce of the process. */
@@ -150,9 +153,15 @@ export class SimNetwork {
     for (const line of this.#linesOf(right, left)) line.set(quality);
   }
 
+  /** Makes the link between two nodes thin in both directions, for the calls that begin from now on. */
+  throttle(left: NodeId, right: NodeId, link: ThinLink): void {
+    this.#bottlenecks.getOrInsert(left, new Map()).set(right, new Bottleneck(this.#world, link));
+    this.#bottlenecks.getOrInsert(right, new Map()).set(left, new Bottleneck(this.#world, link));
+  }
+
   /** Lays weather on the lines from `source` to `target`. Returns the function that lifts it. */
-  lay(source: NodeId, target: NodeId, quality: Partial<LineQuality>): () => void {
-    const lifts = this.#linesOf(source, target).map((line) => line.lay(quality));
+  lay(source: NodeId, target: NodeId, quality: Partial<LineQuality>, planes: readonly Plane[] = PLANES): () => void {
+    const lifts = planes.map((plane) => this.#line(source, target, plane).lay(quality));
     return () => {
       for (const lift of lifts) lift();
     };
@@ -208,11 +217,14 @@ export class SimNetwork {
     using _ = this.#counted(dialled);
     const listener = this.#listenerAt(dialled) ?? (await this.#waitUntilTimeout(dialled));
     if (dialled.connection !== undefined) this.#blobConnections.get(dialled.link.address)?.add(dialled.connection);
-    const call = new SimCall(dialled.link.nodeInfo(), listener, this.#ways(dialled, listener), ask);
+    let isOver = false;
+    const ways = this.#ways(dialled, listener, () => isOver);
+    const call = new SimCall(dialled.link.nodeInfo(), listener, ways, ask);
     const connection = this.#begin(dialled, listener, call);
     try {
       yield* call.run(sent, dialled.signal);
     } finally {
+      isOver = true;
       this.#end(connection);
     }
   }
@@ -279,11 +291,12 @@ export class SimNetwork {
     throw signal.aborted ? cancelled(signal) : unreachableError(link.address);
   }
 
-  #ways({ link: { self }, plane, connection }: Dialled, listener: Listener): Ways {
-    return {
-      there: this.#transport(self.node, listener.self.node, plane),
-      back: this.#transport(listener.self.node, self.node, plane, connection),
+  #ways({ link: { self }, plane, connection }: Dialled, listener: Listener, isOver = (): boolean => false): Ways {
+    const way = (source: NodeId, target: NodeId, blobConnection?: number): Carry => {
+      const carry = this.#transport(source, target, plane, blobConnection);
+      return this.#bottlenecks.get(source)?.get(target)?.before(carry, isOver) ?? carry;
     };
+    return { there: way(self.node, listener.self.node), back: way(listener.self.node, self.node, connection) };
   }
 
   #transport(source: NodeId, target: NodeId, plane: Plane, connection?: number): Carry {

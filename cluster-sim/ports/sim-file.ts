@@ -10,6 +10,8 @@ const SPENT = 0xdd;
 export class SimFile {
   #bytes: Buffer;
   #size: number;
+  /** Checkers ask for the digest of an unchanged file many times. */
+  readonly #digests = new Map<DigestAlgorithm, Digest>();
 
   constructor(bytes: Uint8Array = new Uint8Array()) {
     this.#bytes = Buffer.from(bytes);
@@ -29,10 +31,12 @@ export class SimFile {
     }
     this.#bytes.set(bytes, this.#size);
     this.#size = size;
+    this.#digests.clear();
   }
 
   truncate(size: number): void {
     this.#size = Math.min(size, this.#size);
+    this.#digests.clear();
   }
 
   /** Returns a copy in which one bit in the middle is flipped. */
@@ -44,7 +48,9 @@ export class SimFile {
   }
 
   digest(algorithm: DigestAlgorithm): Digest {
-    return digestFromHex(algorithm, hash(algorithm, this.#bytes.subarray(0, this.#size), "hex"));
+    return this.#digests.getOrInsertComputed(algorithm, () =>
+      digestFromHex(algorithm, hash(algorithm, this.#bytes.subarray(0, this.#size), "hex")),
+    );
   }
 
   /** `step` is awaited before each chunk, and stands for the time that reading takes. */

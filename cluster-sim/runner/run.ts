@@ -47,6 +47,7 @@ import { Probes } from "../model/probes.ts";
 import type { Place } from "../model/settings.ts";
 import { latencyMsBetween } from "../network/regions.ts";
 import { SimNetwork } from "../network/sim-network.ts";
+import { PullsRun } from "../pulls/pulls-run.ts";
 import type { RunOutcome, Telling } from "../report/outcome.ts";
 import type { Story } from "../stories/story.ts";
 import { Trace } from "../trace.ts";
@@ -87,6 +88,7 @@ function runOf(story: Story, telling: Telling): Pick<Run, "play" | "mistake"> {
   if (story.settings.accountSteps !== undefined) return new AccountsRun(story, telling);
   if (story.settings.autoSteps !== undefined) return new AutoRun(story, telling);
   if (story.settings.edgePlan !== undefined) return new EdgesRun(story, story.settings.edgePlan, telling);
+  if (story.settings.pullPlan !== undefined) return new PullsRun(story, story.settings.pullPlan, telling);
   return story.settings.upstreamSteps === undefined ? new Run(story, telling) : new UpstreamsRun(story, telling);
 }
 

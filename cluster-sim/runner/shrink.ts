@@ -93,7 +93,13 @@ class Shrinking {
       ...this.story,
       settings: { ...settings, autoSteps },
     }));
-    const { edgePlan } = settings;
+    const { edgePlan, pullPlan } = settings;
+    if (pullPlan !== undefined) {
+      await this.#dropItems(pullPlan.steps, (steps) => ({
+        ...this.story,
+        settings: { ...settings, pullPlan: { ...pullPlan, steps } },
+      }));
+    }
     if (edgePlan === undefined) return;
     await this.#dropItems(edgePlan.steps, (steps) => ({
       ...this.story,

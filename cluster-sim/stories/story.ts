@@ -13,6 +13,7 @@ import { planAccounts } from "../model/account-plan.ts";
 import { planAuto } from "../model/auto-plan.ts";
 import { planEdges } from "../model/edge-plan.ts";
 import { planOperators, planRetries } from "../model/policies.ts";
+import { planPulls } from "../model/pull-plan.ts";
 import { planBuilds, planJobs } from "../model/release-plan.ts";
 import { drawSettings, type Scenario, type Settings } from "../model/settings.ts";
 import { planUpstreams } from "../model/upstream-plan.ts";
@@ -46,6 +47,10 @@ export function drawStory({ seed, scenario, safetyMs }: Drawing): Story {
   if (scenario === "auto") {
     const autoSteps = planAuto(prng.branch("auto"), nodes, safetyMs);
     return { seed, settings: { ...settings, autoSteps }, faults: [], work: [] };
+  }
+  if (scenario === "pulls") {
+    const pullPlan = planPulls(prng.branch("pulls"), settings.places, safetyMs);
+    return { seed, settings: { ...settings, pullPlan }, faults: [], work: [] };
   }
   if (scenario === "upstreams") {
     const upstreamSteps = planUpstreams(prng.branch("upstreams"), nodes, safetyMs);

@@ -77,6 +77,39 @@ describe("disturbances on a simulated link", () => {
     expect(Math.round(world.nowMs)).toBe(80 + 2_000 + 12);
   });
 
+  test("delay other calls by the depth of a queue that a download fills, until that is cancelled", async () => {
+    const made = pair({
+      async *readBlob() {
+        for (let chunk = 0; chunk < 16; chunk += 1) yield new Uint8Array(250_000);
+      },
+    });
+    made.network.throttle(EU.node, US.node, { bytesPerSecond: 250_000, queueMs: 3_000 });
+    const download = made.link.readBlob(LAYER, 0, NEVER)[Symbol.asyncIterator]();
+
+    await made.world.run(download.next());
+    const firstChunkMs = made.world.nowMs;
+    const during = await roundTripsMs(made, 2);
+    await download.return?.();
+    const after = await roundTripsMs(made, 2);
+
+    expect([firstChunkMs, ...during, ...after].map((ms) => Math.round(ms / 1_000))).toEqual([1, 3, 3, 3, 0]);
+  });
+
+  test("hold up a stream at its first large message, while small ones pass", async () => {
+    const made = pair({
+      async *readBlob() {
+        for (const bytes of [100, 2_000, 200]) yield new Uint8Array(bytes);
+      },
+    });
+    const { world, network, link } = made;
+    world.after(5_000, network.lay(EU.node, US.node, { messageBytesMax: 1_400 }));
+
+    const arrivals = Array.fromAsync(link.readBlob(LAYER, 0, NEVER), ({ length }) => `${length} at ${world.nowMs}`);
+
+    expect(await roundTripsMs(made, 2)).toEqual([80, 80]);
+    expect(await world.run(arrivals)).toEqual(["100 at 80", "2000 at 5000", "200 at 5000"]);
+  });
+
   test("can deliver a request twice, while the caller gets one answer", async () => {
     let asked = 0;
     const { world, network, link } = pair({
