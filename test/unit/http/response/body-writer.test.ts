@@ -7,6 +7,7 @@ import { TLSSocket } from "node:tls";
 import { describe, expect, test } from "vitest";
 import { BulkScheduler } from "../../../../nodes/http/bulk/bulk-scheduler.ts";
 import { FileCopier } from "../../../../nodes/http/bulk/file-copier.ts";
+import { ROUND_ROBIN_LENGTH_MAX } from "../../../../nodes/http/bulk/slot-queue.ts";
 import { LoopBudget } from "../../../../nodes/http/limits/loop-budget.ts";
 import { MemoryBudget } from "../../../../nodes/http/limits/memory-budget.ts";
 import { RequestBody } from "../../../../nodes/http/request/request-body.ts";
@@ -76,10 +77,13 @@ function wireOf(request: IncomingMessage, response: ServerResponse): ResponseCon
 }
 
 /** Sends two requests at once. Returns the answers, and how many bytes each is said to have sent. */
-async function answers(body: Stream): Promise<{ readonly texts: readonly string[]; readonly sent: readonly number[] }> {
+async function answers(
+  body: Stream,
+  scheduler = new BulkScheduler(() => undefined),
+): Promise<{ readonly texts: readonly string[]; readonly sent: readonly number[] }> {
   const sending: Promise<number>[] = [];
   const server = createServer((request, response) => {
-    const wire = wireOf(request, response);
+    const wire = { ...wireOf(request, response), scheduler };
     sending.push(sendReply({ status: 200, headers: {}, body }, wire));
   }).listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -151,4 +155,23 @@ test("bytes in memory reach a slow client complete", needs("linux"), async () =>
 
 test("an encrypted connection exposes no file descriptor, because writing to it would bypass the encryption", () => {
   expect(fileDescriptorOf(new TLSSocket(new Socket()))).toBeUndefined();
+});
+
+test("a short body goes before the older layers of a long queue", async () => {
+  const scheduler = new BulkScheduler(() => undefined);
+  const [rank, ended] = [performance.now(), new AbortController()];
+  const sendEndlessLayer = async (): Promise<void> => {
+    while (true) (await scheduler.streams.acquire(rank, ended.signal)).release();
+  };
+  const layers = Promise.allSettled(Array.from({ length: 2 * ROUND_ROBIN_LENGTH_MAX }, sendEndlessLayer));
+  const text = TEXT.slice(0, 256 * 1024);
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    yield Buffer.from(text);
+  }
+
+  const body = { kind: "stream", length: text.length, chunks, close: async () => {} } as const;
+  const { texts } = await answers(body, scheduler).finally(() => ended.abort());
+  await layers;
+
+  expect(texts).toEqual([text, text]);
 });
