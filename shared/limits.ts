@@ -162,7 +162,10 @@ export const BLOB_MEMORY_BYTES_MAX = 64 * MIB;
 
 /** Versions of the protocol between nodes that this one speaks; two nodes need one in common. */
 export const PROTOCOL_VERSION_MIN = 1;
-export const PROTOCOL_VERSION_MAX = 5;
+export const PROTOCOL_VERSION_MAX = 6;
+
+/** How long a handshake or a search for holders still accepts an answer, after its caller has stopped waiting. */
+export const LATE_ANSWER_MS_MAX = 15_000;
 
 export const OFFERS_PER_CALL_MAX = 1_000;
 /** How long after its commit an upload is still streamed to other regions. Pulls there wait meanwhile. */

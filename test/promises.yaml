@@ -126,6 +126,9 @@ policy:
     - simulation/placement/availability: a signed image under a write concern
   Bandwidth limits:
     - simulation/blobs/transfers: ends for a blob as soon as a client waits
+  A pull succeeds while:
+    - simulation/blobs/broken-links: a pull goes through a member
+    - simulation/blobs/broken-links: a pull that begins
   A partitioned node:
     - simulation/placement/availability: a partitioned node obeys
     - integration/cli/policy: apply names the node that has not confirmed

@@ -58,6 +58,18 @@ tests:
           - exp_labels: { source: eu, target: ap, severity: critical }
             exp_annotations: { summary: "Region eu reaches no node of ap." }
 
+  - name: a link passes no layers
+    interval: 1m
+    input_series:
+      - { series: 'meridian_peer_link_stalled{instance="ap-1", peer="eu-1"}', values: "1x10" }
+    alert_rule_test:
+      - { alertname: MeridianLinkStalled, eval_time: 1m, exp_alerts: [] }
+      - alertname: MeridianLinkStalled
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { instance: ap-1, peer: eu-1, severity: critical }
+            exp_annotations: { summary: "No layers arrive at ap-1 from eu-1, which answers: check the MTU." }
+
   - name: a node refuses writes, unless it was told to leave
     interval: 1m
     input_series:

@@ -33,7 +33,7 @@ import type { UpstreamAccess } from "./upstreams/upstream-access.ts";
 export type PeerServiceDeps = EarlyCopy & {
   readonly ownInfo: () => NodeInfo;
   readonly metadata: Metadata;
-  readonly transfers: Pick<Transfers, "serveBlobs" | "serveBatch" | "limiter" | "fetchers">;
+  readonly transfers: Pick<Transfers, "serveBlobs" | "serveBatch" | "relay" | "limiter" | "fetchers">;
   readonly upstreamAccess: Pick<UpstreamAccess, "relayForPeer">;
   readonly blobs: Blobs;
   readonly addWins: GcDeps["addWins"];
@@ -74,7 +74,7 @@ function assertUniqueName({ directory }: PeerServiceDeps, caller: NodeInfo): voi
 
 function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
   const { metadata, replicate, membership, placement } = deps;
-  const { serveBlobs, serveBatch, limiter, fetchers } = deps.transfers;
+  const { serveBlobs, serveBatch, relay, limiter, fetchers } = deps.transfers;
   return {
     handshake: async (nodeInfo) => {
       deps.directory.reportInboundCall(nodeInfo);
@@ -84,6 +84,8 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     probeFor: async (request, signal) => await membership.driver.probeFor(request, signal),
     gossip: async (news) => await Promise.resolve(membership.receiveGossip(caller.node, news)),
     compareMembers: async (compared) => await Promise.resolve(membership.driver.compare(caller.node, compared)),
+    reaches: async (nodes) => await Promise.resolve(relay.reaches(caller, nodes)),
+    forward: async (node, call, signal) => await relay.forward(caller, node, call, signal),
     replicate: (acks, signal) => replicate.publish(caller, acks, signal),
     pull: (have, signal) => replicate.servePull(have, signal),
     lookup: async (repo, reference) => await metadata.lookup(repo, reference),
@@ -124,11 +126,11 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     purge: async (step, signal) => await deps.gc.purgeStep(step, signal),
     hold: async (request, signal) => await placement.holdImage.run(request, signal),
     checkStore: async (request, signal) => await deps.blobs.checkPage(request, signal),
-    readBlob: (digest, offset, signal, options) =>
-      serveBlobs.read(
-        { ...options, region: caller.region, checksRanges: supports(caller, "rangeChecks"), digest, offset },
-        signal,
-      ),
+    readBlob: (digest, offset, signal, options) => {
+      const read = { ...options, digest, offset };
+      if (read.holder !== undefined) return relay.read(caller, read, signal);
+      return serveBlobs.read({ ...read, region: caller.region, checksRanges: supports(caller, "rangeChecks") }, signal);
+    },
     readBatch: (request, signal) => serveBatch(caller.region, request, signal),
     chooseFetcher: async (digest, proposed) => await Promise.resolve(fetchers.choose(digest, proposed)),
     askUpstream: async (question, signal) => await deps.upstreamAccess.relayForPeer(caller.region, question, signal),

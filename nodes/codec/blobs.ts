@@ -77,17 +77,20 @@ export function readRequestToMessage(digest: Digest, offset: number, options: Re
     isPiece,
     isOnDemand: options.isOnDemand === true,
     ...optional,
+    ...(options.holder === undefined ? {} : { holder: options.holder }),
   };
 }
 
 export function readRequestFromMessage(message: ReadRequest__Output): ReadArgs {
-  const { repository: repo, length, isBackground, isRelayed, isFromUpstream, isPiece } = message;
+  const { repository: repo, length, isBackground, isRelayed, isFromUpstream, isPiece, holder } = message;
+  if (holder !== undefined && !isNodeId(holder)) throw new MalformedMessageError("a holder is not the name of a node");
   if (repo !== undefined && !isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
   const options = {
     repo,
     length: length === undefined ? undefined : integer(length),
     isBackground,
     isRelayed,
+    ...(holder === undefined ? {} : { holder }),
     ...(message.isOnDemand ? { isOnDemand: true } : {}),
     isFromUpstream,
     isPiece,

@@ -96,6 +96,15 @@ import {
   repositoryPullsToMessage,
 } from "./pulls.ts";
 import {
+  forwardAnswerFromMessage,
+  forwardAnswerToMessage,
+  forwardRequestFromMessage,
+  forwardRequestToMessage,
+  nodesFromMessage,
+  reachedFromMessage,
+  reachedToMessage,
+} from "./relay.ts";
+import {
   publisherFrameFromMessage,
   publisherFrameToMessage,
   pullFrameFromMessage,
@@ -145,6 +154,15 @@ const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = 
       ({ brief }, signal) => [signal, brief ? "brief" : undefined],
     ],
     response: [reportToMessage, reportFromMessage],
+  }),
+
+  reaches: unary((proto: Proto) => proto.relay.Reaches, "control", {
+    request: [(nodes) => ({ nodes: [...nodes] }), (message, signal) => [nodesFromMessage(message), signal]],
+    response: [(peers) => ({ peers: peers.map(reachedToMessage) }), ({ peers }) => peers.map(reachedFromMessage)],
+  }),
+  forward: unary((proto: Proto) => proto.relay.Forward, "metadata", {
+    request: [forwardRequestToMessage, (message, signal) => [...forwardRequestFromMessage(message), signal]],
+    response: [forwardAnswerToMessage, forwardAnswerFromMessage],
   }),
 
   replicate: duplex((proto: Proto) => proto.metadata.Replicate, {

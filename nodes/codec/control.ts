@@ -90,6 +90,7 @@ export function reportToMessage(report: NodeReport): NodeReportMessage {
     upstreamsJson: report.upstreams === undefined ? "" : JSON.stringify(report.upstreams),
     syncJson: report.sync === undefined ? "" : JSON.stringify(report.sync),
     undialable: [...(report.undialable ?? [])],
+    brokenLinks: [...(report.brokenLinks ?? [])],
     unlisted: [...(report.unlisted ?? [])],
     domainReportJson: report.domainReport === undefined ? "" : JSON.stringify(report.domainReport),
     writeRefusal: report.writeRefusal ?? "",
@@ -147,6 +148,7 @@ export function reportFromMessage(message: NodeReport__Output): NodeReport {
       ? {}
       : { sync: required(parseSyncReports(message.syncJson), "a report on following or exporting is malformed") }),
     ...(message.undialable.length === 0 ? {} : { undialable: message.undialable }),
+    ...(message.brokenLinks.length === 0 ? {} : { brokenLinks: message.brokenLinks }),
     ...(message.unlisted.length === 0 ? {} : { unlisted: message.unlisted }),
     ...(message.domainReportJson === "" ? {} : { domainReport: decodeDomainReport(message.domainReportJson) }),
   };

@@ -5,6 +5,7 @@ import type { HealthDefinition } from "../../proto/gen/grpc/health/v1/Health.ts"
 import type { BlobsDefinition } from "../../proto/gen/meridian/v1/Blobs.ts";
 import type { ControlDefinition } from "../../proto/gen/meridian/v1/Control.ts";
 import type { MetadataDefinition } from "../../proto/gen/meridian/v1/Metadata.ts";
+import type { RelayDefinition } from "../../proto/gen/meridian/v1/Relay.ts";
 import { invariant } from "../../shared/invariant.ts";
 import { packageFile } from "../../shared/package-files.ts";
 
@@ -13,6 +14,7 @@ const FILES = [
   "meridian/v1/control.proto",
   "meridian/v1/metadata.proto",
   "meridian/v1/blobs.proto",
+  "meridian/v1/relay.proto",
   "grpc/health/v1/health.proto",
 ];
 
@@ -20,6 +22,7 @@ export type Proto = {
   readonly control: ControlDefinition;
   readonly metadata: MetadataDefinition;
   readonly blobs: BlobsDefinition;
+  readonly relay: RelayDefinition;
   readonly health: HealthDefinition;
 };
 
@@ -43,6 +46,7 @@ function readProto(): Proto {
     control: getService(loaded, "meridian.v1.Control", isControl),
     metadata: getService(loaded, "meridian.v1.Metadata", isMetadata),
     blobs: getService(loaded, "meridian.v1.Blobs", isBlobs),
+    relay: getService(loaded, "meridian.v1.Relay", isRelay),
     health: getService(loaded, "grpc.health.v1.Health", isHealth),
   };
 }
@@ -71,6 +75,10 @@ function isMetadata(definition: unknown): definition is MetadataDefinition {
 
 function isBlobs(definition: unknown): definition is BlobsDefinition {
   return hasMethods(definition, "Have", "Keep", "Hold", "Read");
+}
+
+function isRelay(definition: unknown): definition is RelayDefinition {
+  return hasMethods(definition, "Reaches", "Forward");
 }
 
 function isHealth(definition: unknown): definition is HealthDefinition {

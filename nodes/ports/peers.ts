@@ -8,7 +8,12 @@
  */
 
 import type { UnadmittedJson } from "../../shared/api/admission.ts";
-import type { CertificateJson, FailingOperationJson, MissingBackendJson } from "../../shared/api/cluster.ts";
+import type {
+  BrokenLinkJson,
+  CertificateJson,
+  FailingOperationJson,
+  MissingBackendJson,
+} from "../../shared/api/cluster.ts";
 import type { EdgeRecordsPage, EdgeRecordsRequest } from "../../shared/api/edge-records.ts";
 import type { LateEventsJson, WebhookStatusJson } from "../../shared/api/events.ts";
 import type { GcAction, GcReport } from "../../shared/api/gc.ts";
@@ -196,6 +201,8 @@ export type ReadOptions = Partial<PooledRead> & {
    * 4 the callee sends no bytes that are unverified in `repo`, and with `isRelayed` it may go through another fetcher.
    */
   readonly isFromUpstream?: boolean;
+  /** Asks the callee to pass on the bytes from this member, without storing them. Since protocol 6. */
+  readonly holder?: NodeId;
 };
 
 /** `repo` is the repository for which the blob is read. A blob of another size counts as absent. */
@@ -306,6 +313,8 @@ export type NodeReport = {
    * Nodes that keep calling this one, but that it cannot dial. Absent if there are none, and before protocol version 4.
    */
   readonly undialable?: readonly string[];
+  /** Absent if there are none, in a brief report, and before protocol version 6. */
+  readonly brokenLinks?: readonly BrokenLinkJson[];
   /** Members missing from the configuration of a load balancer that polls the node. Absent if none, or if brief. */
   readonly unlisted?: readonly MissingBackendJson[];
   /** Nodes that are waiting here for admission. Absent if there are none, and before protocol version 4. */
@@ -378,6 +387,39 @@ export type CompareMembersRequest = {
   readonly news: readonly MemberUpdate[];
 };
 
+/** A node's direct link to a member. `cluster/membership/peer-directory.ts` documents the fields. */
+export type ReachedPeer = {
+  readonly nodeInfo: NodeInfo;
+  readonly roundTripMs: number;
+  readonly timeoutMsMin: number;
+  readonly isStalled: boolean;
+};
+
+/** The calls that may take a detour, with their arguments. */
+export type ForwardedCall =
+  | {
+      readonly kind: "have";
+      readonly repo: RepositoryName | undefined;
+      readonly digests: readonly Digest[];
+      readonly pinMs: number | undefined;
+    }
+  | { readonly kind: "hold"; readonly request: HoldRequest }
+  | {
+      readonly kind: "describeImage";
+      readonly repo: RepositoryName;
+      readonly reference: Reference;
+      readonly lease: Lease | undefined;
+    }
+  | { readonly kind: "report"; readonly detail: "brief" | undefined };
+
+/** Has the result of the call, or no field if the member could not be reached. */
+export type ForwardedAnswer = {
+  readonly found?: readonly BlobFound[];
+  readonly isHeld?: boolean;
+  readonly image?: ImageState;
+  readonly report?: NodeReport;
+};
+
 /**
  * Calls throw a `PeerError` (shared/cluster/peer-error.ts) when the peer cannot be reached, answers with an error, or `signal`
  * aborts.
@@ -393,6 +435,10 @@ export type PeerCalls = {
     compared: CompareMembersRequest,
     signal: AbortSignal,
   ) => Promise<readonly MemberUpdate[] | undefined>;
+  /** Returns those of `nodes` to which the callee has a direct link. Since protocol 6, like `forward`. */
+  readonly reaches: (nodes: readonly NodeId[], signal: AbortSignal) => Promise<readonly ReachedPeer[]>;
+  /** Makes the callee call `node`, which the caller cannot reach. */
+  readonly forward: (node: NodeId, call: ForwardedCall, signal: AbortSignal) => Promise<ForwardedAnswer>;
   /** Ends when either side ends or `signal` aborts. */
   readonly replicate: (acks: AsyncIterable<SubscriberFrame>, signal: AbortSignal) => AsyncIterable<PublisherFrame>;
   /** Returns everything that the callee holds and `have` does not include. */

@@ -18,6 +18,9 @@
  * this node interrupts itself blames nobody and counts as no round; that happens when priorities change, and a few
  * times for a faster holder.
  *
+ * A peer that does not answer may hold the blob. So the rounds go on while a search is incomplete, and a new path to a
+ * peer repeats the search at once, a limited number of times.
+ *
  * When no holder is left, the driver (the code that performs this state machine's effects) may supply a limited number
  * of *fallbacks*, one at a time: routes to an upstream registry, treated like holders but dropped when they fail.
  */
@@ -40,8 +43,10 @@ export const BLOB_FETCH_PROGRESS_BYTES = 1024 * 1024;
 
 /** Maximum number of switches to a faster holder in one transfer. Each drops the bytes that are in flight. */
 const SWITCHES_MAX = 4;
+/** Maximum number of searches without progress that are repeated because a path has changed. */
+const REPEATED_SEARCHES_MAX = 16;
 
-/** The name of a node, or the one that the driver has given to a fallback. */
+/** The name of a node or of a detour to it, or the one that the driver has given to a fallback. */
 type HolderName = string;
 
 /** A node that says it holds the blob. */
@@ -66,8 +71,16 @@ export type BlobFetchInput = { readonly nowMs: number } & (
   | { readonly kind: "found"; readonly holder: Holder }
   /**
    * Every peer that was asked has answered or failed to. `peersLeft` more were not asked, because others hold the blob.
+   * `isIncomplete`: some member has not answered, and may do so in a moment.
    */
-  | { readonly kind: "searched"; readonly peersLeft: number; readonly mayFallBack?: boolean }
+  | {
+      readonly kind: "searched";
+      readonly peersLeft: number;
+      readonly mayFallBack?: boolean;
+      readonly isIncomplete?: boolean;
+    }
+  /** A peer or a detour that the last search lacked can be asked now. */
+  | { readonly kind: "path-added" }
   | { readonly kind: "fallback"; readonly holder: Holder | undefined }
   /** The driver is waiting for more bytes. The stall timeout starts after `graceMs`, or at once. */
   | { readonly kind: "waiting"; readonly read: number; readonly graceMs?: number; readonly isSplit?: boolean }
@@ -148,6 +161,9 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
   #isSearching = false;
   /** Number of peers that were not asked in the last search. */
   #peersLeft = 0;
+  #isIncomplete = false;
+  #hasNewPath = false;
+  #repeatedSearches = 0;
   /** Rounds since the last progress, including the current one. */
   #round = 0;
   #mayFallBack = false;
@@ -185,8 +201,12 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
       case "searched":
         this.#isSearching = false;
         this.#peersLeft = input.peersLeft;
+        this.#isIncomplete = input.isIncomplete === true;
         this.#mayFallBack = input.mayFallBack === true;
         return this.#phase.kind === "seeking" ? this.#proceed(input.nowMs) : [];
+      case "path-added":
+        this.#hasNewPath = this.#repeatedSearches < REPEATED_SEARCHES_MAX;
+        return this.#hasNewPath && this.#phase.kind === "pausing" ? this.#repeatSearch() : [];
       case "fallback":
         return this.#onFallback(input.holder, input.nowMs);
       case "waiting":
@@ -217,9 +237,16 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
 
   #search(): readonly BlobFetchEffect[] {
     this.#round += 1;
+    this.#hasNewPath = false;
     this.#isSearching = true;
     this.#phase = { kind: "seeking" };
     return [{ kind: "search", round: this.#round }];
+  }
+
+  #repeatSearch(): readonly BlobFetchEffect[] {
+    this.#repeatedSearches += 1;
+    this.#round -= 1;
+    return this.#search();
   }
 
   #onFound(holder: Holder, nowMs: number): readonly BlobFetchEffect[] {
@@ -278,6 +305,7 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
     if (received >= this.#progressOffset + BLOB_FETCH_PROGRESS_BYTES) {
       this.#progressOffset = received;
       this.#round = 1;
+      this.#repeatedSearches = 0;
       this.#tried.clear();
     }
     // Anything beyond the announced size is ignored: the digest decides whether the bytes up to there are right.
@@ -404,11 +432,12 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
   }
 
   #nextRound(nowMs: number): readonly BlobFetchEffect[] {
+    if (this.#hasNewPath) return this.#repeatSearch();
     const hasHolder = [...this.#holders.keys()].some((node) => !this.#excluded.has(node));
-    const maySucceed = hasHolder || this.#peersLeft > 0;
+    const maySucceed = hasHolder || this.#isIncomplete || this.#peersLeft > 0;
     if (!maySucceed || this.#round >= BLOB_FETCH_ROUNDS_MAX) {
       this.#phase = { kind: "over" };
-      if (hasHolder) return [{ kind: "give-up", reason: "unreachable" }];
+      if (hasHolder || this.#isIncomplete) return [{ kind: "give-up", reason: "unreachable" }];
       return [{ kind: "give-up", reason: this.#holders.size === 0 ? "absent" : "wrong" }];
     }
     const untilMs = nowMs + backoffMs({ firstMs: BLOB_FETCH_PAUSE_MS }, this.#round);

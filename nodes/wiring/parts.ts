@@ -46,6 +46,7 @@ import { PeerDirectory } from "../cluster/membership/peer-directory.ts";
 import { discoverSeeds } from "../cluster/membership/seed-discovery.ts";
 import { openUpgradeState } from "../cluster/membership/upgrade-state.ts";
 import { warnOfSharedRegistry } from "../cluster/membership/warn-of-shared-registry.ts";
+import { Paths } from "../cluster/paths/paths.ts";
 import { Placement } from "../cluster/placement/placement.ts";
 import { openPolicyView } from "../cluster/policy/current-policy.ts";
 import { withProtocolFloor } from "../cluster/policy/guard-policy.ts";
@@ -212,7 +213,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openStorage>>, a
   const isAuthenticated = config.peers?.tls !== undefined;
   const memberInfo = { ownInfo, labels, features };
   const membership = await Membership.open({ ...runtime, ...memberInfo, metadata, directory, routes, isAuthenticated });
-  const members = { directory, membership };
+  const members = { directory, membership, paths: new Paths({ ...runtime, directory, membership }) };
 
   discoverSeeds({ ...runtime, ...members, ownInfo, join, routes, peers });
   warnOfSharedRegistry({ ...runtime, directory, config });
@@ -326,7 +327,8 @@ async function openRegistry(lower: Awaited<ReturnType<typeof openCluster>>) {
   const scanDeps = { windowScans, scanner: ports.scanner, pushBlob: bind(pushBlob, { uploads: scanUploads }) };
   const security = new Security({ ...core, ...scanDeps, config, feed, transfers });
   const { gate } = security;
-  const askPeers = new AskPeers({ ...runtime, ...storage, ...members, pins: blobs.pins, self: metadata.self });
+  const withDetours = { ...core, directory: members.paths };
+  const askPeers = new AskPeers({ ...withDetours, pins: blobs.pins, self: metadata.self });
   const addWins = new AddWinsRepair({ ...core, askPeers, fetchContent });
   const signatures = new SignatureGuard({ ...runtime, ...storage, policy, verifier: security.verifier });
   const reportSources = { replicate, newNode, impairments, pushes, watchDisk, placement, events, upstreamAccess, gate };
@@ -366,7 +368,7 @@ async function openRegistry(lower: Awaited<ReturnType<typeof openCluster>>) {
     clusterView,
     gc,
     earlyCopy: createEarlyCopy({ ...core, ...transfers, quotas, placement, followThreshold }),
-    copies: new Copies({ ...core, ...censusSources, self: metadata.self }),
+    copies: new Copies({ ...withDetours, ...censusSources, self: metadata.self }),
     upstreamCache,
     edgeSpace: isEdgeOnDisk ? new EdgeSpace({ ...cacheDeps, follow, gc, pulls, watchDisk }) : undefined,
     hubUpstreams,

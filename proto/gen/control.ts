@@ -1,6 +1,7 @@
 import type * as grpc from '@grpc/grpc-js';
 import type { MessageTypeDefinition } from '@grpc/proto-loader';
 
+import type { BrokenLink as _meridian_v1_BrokenLink, BrokenLink__Output as _meridian_v1_BrokenLink__Output } from './meridian/v1/BrokenLink.ts';
 import type { CompareAnswer as _meridian_v1_CompareAnswer, CompareAnswer__Output as _meridian_v1_CompareAnswer__Output } from './meridian/v1/CompareAnswer.ts';
 import type { CompareRequest as _meridian_v1_CompareRequest, CompareRequest__Output as _meridian_v1_CompareRequest__Output } from './meridian/v1/CompareRequest.ts';
 import type { ControlClient as _meridian_v1_ControlClient, ControlDefinition as _meridian_v1_ControlDefinition } from './meridian/v1/Control.ts';
@@ -30,6 +31,7 @@ type SubtypeConstructor<Constructor extends new (...args: any) => any, Subtype> 
 export interface ProtoGrpcType {
   meridian: {
     v1: {
+      BrokenLink: MessageTypeDefinition<_meridian_v1_BrokenLink, _meridian_v1_BrokenLink__Output>
       CompareAnswer: MessageTypeDefinition<_meridian_v1_CompareAnswer, _meridian_v1_CompareAnswer__Output>
       CompareRequest: MessageTypeDefinition<_meridian_v1_CompareRequest, _meridian_v1_CompareRequest__Output>
       Control: SubtypeConstructor<typeof grpc.Client, _meridian_v1_ControlClient> & { service: _meridian_v1_ControlDefinition }

@@ -39,6 +39,13 @@ const UnlistedSchema = Type.Object({
 });
 export type MissingBackendJson = Static<typeof UnlistedSchema>;
 
+const BrokenLinkSchema = Type.Object({
+  node: text("The member from which no layers arrive directly."),
+  stalled: flag("True if the link still answers small messages, false if it is down."),
+  relays: Type.Array(Type.String(), { description: "Members through which the layers can come instead, best first." }),
+});
+export type BrokenLinkJson = Static<typeof BrokenLinkSchema>;
+
 const FailingOperationSchema = Type.Object({
   operation: text(`One of ${CHECKED_OPERATIONS.join(", ")}; later releases may add others.`),
   reason: text("Why its last self-test has failed."),
@@ -90,6 +97,10 @@ export const MemberSchema = Type.Object({
   undialable: Type.Optional(
     Type.Array(Type.String(), { description: "Nodes that keep calling it, but that it cannot dial, if any." }),
   ),
+  brokenLinks: Type.Optional(
+    Type.Array(BrokenLinkSchema, { description: "Its links that are stalled, or down with a detour, if any." }),
+  ),
+  via: Type.Optional(text("The member through which the answering node reaches it, while their own link is down.")),
   unlisted: Type.Optional(
     Type.Array(UnlistedSchema, { description: "Members missing from the backend list of one of its load balancers." }),
   ),

@@ -76,6 +76,9 @@ export const FIRST_PROTOCOL_WITH = {
   followNewest: 5,
   /** Obeys `stripPrefix` in the policy's `exports`. */
   stripPrefix: 5,
+
+  /** Answers `reaches` and `forward`, and obeys `holder` in a blob read. */
+  detours: 6,
 } as const;
 
 invariant(Math.max(...Object.values(FIRST_PROTOCOL_WITH)) <= PROTOCOL_VERSION_MAX, "this node has every feature");

@@ -16,6 +16,12 @@ export const PEERS_METRICS = {
     "Local health score of the failure detector: from 0 (healthy) to 8 (this node is too slow to judge others).",
   ),
   meridian_peer_round_trip_seconds: gauge("Smoothed round-trip time to a peer that can be reached.", ["peer"]),
+  meridian_peer_link_stalled: gauge("1 while a peer answers calls, but no layers arrive from it; otherwise absent.", [
+    "peer",
+  ]),
+  meridian_peer_detours: gauge("Members through which a peer's layers can arrive while its link is down or stalled.", [
+    "peer",
+  ]),
   meridian_clock_offset_seconds: gauge("The peer's clock minus this node's; positive when the peer is ahead.", [
     "peer",
   ]),

@@ -14,6 +14,7 @@ export function* memberAlerts(cluster: ClusterJson, lag: LagJson["entries"]): It
   // A node that is too old may answer at several addresses.
   for (const member of new Map(present.map((one) => [one.tooOld?.node ?? one, one])).values()) {
     yield* linkAlerts(member, self, lag);
+    yield* brokenLinkAlerts(member);
     yield* reportAlerts(member);
     // Earlier releases report only the webhooks of the answering node, and outside its member record.
     yield* eventAlerts(member.self ? { ...member, ...cluster } : member, member.self ? "" : ` of ${member.node}`);
@@ -62,6 +63,21 @@ function* linkAlerts(member: MemberJson, self: string, lag: LagJson["entries"]):
     yield warning("no-report", `${node} did not report its state in time`, { node, advice });
   } else if (partitioned.length > 0) {
     yield warning("partitioned", `${node} cannot be reached by ${partitioned.join(", ")}`, { node });
+  }
+}
+
+function* brokenLinkAlerts({ node, brokenLinks = [] }: MemberJson): Iterable<Alert> {
+  for (const { node: source, stalled, relays } of brokenLinks) {
+    const [relay] = relays;
+    if (stalled) {
+      const raise = relay === undefined ? critical : warning;
+      yield raise("link-stalled", `no layers arrive on the link from ${source} to ${node}`, {
+        node,
+        cause: "small messages pass, so large packets are probably being dropped",
+        advice: `check the MTU of any VPN or tunnel between them, and that ${source} can read its storage`,
+      });
+    }
+    if (relay !== undefined) yield warning("detour", `${node} gets layers from ${source} through ${relay}`, { node });
   }
 }
 

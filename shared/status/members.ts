@@ -22,7 +22,8 @@ export function versionLabel({ tooOld, version }: MemberJson): string | undefine
 }
 
 /** Returns how the answering node's link to the member is shown. */
-export function linkLabel({ self, tooOld, reachability }: MemberJson): string {
+export function linkLabel({ self, tooOld, reachability, via }: MemberJson): string {
   if (self) return "this node";
+  if (via !== undefined) return `via ${via}`;
   return tooOld === undefined ? reachability : "too old";
 }

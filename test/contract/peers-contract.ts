@@ -202,6 +202,37 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
       expect(asked).toEqual(exchanges.map(([question]) => ({ ...question, ...target })));
     });
 
+    test("carries the calls of a detour", async () => {
+      const plain = calls();
+      const reference = { kind: "digest", digest: LAYER } as const;
+      const request = { repo: REPO, manifest: LAYER, token: undefined, blobs: [LAYER], isUrgent: true };
+      const exchanges = [
+        [{ kind: "have", repo: REPO, digests: [LAYER], pinMs: 5 }, { found: [] }],
+        [{ kind: "hold", request }, { isHeld: false }],
+        [
+          { kind: "describeImage", repo: REPO, reference, lease: "blobs" },
+          { image: await plain.describeImage(REPO, reference, NEVER) },
+        ],
+        [{ kind: "report", detail: "brief" }, { report: await plain.report(NEVER) }],
+        [{ kind: "report", detail: undefined }, {}],
+      ] as const;
+      const reached = [{ nodeInfo: US, roundTripMs: 80, timeoutMsMin: 200, isStalled: true }];
+      const asked: unknown[] = [];
+      const link = await linkTo({
+        reaches: async (nodes) => reached.filter((peer) => nodes.includes(peer.nodeInfo.node)),
+        forward: async (node, call) => {
+          asked.push([node, call]);
+          return exchanges[asked.length - 1]?.[1] ?? {};
+        },
+      });
+
+      await pair.run(async () => {
+        expect(await link.reaches([US.node], NEVER)).toEqual(reached);
+        for (const [call, answer] of exchanges) expect(await link.forward(US.node, call, NEVER)).toEqual(answer);
+      });
+      expect(asked).toEqual(exchanges.map(([call]) => [US.node, call]));
+    });
+
     test("carries histories, and what they cover", async () => {
       const skipped = VersionVector.from([{ origin: US.origin, upto: 0, beyond: [{ from: 3, to: 2 ** 40 }] }]);
       const gaps = { skipped, untilMs: 2 ** 41, inheritedMs: 7, round: 2, copiedFrom: [US.origin] };

@@ -8,7 +8,7 @@ import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import type { PeerDirectory } from "../membership/peer-directory.ts";
+import type { Paths } from "../paths/paths.ts";
 import { pause, unlessAborted, withTimeout } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import { type CensusResult, type CountDeps, CountImages } from "./count-images.ts";
@@ -26,7 +26,7 @@ const OVERVIEW_PAGES_MAX = 4;
 const RETRY_MS = 250;
 
 export type CensusDeps = CountDeps & {
-  readonly directory: Pick<PeerDirectory, "onChanged">;
+  readonly directory: Pick<Paths, "onChanged">;
   readonly telemetry: Telemetry;
 };
 

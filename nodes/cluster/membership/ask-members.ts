@@ -22,7 +22,7 @@ export type AskMembersDeps = {
   readonly timers: Timers;
 };
 
-/** `timeoutMs` covers all of `call`. It may be omitted only if `signal` bounds the call. */
+/** `timeoutMs` covers all of `call`, and grows on a congested link. Omit it only if `signal` bounds the call. */
 export type AskOptions = { readonly needs?: ProtocolFeature } & (
   | { readonly timeoutMs: number; readonly signal?: AbortSignal | undefined }
   | { readonly timeoutMs?: undefined; readonly signal: AbortSignal }
@@ -47,7 +47,7 @@ export type AskResult<Answer> =
  * to which a link is opened for the duration of the call.
  */
 export type CallTarget =
-  | Pick<Peer, "link" | "nodeInfo">
+  | Pick<Peer, "link" | "nodeInfo" | "timeoutMsMin">
   | { readonly peers: Peers; readonly address: PeerAddress; readonly nodeInfo?: undefined }
   | undefined;
 
@@ -78,7 +78,8 @@ export async function askPeer<Answer>(
       if (!("link" in peer)) link.close();
     }
   };
-  return await (timeoutMs === undefined ? ask(signal) : withTimeout(timers, timeoutMs, ask, signal));
+  if (timeoutMs === undefined) return await ask(signal);
+  return await withTimeout(timers, Math.max(timeoutMs, "timeoutMsMin" in peer ? peer.timeoutMsMin : 0), ask, signal);
 }
 
 /** Calls all other members in parallel. Each is in exactly one of the two maps, in the order of `otherMembers`. */

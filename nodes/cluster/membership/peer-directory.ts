@@ -1,6 +1,7 @@
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { InvariantError, invariant, unreachable } from "../../../shared/invariant.ts";
+import { LATE_ANSWER_MS_MAX } from "../../../shared/limits.ts";
 import type { NodeInfo, PeerAddress, PeerLink, Peers } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { isOneNode, NAME_LEASE_MS, Reachability } from "../../protocol/reachability/reachability.ts";
@@ -13,12 +14,13 @@ import type {
 } from "../../protocol/reachability/reachability-io.ts";
 import type { WriteGate } from "../../storage/writer/write-gate.ts";
 import { Alarm } from "../runtime/alarm.ts";
-import { withTimeout } from "../runtime/deadline.ts";
+import { waitAtMost, withTimeout } from "../runtime/deadline.ts";
 import { Driver } from "../runtime/driver.ts";
 import { Tasks } from "../runtime/tasks.ts";
 import { handshakeOnce } from "./handshake-once.ts";
 import { OneWayCallers } from "./one-way-callers.ts";
 import { PeerGauge } from "./peer-gauge.ts";
+import { RedialedLink } from "./redialed-link.ts";
 import { type OutdatedPeer, TooOldPeers } from "./too-old-peers.ts";
 
 /** An immutable snapshot of another node, or of an address where none has answered yet. */
@@ -26,16 +28,25 @@ export type Peer = {
   /** From the node's latest handshake; `undefined` before the first. */
   readonly nodeInfo: NodeInfo | undefined;
   readonly address: PeerAddress;
-  /** Replaced on reconnect; calls on the old link fail. */
+  /** Replaced on reconnect; calls on the old link fail, unless it is delivering a download. */
   readonly link: PeerLink;
   readonly reachability: LinkState;
   /** The minimum of recent round-trip times, used as the peer's distance. */
   readonly roundTripMs: number | undefined;
+  /** The shortest timeout that suits the link's current delay. It is seconds while a long queue is full. */
+  readonly timeoutMsMin: number;
+  /** Whether the link answers calls, but delivers no blobs. */
+  readonly isStalled: boolean;
   /** Monotonic time at which the reachability last changed. */
   readonly sinceMs: number;
 };
 
-export type ReachablePeer = Peer & { readonly nodeInfo: NodeInfo; readonly roundTripMs: number };
+export type ReachablePeer = Peer & {
+  readonly nodeInfo: NodeInfo;
+  readonly roundTripMs: number;
+  /** Set only by `Paths`, for a detour. */
+  readonly relay?: ReachablePeer;
+};
 
 export type PeerDirectoryDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry"> & {
   /** This node's initial handshake message; `updateHandshake` replaces it. */
@@ -71,7 +82,7 @@ export class PeerDirectory {
   readonly #driver: Driver<ReachabilityInput<NodeInfo>, ReachabilityEffect>;
   readonly #alarm: Alarm;
   readonly #tasks = new Tasks();
-  readonly #links: Map<PeerAddress, PeerLink>;
+  readonly #links: Map<PeerAddress, RedialedLink>;
   readonly #listeners = new Set<(peers: readonly Peer[]) => void>();
   readonly #stopping = new AbortController();
   #self: NodeInfo;
@@ -98,7 +109,7 @@ export class PeerDirectory {
     this.#roundTripGauge = new PeerGauge(deps.telemetry, "meridian_peer_round_trip_seconds");
     this.#oneWayCallers = new OneWayCallers(deps.clock);
     this.#tooOld = new TooOldPeers(deps.clock);
-    this.#links = new Map(deps.join.map((address) => [address, deps.peers.dial(address)]));
+    this.#links = new Map(deps.join.map((address) => [address, this.#dial(address)]));
   }
 
   start(): void {
@@ -109,8 +120,8 @@ export class PeerDirectory {
   async stop(): Promise<void> {
     this.#stopping.abort(new Error("the node is shutting down"));
     this.#alarm.cancel();
-    await this.#tasks.ended();
     for (const link of this.#links.values()) link.close();
+    await this.#tasks.ended();
   }
 
   /** Returns the seeds in the order of the configuration, then the learned addresses. */
@@ -161,7 +172,7 @@ export class PeerDirectory {
   linkTo(node: NodeId, address: PeerAddress): PeerLink | undefined {
     const member = this.peer(node);
     if (member?.reachability === "reachable") return member.link;
-    return this.#links.get(address) ?? member?.link;
+    return this.#links.get(address)?.link ?? member?.link;
   }
 
   /** Sets the members' addresses. Dials new ones, and drops discovered ones that are no longer listed. */
@@ -194,7 +205,12 @@ export class PeerDirectory {
     const addresses = [...this.#links.keys()];
     for (const link of this.#links.values()) link.close();
     for (const address of addresses) this.reportBroken(address);
-    for (const address of this.#links.keys()) this.#perform({ kind: "redial", address });
+    for (const address of this.#links.keys()) this.#perform({ kind: "dial", address });
+  }
+
+  /** Fails the downloads that hang on the link to `node`, so that they resume on a detour. */
+  abortHungDownloads(node: NodeId): void {
+    for (const { address } of this.#reachability.membersNamed(node)) this.#links.get(address)?.abortHungDownloads();
   }
 
   /** Reports that a stream with the peer ended with an error, or fell silent. */
@@ -222,6 +238,24 @@ export class PeerDirectory {
       invariant(link !== undefined, "every address is dialled");
       return toPeer(view, link);
     });
+  }
+
+  #dial(address: PeerAddress): RedialedLink {
+    const { clock, timers, peers, telemetry } = this.#deps;
+    const timeoutMsMin = (): number | undefined => {
+      const view = this.#viewOf(address);
+      return view?.reachability === "reachable" ? view.timeoutMsMin : undefined;
+    };
+    const onStalledChanged = (): void => {
+      const fields = { address, peer: this.#viewOf(address)?.info?.node };
+      if (this.#links.get(address)?.isStalled === true)
+        telemetry.log("warn", "a peer answers, but no layers arrive from it", fields);
+      else telemetry.log("info", "the link to a peer is no longer stalled", fields);
+      this.#reachable = undefined;
+      this.#notifyListeners();
+    };
+    const dial = (): PeerLink => peers.dial(address);
+    return new RedialedLink({ clock, timers, tasks: this.#tasks, dial, timeoutMsMin, onStalledChanged });
   }
 
   #wake(): void {
@@ -258,12 +292,11 @@ export class PeerDirectory {
         this.#onReachabilityChanged(effect.address);
         return;
       case "redial":
-        this.#links.get(effect.address)?.close();
-        this.#links.set(effect.address, this.#deps.peers.dial(effect.address));
+        this.#links.get(effect.address)?.redial();
         this.#hasChanged = true;
         return;
       case "dial":
-        this.#links.set(effect.address, this.#deps.peers.dial(effect.address));
+        this.#links.set(effect.address, this.#dial(effect.address));
         this.#hasChanged = true;
         return;
       case "drop":
@@ -295,11 +328,29 @@ export class PeerDirectory {
   }: ReachabilityEffect & { readonly kind: "handshake" }): Promise<void> {
     const link = this.#links.get(address);
     if (link === undefined) return;
-    const call = async (signal: AbortSignal): Promise<NodeInfo> => await link.handshake(this.#self, signal);
     const startedMs = this.#nowMs();
+    const answer = this.#greet(address, link);
+    let timely = await waitAtMost(this.#deps.timers, timeoutMs, answer);
+    // While a download arrives, the answer is only queued behind it.
+    while (timely === undefined && link.hasDeliveredWithin(timeoutMs)) {
+      timely = await waitAtMost(this.#deps.timers, timeoutMs, answer);
+    }
+    const isLate = timely === undefined;
+    if (timely?.info === undefined) this.#dispatch({ kind: "failed", address, handshakeNumber, nowMs: this.#nowMs() });
+
+    const { info } = timely ?? (await answer);
+    if (info === undefined) return;
+    const nowMs = this.#nowMs();
+    this.#dispatch({ kind: "answered", address, handshakeNumber, info, roundTripMs: nowMs - startedMs, isLate, nowMs });
+    this.#recordRoundTrip(address);
+  }
+
+  /** Returns no `info` if the handshake fails, or this node does not accept the one that answers. */
+  async #greet(address: PeerAddress, link: RedialedLink): Promise<{ readonly info?: NodeInfo }> {
+    const call = async (signal: AbortSignal): Promise<NodeInfo> => await link.handshake(this.#self, signal);
     let info: NodeInfo | undefined;
     try {
-      info = await withTimeout(this.#deps.timers, timeoutMs, call, this.#stopping.signal);
+      info = await withTimeout(this.#deps.timers, LATE_ANSWER_MS_MAX, call, this.#stopping.signal);
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
       // The state machine treats all failures alike, so refusals are handled here.
@@ -309,19 +360,17 @@ export class PeerDirectory {
       }
     }
 
-    const nowMs = this.#nowMs();
-    this.#updateNameConflict(info !== undefined, nowMs);
-    if (info === undefined) return this.#dispatch({ kind: "failed", address, handshakeNumber, nowMs });
+    this.#updateNameConflict(info !== undefined, this.#nowMs());
+    if (info === undefined) return {};
     this.#refusals.delete(address);
     this.#oneWayCallers.recordReachable(info.node);
     this.#tooOld.forget(address);
     // A node with this node's name skips `accepts`: the state machine must see it to detect duplicates.
     if (info.node !== this.#self.node && this.#deps.accepts?.(info, address) === false) {
       this.reportBroken(address);
-      return this.#dispatch({ kind: "failed", address, handshakeNumber, nowMs });
+      return {};
     }
-    this.#dispatch({ kind: "answered", address, handshakeNumber, info, roundTripMs: nowMs - startedMs, nowMs });
-    this.#recordRoundTrip(address);
+    return { info };
   }
 
   #updateNameConflict(isAccepted: boolean, nowMs: number): void {
@@ -393,8 +442,9 @@ export class PeerDirectory {
   }
 }
 
-function toPeer({ info, address, reachability, roundTripMs, sinceMs }: AddressView<NodeInfo>, link: PeerLink): Peer {
-  return { nodeInfo: info, address, link, reachability, roundTripMs, sinceMs };
+function toPeer(view: AddressView<NodeInfo>, { link, isStalled }: RedialedLink): Peer {
+  const { info, address, reachability, roundTripMs, timeoutMsMin, sinceMs } = view;
+  return { nodeInfo: info, address, link, reachability, roundTripMs, timeoutMsMin, isStalled, sinceMs };
 }
 
 export function isReachable(member: Peer): member is ReachablePeer {

@@ -15,7 +15,6 @@ import { BATCHED_BLOB_BYTES_MAX, RPC_WINDOW_BYTES } from "../../../shared/limits
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
-import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { pause } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
@@ -44,7 +43,7 @@ export type CopyJob = {
 };
 
 export type CopyQueueDeps = {
-  readonly directory: Pick<PeerDirectory, "onChanged">;
+  readonly directory: { readonly onChanged: (listener: () => void) => void };
   readonly timers: Timers;
   readonly workers: Workers;
   readonly telemetry: Pick<Telemetry, "log">;

@@ -12,6 +12,7 @@ import type { ImageFeed } from "../images/image-feed.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { UpgradeState } from "../membership/upgrade-state.ts";
+import type { Paths } from "../paths/paths.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import { type AttachmentHold, coveredAttachments, digestsOf } from "./attachments.ts";
@@ -36,6 +37,7 @@ export type PlacementDeps = Pick<Ports, "disk" | "clock" | "timers" | "telemetry
   readonly blobs: Blobs;
   readonly policy: PolicyView;
   readonly directory: PeerDirectory;
+  readonly paths: Paths;
   readonly membership: Membership;
   readonly fetchBlob: Pick<FetchBlob, "prefetch" | "promote" | "discard" | "partials">;
 };
@@ -50,7 +52,7 @@ export class Placement {
   readonly keepPromises: KeepPromises;
   readonly queue: CopyQueue;
   readonly budget: DiskBudget;
-  readonly #deps: PlacementDeps & WriteConcernDeps;
+  readonly #deps: Omit<PlacementDeps, "directory"> & WriteConcernDeps;
   readonly #storeReport: StoreReport;
 
   constructor(deps: PlacementDeps) {
@@ -58,7 +60,7 @@ export class Placement {
     this.images = deps.feed.images;
     this.upgradeState = new UpgradeState(deps);
     this.map = new PlacementMap({ ...deps, self, images: this.images, upgradeState: this.upgradeState });
-    this.queue = new CopyQueue(deps);
+    this.queue = new CopyQueue({ ...deps, directory: deps.paths });
     this.#storeReport = new StoreReport(deps);
     const freeBytes = (): number => deps.disk.reserve.freeBytes() + deps.blobs.reclaimableBytes;
     this.budget = new DiskBudget({ reserve: { freeBytes }, telemetry: deps.telemetry });
@@ -69,8 +71,10 @@ export class Placement {
     this.holdImage = new HoldImage({ ...deps, residentEvents });
     this.keepPromises = new KeepPromises(shared);
     this.reconciler = new Reconciler({ ...shared, budget: this.budget });
-    this.metConcerns = new MetConcerns({ ...shared, holdImage: this.holdImage });
-    this.#deps = { ...shared, holdImage: this.holdImage, metConcerns: this.metConcerns };
+    // A write concern and `wait` also count the members that are reached on a detour.
+    const concernDeps = { ...shared, directory: deps.paths, holdImage: this.holdImage };
+    this.metConcerns = new MetConcerns(concernDeps);
+    this.#deps = { ...concernDeps, metConcerns: this.metConcerns };
     deps.workers.add({ name: "queue-repairs", work: async () => this.#watchBlobs(), waitForWork: async () => {} });
   }
 

@@ -169,9 +169,14 @@ export class FetchContent {
   }
 
   /** Reads the full content; `undefined` if it exceeds the manifest size limit. */
-  async #read({ link }: ReachablePeer, digest: Digest, signal: AbortSignal): Promise<Uint8Array | undefined> {
+  async #read(
+    { link, timeoutMsMin }: ReachablePeer,
+    digest: Digest,
+    signal: AbortSignal,
+  ): Promise<Uint8Array | undefined> {
     const controller = new AbortController();
-    const idleTimeout = new IdleTimeout(this.#deps, READ_IDLE_TIMEOUT_MS, () =>
+    // The read may have to open a connection first, which takes as long as a call may.
+    const idleTimeout = new IdleTimeout(this.#deps, Math.max(READ_IDLE_TIMEOUT_MS, 2 * timeoutMsMin), () =>
       controller.abort(new Error("fell silent")),
     );
     // One buffer: a list of chunks would cost two hundred times their size if each had one byte.

@@ -11,6 +11,7 @@ import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { WAIT_LEASE_MS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, TagName } from "../../../shared/oci/reference.ts";
+import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { ImageState, LagFrom, Lease, NodeInfo, NodeReport } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -32,6 +33,7 @@ import { otherMembers } from "../membership/other-members.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { OutdatedPeer } from "../membership/too-old-peers.ts";
+import type { Paths } from "../paths/paths.ts";
 import type { Placement } from "../placement/placement.ts";
 import type { PullRecorder } from "../pulls/pull-recorder.ts";
 import type { NewNode } from "../replication/new-node.ts";
@@ -53,6 +55,7 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> &
   readonly blobs: Pick<Blobs, "confirm" | "pins">;
   readonly pulls: Pick<PullRecorder, "recordWait">;
   readonly directory: PeerDirectory;
+  readonly paths: Pick<Paths, "reachable" | "brokenLinks">;
   readonly membership: Pick<Membership, "members" | "membersByAddress">;
   readonly replicate: Replicate;
   readonly pools: Pick<PeerPools, "throughputFrom">;
@@ -89,6 +92,8 @@ export type ObservedMember = {
   readonly readOnly?: true;
   readonly caKey?: true;
   readonly reachability: LinkState;
+  /** The relay through which the node answers while its link is down. */
+  readonly via?: NodeId;
   /** Set if the node answers, but counts as unreachable because its version is too old. */
   readonly tooOld?: OutdatedPeer;
   readonly roundTripMs: number | undefined;
@@ -146,9 +151,11 @@ export class ClusterView {
     const withDocuments = !outdatedMembers(this.#deps).some(({ reason }) => reason === "too-old");
     const certificates = this.#deps.certificates?.() ?? [];
     const unlisted = this.loadBalancers.unlisted();
+    const brokenLinks = this.#deps.paths.brokenLinks();
     return {
       ...this.briefReport(undefined),
       ...(unlisted.length > 0 ? { unlisted } : {}),
+      ...(brokenLinks.length > 0 ? { brokenLinks } : {}),
       ...(certificates.length > 0 ? { certificates } : {}),
       stateHash: metadata.stateHash({ withDocuments }),
       lag: replicate.lag().map((from) => ({ ...from, ...links.get(from.source) })),
@@ -229,15 +236,18 @@ export class ClusterView {
       forMs: nowMs - this.#startedMs,
     };
     const byAddress = membership.membersByAddress();
+    const relays = new Map(this.#deps.paths.reachable().map(({ nodeInfo, relay }) => [nodeInfo.node, relay]));
     const others = directory.peers().map(({ nodeInfo, address, reachability, roundTripMs, sinceMs }) => {
       const member = nodeInfo === undefined ? byAddress.get(address) : known.get(nodeInfo.node);
       const tooOld = directory.tooOldAt(address);
+      const relay = member && relays.get(member.node);
       return {
         ...identityFields(nodeInfo, member),
         address,
         isSelf: false,
         ...statusFields(member, nowMs),
         reachability,
+        ...(relay === undefined ? {} : { via: relay.nodeInfo.node }),
         ...(tooOld === undefined ? {} : { tooOld }),
         roundTripMs,
         forMs: nowMs - sinceMs,
@@ -286,10 +296,11 @@ export class ClusterView {
 
   async #replication(image: ImageQuery, signal: AbortSignal | undefined): Promise<PlacedReplication> {
     const answers = await this.#queryMembers(image, signal);
+    const isAllowedIn = (region: Region): boolean => !bansRegion(this.#deps.policy.current(), image.repo, region);
     return await withPlacement(
       this.#deps,
       image.repo,
-      { ...replicationOf(answers), unheard: this.unidentifiedAddresses() },
+      { ...replicationOf(answers, isAllowedIn), unheard: this.unidentifiedAddresses() },
       answers,
     );
   }
@@ -329,7 +340,7 @@ export class ClusterView {
       report: this.report(),
       image: image && (await this.describeImage(image.repo, image.reference, image.leaseIn?.(self.region))),
     };
-    const reachable = new Map(directory.reachable().map((member) => [member.nodeInfo.node, member]));
+    const reachable = new Map(this.#deps.paths.reachable().map((member) => [member.nodeInfo.node, member]));
     const dead = new Set(membership.members().flatMap(({ node, status }) => (status === "dead" ? [node] : [])));
     const options = { timeoutMs: CALL_TIMEOUT_MS, signal };
     const others = otherMembers(directory, membership).map(async ({ node, region, origin }): Promise<NodeAnswer> => {

@@ -47,13 +47,17 @@ type AnswerWithImage = NodeAnswer & { readonly image: ImageState };
  * Computes each region's level: unknown, known, pullable or resident. A region knows the image only when all its live
  * nodes do, because a client may pull from any of them.
  */
-export function replicationOf(answers: readonly NodeAnswer[]): Omit<ImageReplication, "unheard"> {
+export function replicationOf(
+  answers: readonly NodeAnswer[],
+  isAllowedIn: (region: Region) => boolean = () => true,
+): Omit<ImageReplication, "unheard"> {
   const digest = resolveDigest(answers.flatMap(({ image }) => image ?? []));
   const regions = [...new Set(answers.map(({ region }) => region))];
   const unconfirmed = answers
     .filter((answer) => answer.image === undefined || (answer.isDead && !knowsImage(answer, digest)))
     .map(({ node, region }) => ({ node, region }));
-  return { digest, regions: regions.map((region) => evaluateRegion(region, digest, answers)), unconfirmed };
+  const relays = new Set(answers.flatMap(({ node, region }) => (isAllowedIn(region) ? node : [])));
+  return { digest, regions: regions.map((region) => evaluateRegion(region, digest, answers, relays)), unconfirmed };
 }
 
 /** Whether each of `regions` is at `level` or beyond. "all" is not reached while some address has never answered. */
@@ -86,7 +90,13 @@ function withMostParts(nodes: readonly AnswerWithImage[]): readonly AnswerWithIm
   return nodes.filter(({ image }) => image.blobsTotal === most);
 }
 
-function evaluateRegion(region: Region, digest: Digest | undefined, answers: readonly NodeAnswer[]): RegionReplication {
+/** `relays` are the nodes through which the image's layers may pass. */
+function evaluateRegion(
+  region: Region,
+  digest: Digest | undefined,
+  answers: readonly NodeAnswer[],
+  relays: ReadonlySet<string>,
+): RegionReplication {
   const inRegion = answers.filter((answer) => answer.region === region);
   const localWithImage = withMostParts(inRegion.filter((answer) => knowsImage(answer, digest)));
   const [first] = localWithImage;
@@ -107,16 +117,24 @@ function evaluateRegion(region: Region, digest: Digest | undefined, answers: rea
   const allWithImage = withMostParts(answers.filter((answer) => knowsImage(answer, digest)));
   // Clients may pull at any node of the region.
   const servingNodes = inRegion.filter((answer) => knowsImage(answer, digest));
-  const [obstacle] = servingNodes.flatMap((answer) => whyNotPullable(answer, allWithImage) ?? []);
+  const [obstacle] = servingNodes.flatMap((answer) => whyNotPullable(answer, allWithImage, relays) ?? []);
   if (obstacle !== undefined) return { ...counts, level: "known", why: obstacle };
   const why = `${missing.parts} of ${blobsTotal} parts come with the first pull in the region`;
   return { ...counts, level: "pullable", why };
 }
 
 /** Explains why a node cannot fetch its missing parts; `undefined` when it can. */
-function whyNotPullable(at: AnswerWithImage, allWithImage: readonly AnswerWithImage[]): string | undefined {
+function whyNotPullable(
+  at: AnswerWithImage,
+  allWithImage: readonly AnswerWithImage[],
+  relays: ReadonlySet<string>,
+): string | undefined {
   const [missing, parts] = [missingFromAll([at]), at.image.blobsTotal];
   const reached = new Set(at.report?.lag.flatMap(({ source, isReachable }) => (isReachable ? [source] : [])));
+  for (const link of at.report?.brokenLinks ?? []) {
+    if (link.relays.some((relay) => relays.has(relay))) reached.add(link.node);
+    else reached.delete(link.node);
+  }
   const holders = allWithImage.filter((holder) => holder === at || reached.has(holder.node));
   const isListComplete = missing.parts === missing.listed.length;
   if (!isListComplete && holders.every(({ image }) => partsMissingAt(image) > 0)) {

@@ -13,6 +13,7 @@ import { PartialBlobs } from "../../storage/blobs/partial-blobs.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
+import type { Paths } from "../paths/paths.ts";
 import { unlessAborted } from "../runtime/deadline.ts";
 import type { TrafficCounter } from "../traffic/traffic-counter.ts";
 import { BatchFetch } from "./batch/batch-fetch.ts";
@@ -39,7 +40,8 @@ export type FetchBlobDeps = UpstreamRoutesDeps &
     readonly metadata: Pick<Metadata, "self" | "reader" | "writeGate">;
     readonly blobs: Pick<Blobs, "open" | "stage" | "newStaging" | "resumeStaging" | "commit" | "handleDiskError">;
     readonly directory: Pick<PeerDirectory, "reachable" | "peer" | "peers" | "onChanged">;
-    readonly residency: Pick<Residency, "expectNotBarred" | "isKnownToBeBarred">;
+    readonly paths: Paths;
+    readonly residency: Pick<Residency, "isBarred" | "expectNotBarred" | "isKnownToBeBarred">;
     readonly holderCache: Pick<HolderCache, "find">;
     readonly pools: PeerPools;
     readonly ring: () => Ring;
@@ -375,8 +377,8 @@ export class FetchBlob {
 
   /** A blob that was uploaded on another node, and that no manifest names yet, is known only there. */
   async #isLinkedAtPeer(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<boolean> {
-    const { directory, timers } = this.#deps;
-    const query = { repo, digests: [digest], peers: directory.reachable(), needsLink: true };
+    const { paths, timers } = this.#deps;
+    const query = { repo, digests: [digest], peers: paths.reachable(), needsLink: true };
     const { found } = await findHolders(query, timers, AbortSignal.any([signal, this.#stopping.signal]));
     signal.throwIfAborted();
     this.#throwIfStopping();

@@ -11,8 +11,10 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { OutOfSpaceError } from "../../storage/writer/disk-full.ts";
+import { lastHopRegion } from "../paths/detour.ts";
 import { IdleTimeout } from "../runtime/idle-timeout.ts";
 import { countWanBytes } from "../runtime/wan-bytes.ts";
+import { blobPaths } from "./blob-paths.ts";
 import type { FetchBlob, FetchBlobDeps } from "./fetch-blob.ts";
 import type { FetchedBlob, FetchedFrom } from "./fetched-blob.ts";
 import { findHolders, type HolderFound, type HolderQuery } from "./find-holders.ts";
@@ -22,12 +24,10 @@ import { SharedRange } from "./range/shared-range.ts";
 
 /** Each slow client can hold a flow-control window in memory, so further large reads are buffered on disk. */
 const LARGE_READS_MAX = 8;
-/** Time for a broken connection to come back: a transfer that finds no holder fails immediately. */
-const RECONNECT_MS = 1_000;
 
 export type FetchRangeDeps = Pick<
   FetchBlobDeps,
-  "metadata" | "blobs" | "directory" | "clock" | "timers" | "telemetry" | "traffic"
+  "metadata" | "blobs" | "directory" | "paths" | "residency" | "clock" | "timers" | "telemetry" | "traffic"
 > & {
   readonly fetchBlob: Pick<
     FetchBlob,
@@ -97,10 +97,11 @@ export class FetchRange {
   }
 
   async #nearestHolder(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<HolderFound | undefined> {
-    const { directory, timers } = this.#deps;
+    const { timers } = this.#deps;
+    const { peers, detours } = await blobPaths(this.#deps, repo, digest);
     const first = Promise.withResolvers<HolderFound>();
     const onFound: HolderQuery["onFound"] = (member, [blob]) => first.resolve({ member, blob });
-    const query = { repo, digests: [digest], peers: directory.reachable(), onFound };
+    const query = { repo, digests: [digest], peers: [...peers, ...detours], onFound };
     return await Promise.race([first.promise, findHolders(query, timers, signal).then(() => undefined)]);
   }
 
@@ -118,7 +119,6 @@ export class FetchRange {
         if (this.#demand.noteDirectRead(blob, span)) fetchBlob.beginTransfer(repo, blob.digest);
         return;
       }
-      await timers.sleep(RECONNECT_MS, signal);
     }
     const whole = await this.#openWhole(remote, signal);
     try {
@@ -197,7 +197,7 @@ export class FetchRange {
     isUrgent = false,
   ): AsyncGenerator<Uint8Array> {
     const { metadata, telemetry } = this.#deps;
-    const link = { source: member.nodeInfo.region, target: metadata.self.region, kind: "blob" } as const;
+    const link = { source: lastHopRegion(member), target: metadata.self.region, kind: "blob" } as const;
     const stalled = new AbortController();
     const idle = new IdleTimeout(this.#deps, BLOB_FETCH_LAST_STALL_MS, () =>
       stalled.abort(new Error("the holder has stalled")),

@@ -1,12 +1,12 @@
-/** The search for the holders of blobs. A peer that fails to answer counts as one that holds none, so nothing rejects. */
-import { HOLDER_SEARCH_TIMEOUT_MS, HOLDERS_QUERIED_MAX } from "../../../shared/limits.ts";
+/** The search for the holders of blobs. A peer's failure never makes it reject. */
+import { HOLDER_SEARCH_TIMEOUT_MS, HOLDERS_QUERIED_MAX, LATE_ANSWER_MS_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { BlobFound } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { queryBlobs } from "../membership/ask-have.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
-import { withTimeout } from "../runtime/deadline.ts";
+import { waitAtMost, withTimeout } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 
 export type HolderFound = { readonly member: ReachablePeer; readonly blob: BlobFound };
@@ -27,6 +27,11 @@ export type HolderQuery = {
   readonly needsLink?: boolean;
   /** Called for each peer that reports blobs, including blobs for which a holder was already found. */
   readonly onFound?: (member: ReachablePeer, blobs: readonly [BlobFound, ...BlobFound[]]) => void;
+  /**
+   * Called for each peer that times out or cannot be reached, and so may hold anything. With this callback, a late
+   * answer still reaches `onFound` after the search has resolved, until its signal aborts.
+   */
+  readonly onUnanswered?: (member: ReachablePeer) => void;
 };
 
 type SearchResult = {
@@ -41,22 +46,39 @@ type SearchResult = {
  * a large cluster doesn't ask everybody. Resolves when all that were asked have answered or timed out.
  */
 export async function findHolders(query: HolderQuery, timers: Timers, signal: AbortSignal): Promise<SearchResult> {
-  const { repo, fanout = HOLDERS_QUERIED_MAX, needsLink = false, onFound } = query;
+  const {
+    repo,
+    fanout = HOLDERS_QUERIED_MAX,
+    needsLink = false,
+    timeoutMs = HOLDER_SEARCH_TIMEOUT_MS,
+    onFound,
+    onUnanswered,
+  } = query;
   const peers = [...query.peers];
   const missing = new Set(query.digests);
   const found = new Map<Digest, BlobFound>();
-  const queryPeer = async (member: ReachablePeer): Promise<void> => {
+  const queryPeer = async (member: ReachablePeer): Promise<"answered" | undefined> => {
     const asked = new Set(missing);
-    const request = { repo, digests: [...asked], timeoutMs: query.timeoutMs ?? HOLDER_SEARCH_TIMEOUT_MS };
+    const request = {
+      repo,
+      digests: [...asked],
+      timeoutMs: onUnanswered === undefined ? timeoutMs : LATE_ANSWER_MS_MAX,
+    };
     const answer = await queryBlobs(timers, member, request, signal);
     const matches = answer.found.filter(({ digest, isLinked }) => asked.delete(digest) && (isLinked || !needsLink));
     const [first, ...others] = matches;
-    if (first === undefined || signal.aborted) return;
-    for (const blob of matches) if (missing.delete(blob.digest)) found.set(blob.digest, blob);
-    onFound?.(member, [first, ...others]);
+    if (first !== undefined && !signal.aborted) {
+      for (const blob of matches) if (missing.delete(blob.digest)) found.set(blob.digest, blob);
+      onFound?.(member, [first, ...others]);
+    }
+    return answer.failure?.reason === "late" || answer.failure?.reason === "unreachable" ? undefined : "answered";
+  };
+  const awaitPeer = async (member: ReachablePeer): Promise<void> => {
+    const outcome = await waitAtMost(timers, Math.max(timeoutMs, member.timeoutMsMin), queryPeer(member));
+    if (outcome === undefined) onUnanswered?.(member);
   };
   while (peers.length > 0 && missing.size > 0 && !signal.aborted) {
-    await Promise.all(peers.splice(0, fanout).map(queryPeer));
+    await Promise.all(peers.splice(0, fanout).map(awaitPeer));
   }
   return { found, peersLeft: peers.length };
 }

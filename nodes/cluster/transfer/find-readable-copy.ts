@@ -8,15 +8,16 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { PeerDirectory } from "../membership/peer-directory.ts";
+import { lastHopRegion } from "../paths/detour.ts";
 import { withTimeout } from "../runtime/deadline.ts";
 import { countWanBytes } from "../runtime/wan-bytes.ts";
+import { type BlobPathsDeps, blobPaths } from "./blob-paths.ts";
 import { findHolders, type HolderFound, type HolderQuery } from "./find-holders.ts";
 
-type SearchDeps = Pick<Ports, "timers" | "telemetry"> & {
-  readonly metadata: Pick<Metadata, "self">;
-  readonly directory: Pick<PeerDirectory, "reachable">;
-};
+type SearchDeps = BlobPathsDeps &
+  Pick<Ports, "timers" | "telemetry"> & {
+    readonly metadata: Pick<Metadata, "self">;
+  };
 
 /** Returns the first holder that sends a byte of the blob. */
 export async function findReadableCopy(
@@ -25,7 +26,8 @@ export async function findReadableCopy(
   digest: Digest,
   signal: AbortSignal,
 ): Promise<HolderFound | undefined> {
-  const { directory, timers } = deps;
+  const { timers } = deps;
+  const { peers, detours } = await blobPaths(deps, repo, digest);
   const first = Promise.withResolvers<HolderFound | undefined>();
   const finished = new AbortController();
   const search = async (deadline: AbortSignal): Promise<void> => {
@@ -36,7 +38,7 @@ export async function findReadableCopy(
     const onFound: HolderQuery["onFound"] = (member, [blob]) => {
       probes.push(tryHolder({ member, blob }).catch(first.reject));
     };
-    await findHolders({ repo, digests: [digest], peers: directory.reachable(), onFound }, timers, deadline);
+    await findHolders({ repo, digests: [digest], peers: [...peers, ...detours], onFound }, timers, deadline);
     await Promise.all(probes);
   };
   const searching = withTimeout(timers, BLOB_FETCH_LAST_STALL_MS, search, AbortSignal.any([signal, finished.signal]));
@@ -50,7 +52,7 @@ async function probeHolder(
   { member, blob }: HolderFound,
   signal: AbortSignal,
 ): Promise<boolean> {
-  const link = { source: member.nodeInfo.region, target: metadata.self.region, kind: "blob" } as const;
+  const link = { source: lastHopRegion(member), target: metadata.self.region, kind: "blob" } as const;
   // The byte is discarded, so set `isPiece`, which lets the holder skip verifying its copy.
   const options = { repo, length: 1, isUrgent: true, isPiece: true };
   try {

@@ -34,7 +34,7 @@ export function gatewayFor(
   { self, directory, ring, followers }: GatewayDeps,
   digest: Digest,
 ): ReachablePeer | undefined {
-  const peers = regionPeers(directory, self.region);
+  const peers = regionPeers(directory, self.region).filter(({ isStalled }) => !isStalled);
   const overrideNode = followers?.peek(digest);
   if (peers.length === 0 || overrideNode === self.node) return undefined;
   return (

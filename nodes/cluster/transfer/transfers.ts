@@ -8,6 +8,8 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { currentRing } from "../membership/current-ring.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
+import type { Paths } from "../paths/paths.ts";
+import { Relay } from "../paths/relay.ts";
 import { TrafficCounter } from "../traffic/traffic-counter.ts";
 import type { UpstreamAccess } from "../upstreams/upstream-access.ts";
 import { FetchBlob } from "./fetch-blob.ts";
@@ -29,6 +31,7 @@ export type TransfersDeps = Pick<Ports, "disk" | "clock" | "timers" | "telemetry
   readonly metadata: Metadata;
   readonly blobs: Blobs;
   readonly directory: PeerDirectory;
+  readonly paths: Paths;
   readonly membership: Pick<Membership, "members">;
   readonly policy: Pick<PolicyView, "current">;
   readonly upstreamAccess: UpstreamAccess;
@@ -43,6 +46,7 @@ export type Transfers = {
   readonly fetchRange: FetchRange;
   readonly serveBlobs: ServeBlobs;
   readonly serveBatch: Bound<typeof serveBatch>;
+  readonly relay: Relay;
   readonly limiter: BandwidthLimiter; // Enforces bandwidth limits.
   readonly residency: Residency; // Enforces the policy's `never` rules.
   readonly pools: PeerPools;
@@ -73,9 +77,10 @@ export function createTransfers(deps: TransfersDeps): Transfers {
   const serveBlobs = new ServeBlobs({ ...deps, fetchBlob, residency, pacer });
   return {
     fetchBlob,
-    fetchRange: new FetchRange({ ...deps, fetchBlob, traffic }),
+    fetchRange: new FetchRange({ ...deps, fetchBlob, residency, traffic }),
     serveBlobs,
     serveBatch: bind(serveBatch, { ...deps, fetchBlob, residency, pacer }),
+    relay: new Relay({ ...deps, self: deps.metadata.self, residency, pools, pacer, traffic }),
     limiter,
     residency,
     pools,

@@ -36,6 +36,7 @@ export function isActive(member: MemberJson): boolean {
 export function stateOfMember(member: MemberJson): State {
   if (!isActive(member)) return { label: member.status ?? "", tone: "neutral" };
   if (member.tooOld !== undefined) return { label: "too old", tone: "bad" };
+  if (member.via !== undefined) return { label: `via ${member.via}`, tone: "warn" };
   if (member.reachability === "unreachable") return { label: "unreachable", tone: "bad" };
   if (member.reachability === "connecting") return { label: "connecting", tone: "warn" };
   if (!hasReported(member)) return { label: "no response", tone: "warn" };

@@ -140,6 +140,8 @@ function memberJson(
       drained: node !== undefined && drain.isDrained(node) ? true : undefined,
       webhooks: report?.webhooks?.slice(),
       undialable: report?.undialable?.slice(),
+      brokenLinks: report?.brokenLinks?.slice(),
+      via: member.via,
       unlisted: report?.unlisted?.slice(),
       lateEvents: report?.lateEvents?.slice(),
       certificates: report?.certificates?.slice(),

@@ -25,6 +25,9 @@ export const HANDSHAKE_TIMEOUT_MS_MAX = 2_000;
  */
 const REDIAL_PERIOD_MS = HANDSHAKE_TIMEOUT_MS_MAX;
 const UNREACHABLE_UNTIL_REDIAL_MS = 1_000;
+/** On a congested link, timeouts are this many times the latest round trip, up to a maximum. */
+const TIMEOUT_ROUND_TRIPS = 2.5;
+const CONGESTED_TIMEOUT_MS_MAX = 10_000;
 
 export type AddressState<Info extends HandshakeInfo> = {
   readonly address: Address;
@@ -37,9 +40,13 @@ export type AddressState<Info extends HandshakeInfo> = {
   roundTrips: number[];
   shortestMs: number | undefined;
   smoothedMs: number | undefined;
+  /** The latest round trip; 0 while unreachable. */
+  latestMs: number;
   handshakeNumber: number;
-  /** Highest number of a handshake that was answered. Failures of handshakes up to this number are ignored. */
+  /** Highest number of a handshake that was answered. */
   answeredNumber: number;
+  /** Failures of handshakes up to this number are ignored. */
+  outdatedNumber: number;
   inFlight: number;
   failures: number;
   lastHandshakeMs: number;
@@ -64,8 +71,10 @@ export function newAddressState<Info extends HandshakeInfo>(
     roundTrips: [],
     shortestMs: undefined,
     smoothedMs: undefined,
+    latestMs: 0,
     handshakeNumber: 0,
     answeredNumber: 0,
+    outdatedNumber: 0,
     inFlight: 0,
     failures: 0,
     lastHandshakeMs: Number.NEGATIVE_INFINITY,
@@ -90,7 +99,13 @@ export function startHandshake<Info extends HandshakeInfo>(
   member.handshakeNumber += 1;
   member.inFlight += 1;
   const { address, handshakeNumber } = member;
-  return [{ kind: "handshake", address, handshakeNumber, timeoutMs: timeoutOf(member) }];
+  return [
+    { kind: "handshake", address, handshakeNumber, timeoutMs: Math.max(timeoutOf(member), timeoutMsMinOf(member)) },
+  ];
+}
+
+function timeoutMsMinOf<Info extends HandshakeInfo>({ latestMs }: AddressState<Info>): number {
+  return Math.min(CONGESTED_TIMEOUT_MS_MAX, Math.ceil(TIMEOUT_ROUND_TRIPS * latestMs));
 }
 
 /**
@@ -121,6 +136,7 @@ export function markUnreachable<Info extends HandshakeInfo>(
   const { address, reachability } = member;
   if (reachability === "unreachable") return [];
   member.reachability = "unreachable";
+  member.latestMs = 0;
   member.sinceMs = nowMs;
   return [{ kind: "changed", address }];
 }
@@ -144,5 +160,6 @@ export function viewOf<Info extends HandshakeInfo>(member: AddressState<Info>): 
     info: member.info,
     roundTripMs: member.shortestMs,
     smoothedRoundTripMs: member.smoothedMs,
+    timeoutMsMin: timeoutMsMinOf(member),
   };
 }

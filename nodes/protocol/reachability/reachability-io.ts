@@ -23,6 +23,8 @@ export type AddressView<Info extends HandshakeInfo> = {
   readonly roundTripMs: number | undefined;
   /** Usual round trip, for timeouts: an exponentially weighted mean. */
   readonly smoothedRoundTripMs: number | undefined;
+  /** The shortest timeout that suits the latest round trip, which includes the link's queue. */
+  readonly timeoutMsMin: number;
 };
 
 /** Times are from one monotonic clock; `jitter` is uniform in [0, 1). */
@@ -34,6 +36,8 @@ export type ReachabilityInput<Info extends HandshakeInfo> =
       readonly handshakeNumber: number;
       readonly info: Info;
       readonly roundTripMs: number;
+      /** The handshake has already been reported as `failed`. */
+      readonly isLate?: boolean;
       readonly nowMs: number;
     }
   | { readonly kind: "failed"; readonly address: Address; readonly handshakeNumber: number; readonly nowMs: number }
@@ -62,7 +66,7 @@ export type ReachabilityProblem =
   | "own-origin-elsewhere";
 
 export type ReachabilityEffect =
-  /** Send a handshake. `answered` or `failed` follows with the same number, within `timeoutMs`. */
+  /** Send a handshake. `answered` or `failed` follows with the same number. A late `answered` may follow `failed`. */
   | {
       readonly kind: "handshake";
       readonly address: Address;

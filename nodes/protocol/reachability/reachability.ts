@@ -6,7 +6,8 @@
  * handshake at once to learn whether the link still is. A handshake that is not answered in time may merely be late, so
  * only the second in a row counts. An unreachable peer is retried at least every `RETRY_MS_MAX`, without waiting for
  * the earlier handshake to time out, because one that was sent before the link healed may never be answered. That one
- * rule makes a healed link usable within a second.
+ * rule makes a healed link usable within a second. A late answer counts too, and the timeouts then follow its round
+ * trip, so that a link with a long queue stays usable.
  *
  * The operator names some addresses, the seeds; the others are learned from the nodes that answer there. A learned
  * address is checked like a seed, and forgotten when its node is no longer a member or has moved. The more addresses
@@ -213,9 +214,12 @@ export class Reachability<Info extends HandshakeInfo> implements Machine<Reachab
     const { address, info, nowMs } = input;
     const member = this.#members.at(address);
     if (member === undefined) return [];
-    member.inFlight -= 1;
+    const { isLate = false } = input;
+    if (!isLate) member.inFlight -= 1;
     if (input.handshakeNumber < member.answeredNumber) return [];
     member.answeredNumber = input.handshakeNumber;
+    // A late answer shows that the handshakes sent since have too short a timeout.
+    member.outdatedNumber = Math.max(member.outdatedNumber, isLate ? member.handshakeNumber : input.handshakeNumber);
 
     if (isSameProcess(info, this.#self)) {
       this.#ownAddresses.add(address);
@@ -237,7 +241,7 @@ export class Reachability<Info extends HandshakeInfo> implements Machine<Reachab
 
   #markReachable(
     member: AddressState<Info>,
-    { info, roundTripMs, nowMs }: ReachabilityInput<Info> & { readonly kind: "answered" },
+    { info, roundTripMs, isLate = false, nowMs }: ReachabilityInput<Info> & { readonly kind: "answered" },
   ): readonly ReachabilityEffect[] {
     const { address, info: before, reachability } = member;
     const isSameNode = before !== undefined && before.node === info.node && before.origin === info.origin;
@@ -246,15 +250,13 @@ export class Reachability<Info extends HandshakeInfo> implements Machine<Reachab
     if (reports.length === 0) member.reported = "";
 
     if (!isSameNode) member.roundTrips = [];
-    member.roundTrips = [...member.roundTrips, roundTripMs].slice(-ROUND_TRIPS_KEPT);
-    member.shortestMs = Math.min(...member.roundTrips);
-    member.smoothedMs =
-      isSameNode && member.smoothedMs !== undefined
-        ? member.smoothedMs + SMOOTHING * (roundTripMs - member.smoothedMs)
-        : roundTripMs;
+    member.latestMs = roundTripMs;
+    // A late answer may have waited out a pause. So it stays out of the means, and the link is measured again at once.
+    if (!isLate || !isSameNode) addRoundTrip(member, roundTripMs);
     this.#members.identify(member, info);
     member.failures = 0;
-    member.nextHandshakeMs = nowMs + HANDSHAKE_PERIOD_MS * this.#periodFactor() * (1 - member.jitter / 4);
+    const periodMs = isLate ? 0 : HANDSHAKE_PERIOD_MS * this.#periodFactor();
+    member.nextHandshakeMs = nowMs + periodMs * (1 - member.jitter / 4);
 
     if (reachability === "reachable" && isSameNode && before.boot === info.boot) return reports;
     if (reachability !== "reachable") {
@@ -272,7 +274,7 @@ export class Reachability<Info extends HandshakeInfo> implements Machine<Reachab
     const member = this.#members.at(address);
     if (member === undefined) return [];
     member.inFlight -= 1;
-    if (handshakeNumber <= member.answeredNumber) return [];
+    if (handshakeNumber <= member.outdatedNumber) return [];
 
     member.failures += 1;
     if (member.reachability === "reachable" && member.failures < FAILURES_UNTIL_UNREACHABLE) {
@@ -382,6 +384,13 @@ export class Reachability<Info extends HandshakeInfo> implements Machine<Reachab
     if (info.origin === this.#self.origin) return "own-origin-elsewhere";
     return info.node === this.#self.node ? "same-name" : undefined;
   }
+}
+
+function addRoundTrip<Info extends HandshakeInfo>(member: AddressState<Info>, roundTripMs: number): void {
+  const meanMs = member.roundTrips.length === 0 ? roundTripMs : (member.smoothedMs ?? roundTripMs);
+  member.smoothedMs = meanMs + SMOOTHING * (roundTripMs - meanMs);
+  member.roundTrips = [...member.roundTrips, roundTripMs].slice(-ROUND_TRIPS_KEPT);
+  member.shortestMs = Math.min(...member.roundTrips);
 }
 
 /** Returns until when the node that has answered at the address was reachable there; infinite while it still is. */

@@ -121,7 +121,8 @@ export class AskPeers {
     const askAll = async (deadline: AbortSignal) =>
       await Promise.all(peers.map(async (peer) => (await queryBlobs(timers, peer, query, deadline)).found));
     // All peer calls share one deadline, because a client is waiting.
-    return await withTimeout(timers, MISS_PROBE_TIMEOUT_MS, askAll, signal);
+    const timeoutMs = Math.max(MISS_PROBE_TIMEOUT_MS, ...peers.map(({ timeoutMsMin }) => timeoutMsMin));
+    return await withTimeout(timers, timeoutMs, askAll, signal);
   }
 
   /** Selects the nearest peers and, for a single blob, the nodes where manifests that reference it were pushed. */

@@ -11,14 +11,14 @@ import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { unlessAborted } from "../../cluster/runtime/deadline.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 
-/** Connect timeout. Connecting takes two round trips: this suits the slowest link, and is below callers' timeouts. */
+/** Connect timeout, to which a link adds the time that its round trips currently take. */
 export const OPEN_TIMEOUT_MS = 3_000;
 /** Time after a failed attempt in which calls fail at once, with the same error, instead of trying again. */
 const RETRY_PAUSE_MS = 200;
 
 /** One connection, from the attempt to open it to its end. */
 export type PeerTransport = {
-  /** Settles once, within `OPEN_TIMEOUT_MS`. */
+  /** Settles once, within the connect timeout. */
   readonly opened: Promise<void>;
   /** Whether the connection appears open and accepts calls. */
   readonly isReady: () => boolean;

@@ -9,7 +9,7 @@ import { Client, type ClientOptions, connectivityState, credentials } from "@grp
 import type { PeerAddress } from "../../ports/peers.ts";
 import { GrpcCredentials } from "../tls/grpc-credentials.ts";
 import type { StartTls } from "../tls/link-tls.ts";
-import { OPEN_TIMEOUT_MS, type PeerTransport } from "./connection.ts";
+import type { PeerTransport } from "./connection.ts";
 import { omitStatusStacks } from "./omit-stacks.ts";
 
 /**
@@ -46,16 +46,23 @@ export type GrpcTransportDeps = {
   readonly address: PeerAddress;
   readonly owners: SocketOwners;
   readonly options: ClientOptions;
+  readonly openTimeoutMs: number;
   readonly startTls?: StartTls | undefined;
 };
 
-export function openGrpcTransport({ address, owners, options, startTls }: GrpcTransportDeps): GrpcTransport {
+export function openGrpcTransport({
+  address,
+  owners,
+  options,
+  openTimeoutMs,
+  startTls,
+}: GrpcTransportDeps): GrpcTransport {
   const sockets = new Set<Socket>();
   const security = startTls === undefined ? credentials.createInsecure() : new GrpcCredentials(startTls);
   const client = new Client(address, security, { ...options, interceptors: [omitStatusStacks] });
   return {
     client,
-    opened: owners.track(sockets, async () => await waitUntilConnected(client)),
+    opened: owners.track(sockets, async () => await waitUntilConnected(client, openTimeoutMs)),
     isReady: () => stateOf(client) === connectivityState.READY,
     drain: () => client.close(),
     destroy: () => {
@@ -70,8 +77,8 @@ function stateOf(client: Client): connectivityState {
 }
 
 /** Resolves when the first attempt of `client` succeeded, rejects when it failed, was cancelled, or took too long. */
-async function waitUntilConnected(client: Client): Promise<void> {
-  const deadlineMs = Date.now() + OPEN_TIMEOUT_MS;
+async function waitUntilConnected(client: Client, timeoutMs: number): Promise<void> {
+  const deadlineMs = Date.now() + timeoutMs;
   let state = client.getChannel().getConnectivityState(true);
   while (state === connectivityState.IDLE || state === connectivityState.CONNECTING) {
     const last = state;

@@ -16,7 +16,13 @@ export const FAR_WINDOW_BYTES = 2 * RPC_WINDOW_BYTES;
 
 export type Http2Transport = PeerTransport & { readonly session: ClientHttp2Session };
 
-export function openHttp2Transport(address: PeerAddress, resolved = address, startTls?: StartTls): Http2Transport {
+/** `delayMs` returns the time to add to each timeout, for the current delay of the link. */
+export function openHttp2Transport(
+  address: PeerAddress,
+  resolved = address,
+  startTls?: StartTls,
+  delayMs: () => number = () => 0,
+): Http2Transport {
   const target = parseHostPort(resolved);
   if (target === undefined) throw new TypeError(`${address} is not a host and a port`);
   const plain = connect({ host: target.host, port: target.port, noDelay: true });
@@ -29,13 +35,13 @@ export function openHttp2Transport(address: PeerAddress, resolved = address, sta
     maxSessionMemory: Number.MAX_SAFE_INTEGER,
   });
   let isOpen = false;
-  const opened = waitForSettings(session).then(() => {
+  const opened = waitForSettings(session, OPEN_TIMEOUT_MS + delayMs()).then(() => {
     isOpen = true;
     // The setting above widens only the windows of the streams. The connection has one of its own, for everything that
     // its streams have not read.
     session.setLocalWindowSize(RPC_WINDOW_BYTES);
     growWindowIfHighRtt(session, HIGH_RTT_PINGS);
-    keepAlive(session, socket);
+    keepAlive(session, socket, delayMs);
   });
   return {
     session,
@@ -71,13 +77,13 @@ function destroy(session: ClientHttp2Session, socket: Socket): void {
  * Resolves when the other side has answered in HTTP/2.
  * @throws when the attempt failed or took too long.
  */
-async function waitForSettings(session: ClientHttp2Session): Promise<void> {
+async function waitForSettings(session: ClientHttp2Session, timeoutMs: number): Promise<void> {
   const { promise, resolve, reject } = Promise.withResolvers<undefined>();
   // Errors also arrive here later; callers then learn of them by the end of their streams.
   session.on("error", reject);
   session.once("close", () => reject(new Error("the connection was closed")));
   session.once("remoteSettings", () => resolve(undefined));
-  const timer = setTimeout(() => reject(new Error("the connection attempt timed out")), OPEN_TIMEOUT_MS);
+  const timer = setTimeout(() => reject(new Error("the connection attempt timed out")), timeoutMs);
   try {
     await promise;
   } finally {
@@ -86,7 +92,7 @@ async function waitForSettings(session: ClientHttp2Session): Promise<void> {
 }
 
 /** Any received byte counts as a ping reply: on a slow link the real one queues behind blob chunks. */
-function keepAlive(session: ClientHttp2Session, socket: Socket): void {
+function keepAlive(session: ClientHttp2Session, socket: Socket, delayMs: () => number): void {
   const pingTimer = setInterval(() => {
     // A session throws when it is used after its end, which may be before the event that reports the end. One that is
     // closing sends no pings.
@@ -96,7 +102,7 @@ function keepAlive(session: ClientHttp2Session, socket: Socket): void {
     const expectAnswer = (): void => {
       if (socket.bytesRead === bytesRead) session.destroy(new Error("a ping was not answered"));
     };
-    setTimeout(expectAnswer, PING_TIMEOUT_MS).unref();
+    setTimeout(expectAnswer, PING_TIMEOUT_MS + delayMs()).unref();
   }, PING_PERIOD_MS);
   pingTimer.unref();
   session.once("close", () => clearInterval(pingTimer));

@@ -12,7 +12,7 @@
 import { type ClientOptions, Metadata } from "@grpc/grpc-js";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { mapAsync } from "../../../shared/collections/map-async.ts";
-import { RPC_MESSAGE_BYTES_MAX, RPC_WINDOW_BYTES } from "../../../shared/limits.ts";
+import { LATE_ANSWER_MS_MAX, RPC_MESSAGE_BYTES_MAX, RPC_WINDOW_BYTES } from "../../../shared/limits.ts";
 import { findSignal } from "../../codec/call-kinds.ts";
 import { createStubs } from "../../codec/call-table.ts";
 import { nodeInfoToMessage } from "../../codec/control.ts";
@@ -24,7 +24,7 @@ import { CALLEE_HEADER, NODE_INFO_HEADER } from "../call/caller.ts";
 import { LinkTls, type StartTls } from "../tls/link-tls.ts";
 import type { PeerTls } from "../tls/peer-tls.ts";
 import { BlobConnections } from "./blob-connections.ts";
-import { PeerConnection } from "./connection.ts";
+import { OPEN_TIMEOUT_MS, PeerConnection } from "./connection.ts";
 import { GrpcCalls } from "./grpc-calls.ts";
 import { openGrpcTransport, SocketOwners } from "./grpc-transport.ts";
 import { HostResolver } from "./host-resolver.ts";
@@ -49,9 +49,13 @@ const BULK_OPTIONS: ClientOptions = {
   ...OPTIONS,
   "grpc-node.flow_control_window": RPC_WINDOW_BYTES,
   "grpc.keepalive_time_ms": 10_000,
-  "grpc.keepalive_timeout_ms": 5_000,
+  // Fixed when the connection opens, so it has to cover a queue of seconds and a retransmission.
+  "grpc.keepalive_timeout_ms": 12_000,
   "grpc.keepalive_permit_without_calls": 1,
 };
+
+/** Round trips to open a connection with TLS, and one for a retransmission. */
+const OPEN_ROUND_TRIPS = 4;
 
 export type GrpcPeersDeps = {
   readonly proto: Proto;
@@ -88,9 +92,12 @@ function dial({ telemetry, tls, owners, resolver, metadata }: DialDeps, address:
   const secure = tls === undefined ? undefined : new LinkTls(tls, address);
   // The handshake on the control connection identifies the peer; calls on the others are addressed to that node.
   let callee: NodeId | undefined;
-  const onHandshake = (node: NodeId): void => {
+  // Until the first handshake has measured the link, it may be congested. Callers have shorter timeouts of their own.
+  let delayMs = LATE_ANSWER_MS_MAX - OPEN_TIMEOUT_MS;
+  const onHandshake = (node: NodeId, roundTripMs: number): void => {
     secure?.expectNode(node);
     callee = node;
+    delayMs = OPEN_ROUND_TRIPS * roundTripMs;
   };
   const withCallee = (): Metadata => {
     const headers = metadata().clone();
@@ -101,11 +108,12 @@ function dial({ telemetry, tls, owners, resolver, metadata }: DialDeps, address:
   const resolve = async (): Promise<PeerAddress> => await resolver.resolveOne(address);
   const overGrpc = (common: ClientOptions, headers: () => Metadata, startTls?: StartTls): GrpcCalls => {
     const options = { ...common, "grpc.default_authority": address };
-    const open = (resolved: PeerAddress) => openGrpcTransport({ address: resolved, owners, options, startTls });
+    const open = (resolved: PeerAddress) =>
+      openGrpcTransport({ address: resolved, owners, options, openTimeoutMs: OPEN_TIMEOUT_MS + delayMs, startTls });
     return new GrpcCalls({ connection: new PeerConnection({ address, resolve, open }), metadata: headers, telemetry });
   };
   const overHttp2 = (): Http2Calls => {
-    const open = (resolved: PeerAddress) => openHttp2Transport(address, resolved, secure?.data);
+    const open = (resolved: PeerAddress) => openHttp2Transport(address, resolved, secure?.data, () => delayMs);
     return new Http2Calls({
       connection: new PeerConnection({ address, resolve, open }),
       metadata: withCallee,
@@ -140,7 +148,10 @@ type LinkConnections = {
   readonly urgent: Http2Calls;
 };
 
-function createLink(onHandshake: (node: NodeId) => void, connections: LinkConnections): Omit<PeerLink, "tcpProbe"> {
+function createLink(
+  onHandshake: (node: NodeId, roundTripMs: number) => void,
+  connections: LinkConnections,
+): Omit<PeerLink, "tcpProbe"> {
   const { metadata, blobs, urgent } = connections;
   const stubs = createStubs({
     unary: async ({ path, plane, encodeRequest, decodeResponse }, args) => {
@@ -160,8 +171,9 @@ function createLink(onHandshake: (node: NodeId) => void, connections: LinkConnec
   return {
     ...stubs,
     handshake: async (nodeInfo, signal) => {
+      const startedMs = performance.now();
       const theirs = await stubs.handshake(nodeInfo, signal);
-      onHandshake(theirs.node);
+      onHandshake(theirs.node, performance.now() - startedMs);
       // Saves two round trips for a client that pulls something that only this peer has.
       blobs.first.preconnect();
       return theirs;

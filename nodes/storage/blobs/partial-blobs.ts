@@ -1,5 +1,5 @@
 /**
- * Keeps the bytes of interrupted blob replications, so that the next attempt resumes, also after a restart. They are
+ * Keeps the bytes of interrupted blob transfers, so that the next attempt resumes, also after a restart. They are
  * staged under a name derived from the digest. Nothing here is synced: the digest is verified at the end.
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -50,13 +50,13 @@ export class PartialBlobs {
   }
 
   /** Like `Blobs.stage`, but resumes from a saved prefix of the blob if there is one. The caller must `release` it. */
-  async stage(digest: Digest, size: number, isResumable: boolean): Promise<IncomingBytes> {
+  async stage(digest: Digest, size: number, isCopy: boolean): Promise<IncomingBytes> {
     const { disk, blobs } = this.#deps;
     const name = partialName(digest);
-    if (isResumable) this.onCopy({ digest, size });
+    if (isCopy) this.onCopy({ digest, size });
     // This checks the fence and the free space, and creates no file yet.
     const temporary = await blobs.stage(Math.max(0, size - (this.#idle.get(name)?.size ?? 0)));
-    if (size < RESUMABLE_BYTES_MIN || this.#inUse.has(name) || !(isResumable || this.#idle.has(name))) return temporary;
+    if (size < RESUMABLE_BYTES_MIN || this.#inUse.has(name)) return temporary;
 
     this.#inUse.add(name);
     try {

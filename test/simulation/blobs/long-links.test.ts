@@ -135,8 +135,8 @@ describe("a layer from another region", () => {
 
     expect(await last.pull("app", LARGE)).toBeGreaterThan(4_000);
 
-    // The pause is not taken for dead connections, so no piece is requested again.
-    expect(seen.reads.reduce((sum, { length = 0 }) => sum + length, 0)).toBe(LARGE.length);
+    // The pause is not taken for dead connections, so no piece is requested again. It causes one probe of the link.
+    expect(seen.reads.reduce((sum, { length = 0 }) => sum + length, 0)).toBe(LARGE.length + 64 * 1024);
   });
 
   test("is read again in one stream after a wrong digest, so that the holder finds its corrupt copy", async () => {

@@ -1,8 +1,5 @@
 /** A range that shares a transfer which takes minutes. */
 import { expect, test } from "vitest";
-import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
-import { TrafficCounter } from "../../../nodes/cluster/traffic/traffic-counter.ts";
-import { FetchRange } from "../../../nodes/cluster/transfer/fetch-range.ts";
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import { REPO } from "../../support/fixtures/metadata-fixture.ts";
 import { bytesIn, bytesOf, PullingNode, type PullingNodeOptions } from "../../support/simulated/pulling-node.ts";
@@ -15,12 +12,10 @@ const NEVER = new AbortController().signal;
 
 async function opened(options: PullingNodeOptions = {}, heldIn = ["eu"]) {
   const node = await PullingNode.start(options);
-  const { world, metadata, blobs, directory, timers, telemetry } = node;
+  const { world } = node;
   const digest = await node.know(LAYER, heldIn);
   for (const holder of node.holders) holder.msPerChunk = 5_000;
-  const deps = { metadata, blobs, directory, timers, telemetry, clock: new SimClock(world), fetchBlob: node.fetch };
-  const traffic = new TrafficCounter(deps.clock);
-  const blob = await world.run(new FetchRange({ ...deps, traffic }).open(REPO, digest, NEVER));
+  const blob = await world.run(node.fetchRange.open(REPO, digest, NEVER));
   return { world, blob, eu: node.holder("eu") };
 }
 

@@ -2,8 +2,6 @@ import { describe, expect, test } from "vitest";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
 import { type AskOptions, askMembers, askPeer } from "../../../nodes/cluster/membership/ask-members.ts";
 import type { PeerDirectory } from "../../../nodes/cluster/membership/peer-directory.ts";
-import { TrafficCounter } from "../../../nodes/cluster/traffic/traffic-counter.ts";
-import { FetchRange } from "../../../nodes/cluster/transfer/fetch-range.ts";
 import { BandwidthLimiter } from "../../../nodes/cluster/transfer/outbound/bandwidth-limiter.ts";
 import type { PeerLink } from "../../../nodes/ports/peers.ts";
 import { parseNodeId, parseRegion } from "../../../shared/cluster/identity.ts";
@@ -36,7 +34,11 @@ function override(directory: PeerDirectory, calls: Partial<PeerLink>, node?: str
 describe("askPeer", () => {
   async function ask(options: AskOptions, call: (wait: () => Promise<void>) => Promise<unknown>) {
     const { world, timers } = await PullingNode.start();
-    const peer = { link: refusingLink({}), nodeInfo: nodeInfo("us-1", { protocol: { min: 1, max: 2 } }) };
+    const peer = {
+      link: refusingLink({}),
+      timeoutMsMin: 0,
+      nodeInfo: nodeInfo("us-1", { protocol: { min: 1, max: 2 } }),
+    };
     return await world.run(
       askPeer({ timers }, peer, options, async (_, limit) => await call(async () => await timers.sleep(500, limit))),
     );
@@ -158,11 +160,9 @@ describe("an invariant failure in a call to a peer is not taken for a peer that 
 
   test("by the read of a range", async () => {
     const node = await PullingNode.start({ holders: [{ region: "us", distanceMs: 10 }] });
-    const { world, metadata, blobs, directory, timers, telemetry } = node;
+    const { world, directory } = node;
     const digest = await node.know(bytesOf(2 * RPC_BLOB_CHUNK_BYTES), ["us"]);
-    const deps = { metadata, blobs, directory, timers, telemetry, clock: new SimClock(world), fetchBlob: node.fetch };
-    const traffic = new TrafficCounter(deps.clock);
-    const blob = await world.run(new FetchRange({ ...deps, traffic }).open(REPO, digest, NEVER));
+    const blob = await world.run(node.fetchRange.open(REPO, digest, NEVER));
     override(directory, { readBlob: failInvariant });
 
     await expect(world.run(Array.fromAsync(blob.read({ start: 1, end: 2 }, NEVER)))).rejects.toBe(BUG);

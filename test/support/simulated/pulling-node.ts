@@ -10,7 +10,10 @@ import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import { Prng } from "../../../cluster-sim/prng.ts";
 import { World } from "../../../cluster-sim/world.ts";
 import { PeerDirectory } from "../../../nodes/cluster/membership/peer-directory.ts";
+import { Paths } from "../../../nodes/cluster/paths/paths.ts";
+import { Workers } from "../../../nodes/cluster/runtime/worker.ts";
 import type { FetchBlob } from "../../../nodes/cluster/transfer/fetch-blob.ts";
+import type { FetchRange } from "../../../nodes/cluster/transfer/fetch-range.ts";
 import type { FetchedBlob } from "../../../nodes/cluster/transfer/fetched-blob.ts";
 import { createTransfers } from "../../../nodes/cluster/transfer/transfers.ts";
 import { UpstreamAccess } from "../../../nodes/cluster/upstreams/upstream-access.ts";
@@ -252,6 +255,7 @@ export class PullingNode {
   readonly metadata: Metadata;
   readonly blobs: Blobs;
   readonly fetch: FetchBlob;
+  readonly fetchRange: FetchRange;
   readonly directory: PeerDirectory;
   readonly telemetry: Recorded;
   readonly timers: Timers;
@@ -261,7 +265,17 @@ export class PullingNode {
   private constructor(
     parts: Pick<
       PullingNode,
-      "world" | "holders" | "disk" | "metadata" | "blobs" | "fetch" | "directory" | "telemetry" | "timers" | "openBlobs"
+      | "world"
+      | "holders"
+      | "disk"
+      | "metadata"
+      | "blobs"
+      | "fetch"
+      | "fetchRange"
+      | "directory"
+      | "telemetry"
+      | "timers"
+      | "openBlobs"
     >,
   ) {
     this.world = parts.world;
@@ -270,6 +284,7 @@ export class PullingNode {
     this.metadata = parts.metadata;
     this.blobs = parts.blobs;
     this.fetch = parts.fetch;
+    this.fetchRange = parts.fetchRange;
     this.directory = parts.directory;
     this.telemetry = parts.telemetry;
     this.timers = parts.timers;
@@ -291,9 +306,14 @@ export class PullingNode {
     const counted = countingOpenBlobs(disk);
     const blobs = new Blobs({ disk: counted.disk, metadata, clock, random, telemetry, blobInlineBytesMax: 0 });
     const directory = directoryOf(metadata.self, holders, { clock, timers, random, telemetry });
-    const alone = { membership: { members: () => [] }, policy: { current: () => DEFAULT_POLICY } };
-    const { fetchBlob: fetch } = createTransfers({
+    const alone = {
+      membership: { members: () => [], onChanged: () => () => undefined },
+      policy: { current: () => DEFAULT_POLICY },
+    };
+    const runtime = { clock, timers, telemetry };
+    const { fetchBlob: fetch, fetchRange } = createTransfers({
       ...alone,
+      paths: new Paths({ ...alone, ...runtime, directory, workers: new Workers(runtime) }),
       upstreamAccess: new UpstreamAccess({ ...alone, directory, metadata, clock, timers, telemetry, isRescue: false }),
       disk,
       metadata,
@@ -306,7 +326,7 @@ export class PullingNode {
     directory.start();
     if (options.isNew !== true) await world.runFor(GREETED_BY_MS);
     const { openBlobs } = counted;
-    const parts = { world, holders, disk, metadata, blobs, fetch, directory, telemetry, timers, openBlobs };
+    const parts = { world, holders, disk, metadata, blobs, fetch, fetchRange, directory, telemetry, timers, openBlobs };
     return new PullingNode(parts);
   }
 

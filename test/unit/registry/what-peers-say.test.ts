@@ -258,6 +258,8 @@ function memberThatHolds(name: string, held: readonly Digest[]): ReachablePeer {
     }),
     reachability: "reachable",
     roundTripMs: 1,
+    timeoutMsMin: 0,
+    isStalled: false,
     sinceMs: 0,
   };
 }

@@ -27,6 +27,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Region {{ $labels.source }} reaches no node of {{ $labels.target }}."
+      - alert: MeridianLinkStalled
+        expr: meridian_peer_link_stalled == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "No layers arrive at {{ $labels.instance }} from {{ $labels.peer }}, which answers: check the MTU."
       - alert: MeridianWritesRefused
         expr: meridian_fenced == 1 or meridian_writes_held{reason!="leaving"} == 1
         for: 2m

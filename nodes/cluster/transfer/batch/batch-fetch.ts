@@ -162,7 +162,7 @@ export class BatchFetch {
       this.#route(holder, held);
       if (unlocated.size === 0) located.resolve(undefined);
     };
-    const reachable = directory.reachable();
+    const reachable = directory.reachable().filter(({ isStalled }) => !isStalled);
     const sameRegion = reachable.filter(({ nodeInfo }) => nodeInfo.region === self.region);
     const otherRegions = reachable.filter(
       ({ nodeInfo }) => nodeInfo.region !== self.region && supports(nodeInfo, "readBatch"),

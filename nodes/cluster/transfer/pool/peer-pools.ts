@@ -1,9 +1,10 @@
-import type { NodeId, NodeIdentity } from "../../../../shared/cluster/identity.ts";
+import type { NodeId, NodeIdentity, Region } from "../../../../shared/cluster/identity.ts";
 import { PeerError } from "../../../../shared/cluster/peer-error.ts";
 import type { PolicyView } from "../../../../shared/policy/policy.ts";
 import { bandwidthLimitAt } from "../../../../shared/policy/sections/bandwidth.ts";
 import type { Ports } from "../../../ports/ports.ts";
 import type { PeerDirectory, ReachablePeer } from "../../membership/peer-directory.ts";
+import { lastHopRegion, pathName } from "../../paths/detour.ts";
 import { ConnectionPool, type OpenStream, type StreamOptions } from "./connection-pool.ts";
 import { PieceReader } from "./piece-reader.ts";
 
@@ -14,21 +15,26 @@ export type PeerPoolsDeps = Pick<Ports, "clock" | "timers"> & {
   readonly maxConnections?: number | undefined;
 };
 
-/** The pool of connections to each peer, which all transfers from that peer share. */
+/** The pool of connections on each path to a peer, which all transfers on that path share. */
 export class PeerPools {
   readonly #deps: PeerPoolsDeps;
-  readonly #readers = new Map<NodeId, PieceReader>();
+  readonly #readers = new Map<string, PieceReader>();
 
   constructor(deps: PeerPoolsDeps) {
     this.#deps = deps;
   }
 
-  readerOf({ nodeInfo: { node, region }, roundTripMs }: ReachablePeer): PieceReader {
+  readerOf(peer: ReachablePeer): PieceReader {
     const { self, directory, maxConnections } = this.#deps;
-    return this.#readers.getOrInsertComputed(node, () => {
+    const roundTripMs = (): number => {
+      if (peer.relay !== undefined) return peer.roundTripMs;
+      if (peer.nodeInfo.region === self.region) return 0;
+      return directory.peer(peer.nodeInfo.node)?.roundTripMs ?? peer.roundTripMs;
+    };
+    return this.#readers.getOrInsertComputed(pathName(peer), () => {
       const pool = new ConnectionPool(this.#deps, {
         maxConnections,
-        roundTripMs: () => (region === self.region ? 0 : (directory.peer(node)?.roundTripMs ?? roundTripMs)),
+        roundTripMs,
         isConnectionError: (cause) => cause instanceof PeerError && cause.kind === "unreachable",
       });
       return new PieceReader(this.#deps, pool);
@@ -42,15 +48,18 @@ export class PeerPools {
   }
 
   /** Returns the bytes per second to which the policy limits background copies from that peer now. */
-  limitFrom({ nodeInfo: { region } }: ReachablePeer): number | undefined {
+  limitFrom(peer: ReachablePeer): number | undefined {
     const { self, policy, clock } = this.#deps;
-    if (region === self.region) return undefined;
-    return bandwidthLimitAt(policy.current().bandwidth, region, self.region, clock.wallMs());
+    const limitOf = (from: Region, to: Region): number | undefined =>
+      from === to ? undefined : bandwidthLimitAt(policy.current().bandwidth, from, to, clock.wallMs());
+    const firstLeg = limitOf(peer.nodeInfo.region, lastHopRegion(peer));
+    const lastLeg = limitOf(lastHopRegion(peer), self.region);
+    return firstLeg === undefined ? lastLeg : Math.min(firstLeg, lastLeg ?? firstLeg);
   }
 
   /** The current throughput, used to rank holders. `undefined` if no recent transfer was long enough to measure. */
-  currentBytesPerMs(node: NodeId): number | undefined {
-    return this.#readers.get(node)?.pool.meter.currentBytesPerMs(this.#deps.clock.monotonicMs());
+  currentBytesPerMs(path: string): number | undefined {
+    return this.#readers.get(path)?.pool.meter.currentBytesPerMs(this.#deps.clock.monotonicMs());
   }
 
   /** The link's throughput when last used, in bytes per second, for status reports. */

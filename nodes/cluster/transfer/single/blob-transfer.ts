@@ -20,6 +20,7 @@ import type { Ports } from "../../../ports/ports.ts";
 import { BlobFetch, type BlobFetchEffect, type BlobFetchInput } from "../../../protocol/blob-fetch.ts";
 import type { Blobs } from "../../../storage/blobs/blobs.ts";
 import { OutOfSpaceError } from "../../../storage/writer/disk-full.ts";
+import { lastHopRegion } from "../../paths/detour.ts";
 import { Alarm } from "../../runtime/alarm.ts";
 import { Driver } from "../../runtime/driver.ts";
 import { Tasks } from "../../runtime/tasks.ts";
@@ -103,8 +104,8 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   #isRelaying = false;
   /** The current stream, if its source throttles it at background priority. */
   #throttled: Stream | undefined;
-  /** Whether a background copy wants the blob, and will try again if this transfer fails. */
-  #isResumable = false;
+  /** Whether a background copy wants the blob, so that it counts against placement's disk budget. */
+  #isCopy = false;
   #isJoinable = true;
   #hasEnded = false;
   #cleanup = Promise.resolve();
@@ -123,6 +124,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
       ending,
       tasks: this.#tasks,
       onFound: (holder) => this.#dispatch({ kind: "found", holder }),
+      onPathAdded: () => this.#dispatch({ kind: "path-added" }),
     });
     this.#routes = new UpstreamRoutes(deps, {
       digest,
@@ -183,7 +185,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   }
 
   addReader(priority: TransferPriority): void {
-    this.#isResumable ||= priority === "background";
+    this.#isCopy ||= priority === "background";
     if (priority === "background") return;
     this.#readers += 1;
     if (this.#readers === 1) this.#deps.scheduler.reprioritize(this);
@@ -253,7 +255,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   #perform(effect: BlobFetchEffect): void {
     switch (effect.kind) {
       case "search":
-        return this.#tasks.begin(async () => await this.#search(effect.round));
+        return this.#tasks.begin(async () => await this.#runOrFail(async () => await this.#search(effect.round)));
       case "fall-back":
         return this.#tasks.begin(async () => await this.#runOrFail(async () => await this.#fallBack()));
       case "read":
@@ -280,8 +282,8 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   }
 
   async #search(round: number): Promise<void> {
-    const peersLeft = this.wanted.verification === undefined ? await this.#holders.search(round) : 0;
-    this.#dispatch({ kind: "searched", peersLeft, mayFallBack: this.#deps.cachedBlobs.hasUpstreams });
+    const result = this.wanted.verification === undefined ? await this.#holders.search(round) : { peersLeft: 0 };
+    this.#dispatch({ kind: "searched", ...result, mayFallBack: this.#deps.cachedBlobs.hasUpstreams });
   }
 
   async #fallBack(): Promise<void> {
@@ -292,8 +294,8 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
       this.#opened.reject(error);
       this.#resetOpened();
     }
-    // Placement fetches all blobs of a cached image, so a failed download will be retried.
-    this.#isResumable = true;
+    // Placement fetches all blobs of a cached image.
+    this.#isCopy = true;
     const unmeasured = { isNear: false, roundTripMs: undefined, bytesPerMs: undefined };
     this.#dispatch({ kind: "fallback", holder: { ...unmeasured, node: source.name, size: source.route.blob.size } });
   }
@@ -342,7 +344,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   async #openTarget(size: number, { isHolder }: Source): Promise<void> {
     const { target } = this;
     const isNew = target.blob === undefined;
-    if (isNew) await target.open(size, this.#isResumable);
+    if (isNew) await target.open(size, this.#isCopy);
     if (isHolder) this.#admitReaders();
     if (isNew && target.receivedBytes > 0) this.#dispatch({ kind: "resumed", bytes: target.receivedBytes });
   }
@@ -358,7 +360,11 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     const { chunks, graceMs, isSplit = false } = stream;
     this.#throttled = stream.isPaced ? stream : undefined;
     const holder = isHolder ? peer?.nodeInfo.node : undefined;
-    const link = { source: peer?.nodeInfo.region ?? self.region, target: self.region, kind: "blob" } as const;
+    const link = {
+      source: peer === undefined ? self.region : lastHopRegion(peer),
+      target: self.region,
+      kind: "blob",
+    } as const;
     let comparedAtMs = clock.monotonicMs();
     try {
       this.#dispatch({ kind: "waiting", read, graceMs, isSplit });

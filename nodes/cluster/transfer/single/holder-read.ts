@@ -22,7 +22,9 @@ export type HolderRead = {
 };
 
 export function canSplit({ pools, peer, isRelayed }: HolderRead): boolean {
-  return !isRelayed && supports(peer.nodeInfo, "readLength") && pools.readerOf(peer).pool.isParallel;
+  if (isRelayed || !supports(peer.nodeInfo, "readLength")) return false;
+  // On a detour, pieces also limit what the relay buffers if its first leg is the faster one.
+  return peer.relay !== undefined || pools.readerOf(peer).pool.isParallel;
 }
 
 export function readInPieces(

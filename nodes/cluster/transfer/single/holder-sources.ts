@@ -1,4 +1,4 @@
-/** The nodes from which one transfer can read its blob: those that hold it, and the gateway of this region. */
+/** The nodes from which one transfer can read its blob: its holders, also on detours, and the gateway of this region. */
 import type { NodeIdentity } from "../../../../shared/cluster/identity.ts";
 import type { Author } from "../../../../shared/crdt/register.ts";
 import { invariant } from "../../../../shared/invariant.ts";
@@ -9,7 +9,10 @@ import type { Timers } from "../../../ports/timers.ts";
 import type { Holder } from "../../../protocol/blob-fetch.ts";
 import type { MetadataReader } from "../../../storage/reader/metadata-reader.ts";
 import type { PeerDirectory, ReachablePeer } from "../../membership/peer-directory.ts";
+import { pathName } from "../../paths/detour.ts";
+import type { Paths } from "../../paths/paths.ts";
 import type { Tasks } from "../../runtime/tasks.ts";
+import { type BlobPathsDeps, blobPaths } from "../blob-paths.ts";
 import { findHolders, type HolderFound, type HolderQuery, searchConnectingPeers } from "../find-holders.ts";
 import { type GatewayDeps, gatewayFor } from "../gateway.ts";
 import type { HolderCache } from "../holder-cache.ts";
@@ -21,16 +24,18 @@ import { canSplit, readInOneStream, readInPieces } from "./holder-read.ts";
 import type { Source, SourceRead } from "./source.ts";
 import { SpeculativeRead } from "./speculative-read.ts";
 
-export type HolderSourcesDeps = GatewayDeps & {
-  readonly self: Pick<NodeIdentity, "node" | "region">;
-  readonly directory: Pick<PeerDirectory, "reachable" | "peers" | "onChanged">;
-  readonly reader: Pick<MetadataReader, "blobAuthors">;
-  readonly holderCache: Pick<HolderCache, "find">;
-  readonly pools: PeerPools;
-  /** Whether the bytes go straight to a client, and not to the disk. */
-  readonly isClientPaced: boolean;
-  readonly timers: Timers;
-};
+export type HolderSourcesDeps = GatewayDeps &
+  BlobPathsDeps & {
+    readonly paths: Pick<Paths, "onChanged" | "hasPausedMember" | "reportTimeout">;
+    readonly self: Pick<NodeIdentity, "node" | "region">;
+    readonly directory: Pick<PeerDirectory, "reachable" | "peers" | "onChanged">;
+    readonly reader: Pick<MetadataReader, "blobAuthors">;
+    readonly holderCache: Pick<HolderCache, "find">;
+    readonly pools: PeerPools;
+    /** Whether the bytes go straight to a client, and not to the disk. */
+    readonly isClientPaced: boolean;
+    readonly timers: Timers;
+  };
 
 type Transfer = {
   /** The first reader's repository; `undefined` for a blob that is only to be stored. */
@@ -40,6 +45,7 @@ type Transfer = {
   readonly ending: AbortSignal;
   readonly tasks: Tasks;
   readonly onFound: (holder: Holder) => void;
+  readonly onPathAdded: () => void;
 };
 
 /** Extra stall timeout for a gateway, whose transfer may be queued or throttled. Skipping it costs a WAN copy. */
@@ -52,11 +58,18 @@ export class HolderSources {
   /** The node of this region that fetches the blob from other regions for this one. */
   #gateway: ReachablePeer | undefined;
   #speculative: SpeculativeRead | undefined;
+  #hasSearched = false;
 
   constructor(deps: HolderSourcesDeps, transfer: Transfer) {
     this.#deps = deps;
     this.#transfer = transfer;
     this.#gateway = gatewayFor(deps, transfer.digest);
+    transfer.ending.addEventListener(
+      "abort",
+      deps.paths.onChanged((hasNewPath) => {
+        if (hasNewPath) transfer.onPathAdded();
+      }),
+    );
   }
 
   /** Whether a speculative read could save time: no holder is known, and none has to be read through a gateway. */
@@ -82,7 +95,7 @@ export class HolderSources {
     const { pools, directory } = this.#deps;
     const comparable = directory
       .reachable()
-      .filter((peer) => !isBackground || pools.limitFrom(peer) === undefined)
+      .filter((peer) => !peer.isStalled && (!isBackground || pools.limitFrom(peer) === undefined))
       .map(({ nodeInfo }) => nodeInfo.node)
       .filter((node) => this.has(node) && !this.isGateway(node));
     return new Map(comparable.map((node) => [node, pools.currentBytesPerMs(node)]));
@@ -96,25 +109,36 @@ export class HolderSources {
 
   /**
    * Searches for holders. The fan-out doubles each round, since the holders found earlier have failed and a working one
-   * may be farther away. Returns the number of peers that were not queried.
+   * may be farther away. The first search tries detours only if no direct link leads to a holder.
    */
-  async search(round: number): Promise<number> {
-    const { directory, holderCache, timers } = this.#deps;
+  async search(round: number): Promise<{ readonly peersLeft: number; readonly isIncomplete: boolean }> {
+    const { paths, holderCache, timers } = this.#deps;
     const { repo, digest, ending } = this.#transfer;
+    const { peers, detours } = await blobPaths(this.#deps, repo, digest);
+    const isFirst = !this.#hasSearched;
+    this.#hasSearched = true;
+    let isIncomplete = false;
     const onFound: HolderQuery["onFound"] = (member, [blob]) => this.#onHolderFound({ member, blob });
+    const onUnanswered = ({ nodeInfo }: ReachablePeer): void => {
+      isIncomplete = true;
+      paths.reportTimeout(nodeInfo.node);
+    };
     const fanout = HOLDERS_QUERIED_MAX * 2 ** (round - 1);
-    const query = { repo, digests: [digest], peers: directory.reachable(), fanout, onFound } as const;
-    const peersLeft =
-      round === 1 ? await holderCache.find(query, ending) : (await findHolders(query, timers, ending)).peersLeft;
+    const query = { repo, digests: [digest], peers, fanout, onFound, onUnanswered } as const;
+    const ask = async (some: readonly ReachablePeer[]): Promise<number> =>
+      (await findHolders({ ...query, peers: some }, timers, ending)).peersLeft;
+
+    let peersLeft = await (isFirst ? holderCache.find(query, ending) : ask([...peers, ...detours]));
     // If the speculative read is still unused, its peer has not answered. Release its `TransferScheduler` slot.
     this.abandonSpeculativeRead();
+    if (isFirst) peersLeft += this.#peersByName.size === 0 ? await ask(detours) : detours.length;
     if (this.#peersByName.size === 0) await searchConnectingPeers(query, this.#deps, ending);
-    return peersLeft;
+    return { peersLeft, isIncomplete: isIncomplete || paths.hasPausedMember };
   }
 
   async nearestAuthor(): Promise<ReachablePeer | undefined> {
     const names = new Set((await this.authors()).map(({ node }) => node));
-    return this.#deps.directory.reachable().find(({ nodeInfo }) => names.has(nodeInfo.node));
+    return this.#deps.directory.reachable().find(({ nodeInfo, isStalled }) => !isStalled && names.has(nodeInfo.node));
   }
 
   /** Reads from the manifest's `author` before it confirms that it has the blob. Resolves when the read ends. */
@@ -181,7 +205,7 @@ export class HolderSources {
 
   #onHolderFound({ member, blob }: HolderFound): void {
     const gateway = this.#gateway;
-    if (this.isGateway(member.nodeInfo.node)) this.#gateway = undefined;
+    if (this.isGateway(pathName(member))) this.#gateway = undefined;
     // The state machine sees the gateway as a near holder: it prefers it, and falls back to other regions.
     const isRemoteRegion = member.nodeInfo.region !== this.#deps.self.region;
     if (isRemoteRegion && gateway !== undefined && !this.#peersByName.has(gateway.nodeInfo.node)) {
@@ -191,11 +215,11 @@ export class HolderSources {
   }
 
   #add(member: ReachablePeer, size: number): void {
-    const { node, region } = member.nodeInfo;
+    const node = pathName(member);
     this.#peersByName.set(node, member);
     this.#transfer.onFound({
       node,
-      isNear: region === this.#deps.self.region,
+      isNear: member.relay === undefined && member.nodeInfo.region === this.#deps.self.region,
       size,
       roundTripMs: member.roundTripMs,
       bytesPerMs: this.#deps.pools.currentBytesPerMs(node),

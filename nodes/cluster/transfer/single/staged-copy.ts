@@ -39,11 +39,11 @@ export class StagedCopy implements TransferTarget {
     return this.#opened?.staging.size() ?? 0;
   }
 
-  async open(size: number, isResumable: boolean): Promise<void> {
+  async open(size: number, isCopy: boolean): Promise<void> {
     const { blobs, partials } = this.#deps;
     const staging = await (this.#mayResume
-      ? partials.stage(this.#digest, size, isResumable)
-      : partials.stageFresh(this.#digest, size, isResumable));
+      ? partials.stage(this.#digest, size, isCopy)
+      : partials.stageFresh(this.#digest, size, isCopy));
     const blob = new GrowingBlob(staging, size, {
       openStored: async (span) => await blobs.open(this.#digest, { firstSpan: () => span }),
       toReaderError: (cause) => blobs.handleDiskError(cause),

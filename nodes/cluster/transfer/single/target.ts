@@ -26,7 +26,7 @@ export type TransferTarget = {
   readonly blob: ArrivingBlob | undefined;
   readonly receivedBytes: number;
   /** Prepares for `size` bytes, some of which an earlier transfer may have left. */
-  readonly open: (size: number, isResumable: boolean) => Promise<void>;
+  readonly open: (size: number, isCopy: boolean) => Promise<void>;
   /** Changes the expected size. Readers that were given another one fail. */
   readonly expect: (size: number) => void;
   /** Resolves when the memory of `chunk` may be used again. */

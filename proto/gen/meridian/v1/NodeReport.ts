@@ -8,6 +8,7 @@ import type { UnadmittedNode as _meridian_v1_UnadmittedNode, UnadmittedNode__Out
 import type { LateEvents as _meridian_v1_LateEvents, LateEvents__Output as _meridian_v1_LateEvents__Output } from '../../meridian/v1/LateEvents.ts';
 import type { FailingOperation as _meridian_v1_FailingOperation, FailingOperation__Output as _meridian_v1_FailingOperation__Output } from '../../meridian/v1/FailingOperation.ts';
 import type { UnlistedMember as _meridian_v1_UnlistedMember, UnlistedMember__Output as _meridian_v1_UnlistedMember__Output } from '../../meridian/v1/UnlistedMember.ts';
+import type { BrokenLink as _meridian_v1_BrokenLink, BrokenLink__Output as _meridian_v1_BrokenLink__Output } from '../../meridian/v1/BrokenLink.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface NodeReport {
@@ -41,6 +42,7 @@ export interface NodeReport {
   'failing'?: (_meridian_v1_FailingOperation)[];
   'certificatesJson'?: (string);
   'unlisted'?: (_meridian_v1_UnlistedMember)[];
+  'brokenLinks'?: (_meridian_v1_BrokenLink)[];
 }
 
 export interface NodeReport__Output {
@@ -74,4 +76,5 @@ export interface NodeReport__Output {
   'failing': (_meridian_v1_FailingOperation__Output)[];
   'certificatesJson': (string);
   'unlisted': (_meridian_v1_UnlistedMember__Output)[];
+  'brokenLinks': (_meridian_v1_BrokenLink__Output)[];
 }

@@ -12,8 +12,10 @@ export interface ReadRequest {
   'isFromUpstream'?: (boolean);
   'isPiece'?: (boolean);
   'isOnDemand'?: (boolean);
+  'holder'?: (string);
   '_length'?: "length";
   '_repository'?: "repository";
+  '_holder'?: "holder";
 }
 
 export interface ReadRequest__Output {
@@ -26,6 +28,8 @@ export interface ReadRequest__Output {
   'isFromUpstream': (boolean);
   'isPiece': (boolean);
   'isOnDemand': (boolean);
+  'holder'?: (string);
   '_length'?: "length";
   '_repository'?: "repository";
+  '_holder'?: "holder";
 }

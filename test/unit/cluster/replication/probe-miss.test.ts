@@ -34,6 +34,8 @@ function probing(
     address: `us-${index + 1}.example:7000`,
     link: refusingLink({ lookup }),
     roundTripMs: 9,
+    timeoutMsMin: 0,
+    isStalled: false,
     sinceMs: 0,
     reachability: "reachable" as const,
   }));

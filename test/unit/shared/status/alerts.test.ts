@@ -54,6 +54,14 @@ test.each<[string, Partial<ClusterJson>]>([
       ],
     },
   ],
+  [
+    "no layers arrive on the link from eu-1 to us-1: small messages pass",
+    { members: [EU, { ...US, brokenLinks: [{ node: "eu-1", stalled: true, relays: [] }] }] },
+  ],
+  [
+    "us-1 gets layers from ap-1 through eu-1",
+    { members: [EU, { ...US, brokenLinks: [{ node: "ap-1", stalled: false, relays: ["eu-1"] }] }] },
+  ],
   ["us-1 did not report its state in time", { members: [EU, SILENT] }],
   ["eu-1 has left the cluster", { members: [{ ...EU, status: "left" }, US] }],
 ])("an alert says: %s", (sentence, fields) => {

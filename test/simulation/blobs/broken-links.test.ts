@@ -1,0 +1,254 @@
+import { describe, expect, test } from "vitest";
+import { digestOf } from "../../../shared/oci/digest.ts";
+import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
+import type { PolicyDocument } from "../../../shared/policy/policy.ts";
+import { bytesOf } from "../../support/simulated/pulling-node.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { LAZY, push, THREE } from "../placement/placing.ts";
+
+const REPO = parseRepositoryName("app");
+const LAYER = bytesOf(4_000_000);
+const EAGER_IN_AP = { ...LAZY, regions: { ap: "eager" } } as const;
+const NEVER_US = { ...LAZY, regions: { us: "never" } } as const;
+const UNAVAILABLE = { code: "UNAVAILABLE" };
+
+async function start(names = THREE, policy: PolicyDocument = { replication: [LAZY] }) {
+  const cluster = await SimCluster.start(names, { wan: { bytesPerSecond: 1_000_000 } });
+  await cluster.apply(policy);
+  return { cluster, world: cluster.world, network: cluster.network, eu: cluster.at("eu-1"), ap: cluster.at("ap-1") };
+}
+
+async function pushed(names = THREE) {
+  const started = await start(names);
+  await push(started.eu, "app:v1", Buffer.from("config"), LAYER);
+  await started.world.runFor(1_000);
+  return started;
+}
+
+async function pushedDuringCut(policy?: PolicyDocument, names = THREE) {
+  const started = await start(names, policy);
+  const { world, network, eu, ap } = started;
+  network.cut(eu.name, ap.name);
+  await world.runFor(20_000);
+  await push(eu, "app:v1", Buffer.from("config"), LAYER);
+  await world.runFor(3_000);
+  return started;
+}
+
+function brokenLinksOf(member: Member) {
+  return member.node.operations.clusterView.report().brokenLinks;
+}
+
+async function waitAt(member: Member, level: "pullable" | "resident") {
+  const request = { repo: REPO, reference: parseReference("v1"), regions: "all", level, timeoutMs: 30_000 } as const;
+  return (await member.run(async ({ clusterView }) => await clusterView.wait(request, SIGNAL))).isReached;
+}
+
+describe("while the link to the only holder is cut", () => {
+  test("a pull goes through a member that reaches it, which stores nothing", async () => {
+    const { cluster, world, ap } = await pushedDuringCut();
+
+    await ap.pull(REPO, LAYER);
+    await world.runFor(100);
+
+    expect(cluster.holders(LAYER)).toEqual(["eu-1", "ap-1"]);
+    const legs = [cluster.wanBytes("eu", "us"), cluster.wanBytes("us", "ap"), cluster.wanBytes("eu", "ap")];
+    expect(legs).toEqual([LAYER.length, LAYER.length, 0]);
+    expect(brokenLinksOf(ap)).toEqual([{ node: "eu-1", stalled: false, relays: ["us-1"] }]);
+  });
+
+  test("so do a HEAD and a range, also at a node that has started during the cut", async () => {
+    const { cluster, world, ap } = await pushedDuringCut();
+    await ap.stop();
+    await ap.start();
+    await world.runFor(3_000);
+
+    expect(await ap.head(REPO, LAYER)).toEqual({ size: LAYER.length, source: "peer:eu" });
+    await ap.pull(REPO, LAYER, { start: 1_000, end: 2_000 });
+
+    expect(cluster.wanBytes("us", "ap")).toBe(1_000);
+  });
+
+  test.for([0, 2_000])("a pull that is %i ms old at the cut loses less than 5 s, and no bytes", async (ageMs) => {
+    const { cluster, world, network, eu, ap } = await pushed();
+    const pulling = ap.pulling(REPO, LAYER);
+    await world.runFor(ageMs);
+
+    network.cut(eu.name, ap.name);
+
+    expect(await world.run(pulling)).toBeLessThan(4_000 + 5_000);
+    expect(cluster.wanBytes("eu", "ap") + cluster.wanBytes("us", "ap")).toBe(LAYER.length);
+  });
+
+  test.for([
+    { from: "eu", to: "us" },
+    { from: "us", to: "ap" },
+  ])("an eager copy obeys the bandwidth limit from $from to $to", async (leg) => {
+    const { cluster, world } = await pushedDuringCut({
+      replication: [EAGER_IN_AP],
+      bandwidth: [{ ...leg, limit: "100KB/s" }],
+    });
+
+    await world.runFor(35_000);
+    const early = cluster.holders(LAYER);
+    await world.runFor(15_000);
+
+    expect([early, cluster.holders(LAYER)]).toEqual([["eu-1"], ["eu-1", "ap-1"]]);
+  });
+
+  test("no layer passes through a region that is never for it", async () => {
+    const { cluster, eu, ap } = await pushedDuringCut({ replication: [NEVER_US] });
+
+    await expect(ap.pull(REPO, LAYER)).rejects.toMatchObject(UNAVAILABLE);
+
+    expect(cluster.wanBytes("eu", "us")).toBe(0);
+    expect(await waitAt(eu, "pullable")).toBe(false);
+  });
+
+  test("another relay is used instead of that region", async () => {
+    const { cluster, ap } = await pushedDuringCut({ replication: [NEVER_US] }, [...THREE, "us-2", "sa-1"]);
+
+    await ap.pull(REPO, LAYER);
+
+    expect([cluster.wanBytes("eu", "us"), cluster.wanBytes("eu", "sa")]).toEqual([0, LAYER.length]);
+  });
+
+  test("a relay refuses a caller whose region is never for the layer", async () => {
+    const { cluster, world, eu, ap } = await pushedDuringCut({ replication: [{ ...LAZY, regions: { ap: "never" } }] });
+    const relay = cluster.at("us-1").node.peerService(ap.node.self);
+
+    const reading = Array.fromAsync(relay.readBlob(digestOf(LAYER), 0, SIGNAL, { holder: eu.name }));
+
+    await expect(world.run(reading)).rejects.toMatchObject({ code: "DENIED" });
+  });
+
+  test("no detour has two relays", async () => {
+    const { cluster, world, network, eu, ap } = await pushedDuringCut(undefined, [...THREE, "sa-1"]);
+    network.cut(eu.name, cluster.at("us-1").name);
+    network.cut(ap.name, cluster.at("sa-1").name);
+    await world.runFor(5_000);
+
+    await expect(ap.pull(REPO, LAYER)).rejects.toMatchObject(UNAVAILABLE);
+  });
+
+  test.for([
+    { older: "us-1", relays: undefined },
+    { older: "eu-1", relays: ["us-1"] },
+  ])("an older node can be the holder, but not the relay: $older", async ({ older, relays }) => {
+    const { cluster, world, ap } = await pushedDuringCut();
+
+    await cluster.at(older).stop();
+    await cluster.at(older).start({ tunables: { protocol: { min: 1, max: 5 } } });
+    await world.runFor(5_000);
+
+    expect(brokenLinksOf(ap)?.[0]?.relays).toEqual(relays);
+  });
+
+  test("a write concern counts the region behind the cut", async () => {
+    const writeConcern = { regions: 3, timeout: "20s", onTimeout: "fail" } as const;
+
+    const { cluster } = await pushedDuringCut({ replication: [{ ...LAZY, writeConcern }] });
+
+    expect(cluster.holders(LAYER)).toEqual(THREE);
+  });
+
+  test.for(["pullable", "resident"] as const)("wait confirms that the image is %s behind the cut", async (level) => {
+    const { eu } = await pushedDuringCut();
+
+    expect(await waitAt(eu, level)).toBe(true);
+  });
+
+  test("the detour ends when the link heals", async () => {
+    const { cluster, world, network, eu, ap } = await pushedDuringCut();
+    network.heal(eu.name, ap.name);
+    await world.runFor(2_000);
+
+    await ap.pull(REPO, LAYER);
+
+    expect([brokenLinksOf(ap), cluster.wanBytes("us", "ap")]).toEqual([undefined, 0]);
+  });
+});
+
+describe("a slow holder is not gone", () => {
+  test.for([0, 3_000, 9_000])("a pull that begins %i ms into a silence of 10 s succeeds", async (afterMs) => {
+    const { world, network, eu, ap } = await pushed(["eu-1", "ap-1"]);
+    network.stall(eu.name, ap.name, 10_000);
+    network.stall(ap.name, eu.name, 10_000);
+    await world.runFor(afterMs);
+
+    expect(await ap.pull(REPO, LAYER)).toBeLessThan(16_000 - afterMs);
+  });
+
+  test("a link whose round trip jumps to 4 s stays usable", async () => {
+    const { cluster, world, network, eu, ap } = await pushed(["eu-1", "ap-1"]);
+    network.lay(eu.name, ap.name, { latencyMs: 4_000 });
+    await world.runFor(30_000);
+
+    await ap.pull(REPO, LAYER);
+
+    expect(cluster.wanBytes("eu", "ap")).toBe(LAYER.length);
+    expect(await waitAt(eu, "pullable")).toBe(true);
+  });
+
+  test("a redial closes no connection that is delivering", async () => {
+    const { world, network, eu, ap } = await pushed(["eu-1", "ap-1"]);
+    network.set(eu.name, ap.name, { bytesPerSecond: 200_000 });
+    const pulling = ap.pulling(REPO, LAYER);
+    await world.runFor(1_000);
+
+    network.cutOneWay(eu.name, ap.name, ["control", "metadata"]);
+
+    expect(await world.run(pulling)).toBeLessThan(22_000);
+  });
+
+  test("a pull from a holder that has long been dead fails at once", async () => {
+    const { cluster, world, eu, ap } = await pushed();
+    cluster.isolate(eu);
+    await world.runFor(20_000);
+    const beganMs = world.nowMs;
+
+    await expect(ap.pull(REPO, LAYER)).rejects.toMatchObject(UNAVAILABLE);
+
+    expect(world.nowMs - beganMs).toBeLessThan(200);
+  });
+
+  test("the next pull resumes the transfer of one that has failed", async () => {
+    const { cluster, world, eu, ap } = await pushed(["eu-1", "ap-1"]);
+    const first = ap.pulling(REPO, LAYER).catch((error: unknown) => error);
+    await world.runFor(2_500);
+    const heal = cluster.isolate(eu);
+    expect(await world.run(first)).toMatchObject(UNAVAILABLE);
+    heal();
+    await world.runFor(1_000);
+
+    await ap.pull(REPO, LAYER);
+
+    expect(cluster.wanBytes("eu", "ap")).toBe(LAYER.length);
+  });
+});
+
+describe("a link that passes calls, but no layers", () => {
+  test("is reported and avoided, until a probe passes", async () => {
+    const { world, network, eu, ap } = await pushed();
+    const gauge = () => ap.telemetry.read("meridian_peer_link_stalled", { peer: "eu-1" });
+    network.cutOneWay(eu.name, ap.name, ["blobs"]);
+
+    expect(await ap.pull(REPO, LAYER)).toBeLessThan(15_000);
+    await world.runFor(60_000);
+    expect([brokenLinksOf(ap), gauge()]).toEqual([[{ node: "eu-1", stalled: true, relays: ["us-1"] }], 1]);
+    expect(await ap.pull(REPO, Buffer.from("config"))).toBeLessThan(1_000);
+
+    network.heal(eu.name, ap.name);
+    await world.runFor(2_000);
+    expect([brokenLinksOf(ap), gauge()]).toEqual([undefined, 0]);
+  });
+
+  test("makes no image pullable", async () => {
+    const { network, eu, ap } = await pushed(["eu-1", "ap-1"]);
+    network.cutOneWay(eu.name, ap.name, ["blobs"]);
+
+    await expect(ap.pull(REPO, LAYER)).rejects.toMatchObject(UNAVAILABLE);
+
+    expect(await waitAt(eu, "pullable")).toBe(false);
+  });
+});
