@@ -19,7 +19,7 @@ const FAILED_CHECKS_UNTIL_PROBE = 3;
 const FAILED_CHECKS_UNTIL_STALLED = 6;
 /** A download that has received more than this shows that large packets pass. */
 const BULK_BYTES = 32 * 1024;
-const PROBE_BYTES = 2 * BULK_BYTES;
+export const PROBE_BYTES = 2 * BULK_BYTES;
 const PROBE_TIMEOUT_MS = 15_000;
 
 export type DownloadMonitorDeps = Pick<Ports, "clock" | "timers"> & {

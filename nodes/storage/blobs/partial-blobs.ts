@@ -82,7 +82,8 @@ export class PartialBlobs {
   async release(staging: IncomingBytes, isInterrupted: boolean): Promise<void> {
     const { name } = staging;
     try {
-      if (!isInterrupted || !isPartialName(name) || this.#idle.size >= IDLE_FILES_MAX) return await staging.discard();
+      const isResumable = isInterrupted && isPartialName(name) && staging.size() > 0;
+      if (!isResumable || this.#idle.size >= IDLE_FILES_MAX) return await staging.discard();
       this.#keep(name, staging.size());
       await staging.close();
     } finally {

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "vitest";
-
 import type { FetchedBlob } from "../../../nodes/cluster/transfer/fetched-blob.ts";
 import { BLOB_FETCHES_MAX } from "../../../nodes/cluster/transfer/transfer-scheduler.ts";
 import { BLOB_FETCH_STALL_MS } from "../../../nodes/protocol/blob-fetch.ts";
+import { partialName } from "../../../nodes/storage/blobs/staging-names.ts";
 import { DurabilityError } from "../../../shared/disk-errors.ts";
-import { BLOB_READ_CHUNK_BYTES, BODY_IDLE_MS_MAX } from "../../../shared/limits.ts";
+import { BLOB_READ_CHUNK_BYTES, BODY_IDLE_MS_MAX, RPC_BLOB_CHUNK_BYTES } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
@@ -314,7 +314,7 @@ describe("a transfer that is interrupted", () => {
     expect((await node.pull(digest)).equals(BLOB)).toBe(true);
   });
 
-  test("for good, because every holder is gone, fails every reader and keeps nothing", async () => {
+  test("for good, because every holder is gone, fails every reader and keeps only a partial file", async () => {
     const node = await PullingNode.start();
     const digest = await node.know(BLOB, ["eu", "us"]);
     const startMs = node.world.nowMs;
@@ -331,7 +331,9 @@ describe("a transfer that is interrupted", () => {
     expect(outcomes.map((outcome) => refusal(outcome))).toEqual([expected, expected]);
     expect(node.world.nowMs - startMs).toBeLessThan(BODY_IDLE_MS_MAX);
     await node.world.runFor(1_000);
-    expect(await node.world.run(node.disk.staged())).toEqual([]);
+    expect(await node.world.run(node.disk.staged())).toEqual([
+      { name: partialName(digest), size: 3 * RPC_BLOB_CHUNK_BYTES },
+    ]);
     expect(await node.world.run(node.blobs.size(digest))).toBeUndefined();
     expect(node.telemetry.valueOf("meridian_blob_fetches_total", { result: "unavailable" })).toBe(1);
   });
@@ -832,7 +834,7 @@ describe("the node's own limits", () => {
     expect(sizes).toEqual([undefined, SIZE]);
   });
 
-  test("a node that stops ends its transfers and their readers at once, and leaves no staged file", async () => {
+  test("a node that stops ends its transfers and their readers at once, and keeps what has arrived", async () => {
     const holders = [
       { region: "eu", distanceMs: 50 },
       { region: "us", distanceMs: 400 },
@@ -852,7 +854,9 @@ describe("the node's own limits", () => {
     expect(node.world.nowMs - stoppedMs).toBe(0);
     expect(refusal(await node.world.run(reading)).code).toBe("UNAVAILABLE");
     expect(node.holder("eu").openReads).toBe(0);
-    expect(await node.world.run(node.disk.staged())).toEqual([]);
+    expect(await node.world.run(node.disk.staged())).toEqual([
+      { name: partialName(digest), size: 3 * RPC_BLOB_CHUNK_BYTES },
+    ]);
     expect((await refusalOfOpening(node, node.fetch.open(REPO, digest, NEVER))).code).toBe("UNAVAILABLE");
   });
 });
@@ -902,7 +906,9 @@ describe("any mixture of faults", () => {
         if (outcome.status === "rejected") expect(outcome.reason).toBeInstanceOf(RegistryError);
         else if ("error" in outcome.value) expect(outcome.value.error).toBeInstanceOf(RegistryError);
       }
-      expect(await node.world.run(node.disk.staged())).toEqual([]);
+      const wasInterrupted = node.telemetry.valueOf("meridian_blob_fetches_total", { result: "unavailable" }) > 0;
+      const staged = await node.world.run(node.disk.staged());
+      expect(staged.filter(({ name }) => !wasInterrupted || name !== partialName(digest))).toEqual([]);
       expect(node.openBlobs()).toBe(0);
       expect(node.holders.map(({ openReads }) => openReads)).toEqual([0, 0, 0]);
       const stored = await node.world.run(node.blobs.open(digest));

@@ -1,7 +1,9 @@
 /** Whole nodes on links that one connection cannot fill. */
+
 import { describe, expect, test } from "vitest";
 import type { LineQuality } from "../../../cluster-sim/network/sim-line.ts";
 import { Prng } from "../../../cluster-sim/prng.ts";
+import { PROBE_BYTES } from "../../../nodes/cluster/membership/download-monitor.ts";
 import type { ReadOptions } from "../../../nodes/ports/peers.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
@@ -136,7 +138,7 @@ describe("a layer from another region", () => {
     expect(await last.pull("app", LARGE)).toBeGreaterThan(4_000);
 
     // The pause is not taken for dead connections, so no piece is requested again. It causes one probe of the link.
-    expect(seen.reads.reduce((sum, { length = 0 }) => sum + length, 0)).toBe(LARGE.length + 64 * 1024);
+    expect(seen.reads.reduce((sum, { length = 0 }) => sum + length, 0)).toBe(LARGE.length + PROBE_BYTES);
   });
 
   test("is read again in one stream after a wrong digest, so that the holder finds its corrupt copy", async () => {

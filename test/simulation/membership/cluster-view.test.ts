@@ -285,7 +285,7 @@ describe("the replication of an image", () => {
 
   test("is only known where no holder can be reached", async () => {
     const { cluster } = await clusterWithImage();
-    cluster.network.cut(cluster.name(0), cluster.name(2));
+    for (const other of [1, 2]) cluster.network.cut(cluster.name(0), cluster.name(other));
     await cluster.world.runFor(10_000);
 
     const state = await cluster.world.run(cluster.node(1).view.replication(REPO, LATEST_TAG));
@@ -303,7 +303,7 @@ describe("the replication of an image", () => {
     const old = imageNamed("old");
     await cluster.world.run(push(cluster.node(0).metadata, old));
     await cluster.world.runFor(1_000);
-    cluster.network.cut(first, third);
+    for (const other of [first, second]) cluster.network.cut(other, third);
     await cluster.world.runFor(10_000);
     cluster.node(1).metadata.fence(new Error("its disk has failed"));
     await cluster.world.run(push(cluster.node(0).metadata, imageNamed("new")));

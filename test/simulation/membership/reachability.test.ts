@@ -141,7 +141,8 @@ describe("failure detection", () => {
     const cut = open;
     await cluster.stopAll();
 
-    expect([before, cut, open]).toEqual([2, 2, 0]);
+    // During the cut, each node has its latest link and one standby.
+    expect([before, cut, open]).toEqual([2, 4, 0]);
   });
 
   test("a restarted peer is recognized as a new start, and replication from it resumes", async () => {

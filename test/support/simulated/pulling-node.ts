@@ -9,6 +9,7 @@ import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import { Prng } from "../../../cluster-sim/prng.ts";
 import { World } from "../../../cluster-sim/world.ts";
+import { PROBE_BYTES } from "../../../nodes/cluster/membership/download-monitor.ts";
 import { PeerDirectory } from "../../../nodes/cluster/membership/peer-directory.ts";
 import { Paths } from "../../../nodes/cluster/paths/paths.ts";
 import { Workers } from "../../../nodes/cluster/runtime/worker.ts";
@@ -128,8 +129,18 @@ export class Holder {
         return this.nodeInfo;
       },
       have: async (_, digests, signal) => await this.#have(digests, signal),
-      readBlob: (digest, offset, signal) => this.#read(digest, offset, signal),
+      readBlob: (digest, offset, signal, options) =>
+        options?.isPiece === true && options.length === PROBE_BYTES
+          ? this.#answerProbe(signal)
+          : this.#read(digest, offset, signal),
     });
+  }
+
+  /** The probe of a link belongs to no transfer, so it is not among the `reads`. */
+  async *#answerProbe(signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    await this.#travel(signal);
+    if (this.silentFrom < PROBE_BYTES) await this.#timers.sleep(1e9, signal);
+    yield Buffer.alloc(PROBE_BYTES);
   }
 
   async #have(digests: readonly Digest[], signal: AbortSignal): Promise<readonly BlobFound[]> {

@@ -98,6 +98,7 @@ describe("membership", () => {
         info: IAD,
         roundTripMs: 80,
         smoothedRoundTripMs: 80,
+        timeoutMsMin: 200,
       },
     ]);
   });
