@@ -9,6 +9,7 @@ import type { Scenario } from "../../../cluster-sim/model/settings.ts";
 import { ACCOUNT_BUGS } from "./account-bugs.ts";
 import { EDGE_BUGS } from "./edge-bugs.ts";
 import { PLACEMENT_BUGS } from "./placement-bugs.ts";
+import { PULL_BUGS } from "./pull-bugs.ts";
 import { RELEASE_BUGS } from "./release-bugs.ts";
 import type { SourceChange } from "./source-change.ts";
 import { UPSTREAM_BUGS } from "./upstream-bugs.ts";
@@ -260,9 +261,9 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   {
     name: "keep the old connections to a peer that is dialled again",
     breaks: "I20 bounds",
-    file: "nodes/cluster/membership/peer-directory.ts",
-    correct: "this.#links.get(effect.address)?.close(); this.#links.set(",
-    wrong: "this.#links.set(",
+    file: "nodes/cluster/membership/redialed-link.ts",
+    correct: "if (this.#replaced.delete(attempt)) attempt.monitor.link.close()",
+    wrong: "this.#replaced.delete(attempt)",
     scenario: "cuts",
   },
   {
@@ -761,5 +762,6 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   ...RELEASE_BUGS,
   ...UPSTREAM_BUGS,
   ...EDGE_BUGS,
+  ...PULL_BUGS,
   ...ACCOUNT_BUGS,
 ];

@@ -5,7 +5,7 @@ export const UPSTREAM_BUGS = [
   {
     name: "look for holders of a blob that its upstream has yet to send",
     file: "nodes/cluster/transfer/single/blob-transfer.ts",
-    correct: "this.wanted.verification === undefined ? await this.#holders.search(round) : 0",
+    correct: "this.wanted.verification === undefined ? await this.#holders.search(round) : { peersLeft: 0 }",
     wrong: "await this.#holders.search(round)",
     ...FOUND,
   },

@@ -86,7 +86,7 @@ const SLOW = [
   "registry-api/three-nodes",
   "simulation/accounts/{admission,seeds}",
   "simulation/blobs/{batches,blob-repair,corrupt-large-layer,fetch-ahead,long-links,parallel-ranges,resume}",
-  "simulation/blobs/{short-disk,transfers}",
+  "simulation/blobs/{seeds,short-disk,transfers}",
   "simulation/feed/rows-read",
   "simulation/gc/{clock-jumps,purge}",
   "simulation/health/every-method",
