@@ -26,6 +26,14 @@ export type FirstRead = {
   readonly mayRedirect?: boolean;
 };
 
+/** A `put` that begins while bytes are still staged. Disposal without a commit frees, in the background, what it sent. */
+export type StreamingPut = Disposable & {
+  /** Call it after each append. Waits while the store is behind, and leaves the store's failures to `commit`. */
+  readonly advance: () => Promise<void>;
+  /** Does what `put` does. Until then, the blob in the store is unaffected, and may be put or removed by others. */
+  readonly commit: () => Promise<void>;
+};
+
 export type BlobStore = {
   /** Whether calls cross a network. Then lists and reads are costly, and any call may throw `BlobStoreUnavailableError`. */
   readonly isRemote: boolean;
@@ -34,6 +42,8 @@ export type BlobStore = {
    * may be corrupt. The caller discards the staging afterwards.
    */
   readonly put: (digest: Digest, staging: Staging) => Promise<void>;
+  /** `digest` is not verified yet, and the staging may only grow until disposal. Absent if `put` copies nothing. */
+  readonly beginPut?: (digest: Digest, staging: Staging, declaredBytes: number | undefined) => StreamingPut;
   /** Opens a blob. In a local store it stays readable until closed, even when it is removed or replaced. */
   readonly open: (digest: Digest, first?: FirstRead) => Promise<StoredBlob | undefined>;
   /**

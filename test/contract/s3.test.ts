@@ -19,6 +19,8 @@ import { contentOf } from "./disk-contract.ts";
 const MIB = 2 ** 20;
 const SMALL = noise(MIB, "small");
 const TWO_PARTS = noise(17 * MIB, "parts");
+const STREAMED = digestOf(TWO_PARTS);
+const DENIED = { status: 403, code: "AccessDenied" };
 const NO_UPLOAD = { status: 404, code: "NoSuchUpload" };
 const LATE_ERROR = { status: 200, code: "InternalError" };
 
@@ -97,6 +99,22 @@ describe("S3", needs("seaweedfs"), () => {
     expect([await store.stat(digestOf(TWO_PARTS)), await uploads(prefix)]).toEqual([undefined, 0]);
   });
 
+  test("logs no outage when the source of a request ends early", async () => {
+    const events: string[] = [];
+    const { store } = open({ telemetry: { ...SILENT, log: (_, event) => void events.push(event) } });
+    let reads = 0;
+    async function* read(): AsyncGenerator<Uint8Array> {
+      reads += 1;
+      // The first read is for the checksum.
+      if (reads > 1) throw new Error("the push broke off");
+      yield SMALL;
+    }
+
+    await expect(store.upload(digestOf(SMALL), { size: SMALL.length, read })).rejects.toThrow("the push broke off");
+
+    expect(events).toEqual([]);
+  });
+
   test("aborts its own abandoned uploads, but neither running ones nor those of other nodes", async () => {
     const [{ store, prefix }, other] = [open(), open()];
     for (const Key of [`${prefix}blobs/a`, `${other.prefix}blobs/a`]) {
@@ -112,6 +130,52 @@ describe("S3", needs("seaweedfs"), () => {
     });
 
     expect([await uploads(prefix), await uploads(other.prefix)]).toEqual([0, 1]);
+  });
+
+  /** Stages `bytes` under the digest of `TWO_PARTS`, as a push does that names it first. */
+  async function stream({ store, disk }: Pick<ReturnType<typeof open>, "store" | "disk">, bytes = TWO_PARTS) {
+    const staging = await disk.stage(randomUUID());
+    const put = store.beginPut(STREAMED, staging, undefined);
+    for (let at = 0; at < bytes.length; at += MIB) {
+      await staging.append(bytes.subarray(at, at + MIB));
+      await put.advance();
+    }
+    return put;
+  }
+
+  test("a streaming put survives a second one, a removal and the clean-up of abandoned uploads", async () => {
+    const made = open();
+    using first = await stream(made);
+    using second = await stream(made);
+    expect([await made.store.abortAbandoned(), await made.store.stat(STREAMED)]).toEqual([0, undefined]);
+
+    await second.commit();
+    await made.store.remove(STREAMED);
+    await first.commit();
+
+    expect([digestOf(await contentOf(made.store, STREAMED)), await uploads(made.prefix)]).toEqual([STREAMED, 0]);
+  });
+
+  test.each<[string, Record<string, S3Fault[]>]>([
+    ["a refusal to begin", { create: [DENIED] }],
+    ["a refused part", { part: [DENIED] }],
+    ["a completion that leaves no object", { complete: ["pretend"] }],
+  ])("a streaming put stores the blob despite %s", async (_, faults) => {
+    const made = await openFaulty(faults);
+    using put = await stream(made);
+
+    await put.commit();
+
+    expect([digestOf(await contentOf(made.store, STREAMED)), made.unmet()]).toEqual([STREAMED, []]);
+  });
+
+  test("a streaming put stores nothing of a file that differs from what was verified", async () => {
+    const made = open();
+    using put = await stream(made, Buffer.from(TWO_PARTS).fill(0, 0, 8));
+
+    await expect(put.commit()).rejects.toThrow("changed on the node's disk");
+
+    expect(await made.store.stat(STREAMED)).toBeUndefined();
   });
 
   test("sends a checksum with every write, as Object Lock demands", async () => {

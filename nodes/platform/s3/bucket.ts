@@ -69,6 +69,8 @@ export class Bucket {
         this.#telemetry.count("meridian_s3_requests_total", { operation, result: "ok" });
         return result;
       } catch (cause) {
+        // The node has cancelled the request, as when a push breaks off. That is no outage to log or count.
+        if (reasonOf(cause) === "AbortError") throw new BlobStoreUnavailableError("the request was cancelled", cause);
         this.#telemetry.count("meridian_s3_requests_total", { operation, result: "failed" });
         const nowMs = performance.now();
         firstFailureMs ??= nowMs;

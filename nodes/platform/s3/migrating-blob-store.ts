@@ -4,7 +4,7 @@
  * is looked for first, so a blob that is being moved is always found.
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
-import type { BlobStore, FirstRead, StoredBlob } from "../../ports/blob-store.ts";
+import type { BlobStore, FirstRead, StoredBlob, StreamingPut } from "../../ports/blob-store.ts";
 import type { Staging } from "../../ports/staging.ts";
 import { VerifiedBlobs } from "../../storage/blobs/verified-blobs.ts";
 import { systemClock } from "../system/system-clock.ts";
@@ -44,6 +44,15 @@ export class MigratingBlobStore implements BlobStore {
   readonly put = async (digest: Digest, staging: Staging): Promise<void> => {
     await this.#bucket.put(digest, staging);
     await this.#files.remove(digest);
+  };
+
+  readonly beginPut = (digest: Digest, staging: Staging, declaredBytes: number | undefined): StreamingPut => {
+    const put = this.#bucket.beginPut(digest, staging, declaredBytes);
+    const commit = async (): Promise<void> => {
+      await put.commit();
+      await this.#files.remove(digest);
+    };
+    return { ...put, commit };
   };
 
   readonly open = async (digest: Digest, first?: FirstRead): Promise<StoredBlob | undefined> => {

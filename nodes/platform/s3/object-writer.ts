@@ -15,7 +15,7 @@ import { type ObjectSource, PartChecksums } from "./part-checksums.ts";
 import { RequestBody } from "./request-body.ts";
 
 const PART_BYTES_MIN = 16 * 1024 * 1024;
-const PARTS_MAX = 10_000;
+export const PARTS_MAX = 10_000;
 const PARTS_IN_FLIGHT = 4;
 /** The limit of CopyObject. Only larger objects are copied in parts, which Google Cloud Storage cannot do. */
 const COPY_BYTES_MAX = 5_000_000_000;
@@ -24,9 +24,18 @@ const WRITE_ID = "meridian-write";
 
 type Upload = ObjectName & { readonly UploadId: string | undefined };
 type Written = { readonly ETag?: string | undefined };
-type WritePart = (part: Upload & { readonly PartNumber: number }, span: ByteSpan) => Promise<Written>;
+type WritePart = (upload: MultipartUpload, index: number, span: ByteSpan) => Promise<void>;
 type Content = { readonly Body: Readable; readonly ContentLength: number; readonly ContentMD5: string };
 type SendContent = (client: S3, content: Content, options: { readonly abortSignal: AbortSignal }) => Promise<Written>;
+
+/** Parts are counted from 0. */
+export type MultipartUpload = {
+  readonly putPart: (index: number, source: ObjectSource, span: ByteSpan, md5: string) => Promise<void>;
+  readonly copyPart: (index: number, copySource: string, span: ByteSpan) => Promise<void>;
+  readonly complete: () => Promise<void>;
+  /** Aborts the upload unless it is complete. Call it when no part is in flight, to free them all. Never rejects. */
+  readonly close: () => Promise<void>;
+};
 
 export function partsOf(size: number): readonly ByteSpan[] {
   const partBytes = Math.max(PART_BYTES_MIN, Math.ceil(size / PARTS_MAX));
@@ -55,10 +64,8 @@ export class ObjectWriter {
       await this.#stream(source, span, await checksums.next(span), send);
       return;
     }
-    await this.#multipart(object, source.size, async (part, span) => {
-      const send: SendContent = async (client, content, options) =>
-        await client.uploadPart({ ...part, ...content }, options);
-      return await this.#stream(source, span, await checksums.next(span), send);
+    await this.#multipart(object, source.size, async (upload, index, span) => {
+      await upload.putPart(index, source, span, await checksums.next(span));
     });
   }
 
@@ -71,12 +78,49 @@ export class ObjectWriter {
       );
       return;
     }
-    await this.#multipart(target, size, async (part, { start, end }) => {
-      const input = { ...part, CopySource, CopySourceRange: `bytes=${start}-${end - 1}` };
-      return await this.#bucket.request("copy", async (client) =>
-        expectETag((await client.uploadPartCopy(input)).CopyPartResult),
-      );
-    });
+    await this.#multipart(target, size, async (upload, index, span) => await upload.copyPart(index, CopySource, span));
+  }
+
+  /** Begins a multipart upload, which the caller closes. */
+  async begin(object: ObjectName): Promise<MultipartUpload> {
+    using unlessCreated = new DisposableStack();
+    this.#active.add(object);
+    unlessCreated.defer(() => this.#active.delete(object));
+    const writeId = randomUUID();
+    const created = await this.#bucket.request(
+      "multipart",
+      async (client) => await client.createMultipartUpload({ ...object, Metadata: { [WRITE_ID]: writeId } }),
+      "long",
+    );
+    unlessCreated.move();
+
+    const upload = { ...object, UploadId: created.UploadId };
+    const parts: CompletedPart[] = [];
+    let isComplete = false;
+    return {
+      putPart: async (index, source, span, md5) => {
+        const send: SendContent = async (client, content, options) =>
+          await client.uploadPart({ ...upload, PartNumber: index + 1, ...content }, options);
+        const { ETag } = await this.#stream(source, span, md5, send);
+        parts[index] = { ETag, PartNumber: index + 1 };
+      },
+      copyPart: async (index, CopySource, { start, end }) => {
+        const input = { ...upload, PartNumber: index + 1, CopySource, CopySourceRange: `bytes=${start}-${end - 1}` };
+        const { ETag } = await this.#bucket.request("copy", async (client) =>
+          expectETag((await client.uploadPartCopy(input)).CopyPartResult),
+        );
+        parts[index] = { ETag, PartNumber: index + 1 };
+      },
+      complete: async () => {
+        await this.#complete(upload, parts, writeId);
+        isComplete = true;
+      },
+      close: async () => {
+        // In an outage this fails too, and `abortAbandoned` does it later.
+        if (!isComplete) await this.#abort(upload).catch(() => undefined);
+        this.#active.delete(object);
+      },
+    };
   }
 
   /** Aborts the multipart uploads below `prefix` that a crash or an outage has left, and returns their number. */
@@ -98,22 +142,14 @@ export class ObjectWriter {
   }
 
   async #multipart(object: ObjectName, size: number, writePart: WritePart): Promise<void> {
-    using cleanup = new DisposableStack();
-    this.#active.add(object);
-    cleanup.defer(() => this.#active.delete(object));
-    const writeId = randomUUID();
-    const created = await this.#bucket.request(
-      "multipart",
-      async (client) => await client.createMultipartUpload({ ...object, Metadata: { [WRITE_ID]: writeId } }),
-      "long",
-    );
-    const upload = { ...object, UploadId: created.UploadId };
+    const upload = await this.begin(object);
     try {
-      await this.#complete(upload, await writeParts(upload, size, writePart), writeId);
-    } catch (cause) {
-      // In an outage this fails too, and `abortAbandoned` does it later.
-      await this.#abort(upload).catch(() => undefined);
-      throw cause;
+      await forEachConcurrently(partsOf(size).entries(), PARTS_IN_FLIGHT, async ([index, span]) => {
+        await writePart(upload, index, span);
+      });
+      await upload.complete();
+    } finally {
+      await upload.close();
     }
   }
 
@@ -175,14 +211,4 @@ function expectETag(result: Written | undefined): Written {
   if (result?.ETag !== undefined) return result;
   const message = "the answer names no object";
   throw new S3ServiceException({ name: "NoResult", message, $fault: "server", $metadata: { httpStatusCode: 200 } });
-}
-
-/** Rejects only when no part is in flight any more, so that an abort afterwards frees them all. */
-async function writeParts(upload: Upload, size: number, writePart: WritePart): Promise<CompletedPart[]> {
-  const parts: CompletedPart[] = [];
-  await forEachConcurrently(partsOf(size).entries(), PARTS_IN_FLIGHT, async ([index, span]) => {
-    const { ETag } = await writePart({ ...upload, PartNumber: index + 1 }, span);
-    parts[index] = { ETag, PartNumber: index + 1 };
-  });
-  return parts;
 }

@@ -12,16 +12,18 @@ import { GetObjectCommand } from "@aws-sdk/client-s3";
 import { getSignedUrl } from "@aws-sdk/s3-request-presigner";
 import type { S3Config } from "../../../shared/config/sections/s3.ts";
 import { algorithmOf, type Digest, digestOf, hexOf, isDigest } from "../../../shared/oci/digest.ts";
-import type { BlobStore, FirstRead, StoredBlob } from "../../ports/blob-store.ts";
+import type { BlobStore, FirstRead, StoredBlob, StreamingPut } from "../../ports/blob-store.ts";
 import type { Staging } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { inMemory } from "../../storage/blobs/blob-cache.ts";
 import { relativeBlobPath } from "../blobs/blob-directories.ts";
+import { systemClock } from "../system/system-clock.ts";
 import { Bucket, ignoreNotFound, type ObjectName } from "./bucket.ts";
 import { Download, headOf, type ObjectHead } from "./download.ts";
-import { ObjectWriter } from "./object-writer.ts";
+import { type MultipartUpload, ObjectWriter } from "./object-writer.ts";
 import type { ObjectSource } from "./part-checksums.ts";
 import { readObject } from "./read-object.ts";
+import { StreamingUpload } from "./streaming-upload.ts";
 
 const MARKER = "meridian-store";
 const PRESIGN_MINUTES_MAX = 20;
@@ -65,6 +67,24 @@ export class S3BlobStore implements BlobStore {
   readonly put = async (digest: Digest, staging: Staging): Promise<void> => {
     await staging.settle();
     await this.upload(digest, { size: staging.size(), read: (span) => staging.read(span) });
+  };
+
+  readonly beginPut = (digest: Digest, staging: Staging, declaredBytes: number | undefined): StreamingPut => {
+    const begin = async (): Promise<MultipartUpload> => {
+      await this.connect();
+      return await this.#writer.begin(this.#blob(digest));
+    };
+    const upload = new StreamingUpload({ digest, staging, declaredBytes, begin, clock: systemClock });
+    return {
+      advance: async () => await upload.advance(),
+      commit: async () => {
+        // A delete since the upload began, as by garbage collection, may take precedence although the completion
+        // succeeds: "Concurrent multipart upload operations" in the S3 user guide.
+        const isStored = (await upload.complete()) && (await this.stat(digest)) === staging.size();
+        if (!isStored) await this.put(digest, staging);
+      },
+      [Symbol.dispose]: () => void upload.close(),
+    };
   };
 
   /** Like `put`, from any source. */

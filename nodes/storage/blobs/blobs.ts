@@ -20,7 +20,7 @@ import {
 } from "../../../shared/limits.ts";
 import { algorithmOf, type Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { BlobStore, StoredBlob } from "../../ports/blob-store.ts";
+import type { BlobStore, StoredBlob, StreamingPut } from "../../ports/blob-store.ts";
 import type { DiskCache } from "../../ports/disk-cache.ts";
 import type { StoreCheckPage, StoreCheckRequest } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -63,6 +63,8 @@ export type CommitOptions = {
   readonly actor: string;
   /** Makes further writes in the same transaction. */
   readonly also?: (transaction: Transaction) => void;
+  /** What `beginPut` has returned for these bytes. */
+  readonly put?: StreamingPut | undefined;
 };
 
 export class Blobs {
@@ -299,6 +301,11 @@ export class Blobs {
     return IncomingBytes.resume(file, { disk: this.#deps.disk, space: this.space });
   }
 
+  /** Lets a remote store take the bytes while they arrive. Pass the result to `commitWith`, and dispose of it. */
+  beginPut(staging: IncomingBytes, digest: Digest, declaredBytes: number | undefined): StreamingPut | undefined {
+    return this.#state.store.beginPut?.(digest, staging, declaredBytes);
+  }
+
   /**
    * Stores the staged bytes as the blob `digest`, and links it to `repo` if there is one. The caller has verified the
    * digest. The bytes and the row are durable when this resolves.
@@ -346,7 +353,7 @@ export class Blobs {
     const size = staging.size();
     const inline = staging.inlineBytes();
     if (inline !== undefined) await this.space.reserve(BLOB_INLINE_COPIES * size);
-    else await this.#makeDurable(staging, digest);
+    else await this.#makeDurable(staging, digest, options.put);
     await this.#trustWritten(digest, size);
     const name = async (transaction: Transaction): Promise<void> => {
       // If the node began to leave the cluster while the file was being synced, its hand-over would miss this blob.
@@ -362,11 +369,12 @@ export class Blobs {
     return (await this.#deps.metadata.transact(actor, name, prefetch)).token;
   }
 
-  async #makeDurable(staging: IncomingBytes, digest: Digest): Promise<void> {
+  async #makeDurable(staging: IncomingBytes, digest: Digest, put: StreamingPut | undefined): Promise<void> {
     const { clock, telemetry } = this.#deps;
     const startedMs = clock.monotonicMs();
     try {
-      await this.#state.store.put(digest, staging);
+      if (put === undefined) await this.#state.store.put(digest, staging);
+      else await put.commit();
     } catch (cause) {
       telemetry.count("meridian_storage_errors_total", { operation: "commit-blob" });
       throw this.handleDiskError(cause);

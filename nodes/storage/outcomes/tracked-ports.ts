@@ -93,11 +93,17 @@ function trackedStaging(staging: Staging, track: Track): Staging {
 }
 
 function trackedStore(store: BlobStore, track: Track): BlobStore {
-  const { isRemote } = store;
+  const { isRemote, beginPut } = store;
   const [writeCall, readCall] = [callsOf("store-layer", isRemote), callsOf("read-layer", isRemote)];
   return {
     isRemote,
     put: (digest, staging) => track(writeCall("store.put"), store.put(digest, staging)),
+    ...(beginPut && {
+      beginPut: (digest, staging, declaredBytes) => {
+        const put = beginPut(digest, staging, declaredBytes);
+        return { ...put, commit: () => track(writeCall("store.put"), put.commit()) };
+      },
+    }),
     stamp: (digest) => track(writeCall("store.stamp"), store.stamp(digest)),
     open: async (digest, first) => {
       const blob = await track(readCall("store.open"), store.open(digest, first));

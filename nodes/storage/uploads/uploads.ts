@@ -25,6 +25,7 @@ import type { UploadRange } from "../../../shared/oci/byte-range.ts";
 import { algorithmOf, type Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { StreamingPut } from "../../ports/blob-store.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../blobs/blobs.ts";
 import type { IncomingBytes } from "../blobs/incoming-bytes.ts";
@@ -159,7 +160,8 @@ export class Uploads {
    */
   async append(request: AppendRequest): Promise<UploadStatus> {
     return await this.#atomically(request, async (session) => {
-      const staging = await this.#receive(session, request);
+      const staging = await this.#stagingOf(session);
+      await this.#receive(session, staging, request);
       // Flush to the staging file: acknowledged bytes must survive a process restart.
       await staging.settle();
       if (staging.size() > 0) await this.#touch(session);
@@ -176,7 +178,9 @@ export class Uploads {
   async finish(request: FinishRequest): Promise<LinkedBlob> {
     const { repo, id, digest, actor } = request;
     return await this.#atomically(request, async (session) => {
-      const staging = await this.#receive(session, request);
+      const staging = await this.#stagingOf(session);
+      using put = session.offset === 0 ? this.#deps.blobs.beginPut(staging, digest, request.declaredBytes) : undefined;
+      await this.#receive(session, staging, request, put);
       const actual = await staging.digest(algorithmOf(digest));
       if (actual !== digest) throw new RegistryError("DIGEST_INVALID", { claimed: digest, actual });
       await this.#deps.metadata.expectLinkable(repo, digest);
@@ -189,7 +193,7 @@ export class Uploads {
         const also = (transaction: Transaction): void => {
           if (session.isRecorded) transaction.dropUpload(id);
         };
-        token = await this.#deps.blobs.commitWith(staging, digest, { repo, actor, also });
+        token = await this.#deps.blobs.commitWith(staging, digest, { repo, actor, also, put });
       } catch (cause) {
         // The bytes survive an outage of the store: clients retry only the last request, and rely on the earlier chunks.
         if (cause instanceof BlobStoreUnavailableError) session.staging = staging;
@@ -339,9 +343,13 @@ export class Uploads {
     });
   }
 
-  async #receive(session: UploadSession, request: AppendRequest): Promise<IncomingBytes> {
+  async #receive(
+    session: UploadSession,
+    staging: IncomingBytes,
+    request: AppendRequest,
+    put?: StreamingPut,
+  ): Promise<void> {
     const { body, range, signal, declaredBytes = 0, meter } = request;
-    const staging = await this.#stagingOf(session);
     const { offset } = session;
     if (range !== undefined && range.start !== offset) throw outOfOrder(offset);
     const end = range === undefined ? undefined : range.end + 1;
@@ -361,9 +369,9 @@ export class Uploads {
       }
       await staging.append(bytes);
       this.#observer?.onGrown(request, staging);
+      if (put !== undefined) await put.advance();
     }
     if (end !== undefined && staging.size() !== end) throw outOfOrder(offset);
-    return staging;
   }
 
   async #stagingOf(session: UploadSession): Promise<IncomingBytes> {

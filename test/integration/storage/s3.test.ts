@@ -120,6 +120,46 @@ describe("a node on S3", needs("seaweedfs"), () => {
     expect([gets, await requests(eu, "head")]).toEqual([expected, heads]);
   });
 
+  test.each([
+    ["is valid", 201],
+    ["has a wrong digest", 400],
+    ["breaks off", "no response"],
+  ])("uploads parts while a push arrives, and has the right object and no parts if it %s", async (ending, expected) => {
+    const { onS3, keyOf, objects } = setUp();
+    await using eu = await startConfiguredNode(onS3);
+    const { digest, bytes } = layer("streamed", 10 * MIB);
+    if (ending !== "is valid") await eu.client.pushBlob(REPO, bytes);
+    const listing = { Bucket: server.config.bucket, Prefix: onS3.storage.s3.prefix };
+    const unfinished = async () => (await server.client.listMultipartUploads(listing)).Uploads ?? [];
+    const hasPart = async (): Promise<boolean> => {
+      const upload = (await unfinished()).at(0);
+      if (upload === undefined) return false;
+      const { Parts } = await server.client.listParts({
+        Bucket: listing.Bucket,
+        Key: upload.Key,
+        UploadId: upload.UploadId,
+      });
+      return Parts?.length === 1;
+    };
+    const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>();
+    const sender = writable.getWriter();
+    const url = `http://${eu.registry}${await eu.client.startUpload(REPO)}?digest=${digest}`;
+    const request = { method: "PUT", body: readable, duplex: "half" } as const;
+    const pushing = fetch(url, request).then(
+      ({ status }) => status,
+      () => "no response",
+    );
+
+    await sender.write(bytes.subarray(0, 6 * MIB));
+    await eventually(hasPart);
+    if (ending === "is valid") await sender.write(bytes.subarray(6 * MIB));
+    await (ending === "breaks off" ? sender.abort() : sender.close());
+
+    expect(await pushing).toBe(expected);
+    await expect.poll(unfinished).toEqual([]);
+    expect([await objects(), await pulled(eu, digest)]).toEqual([[keyOf(digest)], digest]);
+  });
+
   test("empties its disk cache at a stop, and at the start after a crash", async () => {
     const { onS3 } = setUp();
     await using before = await startConfiguredNode(onS3);

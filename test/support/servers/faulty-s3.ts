@@ -16,6 +16,7 @@ export type S3Fault =
   | { readonly status: number; readonly code: string }
   | "flip-bit"
   | "hang"
+  | "pretend"
   | "lose-answer"
   | "break-answer";
 
@@ -27,6 +28,7 @@ export async function startFaultyS3(target: string, faultOf: (call: S3Call) => S
     const { method, headers, url = "" } = incoming;
     const fault = faultOf({ name: nameOf(incoming), url, headers });
     if (fault === "hang") return;
+    if (fault === "pretend") return void outgoing.end('<Result><ETag>"1"</ETag></Result>');
     if (typeof fault === "object") {
       outgoing.writeHead(fault.status).end(`<Error><Code>${fault.code}</Code></Error>\n`);
       return;
