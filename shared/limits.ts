@@ -122,6 +122,13 @@ export const RANGES_PER_REQUEST_MAX = 1_024;
  */
 export const BODY_IDLE_MS_MAX = 60_000;
 /**
+ * From the last byte of a `/v2` request to its response headers. containerd 2.3 waits 30 s for them.
+ * Source: containerd, core/remotes/docker/registry.go.
+ */
+export const RESPONSE_DEADLINE_MS = 25_000;
+/** For that deadline, a commit, a verification or a transfer is making progress this long after its latest byte. */
+export const PROGRESS_TTL_MS = 15_000;
+/**
  * How much of a refused request's body is read before its connection is closed, so that the client gets to see the
  * refusal.
  */

@@ -7,7 +7,7 @@ replication:
     tags: "v*"
     regions: { "*": eager }
     copies: 2 # in a region with several nodes
-    writeConcern: { regions: 2, timeout: 30s, onTimeout: fail }
+    writeConcern: { regions: 2, timeout: 20s, onTimeout: fail }
   # These layers never leave eu. Other regions answer 403.
   - match: "eu-only/**"
     regions: { eu: eager, "*": never }

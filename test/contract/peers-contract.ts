@@ -454,6 +454,18 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
       expect(asked).toEqual([have]);
     });
 
+    test("delivers the empty chunks that keep a queued read alive", async () => {
+      const link = await linkTo({
+        async *readBlob() {
+          for (const length of [0, 0, 3]) yield Buffer.alloc(length);
+        },
+      });
+
+      const read = async () => await Array.fromAsync(link.readBlob(LAYER, 0, NEVER), ({ length }) => length);
+
+      expect(await pair.run(read)).toEqual([0, 0, 3]);
+    });
+
     test("delivers the bytes of a blob from the requested offset, even if the sender reuses one buffer", async () => {
       const asked: unknown[] = [];
       const link = await linkTo({

@@ -13,6 +13,7 @@ import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { UpgradeState } from "../membership/upgrade-state.ts";
 import type { Paths } from "../paths/paths.ts";
+import type { RequestDeadline } from "../runtime/request-deadline.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import { type AttachmentHold, coveredAttachments, digestsOf } from "./attachments.ts";
@@ -92,8 +93,12 @@ export class Placement {
     return { ...this.#storeReport.current(), pauseReason: this.budget.pauseReason };
   }
 
-  async awaitWriteConcern(push: CommittedPush, signal: AbortSignal): Promise<string | undefined> {
-    return await awaitWriteConcern(this.#deps, push, signal);
+  async awaitWriteConcern(
+    push: CommittedPush,
+    signal: AbortSignal,
+    deadline?: RequestDeadline,
+  ): Promise<string | undefined> {
+    return await awaitWriteConcern(this.#deps, push, signal, deadline);
   }
 
   /** Returns the attachments that count for a write concern and for `meridian wait`. */

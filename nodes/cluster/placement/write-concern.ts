@@ -9,6 +9,7 @@
 import type { Region } from "../../../shared/cluster/identity.ts";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { formatDuration } from "../../../shared/format.ts";
+import { RESPONSE_DEADLINE_MS } from "../../../shared/limits.ts";
 import { retryableError } from "../../../shared/oci/errors.ts";
 import type { WriteConcern } from "../../../shared/policy/sections/replication.ts";
 import type { HoldRequest } from "../../ports/peers.ts";
@@ -16,6 +17,7 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import { describeUnserved, type Part } from "../../storage/images/direct-parts.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import { pause } from "../runtime/deadline.ts";
+import type { RequestDeadline } from "../runtime/request-deadline.ts";
 import {
   type ConcernScope,
   type ConcernScopeDeps,
@@ -55,6 +57,7 @@ export async function awaitWriteConcern(
   deps: WriteConcernDeps,
   push: CommittedPush,
   signal: AbortSignal,
+  deadline?: RequestDeadline,
 ): Promise<string | undefined> {
   const scope = await scopeOf(deps, push);
   const concerns = scope.rules.map(({ writeConcern }) => writeConcern).filter(({ regions }) => regions > 1);
@@ -62,7 +65,10 @@ export async function awaitWriteConcern(
 
   // A push with several tags may match several rules.
   const required = Math.max(...concerns.map(({ regions }) => regions));
-  const timeoutMs = Math.max(...concerns.map((concern) => concern.timeoutMs));
+  const allowedMs = Math.max(...concerns.map((concern) => concern.timeoutMs));
+  // Only an operator can have chosen a timeout beyond the deadline, so it holds.
+  if (allowedMs > RESPONSE_DEADLINE_MS) deadline?.allow(allowedMs);
+  const timeoutMs = Math.min(allowedMs, deadline?.leftMs ?? allowedMs);
   const outcome = await replicate(deps, { ...scope, token: push.token }, { regions: required, timeoutMs }, signal);
   const { held, defect, hasAttachments = false, omissions = [] } = outcome;
   deps.metConcerns.record(push, held.length);

@@ -1,3 +1,4 @@
+import { InvariantError } from "../../../shared/invariant.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { Notifier } from "./notifier.ts";
 
@@ -51,4 +52,11 @@ export async function waitAtMost<T>(
   const timeout = Promise.withResolvers<undefined>();
   const timer = timers.after(timeoutMs, () => timeout.resolve(undefined));
   return await Promise.race([work, timeout.promise]).finally(() => timer.cancel());
+}
+
+/** Leaves abandoned work, which may hang, to itself. Nobody is left to act on its failure. */
+export function detach(work: Promise<unknown> | undefined): void {
+  work?.catch((cause: unknown) => {
+    if (cause instanceof InvariantError) throw cause;
+  });
 }

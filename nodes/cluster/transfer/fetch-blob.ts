@@ -186,6 +186,17 @@ export class FetchBlob {
     return this.#transfers.has(digest) || this.#batches.has(digest);
   }
 
+  /** Whether a call of `stream` is waiting for a slot. */
+  get hasQueuedStreams(): boolean {
+    return this.#streamThrough.hasQueue;
+  }
+
+  /** Returns why the upstream of `repo` has not delivered a blob whose transfer is still running. */
+  upstreamErrorOf(repo: RepositoryName, digest: Digest): RegistryError | undefined {
+    const from = this.#deps.cachedBlobs.upstreamOf(repo);
+    return from && (this.#transfers.get(keyOf(digest, from)) ?? this.#transfers.get(digest))?.upstreamError;
+  }
+
   /** Returns the bytes received by the blob's running transfer; 0 without one. */
   receivedBytes(digest: Digest): number {
     return this.#transfers.get(digest)?.target.receivedBytes ?? 0;

@@ -31,7 +31,7 @@ export type FetchRangeDeps = Pick<
 > & {
   readonly fetchBlob: Pick<
     FetchBlob,
-    "open" | "openUncounted" | "stream" | "isFetching" | "beginTransfer" | "receivedBytes"
+    "open" | "openUncounted" | "stream" | "isFetching" | "beginTransfer" | "receivedBytes" | "hasQueuedStreams"
   >;
 };
 
@@ -78,7 +78,8 @@ export class FetchRange {
     const source: FetchedFrom = `peer:${holder.member.nodeInfo.region}`;
     this.#deps.telemetry.count("meridian_blob_source_total", { source });
     const read: FetchedBlob["read"] = (span, readSignal) => this.#readRemoteCopy({ ...holder, repo }, span, readSignal);
-    return { size: holder.blob.size, source, read, close: async () => {} };
+    const isQueued = (): boolean => this.#deps.fetchBlob.hasQueuedStreams;
+    return { size: holder.blob.size, source, read, isQueued, close: async () => {} };
   }
 
   /** A read of the whole blob is verified against its digest, as in any transfer. */

@@ -22,6 +22,8 @@ export type FetchedBlob = {
    * @throws {RegistryError} `UNAVAILABLE` when the transfer fails; never a clean end after a wrong byte.
    */
   readonly read: (span: ByteSpan, signal: AbortSignal, sendfile?: Sendfile) => AsyncIterable<Uint8Array>;
+  /** Whether a read without bytes is only waiting its turn: for a slot, or for the bytes before its range. */
+  readonly isQueued?: () => boolean;
   /** Present while the blob arrives. Resolves when it is durable here, which may be after the last chunk. */
   readonly stored?: Promise<undefined>;
   /** Whether there is no disk space for the blob. It can then be read only once, and `stored` rejects. */

@@ -2,6 +2,7 @@ import { Readable } from "node:stream";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { BODY_IDLE_MS_MAX, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import { detach } from "../../cluster/runtime/deadline.ts";
 import type { Call, HandlerDeps } from "../request/call.ts";
 import { withOwnRealm } from "../request/challenge.ts";
 import type { Destination } from "../request/forwarder.ts";
@@ -24,11 +25,16 @@ const REPLY_HEADERS: readonly string[] = [
 const REPLY_BYTES_MAX = 64 * 1024;
 /** Exceeds both the client's idle timeout and the time needed to commit a blob. */
 const IDLE_TIMEOUT_MS = 2 * BODY_IDLE_MS_MAX;
+const PROBE_PERIOD_MS = 3_000;
+/** How much longer the request may wait after each answered probe. */
+const EXTENSION_MS = 3 * PROBE_PERIOD_MS;
 
 /** Forwards a request to the node with the upload session. @throws {RegistryError} `UNAVAILABLE` if unreachable. */
 export async function forwardUpload(call: Call, owner: Destination, deps: HandlerDeps): Promise<Reply> {
   const body = call.body.isUnread ? Readable.from(call.body.paced(call.body.chunks()), { objectMode: false }) : null;
   const headerNames = REQUEST_HEADERS.filter((name) => body !== null || name !== "content-length");
+  const answered = new AbortController();
+  if (call.method === "PUT" || call.method === "PATCH") detach(deferToOwner(call, owner, deps, answered.signal));
   try {
     return await abortOnNodeLoss(call, owner.node, deps, async (request) => {
       // The owner may respond before it has read the full body. That response is used, and the rest is not sent.
@@ -44,5 +50,29 @@ export async function forwardUpload(call: Call, owner: Destination, deps: Handle
       { holders: [{ node: owner.node }] },
       { retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS, cause },
     );
+  } finally {
+    answered.abort();
+  }
+}
+
+/**
+ * Only the owner knows whether its commit is making progress, and it applies the deadline itself. So this node keeps
+ * waiting as long as the owner answers requests for the session's status. Rejects when `signal` aborts.
+ */
+async function deferToOwner(
+  call: Call,
+  owner: Destination,
+  { timers, forwarder }: HandlerDeps,
+  signal: AbortSignal,
+): Promise<void> {
+  const probe = async (): Promise<void> => {
+    const request = { ...call, method: "GET", signal };
+    const response = await forwarder.send(request, owner, { headerNames: [], idleMs: EXTENSION_MS });
+    await response.body.dump();
+    call.deadline?.allow(EXTENSION_MS);
+  };
+  while (true) {
+    await timers.sleep(PROBE_PERIOD_MS, signal);
+    if (call.deadline !== undefined && call.deadline.leftMs < EXTENSION_MS) detach(probe());
   }
 }

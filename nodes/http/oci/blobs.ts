@@ -35,7 +35,8 @@ export async function getBlob(call: Call, deps: HandlerDeps): Promise<Reply> {
   const ranges = range === undefined || range === "bytes=0-" ? 0 : range.split(",").length;
   const isPartial = ranges > 0 && ranges <= REMOTE_RANGES_MAX;
   const plan = { isPull: true, signal: call.signal, firstSpan: (size: number) => firstSpanOf(call, digest, size) };
-  const options = { caller: call.caller, plan, isPartial, isInspecting: ranges > 0 || isInspecting(call) };
+  const { caller, deadline } = call;
+  const options = { caller, deadline, plan, isPartial, isInspecting: ranges > 0 || isInspecting(call) };
   const opened = await operations.pullBlob.run(repo, digest, call.signal, options);
   const requested = parseRange(rangeOf(call, digest), opened.size);
   const blob = isDownloadPart(requested, opened.size)
@@ -189,11 +190,12 @@ function unsatisfiableRangeError(size: number): RegistryError {
   return new RegistryError("SIZE_INVALID", { size }, { status: 416, message: "the blob has no such range" });
 }
 
-export function spanBody(blob: Pick<PulledBlob, "read" | "close">, span: ByteSpan): Body {
+export function spanBody(blob: Pick<PulledBlob, "read" | "close" | "isQueued">, span: ByteSpan): Body {
   return {
     kind: "stream",
     length: span.end - span.start,
     chunks: (signal, sendfile) => blob.read(span, signal, sendfile),
+    isQueued: blob.isQueued,
     close: async () => await blob.close(),
   };
 }

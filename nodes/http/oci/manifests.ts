@@ -62,6 +62,7 @@ async function readManifest(call: Call, { operations }: HandlerDeps, mode: "run"
         return isTraffic(call) && !gate.isBlocked;
       },
       isHead,
+      deadline: call.deadline,
       askUpstream: revalidationMode(call),
       onBlocked: () => void (gate.isBlocked = true),
     };
@@ -163,7 +164,11 @@ export async function putManifest(call: Call, { operations, largePushes }: Handl
   const queued: QueuedPush = isLarge
     ? async (commit) => await largePushes.run(repo, async () => await push(commit))
     : push;
-  const { digest, subject, token, warnings, degraded } = await operations.pushManifest.runQueued(queued, call.signal);
+  const { digest, subject, token, warnings, degraded } = await operations.pushManifest.runQueued(
+    queued,
+    call.signal,
+    call.deadline,
+  );
   const warning = warnings.concat(degraded ?? []).map((text) => `299 - "${text}"`);
   return emptyReply(201, {
     Location: manifestLocation(repo, digest),

@@ -10,7 +10,7 @@ import { type Digest, isDigest, parseDigest, parseDigestAlgorithm } from "../../
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { isRepositoryName, parseRepositoryName, type RepositoryName } from "../../../shared/oci/reference.ts";
 import { isUploadOf } from "../../storage/uploads/upload-ids.ts";
-import type { LinkedBlob, UploadStatus } from "../../storage/uploads/uploads.ts";
+import type { LinkedBlob, OnStoring, UploadStatus } from "../../storage/uploads/uploads.ts";
 import { forwardUpload } from "../forward/forward-upload.ts";
 import { type Call, type HandlerDeps, pathParam } from "../request/call.ts";
 import { expectNoEncoding } from "../request/content-encoding.ts";
@@ -19,6 +19,8 @@ import { emptyReply, type Headers, type Reply, withHeaders } from "../response/r
 import { replyToError } from "../response/reply-error.ts";
 import { blobLocation } from "./blobs.ts";
 import { withOllamaLocation } from "./ollama.ts";
+
+const UPLOAD_OPERATIONS = ["store-layer", "commit-metadata", "read-metadata"] as const;
 
 /** Handles a cross-repository mount or a monolithic upload; otherwise opens an upload session. */
 export async function postUpload(call: Call, deps: HandlerDeps): Promise<Reply> {
@@ -46,6 +48,7 @@ export async function patchUpload(call: Call, deps: HandlerDeps): Promise<Reply>
       id,
       body: call.body.paced(call.body.borrowedChunks()),
       declaredBytes: call.body.declaredBytes,
+      onStoring: exemptWhileStoring(call, deps),
       abortBody: (reason) => call.body.abort(reason),
       range: range(),
       signal: call.signal,
@@ -64,6 +67,7 @@ export async function putUpload(call: Call, deps: HandlerDeps): Promise<Reply> {
       digest,
       body: call.body.paced(call.body.borrowedChunks()),
       declaredBytes: call.body.declaredBytes,
+      onStoring: exemptWhileStoring(call, deps),
       abortBody: (reason: RegistryError) => call.body.abort(reason),
       range: range(),
       actor: call.actor,
@@ -119,6 +123,15 @@ async function withSession(
   }
 }
 
+/**
+ * Some steps of a commit show no progress, such as a bucket's joining of the parts, or the wait for another push of the
+ * same layer. They count as advancing unless the node's self-tests, which any slow call starts, find the storage failing.
+ */
+function exemptWhileStoring({ deadline }: Call, { operations: { outcomes } }: HandlerDeps): OnStoring {
+  const isHealthy = (): boolean => UPLOAD_OPERATIONS.every((operation) => outcomes.failing(operation) === undefined);
+  return (bytes) => deadline?.exemptWhile(() => bytes?.isAdvancing === true || isHealthy());
+}
+
 function rangeOf({ headers, body }: Call): UploadRange | undefined {
   const header = headers["content-range"];
   if (header === undefined) return undefined;
@@ -141,7 +154,7 @@ async function mount(repo: RepositoryName, { target, actor, caller, signal }: Ca
   return mounted === undefined ? undefined : createdReply(repo, mounted);
 }
 
-async function pushMonolithic(repo: RepositoryName, call: Call, { operations }: HandlerDeps): Promise<Reply> {
+async function pushMonolithic(repo: RepositoryName, call: Call, deps: HandlerDeps): Promise<Reply> {
   expectNoEncoding(call);
   const digest = digestParameter(call);
   const request = {
@@ -149,10 +162,11 @@ async function pushMonolithic(repo: RepositoryName, call: Call, { operations }: 
     digest,
     body: call.body.paced(call.body.borrowedChunks()),
     declaredBytes: call.body.declaredBytes,
+    onStoring: exemptWhileStoring(call, deps),
     actor: call.actor,
     client: call.client,
   };
-  return createdReply(repo, await operations.pushBlob(request, call.signal));
+  return createdReply(repo, await deps.operations.pushBlob(request, call.signal));
 }
 
 /** @throws {RegistryError} `DIGEST_INVALID` unless there is exactly one, of a supported algorithm. */

@@ -7,8 +7,10 @@ import { formatHostPort, type HostPort } from "../../../shared/host-port.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
 import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
+import type { RequestDeadline } from "../../cluster/runtime/request-deadline.ts";
 import type { RunningReads } from "../../cluster/transfer/outbound/running-reads.ts";
 import type { Health } from "../../node.ts";
+import type { Timers } from "../../ports/timers.ts";
 import type { Operations } from "../../wiring/operations.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import type { LoginThrottle } from "../auth/login-throttle.ts";
@@ -44,13 +46,16 @@ export type Call = {
   readonly source: RequestSource;
   /** A snapshot, so that a policy change cannot remap a repository name after the request was authorized. */
   readonly upstreams: readonly UpstreamRule[];
-  /** Aborts when the client disconnects or the shutdown grace period ends. */
+  /** Aborts when the client disconnects, the deadline expires or the shutdown grace period ends. */
   readonly signal: AbortSignal;
+  /** Only `/v2` requests have one. */
+  readonly deadline?: RequestDeadline | undefined;
 };
 
 export type HandlerDeps = {
   readonly self: Pick<NodeIdentity, "node" | "region" | "cluster">;
   readonly operations: Operations;
+  readonly timers: Timers;
   readonly authenticator: Authenticator;
   /** Absent without `auth.sso`. */
   readonly sso?: SingleSignOn;

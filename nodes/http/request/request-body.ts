@@ -23,6 +23,8 @@ import type { MemoryBudget } from "../limits/memory-budget.ts";
 
 /** Minimum bytes per `BODY_IDLE_MS_MAX`, so that a client cannot hold a connection open by trickling data. */
 export const BODY_PROGRESS_BYTES_MIN = 1024;
+/** What the socket buffers of both sides may hold of a body that the client regards as sent. */
+const IN_TRANSIT_BYTES_MAX = 8 * 1024 * 1024;
 
 /** The client disconnected mid-request, so no response can be sent. */
 export class ClientGoneError extends Error {
@@ -51,6 +53,7 @@ export type BufferedBody = {
 export class RequestBody {
   readonly #deps: RequestBodyDeps;
   #receivedBytes = 0;
+  #lastArrivalAtMs: number | undefined;
   #hasStartedReading = false;
   #abortReason: RegistryError | undefined;
   #idleTimer: IdleTimer | undefined;
@@ -71,6 +74,17 @@ export class RequestBody {
 
   get isComplete(): boolean {
     return this.#deps.request.complete;
+  }
+
+  /**
+   * When the client sent its last byte: now if it has more to send, `undefined` if this node never had to wait for one.
+   * A short rest that this node is not reading counts as sent, because the client may be waiting for the response.
+   */
+  get lastByteAtMs(): number | undefined {
+    if (this.isComplete) return this.#lastArrivalAtMs;
+    const unreadBytes = (this.declaredBytes ?? Number.POSITIVE_INFINITY) - this.#receivedBytes;
+    const isSending = this.#idleTimer?.isWaiting === true || unreadBytes > IN_TRANSIT_BYTES_MAX;
+    return isSending ? this.#deps.clock.monotonicMs() : this.#lastArrivalAtMs;
   }
 
   /** Whether the headers announce a body that no handler has started to read. */
@@ -106,7 +120,9 @@ export class RequestBody {
     if (this.#abortReason !== undefined) idleTimer.abort(this.#abortReason);
     try {
       while (true) {
+        const wasComplete = this.isComplete;
         const next = await idleTimer.waitFor(parts.next());
+        if (!wasComplete) this.#lastArrivalAtMs = this.#deps.clock.monotonicMs();
         if (next.done === true) break;
         this.#receivedBytes += next.value.length;
         idleTimer.recordProgress(next.value.length);
@@ -261,6 +277,10 @@ class IdleTimer {
 
   get isAborted(): boolean {
     return this.#abortReason !== undefined;
+  }
+
+  get isWaiting(): boolean {
+    return this.#waitingSinceMs !== undefined && !this.isAborted;
   }
 
   /** Counts the wait for `work` as idle time. @throws {RegistryError} on a timeout or an abort. */

@@ -19,6 +19,8 @@ export type Body =
       readonly length: number;
       /** Each chunk is only valid until the next is asked for. */
       readonly chunks: (signal: AbortSignal, sendfile: Sendfile) => AsyncIterable<Uint8Array>;
+      /** Whether the first chunk is only waiting its turn, so that the headers may go out before it. */
+      readonly isQueued?: (() => boolean) | undefined;
       /** Called once, whether or not `chunks` was. */
       readonly close: () => Promise<void>;
     }

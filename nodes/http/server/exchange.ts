@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { FastifyReply, FastifyRequest } from "fastify";
 import type { Caller } from "../../../shared/auth/caller.ts";
+import type { RequestDeadline } from "../../cluster/runtime/request-deadline.ts";
 import type { Call, Route } from "../request/call.ts";
 import type { RequestSource } from "../request/request-source.ts";
 import type { Renaming } from "./canonical-request.ts";
@@ -20,6 +21,8 @@ export class Exchange {
   /** `responseContext` and `call` are set only if the response is not served synchronously from a cache. */
   responseContext: ResponseContext | undefined;
   call: Call | undefined;
+  /** Set when a `/v2` request first has to wait. */
+  deadline: RequestDeadline | undefined;
   readonly source: RequestSource;
 
   constructor(request: FastifyRequest, reply: FastifyReply, source: RequestSource) {

@@ -7,6 +7,8 @@
  *                initial catch-up; forward the request if it targets another node or needs fresher data than this
  *                node has; otherwise call the route's handler
  *
+ * For a `/v2` request, every step that waits runs under its `RequestDeadline`.
+ *
  * `Responder` writes the response instead of `reply.send`, which has no sendfile and no limits for slow readers.
  */
 
@@ -20,6 +22,8 @@ import { clientOf } from "../../../shared/collections/client-connections.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { asError } from "../../../shared/oci/errors.ts";
 import { OCTET_STREAM } from "../../../shared/oci/media-types.ts";
+import { detach } from "../../cluster/runtime/deadline.ts";
+import { RequestDeadline } from "../../cluster/runtime/request-deadline.ts";
 import { authorize } from "../auth/authorize.ts";
 import type { Principal } from "../auth/principal.ts";
 import { UnauthorizedError } from "../auth/unauthorized-error.ts";
@@ -45,7 +49,7 @@ import { withNamespace } from "./common-headers.ts";
 import { Exchange } from "./exchange.ts";
 import { FastPath } from "./fast-path.ts";
 import { Responder, type ResponderDeps } from "./responder.ts";
-import type { Routed, Router } from "./router.ts";
+import { OCI_PREFIX, type Routed, type Router } from "./router.ts";
 
 export type RequestPipelineDeps = Omit<ResponderDeps, "accessLog"> & {
   readonly router: Router;
@@ -86,7 +90,17 @@ export class RequestPipeline {
       await this.responder.send(exchange, withHeaders(replyToError(error), challenge), error);
     });
     this.#deps.router.register(app, async (request, reply) => {
-      const result = await this.#handle(request);
+      const handling = this.#handle(request);
+      const result = await this.#withinDeadline(request, handling).catch((cause: unknown) => {
+        // A reply that comes after the deadline is not sent, but may hold a file or a transfer.
+        detach(
+          handling.then(
+            async ({ body }) => (body.kind === "stream" ? await body.close() : undefined),
+            () => undefined,
+          ),
+        );
+        throw cause;
+      });
       reply.hijack();
       await this.responder.send(exchangeOf(request), result);
     });
@@ -106,15 +120,27 @@ export class RequestPipeline {
       }
     };
     const start = (): void => {
+      exchange.startedMs = this.#deps.clock.monotonicMs();
       const revalidation = this.#revalidateNamespace(exchange.rawTarget);
       if (revalidation === undefined) proceed();
-      else void revalidation.then(proceed, fail);
+      else void this.#withinDeadline(request, revalidation).then(proceed, fail);
     };
     const { inbox, pipelining } = this.#deps;
     // A request from a TLS thread has already been through the inbox.
     const isDeferred = inbox?.isBacklogged === true && raw.socket instanceof TLSSocket;
     const begin = isDeferred ? () => inbox.add(start) : start;
     if (!pipelining.enter(raw.socket, reply.raw, begin)) this.responder.disconnect(raw.socket, "pipeline");
+  }
+
+  #deadlineOf(request: FastifyRequest): RequestDeadline | undefined {
+    if (request.url !== OCI_PREFIX) return undefined;
+    const exchange = exchangeOf(request);
+    exchange.deadline ??= new RequestDeadline(this.#deps, () => exchange.call?.body.lastByteAtMs ?? exchange.startedMs);
+    return exchange.deadline;
+  }
+
+  async #withinDeadline<T>(request: FastifyRequest, step: Promise<T>): Promise<T> {
+    return await (this.#deadlineOf(request)?.enforce(step) ?? step);
   }
 
   /** At an edge, the `ns` query parameter may name an upstream that the hub has added since it was last polled. */
@@ -125,8 +151,7 @@ export class RequestPipeline {
   }
 
   #route(request: FastifyRequest, exchange: Exchange): Routed {
-    const { router, clock, telemetry, handlerDeps } = this.#deps;
-    exchange.startedMs = clock.monotonicMs();
+    const { router, telemetry, handlerDeps } = this.#deps;
     this.#deps.sources.expectNotEvicted(request.raw.socket);
     const problem = validateHead(request.raw, exchange.rawTarget);
     if (problem !== undefined) {
@@ -175,8 +200,7 @@ export class RequestPipeline {
     const cached = routed.route.access === "none" ? authenticator.anonymous : authenticator.getCached(raw, address);
     if (cached !== undefined) return this.#admit(request, routed, cached, next);
     const fail = (error: unknown): void => next(asError(error));
-    authenticator
-      .authenticate(raw, address)
+    this.#withinDeadline(request, authenticator.authenticate(raw, address))
       .then((caller) => this.#admit(request, routed, caller, next))
       .catch(fail);
   }
@@ -212,6 +236,7 @@ export class RequestPipeline {
       source,
       upstreams: this.#deps.handlerDeps.operations.policy.current().upstreams,
       signal,
+      deadline: this.#deadlineOf(request),
       query: undefined,
       json: undefined,
     };

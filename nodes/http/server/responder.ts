@@ -5,7 +5,9 @@
 
 import type { ServerResponse } from "node:http";
 import type { Socket } from "node:net";
+import { InvariantError } from "../../../shared/invariant.ts";
 import { BODY_IDLE_MS_MAX, BUFFERED_BYTES_MAX } from "../../../shared/limits.ts";
+import { DeadlineError } from "../../cluster/runtime/request-deadline.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { BulkScheduler } from "../bulk/bulk-scheduler.ts";
 import { FileCopier } from "../bulk/file-copier.ts";
@@ -45,6 +47,8 @@ export class Responder {
   readonly #loopBudget: LoopBudget;
   readonly #copier: FileCopier;
   readonly #inFlight = new Map<Exchange, AbortController>();
+  /** Work whose request got 503 at its deadline. It may still write, so a shutdown waits for it. */
+  readonly #lateWork = new Set<Promise<unknown>>();
   readonly #endlessStreams = new Set<ServerResponse>();
   #idle: PromiseWithResolvers<undefined> | undefined;
   #isClosing = false;
@@ -79,9 +83,11 @@ export class Responder {
   }
 
   async waitUntilIdle(): Promise<void> {
-    if (this.#inFlight.size === 0) return;
-    this.#idle ??= Promise.withResolvers();
-    await this.#idle.promise;
+    if (this.#inFlight.size > 0) {
+      this.#idle ??= Promise.withResolvers();
+      await this.#idle.promise;
+    }
+    await Promise.all(this.#lateWork);
   }
 
   readonly onTinyChunk = (socket: Socket): void => {
@@ -153,15 +159,17 @@ export class Responder {
     }
   }
 
-  async #deliver(exchange: Exchange, context: ResponseContext, reply: Reply, error: unknown): Promise<SendResult> {
-    if (isClientGone(error, context)) return await abandon(reply, context);
+  async #deliver(exchange: Exchange, opened: ResponseContext, reply: Reply, error: unknown): Promise<SendResult> {
+    if (error instanceof DeadlineError) this.#trackLateWork(exchange, error.work);
+    if (isClientGone(error, opened)) return await abandon(reply, opened);
+    const context = error instanceof DeadlineError ? this.#cancelWork(exchange, opened, error) : opened;
     const isInternal = error !== undefined && isInternalError(error);
     if (isInternal) this.#logError("a request failed", exchange, error);
     const { status } = reply;
     const source = reply.headers["Meridian-Source"];
     try {
       const headers = { ...commonHeaders(this.#deps.handlerDeps.self, exchange.rawTarget), ...reply.headers };
-      const sentBytes = await sendReply({ ...reply, headers }, context);
+      const sentBytes = await sendReply({ ...reply, headers }, context, exchange.deadline);
       const cause = status >= 500 ? causeOfReply(reply) : undefined;
       return { status, code: isInternal ? "FAULT" : reply.code, cause, source, sentBytes };
     } catch (failure) {
@@ -174,6 +182,24 @@ export class Responder {
       // The body failed before its first byte, so the client can still get an error.
       return await this.#deliver(exchange, context, replyToError(failure), failure);
     }
+  }
+
+  #trackLateWork(exchange: Exchange, work: Promise<unknown>): void {
+    const ended: Promise<unknown> = work
+      .catch((cause: unknown) => {
+        if (cause instanceof InvariantError) this.#logError("a request failed", exchange, cause);
+      })
+      .finally(() => this.#lateWork.delete(ended));
+    this.#lateWork.add(ended);
+  }
+
+  /** Aborts what the request is waiting for, and returns a context in which the error can still be sent. */
+  #cancelWork(exchange: Exchange, context: ResponseContext, error: DeadlineError): ResponseContext {
+    const controller = new AbortController();
+    context.body.abort(error);
+    this.#inFlight.get(exchange)?.abort(error);
+    this.#inFlight.set(exchange, controller);
+    return { ...context, signal: controller.signal };
   }
 
   #logError(event: string, { route }: Exchange, cause: unknown): void {

@@ -14,7 +14,7 @@ import { RouteTable } from "./route-table.ts";
 
 export type Routed = { readonly route: Route; readonly target: Target; readonly params: ReadonlyMap<string, string> };
 
-const OCI_PREFIX = "/v2/";
+export const OCI_PREFIX = "/v2/";
 const OCI_WILDCARD = `${OCI_PREFIX}*`;
 /** No route has this path. */
 const UNROUTABLE = "/-";

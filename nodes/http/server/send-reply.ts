@@ -9,12 +9,19 @@
  * partial body for a complete one. If the request body is unread, it is briefly drained after the response and before
  * the close: closing at once would reset the connection, and the response would be lost.
  */
+
 import { invariant } from "../../../shared/invariant.ts";
 import { BLOB_READ_CHUNK_BYTES } from "../../../shared/limits.ts";
+import { detach, waitAtMost } from "../../cluster/runtime/deadline.ts";
+import { DeadlineError, type RequestDeadline } from "../../cluster/runtime/request-deadline.ts";
 import type { Sendfile } from "../../ports/sendable.ts";
 import type { RequestBody } from "../request/request-body.ts";
 import { type Body, lengthOf, type Reply } from "../response/reply.ts";
 import { BodyWriter, type BodyWriterDeps } from "./body-writer.ts";
+
+/** When a queued download gets its headers. Before the deadline, because an edge waits only 20 s for its hub. */
+const QUEUED_HEADERS_MS = 10_000;
+const QUEUED_POLL_MS = 1_000;
 
 export type ResponseContext = BodyWriterDeps & {
   readonly method: string;
@@ -25,18 +32,23 @@ export type ResponseContext = BodyWriterDeps & {
 
 /**
  * Resolves with the number of body bytes that were sent. The head waits for a stream's first chunk, so that a stream
- * that fails at once can still be answered with an error.
+ * that fails at once can still be answered with an error. Only a queued download gets it earlier.
  * @throws what the body threw. When `response.headersSent`, the connection is destroyed; otherwise nothing was sent.
  */
-export async function sendReply(reply: Reply, context: ResponseContext): Promise<number> {
+export async function sendReply(reply: Reply, context: ResponseContext, deadline?: RequestDeadline): Promise<number> {
   const { response, body } = context;
   const writer = hasBody(reply, context) ? new BodyWriter(context, reply.body) : undefined;
   let chunks: AsyncIterator<Uint8Array> | undefined;
+  let isLate = false;
   try {
     if (writer !== undefined) chunks = chunksOf(reply.body, context.signal, writer.sendfile);
-    let chunk = await chunks?.next();
+    const first = chunks?.next();
+    const isEarly = await awaitHead(first, reply.body, context, deadline);
     const isUnread = !body.isComplete;
+    if (isEarly) response.setHeader("Meridian-Queued", "true");
     response.writeHead(reply.status, responseHeaders(reply, context, isUnread || context.isLast()));
+    if (isEarly) response.flushHeaders();
+    let chunk = await first;
     for (; chunk !== undefined && chunk.done !== true; chunk = await chunks?.next()) await writer?.send(chunk.value);
     invariant(reply.body.kind === "chunked" || writer?.isComplete !== false, "a body is as long as it said");
     if (isUnread) {
@@ -47,13 +59,40 @@ export async function sendReply(reply: Reply, context: ResponseContext): Promise
     return writer?.sentBytes ?? 0;
   } catch (cause) {
     if (response.headersSent) response.destroy();
+    isLate = cause instanceof DeadlineError;
     throw cause;
   } finally {
     writer?.close();
     reply.onSent?.(writer?.sentBytes ?? 0);
-    await chunks?.return?.();
-    if (reply.body.kind === "stream") await reply.body.close();
+    // The close waits behind a read that is late.
+    if (isLate) detach(closeBody(reply.body, chunks));
+    else await closeBody(reply.body, chunks);
   }
+}
+
+/** Waits until the head may be sent, and returns whether that is before the `first` chunk. @throws {DeadlineError} */
+async function awaitHead(
+  first: Promise<IteratorResult<Uint8Array>> | undefined,
+  body: Body,
+  { timers }: ResponseContext,
+  deadline: RequestDeadline | undefined,
+): Promise<boolean> {
+  if (first === undefined || deadline === undefined || body.kind !== "stream") {
+    await first;
+    return false;
+  }
+  for (let waitMs = QUEUED_HEADERS_MS; body.isQueued !== undefined; waitMs = QUEUED_POLL_MS) {
+    if ((await waitAtMost(timers, Math.min(waitMs, deadline.leftMs), first)) !== undefined) return false;
+    if (body.isQueued()) return true;
+    if (deadline.leftMs === 0) break;
+  }
+  await deadline.enforce(first);
+  return false;
+}
+
+async function closeBody(body: Body, chunks: AsyncIterator<Uint8Array> | undefined): Promise<void> {
+  await chunks?.return?.();
+  if (body.kind === "stream") await body.close();
 }
 
 function responseHeaders(reply: Reply, { method }: ResponseContext, isLast: boolean): Record<string, string> {

@@ -2,7 +2,7 @@
  * A node's two HTTP listeners: `registry` for clients, `ops` for health checks and metrics. Each is a fastify instance
  * running the `RequestPipeline`. The header limits and timeouts that fastify lacks are here and in `validate-head.ts`.
  *
- * Requests have an idle timeout but no overall deadline, so that uploads over slow links can finish.
+ * Bodies have an idle timeout but no overall deadline, so that uploads over slow links can finish.
  */
 
 import type { IncomingMessage, ServerResponse } from "node:http";
@@ -140,6 +140,7 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     self: deps.self,
     forwarder: new Forwarder(deps.self.node, deps.mutualTls),
     operations: deps.operations,
+    timers: deps.timers,
     ...(await createAuthentication(deps)),
     health: () => (isStopping ? stoppingHealth(deps.health()) : deps.health()),
     joinThrottle: new LoginThrottle(deps.timers),

@@ -26,7 +26,7 @@ type Download = DownloadOptions & {
   readonly get: (headers: Readonly<Record<string, string>>, statuses: readonly number[]) => Promise<HttpResponse>;
 };
 
-/** Streams the blob without verifying its digest. */
+/** Streams the blob without verifying its digest. An empty chunk means that a Meridian node has queued the download. */
 export async function* download(
   { size, get, onResume, from = 0, failuresMax = FAILURES_MAX }: Download,
   signal: AbortSignal,
@@ -36,13 +36,17 @@ export async function* download(
   let [offset, failures] = [from, 0];
   while (true) {
     let connectionError: UnreachableError | undefined;
+    let isQueued = false;
     failures += 1;
     try {
       const { response, start } = first ?? (await openAt(get, offset));
       first = undefined;
+      isQueued = response.header("meridian-queued") !== undefined;
+      if (isQueued) yield new Uint8Array();
       for await (const chunk of skipBytes(offset - start, response.body)) {
         offset += chunk.length;
         failures = 0;
+        isQueued = false;
         yield chunk;
       }
       // A range may be shorter than asked, and a body of unknown length may end because its connection does.
@@ -52,6 +56,12 @@ export async function* download(
       connectionError = cause;
     }
     if (offset >= size) return;
+    if (isQueued) {
+      // A queued download is silent, so its idle timeout is no failure. The next request shows if the node is alive.
+      failures = 0;
+      yield new Uint8Array();
+      await sleep(RETRY.firstMs, undefined, { signal });
+    }
     if (failures === failuresMax) {
       throw connectionError ?? protocolFailure(url, `the blob ends after ${offset} of ${size} bytes`);
     }

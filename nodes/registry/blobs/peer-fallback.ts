@@ -7,7 +7,7 @@
  */
 import { InvariantError } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { waitAtMost } from "../../cluster/runtime/deadline.ts";
+import { detach, waitAtMost } from "../../cluster/runtime/deadline.ts";
 import type { FetchedBlob } from "../../cluster/transfer/fetched-blob.ts";
 import type { Timers } from "../../ports/timers.ts";
 
@@ -76,11 +76,4 @@ async function openPeerCopyIfNeeded(localRead: Promise<unknown>, copies: Copies)
 
 function isStorageError(cause: unknown): boolean {
   return cause instanceof RegistryError ? cause.code === "UNAVAILABLE" : !(cause instanceof InvariantError);
-}
-
-/** Detaches a call on the abandoned local copy, which may hang. The storage port has recorded any failure. */
-function detach(work: Promise<unknown> | undefined): void {
-  work?.catch((cause: unknown) => {
-    if (cause instanceof InvariantError) throw cause;
-  });
 }

@@ -5,6 +5,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { expectFollowed, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import type { RequestDeadline } from "../../cluster/runtime/request-deadline.ts";
 import type { FetchBlob } from "../../cluster/transfer/fetch-blob.ts";
 import type { FetchRange } from "../../cluster/transfer/fetch-range.ts";
 import { type FetchedBlob, type FetchedFrom, localBlob } from "../../cluster/transfer/fetched-blob.ts";
@@ -32,6 +33,7 @@ export type PulledBlob = FetchedBlob;
 
 export type PullBlobOptions = Pick<Puller, "caller"> & {
   readonly plan?: ReadPlan;
+  readonly deadline?: RequestDeadline | undefined;
   readonly isPartial?: boolean;
   /** The reader is not downloading an image, so no other layer is fetched ahead. `isPartial` implies it. */
   readonly isInspecting?: boolean;
@@ -40,8 +42,8 @@ export type PullBlobOptions = Pick<Puller, "caller"> & {
 export type PullBlobDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly reader: MetadataReader;
   readonly held: LocalBlobSizes;
-  readonly blobs: Pick<Blobs, "open" | "getCached" | "lost">;
-  readonly fetchBlob: Pick<FetchBlob, "open">;
+  readonly blobs: Pick<Blobs, "open" | "getCached" | "lost" | "isVerifying">;
+  readonly fetchBlob: Pick<FetchBlob, "open" | "upstreamErrorOf">;
   readonly fetchRange: Pick<FetchRange, "open" | "openRemoteCopy">;
   readonly cachedBlobs: Pick<CachedBlobs, "counterFor">;
   readonly fetchAhead: Pick<FetchAhead, "afterBlob">;
@@ -91,7 +93,9 @@ export class PullBlob {
     expectFollowed(upstreamOf(this.#deps.policy.current().upstreams, repo));
     this.#deps.residency.expectAllowed(repo);
     await this.#deps.gate.expectBlob(repo, digest, options);
-    const { plan, isPartial = false, isInspecting = false } = options;
+    const { plan, isPartial = false, isInspecting = false, deadline } = options;
+    deadline?.exemptWhile(() => this.#deps.blobs.isVerifying(digest));
+    deadline?.explainWith(() => this.#deps.fetchBlob.upstreamErrorOf(repo, digest));
     // Recorded before the read, so that a failed download is retried. Lazy-pulling runtimes read layers in ranges.
     if (isPartial || !isInspecting) this.#deps.layerReads.note(repo, digest);
     const blob = await this.#open(repo, digest, options, signal);

@@ -1,6 +1,6 @@
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import type { LinkedBlob, Uploads } from "../../storage/uploads/uploads.ts";
+import type { LinkedBlob, OnStoring, Uploads } from "../../storage/uploads/uploads.ts";
 import { QuotaExceededError } from "../policy/quotas.ts";
 
 export type PushBlobRequest = {
@@ -11,6 +11,7 @@ export type PushBlobRequest = {
   readonly declaredBytes?: number | undefined;
   readonly actor: string;
   readonly client?: string;
+  readonly onStoring?: OnStoring;
 };
 
 type Deps = { readonly uploads: Pick<Uploads, "start" | "finish" | "cancel"> };

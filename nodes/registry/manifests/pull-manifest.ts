@@ -16,6 +16,7 @@ import {
 import type { DemandRecords } from "../../cluster/demand/demand-records.ts";
 import type { PullRecorder } from "../../cluster/pulls/pull-recorder.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
+import type { RequestDeadline } from "../../cluster/runtime/request-deadline.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
@@ -81,6 +82,7 @@ type PullOptions = Puller & {
   readonly isHead?: boolean;
   /** `never` skips the upstream. `now` revalidates a tag regardless of its age, if the caller may push. */
   readonly askUpstream?: "never" | "now" | undefined;
+  readonly deadline?: RequestDeadline | undefined;
 };
 
 /**
@@ -167,11 +169,12 @@ export class PullManifest {
   async #pullThrough(from: UpstreamRepository, reference: Reference, puller: PullOptions): Promise<PulledManifest> {
     const { upstreamCache, upstreamAccess, gate } = this.#deps;
     const { repo, rule } = from;
-    const { isHead = false } = puller;
+    const { isHead = false, deadline } = puller;
     expectFollowed(from);
     const { result, warning, arriving, unconfirmedAbsence } = await upstreamCache.manifests.ensure(from, reference, {
       isForced: isRefresh(repo, puller),
       trustsAbsence: true,
+      deadline,
       isHead,
     });
     const found = await this.#read(repo, arriving === undefined ? reference : { kind: "digest", digest: arriving });
@@ -184,7 +187,7 @@ export class PullManifest {
     }
 
     const isRecorded = await upstreamCache.manifests.noteRead(from, found.digest, isHead);
-    const signatureError = await upstreamCache.evidence.gather(from, found.digest, result === "miss");
+    const signatureError = await upstreamCache.evidence.gather(from, found.digest, result === "miss", deadline);
     if (isRecorded) this.#evidenceAwaited.add(found);
     try {
       // During an upstream outage, ignore the caller's gate exemption, or its first layer would fail as "unsigned".

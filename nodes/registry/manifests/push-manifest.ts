@@ -26,6 +26,7 @@ import {
 import type { Placement } from "../../cluster/placement/placement.ts";
 import type { CommittedPush } from "../../cluster/placement/write-concern.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
+import type { RequestDeadline } from "../../cluster/runtime/request-deadline.ts";
 import { inheritScanResult } from "../../cluster/scanning/shared-results.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
@@ -108,9 +109,9 @@ export class PushManifest {
   }
 
   /** Like `run`, but releases the queue slot and the manifest's bytes before it waits for the write concern. */
-  async runQueued(push: QueuedPush, signal: AbortSignal): Promise<PushedManifest> {
+  async runQueued(push: QueuedPush, signal: AbortSignal, deadline?: RequestDeadline): Promise<PushedManifest> {
     const committed = await push(async (request) => await this.commit(request, signal));
-    return { ...committed, degraded: await this.#deps.placement.awaitWriteConcern(committed, signal) };
+    return { ...committed, degraded: await this.#deps.placement.awaitWriteConcern(committed, signal, deadline) };
   }
 
   /**

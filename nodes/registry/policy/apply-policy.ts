@@ -22,6 +22,7 @@ import {
   revisionOf,
   type StoredPolicy,
 } from "../../../shared/policy/stored-policy.ts";
+import { timeoutWarnings } from "../../../shared/policy/timeout-checks.ts";
 import { upstreamWarnings } from "../../../shared/policy/upstream-checks.ts";
 import { type Diagnostic, formatDiagnostic, type Problem } from "../../../shared/yaml/problem.ts";
 import type { YamlDocument } from "../../../shared/yaml/read-yaml.ts";
@@ -121,7 +122,7 @@ export class ApplyPolicy {
   warningsOf(policy: Policy): PolicyWarningJson[] {
     const { retention } = policy;
     const warnings = [...shadowedRules(policy), ...upstreamWarnings(policy), ...regionWarnings(policy, this.regions())];
-    warnings.push(...exportWarnings(policy), ...securityWarnings(policy));
+    warnings.push(...exportWarnings(policy), ...securityWarnings(policy), ...timeoutWarnings(policy));
     const outdatedNodes = outdatedMembers(this.#deps, "formerTags").map(({ name }) => name);
     const dependsOnTags =
       retention.some(({ tags }) => tags !== undefined) && retention.some(({ untaggedMs }) => untaggedMs !== undefined);

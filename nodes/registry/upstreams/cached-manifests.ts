@@ -17,6 +17,7 @@ import { followRuleOf, type UpstreamRepository, upstreamName } from "../../../sh
 import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
 import { endDeferral, markPlatform } from "../../cluster/placement/mark-platform.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
+import type { RequestDeadline } from "../../cluster/runtime/request-deadline.ts";
 import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -68,6 +69,7 @@ type EnsureOptions = {
   readonly trustsAbsence?: boolean;
   /** Defers the download of a new image's layers until `noteRead`. */
   readonly isHead?: boolean;
+  readonly deadline?: RequestDeadline | undefined;
 };
 
 /** For a cached tag, `localDigest` is its current target, and `onMoved` is called if the upstream's differs. */
@@ -120,7 +122,7 @@ export class CachedManifests {
    * @throws {RegistryError} if it is not cached and cannot be fetched.
    */
   async ensure(from: UpstreamRepository, reference: Reference, options: EnsureOptions = {}): Promise<Freshness> {
-    const { isForced = false } = options;
+    const { isForced = false, deadline } = options;
     if (!(await this.#isCached(from, reference))) {
       const { value, failure } = await this.#fetchMissing(from, reference, options);
       if (failure !== undefined) return { ...MISS, unconfirmedAbsence: failure.message };
@@ -130,7 +132,8 @@ export class CachedManifests {
 
     const { tag } = reference;
     // A revalidation in flight may have queried the upstream before the tag moved.
-    if (isForced) await this.#calls.running(from, tag)?.ended;
+    const running = isForced ? this.#calls.running(from, tag) : undefined;
+    if (running !== undefined) await this.#calls.within(deadline, from, running.ended);
     const localTag = await this.#deps.metadata.reader.tag(from.repo, tag);
     if (localTag === undefined || !isFromUpstream(localTag.version)) return HIT;
     const known = isForced ? undefined : this.freshnessOf(from, tag, localTag.version);
@@ -141,7 +144,7 @@ export class CachedManifests {
     else if (known !== undefined) return known;
     const check = this.#revalidate(from, tag, localTag.digest);
     // `timely` settles at a short soft timeout, and `ended` when the upstream call has finished.
-    const outcome = await (isForced ? check.ended : check.timely);
+    const outcome = await this.#calls.within(deadline, from, isForced ? check.ended : check.timely);
     return (
       stalenessOf(from, outcome) ??
       this.#pendingMove(from, tag, localTag.version) ??
@@ -188,7 +191,7 @@ export class CachedManifests {
   async #fetchMissing(
     from: UpstreamRepository,
     reference: Reference,
-    { isForced = false, trustsAbsence = false, isHead = false }: EnsureOptions,
+    { isForced = false, trustsAbsence = false, isHead = false, deadline }: EnsureOptions,
   ): Promise<Outcome<FetchResult>> {
     const item = `missing ${reference.kind === "tag" ? reference.tag : reference.digest}`;
     const key = keyOf(from, item);
@@ -211,7 +214,7 @@ export class CachedManifests {
     const isOutage = softResult.failure?.cause instanceof UpstreamError;
     const isKnownAbsent =
       isOutage && location !== undefined && (await wasAbsent(this.#deps.metadata.reader, from.repo, location));
-    const outcome = isKnownAbsent ? softResult : await call.ended;
+    const outcome = isKnownAbsent ? softResult : await this.#calls.within(deadline, from, call.ended);
     if (outcome.failure === undefined) return outcome;
     // Another node may have fetched it meanwhile.
     if (await this.#isCached(from, reference)) return { value: "held" };

@@ -2,6 +2,7 @@
  * Obtains the signatures and scan that the security gate needs for a cached image. A pushed image is signed and scanned
  * before it is deployed, whereas a cached one only arrives with its first pull.
  */
+
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { isFromUpstream } from "../../../shared/crdt/register.ts";
@@ -16,6 +17,7 @@ import type { UpstreamRepository } from "../../../shared/policy/sections/upstrea
 import { mayBeSignature } from "../../../shared/security/cosign.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 import { waitAtMost } from "../../cluster/runtime/deadline.ts";
+import type { RequestDeadline } from "../../cluster/runtime/request-deadline.ts";
 import { scannersFor } from "../../cluster/scanning/scan-owner.ts";
 import { ScanReader } from "../../cluster/scanning/scan-reader.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -24,7 +26,7 @@ import type { Gate } from "../security/gate/gate.ts";
 import type { CachedManifests } from "./cached-manifests.ts";
 import type { UpstreamLists } from "./upstream-lists.ts";
 
-/** How long after an image was cached a pull waits for its first scan. containerd waits 30 s for response headers. */
+/** How long after an image was cached a pull waits for its first scan. A deadline must not open the gate earlier. */
 const SCAN_WAIT_MS_MAX = 20_000;
 const SCAN_POLL_MS = 100;
 /** How long a pull waits for signatures that only affect a warning, to serve a cached image within 2 s. */
@@ -50,15 +52,21 @@ export class GateEvidence {
   }
 
   /** Returns the error from fetching the upstream's signatures, if the image counts as unsigned without them. */
-  async gather(from: UpstreamRepository, digest: Digest, isMiss: boolean): Promise<RegistryError | undefined> {
+  async gather(
+    from: UpstreamRepository,
+    digest: Digest,
+    isMiss: boolean,
+    deadline?: RequestDeadline,
+  ): Promise<RegistryError | undefined> {
     const rules = securityRulesFor(this.#deps.policy.current(), from.repo);
     if (rules.some((rule) => rule.isEnforced && needsScan(rule))) await this.#awaitFirstScan(from.repo, digest);
     if (rules.every(({ signers }) => signers === undefined)) return undefined;
     const isBlocked = (await this.#deps.gate.check("manifest", from.repo, digest)) !== undefined;
     const fetching = this.#fetchSignatures(from, digest);
-    if (isBlocked || isMiss) return await fetching;
+    if (isBlocked) return await fetching;
 
     // Only a warning is at stake, and the fetch continues for the next pull.
+    if (isMiss) return await (deadline?.waitFor(fetching) ?? fetching);
     return await waitAtMost(this.#deps.timers, WARNING_WAIT_MS_MAX, fetching);
   }
 

@@ -1,18 +1,20 @@
 /**
  * Deduplicates concurrent calls to an upstream (single flight). A call outlives its requests: it still refreshes the
- * cache after its client has disconnected or been served a stale response.
+ * cache after its client has disconnected or been served a stale response. Its hard timeout, which applies without
+ * progress, is as long as a request can wait.
  */
+
 import { isBlockedAtUpstream, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
+import { RESPONSE_DEADLINE_MS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
 import { unlessAborted } from "../../cluster/runtime/deadline.ts";
+import type { RequestDeadline } from "../../cluster/runtime/request-deadline.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
 import type { Timers } from "../../ports/timers.ts";
 
-/** The hard timeout of a call without progress. It is below the 30 s that containerd waits for response headers. */
-const HARD_TIMEOUT_MS = 25_000;
 /** Overall timeout for a call that keeps making progress, measured from its first progress. */
 const TOTAL_TIMEOUT_MS = 5 * 60_000;
 /** Soft timeout: how long a request waits for the upstream if it can be served from the cache. */
@@ -65,8 +67,8 @@ export class SharedCalls<Value> {
       const controller = new AbortController();
       const signal = AbortSignal.any([controller.signal, workers.signal]);
       const overdue = Promise.withResolvers<Outcome<Value>>();
-      const abort = (): void => controller.abort(timeoutError(HARD_TIMEOUT_MS));
-      let deadline = timers.after(HARD_TIMEOUT_MS, abort);
+      const abort = (): void => controller.abort(timeoutError(RESPONSE_DEADLINE_MS));
+      let deadline = timers.after(RESPONSE_DEADLINE_MS, abort);
       let totalDeadline: typeof deadline | undefined;
       const softTimeout = timers.after(this.#softTimeoutMs, () =>
         overdue.resolve(this.toFailure(from, timeoutError(this.#softTimeoutMs))),
@@ -77,7 +79,7 @@ export class SharedCalls<Value> {
         if (hasEnded) return;
         keepWaiting();
         deadline.cancel();
-        deadline = timers.after(HARD_TIMEOUT_MS, abort);
+        deadline = timers.after(RESPONSE_DEADLINE_MS, abort);
         totalDeadline ??= timers.after(TOTAL_TIMEOUT_MS, () => controller.abort(totalTimeoutError()));
       };
       const run = async (): Promise<Outcome<Value>> => {
@@ -100,6 +102,15 @@ export class SharedCalls<Value> {
         },
       };
     });
+  }
+
+  /** Waits for a call's `outcome`, and fails like a timeout at the request's deadline. The call goes on. */
+  async within(
+    deadline: RequestDeadline | undefined,
+    from: UpstreamRepository,
+    outcome: Promise<Outcome<Value>>,
+  ): Promise<Outcome<Value>> {
+    return (await (deadline?.waitFor(outcome) ?? outcome)) ?? this.toFailure(from, timeoutError(RESPONSE_DEADLINE_MS));
   }
 
   toFailure({ rule }: UpstreamRepository, cause: unknown): Outcome<Value> {

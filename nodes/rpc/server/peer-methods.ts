@@ -54,6 +54,8 @@ export function addPeerMethods(server: Server, handlers: CallHandlers): void {
 /** Splits content without copying it: each chunk is sent, or serialised, before the next is read. */
 async function* splitChunks(content: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void> {
   for await (const bytes of content) {
+    // An empty chunk is a keep-alive.
+    if (bytes.length === 0) yield bytes;
     for (let at = 0; at < bytes.length; at += RPC_BLOB_CHUNK_BYTES) yield bytes.subarray(at, at + RPC_BLOB_CHUNK_BYTES);
   }
 }

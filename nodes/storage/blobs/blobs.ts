@@ -224,6 +224,11 @@ export class Blobs {
     return await stamping.catch((cause: unknown) => void this.#integrity.markUnreadable(digest, cause));
   }
 
+  /** Whether the blob is being hashed for a reader, and that is making progress. */
+  isVerifying(digest: Digest): boolean {
+    return this.#state.verified.isAdvancing(digest);
+  }
+
   /** Verifies a blob, and marks it as lost if it is corrupt or missing. Returns `undefined` if it has no row. */
   async scrub(digest: Digest, pace: Pace, depth: ScrubDepth = "full"): Promise<BlobCheck | undefined> {
     return await this.#reader.scrub(digest, pace, depth);
@@ -293,12 +298,16 @@ export class Blobs {
 
   /** Creates temporary storage for an incoming blob. `name` must be unused. */
   newStaging(name: StagingName): IncomingBytes {
-    return new IncomingBytes(name, { disk: this.#deps.disk, space: this.space }, this.#inlineBytesMax);
+    return new IncomingBytes(
+      name,
+      { clock: this.#deps.clock, disk: this.#deps.disk, space: this.space },
+      this.#inlineBytesMax,
+    );
   }
 
   /** Like `newStaging`, for a file that was staged before. */
   resumeStaging(file: Staging): IncomingBytes {
-    return IncomingBytes.resume(file, { disk: this.#deps.disk, space: this.space });
+    return IncomingBytes.resume(file, { clock: this.#deps.clock, disk: this.#deps.disk, space: this.space });
   }
 
   /** Lets a remote store take the bytes while they arrive. Pass the result to `commitWith`, and dispose of it. */

@@ -9,16 +9,24 @@
 import { hash } from "node:crypto";
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { invariant } from "../../../shared/invariant.ts";
+import { PROGRESS_TTL_MS } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { type Digest, type DigestAlgorithm, digestFromHex } from "../../../shared/oci/digest.ts";
+import type { Clock } from "../../ports/clock.ts";
 import type { Disk } from "../../ports/disk.ts";
 import type { OpenFile, Sendable } from "../../ports/sendable.ts";
 import type { Staging, StagingName } from "../../ports/staging.ts";
 import type { UploadSpace } from "./upload-space.ts";
 
 const EMPTY = new Uint8Array();
+/** An fsync reports no progress, so it is taken to advance for as long as it would need at this rate. */
+const SYNC_BYTES_PER_MS_MIN = 5_000;
 
-type IncomingDeps = { readonly disk: Pick<Disk, "stage">; readonly space: Pick<UploadSpace, "append"> };
+type IncomingDeps = {
+  readonly clock: Clock;
+  readonly disk: Pick<Disk, "stage">;
+  readonly space: Pick<UploadSpace, "append">;
+};
 
 export class IncomingBytes implements Staging {
   readonly name: StagingName;
@@ -29,6 +37,7 @@ export class IncomingBytes implements Staging {
   #inline: Uint8Array | undefined = EMPTY;
   #file: Staging | undefined;
   #hasEnded = false;
+  #advancingUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(name: StagingName, deps: IncomingDeps, inlineBytesMax: number) {
     this.name = name;
@@ -47,6 +56,11 @@ export class IncomingBytes implements Staging {
   /** Returns all bytes if they fit inline, otherwise `undefined`. They must not be modified. */
   inlineBytes(): Uint8Array | undefined {
     return this.#inline;
+  }
+
+  /** Whether the bytes are on their way into the store: a bucket is reading them, or the disk is syncing them. */
+  get isAdvancing(): boolean {
+    return this.#deps.clock.monotonicMs() < this.#advancingUntilMs;
   }
 
   /** Declares the expected size. If it is too large to be inline, the file is created before the first byte arrives. */
@@ -98,7 +112,7 @@ export class IncomingBytes implements Staging {
     this.#expectOpen();
     invariant(span.end <= this.size(), "what is read has been written");
     const inlineBytes = this.#inline;
-    if (inlineBytes === undefined) yield* (await this.#spillToFile()).read(span);
+    if (inlineBytes === undefined) yield* this.#readFile(span);
     else if (span.start < span.end) yield inlineBytes.subarray(span.start, span.end);
   }
 
@@ -112,6 +126,7 @@ export class IncomingBytes implements Staging {
 
   async commit(digest: Digest): Promise<void> {
     await this.#withLock(async () => {
+      this.#noteAdvancing(this.size() / SYNC_BYTES_PER_MS_MIN);
       await (await this.#spillToFile()).commit(digest);
       this.#hasEnded = true;
     });
@@ -130,6 +145,17 @@ export class IncomingBytes implements Staging {
       this.#hasEnded = true;
       await this.#file?.close();
     });
+  }
+
+  async *#readFile(span: ByteSpan): AsyncGenerator<Uint8Array, void> {
+    for await (const chunk of (await this.#spillToFile()).read(span)) {
+      this.#noteAdvancing(PROGRESS_TTL_MS);
+      yield chunk;
+    }
+  }
+
+  #noteAdvancing(forMs: number): void {
+    this.#advancingUntilMs = Math.max(this.#advancingUntilMs, this.#deps.clock.monotonicMs() + forMs);
   }
 
   async #withLock<T>(task: () => Promise<T>): Promise<T> {

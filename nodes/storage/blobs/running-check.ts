@@ -4,6 +4,7 @@
  */
 import { createHash, type Hash } from "node:crypto";
 
+import { PROGRESS_TTL_MS } from "../../../shared/limits.ts";
 import { algorithmOf, type Digest, hexOf } from "../../../shared/oci/digest.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -40,6 +41,10 @@ export class RunningCheck {
 
   get result(): BlobCheck | undefined {
     return this.#result;
+  }
+
+  get isAdvancing(): boolean {
+    return this.#deps.clock.monotonicMs() - this.#progressAtMs < PROGRESS_TTL_MS;
   }
 
   get leftBytes(): number {

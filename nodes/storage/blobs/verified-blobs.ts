@@ -56,6 +56,10 @@ export class VerifiedBlobs {
     return verified?.stamp === stamp && this.#clock.monotonicMs() - verified.atMs < BLOB_VERIFIED_MS_MAX;
   }
 
+  isAdvancing(digest: Digest): boolean {
+    return this.#inFlight.entries().some(([name, { check }]) => name.startsWith(digest) && check.isAdvancing);
+  }
+
   /** Hashes all of `blob`. Concurrent callers share the result. Awaits `pace` after each chunk. */
   async check(digest: Digest, blob: StoredBlob, pace?: Pace): Promise<BlobCheck> {
     // A rate-limited check is slow, so waiting readers do not share it.

@@ -62,6 +62,8 @@ export type UploadsDeps = UploadRecoveryDeps & {
 /** `offset` bytes have been accepted, and the next chunk must start there. */
 export type UploadStatus = { readonly id: string; readonly offset: number };
 
+export type OnStoring = (bytes?: Pick<IncomingBytes, "isAdvancing">) => void;
+
 export type AppendRequest = UploadSender & {
   readonly repo: RepositoryName;
   readonly id: string;
@@ -73,6 +75,8 @@ export type AppendRequest = UploadSender & {
   readonly range: UploadRange | undefined;
   readonly signal: AbortSignal;
   readonly meter?: UploadSizeLimiter | undefined;
+  /** Called when the request leaves its session's queue, and again once it has opened the bytes. */
+  readonly onStoring?: OnStoring;
 };
 
 /** A blob that was linked to a repository. It has a token only if linking needed an op, as after a delete. */
@@ -306,6 +310,7 @@ export class Uploads {
     using _ = { [Symbol.dispose]: () => session.senders.delete(request) };
     return await this.#queue(session, async () => {
       request.signal.throwIfAborted();
+      request.onStoring?.();
       session.isOutOfSpace = false;
       try {
         return await task(session);
@@ -354,6 +359,7 @@ export class Uploads {
     if (range !== undefined && range.start !== offset) throw outOfOrder(offset);
     const end = range === undefined ? undefined : range.end + 1;
     session.beginning = session.beginning.slice(0, offset);
+    request.onStoring?.(staging);
     if (declaredBytes > 0) {
       await meter?.checkDeclaredSize(offset + declaredBytes);
       await this.#deps.blobs.space.expectFits(declaredBytes);

@@ -1,6 +1,7 @@
 /** The `replication` section: which regions keep the blobs of an image, and when a push is acknowledged. */
 import { type Static, Type } from "typebox";
 import { repositoryGlobField, tagGlobField } from "../../glob/glob.ts";
+import { RESPONSE_DEADLINE_MS } from "../../limits.ts";
 import { closedObject, durationField, millisecondsOf } from "../../yaml/fields.ts";
 import type { Rule } from "../rule.ts";
 import { parseRule } from "../rule.ts";
@@ -10,6 +11,8 @@ export type ReplicationMode = (typeof MODES)[number];
 
 /** Wildcard for every region that a rule does not name. */
 export const OTHER_REGIONS = "*";
+
+const DEFAULT_TIMEOUT = `${RESPONSE_DEADLINE_MS / 1000}s`;
 
 export const REPLICATION_RULE = closedObject({
   match: repositoryGlobField(),
@@ -24,7 +27,9 @@ export const REPLICATION_RULE = closedObject({
   writeConcern: Type.Optional(
     closedObject({
       regions: Type.Integer({ minimum: 1, description: "Regions that hold the image before a push succeeds." }),
-      timeout: Type.Optional(durationField({ description: "How long a push waits for them. Default: 30s." })),
+      timeout: Type.Optional(
+        durationField({ description: `How long a push waits for them. Default: ${DEFAULT_TIMEOUT}.` }),
+      ),
       onTimeout: Type.Optional(Type.Enum(["fail", "degrade"], { description: "503, or 201 with a warning." })),
     }),
   ),
@@ -54,7 +59,7 @@ export function parseReplicationRule(rule: Static<typeof REPLICATION_RULE>, inde
     minRegions: rule.minRegions ?? 2,
     writeConcern: {
       regions: rule.writeConcern?.regions ?? 1,
-      timeoutMs: millisecondsOf(rule.writeConcern?.timeout ?? "30s"),
+      timeoutMs: millisecondsOf(rule.writeConcern?.timeout ?? DEFAULT_TIMEOUT),
       onTimeout: rule.writeConcern?.onTimeout ?? "fail",
     },
   };

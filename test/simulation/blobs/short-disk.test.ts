@@ -1,6 +1,5 @@
 /** Pulls at a node that has no room for the blob. */
 import { describe, expect, test } from "vitest";
-import { STREAM_WAIT_MS } from "../../../nodes/cluster/transfer/single/stream-through.ts";
 import { BLOB_FETCHES_MAX } from "../../../nodes/cluster/transfer/transfer-scheduler.ts";
 import type { Sendfile } from "../../../nodes/ports/sendable.ts";
 import type { IncomingBytes } from "../../../nodes/storage/blobs/incoming-bytes.ts";
@@ -154,7 +153,7 @@ describe("a node whose disk is full", () => {
     await expect(node.world.run(staying.next())).rejects.toMatchObject(UNAVAILABLE);
   });
 
-  test("lets no number of slow clients hold up a blob that does fit, and refuses one more of them in time", async () => {
+  test("lets no number of slow clients hold up a blob that does fit", async () => {
     const node = await PullingNode.start({ disk: { capacityBytes: UPLOAD_FREE_BYTES_MIN + MIB } });
     const small = bytesOf(100_000, "small");
     const [large, fitting] = [await node.know(BLOB, ["eu"]), await node.know(small, ["eu"])];
@@ -164,9 +163,6 @@ describe("a node whose disk is full", () => {
     }
 
     expect((await node.pull(fitting)).equals(small)).toBe(true);
-    const startedMs = node.world.nowMs;
-    await expect(pulledSize(node, large)).rejects.toThrow("disk full");
-    expect(node.world.nowMs - startedMs).toBeLessThan(STREAM_WAIT_MS + 1_000);
   });
 
   test("reads a layer once for a pull, apart from what was asked for before its size was known", async () => {

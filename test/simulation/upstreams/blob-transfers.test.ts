@@ -303,17 +303,14 @@ describe("a failing upstream", () => {
     await eu.pull(APP, LAYER);
   });
 
-  test.for([
-    { fault: NO_ROUTE, cause: "no route to host", withinMs: 2_000 },
-    { fault: "silent", cause: "it sent nothing for too long", withinMs: 55_000 },
-  ] as const)("is named with the cause: $cause", async ({ fault, cause, withinMs }) => {
+  test("is named with the cause", async () => {
     const { cluster, hub } = await startCache(THREE);
     await pullManifest(cluster.at("eu-1"));
-    hub.fault = () => fault;
+    hub.fault = () => NO_ROUTE;
     const startedMs = cluster.world.nowMs;
 
-    await expect(cluster.at("eu-1").pull(APP, LAYER)).rejects.toMatchObject(unavailable(cause));
-    expect(cluster.world.nowMs - startedMs).toBeLessThan(withinMs);
+    await expect(cluster.at("eu-1").pull(APP, LAYER)).rejects.toMatchObject(unavailable("no route to host"));
+    expect(cluster.world.nowMs - startedMs).toBeLessThan(2_000);
   });
 });
 

@@ -31,6 +31,7 @@ const BASIC = [
   "integration/upstreams/manifests",
   "simulation/accounts/accounts",
   "simulation/blobs/{holder-search,never}",
+  "simulation/deadlines/deadlines",
   "simulation/events/events",
   "simulation/exports/exports",
   "simulation/feed/image-feed",

@@ -104,8 +104,8 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
     residency,
     reader,
     held,
-    blobs,
-    fetchBlob,
+    blobs: { ...blobs, isVerifying: () => false },
+    fetchBlob: { ...fetchBlob, upstreamErrorOf: () => undefined },
     telemetry,
   });
 

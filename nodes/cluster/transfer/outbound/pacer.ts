@@ -31,7 +31,7 @@ export class Pacer {
     clients.streams += 1;
     try {
       for await (const chunk of chunks) {
-        clients.lastSentMs = this.#deps.clock.monotonicMs();
+        if (chunk.length > 0) clients.lastSentMs = this.#deps.clock.monotonicMs();
         if (isPiece) clients.activeUntilMs = clients.lastSentMs + PIECE_LINGER_MS;
         yield chunk;
       }

@@ -8,6 +8,7 @@ import { RegistryError } from "../../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../../shared/policy/policy.ts";
 import type { BlobFound, ReadOptions } from "../../../ports/peers.ts";
+import type { Timers } from "../../../ports/timers.ts";
 import type { Blobs } from "../../../storage/blobs/blobs.ts";
 import { CorruptBlobError } from "../../../storage/blobs/watch-reads.ts";
 import { storedSizes } from "../../../storage/images/stored-sizes.ts";
@@ -15,6 +16,7 @@ import type { Metadata } from "../../../storage/metadata/metadata.ts";
 import type { FetchBlob } from "../fetch-blob.ts";
 import type { FetchedBlob } from "../fetched-blob.ts";
 import type { Residency } from "../residency.ts";
+import { keepAliveWhileQueued } from "./keep-alive.ts";
 import type { Pacer } from "./pacer.ts";
 
 /**
@@ -30,6 +32,7 @@ export type ServeBlobsDeps = {
   readonly residency: Residency;
   readonly policy: Pick<PolicyView, "current">;
   readonly pacer: Pacer;
+  readonly timers: Timers;
 };
 
 /** `region` is the caller's. `checksRanges` is false if its version does not verify range reads. */
@@ -108,7 +111,7 @@ export class ServeBlobs {
         : await this.#openStored(read);
     if (blob === undefined) return yield* this.#manifestChunks(read);
     try {
-      const chunks = this.#blobChunks(blob, read, signal);
+      const chunks = this.#chunksWithKeepAlive(blob, read, signal);
       if (isSameRegion) yield* chunks;
       else if (isBackground) yield* pacer.inBackground(chunks, region, signal, isPiece ? digest : undefined);
       else yield* pacer.forClient(chunks, region, isPiece && blob.size > (read.length ?? 0));
@@ -126,6 +129,17 @@ export class ServeBlobs {
     if (length !== undefined && !checksRanges) return await this.#deps.blobs.open(digest);
     const firstSpan = (size: number): ByteSpan => ({ start: offset, end: Math.min(offset + (length ?? size), size) });
     return await this.#deps.blobs.open(digest, { firstSpan, isHashedByReader: isPiece });
+  }
+
+  /** A peer whose client waits for this node's download from an upstream may have no other route to it. */
+  #chunksWithKeepAlive(
+    blob: Pick<FetchedBlob, "size" | "read" | "isQueued">,
+    read: PeerRead,
+    signal: AbortSignal,
+  ): AsyncGenerator<Uint8Array> {
+    const chunks = this.#blobChunks(blob, read, signal);
+    if (read.isFromUpstream !== true || read.isBackground === true || blob.isQueued === undefined) return chunks;
+    return keepAliveWhileQueued(this.#deps.timers, chunks, blob.isQueued);
   }
 
   async *#blobChunks(

@@ -13,6 +13,7 @@ import type { LRUCache } from "lru-cache";
 import { PeerError } from "../../../../shared/cluster/peer-error.ts";
 import { Mutex } from "../../../../shared/collections/mutex.ts";
 import { InvariantError, unreachable } from "../../../../shared/invariant.ts";
+import { PROGRESS_TTL_MS } from "../../../../shared/limits.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { messageOf, RegistryError } from "../../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
@@ -72,8 +73,6 @@ export type TransferListener = {
 /** Values of the label `result` of `meridian_blob_fetches_total`. */
 type Result = "fetched" | "unavailable" | "mismatched" | "failed" | "aborted";
 
-/** Readers without a byte for this long get an error, while the transfer tries other routes to the upstream. */
-const FIRST_BYTE_TIMEOUT_MS = 30_000;
 /** How often the holder's speed is compared with that of the others. */
 const COMPARE_EVERY_MS = 500;
 /** Estimated size of the socket buffers of an upstream connection. */
@@ -98,6 +97,9 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
 
   #current: { readonly read: SourceRead; readonly source: Source } | undefined;
   #lastChunk: Uint8Array = new Uint8Array();
+  #lastChunkAtMs = Number.NEGATIVE_INFINITY;
+  /** The read that waits for a slot, here or at its source. */
+  #queuedRead: number | undefined;
   #readers = 0;
   #hasHadClient = false;
   /** Whether a peer reads through this node, which then must not use a gateway itself: the two could deadlock. */
@@ -144,7 +146,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     this.#dispatch({ kind: "begun" });
   }
 
-  /** Resolves once a holder is known or an upstream sends. @throws {RegistryError} `UNAVAILABLE` if neither does. */
+  /** Resolves once a holder is known, an upstream sends or the read is queued. @throws {RegistryError} otherwise. */
   get opened(): Promise<ArrivingBlob> {
     return this.#opened.promise;
   }
@@ -178,6 +180,19 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     const read = this.#current?.read;
     if (read === undefined || this.#routes.sourceNamed(read.node)?.route.kind !== "direct") return false;
     return read.size - this.target.receivedBytes <= IN_FLIGHT_BYTES;
+  }
+
+  /** See `FetchedBlob.isQueued`. A silent gateway is taken to be queued: the transfer soon goes around it. */
+  get isQueued(): boolean {
+    if (this.#current === undefined) return false;
+    const { read, node } = this.#current.read;
+    const isReceiving = this.#deps.clock.monotonicMs() - this.#lastChunkAtMs < PROGRESS_TTL_MS;
+    return read === this.#queuedRead || this.#holders.isGateway(node) || isReceiving;
+  }
+
+  /** Why the upstream has not delivered so far. */
+  get upstreamError(): RegistryError | undefined {
+    return this.#routes.errorSoFar;
   }
 
   get isWaitedFor(): boolean {
@@ -289,11 +304,6 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   async #fallBack(): Promise<void> {
     const source = await this.#routes.next();
     if (source === undefined) return this.#dispatch({ kind: "fallback", holder: undefined });
-    const { error } = this.#routes;
-    if (error !== undefined && this.#deps.clock.monotonicMs() - this.#startedMs > FIRST_BYTE_TIMEOUT_MS) {
-      this.#opened.reject(error);
-      this.#resetOpened();
-    }
     // Placement fetches all blobs of a cached image.
     this.#isCopy = true;
     const unmeasured = { isNear: false, roundTripMs: undefined, bytesPerMs: undefined };
@@ -336,7 +346,9 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     this.#queueOnTarget(async () => await this.#openTarget(read.size, source));
     this.#tasks.begin(async () => {
       await this.#targetMutex.run(async () => {});
-      if (!this.#hasEnded) await (source.needsSlot ? this.#deps.scheduler.slotsOf(source.from).take(this, run) : run());
+      const slots = source.needsSlot ? this.#deps.scheduler.slotsOf(source.from) : undefined;
+      if (slots?.hasFreeSlot === false) this.#noteQueued(read.read);
+      if (!this.#hasEnded) await (slots?.take(this, run) ?? run());
       await source.close?.();
     });
   }
@@ -349,6 +361,11 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     if (isNew && target.receivedBytes > 0) this.#dispatch({ kind: "resumed", bytes: target.receivedBytes });
   }
 
+  #noteQueued(read: number): void {
+    this.#queuedRead = read;
+    this.#admitReaders();
+  }
+
   #admitReaders(): void {
     if (this.target.blob !== undefined) this.#opened.resolve(this.target.blob);
   }
@@ -356,6 +373,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   async #read({ read }: SourceRead, { peer, isHolder, reading: { signal }, open }: Source): Promise<void> {
     const { clock, telemetry, traffic, self } = this.#deps;
     const { repo, digest, trigger } = this.wanted;
+    this.#queuedRead = undefined;
     const stream = open(this.isWaitedFor ? "client" : "background");
     const { chunks, graceMs, isSplit = false } = stream;
     this.#throttled = stream.isPaced ? stream : undefined;
@@ -369,8 +387,9 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     try {
       this.#dispatch({ kind: "waiting", read, graceMs, isSplit });
       for await (const chunk of chunks) {
-        // An empty chunk counts as progress only in a read that is split into pieces.
-        if (chunk.length === 0 && !isSplit) continue;
+        // From a holder, an empty chunk counts as progress only in a read that is split into pieces.
+        if (chunk.length === 0 && !isSplit && isHolder) continue;
+        if (chunk.length === 0 && !isHolder) this.#noteQueued(read);
         if (peer !== undefined) countWanBytes(telemetry, link, chunk.length);
         traffic.addCopied(repo, link, chunk.length, trigger !== undefined);
         if (trigger === "fetch-ahead" && this.isFromOutside) traffic.noteFetchedAhead(repo, digest, chunk.length);
@@ -399,6 +418,8 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   /** Resolves when the chunk's memory may be used again. */
   async #receive(read: number, chunk: Uint8Array): Promise<void> {
     this.#lastChunk = chunk;
+    this.#lastChunkAtMs = this.#deps.clock.monotonicMs();
+    this.#queuedRead = undefined;
     this.#dispatch({ kind: "received", read, bytes: chunk.length });
     await this.#targetMutex.run(async () => {});
   }

@@ -28,6 +28,7 @@ export async function joinTransfer(
       source: isLocal ? "local" : transfer.source,
       isUnverified: !isLocal && transfer.isUnverified,
       isFromOutside: transfer.isFromOutside,
+      isQueued: () => transfer.isQueued,
       stored: transfer.finished,
       read: (span, readSignal, sendfile) => blob.read(span, size, readSignal, sendfile),
       close,

@@ -9,7 +9,7 @@ import type { RouteAttempt } from "../upstream/route-attempt.ts";
 export type SourceRead = BlobFetchEffect & { readonly kind: "read"; readonly needsOneStream: boolean };
 
 export type Stream = {
-  /** Each chunk is valid until the next is requested. */
+  /** Each chunk is valid until the next is requested. On a route to an upstream, an empty one means "queued". */
   readonly chunks: AsyncIterable<Uint8Array>;
   /** Extra time before the source counts as stalled. */
   readonly graceMs: number;

@@ -7,11 +7,10 @@
  */
 import PQueue from "p-queue";
 import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
-import { RegistryError } from "../../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
 import type { Sendfile } from "../../../ports/sendable.ts";
 import { OutOfSpaceError } from "../../../storage/writer/disk-full.ts";
-import { unlessAborted, withTimeout } from "../../runtime/deadline.ts";
+import { unlessAborted } from "../../runtime/deadline.ts";
 import type { FetchedBlob } from "../fetched-blob.ts";
 import { BLOB_FETCHES_MAX, TransferScheduler } from "../transfer-scheduler.ts";
 import { BlobTransfer, type BlobTransferDeps, type WantedBlob } from "./blob-transfer.ts";
@@ -20,11 +19,11 @@ import { StreamedCopy, type StreamedRead } from "./streamed-copy.ts";
 
 /** Blobs up to this size bypass the concurrency limit, because they use little memory even with a slow client. */
 const SMALL_BYTES_MAX = 256 * 1024;
-/** After this wait for a slot the client is refused, so that it can turn to another node. */
-export const STREAM_WAIT_MS = 10_000;
 
+/** `transfer` is absent until the reader has a slot. */
+type Reader = { readonly wanted: WantedBlob; transfer?: BlobTransfer };
 /** One client request. It may stream only once, because each streamed read downloads the whole blob. */
-type ClientRequest = { readonly shared: StoringTransfer; readonly wanted: WantedBlob; hasStreamed: boolean };
+type ClientRequest = Reader & { readonly shared: StoringTransfer; hasStreamed: boolean };
 
 export class StreamThrough {
   readonly #deps: BlobTransferDeps;
@@ -40,13 +39,19 @@ export class StreamThrough {
     this.#stopping = stopping;
   }
 
+  /** Whether a reader is waiting for a slot. */
+  get hasQueue(): boolean {
+    return this.#slots.size > 0;
+  }
+
   /** Like `joinTransfer`, for a client of `repo`, which gets the blob whether or not there is disk space for it. */
   async join(shared: StoringTransfer, repo: RepositoryName | undefined, signal: AbortSignal): Promise<FetchedBlob> {
-    const client = { shared, wanted: { ...shared.wanted, repo, trigger: "read" as const }, hasStreamed: false };
+    const client: ClientRequest = { shared, wanted: { ...shared.wanted, repo, trigger: "read" }, hasStreamed: false };
     const { digest } = shared.wanted;
+    const isQueued = (): boolean => (client.hasStreamed ? (client.transfer?.isQueued ?? true) : shared.isQueued);
     try {
       const blob = await joinTransfer(shared, "client", signal);
-      return { ...blob, read: (...read) => this.#readShared({ client, blob }, ...read) };
+      return { ...blob, isQueued, read: (...read) => this.#readShared({ client, blob }, ...read) };
     } catch (cause) {
       const { size, source, isUnverified, finished } = shared;
       if (!(cause instanceof OutOfSpaceError) || size === undefined) throw cause;
@@ -56,6 +61,7 @@ export class StreamThrough {
         isUnverified,
         isFromOutside: shared.isFromOutside,
         isStreamed: true,
+        isQueued,
         stored: finished,
         read: (span, reading) => this.#stream(client, { digest, size, span, prefix: undefined }, cause, reading),
         close: async () => {},
@@ -65,12 +71,7 @@ export class StreamThrough {
 
   /** Streams a blob without trying to store it. */
   async *read(wanted: WantedBlob, read: StreamedRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const refusal = new RegistryError(
-      "UNAVAILABLE",
-      { digest: read.digest },
-      { message: "too many blobs are streamed" },
-    );
-    yield* this.#stream({ wanted, hasStreamed: false }, read, refusal, signal);
+    yield* this.#streamInSlot({ wanted }, read, signal);
   }
 
   async *#readShared(
@@ -101,44 +102,49 @@ export class StreamThrough {
     }
   }
 
-  /** @throws `refusal` if the request has already streamed once, or the wait for a slot times out. */
+  /** @throws `refusal` if the request has already streamed once. */
   async *#stream(
-    client: Omit<ClientRequest, "shared">,
+    client: ClientRequest,
     read: StreamedRead,
     refusal: Error,
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
     if (client.hasStreamed) throw refusal;
     client.hasStreamed = true;
+    yield* this.#streamInSlot(client, read, signal);
+  }
+
+  async *#streamInSlot(reader: Reader, read: StreamedRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const ended = Promise.withResolvers<undefined>();
     try {
-      if (read.size > SMALL_BYTES_MAX && !(await this.#acquireSlot(ended.promise, signal))) throw refusal;
-      yield* this.#transfer(client.wanted, read, signal);
+      if (read.size > SMALL_BYTES_MAX) await this.#acquireSlot(ended.promise, signal);
+      yield* this.#transfer(reader, read, signal);
     } finally {
       ended.resolve(undefined);
     }
   }
 
-  /** Reports whether a slot became free in time. It is held until `ended`. */
-  async #acquireSlot(ended: Promise<undefined>, signal: AbortSignal): Promise<boolean> {
-    const acquired = Promise.withResolvers<boolean>();
+  /** Waits for a slot, which is then held until `ended`. */
+  async #acquireSlot(ended: Promise<undefined>, signal: AbortSignal): Promise<void> {
+    const acquired = Promise.withResolvers<undefined>();
     const hold = async (): Promise<void> => {
-      acquired.resolve(true);
+      acquired.resolve(undefined);
       await ended;
     };
     this.#slots.add(hold).catch(acquired.reject);
-    const wait = async (deadline: AbortSignal): Promise<boolean> => await unlessAborted(acquired.promise, deadline);
-    return await withTimeout(this.#deps.timers, STREAM_WAIT_MS, wait, signal).catch(() => false);
+    await unlessAborted(acquired.promise, AbortSignal.any([signal, this.#stopping]));
   }
 
-  async *#transfer(wanted: WantedBlob, read: StreamedRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  async *#transfer(reader: Reader, read: StreamedRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     this.#stopping.throwIfAborted();
+    const { wanted } = reader;
     const target = new StreamedCopy(read);
     // A separate scheduler, because a slow client must not hold a slot that stored transfers need.
     const deps = { ...this.#deps, scheduler: new TransferScheduler(), isClientPaced: true };
     const listener = { onUnjoinable: () => undefined, onCleanedUp: () => this.#unfinished.delete(transfer) };
     const transfer: BlobTransfer = new BlobTransfer(deps, wanted, target, listener);
     this.#unfinished.add(transfer);
+    reader.transfer = transfer;
     transfer.begin();
     transfer.addRequester(wanted.repo, "pull");
     transfer.addReader("client");

@@ -78,6 +78,13 @@ export class UpstreamRoutes {
       : this.#deps.upstreamAccess.unavailable(source.route.blob.from.rule, source.failure);
   }
 
+  /** The error for a client that can wait no longer, even if the first route has not failed yet. */
+  get errorSoFar(): RegistryError | undefined {
+    const attempt = this.#current;
+    if (attempt === undefined || attempt.receivedBytes > 0) return this.error;
+    return this.error ?? this.#deps.upstreamAccess.unavailable(attempt.route.blob.from.rule, attempt.failure);
+  }
+
   /**
    * An unfinished download cannot be verified, and wrong bytes would break the pull that resumes it. A hub is
    * trusted like a peer, because on a poor link a large layer might otherwise never arrive.

@@ -1,0 +1,119 @@
+import { expect, test } from "vitest";
+import { parsePolicy } from "../../../shared/policy/policy.ts";
+import { Signer } from "../../support/security/signer.ts";
+import { SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { send, type TimedRequest } from "./timed-client.ts";
+import {
+  bucket,
+  busySession,
+  cutOffRead,
+  FOR_EVER_MS,
+  forwardedUpload,
+  fullDiskSlot,
+  gate,
+  hungRead,
+  hungWrite,
+  LAYER,
+  longTagList,
+  movedTag,
+  peerSlot,
+  silentHolder,
+  silentUpstream,
+  slowVerification,
+  upstreamLayer,
+  upstreamSlot,
+  writeConcern,
+} from "./waits.ts";
+
+type Row<Expected> = readonly [wait: string, arrange: () => Promise<TimedRequest>, expected: Expected];
+
+const DEADLINE_MS = 25_000;
+const LATE = "could not answer within 25 s";
+const RANGE = { range: "bytes=290000-290999" };
+const signedBy = [new Signer().publicKey];
+
+test.each<Row<string>>([
+  ["a holder's answer", silentHolder, "eu-1"],
+  ["a holder's bytes", async () => await hungRead("us-1"), LATE],
+  ["a holder's range", async () => await hungRead("us-1", RANGE), LATE],
+  ["an upstream's layer", async () => await upstreamLayer(1 / FOR_EVER_MS), "it sent nothing for too long"],
+  ["an upstream's manifest", async () => await silentUpstream("manifests/v1"), "upstream hub"],
+  ["an upstream's referrers", async () => await silentUpstream(`referrers/sha256:${"0".repeat(64)}`), LATE],
+  ["an upstream's tags", longTagList, LATE],
+  ["a gate's scan", async () => await gate({ blockSeverity: "high" }), LATE],
+  ["a gate's signatures", async () => await gate({ signedBy }), LATE],
+  ["a version token", async () => await cutOffRead("min-version"), "Meridian-Min-Version"],
+  ["fresh data", async () => await cutOffRead("max-staleness-ms"), "Meridian-Max-Staleness-Ms"],
+  ["a forwarded upload", async () => await forwardedUpload(FOR_EVER_MS, false), LATE],
+  ["another request of the upload", busySession, LATE],
+  ["a write concern", async () => await writeConcern({}), "write concern not met"],
+  ["a read from the disk", async () => await hungRead("eu-1"), LATE],
+  ["a write to the disk", hungWrite, LATE],
+  ["the bucket", async () => await bucket(FOR_EVER_MS), LATE],
+])("an endless wait for %s ends in 503 by the deadline", async (_, arrange, cause) => {
+  const response = await send(await arrange());
+
+  expect(response).toMatchObject({ statusCode: 503, headers: { "retry-after": expect.stringMatching(/^\d+$/) } });
+  expect(response.waitedMs).toBeLessThan(DEADLINE_MS);
+  expect(String(await response.read())).toContain(cause);
+});
+
+test.each<Row<readonly [number, string]>>([
+  ["a write concern that may degrade", async () => await writeConcern({ onTimeout: "degrade" }), [201, "not met"]],
+  ["the new image of a cached tag", movedTag, [200, "served from the cache"]],
+  ["signatures that only decide a warning", async () => await gate({ signedBy, enforce: false }), [200, "sign"]],
+])("an endless wait for %s ends in a success by the deadline", async (_, arrange, [statusCode, warning]) => {
+  const response = await send(await arrange());
+
+  expect(response).toMatchObject({ statusCode, headers: { warning: expect.stringContaining(warning) } });
+  expect(response.waitedMs).toBeLessThan(DEADLINE_MS);
+});
+
+test.each<Row<Buffer>>([
+  ["a slot for its upstream", async () => await upstreamSlot("eu-1"), LAYER],
+  ["a slot at the only node that reaches its upstream", async () => await upstreamSlot("us-1"), LAYER],
+  ["a slot for its holder's region", peerSlot, LAYER],
+  ["a slot on a full disk", fullDiskSlot, LAYER],
+  ["the bytes before its range", async () => await upstreamLayer(5, RANGE), LAYER.subarray(290_000, 291_000)],
+])("a download that waits for %s gets its headers by the deadline, and its body later", async (_, arrange, bytes) => {
+  const request = await arrange();
+  const startedMs = request.world.nowMs;
+  const response = await send(request);
+
+  expect(response.headers).toMatchObject({ "meridian-queued": "true", "content-length": String(bytes.length) });
+  expect(response.waitedMs).toBeLessThan(DEADLINE_MS);
+  expect((await response.read()).equals(bytes)).toBe(true);
+  expect(request.world.nowMs - startedMs).toBeGreaterThan(45_000);
+});
+
+test.each<Row<number>>([
+  ["a commit that makes progress", async () => await bucket(10_000), 201],
+  ["a commit at a node that still answers", async () => await forwardedUpload(60_000, true), 201],
+  ["a verification that makes progress", slowVerification, 206],
+  ["an operator's longer timeout", async () => await writeConcern({ timeout: "40s", onTimeout: "degrade" }), 201],
+])("%s outlasts the deadline", async (_, arrange, statusCode) => {
+  const response = await send(await arrange());
+
+  expect(response.statusCode).toBe(statusCode);
+  expect(response.waitedMs).toBeGreaterThan(40_000);
+});
+
+test("the deadline counts from the last byte of a slow body", async () => {
+  const response = await send({ ...(await writeConcern({ onTimeout: "degrade" })), pauseMs: 50_000 });
+
+  expect(response.statusCode).toBe(201);
+  expect(Math.round(response.waitedMs / 1000)).toBe(24);
+});
+
+test("a plan warns only of a write concern that outlasts the deadline", async () => {
+  const { applyPolicy } = (await SimCluster.start(["eu-1", "us-1"])).at("eu-1").node.operations;
+  const replication = [
+    { match: "a", writeConcern: { regions: 2 } },
+    { match: "b", writeConcern: { regions: 2, timeout: "25s" } },
+    { match: "c", writeConcern: { regions: 2, timeout: "26s" } },
+  ];
+
+  expect(applyPolicy.warningsOf(parsePolicy({ replication }))).toEqual([
+    { section: "replication", message: expect.stringContaining("lets a push wait 26s") },
+  ]);
+});
