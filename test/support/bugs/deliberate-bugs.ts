@@ -440,13 +440,13 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "name a blob before its bytes are durable",
     breaks: "I9 visibility closure",
     file: BLOBS,
-    correct: "else await this.#makeDurable(staging, digest); await this.#trustWritten(digest, size);",
+    correct: "else await this.#makeDurable(staging, digest, options.put); await this.#trustWritten(digest, size);",
     wrong: "",
     also: [
       {
         file: BLOBS,
         correct: "if (inline !== undefined) this.#state.cache.putVerified(digest, inline);",
-        wrong: "if (inline === undefined) await this.#makeDurable(staging, digest);",
+        wrong: "if (inline === undefined) await this.#makeDurable(staging, digest, options.put);",
       },
     ],
     scenario: "crashes",
