@@ -334,7 +334,7 @@ describe("a transfer that repositories share", () => {
     await cluster.world.run(pullingImage(cluster.at("eu-1")));
     const proofs = downloads(hub);
     await cluster.world.runFor(100);
-    cluster.network.cut(us.name, cluster.at("eu-1").name);
+    cluster.isolate(cluster.at("eu-1"));
 
     await expect(us.pull("mine", LAYER)).rejects.toMatchObject({ code: "UNAVAILABLE" });
     expect(downloads(hub)).toEqual(proofs);
