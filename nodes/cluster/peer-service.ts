@@ -3,6 +3,7 @@ import { supports } from "../../shared/cluster/protocol-features.ts";
 import { DIGESTS_PER_CALL_MAX } from "../../shared/limits.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
 import type { NodeInfo, PeerCalls, PeerService } from "../ports/peers.ts";
+import type { Timers } from "../ports/timers.ts";
 import { NAME_LEASE_MS } from "../protocol/reachability/reachability.ts";
 import type { Blobs } from "../storage/blobs/blobs.ts";
 import { lastValues } from "../storage/images/deletions.ts";
@@ -20,6 +21,7 @@ import type { ActivePushes } from "./leaving/active-pushes.ts";
 import type { Departures } from "./leaving/departures.ts";
 import type { Membership } from "./membership/membership.ts";
 import type { PeerDirectory } from "./membership/peer-directory.ts";
+import { forwardCall, reachedFor } from "./paths/relay.ts";
 import { canKeepData } from "./placement/keep-promises.ts";
 import type { Placement } from "./placement/placement.ts";
 import type { PullRecorder } from "./pulls/pull-recorder.ts";
@@ -33,7 +35,8 @@ import type { UpstreamAccess } from "./upstreams/upstream-access.ts";
 export type PeerServiceDeps = EarlyCopy & {
   readonly ownInfo: () => NodeInfo;
   readonly metadata: Metadata;
-  readonly transfers: Pick<Transfers, "serveBlobs" | "serveBatch" | "relay" | "limiter" | "fetchers">;
+  readonly timers: Timers;
+  readonly transfers: Pick<Transfers, "serveBlobs" | "serveBatch" | "relayRead" | "limiter" | "fetchers">;
   readonly upstreamAccess: Pick<UpstreamAccess, "relayForPeer">;
   readonly blobs: Blobs;
   readonly addWins: GcDeps["addWins"];
@@ -74,7 +77,7 @@ function assertUniqueName({ directory }: PeerServiceDeps, caller: NodeInfo): voi
 
 function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
   const { metadata, replicate, membership, placement } = deps;
-  const { serveBlobs, serveBatch, relay, limiter, fetchers } = deps.transfers;
+  const { serveBlobs, serveBatch, relayRead, limiter, fetchers } = deps.transfers;
   return {
     handshake: async (nodeInfo) => {
       deps.directory.reportInboundCall(nodeInfo);
@@ -84,8 +87,8 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     probeFor: async (request, signal) => await membership.driver.probeFor(request, signal),
     gossip: async (news) => await Promise.resolve(membership.receiveGossip(caller.node, news)),
     compareMembers: async (compared) => await Promise.resolve(membership.driver.compare(caller.node, compared)),
-    reaches: async (nodes) => await Promise.resolve(relay.reaches(caller, nodes)),
-    forward: async (node, call, signal) => await relay.forward(caller, node, call, signal),
+    reaches: async (nodes) => await Promise.resolve(reachedFor(deps, caller, nodes)),
+    forward: async (node, call, signal) => await forwardCall(deps, { caller, node }, call, signal),
     replicate: (acks, signal) => replicate.publish(caller, acks, signal),
     pull: (have, signal) => replicate.servePull(have, signal),
     lookup: async (repo, reference) => await metadata.lookup(repo, reference),
@@ -128,7 +131,7 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     checkStore: async (request, signal) => await deps.blobs.checkPage(request, signal),
     readBlob: (digest, offset, signal, options) => {
       const read = { ...options, digest, offset };
-      if (read.holder !== undefined) return relay.read(caller, read, signal);
+      if (read.holder !== undefined) return relayRead(caller, { ...read, holder: read.holder }, signal);
       return serveBlobs.read({ ...read, region: caller.region, checksRanges: supports(caller, "rangeChecks") }, signal);
     },
     readBatch: (request, signal) => serveBatch(caller.region, request, signal),

@@ -9,7 +9,6 @@ import { currentRing } from "../membership/current-ring.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { Paths } from "../paths/paths.ts";
-import { Relay } from "../paths/relay.ts";
 import { TrafficCounter } from "../traffic/traffic-counter.ts";
 import type { UpstreamAccess } from "../upstreams/upstream-access.ts";
 import { FetchBlob } from "./fetch-blob.ts";
@@ -18,6 +17,7 @@ import { createGatewayOverrides, type GatewayOverrides } from "./gateway.ts";
 import { HolderCache } from "./holder-cache.ts";
 import { BandwidthLimiter } from "./outbound/bandwidth-limiter.ts";
 import { Pacer } from "./outbound/pacer.ts";
+import { relayRead } from "./outbound/relay-read.ts";
 import { serveBatch } from "./outbound/serve-batches.ts";
 import { ServeBlobs } from "./outbound/serve-blobs.ts";
 import { PeerPools } from "./pool/peer-pools.ts";
@@ -46,7 +46,7 @@ export type Transfers = {
   readonly fetchRange: FetchRange;
   readonly serveBlobs: ServeBlobs;
   readonly serveBatch: Bound<typeof serveBatch>;
-  readonly relay: Relay;
+  readonly relayRead: Bound<typeof relayRead>;
   readonly limiter: BandwidthLimiter; // Enforces bandwidth limits.
   readonly residency: Residency; // Enforces the policy's `never` rules.
   readonly pools: PeerPools;
@@ -80,7 +80,7 @@ export function createTransfers(deps: TransfersDeps): Transfers {
     fetchRange: new FetchRange({ ...deps, fetchBlob, residency, traffic }),
     serveBlobs,
     serveBatch: bind(serveBatch, { ...deps, fetchBlob, residency, pacer }),
-    relay: new Relay({ ...deps, self: deps.metadata.self, residency, pools, pacer, traffic }),
+    relayRead: bind(relayRead, { ...deps, self: deps.metadata.self, residency, pools, pacer, traffic }),
     limiter,
     residency,
     pools,

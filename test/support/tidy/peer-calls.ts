@@ -17,6 +17,10 @@ const DRIVERS: readonly string[] = [
   "nodes/cluster/membership/handshake-once.ts",
   "nodes/cluster/membership/peer-directory.ts",
   "nodes/cluster/membership/swim-driver.ts",
+  // These wrap a link for its callers.
+  "nodes/cluster/membership/download-monitor.ts",
+  "nodes/cluster/membership/redialed-link.ts",
+  "nodes/cluster/paths/detour.ts",
 ];
 
 /** Each may open this stream. A stream ends by silence or by the loss of its peer, and has no deadline. */
@@ -30,6 +34,7 @@ const STREAMS: Readonly<Record<string, string>> = {
   "nodes/cluster/transfer/single/holder-read.ts": "readBlob",
   "nodes/cluster/transfer/fetch-range.ts": "readBlob",
   "nodes/cluster/transfer/find-readable-copy.ts": "readBlob",
+  "nodes/cluster/transfer/outbound/relay-read.ts": "readBlob",
   "nodes/cluster/transfer/upstream/route-attempt.ts": "readBlob",
 };
 
