@@ -86,8 +86,9 @@ import { measureVulnerabilities } from "./vulnerabilities.ts";
 import { measureBacklog } from "./wan/backlog.ts";
 import { judgeBandwidth } from "./wan/bandwidth.ts";
 import { judgeColdRange } from "./wan/cold-range.ts";
+import { measureDetour } from "./wan/detour.ts";
 import { COPIES, measureEagerCopy } from "./wan/eager-copy.ts";
-import { measureFirstPull, PULLS } from "./wan/first-pull.ts";
+import { measureFirstPull, PULLS, SMALL_LAYERS } from "./wan/first-pull.ts";
 import { measureLargeLayer } from "./wan/large-layer.ts";
 import { measureLayeredImage } from "./wan/layered-image.ts";
 import { cellsWithoutPanel, pullChartOf, savePanel } from "./wan/pull-chart.ts";
@@ -110,6 +111,8 @@ const MIB = 1024 * 1024;
 const WAN_CELLS = {
   ...Object.fromEntries(PULLS.map((pull) => [pull.cell, async () => await measureFirstPull(pull)])),
   ...Object.fromEntries(COPIES.map((copy) => [copy.cell, async () => await measureEagerCopy(copy)])),
+  [SMALL_LAYERS.cell]: async () => await measureFirstPull(SMALL_LAYERS),
+  "wan-detour": measureDetour,
   "wan-s3": measureS3Holder,
   "wan-backlog": measureBacklog,
   "wan-resident": measureLargeLayer,

@@ -16,6 +16,9 @@ export const PULLS = [
   { cell: "wan-pull-high-loss", layers: 6, layerMiB: 6, shape: longLink(150, 0.1), aim: 2 },
 ] as const;
 
+/** The chart leaves this one out. */
+export const SMALL_LAYERS = { cell: "wan-small-layers", layers: 40, layerMiB: 0.25, shape: longLink(150, 0.1), aim: 1 };
+
 /** Names of the figures that the chart shows. */
 export const WAYS = {
   first: "first pull at the near node, s",
@@ -30,8 +33,9 @@ export async function measureFirstPull({
   layerMiB,
   shape,
   aim,
-}: (typeof PULLS)[number]): Promise<WanResult> {
-  const sizes = Array.from({ length: layers }, () => scaled(layerMiB * MIB));
+}: typeof SMALL_LAYERS): Promise<WanResult> {
+  const layerBytes = layerMiB < 1 ? layerMiB * MIB : scaled(layerMiB * MIB);
+  const sizes = Array.from({ length: layers }, () => layerBytes);
   return await inTwoRegions({ far: "ap", shape }, async (regions) => {
     const { link, cluster, source } = regions;
     const far = await link.expose(link.source, source.port);
@@ -50,7 +54,7 @@ export async function measureFirstPull({
     const carried = rounds.map(({ bytesPerByte }) => bytesPerByte);
     return {
       cell,
-      about: `${layers} × ${scaled(layerMiB * MIB) / MIB} MiB, ${describeLink(link)}`,
+      about: `${layers} × ${layerBytes / MIB} MiB, ${describeLink(link)}`,
       rounds: rounds.length,
       figures: figuresOf(rounds, {
         [WAYS.first]: ({ firstMs }) => firstMs / 1000,

@@ -13,7 +13,7 @@ export const MIB = 1024 * 1024;
 export const LINK_BYTES_PER_SECOND = 50 * MIB;
 /** The headers of IP and TCP alone make it 1.036. */
 export const BYTES_PER_BYTE_MAX = 1.05;
-const MBIT_BYTES = 125_000;
+export const MBIT_BYTES = 125_000;
 
 export function longLink(roundTripMs: number, lossPercent: number): LinkShape {
   return { roundTripMs, lossPercent, bytesPerSecond: 400 * MBIT_BYTES };

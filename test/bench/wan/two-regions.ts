@@ -104,7 +104,7 @@ export async function expectLocal({ target }: TwoRegions, images: readonly Image
 }
 
 /** Only a listener that speaks TLS and reads its caller's certificate can object to the name in it. */
-async function expectMutualTls(peer: string, authority: TestAuthority): Promise<void> {
+export async function expectMutualTls(peer: string, authority: TestAuthority): Promise<void> {
   using misnamed = new StoreWatch(peer, await authority.issue("another"));
   const outcome = await misnamed.have([]).then(() => "it answered", String);
   if (!outcome.includes("certificate of another")) throw new Error(`${peer} does not use mutual TLS: ${outcome}`);
