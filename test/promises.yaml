@@ -59,6 +59,9 @@ drills:
     - e2e/readme: the README's commands work # CI runs it without root
   An expectation:
     - e2e/drills: an expectation that has examined nothing
+  A drill pulls an image:
+    - unit/cli/lab/load: pulls ask for every second image
+    - e2e/drills: pulls with no path to any holder are always shown
 edges:
   An edge gets new images:
     - simulation/upstreams/edge-reports: an edge follows a signed release

@@ -3,8 +3,8 @@
  * node. One that has not, although the network has been whole and every node up for long enough, counts as *lost*. That
  * number must stay 0, whatever is cut or killed.
  *
- * Pulls ask for images that the cluster has reported as replicated, and only for every second one: a pull makes a copy,
- * which would hide that the policy has made none.
+ * Pulls ask for an image as soon as the node serves its tag, as clients would, but only for every second one: a pull
+ * makes a copy, which would hide that the policy has made none.
  *
  * Requests go to each node in turn. The clients of a region, if a drill asks for them, make as many again through their
  * address, also while all their nodes are down. An image is neither sent to nor expected in a region that the policy
@@ -19,7 +19,8 @@ import { DEFAULT_POLICY, type Policy } from "../../shared/policy/policy.ts";
 import type { FrontStatus } from "./front/front.ts";
 import type { Lab, LabNode } from "./lab.ts";
 import { type ImageName, imageName, LOAD_REPOSITORY } from "./load-images.ts";
-import { type Destination, type RequestKind, RequestLog } from "./request-log.ts";
+import { Paths } from "./paths.ts";
+import { type Destination, type FailureCause, nodeOf, type RequestKind, RequestLog } from "./request-log.ts";
 
 export type LoadImage = { readonly repository?: string; readonly tag: string; readonly digest: string };
 
@@ -39,8 +40,10 @@ export type LoadClient = {
   ) => Promise<string | undefined>;
   /** Pulls by tag and hashes every part. Returns the digest, which is the expected one. */
   readonly pull: (registry: string, image: LoadImage, signal: AbortSignal) => Promise<string>;
-  /** Whether the image has all the copies that the policy asks for. */
-  readonly isReplicated: (registry: string, tag: string, signal: AbortSignal, repository?: string) => Promise<boolean>;
+  /** Whether each blob of a pushed image is stored by one of these nodes, of those that answer. Makes no copy. */
+  readonly isStored: (registries: readonly string[], image: ImageName, signal: AbortSignal) => Promise<boolean>;
+  /** Classifies what a push or pull has thrown. */
+  readonly causeOf: (error: unknown) => FailureCause;
   /** Returns the policy in force. */
   readonly policy: (registry: string, signal: AbortSignal) => Promise<Policy>;
   /** Returns a client for one image, with connections and a login of its own, as `docker pull` has them. */
@@ -52,6 +55,8 @@ export type OneImageClient = Pick<LoadClient, "push" | "pull"> &
     /** The name of the node that answered last. */
     readonly answeredBy: () => string | undefined;
   };
+
+export type LoadedLab = Pick<Lab, "nodes" | "links" | "isWhole">;
 
 type ClientAddress = Pick<FrontStatus, "region" | "address">;
 
@@ -84,9 +89,9 @@ const REQUESTS_AT_ONCE_MAX = 32;
 const CLIENT_REQUESTS_AT_ONCE_MAX = 256;
 /** Pulls choose among so many of the latest images, so that many are the first in their region. */
 const PULLED_IMAGES_MAX = 30;
+/** Far more are kept, because a partitioned node does not serve the latest. */
+const KEPT_IMAGES_MAX = 10_000;
 const CHECKS_AT_ONCE_MAX = 64;
-/** Each asks the whole cluster, so more would slow down what is being measured. */
-const COPY_CHECKS_AT_ONCE = 2;
 const CHECK_PERIOD_MS = 250;
 const REQUEST_TIMEOUT_MS = 20_000;
 const LOOK_TIMEOUT_MS = 2_000;
@@ -101,12 +106,14 @@ type Pushed = Required<LoadImage>;
 
 type Acknowledged = Pushed & {
   readonly acknowledgedMs: number;
-  readonly isForPulls: boolean;
+  /** The addresses at which a pull has asked for it. */
+  readonly pulledAt: Set<string>;
   /** Nodes that have not shown its tag yet. */
   readonly unseen: Set<LabNode>;
   /** Nodes that were asked for it in vain. */
   readonly missedAt: Set<LabNode>;
   readonly source: LabNode | undefined;
+  readonly sourceStartedAtMs: number | undefined;
 };
 
 type Stream = { perSecond: number; ticks: number; started: number; timer?: NodeJS.Timeout };
@@ -121,8 +128,9 @@ async function refuseCrowded(): Promise<never> {
 
 export class Load {
   readonly requests = new RequestLog();
-  readonly #lab: Pick<Lab, "nodes" | "isWhole">;
+  readonly #lab: LoadedLab;
   readonly #client: LoadClient;
+  readonly #paths: Paths;
   readonly #lostAfterMs: number;
   readonly #over = new AbortController();
   readonly #running = new Set<Promise<void>>();
@@ -134,9 +142,8 @@ export class Load {
   #policy = DEFAULT_POLICY;
   /** The push that was checked longest ago comes first. */
   readonly #pending = new Set<Acknowledged>();
-  /** Images that every node knows, and that are pulled once they are replicated. */
-  #candidates: Pushed[] = [];
-  #replicated: readonly Pushed[] = [];
+  /** The latest comes first. */
+  #forPulls: readonly Acknowledged[] = [];
   readonly #streams: Record<RequestKind, Stream> = {
     push: { perSecond: 0, ticks: 0, started: 0 },
     pull: { perSecond: 0, ticks: 0, started: 0 },
@@ -149,12 +156,9 @@ export class Load {
   #wholeSinceMs = performance.now();
   #watching: Promise<void> | undefined;
 
-  constructor(
-    lab: Pick<Lab, "nodes" | "isWhole">,
-    client: LoadClient,
-    { lostAfterMs = LOST_AFTER_MS }: LoadOptions = {},
-  ) {
+  constructor(lab: LoadedLab, client: LoadClient, { lostAfterMs = LOST_AFTER_MS }: LoadOptions = {}) {
     this.#lab = lab;
+    this.#paths = new Paths(lab);
     this.#client = client;
     this.#lostAfterMs = lostAfterMs;
   }
@@ -271,42 +275,78 @@ export class Load {
   async #push({ destination, region, registry, client }: Route, name: ImageName, isForPulls: boolean): Promise<void> {
     if (!this.#isAllowed(name, region)) return;
     const limit = this.#limit(REQUEST_TIMEOUT_MS);
-    const digest = await this.requests.record(
-      "push",
-      destination,
-      name,
-      async () => await client.push(registry, name.tag, limit, name.repository),
-    );
+    const digest = await this.requests.record("push", destination, name, {
+      send: async () => await client.push(registry, name.tag, limit, name.repository),
+      causeOf: this.#client.causeOf,
+    });
     if (digest === undefined) {
       this.#failed += 1;
       return;
     }
     this.#acknowledged += 1;
-    this.#pending.add({
+    const source = nodeOf(destination);
+    const image: Acknowledged = {
       ...name,
       digest,
       acknowledgedMs: performance.now(),
-      isForPulls,
-      source: destination.from === undefined ? destination.node : destination.answeredBy(),
+      source,
+      sourceStartedAtMs: source?.startedAtMs(),
+      pulledAt: new Set(),
       missedAt: new Set(),
-      unseen: new Set(this.#lab.nodes.filter((node) => this.#isAllowed(name, node.region))),
+      unseen: new Set(this.#nodesAllowed(name)),
+    };
+    this.#pending.add(image);
+    if (isForPulls) this.#forPulls = [image, ...this.#forPulls].slice(0, KEPT_IMAGES_MAX);
+  }
+
+  async #pull(route: Route): Promise<void> {
+    const { destination, registry, client } = route;
+    const image = this.#chooseImage(route);
+    if (image === undefined) return;
+    image.pulledAt.add(registry);
+    const startMs = performance.now();
+    this.#paths.sample(startMs);
+    await this.requests.record("pull", destination, image, {
+      send: async () => await client.pull(registry, image, this.#limit(REQUEST_TIMEOUT_MS)),
+      causeOf: async (error) =>
+        (await this.#hadNoPath(nodeOf(destination), image, startMs)) ? "no-path" : this.#client.causeOf(error),
     });
   }
 
-  async #pull({ destination, region, registry, client }: Route): Promise<void> {
-    const image = anyOf(this.#replicated.filter((one) => this.#isAllowed(one, region)));
-    if (image === undefined) return;
-    const limit = this.#limit(REQUEST_TIMEOUT_MS);
-    await this.requests.record("pull", destination, image, async () => await client.pull(registry, image, limit));
+  /** Half of the pulls prefer a new image. If all did, a fault would find every older one copied everywhere. */
+  #chooseImage({ destination, region, registry }: Route): Acknowledged | undefined {
+    // The address of a region's clients may lead to any running node.
+    const nodes = destination.from === undefined ? [destination.node] : this.#nodesUp();
+    const latest = this.#forPulls
+      .values()
+      .filter((image) => nodes.every((node) => !image.unseen.has(node)) && this.#isAllowed(image, region))
+      .take(PULLED_IMAGES_MAX)
+      .toArray();
+    const unpulled = latest.find(({ pulledAt }) => !pulledAt.has(registry));
+    return unpulled !== undefined && Math.random() < 0.5 ? unpulled : anyOf(latest);
+  }
+
+  /** Whether the node serves the tag, but no path has led from it to the blobs ever since `sinceMs`. */
+  async #hadNoPath(node: LabNode | undefined, image: Acknowledged, sinceMs: number): Promise<boolean> {
+    if (node === undefined || !this.#isAllowed(image, node.region)) return false;
+    this.#paths.sample(performance.now());
+    const reachable = this.#paths.reachable(node, this.#nodesAllowed(image), sinceMs);
+    // The node that took the push is a holder whatever it says, unless it may have restarted with an empty disk.
+    if (reachable.some((one) => one === image.source && one.startedAtMs() === image.sourceStartedAtMs)) return false;
+    const registries = reachable.map(({ registry }) => registry);
+    const [isSeen, isStored] = await Promise.all([
+      this.#isSeen(node, image),
+      this.#client.isStored(registries, image, this.#limit(LOOK_TIMEOUT_MS)),
+    ]);
+    return isSeen && !isStored;
   }
 
   async #watch(): Promise<void> {
     while (!this.#over.signal.aborted) {
       if (!this.#lab.isWhole()) this.#wholeSinceMs = performance.now();
+      this.#paths.sample(performance.now());
       const checks = [...this.#pending].slice(0, CHECKS_AT_ONCE_MAX).map(async (image) => await this.#checkTag(image));
-      const candidates = this.rateOf("pull") > 0 ? this.#candidates.splice(0, COPY_CHECKS_AT_ONCE) : [];
-      await Promise.all([...checks, ...candidates.map(async (image) => await this.#checkCopies(image))]);
-      this.#candidates = this.#candidates.slice(-PULLED_IMAGES_MAX);
+      await Promise.all(checks);
       await rest(CHECK_PERIOD_MS, this.#over.signal);
     }
   }
@@ -321,10 +361,10 @@ export class Load {
     const waitedMs = performance.now() - Math.max(image.acknowledgedMs, this.#wholeSinceMs);
     if (image.unseen.size === 0) {
       this.#everywhere += 1;
-      if (image.isForPulls) this.#candidates.push(image);
     } else if (waitedMs > this.#lostAfterMs) {
       this.#lost += 1;
       this.requests.forget(image);
+      this.#forPulls = this.#forPulls.filter((other) => other !== image);
     } else this.#pending.add(image);
   }
 
@@ -334,13 +374,8 @@ export class Load {
     return (await shown.catch(() => undefined)) === digest;
   }
 
-  async #checkCopies(image: Pushed): Promise<void> {
-    const node = anyOf(this.#nodesUp().filter(({ region }) => this.#isAllowed(image, region)));
-    const limit = this.#limit(LOOK_TIMEOUT_MS);
-    const asking = node && this.#client.isReplicated(node.registry, image.tag, limit, image.repository);
-    if ((await asking?.catch(() => false)) === true) {
-      this.#replicated = [...this.#replicated, image].slice(-PULLED_IMAGES_MAX);
-    } else this.#candidates.push(image);
+  #nodesAllowed(name: ImageName): readonly LabNode[] {
+    return this.#lab.nodes.filter(({ region }) => this.#isAllowed(name, region));
   }
 
   #nodesUp(): readonly LabNode[] {

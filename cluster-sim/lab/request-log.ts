@@ -9,6 +9,9 @@ const ERROR_LENGTH_MAX = 200;
 
 export type RequestKind = "push" | "pull";
 
+/** The first two are what the lab knows, and the others what the client saw. */
+export type FailureCause = "node-down" | "no-path" | "timeout" | "connection" | `http-${number}` | "other";
+
 /** One push or pull of a whole image. The log's times are since the epoch; a drill counts them from its start. */
 export type RequestRecord = {
   readonly kind: RequestKind;
@@ -24,6 +27,7 @@ export type RequestRecord = {
   /** Present exactly when it succeeded. */
   readonly digest?: string;
   readonly error?: string;
+  readonly cause?: FailureCause;
   /** It failed while the lab had taken its node down. */
   readonly isNodeDown?: boolean;
 };
@@ -39,6 +43,15 @@ export type RequestPage = {
 export type Destination =
   | { readonly node: LabNode; readonly from?: undefined }
   | { readonly from: string; readonly answeredBy: () => LabNode | undefined };
+
+type Attempt = {
+  readonly send: () => Promise<string>;
+  readonly causeOf: (error: unknown) => FailureCause | Promise<FailureCause>;
+};
+
+export function nodeOf(destination: Destination): LabNode | undefined {
+  return destination.from === undefined ? destination.node : destination.answeredBy();
+}
 
 export class RequestLog {
   #records: RequestRecord[] = [];
@@ -58,7 +71,7 @@ export class RequestLog {
     kind: RequestKind,
     destination: Destination,
     { repository, tag }: ImageName,
-    send: () => Promise<string>,
+    { send, causeOf }: Attempt,
   ): Promise<string | undefined> {
     const { from } = destination;
     const request = { kind, ...(from === undefined ? {} : { from }), repository, tag, startMs: Date.now() };
@@ -66,7 +79,7 @@ export class RequestLog {
     const isDown = (): boolean => destination.from === undefined && destination.node.state() !== "up";
     const wasDown = isDown();
     const ended = (): RequestRecord => {
-      const node = destination.from === undefined ? destination.node : destination.answeredBy();
+      const node = nodeOf(destination);
       return { ...request, node: node?.name ?? "", region: node?.region ?? "", endMs: Date.now() };
     };
     this.#running.add(request);
@@ -74,9 +87,12 @@ export class RequestLog {
       const digest = await send();
       this.#records.push({ ...ended(), digest });
       return digest;
-    } catch (cause) {
-      const error = messageOf(cause).slice(0, ERROR_LENGTH_MAX);
-      this.#records.push({ ...ended(), error, isNodeDown: wasDown || isDown() });
+    } catch (error) {
+      const isNodeDown = wasDown || isDown();
+      // Finding the cause takes time, which is not the request's.
+      const failure = { ...ended(), error: messageOf(error).slice(0, ERROR_LENGTH_MAX), isNodeDown };
+      const cause = isNodeDown ? "node-down" : await causeOf(error);
+      this.#records.push({ ...failure, cause });
       return undefined;
     } finally {
       this.#running.delete(request);

@@ -19,7 +19,9 @@ async function run(drill: string) {
   return { exitCode, err, result, html: await readFile(report, "utf8") };
 }
 
-test.each(effort(["region-lost-write-concern.yaml"], readdirSync(DRILLS)))("the drill %s passes", async (name) => {
+const SHIPPED = effort(["region-lost-write-concern.yaml", "one-link-cut.yaml"], readdirSync(DRILLS));
+
+test.each(SHIPPED)("the drill %s passes", async (name) => {
   const { exitCode, result } = await run(await readFile(join(DRILLS, name), "utf8"));
 
   expect(result.steps.filter(({ isMet }) => !isMet)).toEqual([]);
@@ -61,6 +63,36 @@ steps:
   expect(html).not.toMatch(/<b>|<script|src=|href=|NaN/);
 });
 
+test("pulls with no path to any holder are always shown, and count only with `countNoPath`", async () => {
+  const { err, result, html } = await run(`
+topology: eu,us
+policy: { replication: [{ match: "**", minRegions: 1 }] }
+steps:
+  - { load: 4/s }
+  - { at: 2s, load: stop }
+  - { expect: availability, atLeast: 100% }
+  - { expect: convergence }
+  - { cut: eu us --refuse }
+  - { pulls: 10/s }
+  - { after: 3s, pulls: stop }
+  - { expect: availability, of: pulls, atLeast: 100% }
+  - { expect: availability, of: pulls, atLeast: 100%, countNoPath: true }
+  - { heal }
+  - { expect: nothing lost }
+`);
+
+  const { push = [], pull = [] } = Object.groupBy(result.requests, ({ kind }) => kind);
+  const count = pull.filter(({ tag, node }) => push.some((one) => one.tag === tag && one.node !== node)).length;
+  expect(result.failures).toEqual([{ kind: "pull", cause: "no-path", count }]);
+  expect(result.pulls).toMatchObject({ total: pull.length - count, failed: 0 });
+  expect(result.steps.slice(-4, -2)).toMatchObject([
+    { isMet: true, text: expect.stringContaining(`; ${count} more failed with no path`) },
+    { isMet: false, text: expect.stringContaining(`of ${pull.length} pulls succeeded`) },
+  ]);
+  expect(err).toMatch(new RegExp(`^pull +${count} +no path to any holder$`, "m"));
+  expect(html).toContain(`<td>${count}</td><td>no path to any holder</td>`);
+});
+
 test("`from` counts what a region's clients saw while it was dead, apart from the requests at the nodes", async () => {
   const { exitCode, err, result, html } = await run(`
 topology: eu,us
@@ -85,6 +117,7 @@ steps:
   expect(verdicts.at(-1)?.text).toMatch(/^RTO from eu never/);
   expect(new Set(clients?.requests.map(({ from, node }) => `${from}: ${node}`))).toEqual(new Set(["eu: us-1", "eu: "]));
   expect(result.requests.filter(({ from }) => from !== undefined)).toEqual([]);
+  expect(result.failures).toMatchObject([{ kind: "push", from: "eu", cause: "connection" }]);
   expect(err).toMatch(/^CLIENTS IN .*\neu .* never +us-1 \(\d+\)$/m);
   expect(html).toContain("<dt>RTO from eu</dt><dd>never</dd>");
   expect(html).not.toContain("NaN");
@@ -122,9 +155,9 @@ test("`rto` is not met when pulls were asked for, but there was no image to pull
 topology: eu,us
 steps:
   - { kill: eu }
-  - { load: 4/s }
   - { pulls: 4/s }
-  - { after: 500ms, load: stop }
+  - { load: 1/s }
+  - { load: stop } # after the first image, which is never pulled
   - { expect: rto, from: eu, atMost: 1h }
 `);
 

@@ -1,7 +1,7 @@
 /** The charts of a drill's report. They share one time axis, on which numbered lines mark the faults. */
 import { element, text, titled } from "../../report/svg.ts";
 import type { RequestRecord } from "../request-log.ts";
-import { isSuccess, statsOf } from "./measures.ts";
+import { hadNoPath, isSuccess, statsOf } from "./measures.ts";
 import { type ClientResult, type DrillResult, durationText, successText } from "./result.ts";
 
 const WIDTH = 960;
@@ -32,7 +32,7 @@ export class Charts {
     return COLOURS[this.#result.regions.findIndex((one) => one.region === region)] ?? "gray";
   }
 
-  /** A row for each region and kind of request; the red part of a cell is the share that failed. */
+  /** A row for each region and kind of request; red is the share of a cell that failed, and yellow had no path. */
   successRate(): string {
     const { regions, requests } = this.#result;
     const groups = regions.map(({ region }) => ({ region, requests: requests.filter((one) => one.region === region) }));
@@ -75,10 +75,14 @@ export class Charts {
         ([bucket, some]) => {
           const stats = statsOf(some);
           const box = { x: this.#x(bucket * this.#bucketMs) + 1, y, width, height, rx: 2 };
-          if (stats.total === 0) return titled("rect", { ...box, class: "cut" }, "in progress when the node went down");
-          const title = `${successText(stats)} of ${stats.total}`;
-          const failed = titled("rect", { ...box, height: (height * stats.failed) / stats.total, class: "bad" }, title);
-          return titled("rect", { ...box, class: "good" }, title) + (stats.failed > 0 ? failed : "");
+          const noPath = some.filter(hadNoPath).length;
+          const total = stats.total + noPath;
+          if (total === 0) return titled("rect", { ...box, class: "cut" }, "in progress when the node went down");
+          const title = `${successText({ ...stats, total, failed: stats.failed + noPath })} of ${total}`;
+          const bar = (count: number, style: string): string =>
+            count === 0 ? "" : titled("rect", { ...box, height: (height * count) / total, class: style }, title);
+          // Each bar covers the top of the one before.
+          return bar(total, "good") + bar(stats.failed + noPath, "cut") + bar(stats.failed, "bad");
         },
       );
       const track = element("rect", { x: LEFT, y, width: RIGHT - LEFT, height, rx: 2, class: "idle" });

@@ -23,6 +23,8 @@ export type Expectation =
       /** Names of nodes or regions; all when empty. */
       readonly places: readonly string[];
       readonly from: ClientRegion;
+      /** Whether pulls that had no path to any holder count as failed. */
+      readonly countNoPath: boolean | undefined;
     };
 
 const KINDS = { pushes: "push", pulls: "pull" } as const;
@@ -33,6 +35,7 @@ const AvailabilitySchema = closedObject({
   of: Type.Optional(Type.Enum(["pushes", "pulls"])),
   in: Type.Optional(Type.String()),
   from: Type.Optional(Type.String()),
+  countNoPath: Type.Optional(Type.Boolean()),
 });
 
 /** `settings` are the step's other keys. @throws {LabCommandError | UnknownNodeError} */
@@ -51,7 +54,7 @@ export function parseExpectation(name: unknown, settings: object, nodes: readonl
       return { kind, atMostMs: millisecondsOf(atMost), from };
     }
     case "availability": {
-      const { atLeast, of, in: names = "", from } = checked(AvailabilitySchema, settings);
+      const { atLeast, of, in: names = "", from, countNoPath } = checked(AvailabilitySchema, settings);
       const places = names.match(/\S+/g) ?? [];
       for (const place of places) nodesCalled(place, nodes);
       if (from !== undefined) expectRegion(from, nodes);
@@ -64,6 +67,7 @@ export function parseExpectation(name: unknown, settings: object, nodes: readonl
         of: of === undefined ? undefined : KINDS[of],
         places,
         from,
+        countNoPath,
       };
     }
     default:

@@ -3,10 +3,13 @@ import { escaped } from "../../report/svg.ts";
 import { Charts } from "./charts.ts";
 import {
   CLIENT_COLUMNS,
+  causeText,
   clientHeadlines,
   clientRows,
   type DrillResult,
   durationText,
+  FAILURE_COLUMNS,
+  failureRows,
   hasExpectations,
   headlines,
   REGION_COLUMNS,
@@ -66,16 +69,16 @@ export function htmlReport(result: DrillResult): string {
     acknowledgedMs < 0 ? "before the drill" : durationText(acknowledgedMs),
     error,
   ]);
-  const failures = result.requests.flatMap(({ startMs, kind, node, error, isNodeDown }) =>
-    error === undefined || isNodeDown === true ? [] : [[durationText(startMs), kind, node, error]],
+  const failures = result.requests.flatMap(({ startMs, kind, node, cause, error, isNodeDown }) =>
+    error === undefined || isNodeDown === true ? [] : [[durationText(startMs), kind, node, causeText(cause), error]],
   );
   const clientFailures = clients.flatMap(({ from, requests }) =>
     requests
       .toSorted((left, right) => left.startMs - right.startMs)
-      .flatMap(({ startMs, kind, node, error }) =>
+      .flatMap(({ startMs, kind, node, cause, error }) =>
         error === undefined
           ? []
-          : [[durationText(startMs), `${kind} from ${from}`, node === "" ? "none" : node, error]],
+          : [[durationText(startMs), `${kind} from ${from}`, node === "" ? "none" : node, causeText(cause), error]],
       ),
   );
   return `<!doctype html>
@@ -89,12 +92,13 @@ ${clientTimeline(result)}
 ${timeline(result)}
 ${table("Faults", ["Mark", "At", "Step", "Time to recover", ...clients.map(({ from }) => `For clients in ${from}`)], faults)}
 ${table("Expectations", ["Result", "Measured"], expectations)}
+${table("Failures by cause", FAILURE_COLUMNS, failureRows(result))}
 ${table("Rules of the policy", RULE_COLUMNS, ruleRows(result))}
 ${table("Clients", CLIENT_COLUMNS, clientRows(result))}
 ${table("Regions", REGION_COLUMNS, regionRows(result))}
 ${table("Images lost", ["Image", "Pushed to", "Acknowledged", "Error of the pull"], lost)}
-${table("Failed requests of clients", ["At", "Request", "Last answer by", "Error"], clientFailures)}
-${table("Failed requests", ["At", "Request", "Node", "Error"], failures)}
+${table("Failed requests of clients", ["At", "Request", "Last answer by", "Cause", "Error"], clientFailures)}
+${table("Failed requests", ["At", "Request", "Node", "Cause", "Error"], failures)}
 ${result.policy === undefined ? "" : `<section><h2>Policy</h2><pre>${escaped(result.policy)}</pre></section>`}
 </main></body></html>
 `;
@@ -107,6 +111,7 @@ function clientTimeline(result: DrillResult): string {
   const outcomes = [
     legend("var(--good)", "succeeded"),
     legend("var(--bad)", "failed"),
+    legend("var(--cut)", "no path to a holder"),
     legend("var(--line)", "no request"),
   ];
   const latencies = result.clients.map(
@@ -125,7 +130,7 @@ function timeline(result: DrillResult): string {
   const outcomes = [
     legend("var(--good)", "succeeded"),
     legend("var(--bad)", "failed"),
-    legend("var(--cut)", "ended by its node going down"),
+    legend("var(--cut)", "node went down, or no path to a holder"),
     legend("var(--line)", "down, or no request"),
   ];
   return `<section>

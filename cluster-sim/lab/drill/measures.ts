@@ -1,5 +1,5 @@
 /** What a drill computes from the requests of its load. All times are in ms since the start of the drill. */
-import type { RequestRecord } from "../request-log.ts";
+import type { FailureCause, RequestRecord } from "../request-log.ts";
 
 /** A step that changed the network or a node. */
 export type Fault = {
@@ -12,7 +12,7 @@ export type Fault = {
 };
 
 export type RequestStats = {
-  /** Without those that failed because the drill had taken their node down. */
+  /** Without those that failed because the drill had taken their node down, or left no path to a holder. */
   readonly total: number;
   readonly failed: number;
   /** Latencies of successful requests. */
@@ -20,12 +20,37 @@ export type RequestStats = {
   readonly p99Ms: number | undefined;
 };
 
+export type FailureCount = Pick<RequestRecord, "kind" | "from"> & {
+  readonly cause: FailureCause;
+  readonly count: number;
+};
+
 export function isSuccess({ digest }: RequestRecord): boolean {
   return digest !== undefined;
 }
 
+export function hadNoPath({ cause }: RequestRecord): boolean {
+  return cause === "no-path";
+}
+
+/** False for a failure that the drill's faults made unavoidable. */
+export function isCounted(request: RequestRecord): boolean {
+  return request.isNodeDown !== true && !hadNoPath(request);
+}
+
+/** Includes every failure, counted or not. The most frequent cause comes first. */
+export function failuresOf(requests: readonly RequestRecord[]): readonly FailureCount[] {
+  const counts = new Map<string, FailureCount>();
+  for (const { kind, from, cause = "other" } of requests.filter((request) => !isSuccess(request))) {
+    const key = `${kind} ${from ?? ""} ${cause}`;
+    const count = (counts.get(key)?.count ?? 0) + 1;
+    counts.set(key, { kind, ...(from === undefined ? {} : { from }), cause, count });
+  }
+  return [...counts.values()].toSorted((left, right) => right.count - left.count);
+}
+
 export function statsOf(requests: readonly RequestRecord[]): RequestStats {
-  const total = requests.filter(({ isNodeDown }) => isNodeDown !== true).length;
+  const total = requests.filter(isCounted).length;
   const latencies = requests
     .filter(isSuccess)
     .map(({ startMs, endMs }) => endMs - startMs)
@@ -45,16 +70,17 @@ export function recoveryMs(
   requests: readonly RequestRecord[],
 ): number | undefined {
   const since = requests
-    .filter(
-      (one) => one.isNodeDown !== true && (isSuccess(one) ? one.startMs >= fault.endMs : one.endMs >= fault.startMs),
-    )
+    .filter((one) => isCounted(one) && (isSuccess(one) ? one.startMs >= fault.endMs : one.endMs >= fault.startMs))
     .toSorted((left, right) => left.startMs - right.startMs);
   const times = [...Map.groupBy(since, ({ from, node, kind }) => `${from ?? node} ${kind}`).values()].flatMap(
     (series) => {
       const during = series.filter(({ startMs }) => next === undefined || startMs < next.startMs);
       if (during.length === 0) return [];
-      const recovered = series.slice(during.findLastIndex((one) => !isSuccess(one)) + 1).find(isSuccess);
-      return [recovered === undefined ? Number.POSITIVE_INFINITY : recovered.endMs - fault.endMs];
+      const successes = series.slice(during.findLastIndex((one) => !isSuccess(one)) + 1).filter(isSuccess);
+      // The first to begin may not be the first to end: a pull can wait for its only holder to return.
+      return [
+        successes.reduce((firstMs, { endMs }) => Math.min(firstMs, endMs), Number.POSITIVE_INFINITY) - fault.endMs,
+      ];
     },
   );
   return times.length === 0 ? undefined : Math.max(...times);
@@ -65,9 +91,7 @@ export function unobservedFault(faults: readonly Fault[], requests: readonly Req
   return faults.find((fault, index) => {
     if (/^(?:heal|resume|restart|free)\b/.test(fault.command)) return false;
     const undoneMs = faults.slice(index + 1).find((later) => undoes(later, fault))?.endMs ?? Number.POSITIVE_INFINITY;
-    return !requests.some(
-      ({ startMs, endMs, isNodeDown }) => isNodeDown !== true && endMs >= fault.startMs && startMs <= undoneMs,
-    );
+    return !requests.some((one) => isCounted(one) && one.endMs >= fault.startMs && one.startMs <= undoneMs);
   });
 }
 

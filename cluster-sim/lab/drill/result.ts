@@ -1,10 +1,10 @@
 /** The result of a drill, as `--format json` prints it, and the texts that the terminal and the report share. */
 import { formatDuration } from "../../../shared/format.ts";
 import { formatRule } from "../../../shared/policy/rule.ts";
-import type { RequestRecord } from "../request-log.ts";
+import type { FailureCause, RequestRecord } from "../request-log.ts";
 import type { NamedNode } from "../topology.ts";
 import type { ExercisedRule } from "./exercised-rules.ts";
-import { type Fault, isSuccess, type RequestStats } from "./measures.ts";
+import { type FailureCount, type Fault, hadNoPath, isSuccess, type RequestStats } from "./measures.ts";
 import type { StepResult } from "./run-steps.ts";
 
 export type LagSample = { readonly atMs: number; readonly region: string; readonly lagMs: number };
@@ -15,7 +15,7 @@ export type LostImage = {
   readonly error: string;
 };
 
-/** What the clients of one region saw through their address. Every failure counts. */
+/** What the clients of one region saw through their address. A failure counts even if its node was down. */
 export type ClientResult = {
   readonly from: string;
   readonly pushes: RequestStats;
@@ -54,6 +54,8 @@ export type DrillResult = {
   readonly requests: readonly RequestRecord[];
   /** For each region that an expectation names with `from`. */
   readonly clients: readonly ClientResult[];
+  /** Every failed request, at the nodes and of clients, by its cause. */
+  readonly failures: readonly FailureCount[];
 };
 
 export function durationText(ms: number | undefined): string {
@@ -96,15 +98,44 @@ export function headlines(result: DrillResult): readonly (readonly [label: strin
     ["RTO", durationText(result.rtoMs)],
     ["Failed pushes", `${result.pushes.failed} of ${result.pushes.total}`],
     ["Failed pulls", `${result.pulls.failed} of ${result.pulls.total}`],
+    ...noPathHeadline("No path", result.requests),
   ];
 }
 
-export function clientHeadlines({ from, rtoMs, pushes, pulls }: ClientResult): ReturnType<typeof headlines> {
+export function clientHeadlines({ from, rtoMs, pushes, pulls, requests }: ClientResult): ReturnType<typeof headlines> {
   return [
     [`RTO from ${from}`, durationText(rtoMs)],
     [`Failed pushes from ${from}`, `${pushes.failed} of ${pushes.total}`],
     [`Failed pulls from ${from}`, `${pulls.failed} of ${pulls.total}`],
+    ...noPathHeadline(`No path from ${from}`, requests),
   ];
+}
+
+function noPathHeadline(label: string, requests: readonly RequestRecord[]): ReturnType<typeof headlines> {
+  const { length } = requests.filter(hadNoPath);
+  return length === 0 ? [] : [[label, `${length} more failed`]];
+}
+
+export const FAILURE_COLUMNS = ["Failed", "Count", "Cause"] as const;
+
+export function failureRows({ failures }: DrillResult): readonly (readonly string[])[] {
+  return failures.map(({ kind, from, cause, count }) => [
+    from === undefined ? kind : `${kind} from ${from}`,
+    String(count),
+    causeText(cause),
+  ]);
+}
+
+const CAUSE_TEXTS: Readonly<Record<FailureCause, string>> = {
+  "node-down": "the drill took the node down",
+  "no-path": "no path to any holder",
+  timeout: "no answer in time",
+  connection: "connection refused or broken",
+  other: "other",
+};
+
+export function causeText(cause: FailureCause = "other"): string {
+  return CAUSE_TEXTS[cause] ?? cause.replace("http-", "HTTP status ");
 }
 
 export const CLIENT_COLUMNS = [

@@ -1,8 +1,8 @@
 import { buffer } from "node:stream/consumers";
 import type { LoadClient, OneImageClient } from "../../../cluster-sim/lab/load.ts";
 import { formatImageName, LOAD_REPOSITORY } from "../../../cluster-sim/lab/load-images.ts";
+import type { FailureCause } from "../../../cluster-sim/lab/request-log.ts";
 import { POLICIES_API } from "../../../shared/api/policies.ts";
-import { REPLICATION_API } from "../../../shared/api/replication.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { DEFAULT_POLICY, POLICY_SCHEMA, parsePolicy } from "../../../shared/policy/policy.ts";
 import { readYaml } from "../../../shared/yaml/read-yaml.ts";
@@ -10,6 +10,7 @@ import { Agents } from "../../platform/outbound/agents.ts";
 import { type HttpClientOptions, RegistryHttpClient } from "../../platform/registry-client/client.ts";
 import type { HttpRequest, HttpResponse } from "../../platform/registry-client/http/message.ts";
 import { byTag, RegistryClient } from "../../platform/registry-client/registry-client.ts";
+import { RemoteError } from "../../platform/registry-client/remote-error.ts";
 import type { ImageReader, ImageWriter } from "../images/image.ts";
 import { sampleImage } from "../images/sample-image.ts";
 import { manifestIn, transferImage } from "../images/transfer.ts";
@@ -66,17 +67,38 @@ export function createLoadClient(access?: LabAccess): LabClient {
     connect: () => connect(urlOf, options),
     digestOf: async (registry, tag, signal, repository = LOAD_REPOSITORY) =>
       (await clientOf(registry).find(parseRepositoryName(repository), byTag(parseTag(tag)), signal))?.digest,
-    isReplicated: async (registry, tag, signal, repository = LOAD_REPOSITORY) => {
-      const query = { image: formatImageName({ repository, tag }) };
-      const { copies } = await management(registry).request(REPLICATION_API.status, { query }, signal);
-      return copies?.state === "replicated";
+    isStored: async (registries, image, signal) => {
+      const { root } = await smallImage(formatImageName(image), signal);
+      const scopes = [`repository:${image.repository}:pull`];
+      const blobs = manifestIn(root).blobs.map(async ({ digest }) => {
+        const urls = registries.map((registry) => new URL(`/v2/${image.repository}/blobs/${digest}`, urlOf(registry)));
+        const answers = urls.map(async (url) => await isLocal(http.send({ method: "HEAD", url, scopes }, signal)));
+        return (await Promise.all(answers)).includes(true);
+      });
+      return !(await Promise.all(blobs)).includes(false);
     },
+    causeOf,
     policy: async (registry, signal) => {
       const { current } = await management(registry).request(POLICIES_API.state, {}, signal);
       const document = current && readYaml(current.text, POLICY_SCHEMA);
       return document?.kind === "valid" ? parsePolicy(document.value) : DEFAULT_POLICY;
     },
   };
+}
+
+/** A holder answers at once. Another node asks its peers first, so its answer may not come in time. */
+async function isLocal(answer: Promise<HttpResponse>): Promise<boolean> {
+  const response = await answer.catch(() => undefined);
+  response?.discard();
+  return response?.header("meridian-source") === "local";
+}
+
+function causeOf(error: unknown): FailureCause {
+  if (error instanceof DOMException && error.name === "TimeoutError") return "timeout";
+  if (!(error instanceof RemoteError)) return "other";
+  if (error.status !== undefined) return `http-${error.status}`;
+  if (error.kind === "timedOut") return "timeout";
+  return error.kind === "unreachable" ? "connection" : "other";
 }
 
 /** Opens new connections: the load balancer picks a node per connection, so a reused one would never fail over. */

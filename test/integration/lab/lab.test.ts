@@ -17,6 +17,7 @@ import { createLoadClient } from "../../../nodes/cli/lab/load-client.ts";
 import { type, typeDrill } from "../../support/clients/cli-session.ts";
 import { RegionClient } from "../../support/clients/region-client.ts";
 import { eventually } from "../../support/eventually.ts";
+import { applyPolicy, LAZY_POLICY } from "../../support/fixtures/lazy-policy.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 import { isAlive, isListening, LOOPBACK, portOf } from "./leftovers.ts";
 
@@ -107,6 +108,20 @@ describe("a lab", () => {
     expect(pid()).not.toBe(before);
     expect(await client.digestOf(registry, "v1", limit)).toBe(digest);
     expect(lab.isWhole()).toBe(true);
+  });
+
+  test("finds the nodes that store an image, without making a copy", async () => {
+    const lab = await start({ regions: ["eu", "us"], latencies: "none" });
+    const [eu, us] = [lab.node("eu").registry, lab.node("us").registry];
+    const [client, limit] = [createLoadClient(), AbortSignal.timeout(30_000)];
+    await applyPolicy(eu, LAZY_POLICY);
+    const image = { repository: "app", tag: "v1", digest: await client.push(eu, "v1", limit, "app") };
+    await expect.poll(async () => await client.digestOf(us, "v1", limit, "app")).toBe(image.digest);
+
+    expect(await client.isStored([us, eu], image, limit)).toBe(true);
+    expect(await client.isStored([us], image, limit)).toBe(false);
+    await client.pull(us, image, limit);
+    await expect.poll(async () => await client.isStored([us], image, limit)).toBe(true);
   });
 
   test("restarts a node that is cut off, which is ready and takes pushes", async () => {

@@ -5,6 +5,8 @@ import {
   CLIENT_COLUMNS,
   clientRows,
   type DrillResult,
+  FAILURE_COLUMNS,
+  failureRows,
   headlines,
   REGION_COLUMNS,
   RULE_COLUMNS,
@@ -87,19 +89,27 @@ async function startOwnLab(
 }
 
 function summaryOf(result: DrillResult): string {
-  const clients = result.clients.length === 0 ? "" : `${formatTable(columnsOf(CLIENT_COLUMNS), clientRows(result))}\n`;
-  const rules = result.rules.length === 0 ? "" : `${formatTable(columnsOf(RULE_COLUMNS), ruleRows(result))}\n`;
+  const tables = [
+    tableOf(REGION_COLUMNS, regionRows(result)),
+    tableOf(CLIENT_COLUMNS, clientRows(result)),
+    tableOf(FAILURE_COLUMNS, failureRows(result)),
+    tableOf(RULE_COLUMNS, ruleRows(result)),
+  ];
   const figures = headlines(result).map(([label, value]) => `${label.padEnd(15)}${value}\n`);
   const lost = imageLines({
     count: result.lost.length,
     images: result.lost.slice(0, LOST_LISTED_MAX).map(({ image }) => image),
   });
-  return `\n${formatTable(columnsOf(REGION_COLUMNS), regionRows(result))}\n${clients}${rules}${figures.join("")}${lost === "" ? "" : `Lost:\n${lost}`}`;
+  return `\n${tables.join("")}${figures.join("")}${lost === "" ? "" : `Lost:\n${lost}`}`;
+}
+
+function tableOf(names: readonly string[], rows: readonly (readonly string[])[]): string {
+  return rows.length === 0 ? "" : `${formatTable(columnsOf(names), rows)}\n`;
 }
 
 function columnsOf(names: readonly string[]): readonly Column[] {
   return names.map((name, index) =>
-    index === 0 || name === "Served by" ? name.toUpperCase() : alignRight(name.toUpperCase()),
+    index === 0 || ["Served by", "Cause"].includes(name) ? name.toUpperCase() : alignRight(name.toUpperCase()),
   );
 }
 

@@ -1,6 +1,7 @@
 /** Checks a drill's expectations. An expectation that cannot be measured fails. */
 import type { Expectation } from "../../../../cluster-sim/lab/drill/expectation.ts";
 import {
+  hadNoPath,
   type RequestStats,
   rpoMs,
   rtoMs,
@@ -105,7 +106,7 @@ async function pullUntil(
 }
 
 function checkRto(recorder: Recorder, { atMostMs, from }: Expectation & { readonly kind: "rto" }): CheckResult {
-  const [faults, requests] = [recorder.faults, recorder.requestsFrom(from)];
+  const [faults, requests] = [recorder.faults, recorder.requestsFrom(from).filter((one) => !hadNoPath(one))];
   const measuredMs = rtoMs(faults, requests);
   const missing = [...recorder.startedKinds].find((kind) => requests.every((request) => request.kind !== kind));
   if (measuredMs !== undefined) {
@@ -120,25 +121,33 @@ function checkRto(recorder: Recorder, { atMostMs, from }: Expectation & { readon
 
 function checkAvailability(
   recorder: Recorder,
-  { percentMin, of, places, from }: Expectation & { readonly kind: "availability" },
+  { percentMin, of, places, from, countNoPath = false }: Expectation & { readonly kind: "availability" },
 ): CheckResult {
   const requests = recorder.requestsFrom(from);
-  const statsIn = (some: readonly string[]): RequestStats =>
-    statsOf(
-      requests.filter(
-        ({ kind, node, region }) =>
-          kind === (of ?? kind) && (some.length === 0 || some.includes(node) || some.includes(region)),
-      ),
+  const statsIn = (some: readonly string[]): RequestStats & { readonly noPath: number } => {
+    const chosen = requests.filter(
+      ({ kind, node, region }) =>
+        kind === (of ?? kind) && (some.length === 0 || some.includes(node) || some.includes(region)),
     );
+    const counted = statsOf(chosen);
+    const noPath = chosen.filter(hadNoPath).length;
+    const added = countNoPath ? noPath : 0;
+    return { ...counted, total: counted.total + added, failed: counted.failed + added, noPath };
+  };
   const requestsIn = (some: readonly string[]): string =>
     `${PLURALS[of ?? "any"]}${fromText(from)}${some.length === 0 ? "" : ` in ${some.join(", ")}`}`;
   const [stats, what] = [statsIn(places), requestsIn(places)];
+  const remark =
+    stats.noPath === 0 ? "" : `; ${stats.noPath} ${countNoPath ? "of them" : "more"} failed with no path to any holder`;
   const idle = places.filter((place) => statsIn([place]).total === 0);
   if (stats.total === 0 || idle.length > 0) {
-    return { text: `cannot check availability: there were no ${requestsIn(idle)}`, isMet: false };
+    return { text: `cannot check availability: there were no ${requestsIn(idle)}${remark}`, isMet: false };
   }
   const isMet = 100 * (stats.total - stats.failed) >= percentMin * stats.total;
-  return { text: `${successText(stats)} of ${stats.total} ${what} succeeded (at least ${percentMin}%)`, isMet };
+  return {
+    text: `${successText(stats)} of ${stats.total} ${what} succeeded (at least ${percentMin}%)${remark}`,
+    isMet,
+  };
 }
 
 function fromText(region: string | undefined): string {

@@ -1,6 +1,6 @@
 import { clientRegionsOf } from "../../../../cluster-sim/lab/drill/drill-file.ts";
 import { exercisedRules } from "../../../../cluster-sim/lab/drill/exercised-rules.ts";
-import { type Fault, recoveryMs, rtoMs, statsOf } from "../../../../cluster-sim/lab/drill/measures.ts";
+import { type Fault, failuresOf, recoveryMs, rtoMs, statsOf } from "../../../../cluster-sim/lab/drill/measures.ts";
 import type { ClientResult, DrillResult } from "../../../../cluster-sim/lab/drill/result.ts";
 import { type DrillTarget, runSteps, type StepResult } from "../../../../cluster-sim/lab/drill/run-steps.ts";
 import { formatImageName } from "../../../../cluster-sim/lab/load-images.ts";
@@ -81,6 +81,7 @@ async function resultOf(
     const lags = lag.filter((sample) => sample.region === region).map(({ lagMs }) => lagMs);
     return { region, pushes, pulls, lagMsMax: lags.length === 0 ? undefined : Math.max(...lags) };
   });
+  const clients = clientRegionsOf(drill.steps).map((from) => clientResultOf(from, recorder.requestsFrom(from), faults));
   return {
     drill: drill.name,
     passed: steps.every(({ isMet }) => isMet),
@@ -109,7 +110,8 @@ async function resultOf(
     })),
     lag,
     requests,
-    clients: clientRegionsOf(drill.steps).map((from) => clientResultOf(from, recorder.requestsFrom(from), faults)),
+    clients,
+    failures: failuresOf([...requests, ...clients.flatMap((client) => client.requests)]),
   };
 }
 

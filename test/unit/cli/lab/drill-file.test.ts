@@ -5,10 +5,10 @@ import { expect, test } from "vitest";
 import { readDrill } from "../../../../nodes/cli/lab/drill/read-drill.ts";
 import { type } from "../../../support/clients/cli-session.ts";
 
-test("the nine shipped drills are valid", async () => {
+test("the ten shipped drills are valid", async () => {
   const files = glob(join(import.meta.dirname, "../../../../deploy/drills/*.yaml"));
 
-  expect(await Array.fromAsync(files, async (file) => await readDrill(file, undefined))).toHaveLength(9);
+  expect(await Array.fromAsync(files, async (file) => await readDrill(file, undefined))).toHaveLength(10);
 });
 
 test.each([

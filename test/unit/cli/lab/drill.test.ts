@@ -65,6 +65,7 @@ describe("a drill", () => {
       { expect: "availability", atLeast: "1%", from: "eu", in: "us" },
       "write in for the requests at some nodes, or from",
     ],
+    [{ expect: "availability", atLeast: "1%", countNoPath: "yes" }, "countNoPath must be"],
     [{ expect: "rpo", atMost: "5s", from: "eu" }, "from"],
     [{ heal: null, within: "5s" }, "within belongs to expect"],
     [{ destroy: "mars" }, "no node is called mars; there are eu-1, us-1, ap-1"],

@@ -1,41 +1,20 @@
 import { describe, expect, test } from "vitest";
-
-import type { LabNode } from "../../../../cluster-sim/lab/lab.ts";
 import { Load, type LoadClient, type LoadImage, type OneImageClient } from "../../../../cluster-sim/lab/load.ts";
+import type { FailureCause, RequestRecord } from "../../../../cluster-sim/lab/request-log.ts";
 import { DEFAULT_POLICY, type Policy } from "../../../../shared/policy/policy.ts";
+import { linksOf, nodeAt } from "../../../support/fixtures/lab-nodes.ts";
 
 const LOST_AFTER_MS = 300;
-
-function nodeAt(registry: string): LabNode {
-  const nothing = async (): Promise<void> => await Promise.resolve();
-  return {
-    name: registry,
-    region: registry,
-    registry,
-    peer: "",
-    ops: "",
-    log: "",
-    pid: () => 1,
-    state: () => "up",
-    startedAtMs: () => 0,
-    destroy: nothing,
-    kill: nothing,
-    stop: nothing,
-    restart: async () => await Promise.resolve(undefined),
-    pause: () => undefined,
-    resume: () => undefined,
-    isPaused: () => false,
-    fill: nothing,
-    free: nothing,
-    isDiskFull: () => false,
-  };
-}
 
 /** A cluster in memory: what is pushed to `eu` is seen in `us` only while it may spread. */
 class Archive implements LoadClient {
   readonly #tags = new Map<string, string>();
   maySpread = true;
   mayPush = true;
+  mayPull = true;
+  /** The nodes that say that they store the blobs. */
+  holders: readonly string[] = [];
+  readonly causeOf = (): FailureCause => "http-503";
 
   async push(_: string, tag: string): Promise<string> {
     if (!this.mayPush) throw new Error("refused");
@@ -44,11 +23,12 @@ class Archive implements LoadClient {
   }
 
   async pull(_: string, { digest }: LoadImage): Promise<string> {
+    if (!this.mayPull) throw new Error("no node that can be reached has it");
     return await Promise.resolve(digest);
   }
 
-  async isReplicated(_: string, tag: string): Promise<boolean> {
-    return await Promise.resolve(!tag.endsWith("-2"));
+  async isStored(registries: readonly string[]): Promise<boolean> {
+    return await Promise.resolve(registries.some((registry) => this.holders.includes(registry)));
   }
 
   async policy(): Promise<Policy> {
@@ -69,12 +49,13 @@ class Archive implements LoadClient {
   }
 }
 
-const nodes = ["eu", "us"].map(nodeAt);
+const nodes = [nodeAt("eu"), nodeAt("us")];
+const links = () => linksOf(nodes);
 
 describe("the record of a load", () => {
   test("closes an entry once every node has the acknowledged push, and does not count failed pushes", async () => {
     const archive = new Archive();
-    const load = new Load({ nodes, isWhole: () => true }, archive);
+    const load = new Load({ nodes, links, isWhole: () => true }, archive);
     load.setRate(100);
     await expect.poll(() => load.counters().everywhere).toBeGreaterThan(5);
     archive.mayPush = false;
@@ -90,7 +71,7 @@ describe("the record of a load", () => {
   test("counts a push as lost when a healthy lab has not replicated it everywhere in time", async () => {
     const archive = new Archive();
     archive.maySpread = false;
-    const load = new Load({ nodes, isWhole: () => true }, archive, { lostAfterMs: LOST_AFTER_MS });
+    const load = new Load({ nodes, links, isWhole: () => true }, archive, { lostAfterMs: LOST_AFTER_MS });
     load.setRate(50);
     await expect.poll(() => load.counters().acknowledged).toBeGreaterThan(0);
     load.setRate(0);
@@ -105,7 +86,7 @@ describe("the record of a load", () => {
     const archive = new Archive();
     archive.maySpread = false;
     let isWhole = false;
-    const load = new Load({ nodes, isWhole: () => isWhole }, archive, { lostAfterMs: LOST_AFTER_MS });
+    const load = new Load({ nodes, links, isWhole: () => isWhole }, archive, { lostAfterMs: LOST_AFTER_MS });
     load.setRate(50);
     await expect.poll(() => load.counters().acknowledged).toBeGreaterThan(0);
     load.setRate(0);
@@ -126,8 +107,8 @@ describe("the record of a load", () => {
 
 test("the clients of a region go on while every node is down, and each of their failures counts", async () => {
   const archive = new Archive();
-  const down = nodes.map((node): LabNode => Object.assign(nodeAt(node.name), { state: () => "down" as const }));
-  const load = new Load({ nodes: down, isWhole: () => false }, archive);
+  const down = nodes.map(({ name }) => nodeAt(name, "down"));
+  const load = new Load({ nodes: down, links, isWhole: () => false }, archive);
   load.setClients([{ region: "eu", address: "front" }]);
 
   load.setRate(1);
@@ -143,19 +124,35 @@ test("the clients of a region go on while every node is down, and each of their 
   ]);
 });
 
-test("pulls leave out every second image of each node, and those that are not replicated", async () => {
-  const load = new Load({ nodes, isWhole: () => true }, new Archive());
+/** Pushes eight images to eu and us in turn, and returns so many pulls that each image has had its turn. */
+async function pullsOf(archive: Archive, cuts: readonly string[] = []): Promise<readonly RequestRecord[]> {
+  const load = new Load({ nodes, links: () => linksOf(nodes, cuts), isWhole: () => false }, archive);
   // Each change of the rate begins one push.
   for (let pushes = 0; pushes < 8; pushes += 1) load.setRate(1);
   load.setRate(0);
   load.setRate(500, "pull");
-  const pulled: string[] = [];
-  const collect = (): number =>
-    pulled.push(...load.requests.take().records.flatMap(({ kind, tag }) => (kind === "pull" ? [tag.slice(-1)] : [])));
-  // The last image is the last to be found replicated.
-  await expect.poll(() => collect() > 0 && pulled.includes("7")).toBe(true);
-  await expect.poll(collect).toBeGreaterThan(pulled.length + 80);
+  const pulls: RequestRecord[] = [];
+  const collect = (): number => pulls.push(...load.requests.take().records.filter(({ kind }) => kind === "pull"));
+  await expect.poll(collect).toBeGreaterThan(150);
   await load.stop();
+  return pulls;
+}
 
-  expect(new Set(pulled)).toEqual(new Set(["3", "6", "7"]));
+test("pulls ask for every second image, at each node that serves its tag, although others do not yet", async () => {
+  const pulls = await pullsOf(Object.assign(new Archive(), { maySpread: false }));
+
+  expect(new Set(pulls.map(({ node, tag }) => `${node} ${tag.at(-1)}`))).toEqual(
+    new Set(["eu 2", "eu 3", "eu 6", "eu 7"]),
+  );
+});
+
+test.each([
+  ["the link to the only holder is cut", "no-path", ["eu us"], ["eu"]],
+  ["the link is cut, but the node has a copy", "http-503", ["eu us"], ["eu", "us"]],
+  ["the node that took the push can be reached, whatever the nodes say", "http-503", [], []],
+])("when %s, the cause of a failed pull is %s", async (_, expected, cuts, holders) => {
+  const pulls = await pullsOf(Object.assign(new Archive(), { mayPull: false, holders }), cuts);
+
+  const fromEuAtUs = pulls.filter(({ node, tag }) => node === "us" && /[26]$/.test(tag));
+  expect(new Set(fromEuAtUs.map(({ cause }) => cause))).toEqual(new Set([expected]));
 });

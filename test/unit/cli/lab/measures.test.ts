@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { type Fault, rpoMs, rtoMs, statsOf } from "../../../../cluster-sim/lab/drill/measures.ts";
+import { type Fault, failuresOf, rpoMs, rtoMs, statsOf } from "../../../../cluster-sim/lab/drill/measures.ts";
 import type { RequestRecord } from "../../../../cluster-sim/lab/request-log.ts";
 
 const KILL: Fault = { command: "kill eu", startMs: 990, endMs: 1_000, downed: ["eu-1"] };
@@ -21,8 +21,8 @@ function ok(startMs: number, more: Partial<RequestRecord> = {}): RequestRecord {
   return failed(startMs, { digest: "d", ...more });
 }
 
-test("availability leaves out only the failures at a node that the drill took down", () => {
-  expect(statsOf([ok(0), failed(0), failed(0, { isNodeDown: true })])).toEqual({
+test("availability leaves out only the failures at a node that the drill took down, or left without a path", () => {
+  expect(statsOf([ok(0), failed(0), failed(0, { isNodeDown: true }), failed(0, { cause: "no-path" })])).toEqual({
     total: 2,
     failed: 1,
     p50Ms: 100,
@@ -35,9 +35,21 @@ test.each([
   ["includes a relapse", [ok(1_200), failed(2_000), ok(3_000)], 2_100],
   ["is that of the slowest node", [ok(1_200), ok(1_200, { node: "ap-1", endMs: 5_000 })], 4_000],
   ["is infinite when pulls never recover", [failed(1_200, { kind: "pull" }), ok(2_000)], Number.POSITIVE_INFINITY],
+  ["leaves out a pull with no path to a holder", [ok(1_200), failed(2_000, { kind: "pull", cause: "no-path" })], 300],
+  ["ends with the first success to end", [ok(1_100, { endMs: 9_000 }), ok(1_200)], 300],
   ["is unknown without requests", [ok(0)], undefined],
 ])("the RTO %s", (_, requests, expected) => {
   expect(rtoMs([KILL], requests)).toBe(expected);
+});
+
+test("failures are counted by their kind, client and cause", () => {
+  const noPath = failed(0, { kind: "pull", cause: "no-path" });
+
+  expect(failuresOf([ok(0), failed(0, { cause: "node-down" }), noPath, noPath, { ...noPath, from: "eu" }])).toEqual([
+    { kind: "pull", cause: "no-path", count: 2 },
+    { kind: "push", cause: "node-down", count: 1 },
+    { kind: "pull", from: "eu", cause: "no-path", count: 1 },
+  ]);
 });
 
 test("the RTO runs on when only the next step ends the outage", () => {
