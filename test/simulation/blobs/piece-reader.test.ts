@@ -16,20 +16,25 @@ const CHUNK_BYTES = 64 * 1024;
 const PERIOD = 1_000_003;
 const PATTERN = Buffer.concat([bytesOf(PERIOD), bytesOf(PERIOD)]);
 const BROKEN = new Error("the connection broke");
+const CHUNK_DELAYS_MS = { slow: 1_000, retransmitting: 9_000, silent: 1e7 };
 const LONG = { bytesPerSecond: 32 * MIB, connectionBytesPerSecond: 2 * MIB };
 
 function bytesAt(offset: number, length: number): Buffer {
   return PATTERN.subarray(offset % PERIOD, (offset % PERIOD) + length);
 }
 
-function link(quality: Partial<LineQuality> = LONG, seed = 1) {
+function link(quality: Partial<LineQuality> = LONG, seed = 1, timeoutMsMin = 250) {
   const world = new World(seed);
   const deps = { clock: new SimClock(world), timers: new SimTimers(world) };
   const line = new SimLine(world, world.prngFor("line"));
   line.set({ latencyMs: 100, ...quality });
-  const pool = new ConnectionPool(deps, { roundTripMs: () => 100, isConnectionError: (cause) => cause === BROKEN });
+  const pool = new ConnectionPool(deps, {
+    roundTripMs: () => 100,
+    timeoutMsMin: () => timeoutMsMin,
+    isConnectionError: (cause) => cause === BROKEN,
+  });
   const reader = new PieceReader(deps, pool);
-  const faults = new Map<number, "broken" | "silent" | "slow">();
+  const faults = new Map<number, "broken" | keyof typeof CHUNK_DELAYS_MS>();
   const seen = { requestedBytes: 0, backgroundBytes: 0, running: 0 };
 
   const open: PieceReadOptions["open"] = async function* ({ start, end }, { connection, isBackground }, signal) {
@@ -51,7 +56,7 @@ function link(quality: Partial<LineQuality> = LONG, seed = 1) {
       const chunk = await unlessAborted(arrival, signal);
       const fault = faults.get(connection);
       if (fault === "broken") throw BROKEN;
-      if (fault !== undefined) await deps.timers.sleep(fault === "slow" ? 1_000 : 1e7, signal);
+      if (fault !== undefined) await deps.timers.sleep(CHUNK_DELAYS_MS[fault], signal);
       yield chunk;
     }
   };
@@ -145,6 +150,26 @@ describe("a read", () => {
     await slow.world.run(Promise.all([background, slow.read(16 * MIB)]));
 
     expect(slow.seen.backgroundBytes).toBe(32 * MIB);
+  });
+
+  test("behind a queue of 3 s waits for a retransmission, and still leaves a silent connection", async () => {
+    const [retransmitting, silent] = [link(LONG, 1, 7_500), link(LONG, 1, 7_500)];
+    retransmitting.faults.set(1, "retransmitting");
+    silent.faults.set(1, "silent");
+
+    await retransmitting.world.run(retransmitting.read(2 * MIB, true));
+
+    expect(retransmitting.seen.requestedBytes).toBe(2 * MIB);
+    expect(await silent.world.run(silent.read(2 * MIB, true))).toBeLessThan(20_000);
+  });
+
+  test("behind a queue of 3 s does not repeat a client's pieces for being seconds late", async () => {
+    const { world, faults, seen, read } = link(LONG, 1, 7_500);
+    faults.set(1, "slow");
+
+    await world.run(read(16 * MIB));
+
+    expect(seen.requestedBytes).toBe(16 * MIB);
   });
 
   test("fails when every connection does", async () => {

@@ -27,6 +27,8 @@ const OPEN_ENDED_BYTES = PENDING_BYTES_MIN;
 export type PoolOptions = {
   /** Returns the round-trip time, or 0 for a source that is to get one connection whatever its distance. */
   readonly roundTripMs: () => number;
+  /** Returns the time in which the source should answer now, which includes the link's queue. */
+  readonly timeoutMsMin?: () => number;
   /** Whether the error is specific to one connection, so that another may succeed. */
   readonly isConnectionError: (cause: unknown) => boolean;
   readonly maxConnections?: number | undefined;
@@ -80,6 +82,10 @@ export class ConnectionPool {
   /** About the time from a request to its first byte. */
   get latencyMs(): number {
     return Math.max(PERIOD_MS_MIN, this.#roundTripMs);
+  }
+
+  get timeoutMsMin(): number {
+    return this.#options.timeoutMsMin?.() ?? 0;
   }
 
   /** The connections that may take a request; at least one. */

@@ -5,6 +5,8 @@ import type { PooledConnection } from "./pooled-connection.ts";
 
 /** The timeout, `ms` plus `periods`, outlasts a handshake with a lost packet and a holder's pauses for hashing. */
 const STALL_TIMEOUT = { ms: 1_200, periods: 5 };
+/** Behind a long queue, a request gets the time of two calls: one is for connecting, or for a retransmission. */
+const QUEUED_TIMEOUTS = 2;
 /** The rate that is assumed for a link that has not been measured. */
 const SLOW_LINK_BYTES_PER_MS = 100;
 /** The speedup required to move a request to another connection. Traffic is bursty, so rate estimates are noisy. */
@@ -12,7 +14,8 @@ const SPEEDUP_MIN = 3;
 
 /** Reports whether the connection has delivered nothing for so long that it is probably dead, and another is not. */
 export function isStalled(pool: ConnectionPool, connection: PooledConnection, nowMs: number): boolean {
-  const timeoutMs = STALL_TIMEOUT.ms + STALL_TIMEOUT.periods * pool.latencyMs;
+  const idleLinkMs = STALL_TIMEOUT.ms + STALL_TIMEOUT.periods * pool.latencyMs;
+  const timeoutMs = Math.max(idleLinkMs, QUEUED_TIMEOUTS * pool.timeoutMsMin);
   if (connection.silentMs(nowMs) < timeoutMs) return false;
   const others = pool.usable().filter((other) => other.silentMs(nowMs) < timeoutMs);
   if (others.length === 0) return false;

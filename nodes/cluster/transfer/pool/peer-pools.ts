@@ -35,6 +35,7 @@ export class PeerPools {
       const pool = new ConnectionPool(this.#deps, {
         maxConnections,
         roundTripMs,
+        timeoutMsMin: () => directory.peer((peer.relay ?? peer).nodeInfo.node)?.timeoutMsMin ?? 0,
         isConnectionError: (cause) => cause instanceof PeerError && cause.kind === "unreachable",
       });
       return new PieceReader(this.#deps, pool);

@@ -318,7 +318,8 @@ export class PieceReader {
       const gracePeriods = read.limitBytesPerSecond?.() === undefined ? PROMOTION_GRACE_PERIODS : 1;
       return nowMs - read.promotedMs >= gracePeriods * pool.latencyMs ? pool.leastLoaded() : undefined;
     }
-    if (nowMs - sentMs < SLOW_AFTER_PERIODS * pool.latencyMs) return undefined;
+    // All connections share the link's queue, so a request that waits there would be no faster on another.
+    if (nowMs - sentMs < Math.max(SLOW_AFTER_PERIODS * pool.latencyMs, pool.timeoutMsMin)) return undefined;
     // While nothing arrives at all, the link may be congested, and repeated requests add to that. So they back off.
     const isBackoffOver = nowMs - pool.lastReceivedAtMs >= 2 * (this.#suspendedAtMs - pool.lastReceivedAtMs);
     if (isBackoffOver && isStalled(pool, connection, nowMs)) {
