@@ -19,8 +19,8 @@ import type { RequestBody } from "../request/request-body.ts";
 import { type Body, lengthOf, type Reply } from "../response/reply.ts";
 import { BodyWriter, type BodyWriterDeps } from "./body-writer.ts";
 
-/** When a queued download gets its headers. Before the deadline, because an edge waits only 20 s for its hub. */
-const QUEUED_HEADERS_MS = 10_000;
+/** When a queued download gets its headers. Early, because an edge has to ask its hub twice within its own deadline. */
+const QUEUED_HEADERS_MS = 5_000;
 const QUEUED_POLL_MS = 1_000;
 
 export type ResponseContext = BodyWriterDeps & {

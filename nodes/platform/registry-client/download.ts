@@ -6,6 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { backoffMs } from "../../../shared/backoff.ts";
 import { type HttpResponse, protocolFailure } from "./http/message.ts";
 import { UnreachableError } from "./http/network-failure.ts";
+import { RemoteError } from "./remote-error.ts";
 
 /** Maximum number of consecutive attempts without progress. */
 const FAILURES_MAX = 5;
@@ -35,7 +36,7 @@ export async function* download(
   const { url } = first.response;
   let [offset, failures] = [from, 0];
   while (true) {
-    let connectionError: UnreachableError | undefined;
+    let connectionError: RemoteError | undefined;
     let isQueued = false;
     failures += 1;
     try {
@@ -52,12 +53,11 @@ export async function* download(
       // A range may be shorter than asked, and a body of unknown length may end because its connection does.
       if (response.status === 200 && response.header("content-length") !== undefined) return;
     } catch (cause) {
-      if (!(cause instanceof UnreachableError) || signal.aborted) throw cause;
+      if (!isResumable(cause, isQueued) || signal.aborted) throw cause;
       connectionError = cause;
     }
     if (offset >= size) return;
     if (isQueued) {
-      // A queued download is silent, so its idle timeout is no failure. The next request shows if the node is alive.
       failures = 0;
       yield new Uint8Array();
       await sleep(RETRY.firstMs, undefined, { signal });
@@ -68,6 +68,12 @@ export async function* download(
     if (failures > 0) await sleep(backoffMs(RETRY, failures), undefined, { signal });
     onResume?.();
   }
+}
+
+/** A queued download is silent, so its idle timeout is no failure. The next request shows whether the node is alive. */
+function isResumable(cause: unknown, isQueued: boolean): cause is RemoteError {
+  if (isQueued && cause instanceof RemoteError && cause.kind === "timedOut") return true;
+  return cause instanceof UnreachableError;
 }
 
 /** Returns a response that starts at `offset` or before it. */

@@ -1,13 +1,20 @@
+import { Readable } from "node:stream";
+import { buffer } from "node:stream/consumers";
+import { errors } from "undici";
 import { expect, onTestFinished, test } from "vitest";
+import { download } from "../../../nodes/platform/registry-client/download.ts";
+import type { HttpResponse } from "../../../nodes/platform/registry-client/http/message.ts";
+import { networkFailure } from "../../../nodes/platform/registry-client/http/network-failure.ts";
 import { HttpUpstreams } from "../../../nodes/platform/upstreams/http-upstreams.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
+import { asError } from "../../../shared/oci/errors.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { startScriptedServer } from "../../support/servers/scripted-server.ts";
 
 const bytes = Buffer.from("layer");
 
 /** Returns the chunks from a hub whose first two responses have `marks`, and end without a byte. */
-async function download(marks: object): Promise<readonly string[]> {
+async function readFromHub(marks: object): Promise<readonly string[]> {
   const headers = { "content-length": bytes.length };
   const silent = { bytes, headers: { ...headers, ...marks }, cutAfter: 0 };
   const responses = [silent, silent, { bytes, headers }];
@@ -21,9 +28,32 @@ async function download(marks: object): Promise<readonly string[]> {
 }
 
 test("an edge asks again for a download that its hub has queued, and reports the wait by empty chunks", async () => {
-  expect(await download({ "meridian-queued": "true" })).toEqual(["", "", "", "", "layer"]);
+  expect(await readFromHub({ "meridian-queued": "true" })).toEqual(["", "", "", "", "layer"]);
 });
 
 test("a download that ends without a byte, and was not queued, fails", async () => {
-  await expect(download({})).rejects.toMatchObject({ kind: "unreachable" });
+  await expect(readFromHub({})).rejects.toMatchObject({ kind: "unreachable" });
+});
+
+test("the idle timeout does not end a queued download", async () => {
+  const url = new URL("http://hub.test");
+  const timeout = networkFailure(
+    new errors.BodyTimeoutError(),
+    { method: "GET", url },
+    { idleMs: 1, proxy: undefined },
+  );
+  const silence = { [Symbol.asyncIterator]: () => ({ next: async () => await Promise.reject(asError(timeout)) }) };
+  const silences = [silence, silence];
+  const get = async (): Promise<HttpResponse> => ({
+    url,
+    status: 200,
+    header: (name) => (name === "meridian-queued" ? "true" : undefined),
+    body: silences.shift() ?? Readable.from([bytes]),
+    bytes: async () => bytes,
+    discard: () => undefined,
+  });
+
+  const chunks = download({ size: bytes.length, get, failuresMax: 1 }, new AbortController().signal);
+
+  expect(await buffer(chunks)).toEqual(bytes);
 });

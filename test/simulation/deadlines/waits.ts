@@ -1,6 +1,7 @@
 /** Each function sets up a cluster in which one wait is long or endless, and returns a request that runs into it. */
 import { onTestFinished } from "vitest";
 import { SimDisk } from "../../../cluster-sim/ports/sim-disk.ts";
+import { detach } from "../../../nodes/cluster/runtime/deadline.ts";
 import { BLOB_FETCHES_MAX } from "../../../nodes/cluster/transfer/transfer-scheduler.ts";
 import type { BlobStore } from "../../../nodes/ports/blob-store.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
@@ -43,7 +44,7 @@ export async function upstreamSlot(name: string): Promise<TimedRequest> {
   hub.bytesPerMs = 10;
   hub.fault = ({ node }) => (node === eu.name ? undefined : new UpstreamError("unreachable", "no route"));
   await pullManifest(eu);
-  void Promise.allSettled(OTHERS.map(async (other) => await eu.pulling(APP, other)));
+  detach(Promise.all(OTHERS.map(async (other) => await eu.pulling(APP, other))));
   await cluster.world.runFor(2_000);
   return { world: cluster.world, at: cluster.at(name), path: CACHED };
 }
@@ -66,7 +67,7 @@ export async function peerSlot(): Promise<TimedRequest> {
     return { ...calls, readBlob: (...read) => trickle(calls.readBlob(...read)) };
   });
   await world.runFor(5_000);
-  void Promise.allSettled(OTHERS.map(async (other) => await us.pulling(REPO, other)));
+  detach(Promise.all(OTHERS.map(async (other) => await us.pulling(REPO, other))));
   await world.runFor(1_000);
   return { world, at: us, path: PUSHED };
 }
@@ -192,7 +193,7 @@ export async function busySession(): Promise<TimedRequest> {
     await world.delay(FOR_EVER_MS);
     yield LAYER;
   };
-  void uploads.append({ repo: REPO, id, body: stalled(), range: undefined, signal: SIGNAL });
+  detach(uploads.append({ repo: REPO, id, body: stalled(), range: undefined, signal: SIGNAL }));
   return { world, at: eu, method: "PATCH", path: `/v2/app/blobs/uploads/${id}`, body: LAYER };
 }
 
