@@ -1,3 +1,4 @@
+import { METHODS } from "node:http";
 import type { Socket } from "node:net";
 import { DRAIN_MS_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -45,7 +46,7 @@ const FAILURES: ReadonlyMap<string, ParseFailure> = new Map([
 type ParseError = { readonly code?: string; readonly rawPacket?: unknown; readonly bytesParsed?: number };
 
 export type MalformedDeps = Pick<Ports, "timers" | "telemetry"> & {
-  readonly pipelining: Pick<Pipelining, "isResponding" | "deferUntilResponded">;
+  readonly pipelining: Pick<Pipelining, "isResponding" | "deferUntilResponded" | "incompleteRequest">;
 };
 
 /**
@@ -64,14 +65,22 @@ export function rejectMalformed(error: ParseError, socket: Socket, deps: Malform
   }
   const failure = FAILURES.get(error.code ?? "") ?? MALFORMED;
   telemetry.count("meridian_http_rejected_total", { reason: failure.reason });
-  writeRawError(socket, failure, timers, isHead(error));
+  const request = pipelining.incompleteRequest(socket);
+  const omitsBody = request === undefined ? mayBeHead(error) : request.method === "HEAD";
+  writeRawError(socket, failure, timers, omitsBody);
 }
 
-/** Node reports only the packet in which parsing failed. Earlier requests in it end with an empty line. */
-function isHead({ rawPacket, bytesParsed }: ParseError): boolean {
-  if (!Buffer.isBuffer(rawPacket)) return false;
-  const requests = rawPacket.toString("latin1", 0, bytesParsed).trim().split("\r\n\r\n");
-  return /^HEAD(?: |$)/.test(requests.at(-1) ?? "");
+/**
+ * Until a request's headers are complete, Node does not tell its method. It reports only the packet in which parsing
+ * failed, and none after a timeout. So a request counts as a HEAD unless that packet shows another method.
+ */
+function mayBeHead({ code, rawPacket, bytesParsed }: ParseError): boolean {
+  if (code === "HPE_INVALID_METHOD") return false;
+  if (!Buffer.isBuffer(rawPacket)) return true;
+  // The headers of earlier requests end with an empty line, but the last one's body may still precede this request.
+  const text = rawPacket.toString("latin1", 0, bytesParsed).trim().split("\r\n\r\n").at(-1) ?? "";
+  const [firstWord = ""] = text.split(" ", 1);
+  return !METHODS.includes(firstWord) || text.includes("HEAD");
 }
 
 export function rejectConnectMethod(socket: Socket, deps: Omit<MalformedDeps, "telemetry">): void {
@@ -100,8 +109,8 @@ function writeRawError(
   const body = JSON.stringify(errorDocument(new RegistryError(code, undefined, { message })));
   const head = [
     `HTTP/1.1 ${status} ${phrase}`,
-    "Content-Type: application/json",
-    `Content-Length: ${Buffer.byteLength(body)}`,
+    // Without a length the response ends with the connection, which is valid for every method.
+    ...(omitsBody ? [] : ["Content-Type: application/json", `Content-Length: ${Buffer.byteLength(body)}`]),
     "Connection: close",
   ].join("\r\n");
   socket.end(`${head}\r\n\r\n${omitsBody ? "" : body}`);

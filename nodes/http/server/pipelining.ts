@@ -3,7 +3,7 @@
  * pipelined began at once, a few connections would hold thousands of files and buffers for a client that reads nothing.
  */
 
-import type { ServerResponse } from "node:http";
+import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { invariant } from "../../../shared/invariant.ts";
 
@@ -64,6 +64,12 @@ export class Pipelining {
       if (socket.writable) start?.();
       else this.leave(socket);
     });
+  }
+
+  /** The request on `socket` whose headers have arrived, but not all of its body. */
+  incompleteRequest(socket: Socket): IncomingMessage | undefined {
+    const request = this.#connections.get(socket)?.latest.req;
+    return request?.complete === false ? request : undefined;
   }
 
   /** Whether a response is partially written to `socket`. */
