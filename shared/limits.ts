@@ -140,6 +140,11 @@ export const STOP_GRACE_MS_MAX = 20_000;
 export const SHUTDOWN_GRACE_MS_MAX = 24 * 60 * 60 * 1000;
 export const HEADERS_TIMEOUT_MS = 15_000;
 export const KEEP_ALIVE_MS = 75_000;
+/**
+ * A proxy must be the one that closes an idle connection, or a request that it sends at that moment fails. Google's
+ * Application Load Balancers keep theirs for a fixed 600 s, and their manual recommends this value.
+ */
+export const KEEP_ALIVE_BEHIND_PROXY_MS = 620_000;
 
 export const BLOB_READ_CHUNK_BYTES = 256 * KIB;
 

@@ -98,6 +98,8 @@ httpRoute:
   host: ""
   # The Gateway's HTTPS listener, such as [{ name: public, sectionName: https }].
   parentRefs: []
+  # 0s is no limit: a large layer outlasts a gateway's default. "" leaves the field out, for GKE, which refuses it.
+  requestTimeout: 0s
   annotations: {}
 
 # Needed with S3 too, for metadata and uploads in progress.

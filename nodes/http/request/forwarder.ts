@@ -13,6 +13,7 @@ import type { TLSSocket } from "node:tls";
 import type { buildConnector, Dispatcher, Pool } from "undici";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { isLoopbackHost } from "../../../shared/host-port.ts";
+import { KEEP_ALIVE_MS } from "../../../shared/limits.ts";
 import { LINK_LOCAL_SUBNETS } from "../../../shared/link-local.ts";
 import { FORWARDED_BY, type RequestSource } from "./request-source.ts";
 
@@ -99,7 +100,8 @@ export class Forwarder {
         : [`https://${to.peer}`, connectorOf(this.#tls, to)];
     return this.#pools.getOrInsertComputed(
       `${to.node} ${origin}`,
-      () => new undici.Pool(origin, { connect, allowH2: false }),
+      // A node behind a proxy offers ten minutes, in which a firewall between regions may forget an idle connection.
+      () => new undici.Pool(origin, { connect, allowH2: false, keepAliveMaxTimeout: KEEP_ALIVE_MS }),
     );
   }
 }

@@ -19,6 +19,7 @@ import {
   CONNECTIONS_PER_CLIENT_MAX,
   HEADER_BYTES_MAX,
   HEADERS_TIMEOUT_MS,
+  KEEP_ALIVE_BEHIND_PROXY_MS,
   KEEP_ALIVE_MS,
   OPS_CONNECTIONS_MAX,
   REQUEST_TARGET_LENGTH_MAX,
@@ -264,7 +265,7 @@ async function open(
 }
 
 function createApp(
-  { headersTimeoutMs = HEADERS_TIMEOUT_MS, tls }: HttpDeps,
+  { headersTimeoutMs = HEADERS_TIMEOUT_MS, tls, trustedProxies = [] }: HttpDeps,
   router: Router,
   onMalformed: (error: { readonly code?: string }, socket: Socket) => void,
 ): FastifyInstance {
@@ -287,7 +288,7 @@ function createApp(
     exposeHeadRoutes: false,
     requestTimeout: 0,
     connectionTimeout: 0,
-    keepAliveTimeout: KEEP_ALIVE_MS,
+    keepAliveTimeout: trustedProxies.length > 0 ? KEEP_ALIVE_BEHIND_PROXY_MS : KEEP_ALIVE_MS,
     forceCloseConnections: "idle",
     return503OnClosing: false,
     trustProxy: false,

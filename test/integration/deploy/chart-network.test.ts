@@ -51,6 +51,19 @@ describe("the chart's network", needs("helm"), () => {
     });
   });
 
+  test.for([
+    { requestTimeout: "1h30m", rule: { timeouts: { request: "1h30m" } } },
+    { requestTimeout: "", rule: {} },
+    // As after `helm upgrade --reuse-values` from a chart without the key.
+    { requestTimeout: null, rule: { timeouts: { request: "0s" } } },
+  ])("with the requestTimeout $requestTimeout gives the HTTPRoute $rule", async ({ requestTimeout, rule }) => {
+    const rendered = await render({ httpRoute: { ...httpRoute, requestTimeout }, service: { port: 8443 } });
+
+    expect(ofKind(rendered, "HTTPRoute")).toHaveProperty("0.spec.rules", [
+      { backendRefs: [{ name: "eu-meridian", port: 8443 }], ...rule },
+    ]);
+  });
+
   test("serves the shared host beside the region's, under one certificate or two", async () => {
     const sharedUrl = "https://Registry.example.com:8443/";
     const [own, shared] = ["eu.example.com", "registry.example.com"];

@@ -2,6 +2,7 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 
+import { field, RawConnection, requestHead } from "../../support/clients/raw-http.ts";
 import { requestWith } from "../../support/fixtures/certificates.ts";
 import { CERTIFICATE } from "../../support/fixtures/tls-server.ts";
 import { type ConfiguredNode, startConfiguredNode } from "../../support/servers/configured-node.ts";
@@ -37,3 +38,17 @@ test("X-Forwarded-For of anybody else is ignored", async () => {
 
   expect([await startUploadFor(node, "192.0.2.1"), await startUploadFor(node, "192.0.2.2")]).toEqual([202, 429]);
 });
+
+test.for([
+  { trustedProxies: [], seconds: 75 },
+  { trustedProxies: ["127.0.0.1"], seconds: 620 },
+])(
+  "with the proxies $trustedProxies, an idle connection is kept for $seconds s",
+  async ({ trustedProxies, seconds }) => {
+    await using node = await startNode(trustedProxies, {});
+    using connection = await RawConnection.open(node.client.port, TLS_THREADS === undefined ? undefined : CERTIFICATE);
+    await connection.write(requestHead("GET", "/v2/"));
+
+    expect(field(await connection.reply(), "keep-alive")).toBe(`timeout=${seconds}`);
+  },
+);

@@ -17,6 +17,7 @@ spec:
   rules:
     - backendRefs:
         - { name: {{ include "meridian.name" . }}, port: {{ .Values.service.port }} }
-      # No limit: a large layer outlasts a gateway's default.
-      timeouts: { request: 0s }
+      {{- with dig "requestTimeout" "0s" $route }}
+      timeouts: { request: {{ . }} }
+      {{- end }}
 {{- end }}
