@@ -22,7 +22,7 @@ async function secondsIn(statFile: string): Promise<number> {
   return (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND;
 }
 
-export async function residentMiB(pid: number, field: "VmRSS" | "RssAnon" = "VmRSS"): Promise<number> {
+export async function residentMiB(pid: number, field: "VmRSS" | "VmHWM" | "RssAnon" = "VmRSS"): Promise<number> {
   const status = await readFile(`/proc/${pid}/status`, "utf8");
   const kib = new RegExp(`^${field}:\\s+(\\d+) kB$`, "m").exec(status)?.[1];
   return Number(kib) / 1024;

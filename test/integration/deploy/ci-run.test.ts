@@ -118,6 +118,12 @@ describe(".ci/run", needs("linux"), () => {
     });
   });
 
+  test("installs a current Go only with --full, and only if the machine has none", async () => {
+    const runs = [await ciRun(["--full"], {}, "go"), await ciRun(["--full"]), await ciRun([], {}, "go")];
+
+    expect(runs.map(({ stdout }) => stdout.includes("installing go-nocgo"))).toEqual([true, false, false]);
+  });
+
   test("says first how to get micromamba, if a program must be installed with it", async () => {
     const { stderr } = await ciRun([], {}, "cosign");
 

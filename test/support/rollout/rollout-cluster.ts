@@ -29,7 +29,11 @@ const POLICY = {
 };
 
 /** What is left out stays as `init` and `join` write it. */
-type Settings = { readonly tlsThreads?: number | undefined; readonly logLevel?: "error" };
+type Settings = {
+  readonly tlsThreads?: number | undefined;
+  readonly logLevel?: "error";
+  readonly storage?: object | undefined;
+};
 
 export type RolloutNode = AsyncDisposable & {
   readonly host: string;
@@ -87,13 +91,18 @@ export async function startRolloutCluster(folder: string, settings: Settings = {
 /** Runs `init` or `join` with the flags for a folder and ports. */
 type SetUp = (flags: readonly string[]) => Promise<unknown>;
 
-async function startNode(folder: string, setUp: SetUp, { tlsThreads, logLevel }: Settings): Promise<RolloutNode> {
+async function startNode(
+  folder: string,
+  setUp: SetUp,
+  { tlsThreads, logLevel, storage }: Settings,
+): Promise<RolloutNode> {
   const [port, peerPort, opsPort] = [await reservedPort(), await reservedPort(), await reservedPort()];
   await setUp(["--dir", folder, "--ports", `${port},${peerPort},${opsPort}`]);
   const files = { config: join(folder, "config.yaml"), log: join(folder, "log"), fullDiskMarker: join(folder, "full") };
   const config = parseDocument(await readFile(files.config, "utf8"));
   if (tlsThreads !== undefined) config.setIn(["tls", "threads"], tlsThreads);
   if (logLevel !== undefined) config.setIn(["log", "level"], logLevel);
+  if (storage !== undefined) config.set("storage", storage);
   await writeFile(files.config, config.toString());
 
   const [registry, ops] = [`${HOST}:${port}`, `${HOST}:${opsPort}`];

@@ -10,6 +10,7 @@
  */
 import { spawnSync } from "node:child_process";
 import { networkInterfaces } from "node:os";
+import { join } from "node:path";
 import process from "node:process";
 import { codeOf } from "../../../nodes/platform/system/system-error.ts";
 
@@ -42,6 +43,7 @@ export type RequirementName =
   | "crane"
   | "curl"
   | "go"
+  | "currentgo"
   | "haproxy"
   | "nginx"
   | "gdnsd"
@@ -57,6 +59,7 @@ type Requirement = {
 
 const PROBE_TIMEOUT_MS = 20_000;
 const FIRST_RELEASE_COMMIT = "4976a135";
+const CONTAINERD_CLIENT = join(import.meta.dirname, "../containerd-client");
 const AVAILABLE: Availability = { available: true, reason: "" };
 
 function absent(reason: string): Availability {
@@ -173,6 +176,11 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
     requiredBy: "REQUIRE_TOOLS",
     remedy: "apt-get install golang-go",
     probe: () => probeProgram("go", ["version"], "Go does not run"),
+  },
+  currentgo: {
+    requiredBy: "REQUIRE_TOOLS",
+    remedy: "micromamba install -c conda-forge go-nocgo",
+    probe: () => probeProgram("go", ["-C", CONTAINERD_CLIENT, "list", "-m"], "Go is too old for containerd's library"),
   },
   haproxy: {
     requiredBy: "REQUIRE_TOOLS",
