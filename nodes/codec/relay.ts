@@ -66,8 +66,9 @@ export function forwardRequestFromMessage(message: ForwardRequest__Output): [Nod
   if (!isNodeId(node)) throw new MalformedMessageError("a request names no node");
   if (have) return [node, { kind: "have", ...haveRequestFromMessage(have) }];
   if (hold) return [node, { kind: "hold", request: holdRequestFromMessage(hold) }];
-  if (image)
+  if (image) {
     return [node, { kind: "describeImage", ...imageRequestFromMessage(image), lease: leaseFromMessage(image) }];
+  }
   if (report) return [node, { kind: "report", detail: report.brief ? "brief" : undefined }];
   throw new MalformedMessageError("a request has no call to forward");
 }

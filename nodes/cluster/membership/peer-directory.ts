@@ -248,9 +248,11 @@ export class PeerDirectory {
     };
     const onStalledChanged = (): void => {
       const fields = { address, peer: this.#viewOf(address)?.info?.node };
-      if (this.#links.get(address)?.isStalled === true)
+      if (this.#links.get(address)?.isStalled === true) {
         telemetry.log("warn", "a peer answers, but no layers arrive from it", fields);
-      else telemetry.log("info", "the link to a peer is no longer stalled", fields);
+      } else {
+        telemetry.log("info", "the link to a peer is no longer stalled", fields);
+      }
       this.#reachable = undefined;
       this.#notifyListeners();
     };

@@ -1,3 +1,4 @@
+import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { systemClock } from "../../../nodes/platform/system/system-clock.ts";
 import { readStored } from "../../../nodes/storage/blobs/sendfile.ts";
@@ -14,7 +15,7 @@ test("the hashes that run beside downloads together take one chunk per iteration
     sleeps.total += 1;
     sleeps.running += 1;
     sleeps.mostAtOnce = Math.max(sleeps.mostAtOnce, sleeps.running);
-    await new Promise((resolve) => void setImmediate(resolve));
+    await setImmediate();
     sleeps.running -= 1;
   };
   const verified = new VerifiedBlobs(systemClock, { sleep });

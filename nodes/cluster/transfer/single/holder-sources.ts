@@ -117,10 +117,10 @@ export class HolderSources {
     const { peers, detours } = await blobPaths(this.#deps, repo, digest);
     const isFirst = !this.#hasSearched;
     this.#hasSearched = true;
-    let isIncomplete = false;
+    let unanswered = 0;
     const onFound: HolderQuery["onFound"] = (member, [blob]) => this.#onHolderFound({ member, blob });
     const onUnanswered = ({ nodeInfo }: ReachablePeer): void => {
-      isIncomplete = true;
+      unanswered += 1;
       paths.reportTimeout(nodeInfo.node);
     };
     const fanout = HOLDERS_QUERIED_MAX * 2 ** (round - 1);
@@ -133,7 +133,7 @@ export class HolderSources {
     this.abandonSpeculativeRead();
     if (isFirst) peersLeft += this.#peersByName.size === 0 ? await ask(detours) : detours.length;
     if (this.#peersByName.size === 0) await searchConnectingPeers(query, this.#deps, ending);
-    return { peersLeft, isIncomplete: isIncomplete || paths.hasPausedMember };
+    return { peersLeft, isIncomplete: unanswered > 0 || paths.hasPausedMember };
   }
 
   async nearestAuthor(): Promise<ReachablePeer | undefined> {
