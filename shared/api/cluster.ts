@@ -100,7 +100,7 @@ export const MemberSchema = Type.Object({
   brokenLinks: Type.Optional(
     Type.Array(BrokenLinkSchema, { description: "Its links that are stalled, or down with a detour, if any." }),
   ),
-  via: Type.Optional(text("The member through which the answering node reaches it, while their own link is down.")),
+  via: Type.Optional(text("The member through which the answering node reaches it, while their own link is broken.")),
   unlisted: Type.Optional(
     Type.Array(UnlistedSchema, { description: "Members missing from the backend list of one of its load balancers." }),
   ),

@@ -57,7 +57,8 @@ function* linkAlerts(member: MemberJson, self: string, lag: LagJson["entries"]):
     yield critical("not-a-member", `${node} ${how} the cluster, and no other node takes its changes`, { node, advice });
   } else if (member.reachability !== "reachable") {
     const cause = `${self} has not reached it for ${formatDuration(member.forMs)}`;
-    yield critical("unreachable", `${node} is unreachable`, { node, cause });
+    if (member.via === undefined) yield critical("unreachable", `${node} is unreachable`, { node, cause });
+    else yield warning("unreachable", `the direct link to ${node} is down`, { node, cause });
   } else if (!hasReported(member)) {
     const advice = `meridian status --node ${node} waits longer for it`;
     yield warning("no-report", `${node} did not report its state in time`, { node, advice });

@@ -24,6 +24,7 @@ const PROBE_TIMEOUT_MS = 15_000;
 
 export type DownloadMonitorDeps = Pick<Ports, "clock" | "timers"> & {
   readonly tasks: Tasks;
+  readonly stopping: AbortSignal;
   /** Returns the time in which the peer should answer; `undefined` while it is unreachable. */
   readonly timeoutMsMin: () => number | undefined;
   readonly onStalledChanged: () => void;
@@ -61,8 +62,10 @@ export class DownloadMonitor {
         const open: OpenDownload = (signal, via) => link.readBlob(digest, offset, signal, { ...options, ...via });
         return this.#watch(open, outer, options, readsStoredBlob(options) ? { digest, repo: options.repo } : undefined);
       },
-      readBatch: (request, outer, options) =>
-        this.#watch((signal, via) => link.readBatch(request, signal, via), outer, options),
+      readBatch: (request, outer, options) => {
+        const stored = request.isRelayed ? undefined : request.blobs.find(({ size }) => size > BULK_BYTES);
+        return this.#watch((signal, via) => link.readBatch(request, signal, via), outer, options, stored);
+      },
       readUpload: (upload, outer, options) =>
         this.#watch((signal, via) => link.readUpload(upload, signal, via), outer, options),
       close: () => {
@@ -145,7 +148,11 @@ export class DownloadMonitor {
 
   #check(): void {
     const { clock, tasks, timeoutMsMin } = this.#deps;
-    if (timeoutMsMin() === undefined) return this.#setFailedChecks(0);
+    if (timeoutMsMin() === undefined) {
+      // A read hangs on a link that is down, too. A stall that was found before stays, since such a link may flap.
+      if (!this.isStalled) this.#setFailedChecks(0);
+      return;
+    }
     const dueMs = clock.monotonicMs() - this.#periodMs();
     const hung = this.#downloads.values().find(({ stored, waitingSinceMs }) => stored && waitingSinceMs <= dueMs);
     this.#lastHungRead = hung?.stored ?? this.#lastHungRead;

@@ -35,8 +35,10 @@ export type Peer = {
   readonly roundTripMs: number | undefined;
   /** The shortest timeout that suits the link's current delay. It is seconds while a long queue is full. */
   readonly timeoutMsMin: number;
-  /** Whether the link answers calls, but delivers no blobs. */
+  /** Whether the link answers handshakes, but delivers no blobs. */
   readonly isStalled: boolean;
+  /** Whether its metadata connection is stalled too. */
+  readonly hasStalledCalls?: boolean;
   /** Monotonic time at which the reachability last changed. */
   readonly sinceMs: number;
 };
@@ -213,6 +215,11 @@ export class PeerDirectory {
     for (const { address } of this.#reachability.membersNamed(node)) this.#links.get(address)?.abortHungDownloads();
   }
 
+  /** Finds out whether the link is stalled, after a call has failed on it. */
+  probeCalls(address: PeerAddress): void {
+    this.#links.get(address)?.probeCalls();
+  }
+
   /** Reports that a stream with the peer ended with an error, or fell silent. */
   reportBroken(address: PeerAddress): void {
     this.#dispatch({ kind: "broken", address, nowMs: this.#nowMs() });
@@ -257,7 +264,15 @@ export class PeerDirectory {
       this.#notifyListeners();
     };
     const dial = (): PeerLink => peers.dial(address);
-    return new RedialedLink({ clock, timers, tasks: this.#tasks, dial, timeoutMsMin, onStalledChanged });
+    return new RedialedLink({
+      clock,
+      timers,
+      tasks: this.#tasks,
+      stopping: this.#stopping.signal,
+      dial,
+      timeoutMsMin,
+      onStalledChanged,
+    });
   }
 
   #wake(): void {
@@ -444,9 +459,19 @@ export class PeerDirectory {
   }
 }
 
-function toPeer(view: AddressView<NodeInfo>, { link, isStalled }: RedialedLink): Peer {
+function toPeer(view: AddressView<NodeInfo>, { link, isStalled, hasStalledCalls }: RedialedLink): Peer {
   const { info, address, reachability, roundTripMs, timeoutMsMin, sinceMs } = view;
-  return { nodeInfo: info, address, link, reachability, roundTripMs, timeoutMsMin, isStalled, sinceMs };
+  return {
+    nodeInfo: info,
+    address,
+    link,
+    reachability,
+    roundTripMs,
+    timeoutMsMin,
+    isStalled,
+    hasStalledCalls,
+    sinceMs,
+  };
 }
 
 export function isReachable(member: Peer): member is ReachablePeer {

@@ -9,13 +9,19 @@
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { NodeInfo, PeerLink } from "../../ports/peers.ts";
 import type { Timer } from "../../ports/timers.ts";
+import { CallProbe } from "./call-probe.ts";
 import { DownloadMonitor, type DownloadMonitorDeps } from "./download-monitor.ts";
 
 /** A link that has received a byte within this time counts as delivering. */
 const DELIVERING_MS = 1_500;
 
 type Deps = DownloadMonitorDeps & { readonly dial: () => PeerLink };
-type Attempt = { readonly monitor: DownloadMonitor; handshakes: number; hasAnswered: boolean };
+type Attempt = {
+  readonly monitor: DownloadMonitor;
+  readonly calls: CallProbe;
+  handshakes: number;
+  hasAnswered: boolean;
+};
 
 export class RedialedLink {
   readonly #deps: Deps;
@@ -34,7 +40,15 @@ export class RedialedLink {
   }
 
   get isStalled(): boolean {
-    return this.#current.monitor.isStalled;
+    return this.#current.monitor.isStalled || this.hasStalledCalls;
+  }
+
+  get hasStalledCalls(): boolean {
+    return this.#current.calls.isStalled;
+  }
+
+  probeCalls(): void {
+    this.#current.calls.request();
   }
 
   hasDeliveredWithin(periodMs: number): boolean {
@@ -49,6 +63,7 @@ export class RedialedLink {
       if (!this.#current.hasAnswered && this.#replaced.delete(attempt)) this.#replaceWith(attempt);
       if (attempt !== this.#current) throw new PeerError("unreachable", "the link was replaced");
       attempt.hasAnswered = true;
+      attempt.calls.onHandshake();
       return info;
     } finally {
       attempt.handshakes -= 1;
@@ -63,7 +78,8 @@ export class RedialedLink {
 
   /** Fails the downloads, unless the link is delivering. */
   abortHungDownloads(): void {
-    if (this.isStalled || !this.hasDeliveredWithin(DELIVERING_MS)) this.#current.monitor.abortDownloads();
+    const { monitor } = this.#current;
+    if (monitor.isStalled || !monitor.hasDeliveredWithin(DELIVERING_MS)) monitor.abortDownloads();
   }
 
   close(): void {
@@ -73,7 +89,8 @@ export class RedialedLink {
   }
 
   #dial(): Attempt {
-    return { monitor: new DownloadMonitor(this.#deps, this.#deps.dial()), handshakes: 0, hasAnswered: false };
+    const monitor = new DownloadMonitor(this.#deps, this.#deps.dial());
+    return { monitor, calls: new CallProbe(this.#deps, monitor.link), handshakes: 0, hasAnswered: false };
   }
 
   #replaceWith(attempt: Attempt): void {

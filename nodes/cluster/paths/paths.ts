@@ -27,7 +27,7 @@ const TIMED_OUT_TTL_MS = 30_000;
 const PAUSE_MS_MAX = 13_000;
 
 export type PathsDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
-  readonly directory: Pick<PeerDirectory, "reachable" | "peers" | "onChanged" | "abortHungDownloads">;
+  readonly directory: Pick<PeerDirectory, "reachable" | "peers" | "onChanged" | "abortHungDownloads" | "probeCalls">;
   readonly membership: Pick<Membership, "members" | "onChanged">;
   readonly workers: Pick<Workers, "add" | "begin">;
 };
@@ -39,11 +39,11 @@ export class Paths {
   /** For each member that needs a detour, the answers of the relays that reach it. */
   readonly #answers = new Map<NodeId, Map<NodeId, ReachedPeer>>();
   readonly #timedOutAtMs = new Map<NodeId, number>();
-  /** For each member without any path, when it lost the last one. */
+  /** For each member, when it last lost a path, or else became known. */
   #lostAtMs = new Map<NodeId, number>();
   #detours: readonly Detour[] = [];
-  /** The paths of which the listeners were last told, each with whether it was stalled. */
-  #names: ReadonlySet<string> = new Set();
+  /** The paths of which the listeners were last told, by name and state, and the member to which each leads. */
+  #names: ReadonlyMap<string, NodeId> = new Map();
   readonly #relaysBeingAsked = new Set<NodeId>();
   #relayOffset = 0;
   readonly #needed = new Notifier();
@@ -67,12 +67,15 @@ export class Paths {
     });
   }
 
-  /** Like `PeerDirectory.reachable`, followed by the best detour to each member that has no direct link. */
+  /** Like `PeerDirectory.reachable`, with the best detour in place of each link that is down or stalled. */
   reachable(): readonly ReachablePeer[] {
     const direct = this.#deps.directory.reachable();
     if (this.#detours.length === 0) return direct;
     const byNode = new Map<NodeId, ReachablePeer>();
-    for (const peer of [...direct, ...this.#detours]) byNode.getOrInsert(peer.nodeInfo.node, peer);
+    const all = [...direct, ...this.#detours].toSorted(
+      (left, right) => Number(left.isStalled) - Number(right.isStalled),
+    );
+    for (const peer of all) byNode.getOrInsert(peer.nodeInfo.node, peer);
     return [...byNode.values()];
   }
 
@@ -85,14 +88,16 @@ export class Paths {
     return this.#detours.filter(({ isStalled }) => !isStalled);
   }
 
-  /** Whether some member lost its last path so recently that it may be back in a moment. */
-  get hasPausedMember(): boolean {
+  /** Reports whether a member to which none of `usable` leads lost a path so recently that it may be back soon. */
+  hasPausedMember(usable: readonly ReachablePeer[]): boolean {
     const nowMs = this.#deps.clock.monotonicMs();
-    return this.#lostAtMs.values().some((lostAtMs) => nowMs - lostAtMs < PAUSE_MS_MAX);
+    const reached = new Set(usable.map(({ nodeInfo }) => nodeInfo.node));
+    return this.#lostAtMs.entries().some(([node, lostAtMs]) => nowMs - lostAtMs < PAUSE_MS_MAX && !reached.has(node));
   }
 
   /** Reports that a call got no answer although the peer counts as reachable, so that detours are found early. */
-  reportTimeout(node: NodeId): void {
+  reportTimeout({ nodeInfo: { node }, address }: ReachablePeer): void {
+    this.#deps.directory.probeCalls(address);
     this.#timedOutAtMs.set(node, this.#deps.clock.monotonicMs());
     if (!this.#answers.has(node)) this.#update();
   }
@@ -100,11 +105,12 @@ export class Paths {
   /** Returns the links that are stalled, or that are down and have a detour. */
   brokenLinks(): readonly BrokenLink[] {
     const links: BrokenLink[] = [];
+    const direct = new Set(this.#deps.directory.reachable().map(({ nodeInfo }) => nodeInfo.node));
     for (const { nodeInfo, isStalled, relay } of this.reachable()) {
       if (relay === undefined && !isStalled) continue;
       const detours = this.detours().filter((detour) => detour.nodeInfo.node === nodeInfo.node);
       const relays = detours.map((detour) => detour.relay.nodeInfo.node);
-      links.push({ node: nodeInfo.node, stalled: relay === undefined, relays });
+      links.push({ node: nodeInfo.node, stalled: direct.has(nodeInfo.node), relays });
     }
     return links;
   }
@@ -158,15 +164,15 @@ export class Paths {
     this.#updateNeeded(members.difference(dead));
     this.#detours = this.#buildDetours();
 
-    const lost = members.difference(new Set(this.reachable().map(({ nodeInfo }) => nodeInfo.node)));
-    const lostAtMs = (node: NodeId): number =>
-      this.#lostAtMs.get(node) ?? (dead.has(node) ? Number.NEGATIVE_INFINITY : clock.monotonicMs());
-    this.#lostAtMs = new Map(lost.values().map((node) => [node, lostAtMs(node)]));
-
     const before = this.#names;
     const all = [...directory.reachable(), ...this.#detours];
-    this.#names = new Set(all.map((path) => `${pathName(path)} ${path.isStalled}`));
-    const hasNewPath = !this.#names.isSubsetOf(before);
+    this.#names = new Map(all.map((path) => [`${pathName(path)} ${path.isStalled}`, path.nodeInfo.node]));
+    for (const [name, node] of before) if (!this.#names.has(name)) this.#lostAtMs.set(node, clock.monotonicMs());
+    const lostAtMs = (node: NodeId): number =>
+      this.#lostAtMs.get(node) ?? (dead.has(node) ? Number.NEGATIVE_INFINITY : clock.monotonicMs());
+    this.#lostAtMs = new Map(members.values().map((node) => [node, lostAtMs(node)]));
+
+    const hasNewPath = this.#names.keys().some((name) => !before.has(name));
     if (!hasLinkChanged && !hasNewPath && before.size === this.#names.size) return;
     for (const gauge of [this.#detoursGauge, this.#stalledGauge]) gauge.keepOnly(new Set());
     for (const { node, stalled, relays } of this.brokenLinks()) {

@@ -191,7 +191,9 @@ export class Replicate {
   /** Reports the reachable peers and their round trips to the state machine. */
   #refreshPeers(): void {
     const nowMs = this.#nowMs();
-    const reachable = new Map(this.#deps.directory.reachable().map((member) => [member.address, member]));
+    // Without its stalled link, the ops of a peer come through another.
+    const usable = this.#deps.directory.reachable().filter(({ hasStalledCalls }) => hasStalledCalls !== true);
+    const reachable = new Map(usable.map((member) => [member.address, member]));
     this.#replan([...reachable.values()], nowMs);
     for (const peer of this.#reported.keys()) {
       if (reachable.has(peer)) continue;
@@ -331,7 +333,10 @@ export class Replicate {
     const nowMs = this.#nowMs();
     if (end === "refused") this.#dispatch({ kind: "refused", peer, origin: member.nodeInfo.origin, nowMs });
     else this.#dispatch({ kind: "ended", peer, nowMs });
-    if (end === "broken") this.#deps.directory.reportBroken(peer);
+    if (end === "broken") {
+      this.#deps.directory.probeCalls(peer);
+      this.#deps.directory.reportBroken(peer);
+    }
   }
 
   #streamDeps(): InboundStreamDeps {

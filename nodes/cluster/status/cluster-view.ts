@@ -92,7 +92,7 @@ export type ObservedMember = {
   readonly readOnly?: true;
   readonly caKey?: true;
   readonly reachability: LinkState;
-  /** The relay through which the node answers while its link is down. */
+  /** The relay through which the node answers while its link is down or stalled. */
   readonly via?: NodeId;
   /** Set if the node answers, but counts as unreachable because its version is too old. */
   readonly tooOld?: OutdatedPeer;

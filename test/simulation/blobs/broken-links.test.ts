@@ -179,6 +179,18 @@ describe("a slow holder is not gone", () => {
     expect(await ap.pull(REPO, LAYER)).toBeLessThan(16_000 - afterMs);
   });
 
+  test("a pull waits out a cut if the only relay is never for its layer", async () => {
+    const { cluster, world, network, eu, ap } = await pushed();
+    await cluster.apply({ replication: [NEVER_US] });
+    network.cut(eu.name, ap.name);
+    await world.runFor(4_000);
+    const healing = world.delay(4_000).then(() => network.heal(eu.name, ap.name));
+
+    await world.run(Promise.all([ap.pulling(REPO, LAYER), healing]));
+
+    expect(cluster.wanBytes("eu", "ap")).toBe(LAYER.length);
+  });
+
   test("a link whose round trip jumps to 4 s stays usable", async () => {
     const { cluster, world, network, eu, ap } = await pushed(["eu-1", "ap-1"]);
     network.lay(eu.name, ap.name, { latencyMs: 4_000 });
@@ -241,6 +253,33 @@ describe("a link that passes calls, but no layers", () => {
     network.heal(eu.name, ap.name);
     await world.runFor(2_000);
     expect([brokenLinksOf(ap), gauge()]).toEqual([undefined, 0]);
+  });
+
+  test("is also found and avoided if only handshakes pass, as when no TLS connection can be opened", async () => {
+    const writeConcern = { regions: 3, timeout: "15s", onTimeout: "fail" } as const;
+    const { cluster, world, network, eu, ap } = await start(THREE, { replication: [{ ...LAZY, writeConcern }] });
+    network.cutOneWay(eu.name, ap.name, ["metadata", "blobs"]);
+    await world.runFor(30_000);
+    expect(brokenLinksOf(ap)).toEqual([{ node: "eu-1", stalled: true, relays: ["us-1"] }]);
+
+    await push(eu, "app:v1", LAYER);
+    expect(cluster.holders(LAYER)).toEqual(THREE);
+
+    network.heal(eu.name, ap.name);
+    await world.runFor(2_000);
+    expect(brokenLinksOf(ap)).toBeUndefined();
+  });
+
+  test("is found by a batch of small layers", async () => {
+    const { cluster, world, network, eu, ap } = await start();
+    const small = bytesOf(100_000);
+    await push(eu, "app:v1", small);
+    network.cutOneWay(eu.name, ap.name, ["blobs"]);
+
+    await cluster.apply({ replication: [EAGER_IN_AP] });
+    await world.runFor(12_000);
+
+    expect(cluster.holders(small)).toEqual(["eu-1", "ap-1"]);
   });
 
   test("makes no image pullable", async () => {

@@ -119,9 +119,9 @@ export class HolderSources {
     this.#hasSearched = true;
     let unanswered = 0;
     const onFound: HolderQuery["onFound"] = (member, [blob]) => this.#onHolderFound({ member, blob });
-    const onUnanswered = ({ nodeInfo }: ReachablePeer): void => {
+    const onUnanswered = (peer: ReachablePeer): void => {
       unanswered += 1;
-      paths.reportTimeout(nodeInfo.node);
+      paths.reportTimeout(peer);
     };
     const fanout = HOLDERS_QUERIED_MAX * 2 ** (round - 1);
     const query = { repo, digests: [digest], peers, fanout, onFound, onUnanswered } as const;
@@ -133,7 +133,7 @@ export class HolderSources {
     this.abandonSpeculativeRead();
     if (isFirst) peersLeft += this.#peersByName.size === 0 ? await ask(detours) : detours.length;
     if (this.#peersByName.size === 0) await searchConnectingPeers(query, this.#deps, ending);
-    return { peersLeft, isIncomplete: unanswered > 0 || paths.hasPausedMember };
+    return { peersLeft, isIncomplete: unanswered > 0 || paths.hasPausedMember([...peers, ...detours]) };
   }
 
   async nearestAuthor(): Promise<ReachablePeer | undefined> {

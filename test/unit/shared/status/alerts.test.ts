@@ -62,6 +62,7 @@ test.each<[string, Partial<ClusterJson>]>([
     "us-1 gets layers from ap-1 through eu-1",
     { members: [EU, { ...US, brokenLinks: [{ node: "ap-1", stalled: false, relays: ["eu-1"] }] }] },
   ],
+  ["the direct link to us-1 is down", { members: [EU, { ...US, reachability: "unreachable", via: "ap-1" }] }],
   ["us-1 did not report its state in time", { members: [EU, SILENT] }],
   ["eu-1 has left the cluster", { members: [{ ...EU, status: "left" }, US] }],
 ])("an alert says: %s", (sentence, fields) => {
