@@ -41,6 +41,8 @@ export const BLOB_FETCH_STALL_MS = 10_000;
 /** New bytes that count as progress: a holder that disconnects after each byte must not be retried for ever. */
 export const BLOB_FETCH_PROGRESS_BYTES = 1024 * 1024;
 
+/** Stall timeout for the last holder while its link is busy. A new read would only join the back of the queue. */
+const BUSY_LINK_STALL_MS = 5 * 60_000;
 /** Maximum number of switches to a faster holder in one transfer. Each drops the bytes that are in flight. */
 const SWITCHES_MAX = 4;
 /** Maximum number of searches without progress that are repeated because a path has changed. */
@@ -101,7 +103,8 @@ export type BlobFetchInput = { readonly nowMs: number } & (
   /** This node itself ends the current read, if there is one, and will begin another later. */
   | { readonly kind: "interrupted" }
   | { readonly kind: "finished"; readonly isRight: boolean }
-  | { readonly kind: "woke" }
+  /** `isLinkBusy`: bytes are arriving from the holder, for other reads or for an incomplete chunk. */
+  | { readonly kind: "woke"; readonly isLinkBusy?: boolean }
 );
 
 export type Fault = "wrong-digest" | "too-long" | "too-short";
@@ -229,7 +232,7 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
         return this.#onFinished(input.isRight, input.nowMs);
       case "woke":
         this.#wakesAtMs = undefined;
-        return this.#onWoke(input.nowMs);
+        return this.#onWoke(input.nowMs, input.isLinkBusy === true);
       default:
         return unreachable(input);
     }
@@ -358,11 +361,12 @@ export class BlobFetch implements Machine<BlobFetchInput, BlobFetchEffect> {
     return this.#isSplit ? { ...blame, isSplit: true } : blame;
   }
 
-  #onWoke(nowMs: number): readonly BlobFetchEffect[] {
+  #onWoke(nowMs: number, isLinkBusy: boolean): readonly BlobFetchEffect[] {
     const phase = this.#phase;
     if (phase.kind === "pausing") return nowMs < phase.untilMs ? this.#wakeBy(phase.untilMs) : this.#search();
     if (phase.kind !== "reading" || phase.waitingSinceMs === undefined) return [];
-    const timeoutMs = this.#hasOther(phase.node) ? BLOB_FETCH_STALL_MS - phase.waitedMs : BLOB_FETCH_LAST_STALL_MS;
+    const lastHolderMs = isLinkBusy ? BUSY_LINK_STALL_MS : BLOB_FETCH_LAST_STALL_MS;
+    const timeoutMs = this.#hasOther(phase.node) ? BLOB_FETCH_STALL_MS - phase.waitedMs : lastHolderMs;
     const stalledAtMs = phase.waitingSinceMs + timeoutMs;
     if (nowMs >= stalledAtMs) return [{ kind: "leave" }, ...this.#failOver(nowMs)];
     // Checks again before the timeout, because another holder may be found meanwhile.

@@ -23,7 +23,7 @@ const REPLY_HEADERS: readonly string[] = [
 ];
 /** The limit is small, because the response to an upload request is empty or an error document. */
 const REPLY_BYTES_MAX = 64 * 1024;
-/** Exceeds both the client's idle timeout and the time needed to commit a blob. */
+/** Exceeds the client's idle timeout. */
 const IDLE_TIMEOUT_MS = 2 * BODY_IDLE_MS_MAX;
 const PROBE_PERIOD_MS = 3_000;
 /** How much longer the request may wait after each answered probe. */
@@ -33,12 +33,14 @@ const EXTENSION_MS = 3 * PROBE_PERIOD_MS;
 export async function forwardUpload(call: Call, owner: Destination, deps: HandlerDeps): Promise<Reply> {
   const body = call.body.isUnread ? Readable.from(call.body.paced(call.body.chunks()), { objectMode: false }) : null;
   const headerNames = REQUEST_HEADERS.filter((name) => body !== null || name !== "content-length");
+  // The commit of earlier chunks may take any time, so only the deadline ends it.
+  const idleMs = call.method === "PUT" && body === null ? 0 : IDLE_TIMEOUT_MS;
   const answered = new AbortController();
   if (call.method === "PUT" || call.method === "PATCH") detach(deferToOwner(call, owner, deps, answered.signal));
   try {
     return await abortOnNodeLoss(call, owner.node, deps, async (request) => {
       // The owner may respond before it has read the full body. That response is used, and the rest is not sent.
-      const response = await deps.forwarder.send(request, owner, { headerNames, idleMs: IDLE_TIMEOUT_MS, body });
+      const response = await deps.forwarder.send(request, owner, { headerNames, idleMs, body });
       const bytes = await readBody(response, REPLY_BYTES_MAX);
       return withOwnRealm(bytesReply(response.statusCode, pickHeaders(response, REPLY_HEADERS), bytes), call, deps);
     });

@@ -39,7 +39,7 @@ export type ClientRequest = {
 export type ForwardOptions = {
   /** The client's headers that are passed on, besides its credentials. */
   readonly headerNames: readonly string[];
-  /** The request fails after this long without a byte. */
+  /** The request fails after this long without a byte; never if 0. */
   readonly idleMs: number;
   readonly body?: Readable | null;
 };

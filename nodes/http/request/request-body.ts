@@ -78,11 +78,11 @@ export class RequestBody {
 
   /**
    * When the client sent its last byte: now if it has more to send, `undefined` if this node never had to wait for one.
-   * A short rest that this node is not reading counts as sent, because the client may be waiting for the response.
+   * A short or unknown rest that this node is not reading counts as sent: the client may be waiting for the response.
    */
   get lastByteAtMs(): number | undefined {
     if (this.isComplete) return this.#lastArrivalAtMs;
-    const unreadBytes = (this.declaredBytes ?? Number.POSITIVE_INFINITY) - this.#receivedBytes;
+    const unreadBytes = (this.declaredBytes ?? 0) - this.#receivedBytes;
     const isSending = this.#idleTimer?.isWaiting === true || unreadBytes > IN_TRANSIT_BYTES_MAX;
     return isSending ? this.#deps.clock.monotonicMs() : this.#lastArrivalAtMs;
   }

@@ -45,7 +45,8 @@ export async function sendReply(reply: Reply, context: ResponseContext, deadline
     const first = chunks?.next();
     const isEarly = await awaitHead(first, reply.body, context, deadline);
     const isUnread = !body.isComplete;
-    if (isEarly) response.setHeader("Meridian-Queued", "true");
+    // Unless it is told not to buffer, nginx holds headers back until a part of the body has come.
+    if (isEarly) response.setHeader("Meridian-Queued", "true").setHeader("X-Accel-Buffering", "no");
     response.writeHead(reply.status, responseHeaders(reply, context, isUnread || context.isLast()));
     if (isEarly) response.flushHeaders();
     let chunk = await first;

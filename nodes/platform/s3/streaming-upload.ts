@@ -15,7 +15,8 @@ import { type MultipartUpload, PARTS_MAX } from "./object-writer.ts";
 import { type ObjectSource, PartChecksums } from "./part-checksums.ts";
 
 const PART_BYTES_MIN = 5 * 1024 * 1024;
-const WINDOW_PARTS = { first: 2, max: 8 };
+/** One part at first: on a slow link, each of two could outlast the idle timeout in its socket buffer. */
+const WINDOW_PARTS = { first: 1, max: 8 };
 /** A part that takes longer halves the window. Any other widens it by one. */
 const PART_TARGET_MS = 4_000;
 /** No sender is slowed below this rate, so that no proxy or forwarding node takes its connection for stalled. */

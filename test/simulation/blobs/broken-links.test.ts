@@ -202,6 +202,19 @@ describe("a slow holder is not gone", () => {
     expect(await waitAt(eu, "pullable")).toBe(true);
   });
 
+  test("reads that wait for each other on a slow link are not requested again", async () => {
+    const { world, network, eu, ap } = await start(["eu-1", "ap-1"]);
+    const layers = Array.from({ length: 12 }, (_, index) => bytesOf(500_000, `layer ${index}`));
+    // Nodes this near read each layer in one stream.
+    network.set(eu.name, ap.name, { latencyMs: 1, bytesPerSecond: 100_000 });
+    await push(eu, "app:v1", ...layers);
+    await world.runFor(3_000);
+
+    const tookMs = await world.run(Promise.all(layers.map(async (layer) => await ap.pulling(REPO, layer))));
+
+    expect(Math.max(...tookMs)).toBeLessThan(62_000);
+  });
+
   test("a redial closes no connection that is delivering", async () => {
     const { world, network, eu, ap } = await pushed(["eu-1", "ap-1"]);
     network.set(eu.name, ap.name, { bytesPerSecond: 200_000 });

@@ -5,6 +5,7 @@ import { SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { send, type TimedRequest } from "./timed-client.ts";
 import {
   bucket,
+  busyLink,
   busySession,
   cutOffRead,
   FOR_EVER_MS,
@@ -46,6 +47,11 @@ test.each<Row<string>>([
   ["fresh data", async () => await cutOffRead("max-staleness-ms"), "Meridian-Max-Staleness-Ms"],
   ["a forwarded upload", async () => await forwardedUpload(FOR_EVER_MS, false), LATE],
   ["another request of the upload", busySession, LATE],
+  [
+    "the same, with a chunked body",
+    async () => ({ ...(await busySession()), headers: { "transfer-encoding": "chunked" } }),
+    LATE,
+  ],
   ["a write concern", async () => await writeConcern({}), "write concern not met"],
   ["a read from the disk", async () => await hungRead("eu-1"), LATE],
   ["a write to the disk", hungWrite, LATE],
@@ -73,6 +79,7 @@ test.each<Row<Buffer>>([
   ["a slot for its upstream", async () => await upstreamSlot("eu-1"), LAYER],
   ["a slot at the only node that reaches its upstream", async () => await upstreamSlot("us-1"), LAYER],
   ["a slot for its holder's region", peerSlot, LAYER],
+  ["other layers on a slow link", busyLink, LAYER],
   ["a slot on a full disk", fullDiskSlot, LAYER],
   ["the bytes before its range", async () => await upstreamLayer(5, RANGE), LAYER.subarray(290_000, 291_000)],
 ])("a download that waits for %s gets its headers by the deadline, and its body later", async (_, arrange, bytes) => {
@@ -80,7 +87,11 @@ test.each<Row<Buffer>>([
   const startedMs = request.world.nowMs;
   const response = await send(request);
 
-  expect(response.headers).toMatchObject({ "meridian-queued": "true", "content-length": String(bytes.length) });
+  expect(response.headers).toMatchObject({
+    "meridian-queued": "true",
+    "x-accel-buffering": "no",
+    "content-length": String(bytes.length),
+  });
   expect(response.waitedMs).toBeLessThan(DEADLINE_MS);
   expect((await response.read()).equals(bytes)).toBe(true);
   expect(request.world.nowMs - startedMs).toBeGreaterThan(45_000);

@@ -72,6 +72,16 @@ export async function peerSlot(): Promise<TimedRequest> {
   return { world, at: us, path: PUSHED };
 }
 
+/** Other layers fill a link of 100 kB/s for a minute, but leave slots free. */
+export async function busyLink(): Promise<TimedRequest> {
+  const others = OTHERS.slice(0, 12);
+  const { cluster, world, eu, us } = await twoRegions(LAYER, ...others);
+  cluster.network.set(eu.name, us.name, { bytesPerSecond: 100_000 });
+  detach(Promise.all(others.map(async (other) => await us.pulling(REPO, other))));
+  await world.runFor(1_000);
+  return { world, at: us, path: PUSHED };
+}
+
 /** Clients that read nothing hold the slots for 100 s. */
 export async function fullDiskSlot(): Promise<TimedRequest> {
   const { world, us } = await twoRegions(LAYER);

@@ -23,6 +23,7 @@ const SAMPLE_BYTES_MIN = 128 * 1024;
 export const PENDING_BYTES_MIN = 512 * 1024;
 /** The load assumed for a stream of unknown length. */
 const OPEN_ENDED_BYTES = PENDING_BYTES_MIN;
+const RECEIVING_MS = 4_000;
 
 export type PoolOptions = {
   /** Returns the round-trip time, or 0 for a source that is to get one connection whatever its distance. */
@@ -64,6 +65,7 @@ export class ConnectionPool {
   readonly #users = new Set<PoolUser>();
   #sample: { readonly sinceMs: number; readonly bytes: number[]; totalBytes: number } | undefined;
   #roundTripMs: number;
+  #receivingUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor({ clock }: { readonly clock: Clock }, options: PoolOptions) {
     const { maxConnections: length = POOL_CONNECTIONS_DEFAULT } = options;
@@ -82,6 +84,11 @@ export class ConnectionPool {
   /** About the time from a request to its first byte. */
   get latencyMs(): number {
     return Math.max(PERIOD_MS_MIN, this.#roundTripMs);
+  }
+
+  /** Whether bytes are arriving, so that a silent read may only be waiting behind the others. */
+  get isReceiving(): boolean {
+    return this.#clock.monotonicMs() < this.#receivingUntilMs;
   }
 
   get timeoutMsMin(): number {
@@ -177,6 +184,7 @@ export class ConnectionPool {
     if (this.#users.size === 0) return;
     const nowMs = this.#clock.monotonicMs();
     this.lastReceivedAtMs = nowMs;
+    this.#receivingUntilMs = nowMs + RECEIVING_MS;
     connection.onReceived(bytes, nowMs, this.latencyMs);
     if (this.#isMeasured()) this.meter.add(bytes, nowMs, this.#roundTripMs);
     if (this.#roundTripMs >= PARALLEL_RTT_MS_MIN) this.#addToSample(connection, bytes, nowMs);

@@ -136,7 +136,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
       gateway: () => (this.#isRelaying ? undefined : gatewayFor(deps, digest)),
     });
     this.#driver = new Driver(new BlobFetch(), (effect) => this.#perform(effect));
-    this.#alarm = new Alarm(deps, () => this.#dispatch({ kind: "woke" }));
+    this.#alarm = new Alarm(deps, () => this.#dispatch({ kind: "woke", isLinkBusy: this.#isLinkBusy }));
     // Avoids an unhandled rejection: only callers that need the blob stored await this.
     this.#finished.promise.catch(() => undefined);
   }
@@ -187,7 +187,14 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     if (this.#current === undefined) return false;
     const { read, node } = this.#current.read;
     const isReceiving = this.#deps.clock.monotonicMs() - this.#lastChunkAtMs < PROGRESS_TTL_MS;
-    return read === this.#queuedRead || this.#holders.isGateway(node) || isReceiving;
+    return read === this.#queuedRead || this.#holders.isGateway(node) || isReceiving || this.#isLinkBusy;
+  }
+
+  get #isLinkBusy(): boolean {
+    const source = this.#current?.source;
+    return (
+      source?.isHolder === true && source.peer !== undefined && this.#deps.pools.readerOf(source.peer).pool.isReceiving
+    );
   }
 
   /** Why the upstream has not delivered so far. */

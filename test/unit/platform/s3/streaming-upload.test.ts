@@ -94,6 +94,14 @@ test("sends eight parts at a time to a fast bucket", async () => {
   expect(bucket.partsMax).toBe(8);
 });
 
+test("sends one part at a time to a slow bucket", async () => {
+  const bucket = new SharedBucket();
+
+  await bucket.run(0.3, push(bucket, 20));
+
+  expect(bucket.partsMax).toBe(1);
+});
+
 test("keeps reading from the sender while a part takes minutes", async () => {
   const bucket = new SharedBucket();
 
