@@ -333,8 +333,11 @@ describe("a transfer that repositories share", () => {
     await cluster.at("eu-1").push("mine", ...BLOBS);
     await cluster.world.run(pullingImage(cluster.at("eu-1")));
     const proofs = downloads(hub);
-    await cluster.world.runFor(100);
-    cluster.isolate(cluster.at("eu-1"));
+    // An older ap offers no detour, but keeps eu alive. Otherwise placement would copy the cached image anew.
+    await cluster.at("ap-1").stop();
+    await cluster.at("ap-1").start({ tunables: { protocol: { min: 1, max: 5 } } });
+    await cluster.world.runFor(5_000);
+    cluster.network.cut(us.name, cluster.at("eu-1").name);
 
     await expect(us.pull("mine", LAYER)).rejects.toMatchObject({ code: "UNAVAILABLE" });
     expect(downloads(hub)).toEqual(proofs);
