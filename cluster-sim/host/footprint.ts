@@ -13,9 +13,11 @@ export type Footprint = { readonly timers: number; readonly calls: number; reado
 export type NodeLoad = { readonly peers: number; readonly requests: number };
 
 const KINDS = ["timers", "calls", "links"] as const;
-const ALONE: Footprint = { timers: 32, calls: 8, links: 2 };
+/** A node that has moved has two addresses, and a silent address has a new link and a standby. */
+const LINKS_PER_NODE = 2 * 2;
+const ALONE: Footprint = { timers: 32, calls: 8, links: LINKS_PER_NODE };
 /** Greetings and gossip go to a silent peer several times a second, and each waits until its time is over. */
-const PER_PEER: Footprint = { timers: 48, calls: 48, links: 2 };
+const PER_PEER: Footprint = { timers: 48, calls: 48, links: LINKS_PER_NODE };
 const PER_REQUEST: Footprint = { timers: 8, calls: 8, links: 0 };
 
 export class Footprints {

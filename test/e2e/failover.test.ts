@@ -115,6 +115,8 @@ describe("after eu is killed", () => {
 
     await meridian("lab heal");
     await expect.poll(async () => await healthOf("eu")).toEqual({ ready: 200, region: 503 });
+    // A peer's call may bring the eviction before eu's own handshakes are answered. Until then, every image is stranded.
+    await expect.poll(async () => (await meridian("status")).out).toContain("3 of 3 nodes reachable");
     const { out } = await meridian("status");
     expect(out).toContain("eu-1 refuses pushes: it was evicted");
     // Other alerts may follow, and name other images.

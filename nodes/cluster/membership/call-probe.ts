@@ -9,7 +9,7 @@
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
-import type { PeerLink } from "../../ports/peers.ts";
+import type { NodeInfo, PeerLink } from "../../ports/peers.ts";
 import { withTimeout } from "../runtime/deadline.ts";
 import type { DownloadMonitorDeps } from "./download-monitor.ts";
 
@@ -23,6 +23,7 @@ export class CallProbe {
   readonly #link: PeerLink;
   #state: "idle" | "requested" | "running" | "failed" = "idle";
   #failures = 0;
+  #peerNonce: NodeInfo["nonce"] | undefined;
 
   constructor(deps: DownloadMonitorDeps, link: PeerLink) {
     this.#deps = deps;
@@ -38,7 +39,11 @@ export class CallProbe {
     if (this.#state === "idle") this.#state = "requested";
   }
 
-  onHandshake(): void {
+  onHandshake({ nonce }: NodeInfo): void {
+    const hasRestarted = nonce !== this.#peerNonce;
+    this.#peerNonce = nonce;
+    // A restart of the peer explains the failed call.
+    if (hasRestarted && this.#state === "requested") this.#state = "idle";
     if (this.#state === "idle" || this.#state === "running") return;
     const failures = this.#state === "failed" ? this.#failures + 1 : 0;
     this.#state = "running";

@@ -63,7 +63,7 @@ export class RedialedLink {
       if (!this.#current.hasAnswered && this.#replaced.delete(attempt)) this.#replaceWith(attempt);
       if (attempt !== this.#current) throw new PeerError("unreachable", "the link was replaced");
       attempt.hasAnswered = true;
-      attempt.calls.onHandshake();
+      attempt.calls.onHandshake(info);
       return info;
     } finally {
       attempt.handshakes -= 1;

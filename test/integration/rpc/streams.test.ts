@@ -174,7 +174,8 @@ describe("the bytes of a blob", () => {
 
     const chunks = await collect(rpc.dial(address).readBlob(LAYER, 0, NEVER));
 
-    expect(chunks.map(({ length }) => length)).toEqual([RPC_BLOB_CHUNK_BYTES, RPC_BLOB_CHUNK_BYTES, 5, 1]);
+    // The empty chunk is a keep-alive.
+    expect(chunks.map(({ length }) => length)).toEqual([RPC_BLOB_CHUNK_BYTES, RPC_BLOB_CHUNK_BYTES, 5, 0, 1]);
   });
 });
 
