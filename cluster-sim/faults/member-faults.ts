@@ -162,7 +162,7 @@ export class MemberFaults {
     await host.start();
   }
 
-  /** Gives up on a node that stays down or cannot write; `admitAgain` sees to that one. */
+  /** Gives up on a node that stays down or cannot write; that one is admitted when everything is healed. */
   async #takeBack(host: NodeHost): Promise<void> {
     for (let triesLeft = TAKE_BACK_TRIES_MAX; triesLeft > 0 && !host.isGone; triesLeft -= 1) {
       // Another fault may be about to take the disk away.
@@ -211,7 +211,7 @@ export async function admitAgain(world: World, hosts: readonly NodeHost[]): Prom
 }
 
 /** Admits a running node if it has left. Returns false when that fails. */
-async function isBack(host: NodeHost): Promise<boolean> {
+export async function isBack(host: NodeHost): Promise<boolean> {
   const hasLeft = host.node?.operations.departures.isLeaving === true;
   return !hasLeft || (await decided(host, host.name, "admit")) !== undefined;
 }

@@ -107,7 +107,12 @@ export class SimStaging implements Staging {
   async close(): Promise<void> {
     await this.#turns.run(async () => {
       if (this.#state === "ended") return;
-      await this.#diskState.call("open", () => this.#end());
+      try {
+        await this.#diskState.call("open", () => undefined);
+      } finally {
+        // Like a real file, it is closed even if closing reports an error.
+        this.#end();
+      }
     });
   }
 

@@ -36,7 +36,7 @@ import { checkTagHistories } from "../checkers/tag-histories.ts";
 import { EdgesRun } from "../edges/edges-run.ts";
 import { Faults } from "../faults/faults.ts";
 import type { Line } from "../faults/lines.ts";
-import { admitAgain } from "../faults/member-faults.ts";
+import { admitAgain, isBack } from "../faults/member-faults.ts";
 import { Bounds } from "../host/bounds.ts";
 import { Footprints } from "../host/footprint.ts";
 import { type HostDeps, type HostImage, NodeHost, ProcessGoneError, type Started } from "../host/node-host.ts";
@@ -445,6 +445,10 @@ class Run {
       if (!host.isGone) await host.upgrade();
     });
     await this.#world.run(this.#within(END_MS_MAX, Promise.all([...starting, this.#unfinished])));
+    for (const fault of this.#story.faults) {
+      const host = fault.kind === "leave" ? this.#hosts.get(fault.node) : undefined;
+      if (host?.isGone === false) await this.#world.run(this.#within(END_MS_MAX, isBack(host)));
+    }
     if (!this.#hasLost || !this.#story.faults.some(({ kind }) => kind === "evict")) return;
     await this.#world.run(this.#within(END_MS_MAX, admitAgain(this.#world, [...this.#hosts.values()])));
   }

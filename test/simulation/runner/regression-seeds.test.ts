@@ -66,6 +66,8 @@ const ONCE_FAILED: readonly {
   { seed: 730_419_026, ticks: 12, what: "an eviction ends while its node is retired" },
   { seed: 621_659_437, ticks: 60, what: "a power cut tears the start of a journal segment after a flush" },
   { seed: 88_020, ticks: 60, what: "a node is cut off while it dials the old and new addresses of moved nodes" },
+  { seed: 88_102, ticks: 60, what: "a node is stopped for long just as it has stored its departure" },
+  { seed: 88_131, ticks: 60, what: "closing the sample of a self-test fails" },
 ];
 
 test.for(ONCE_FAILED)(
