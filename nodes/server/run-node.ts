@@ -276,6 +276,7 @@ async function openListeners(
       trustedProxies,
       mirrorHosts,
       labControlPort: config.labControlPort,
+      registryUrl: config.advertise.registry,
       sharedUrl: config.advertise.shared,
       tlsThreads: config.tls?.threads,
       ...httpTlsOf(certificates, node.isEvicted),

@@ -83,6 +83,9 @@ const EdgesSchema = Type.Object({
 });
 export type EdgesJson = Static<typeof EdgesSchema>;
 
+/** Replaces each name for a caller without an account. No edge can have it. */
+export const HIDDEN_EDGE_NAME = "(hidden)";
+
 export const AwaitedEdgeSchema = Type.Object({
   ...CONTACT_FIELDS,
   reached: flag("Whether it has confirmed during this request that it serves the image."),

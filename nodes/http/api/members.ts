@@ -6,7 +6,8 @@ import { isJsonObject } from "../../../shared/encoding/json.ts";
 import { hostnameOf, isLoopbackHost } from "../../../shared/host-port.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { forwardCommand, misdirectedError } from "../forward/forward-command.ts";
-import { type Call, type HandlerDeps, hostOf, type Route } from "../request/call.ts";
+import { type Call, type HandlerDeps, type Route } from "../request/call.ts";
+import { publicOriginOf } from "../request/public-origin.ts";
 import { expectMemberActionPermitted } from "../request/read-only.ts";
 import { apiRoute, longApiRoute } from "./api-route.ts";
 
@@ -65,7 +66,7 @@ function mustForward(call: Call, deps: HandlerDeps): boolean {
 /** Whether the client addressed this node specifically, rather than through a load balancer. */
 function targetsThisNode(call: Call, deps: HandlerDeps): boolean {
   if (call.headers[NODE_HEADER] !== undefined || call.source.forwardedBy !== undefined) return true;
-  const requestedUrl = URL.parse(`${call.source.isHttps ? "https" : "http"}://${hostOf(call, deps)}`);
+  const requestedUrl = URL.parse(publicOriginOf(call, deps).origin);
   if (requestedUrl === null) return false;
   if (isLoopbackHost(hostnameOf(requestedUrl)) && Number(requestedUrl.port) === deps.registryAddress().port) {
     return true;

@@ -33,7 +33,9 @@ export const REPLICATION_ROUTES: readonly Route[] = [
       const { repo, reference } = imageOf(call);
       const { clusterView, waitForEdges } = operations;
       const request = { repo, reference, regions: parseRegions(regions), level, timeoutMs };
-      const withEdges = edges === undefined ? undefined : await waitForEdges({ ...request, edges }, call.signal);
+      const isAnonymous = !call.caller.isAuthenticated();
+      const withEdges =
+        edges === undefined ? undefined : await waitForEdges({ ...request, edges, isAnonymous }, call.signal);
       const { isReached, ...state } = withEdges ?? (await clusterView.wait(request, call.signal));
       const unconfirmed = state.unconfirmed.map(({ node }) => node);
       return {

@@ -3,7 +3,8 @@
  * blob from the `Location` of a first GET, even if that was no redirect. Other clients keep relative locations, which
  * stay correct behind any proxy.
  */
-import { type Call, type HandlerDeps, hostOf } from "../request/call.ts";
+import type { Call, HandlerDeps } from "../request/call.ts";
+import { publicOriginOf } from "../request/public-origin.ts";
 import { type Reply, withHeaders } from "../response/reply.ts";
 
 /** For an ollama client, sets `Location` to the absolute URL of `path`, by default the reply's own location. */
@@ -14,7 +15,7 @@ export function withOllamaLocation(
   path = reply.headers["Location"],
 ): Reply {
   if (path === undefined || !isOllama(call)) return reply;
-  return withHeaders(reply, { Location: `${call.source.isHttps ? "https" : "http"}://${hostOf(call, deps)}${path}` });
+  return withHeaders(reply, { Location: `${publicOriginOf(call, deps).origin}${path}` });
 }
 
 export function isOllama({ headers }: Pick<Call, "headers">): boolean {

@@ -3,7 +3,7 @@ import type { FastifySchema } from "fastify";
 import type { AccessKind } from "../../../shared/api/access.ts";
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 import type { FairQueue } from "../../../shared/collections/fair-queue.ts";
-import { formatHostPort, type HostPort } from "../../../shared/host-port.ts";
+import { type HostPort } from "../../../shared/host-port.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
 import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
@@ -65,6 +65,8 @@ export type HandlerDeps = {
   readonly regionChecks: RegionChecks;
   readonly rangedDownloads: RunningReads;
   readonly registryAddress: () => HostPort;
+  /** `advertise.registry`. */
+  readonly registryUrl?: string | undefined;
   /** The URL of the cluster's load balancer (`advertise.shared`), if it is configured. */
   readonly sharedUrl?: string | undefined;
   readonly renderMetrics: () => Promise<RenderedMetrics>;
@@ -125,17 +127,6 @@ export function pathParam(call: Pick<Call, "params">, word: string): string {
 export function headerOf({ headers }: Pick<Call, "headers">, name: string): string | undefined {
   const value = headers[name];
   return typeof value === "object" ? value.join(", ") : value;
-}
-
-const HOST = /^[\w.:[\]-]{1,255}$/;
-
-/** Returns the host by which the client knows this node, safe to send back in a header. */
-export function hostOf(
-  { headers, source }: Pick<Call, "headers" | "source">,
-  deps: Pick<HandlerDeps, "registryAddress">,
-): string {
-  const host = source.forwardedHost ?? headers.host ?? "";
-  return HOST.test(host) ? host : formatHostPort(deps.registryAddress());
 }
 
 export function imageOf({ image }: Call): NamedImage {

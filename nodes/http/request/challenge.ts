@@ -6,7 +6,8 @@ import { formatScope, scopeFor } from "../auth/scope.ts";
 import type { UnauthorizedError } from "../auth/unauthorized-error.ts";
 import { defined } from "../response/json-fields.ts";
 import { type Headers, type Reply, withHeaders } from "../response/reply.ts";
-import { type Call, type HandlerDeps, hostOf, type Route } from "./call.ts";
+import type { Call, HandlerDeps, Route } from "./call.ts";
+import { publicOriginOf } from "./public-origin.ts";
 import type { RequestSource } from "./request-source.ts";
 
 type RefusedRequest = {
@@ -57,7 +58,7 @@ export function withOwnRealm(reply: Reply, call: Call, deps: HandlerDeps): Reply
 }
 
 function realmOf(call: Pick<Call, "headers" | "source">, deps: HandlerDeps): string {
-  return `${call.source.isHttps ? "https" : "http"}://${hostOf(call, deps)}/token`;
+  return `${publicOriginOf(call, deps).origin}/token`;
 }
 
 /** Extra scopes for single-challenge clients to read manifests that the gate blocks. Subject to account permissions. */

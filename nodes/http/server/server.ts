@@ -65,6 +65,8 @@ export type HttpDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly health: () => Health;
   readonly renderMetrics: () => Promise<RenderedMetrics>;
   readonly labControlPort?: number | undefined;
+  /** `advertise.registry`. */
+  readonly registryUrl?: string | undefined;
   /** The URL of the cluster's load balancer (`advertise.shared`), if it is configured. */
   readonly sharedUrl?: string | undefined;
   readonly httpGet: HttpGet;
@@ -150,6 +152,7 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     registryAddress: () => registryAddress,
     renderMetrics: deps.renderMetrics,
     labControlPort: deps.labControlPort,
+    registryUrl: deps.registryUrl,
     sharedUrl: deps.sharedUrl,
     scans: new FairQueue(),
     largePushes: new FairQueue(),

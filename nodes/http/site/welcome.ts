@@ -1,5 +1,6 @@
 import { SSO_RETURN_PATH } from "../../../shared/api/endpoint.ts";
-import { type Call, getAndHead, type HandlerDeps, hostOf } from "../request/call.ts";
+import { type Call, getAndHead, type HandlerDeps } from "../request/call.ts";
+import { publicOriginOf } from "../request/public-origin.ts";
 import { type Reply, textReply, withHeaders } from "../response/reply.ts";
 import { consoleFile } from "./console-files.ts";
 
@@ -13,8 +14,9 @@ async function welcome(call: Call, deps: HandlerDeps): Promise<Reply> {
   return page ?? withHeaders(welcomeText(call, deps), { Vary: "Accept" });
 }
 
-function welcomeText(call: Call, { self, registryAddress }: HandlerDeps): Reply {
-  const host = hostOf(call, { registryAddress });
+function welcomeText(call: Call, deps: HandlerDeps): Reply {
+  const { self } = deps;
+  const { host } = publicOriginOf(call, deps);
   return textReply(
     200,
     [

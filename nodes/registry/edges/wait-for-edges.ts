@@ -4,7 +4,7 @@
  * the answers to it. They cannot be older than the wait, regardless of clock skew. The price is that an edge receives
  * the question only at its next report.
  */
-import type { AwaitedEdgeJson, EdgeAnswer, EdgeJson } from "../../../shared/api/edges.ts";
+import { type AwaitedEdgeJson, type EdgeAnswer, type EdgeJson, HIDDEN_EDGE_NAME } from "../../../shared/api/edges.ts";
 import { compileGlob, type Glob, isWellFormedGlob } from "../../../shared/glob/glob.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -20,6 +20,8 @@ import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
 const POLL_PERIOD_MS = 500;
+/** A whole name, or whole words and `*`. With other globs, the counts would reveal the names letter by letter. */
+const ANONYMOUS_SELECTOR = /^(?:[a-z0-9.-]+|(?:[a-z0-9]+-)*\*)$/;
 
 type Deps = Pick<Ports, "clock" | "timers"> &
   Pick<Metadata, "reader"> & {
@@ -30,12 +32,12 @@ type Deps = Pick<Ports, "clock" | "timers"> &
   };
 
 /** `edges` is "all", or a glob on their names. */
-type EdgeWaitRequest = WaitRequest & { readonly edges: string };
+type EdgeWaitRequest = WaitRequest & { readonly edges: string; readonly isAnonymous?: boolean };
 type EdgeWaitOutcome = WaitOutcome & { readonly edges: AwaitedEdgeJson[] };
 
 /**
  * Waits until the selected edges and regions have the image. The regions determine the expected digest.
- * @throws {RegistryError} 400 for a bad glob; `TOOMANYREQUESTS`.
+ * @throws {RegistryError} 400 for a bad glob; `DENIED`; `TOOMANYREQUESTS`.
  */
 export async function waitForEdges(
   deps: Deps,
@@ -44,10 +46,7 @@ export async function waitForEdges(
 ): Promise<EdgeWaitOutcome> {
   const { edgeTable, edgeExchange, clusterView, clock, timers } = deps;
   const { repo, reference } = request;
-  if (!isWellFormedGlob(request.edges, "tag")) {
-    const message = 'edges must be "all" or a glob on their names, such as "shop-*"';
-    throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message });
-  }
+  expectValidSelector(request);
   const endMs = clock.monotonicMs() + request.timeoutMs;
   const remainingMs = (): number => Math.max(0, Math.ceil(endMs - clock.monotonicMs()));
   const image = { repository: repo, reference: reference.kind === "tag" ? reference.tag : reference.digest };
@@ -82,12 +81,32 @@ export async function waitForEdges(
         });
       }
       const isReached = regions.isReached && edges.length > 0 && edges.every(({ reached }) => reached);
-      if (isReached || remainingMs() === 0 || signal.aborted) return { ...regions, isReached, edges };
+      if (isReached || remainingMs() === 0 || signal.aborted) {
+        return { ...regions, isReached, edges: request.isAnonymous === true ? anonymize(edges) : edges };
+      }
       await pause(timers, Math.min(POLL_PERIOD_MS, remainingMs()), signal);
     }
   } finally {
     edgeExchange.withdraw(question);
   }
+}
+
+function expectValidSelector({ edges, isAnonymous }: EdgeWaitRequest): void {
+  if (!isWellFormedGlob(edges, "tag")) {
+    const message = 'edges must be "all" or a glob on their names, such as "shop-*"';
+    throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message });
+  }
+  if (isAnonymous === true && !ANONYMOUS_SELECTOR.test(edges)) {
+    const message = 'without a login, edges must be "all", a name, or whole words and a star, such as "shop-*"';
+    throw new RegistryError("DENIED", undefined, { message });
+  }
+}
+
+/** Keeps an entry for each edge, because clients derive the counts and their exit code from the list. */
+function anonymize(edges: readonly AwaitedEdgeJson[]): AwaitedEdgeJson[] {
+  return edges
+    .toSorted((left, right) => Number(left.reached) - Number(right.reached))
+    .map(({ reached }) => ({ name: HIDDEN_EDGE_NAME, state: "unknown", lastContact: "", reached }));
 }
 
 async function selectEdges(

@@ -7,8 +7,12 @@ afterAll(node.stop);
 
 const proxied = (host: string) => ({ host: "inner:5000", "x-forwarded-host": host, "x-forwarded-proto": "https" });
 
-async function realmFor({ registry }: SecuredNode, host: string): Promise<string | undefined> {
-  const { headers } = await requestWith({}, `http://${registry}/v2/`, { headers: proxied(host) });
+async function realmFor(at: SecuredNode, host: string): Promise<string | undefined> {
+  return await realmWith(at, proxied(host));
+}
+
+async function realmWith({ registry }: SecuredNode, sent: Record<string, string>): Promise<string | undefined> {
+  const { headers } = await requestWith({}, `http://${registry}/v2/`, { headers: sent });
   return /realm="([^"]*)"/.exec(String(headers["www-authenticate"]))?.[1];
 }
 
@@ -47,3 +51,18 @@ test("X-Forwarded-Host of anybody else is ignored", async () => {
   expect(await realmFor(other, "outer.test")).toBe("http://inner:5000/token");
   expect(await postFrom(other, "https://outer.test", "outer.test")).toBe(403);
 });
+
+test.for([[["127.0.0.1"]], [[]]])(
+  "a host that is advertised with https never gets an http realm, with the trusted proxies %j",
+  async ([trustedProxies]) => {
+    const advertise = { registry: "https://eu.test:8443", shared: "https://registry.test" };
+    await using other = await startSecuredNode({ config: { advertise, trustedProxies } });
+    const realm = async (headers: Record<string, string>) => await realmWith(other, headers);
+
+    expect(await realm({ host: "eu.test:8443" })).toBe("https://eu.test:8443/token");
+    expect(await realm({ host: "eu.test" })).toBe("https://eu.test:8443/token");
+    expect(await realm({ host: "Registry.test:443" })).toBe("https://registry.test/token");
+    expect(await realm({ host: "registry.test", "x-forwarded-proto": "http" })).toBe("https://registry.test/token");
+    expect(await realm({ host: "eu.test:5000" })).toBe("http://eu.test:5000/token");
+  },
+);

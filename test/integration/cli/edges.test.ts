@@ -7,6 +7,7 @@ import { startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { type Scripted, startScriptedServer } from "../../support/servers/scripted-server.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 import { startSecuredNode } from "../accounts/secured-node.ts";
+import { pushImage, REPO } from "../storage/images.ts";
 
 async function startHub() {
   const stack = new AsyncDisposableStack();
@@ -48,6 +49,22 @@ test("only administrators find edges in the cluster's status", async () => {
 
   expect(jsonOf(await hub.admin.api("GET", "cluster"))).toMatchObject({ unhealthyEdges: [{ names: ["ship"] }] });
   expect(jsonOf(await robot.api("GET", "cluster"))).not.toHaveProperty("unhealthyEdges");
+});
+
+test("a caller without an account gets only counts from wait, and cannot search for names", async () => {
+  await using hub = await startSecuredNode();
+  await hub.admin.access("grant anonymous pull shop/**");
+  await reportAsEdge(await hub.robot("site", "pull shop/**"), "customer-north", { state: "failing" });
+  const image = `${hub.registry}/${REPO}:v1`;
+  await pushImage(hub.admin, "v1");
+  const wait = async (words: string) => await type(`wait ${image} --timeout 100ms --edges ${words}`.split(" "));
+
+  const [table, json] = [await wait("all"), await wait("customer-* --format json")];
+
+  expect(table).toMatchObject({ exitCode: 7, out: expect.stringMatching(/confirmed by 0 of 1 edge\n$/) });
+  expect(table.err).toContain("not confirmed by 1 edge after");
+  expect(JSON.parse(json.out).edges).toEqual([{ name: "(hidden)", state: "unknown", lastContact: "", reached: false }]);
+  expect(await wait("c*")).toMatchObject({ exitCode: 4 });
 });
 
 test("wait succeeds for an edge that has the image, names one that does not confirm it, and fails for none", async () => {

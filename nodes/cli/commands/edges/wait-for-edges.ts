@@ -3,7 +3,7 @@
  * moment sees. So these long polls last as long as the server allows, unlike those that wait only for regions.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { AwaitedEdgeJson } from "../../../../shared/api/edges.ts";
+import { type AwaitedEdgeJson, HIDDEN_EDGE_NAME } from "../../../../shared/api/edges.ts";
 import {
   REPLICATION_API,
   WAIT_MS_MAX,
@@ -85,7 +85,9 @@ async function sendWait(
 export function awaitedEdgesText(edges: readonly AwaitedEdgeJson[]): string {
   if (edges.length === 0) return "";
   const unconfirmed = edges.filter(({ reached }) => !reached);
-  const rows = unconfirmed.map(({ name, state, lastContact, why = "" }) => [name, state, lastContact, why]);
+  const rows = unconfirmed
+    .filter(({ name }) => name !== HIDDEN_EDGE_NAME)
+    .map(({ name, state, lastContact, why = "" }) => [name, state, lastContact, why]);
   const table = rows.length === 0 ? "" : formatTable(["EDGE", "STATE", "LAST CONTACT", "WHY NOT"], rows);
   return `\nconfirmed by ${(edges.length - unconfirmed.length).toLocaleString("en")} of ${pluralize(edges.length, "edge")}\n${table}`;
 }
@@ -103,11 +105,15 @@ export function edgeWaitError(
   }
   const unconfirmed = edges.filter(({ reached }) => !reached).map(({ name }) => name);
   if (unconfirmed.length === 0) return undefined;
+  const isAnonymous = unconfirmed.includes(HIDDEN_EDGE_NAME);
+  const names = isAnonymous ? pluralize(unconfirmed.length, "edge") : safeText(namesOfEdges(unconfirmed));
   return new CliError({
     exitCode: unconfirmed.length < edges.length ? EXIT.partial : EXIT.timedOut,
-    what: `not confirmed by ${safeText(namesOfEdges(unconfirmed))} after ${formatDuration(timeoutMs)}`,
+    what: `not confirmed by ${names} after ${formatDuration(timeoutMs)}`,
     where: image,
-    hint: "the table shows why; meridian edges rm NAME removes a site that has closed",
+    hint: isAnonymous
+      ? "log in to see which, and why"
+      : "the table shows why; meridian edges rm NAME removes a site that has closed",
   });
 }
 
