@@ -67,7 +67,7 @@ function podman(mirrors: Mirrors): MirrorFile {
   const ca =
     caPath === undefined
       ? []
-      : [`# Copy ${quote(caPath)} to /etc/containers/certs.d/LOCATION/ca.crt for each location.`];
+      : [`# Copy ${quote(caPath)} to /etc/containers/certs.d/HOST/ca.crt for the host and port of each location.`];
   const own = upstreams.some(({ host }) => host === registry)
     ? []
     : [podmanRegistry(registry, hubPrefix === undefined ? "" : `/${hubPrefix}`, endpointsFor(registry, mirrors))];

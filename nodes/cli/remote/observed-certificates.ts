@@ -1,5 +1,6 @@
 import { X509Certificate } from "node:crypto";
 import type { PeerCertificate } from "node:tls";
+import { hostnameOf } from "../../../shared/host-port.ts";
 import { certificateAt, type OwnedCertificate } from "../../../shared/status/certificates.ts";
 import { type Chain, registryDates } from "../../platform/tls/chain.ts";
 
@@ -16,6 +17,12 @@ export class ObservedCertificates {
       chain: chainOf(certificate),
     }));
   };
+
+  /** Returns a verified chain of `host`, which may have a port, up to the trusted CA. */
+  chainAt(host: string): Chain | undefined {
+    const name = hostnameOf(new URL(`https://${host}`));
+    return this.#chains.values().find(({ holder }) => holder === name)?.chain;
+  }
 
   /** Omits certificates that are not currently valid: the handshake succeeded, so it did not need them. */
   list(): readonly OwnedCertificate[] {

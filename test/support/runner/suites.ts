@@ -70,7 +70,7 @@ const SLOW = [
   "contract/s3",
   "e2e/{console,drills,follow,histories,long-link,npm-install,one-name,release-recipe,shared-name,sso}",
   "e2e/{current-containerd,rollout,thin-link,three-regions,traffic,upgrade-earlier,upgrade-edges}",
-  "e2e/guides/{access,deployment,other-registries,policy,setup}",
+  "e2e/guides/{access,deployment,generated-files,other-registries,policy,setup}",
   "integration/accounts/sso",
   "integration/cli/{members,serve,shared-name,upstream}",
   "integration/cli/probe/{mistakes,regions}",

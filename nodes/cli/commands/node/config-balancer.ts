@@ -9,6 +9,7 @@ import {
 } from "../../../../shared/cluster/backend-list.ts";
 import { parseSubnet } from "../../../../shared/cluster/subnet.ts";
 import { formatHostPort, parseHostPort } from "../../../../shared/host-port.ts";
+import type { Chain } from "../../../platform/tls/chain.ts";
 import {
   type BalancerFile,
   expectHostName,
@@ -23,8 +24,10 @@ import { expectUniformTls, nginx } from "../../config/balancer/nginx.ts";
 import { findNodesInDns, keepResolvable, type ResolvedNode, withAddresses } from "../../config/balancer/node-names.ts";
 import { neverRuleWarnings } from "../../config/mirror-warnings.ts";
 import { inRegions, type NodeAddress, nearestFirst, nodeAddresses, parseRegions } from "../../config/nearest-nodes.ts";
+import { defaultRegistryCa, warnOfMissingName } from "../../config/registry-trust.ts";
 import { examples, type ServerOptions, withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
+import { ObservedCertificates } from "../../remote/observed-certificates.ts";
 import { usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -53,6 +56,8 @@ type ClientView = {
   readonly shared: URL;
   readonly region: string;
   readonly nodesFrom: (region: string) => readonly NodeAddress[];
+  /** The answering server's certificates, if the nodes have TLS. */
+  readonly chain: Chain | undefined;
 };
 
 /** A generated configuration file, and the nodes that it lists. */
@@ -71,7 +76,11 @@ export function defineBalancer(config: Command, session: Session): void {
       `for a proxy: the name's certificate and key in one file (default: ${CERT_PATH})`,
       parsePath,
     )
-    .option("--registry-ca <path>", "for a proxy: the nodes' CA (default: those of the system)", parsePath)
+    .option(
+      "--registry-ca <path>",
+      "for a proxy: the nodes' CA (default: this node's, or those of the system)",
+      parsePath,
+    )
     .option("--addresses", "for nginx: write the nodes' addresses, so that it starts without DNS")
     .option("--clients <subnets>", "for gdnsd: REGION=SUBNET, with commas between them", parseClients)
     .option("--check-port <port>", `for gdnsd: a port without TLS (default: the registry's, or ${OPS_PORT})`, parsePort)
@@ -90,7 +99,8 @@ export function defineBalancer(config: Command, session: Session): void {
 
 async function printFile(program: BalancerProgram, options: BalancerOptions, session: Session): Promise<void> {
   checkOptionsFor(program, options);
-  const client = await findServer(options, session);
+  const certificates = new ObservedCertificates();
+  const client = await findServer({ ...options, onCertificate: certificates.onCertificate }, session);
   const distances = { cluster: await client.cluster(session.signal), lag: await client.lag(session.signal) };
   const shared = options.shared ?? sharedUrlOf(distances.cluster);
   const addresses = distinctAddresses(nodeAddresses(distances.cluster, session), shared);
@@ -104,7 +114,9 @@ async function printFile(program: BalancerProgram, options: BalancerOptions, ses
         session,
       ),
     );
-  const view = { shared, region, nodesFrom };
+  const chain = addresses.some(({ url }) => isTls(url)) ? certificates.chainAt(client.host) : undefined;
+  warnOfMissingName(chain, shared, "every node needs that name in advertise.shared and in its certificate", session);
+  const view = { shared, region, nodesFrom, chain };
 
   const file =
     program === "gdnsd" ? await dnsFile(view, options, session) : await proxyFile(program, view, options, session);
@@ -178,15 +190,16 @@ function distinctAddresses(nodes: readonly NodeAddress[], shared: URL): readonly
 
 async function proxyFile(
   program: "haproxy" | "nginx",
-  { shared, region, nodesFrom }: ClientView,
+  { shared, region, nodesFrom, chain }: ClientView,
   options: BalancerOptions,
   session: Session,
 ): Promise<GeneratedFile> {
-  const { listen = String(portOf(shared)), cert = CERT_PATH, registryCa = SYSTEM_CA_PATH } = options;
+  const { listen = String(portOf(shared)), cert = CERT_PATH } = options;
+  const caPath = options.registryCa ?? (await defaultRegistryCa(chain, session)) ?? SYSTEM_CA_PATH;
   const all = nodesFrom(region);
   const proxyOf = (nodes: readonly NodeAddress[]): Proxy => {
     const list = backendListOf(program, region, nodes, options);
-    return { shared, nodes, listen, certPath: cert, caPath: registryCa, list };
+    return { shared, nodes, listen, certPath: cert, caPath, list };
   };
   if (program === "haproxy") {
     return { ...haproxy({ ...proxyOf(all), inDns: await findNodesInDns(all, session) }), nodes: all };

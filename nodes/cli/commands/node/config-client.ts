@@ -3,13 +3,17 @@ import { UPSTREAMS_API, type UpstreamsJson } from "../../../../shared/api/upstre
 import { parseHostPort } from "../../../../shared/host-port.ts";
 import { isHub } from "../../../../shared/policy/sections/upstreams.ts";
 import { isPublicRegistry, upstreamForHost } from "../../../../shared/policy/upstream-names.ts";
-import { endpointsFor, MIRROR_FILES, type Runtime } from "../../config/mirror-files.ts";
+import type { Chain } from "../../../platform/tls/chain.ts";
+import { caSteps, hasAccounts, loginStep } from "../../config/client-steps.ts";
+import { endpointsFor, MIRROR_FILES, type Mirrors, type Runtime } from "../../config/mirror-files.ts";
 import { neverRuleWarnings, sharedAddressWarnings } from "../../config/mirror-warnings.ts";
 import { inRegions, type NodeAddress, nearestFirst, nodeAddresses, parseRegions } from "../../config/nearest-nodes.ts";
+import { ADD_REGISTRY_CA, defaultRegistryCa, hasPrivateCa, warnOfMissingName } from "../../config/registry-trust.ts";
 import { dockerMirrors, type MirrorAddress, mirroredUpstreams, parseMirrors } from "../../config/upstream-mirrors.ts";
 import { examples, type ServerOptions, withHttpOptions, withOutputOptions, withServerOption } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
+import { ObservedCertificates } from "../../remote/observed-certificates.ts";
 import { EXIT, ignoreErrors, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -40,7 +44,7 @@ export function defineClient(config: Command, session: Session): void {
       "the host in image names (default: that of the hub or advertise.shared, else of the nearest node)",
       parseRegistry,
     )
-    .option("--registry-ca <path>", "where the clients keep the certificate of a private CA")
+    .option("--registry-ca <path>", "where the clients keep the certificate of a private CA (default: as on this node)")
     .option(
       "--mirror <addresses>",
       "for docker: the port of listen.mirror, or URLs with commas between them",
@@ -53,7 +57,7 @@ export function defineClient(config: Command, session: Session): void {
         ["meridian config client k3s --region us --registry registry.example.com", "one image name in all regions"],
         ["meridian config client podman --region eu --regions eu,uk", "no fallback outside these regions"],
         ["meridian config client containerd --registry docker.io", "the file for an upstream"],
-        ["meridian config client docker --mirror https://hub.example.com", "Docker Hub through the default upstream"],
+        ["meridian config client docker --mirror 5001", "Docker Hub through the default upstream"],
       ]),
     )
     .action(async (runtime: Runtime, options: ClientOptions) => await printFile(runtime, options, session));
@@ -62,7 +66,8 @@ export function defineClient(config: Command, session: Session): void {
 async function printFile(runtime: Runtime, options: ClientOptions, session: Session): Promise<void> {
   const isDocker = runtime === "docker";
   checkOptionsFor(isDocker, options);
-  const client = await findServer(options, session);
+  const certificates = new ObservedCertificates();
+  const client = await findServer({ ...options, onCertificate: certificates.onCertificate }, session);
   const cluster = await client.cluster(session.signal);
   // An older node has no such route, and no upstreams.
   const status = await ignoreErrors([EXIT.notFound], client.request(UPSTREAMS_API.status, {}, session.signal));
@@ -82,13 +87,14 @@ async function printFile(runtime: Runtime, options: ClientOptions, session: Sess
     for (const warning of await warningsOf({ client, region, listed: nearest, all }, session)) warn(session, warning);
   }
   const upstreams = mirroredUpstreams(rules);
+  const chain = certificates.chainAt(client.host);
 
   const readOnly = nearest.filter((node) => node.readOnly === true || hub !== undefined).map(({ url }) => url.origin);
   const mirrors = {
     registry,
     endpoints,
     readOnly,
-    caPath: options.registryCa,
+    caPath: isDocker ? undefined : (options.registryCa ?? (await defaultRegistryCa(chain, session))),
     upstreams,
     hub: isDocker ? undefined : hub,
     hubPrefix: runtime === "podman" && status !== undefined ? findHubPrefix(status, registry) : undefined,
@@ -100,9 +106,23 @@ async function printFile(runtime: Runtime, options: ClientOptions, session: Sess
   const value = { runtime, region, registry, endpoints: origins, path, content };
   await printResult(session, options.format, { value, text: content });
   if (isDocker) note(session, options.quiet, `merge this into ${path}, and reload dockerd`);
+  for (const url of options.mirror ?? []) {
+    if (!(url instanceof URL) || url.protocol !== "https:") continue;
+    warnOfMissingName(chain, url, "unless a proxy serves that name, give --mirror the port of listen.mirror", session);
+  }
+  for (const step of nextSteps(runtime, mirrors, chain)) note(session, options.quiet, step);
+  if (await hasAccounts(client, session.signal)) note(session, options.quiet, loginStep(runtime, endpoints));
+}
+
+function* nextSteps(runtime: Runtime, mirrors: Mirrors, chain: Chain | undefined): Generator<string> {
+  const { registry, endpoints, caPath, hub, upstreams = [] } = mirrors;
+  if (runtime === "docker" && hasPrivateCa(chain)) yield* caSteps(runtime, endpoints, "the CA's certificate");
+  if (caPath !== undefined) yield* caSteps(runtime, endpointsFor(registry, mirrors), caPath);
+  // The command talks only to the edge, so it has not seen the hub's certificate.
+  if (caPath === undefined && hub?.protocol === "https:") yield `if the hub has a private CA, ${ADD_REGISTRY_CA}`;
   if (runtime === "containerd" && upstreams.length > 0 && upstreams.every(({ host }) => host !== registry)) {
     const flags = upstreams.map(({ host }) => `--registry ${host}`).join(", ");
-    note(session, options.quiet, `each upstream has a file of its own: ${flags}`);
+    yield `each upstream has a file of its own: ${flags}`;
   }
 }
 

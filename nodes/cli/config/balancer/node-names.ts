@@ -43,8 +43,7 @@ export async function withAddresses(nodes: readonly NodeAddress[], session: Sess
   const resolved = await Promise.all(nodes.map(resolve));
   if (!resolved.some(hasAddress)) throw usageError(`cannot look up ${nodes.map(({ node }) => node).join(", ")}`, HINT);
   for (const { url, addresses } of resolved) {
-    // A machine's /etc/hosts often gives its own name a loopback address.
-    if (!isLoopbackHost(hostnameOf(url)) && addresses.some(isLoopbackHost)) {
+    if (isLoopbackAlias(url, addresses)) {
       throw usageError(`${hostnameOf(url)} is a loopback address here`, HINT);
     }
   }
@@ -68,7 +67,14 @@ function unresolvedText({ node, url }: NodeAddress): string {
 
 async function resolve(node: NodeAddress): Promise<ResolvedNode> {
   const found = await lookup(hostnameOf(node.url), { all: true }).catch(() => []);
-  return { ...node, addresses: found.map(({ address }) => address) };
+  const addresses = found.map(({ address }) => address);
+  const inDns = isLoopbackAlias(node.url, addresses) ? await queryDns(node.url.hostname) : [];
+  return { ...node, addresses: inDns.length > 0 ? inDns : addresses };
+}
+
+/** A machine's /etc/hosts often gives its own name a loopback address, which is of no use to other machines. */
+function isLoopbackAlias(url: URL, addresses: readonly string[]): boolean {
+  return !isLoopbackHost(hostnameOf(url)) && addresses.some(isLoopbackHost);
 }
 
 async function queryDns(name: string): Promise<readonly string[]> {
