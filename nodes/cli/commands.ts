@@ -84,6 +84,7 @@ export const COMMANDS: readonly CommandEntry[] = [
     ["init", "set up the first node of a cluster", () => import("./setup/init.ts")],
     ["join", "set up a node from an invitation", () => import("./setup/join.ts")],
     ["serve", "run a node", () => import("./commands/node/serve.ts")],
+    ["service", "update or remove the systemd service", () => import("./setup/service.ts")],
     ["cert", "create certificates for TLS", () => import("./commands/node/cert.ts")],
     [
       "config",

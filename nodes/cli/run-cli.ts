@@ -1,5 +1,6 @@
 /** Runs a command line and returns its exit code. Whatever a command throws is explained to the user here. */
 import { CommanderError } from "commander";
+import { redactTokens } from "../../shared/cluster/invitation-token.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import { nearestTo } from "../../shared/yaml/nearest.ts";
 import { COMMANDS, type CommandEntry } from "./commands.ts";
@@ -43,7 +44,7 @@ async function programFor(entry: CommandEntry | undefined, session: Session): Pr
     .exitOverride()
     .configureOutput({
       writeOut: (text) => session.out.write(text),
-      writeErr: (text) => session.err.write(text),
+      writeErr: (text) => session.err.write(redactTokens(text)),
       getOutHasColors: () => isColourful(session.out, session.environment),
       getErrHasColors: () => isColourful(session.err, session.environment),
       getOutHelpWidth: () => Math.min(100, session.out.columns),
@@ -100,10 +101,10 @@ function reportError(cause: unknown, command: string | undefined, session: Sessi
   }
   const name = command === undefined ? "meridian" : `meridian ${command}`;
   if (isUserError(cause)) {
-    session.err.write(errorText(name, cause, session));
+    session.err.write(redactTokens(errorText(name, cause, session)));
     return exitCodeOf(cause);
   }
-  session.err.write(bugText(name, cause, session));
+  session.err.write(redactTokens(bugText(name, cause, session)));
   return EXIT.failed;
 }
 

@@ -12,6 +12,10 @@ export const JOIN_SERVER_NAME = "join.meridian.invalid";
 
 const PREFIX = "mjoin1_";
 const CHECKSUM_DIGITS = 8;
+/** Well above the length with two host names of 253 characters. */
+const TOKEN_LENGTH_MAX = 2048;
+/** A token, with the further lines of a wrapped one. A short last line holds nothing of the secret. */
+const PRINTED_TOKEN = new RegExp(String.raw`${PREFIX}[\w-]+(?:[^\w-]+[\w-]{20,})*`, "g");
 
 export type InvitationToken = {
   /** The only node that can redeem the token, and the URL of its registry port. */
@@ -54,6 +58,25 @@ export function parseToken(text: string): InvitationToken {
     throw new TypeError("the token has invalid fields");
   }
   return { issuer, url, caFingerprint, secret, node, region, host };
+}
+
+/**
+ * Reads a token as mail and chat deliver it: amid other text, wrapped, quoted or in backticks. Its checksum shows where
+ * it ends. @throws {TypeError} as `parseToken`.
+ */
+export function findToken(text: string): InvitationToken {
+  const joined = text.replaceAll(/[^\w-]/g, "");
+  const start = Math.max(0, joined.indexOf(PREFIX));
+  const rest = joined.slice(start, start + TOKEN_LENGTH_MAX);
+  for (let end = PREFIX.length; end < rest.length; end += 1) {
+    if (rest.startsWith(checksumOf(rest.slice(0, end)), end)) return parseToken(rest.slice(0, end + CHECKSUM_DIGITS));
+  }
+  return parseToken(rest);
+}
+
+/** For messages that quote a command line. */
+export function redactTokens(text: string): string {
+  return text.replaceAll(PRINTED_TOKEN, `${PREFIX}…`);
 }
 
 function checksumOf(body: string): string {

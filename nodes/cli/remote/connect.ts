@@ -32,6 +32,8 @@ export function httpClientFor(
     closesConnections: options.closesConnections === true,
     ca: caFile === undefined ? undefined : readCertificates(caFile),
     environment: session.environment,
+    // A probe opens new connections in order to test the path that clients take.
+    localOrigin: options.closesConnections === true ? undefined : findLocalNode(session.environment)?.url,
     onCertificate: options.onCertificate,
     ...(credentials === "none"
       ? {}

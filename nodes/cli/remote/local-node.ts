@@ -11,7 +11,7 @@ import type { Credentials } from "../../platform/registry-client/auth/credential
 import { getEnv, type Session } from "../terminal/session.ts";
 
 type Environment = Session["environment"];
-type LocalNode = { readonly url: string; readonly caFile: string; readonly passwordFile: string | undefined };
+export type LocalNode = { readonly url: string; readonly caFile: string; readonly passwordFile: string | undefined };
 
 export function findLocalNode(environment: Environment): LocalNode | undefined {
   try {

@@ -1,25 +1,26 @@
 import { randomBytes } from "node:crypto";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { InvalidArgumentError } from "commander";
 import { isNodeId } from "../../../shared/cluster/identity.ts";
 import { isCertifiableHost } from "../../../shared/cluster/invitation-token.ts";
 import { originOf } from "../../../shared/config/sections/listen.ts";
-import { formatHostPort, hostnameOf } from "../../../shared/host-port.ts";
-import { readIfExists } from "../../platform/files/directories.ts";
+import { formatHostPort, hostnameOf, parseHostPort } from "../../../shared/host-port.ts";
 import { createCa, issueNodeCertificate } from "../../platform/tls/ca.ts";
 import { FIRST_NODE_MARKER } from "../../server/join-file.ts";
+import { loadConfig } from "../config/load-config.ts";
 import type { CliCommand } from "../options.ts";
 import { usageError } from "../terminal/cli-error.ts";
-import { withFileFailure } from "../terminal/file-failure.ts";
 import { warn } from "../terminal/output.ts";
 import { readNewPassword } from "../terminal/password.ts";
 import type { Session } from "../terminal/session.ts";
 import { finishSetup } from "./finish-setup.ts";
-import { configText, expectFreePorts, listenersFor } from "./node-config.ts";
+import { clientTlsOf, configText, expectFreePorts, listenersFor } from "./node-config.ts";
 import { publicCertificateFiles } from "./public-certificate.ts";
+import { ensureServiceUser } from "./service-user.ts";
 import { createDirectories, createFiles, expectAbsent, expectNoData, WORLD_READABLE } from "./setup-files.ts";
 import { type Layout, layoutOf, type SetupOptions, withSetupOptions } from "./setup-options.ts";
-import { ensureServiceUser, expectInstallable } from "./systemd.ts";
+import { expectInstallable } from "./systemd.ts";
 
 type InitOptions = SetupOptions & {
   readonly region: string;
@@ -58,8 +59,8 @@ async function createFirstNode(layout: Layout, options: InitOptions, session: Se
   const listen = await listenersFor(host, layout);
   const auth = { initialPasswordFile: passwordFile };
   const config = configText(layout, { node, region, host, sharedUrl: shared, listen, hasCaKey: true, auth });
-  // The configuration is written last. If it is there, an earlier run can only have failed to start the service.
-  if (layout.isService && (await withFileFailure(configFile, readIfExists(configFile)))?.toString() === config) {
+  // The configuration is written last. If it is there, only the service can be missing.
+  if (layout.isService && (await isSetUp(layout, { ...options, node }))) {
     warn(session, `${node} is already set up, so its keys and password stay as they are`);
     return;
   }
@@ -85,6 +86,27 @@ async function createFirstNode(layout: Layout, options: InitOptions, session: Se
   const user = layout.isService ? await ensureServiceUser() : undefined;
   await createDirectories(layout, user);
   await createFiles([{ path: join(data, FIRST_NODE_MARKER), text: "", mode: WORLD_READABLE }, ...files], user);
+}
+
+/** Compares only what the options ask for: the file may have been edited, or written by another release or machine. */
+async function isSetUp(
+  layout: Layout,
+  { node, region, host, shared, data, ports, cert }: InitOptions,
+): Promise<boolean> {
+  if (!existsSync(layout.configFile)) return false;
+  const { config } = await loadConfig(layout.configFile, {});
+  const { listen, advertise } = config;
+  return [
+    [node, config.node],
+    [region, config.region],
+    [host, parseHostPort(advertise.peer ?? "")?.host],
+    [shared, advertise.shared],
+    [data === undefined ? undefined : layout.data, config.data],
+    [cert === undefined ? undefined : clientTlsOf(layout).certFile, config.tls?.certFile],
+    [ports?.registry, listen.registry.port],
+    [ports?.peer, listen.peer.port],
+    [ports?.ops, listen.ops.port],
+  ].every(([asked, found]) => asked === undefined || asked === found);
 }
 
 function parseName(text: string): string {

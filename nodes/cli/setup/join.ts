@@ -9,11 +9,12 @@ import { text as readText } from "node:stream/consumers";
 import { INVITATIONS_API, type JoinCheckedJson } from "../../../shared/api/invitations.ts";
 import {
   caFingerprintOf,
+  findToken,
   formatToken,
   type InvitationToken,
-  parseToken,
 } from "../../../shared/cluster/invitation-token.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
+import { decodeText } from "../../../shared/encoding/text.ts";
 import { formatHostPort, type HostPort, parseHostPort } from "../../../shared/host-port.ts";
 import { CLOCK_OFFSET_REFUSED_MS } from "../../../shared/limits.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
@@ -29,8 +30,9 @@ import type { Session } from "../terminal/session.ts";
 import { safeText } from "../terminal/table.ts";
 import { finishSetup } from "./finish-setup.ts";
 import { callIssuer } from "./issuer-client.ts";
-import { configText, expectFreePorts, listenersFor, listenOn } from "./node-config.ts";
+import { configText, expectFreePorts, listenersFor, listenOn, withClientTls } from "./node-config.ts";
 import { publicCertificateFiles } from "./public-certificate.ts";
+import { ensureServiceUser } from "./service-user.ts";
 import {
   commitFile,
   createDirectories,
@@ -38,18 +40,19 @@ import {
   expectAbsent,
   expectNoData,
   replaceFile,
+  replaceFiles,
   stageFile,
   WORLD_READABLE,
 } from "./setup-files.ts";
 import { type Layout, layoutOf, type SetupOptions, withSetupOptions } from "./setup-options.ts";
-import { ensureServiceUser, expectInstallable } from "./systemd.ts";
+import { expectInstallable } from "./systemd.ts";
 
 /** Begins the first line of a key file, which identifies the token that the key was created for. */
 const KEY_LABEL = "Invitation: ";
 
 export function define(program: CliCommand, session: Session): void {
   withSetupOptions(program.command("join"))
-    .argument("<token>", "from meridian members invite; - reads standard input")
+    .argument("<token...>", "from meridian members invite; - reads standard input")
     .description(
       "Set up a node that joins a cluster. A node that is already set up only gets a new key and certificate.",
     )
@@ -57,8 +60,8 @@ export function define(program: CliCommand, session: Session): void {
       ["meridian join TOKEN --systemd", "as root, on a server"],
       ["meridian join - --dir us --ports 5002,7002,9002 < token", "a second node on this machine"],
     ])
-    .action(async (tokenArgument: string, options: SetupOptions) => {
-      const token = await readToken(tokenArgument, session);
+    .action(async (words: readonly string[], options: SetupOptions) => {
+      const token = await readToken(words.join(" "), session);
       const layout = layoutOf(options);
       if (layout.isService) await expectInstallable(layout);
       await enroll(token, layout, session);
@@ -68,9 +71,7 @@ export function define(program: CliCommand, session: Session): void {
 
 async function readToken(tokenArgument: string, { input }: Session): Promise<InvitationToken> {
   try {
-    // `members invite` prints a whole command, which may be piped in as it is.
-    const text = tokenArgument === "-" ? await readText(input) : tokenArgument;
-    return parseToken(/meridian join (\S+)/.exec(text)?.[1] ?? text.trim());
+    return findToken(tokenArgument === "-" ? await readText(input) : tokenArgument);
   } catch (cause) {
     throw usageError(messageOf(cause), "copy the whole token that meridian members invite printed");
   }
@@ -79,7 +80,7 @@ async function readToken(tokenArgument: string, { input }: Session): Promise<Inv
 async function enroll(token: InvitationToken, layout: Layout, session: Session): Promise<void> {
   const { configFile, caFile, caKeyFile, keyFile } = layout;
   const existing = await configOfSameNode(token, layout);
-  const publicFiles = existing === undefined ? await publicCertificateFiles(layout, token.host) : [];
+  const publicFiles = await publicCertificateFiles(layout, token.host);
   if (existing === undefined) expectAbsent([configFile, caFile, caKeyFile, ...publicFiles.map(({ path }) => path)]);
   const listen = existing?.listen ?? (await listenersFor(token.host, layout));
   await expectFreePorts(listen);
@@ -99,9 +100,14 @@ async function enroll(token: InvitationToken, layout: Layout, session: Session):
   const files = hasCaKey && !existsSync(caKeyFile) ? [{ path: caKeyFile, text: caKey }] : [];
   if (existing !== undefined) {
     await createFiles(files, user);
+    if (layout.publicTls !== undefined) {
+      const text = withClientTls(decodeText(await readFile(configFile)), layout);
+      await replaceFiles([...publicFiles, { path: configFile, text }], user);
+    }
+    const change = layout.publicTls === undefined ? "stays as it is" : "changes only in tls, for --cert";
     const missingKey =
       hasCaKey && existing.peers?.tls?.caKeyFile === undefined ? `; add peers.tls.caKeyFile: ${caKeyFile}` : "";
-    warn(session, `${token.node} is already set up, so ${configFile} stays as it is${missingKey}`);
+    warn(session, `${token.node} is already set up, so ${configFile} ${change}${missingKey}`);
     return;
   }
   const text = configText(layout, { ...token, cluster, sharedUrl, listen, hasCaKey, auth: { required: true } });

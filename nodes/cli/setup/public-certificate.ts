@@ -7,6 +7,8 @@ import { usageError } from "../terminal/cli-error.ts";
 import type { SetupFile } from "./setup-files.ts";
 import type { Layout } from "./setup-options.ts";
 
+export const CERTBOT_HOOK = "/etc/letsencrypt/renewal-hooks/deploy/meridian";
+
 /** Checks the certificate. Returns the service's copies of it, and the script that updates them. */
 export async function publicCertificateFiles(layout: Layout, host: string): Promise<readonly SetupFile[]> {
   const { publicTls, publicCopy } = layout;
@@ -37,7 +39,7 @@ export async function publicCertificateFiles(layout: Layout, host: string): Prom
 /** certbot runs the scripts in its hook directory after each renewal. */
 export function copyScriptOf({ publicTls, directory }: Layout): string {
   const isCertbot = publicTls?.certFile.startsWith("/etc/letsencrypt/live/") === true;
-  return isCertbot ? "/etc/letsencrypt/renewal-hooks/deploy/meridian" : `${directory}/copy-certificate`;
+  return isCertbot ? CERTBOT_HOOK : `${directory}/copy-certificate`;
 }
 
 export function shellWord(text: string): string {

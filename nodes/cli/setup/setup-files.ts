@@ -40,7 +40,7 @@ async function isEmpty(directory: string): Promise<boolean> {
 }
 
 /** Sets modes explicitly, because under a strict umask the service could not reach its files. */
-async function createDirectory(path: string, mode = 0o755): Promise<void> {
+export async function createDirectory(path: string, mode = 0o755): Promise<void> {
   if (existsSync(`${path}/`)) return;
   await createDirectory(dirname(path));
   await mkdir(path, mode);
@@ -68,8 +68,12 @@ export async function createFiles(files: readonly SetupFile[], user?: ServiceUse
 }
 
 export async function replaceFile(path: string, text: string): Promise<void> {
-  await stageFile({ path, text, mode: WORLD_READABLE });
-  await commitFile(path);
+  await replaceFiles([{ path, text, mode: WORLD_READABLE }]);
+}
+
+export async function replaceFiles(files: readonly SetupFile[], user?: ServiceUser): Promise<void> {
+  for (const file of files) await stageFile(file, user);
+  for (const { path } of files) await commitFile(path);
 }
 
 /** Writes the file as `PATH.new`, for `commitFile`. */

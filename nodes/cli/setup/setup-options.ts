@@ -37,7 +37,7 @@ export function withSetupOptions(command: CliCommand): CliCommand {
 }
 
 /** All paths are absolute, so the node can be started from any directory. */
-export function layoutOf({ dir, data, ports, cert, key, systemd }: SetupOptions): Layout {
+export function layoutOf({ dir, data, ports, cert, key, systemd }: Omit<SetupOptions, "format">): Layout {
   if ((cert === undefined) !== (key === undefined)) throw usageError("--cert and --key go together", "give both");
   if ([dir, data, cert, key].includes("")) throw usageError("a path is empty", "check the variables in the command");
   const isService = systemd === true;

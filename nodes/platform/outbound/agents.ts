@@ -8,7 +8,9 @@ import {
   type SecureContext,
 } from "node:tls";
 import { Agent, type buildConnector, type Dispatcher, errors, Pool, ProxyAgent } from "undici";
+import { hostnameOf, isLoopbackHost } from "../../../shared/host-port.ts";
 import { POOL_IDLE_MS } from "../../../shared/limits.ts";
+import { localConnector } from "./local-connector.ts";
 
 export type AgentOptions = {
   /** Connect and idle timeout. The default is undici's. */
@@ -19,6 +21,8 @@ export type AgentOptions = {
   readonly trustedCas?: (() => string[]) | undefined;
   /** Opens direct (unproxied) connections, with its own TLS settings. */
   readonly connector?: buildConnector.connector;
+  /** An HTTPS origin that this machine serves. Direct connections to it try loopback first. */
+  readonly localOrigin?: string | undefined;
   /** Called with the verified certificate of each full handshake, including those with a proxy. */
   readonly onCertificate?: ((host: string, certificate: PeerCertificate) => void) | undefined;
 };
@@ -71,8 +75,15 @@ export class Agents {
   #directAgent(options: Pool.Options): Dispatcher {
     const { connector } = this.#options;
     return new Agent({
-      factory: (origin) => new Pool(origin, { ...options, connect: connector ?? this.#tlsFor(new URL(origin)) }),
+      factory: (origin) => new Pool(origin, { ...options, connect: connector ?? this.#connectTo(new URL(origin)) }),
     });
+  }
+
+  #connectTo(url: URL): TlsSettings | buildConnector.connector {
+    const { localOrigin, idleMs } = this.#options;
+    const tls = this.#tlsFor(url);
+    if (url.origin !== localOrigin || url.protocol !== "https:" || isLoopbackHost(hostnameOf(url))) return tls;
+    return localConnector(url, { ...tls, ...(idleMs !== undefined && { timeout: idleMs }) });
   }
 
   #proxyAgent(proxy: URL, url: URL, options: Pool.Options): Dispatcher {

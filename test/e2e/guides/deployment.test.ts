@@ -115,3 +115,41 @@ describe("machines with a service", needs("linux", "root", "mounts", "skopeo", "
     await eventually(async () => (await eu.shell(check)).includes("ok"));
   });
 });
+
+describe("a machine behind NAT", needs("linux", "root", "mounts", "ipv6", "curl"), () => {
+  test("init listens on IPv4 and IPv6, warns of the ops port, and invites without reaching its own address", async () => {
+    await using stack = new AsyncDisposableStack();
+    const { eu } = await startMachines(stack);
+    await eu.shell("ip address add fd00::1/64 dev lan nodad");
+
+    const printed = await eu.shell("meridian init --region eu --host 10.0.0.99 --systemd 2>&1");
+
+    expect(printed).toContain("the ops port 9000 is unauthenticated and open on every interface");
+    expect(await eu.shell("curl -fs http://10.0.0.1:9000/readyz 'http://[fd00::1]:9000/readyz'")).toBe("ok\nok\n");
+    expect(await eu.shell("meridian members invite us-1 --region us --host us.example.com")).toContain("mjoin1_");
+    await eu.shell("sed -i s/10.0.0.99/10.0.0.98/ .config/meridian/local-node.json");
+    await expect(eu.shell("meridian status")).rejects.toThrow("certificate");
+  });
+});
+
+describe("a new machine with the saved directory", needs("linux", "root", "mounts"), () => {
+  test("init asks for the backup, and restore --systemd starts the node from files of any owner", async () => {
+    await using stack = new AsyncDisposableStack();
+    const { eu, us: spare } = await startMachines(stack);
+    const init = "meridian init --region eu --host 127.0.0.1 --systemd";
+    await eu.shell(
+      `${init}; meridian push sample:hello 127.0.0.1/app:v1; meridian backup ../backup; cp -r /etc/meridian ../saved`,
+    );
+    await spare.shell(
+      "umask 077; cp -r ../saved /etc/meridian; touch /etc/meridian/other; chown -R 1234:1234 /etc/meridian",
+    );
+
+    await expect(spare.shell(init)).rejects.toThrow("meridian restore BACKUP --systemd");
+    await spare.shell("umask 077; meridian restore ../backup --systemd");
+
+    expect(await spare.shell("meridian inspect 127.0.0.1/app:v1")).toContain("sha256:");
+    expect(await spare.shell("stat -c '%U:%G %a' /etc/meridian/ca.key")).toBe("root:meridian 640\n");
+    expect(await spare.shell("find /etc/meridian -uid 1234")).toBe("/etc/meridian/other\n");
+    await expect(spare.shell(`${init} --node other`)).rejects.toThrow("not overwritten");
+  });
+});

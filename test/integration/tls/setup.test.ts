@@ -167,6 +167,23 @@ test("join says what to edit when a node's host changes", async () => {
   expect(err).toMatch(/host is 127.0.0.1, but the token's is localhost.*advertise.peer.*data can stay/s);
 });
 
+test("join --cert on an existing node changes only its certificate for clients", async () => {
+  const [eu, us] = [await firstNode(), await newMachine()];
+  const token = await eu.invite();
+  await us.join(token);
+  const config: object = parse(await us.read("config.yaml"));
+  await writeFile(us.at("config.yaml"), `# edited\n${await us.read("config.yaml")}`);
+  await eu.run(`cert create-server web --dir ${eu.at()} --host 127.0.0.1`);
+  const tls = { certFile: eu.at("web.crt"), keyFile: eu.at("web.key") };
+  const command = `join ${token} --dir ${us.at()} --cert ${tls.certFile} --key`;
+
+  expect(await us.run(`${command} ${eu.at("node.key")}`)).toEqual(refusal(2, "cannot use --cert"));
+  expect(await us.run(`${command} ${tls.keyFile}`)).toMatchObject(DONE);
+
+  expect(parse(await us.read("config.yaml"))).toEqual({ ...config, tls });
+  expect(await us.read("config.yaml")).toContain("# edited");
+});
+
 test("a node does not start with a damaged or missing joinFile", async () => {
   const eu = await newMachine();
   await eu.init();

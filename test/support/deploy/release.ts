@@ -8,7 +8,7 @@ export const LAST_RELEASE = { commit: "a2939892", version: "0.4.0" } as const;
 /** The last one without traffic counts, reports of edges and pulls in pieces. */
 export const RELEASE_0_3 = { commit: "911bdef9", version: "0.3.0" } as const;
 
-const SOURCES = ["package.json", "nodes", "shared", "proto", "cluster-sim"];
+const SOURCES = ["package.json", "nodes", "shared", "proto", "cluster-sim", "deploy"];
 
 /**
  * Unpacks `commit` into the new `folder`, and returns the path of its `meridian`. It uses this checkout's packages and

@@ -38,6 +38,7 @@ export type RequirementName =
   | "packetlink"
   | "strace"
   | "systemd"
+  | "nspawn"
   | "trivy"
   | "cosign"
   | "crane"
@@ -251,6 +252,16 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
     requiredBy: "REQUIRE_TOOLS",
     remedy: "apt-get install systemd",
     probe: () => probeProgram("systemd-analyze", ["--version"], "systemd-analyze does not run"),
+  },
+  nspawn: {
+    requiredBy: "REQUIRE_ROOT",
+    remedy: "apt-get install debootstrap systemd-container",
+    probe: () =>
+      firstAbsent([
+        () => probeProgram("debootstrap", ["--version"], "debootstrap does not run"),
+        () => probeProgram("systemd-nspawn", ["--version"], "systemd-nspawn does not run"),
+        () => probeProgram("findmnt", ["--types", "cgroup2"], "cgroup v2 is not mounted"),
+      ]),
   },
   strace: {
     requiredBy: "REQUIRE_ROOT",

@@ -1,4 +1,5 @@
 import { resolve } from "node:path";
+import { Option } from "commander";
 import { formatSize } from "../../../../shared/format.ts";
 import { BackupDirectory } from "../../backup/backup-directory.ts";
 import { backupFailure } from "../../backup/backup-failure.ts";
@@ -6,6 +7,7 @@ import { restoreBackup } from "../../backup/restore-backup.ts";
 import { describeGaps } from "../../backup/snapshot-gaps.ts";
 import { loadConfig } from "../../config/load-config.ts";
 import { type CliCommand, type OutputOptions, withOutputOptions } from "../../options.ts";
+import { prepareService, startRestored } from "../../setup/restored-service.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { createProgress } from "../../terminal/progress.ts";
@@ -16,6 +18,7 @@ type RestoreOptions = OutputOptions & {
   readonly config?: string;
   readonly snapshot?: string;
   readonly partial?: true;
+  readonly systemd?: true;
 };
 
 export function define(program: CliCommand, session: Session): void {
@@ -26,7 +29,14 @@ export function define(program: CliCommand, session: Session): void {
     .option("-c, --config <file>", "the node's configuration, else MERIDIAN_CONFIG; with S3, blobs go to its bucket")
     .option("--snapshot <name>", "a snapshot other than the latest")
     .option("--partial", "leave out damaged blobs instead of failing, and name the images that are lost")
+    .addOption(
+      new Option(
+        "--systemd",
+        "also install and start the service, by default from /etc/meridian; needs root",
+      ).conflicts("data"),
+    )
     .examples([
+      ["meridian restore /backups/eu-1 --systemd", "as root, with the saved /etc/meridian in place"],
       ["meridian restore /backups/eu-1 --data ./data", "the latest snapshot"],
       ["meridian restore /backups/eu-1 --config eu-1.yaml", "into the node's data directory and bucket"],
     ])
@@ -34,7 +44,8 @@ export function define(program: CliCommand, session: Session): void {
 }
 
 async function restore(dir: string, options: RestoreOptions, session: Session): Promise<void> {
-  const { config } = await loadConfig(options.config, session.environment);
+  const service = options.systemd === true ? await prepareService(options.config, session) : undefined;
+  const { config } = service ?? (await loadConfig(options.config, session.environment));
   const target = { ...config, data: resolve(options.data ?? config.data) };
   const progress = createProgress(session, options.quiet);
   const result = await restoreBackup(
@@ -65,6 +76,7 @@ async function restore(dir: string, options: RestoreOptions, session: Session): 
   for (const name of forgotten) {
     warn(session, `the node had lost changes, as by a wipe, before this snapshot; --snapshot ${name} has them`);
   }
+  if (service !== undefined) await startRestored(service, options.quiet, session);
   if (damaged.length === 0) return;
   throw new CliError({
     exitCode: EXIT.partial,

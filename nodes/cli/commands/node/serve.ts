@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { registryScheme } from "../../../../shared/config/config.ts";
 import { writeCrashReport } from "../../../platform/process/crash-report.ts";
+import { notifySystemd } from "../../../platform/process/notify-systemd.ts";
 import { createLog, type Log } from "../../../platform/telemetry/log.ts";
 import { rescueConfig } from "../../../server/rescue.ts";
 import { type RunningNode, runNode } from "../../../server/run-node.ts";
@@ -68,6 +69,7 @@ async function serve(options: ServeOptions, session: Session): Promise<void> {
     const requested = options.forceSolo === true ? { ...config, forceSolo: true } : config;
     let node = await runNode(options.rescue === true ? await rescueConfig(requested) : requested, log);
     printBanner(node, session);
+    notifySystemd(session.environment, log);
     // Restart after store corruption only once: bad hardware may corrupt each new store, and the old ones fill the
     // disk.
     let hasRestarted = false;

@@ -1,0 +1,52 @@
+/**
+ * Copies what the launcher has downloaded for root to where the service can read it. The service could not download it
+ * again, because it has none of root's npm settings. The copies are outside the package, which an upgrade replaces.
+ */
+import { copyFile, cp, open, realpath, rm } from "node:fs/promises";
+import { dirname } from "node:path";
+import { getEnv, type Session } from "../terminal/session.ts";
+import { runProgram } from "./run-program.ts";
+import { commitFile, createDirectory } from "./setup-files.ts";
+
+export const RUNTIME = "/usr/local/lib/meridian";
+/** The unit's ProtectHome and PrivateTmp hide these directories. */
+export const HIDDEN = /^\/(?:home|root|run\/user|tmp|var\/tmp)(?:\/|$)/;
+const NODE = `${RUNTIME}/bin/node`;
+const CONSOLE = `${RUNTIME}/console`;
+const SYSTEM_PATH = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
+
+/** Returns the service's environment variables, as `NAME=VALUE`. */
+export async function installRuntime(environment: Session["environment"]): Promise<readonly string[]> {
+  await createDirectory(dirname(NODE));
+  // The system's own Node is not copied, so that the service gets its security updates.
+  if (await isSystemNode()) await rm(NODE, { force: true });
+  else await copyNode();
+  const variables = ["MERIDIAN_NO_DOWNLOAD=1", `PATH=${[dirname(NODE), ...SYSTEM_PATH].join(":")}`];
+
+  const builtConsole = getEnv(environment, "MERIDIAN_CONSOLE_DIR");
+  if (builtConsole === undefined) return variables;
+  if (builtConsole !== CONSOLE) {
+    await rm(CONSOLE, { recursive: true, force: true });
+    await cp(builtConsole, CONSOLE, { recursive: true, dereference: true });
+    await runProgram("chmod -R a+rX", `make ${CONSOLE} readable`, CONSOLE);
+  }
+  return [...variables, `MERIDIAN_CONSOLE_DIR=${CONSOLE}`];
+}
+
+async function isSystemNode(): Promise<boolean> {
+  for (const directory of SYSTEM_PATH) {
+    const node = await realpath(`${directory}/node`).catch(() => undefined);
+    if (node !== undefined) return node === process.execPath && !HIDDEN.test(node);
+  }
+  return false;
+}
+
+/** By a rename, because the service may be running the earlier copy. */
+async function copyNode(): Promise<void> {
+  await copyFile(process.execPath, `${NODE}.new`);
+  await using copy = await open(`${NODE}.new`);
+  await copy.chown(0, 0);
+  await copy.chmod(0o755);
+  await copy.sync();
+  await commitFile(NODE);
+}

@@ -1,0 +1,30 @@
+/** `meridian service`. */
+import { type CliCommand, type OutputOptions, withOutputOptions } from "../options.ts";
+import { printResult } from "../terminal/output.ts";
+import type { Session } from "../terminal/session.ts";
+import { expectInstalled, removeService, UNIT, updateService } from "./systemd.ts";
+
+export function define(program: CliCommand, session: Session): void {
+  const service = program
+    .command("service")
+    .description("Update or remove this machine's systemd service. Needs root.")
+    .examples([["meridian service update", "after installing a release"]]);
+  withOutputOptions(service.command("update"))
+    .description("Give the service this release's Node and start settings, so that its next start needs no network.")
+    .examples([["meridian service update", "then systemctl restart meridian"]])
+    .action(async ({ format }: OutputOptions) => {
+      await expectInstalled();
+      await updateService(session.environment);
+      const text = "the service is updated; systemctl restart meridian applies it\n";
+      await printResult(session, format, { value: { unit: UNIT }, text });
+    });
+  withOutputOptions(service.command("remove"))
+    .description("Stop the node, and remove its unit with all drop-ins. The configuration, keys and data stay.")
+    .examples([["meridian service remove", "before npm uninstall"]])
+    .action(async ({ format }: OutputOptions) => {
+      await expectInstalled();
+      await removeService();
+      const text = "the service is removed; its configuration, keys and data are kept\n";
+      await printResult(session, format, { value: { unit: UNIT }, text });
+    });
+}
