@@ -14,14 +14,19 @@ export type Pki = {
   readonly ownCertificate: () => NodeCertificate;
   /** Of the CA that a joiner sees after this node's certificate. */
   readonly caFingerprint: () => string;
+  /** The certificates in `caFile`, and nothing else of that file. */
+  readonly trustedCas: () => string;
+  /** Returns why the CA's key cannot be used; `undefined` if it can. */
+  readonly caKeyProblem: () => Promise<string | undefined>;
+  readonly isValidForHost: (certificate: string, host: string) => boolean;
   readonly verifyCsr: (csr: string) => Promise<CertificateRequest>;
   /** @throws without a usable CA key, as does `reissue`. */
   readonly sign: (
     request: CertificateRequest,
     lifetimeMs: number,
   ) => Promise<{ readonly certificate: string; readonly ca: string; readonly caKey: string }>;
-  /** Returns a new certificate with the same key, names and lifetime. */
-  readonly reissue: (node: NodeId, certificate: NodeCertificate) => Promise<string>;
+  /** Returns a new certificate with the same key, names and lifetime, which also covers `sharedHost`. */
+  readonly reissue: (node: NodeId, certificate: NodeCertificate, sharedHost?: string) => Promise<string>;
   /** Has `issuer` reissue this node's certificate. @throws with the reason of a refusal. */
   readonly requestRenewal: (issuer: NodeId, address: string, signal: AbortSignal) => Promise<string>;
   /** Validates this node's new certificate, replaces the file atomically, and loads it. */

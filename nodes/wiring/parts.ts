@@ -13,6 +13,7 @@ import { UntrustedNodes } from "../cluster/admission/untrusted-nodes.ts";
 import { AntiEntropy } from "../cluster/anti-entropy/anti-entropy.ts";
 import { VerifyState } from "../cluster/anti-entropy/verify-state.ts";
 import { Copies } from "../cluster/census/copies.ts";
+import { CaKeyCheck } from "../cluster/certificates/ca-key-check.ts";
 import { CertificateHealth } from "../cluster/certificates/certificate-health.ts";
 import { MemberKeys } from "../cluster/certificates/member-keys.ts";
 import { Renewal } from "../cluster/certificates/renewal.ts";
@@ -305,7 +306,8 @@ async function openEnrollment(lower: Awaited<ReturnType<typeof openReplication>>
   const memberKeys = new MemberKeys(core.metadata, await DocumentView.open(core.metadata, MEMBER_KEYS));
   const deps = { ...core, config, ownInfo, newNode, pki, accounts, memberKeys };
   const renewal = new Renewal(deps);
-  const certificates = () => renewal.annotate(ports.certificates?.() ?? []);
+  const caKeyCheck = new CaKeyCheck(deps);
+  const certificates = () => caKeyCheck.annotate(renewal.annotate(ports.certificates?.() ?? []));
   const { certificateProblem } = ports;
   const health = config.peers?.tls?.renew === true ? new CertificateHealth({ ...deps, certificateProblem }) : undefined;
   return { memberKeys, renewal, health, certificates, invitations: new Invitations(deps) };
@@ -374,7 +376,7 @@ async function openRegistry(lower: Awaited<ReturnType<typeof openCluster>>) {
     hubUpstreams,
     follow,
     fetchAhead: new FetchAhead({ ...runtime, ...storage, ...transfers, gate }),
-    backups: new Backups({ ...runtime, ...storage, ...members, ...transfers, newNode }),
+    backups: new Backups({ ...runtime, ...storage, ...members, ...transfers, newNode, pki: lower.ports.pki }),
     pushedImages: new PushedImages({ ...core, feed }),
   };
 }

@@ -10,6 +10,12 @@ export const BackupSchema = Type.Object({
   node: Type.String(),
   version: text("The version of Meridian that the node runs."),
   dataFormat: Type.Integer({ minimum: 1, description: "Format version of its metadata store." }),
+  peerTls: Type.Optional(
+    Type.Object(
+      { certificate: Type.String(), ca: Type.String() },
+      { description: "Its peer certificate and the CAs that it trusts, in PEM format." },
+    ),
+  ),
 });
 export type BackupJson = Static<typeof BackupSchema>;
 

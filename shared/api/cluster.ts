@@ -21,6 +21,7 @@ export const CertificateSchema = Type.Object({
   notBefore: Type.String(),
   expires: Type.String(),
   state: Type.Enum(["valid", "expiring", "expired", "not-yet-valid"], { description: "By the clock of its node." }),
+  caKeyProblem: Type.Optional(Type.String({ description: "Why its node cannot use `peers.tls.caKeyFile`." })),
   renewal: Type.Optional(
     Type.Object(
       { problem: Type.Optional(Type.String({ description: "Why the last attempt failed." })) },

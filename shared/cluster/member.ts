@@ -130,5 +130,5 @@ export function compareUpdates(
 /** The feature that a member with `readOnly: true` advertises. */
 export const READ_ONLY_FEATURE = "read-only";
 
-/** The feature that a member with `peers.tls.caKeyFile` advertises. */
+/** The feature that a member with a usable `peers.tls.caKeyFile` advertises. */
 export const CA_KEY_FEATURE = "ca-key";

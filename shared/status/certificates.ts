@@ -66,8 +66,19 @@ export function* certificateAlerts(held: readonly OwnedCertificate[]): Iterable<
   }
 }
 
-/** Alerts about members with `peers.tls.renew`. */
+/** Alerts about members with `peers.tls.renew` or `caKeyFile`. */
 export function* renewalAlerts(members: readonly MemberJson[]): Iterable<Alert> {
+  for (const { node, certificates = [] } of members) {
+    for (const { caKeyProblem: cause } of certificates) {
+      if (cause === undefined) continue;
+      const advice = "copy ca.key there from a saved directory or another member";
+      yield warning("ca-key-unusable", `${node} cannot use the CA's key to issue certificates`, {
+        node,
+        cause,
+        advice,
+      });
+    }
+  }
   const renewing = members.flatMap(({ node, certificates = [] }) =>
     certificates.flatMap(({ renewal, expires }) => (renewal === undefined ? [] : { node, expires, ...renewal })),
   );

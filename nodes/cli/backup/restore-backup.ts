@@ -5,15 +5,17 @@
 import { randomUUID } from "node:crypto";
 import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import type { NodeConfig } from "../../../shared/config/config.ts";
 import { algorithmOf, type Digest } from "../../../shared/oci/digest.ts";
 import { openDataDirectory, RESTORE_MARKER } from "../../platform/data-directory/data-directory.ts";
-import { type BlobStoreConfig, openBlobStore } from "../../platform/data-directory/open-blob-store.ts";
+import { openBlobStore } from "../../platform/data-directory/open-blob-store.ts";
 import { listIfExists, makeDurableDirectory, syncDirectory } from "../../platform/files/directories.ts";
 import type { BlobStore } from "../../ports/blob-store.ts";
 import type { StagingArea } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
+import { FIRST_NODE_MARKER } from "../../server/join-file.ts";
 import { loadDump } from "../../storage/backup/metadata-dump.ts";
-import { CliError, EXIT } from "../terminal/cli-error.ts";
+import { CliError, EXIT, ignoreErrors } from "../terminal/cli-error.ts";
 import type { TransferProgress } from "../terminal/progress.ts";
 import {
   type BackupDirectory,
@@ -24,6 +26,7 @@ import {
   verifyFile,
 } from "./backup-directory.ts";
 import { forEachBlob, withProgress } from "./blob-copying.ts";
+import { restoreCertificate } from "./restore-certificate.ts";
 import { type Gaps, gapsOf } from "./snapshot-gaps.ts";
 
 const DAMAGED_BLOB_HINT = "add --partial to restore the other images, or use another copy";
@@ -31,10 +34,11 @@ const NO_TELEMETRY: Telemetry = { log() {}, count() {}, set() {}, observe() {} }
 
 type RestoreRun = {
   readonly directory: BackupDirectory;
-  readonly target: BlobStoreConfig;
+  readonly target: NodeConfig;
   /** Leaves out damaged blobs instead of failing. */
   readonly isPartial: boolean;
   readonly progress: TransferProgress;
+  readonly warn: (message: string) => void;
   readonly signal: AbortSignal;
 };
 
@@ -61,6 +65,11 @@ export async function restoreBackup(run: RestoreRun, chosen: string | undefined)
   } = run;
   const name = await findSnapshot(directory, chosen);
   const snapshot = await directory.open(name);
+
+  await expectEmpty(data);
+  // Going back to earlier images must not bring back an earlier key or CA.
+  const latest = (await latestAfter(directory, name)) ?? snapshot;
+  for (const warning of await restoreCertificate(run.target, latest)) run.warn(warning);
 
   const hadBlobsDirectory = (await listIfExists(join(data, "blobs"))) !== undefined;
   await markTarget(data);
@@ -105,12 +114,25 @@ async function findSnapshot(directory: BackupDirectory, chosen: string | undefin
   throw new CliError({ exitCode: EXIT.notFound, where: directory.root, ...problem });
 }
 
-async function markTarget(data: string): Promise<void> {
-  const [entry] = await contentsOf(data);
+/** Returns the latest intact snapshot that is later than `name`. */
+async function latestAfter(directory: BackupDirectory, name: string): Promise<OpenSnapshot | undefined> {
+  const later = (await directory.names()).filter((other) => other > name);
+  let latest: OpenSnapshot | undefined;
+  // After a downgrade, later snapshots may have a data format that this release refuses as a conflict.
+  for (const other of later.toReversed()) latest ??= await ignoreErrors([EXIT.conflict], directory.openIfIntact(other));
+  return latest;
+}
+
+/** A directory that was saved right after `init` may include its data directory, with only the marker in it. */
+async function expectEmpty(data: string): Promise<void> {
+  const entry = (await contentsOf(data)).find((name) => name !== FIRST_NODE_MARKER);
   if (entry !== undefined) {
     const what = `the data directory is not empty: it holds ${entry}`;
     throw new CliError({ exitCode: EXIT.conflict, what, where: data, hint: "restore into a new or empty directory" });
   }
+}
+
+async function markTarget(data: string): Promise<void> {
   await makeDurableDirectory(data);
   await writeFile(join(data, RESTORE_MARKER), "", { flag: "wx" });
   await syncDirectory(data);

@@ -1,11 +1,14 @@
 /**
  * Both sides of certificate renewal: the worker of a node with `peers.tls.renew`, and the checks of a node with the
  * CA's key. A renewal keeps the private key, so it replaces one file and no crash can leave a mismatched pair.
+ *
+ * The issuer adds its own `advertise.shared`, never the caller's, which could otherwise obtain any name.
  */
 import type { CertificateJson } from "../../../shared/api/cluster.ts";
 import { CA_KEY_FEATURE, type ClusterMember, isInCluster } from "../../../shared/cluster/member.ts";
 import { BACKDATE_MS, lifetimeMsOf, type NodeCertificate } from "../../../shared/cluster/node-certificate.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
+import { hostnameOf } from "../../../shared/host-port.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { RENEWAL_WORKER } from "../../../shared/status/certificates.ts";
 import type { Pki } from "../../ports/pki.ts";
@@ -74,7 +77,7 @@ export class Renewal {
     // A node that has lost its data knows no revocations yet. It may need its own certificate to catch up.
     if (!newNode.isWaiting) await memberKeys.recordIfNew(certificate);
     else if (!isSelf) throw new Error("it has not caught up with the cluster yet");
-    return await pki.reissue(node, certificate);
+    return await pki.reissue(node, certificate, sharedHostOf(this.#deps.config));
   }
 
   async #renewIfDue(signal: AbortSignal): Promise<void> {
@@ -84,17 +87,29 @@ export class Renewal {
     if (accounts.auditLog.isWritable) await memberKeys.recordIfNew(own);
     const ageMs = clock.wallMs() - own.issuedMs;
     // A certificate that is not valid yet was signed while the issuer's clock was ahead.
-    if (ageMs >= lifetimeMsOf(own) / 3 || ageMs < -BACKDATE_MS) await this.#renew(own, signal);
+    if (ageMs >= lifetimeMsOf(own) / 3 || ageMs < -BACKDATE_MS) return await this.#renew(own, undefined, signal);
+    const missingHost = this.#missingSharedHost(own);
+    if (missingHost !== undefined) await this.#renew(own, missingHost, signal);
   }
 
-  async #renew(own: NodeCertificate, signal: AbortSignal): Promise<void> {
+  /** Only a certificate that clients see needs the shared name. */
+  #missingSharedHost(own: NodeCertificate): string | undefined {
+    const { config, pki } = this.#deps;
+    const host = sharedHostOf(config);
+    if (host === undefined || config.tls?.certFile !== config.peers?.tls?.certFile) return undefined;
+    return pki.isValidForHost(own.pem, host) ? undefined : host;
+  }
+
+  async #renew(own: NodeCertificate, requiredHost: string | undefined, signal: AbortSignal): Promise<void> {
     const { pki, clock } = this.#deps;
     const problems: string[] = [];
     for (const issuer of this.issuers()) {
       try {
-        return await pki.install(
-          await (issuer.isSelf ? this.reissue(own) : requestRenewal(this.#deps, issuer, signal)),
-        );
+        const renewed = await (issuer.isSelf ? this.reissue(own) : requestRenewal(this.#deps, issuer, signal));
+        if (requiredHost !== undefined && !pki.isValidForHost(renewed, requiredHost)) {
+          throw new Error(`it does not add ${requiredHost}: give it the same advertise.shared and release`);
+        }
+        return await pki.install(renewed);
       } catch (cause) {
         signal.throwIfAborted();
         problems.push(`through ${issuer.node}: ${messageOf(cause)}`);
@@ -108,6 +123,10 @@ export class Renewal {
     }
     throw new Error(problems.join("; "));
   }
+}
+
+function sharedHostOf({ advertise }: NodeConfig): string | undefined {
+  return advertise.shared === undefined ? undefined : hostnameOf(new URL(advertise.shared));
 }
 
 export async function requestRenewal(

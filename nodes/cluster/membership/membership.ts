@@ -112,6 +112,12 @@ export class Membership {
     this.announceSelf();
   }
 
+  removeFeature(feature: string): void {
+    if (!this.#features.includes(feature)) return;
+    this.#features = this.#features.filter((other) => other !== feature);
+    this.announceSelf();
+  }
+
   get hasLeft(): boolean {
     return this.#swim.updateFor(this.#deps.metadata.self.node)?.standing === "left";
   }

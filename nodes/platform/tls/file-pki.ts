@@ -17,31 +17,39 @@ import { readPemFile } from "../files/secret-file.ts";
 import { type CertificateFiles, readMaterial } from "./certificate-files.ts";
 import { latestIssuer, parseCertificates } from "./chain.ts";
 import { checkMaterial, parsePrivateKey, type TlsFiles } from "./check-material.ts";
+import { isValidForHost } from "./shared-name.ts";
 
 const DIAL_TIMEOUT_MS = 5_000;
 
-type PkiFiles = Required<TlsFiles> & { readonly caKeyFile?: string; readonly renew?: boolean };
+export type PkiFiles = Required<TlsFiles> & { readonly caKeyFile?: string; readonly renew?: boolean };
 
-/** @throws when the CA's key is unusable, or a renewal would overwrite more than the certificate. */
+/** @throws when `caKeyFile` holds something else than the CA's key, or a renewal would overwrite more than the certificate. */
 export async function openPki(files: PkiFiles, source: CertificateFiles): Promise<Omit<Pki, "requestRenewal">> {
-  if (files.caKeyFile !== undefined) await readCa(files);
+  // Serving needs no CA key, so a lost file is only reported, through `caKeyProblem`.
+  const caKey = files.caKeyFile === undefined ? undefined : await readPemFile(files.caKeyFile).catch(() => undefined);
+  if (caKey !== undefined) await readCa(files);
   if (files.renew === true) expectOwnFile(source.current(), files);
   return {
     ownCertificate: () => source.leaf(),
     caFingerprint: () => caFingerprintOf(trustAnchorOf(source.current()).raw),
+    trustedCas: () => parseCertificates(source.current().ca ?? "", files.caFile).join(""),
+    caKeyProblem: async () => await readCa(files).then(() => undefined, messageOf),
+    isValidForHost: (pem, host) => isValidForHost(pem, "the certificate", host),
     verifyCsr: async (csr) => await (await import("./ca.ts")).verifyCsr(csr),
     sign: async (request, lifetimeMs) => {
       const [signer, { signNodeCertificate }] = [await readCa(files), await import("./ca.ts")];
       const { cert } = await signNodeCertificate(signer, request, lifetimeMs);
       return { certificate: cert, ca: signer.ca, caKey: signer.key };
     },
-    reissue: async (node, old) => {
+    reissue: async (node, old, sharedHost) => {
       const [signer, { signNodeCertificate, hostsOf }] = [await readCa(files), await import("./ca.ts")];
-      if (signer.expires.getTime() <= old.expiryMs) {
+      const addsName = sharedHost !== undefined && !isValidForHost(old.pem, "the certificate", sharedHost);
+      if (!addsName && signer.expires.getTime() <= old.expiryMs) {
         throw new Error(`the CA expires at ${signer.expires.toISOString()}`);
       }
+      const hosts = addsName ? [...hostsOf(old.pem), sharedHost] : hostsOf(old.pem);
       const publicKey = new X509Certificate(old.pem).publicKey.export({ type: "spki", format: "der" });
-      return (await signNodeCertificate(signer, { node, hosts: hostsOf(old.pem), publicKey }, lifetimeMsOf(old))).cert;
+      return (await signNodeCertificate(signer, { node, hosts, publicKey }, lifetimeMsOf(old))).cert;
     },
     install: async (cert) => {
       // Checked against the files, not the loaded copy: an operator may just have replaced the key.
@@ -79,7 +87,10 @@ function trustAnchorOf({ cert, ca = "" }: TlsMaterial): X509Certificate {
 }
 
 /** `cert` is the longest-lived certificate of the CA's key, and `ca` all of `caFile`. */
-async function readCa({ caFile, caKeyFile }: PkiFiles): Promise<Required<TlsMaterial> & { readonly expires: Date }> {
+export async function readCa({
+  caFile,
+  caKeyFile,
+}: PkiFiles): Promise<Required<TlsMaterial> & { readonly expires: Date }> {
   if (caKeyFile === undefined) throw new Error("it does not have the CA's key");
   const [ca, key] = [await readPemFile(caFile), await readPemFile(caKeyFile)];
   const [signer] = parseCertificates(ca, caFile)

@@ -6,14 +6,15 @@ import { leafFirst, parseCertificates } from "./chain.ts";
 /** Returns a warning if the certificate `pem` does not cover the load balancer's host (`advertise.shared`). */
 export function sharedNameWarning({ node, advertise, tls, peers }: NodeConfig, pem: string): string | undefined {
   if (advertise.shared === undefined || tls === undefined) return undefined;
-  const host = new URL(advertise.shared).hostname.replaceAll(/[[\]]/g, "");
+  const host = hostnameOf(new URL(advertise.shared));
   if (isValidForHost(pem, tls.certFile, host)) return undefined;
-  const warning = `${tls.certFile} is not valid for ${host} of advertise.shared, so clients fail there unless a proxy terminates TLS; have it issued for that name too`;
-  const command = `meridian cert create-node ${node} --force`;
-  if (peers?.tls?.renew !== true) return `${warning}; if meridian created it: ${command} --add-host ${host}`;
-  if (tls.certFile !== peers.tls.certFile) return warning;
-  const ownHost = advertise.registry === undefined ? "HOST" : hostnameOf(new URL(advertise.registry));
-  return `${warning}: in a directory with ca.key, run \`${command} --dir . --host ${ownHost} ${host}\`, then cp the two new files over it and ${tls.keyFile}`;
+  const problem = `${tls.certFile} is not valid for ${host} of advertise.shared`;
+  if (peers?.tls?.renew === true && tls.certFile === peers.tls.certFile) {
+    return `${problem} yet; the running node adds it as soon as a member with the CA's key runs with that setting`;
+  }
+  const warning = `${problem}, so clients fail there unless a proxy terminates TLS; have it issued for that name too`;
+  if (peers?.tls?.renew === true) return warning;
+  return `${warning}; if meridian created it: meridian cert create-node ${node} --force --add-host ${host}`;
 }
 
 export function isValidForHost(pem: string, file: string, host: string): boolean {

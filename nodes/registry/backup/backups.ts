@@ -25,7 +25,7 @@ import { type CatchUpDeps, catchUp } from "./catch-up.ts";
 const ID_BYTES = 16;
 const BACKUPS_MAX = 16;
 
-export type BackupsDeps = Pick<Ports, "kv" | "random" | "timers" | "telemetry"> &
+export type BackupsDeps = Pick<Ports, "kv" | "random" | "timers" | "telemetry" | "pki"> &
   CatchUpDeps & {
     readonly newNode: Pick<NewNode, "waitBriefly">;
     readonly residency: Pick<Residency, "allows">;
@@ -108,11 +108,13 @@ export class Backups {
   }
 
   #grantLease(id: string, suspension: Disposable): BackupJson {
-    const { metadata, timers, telemetry } = this.#deps;
+    const { metadata, timers, telemetry, pki } = this.#deps;
     this.#leases.set(id, { suspension, expiry: timers.after(BACKUP_LEASE_MS, () => this.end(id)) });
     telemetry.set("meridian_backups_in_progress", {}, this.#leases.size);
     const { cluster, node } = metadata.self;
-    return { id, cluster, node, version: VERSION, dataFormat: DATA_FORMAT };
+    const backup = { id, cluster, node, version: VERSION, dataFormat: DATA_FORMAT };
+    if (pki === undefined) return backup;
+    return { ...backup, peerTls: { certificate: pki.ownCertificate().pem, ca: pki.trustedCas() } };
   }
 
   #expectLease(id: string): Lease {

@@ -44,7 +44,11 @@ export async function startFounder(lifetimeMs = YEAR_MS, settings: Settings = {}
   const ca = await createCa(3650);
   const issueByHand = async (node: string, forMs = lifetimeMs): Promise<Files> => {
     const key = createKey();
-    const { cert } = await signNodeCertificate(ca, await verifyCsr(await createCsr(key, node, [HOST])), forMs);
+    const { cert } = await signNodeCertificate(
+      ca,
+      await verifyCsr(await createCsr(key, node, [HOST, "registry.test"])),
+      forMs,
+    );
     return { cert, key, ca: ca.cert };
   };
   return { ...(await startMachine("eu-1", { ...(await issueByHand("eu-1")), caKey: ca.key }, settings)), issueByHand };

@@ -1,79 +1,14 @@
 import { X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
-import { mkdir, readFile, rm, stat, symlink, writeFile } from "node:fs/promises";
-import { join } from "node:path";
-import { expect, onTestFinished, test, vi } from "vitest";
+import { mkdir, rm, stat, symlink, writeFile } from "node:fs/promises";
+import { expect, test, vi } from "vitest";
 import { parse } from "yaml";
 import { listenOn } from "../../../nodes/cli/setup/node-config.ts";
 import { systemClock } from "../../../nodes/platform/system/system-clock.ts";
 import { certifiedNode } from "../../../shared/cluster/certified-node.ts";
 import { formatToken, parseToken } from "../../../shared/cluster/invitation-token.ts";
-import { type Typed, type } from "../../support/clients/cli-session.ts";
 import { eventually } from "../../support/eventually.ts";
-import { reservedPort } from "../../support/reserved-port.ts";
-import { startConfiguredNode } from "../../support/servers/configured-node.ts";
-import { temporaryFolder } from "../../support/temporary-folder.ts";
-
-const DONE = { exitCode: 0 };
-
-/** A home directory and three ports, for one node. */
-async function newMachine() {
-  const { path: home, remove } = await temporaryFolder();
-  onTestFinished(remove);
-  const ports = [await reservedPort(), await reservedPort(), await reservedPort()] as const;
-  const at = (name = ""): string => join(home, "node", name);
-  const read = async (name: string) => await readFile(at(name), "utf8");
-  const run = async (line: string, input = "") =>
-    await type(line.trim().split(" "), { environment: { HOME: home, DOCKER_CONFIG: home }, input });
-  const flags = `--dir ${at()} --ports ${ports.join()}`;
-  const health = async () => await (await fetch(`http://127.0.0.1:${ports[2]}/healthz/region`)).text();
-  const ready = async () => await eventually(async () => (await health()).trim() === "ok");
-  const start = async (overrides = {}) => {
-    const config: { data: string } = parse(await read("config.yaml"));
-    const node = await startConfiguredNode({ ...config, ...overrides });
-    onTestFinished(node.stop);
-    return node;
-  };
-  return {
-    ports,
-    at,
-    read,
-    run,
-    health,
-    ready,
-    start,
-    init: async (more = "") =>
-      await run(`init --region eu --host 127.0.0.1 --password-stdin ${flags} ${more}`, "first"),
-    join: async (token: string) => await run(`join - ${flags}`, token),
-    logIn: async (password: string) => (await run("login -u admin --password-stdin", password)).exitCode,
-    invite: async (more = ""): Promise<string> => {
-      const result = await run(`members invite us-1 --region us --host 127.0.0.1 --format json ${more}`);
-      expect(result).toMatchObject(DONE);
-      const { token }: { token: string } = JSON.parse(result.out);
-      return token;
-    },
-  };
-}
-
-async function firstNode() {
-  const machine = await newMachine();
-  expect(await machine.init()).toMatchObject(DONE);
-  const { stop } = await machine.start();
-  await machine.ready();
-  return { ...machine, stop };
-}
-
-async function twoNodes() {
-  const [eu, us] = [await firstNode(), await newMachine()];
-  expect(await us.join(await eu.invite())).toMatchObject(DONE);
-  const { stop } = await us.start();
-  await us.ready();
-  return { eu, us: { ...us, stop } };
-}
-
-function refusal(exitCode: number, reason: string): Typed {
-  return { exitCode, out: "", err: expect.stringContaining(reason) };
-}
+import { DONE, firstNode, newMachine, refusal, twoNodes } from "./setup-machine.ts";
 
 test.each([
   "--host a:1",
@@ -264,7 +199,7 @@ test("the advice for a missing shared name fits the node's certificate, and a pu
   const own = await eu.run(`config check ${eu.at("config.yaml")}`);
   const other = await us.init(`--shared all.test --cert ${eu.at("state/node.crt")} --key ${eu.at("node.key")}`);
 
-  expect(own.err).toMatch(/--host 127.0.0.1 all.test.*node\.key/);
+  expect(own.err).toMatch(/all.test.*the running node adds it/);
   expect(other.err).toContain("for that name too\n");
 });
 

@@ -81,6 +81,7 @@ const SLOW = [
   "integration/rpc/hostile-subscribers",
   "integration/security/{coverage,trivy}",
   "integration/storage/{s3,true-answers}",
+  "integration/tls/{added-name,missing-ca-key,saved-directory}",
   "integration/tls/{invitations,renewal}",
   "integration/upstreams/{cached-blobs,follow-meridian}",
   "registry-api/hostile/{advisories,limits,no-effect,wire-limits}",

@@ -54,6 +54,7 @@ async function restore(dir: string, options: RestoreOptions, session: Session): 
       target,
       isPartial: options.partial === true,
       progress,
+      warn: (message) => warn(session, message),
       signal: session.signal,
     },
     options.snapshot,
