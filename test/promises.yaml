@@ -96,6 +96,9 @@ on-call:
     - torture/power-cut: ${CYCLES} times, half of them
   A node that was offline:
     - simulation/gc/collection: a node that was offline
+  A member that has the new signing key:
+    - simulation/accounts/seeds: no ended credential
+    - e2e/guides/stolen-machine: after the guide
   A node automatically replaces:
     - simulation/placement/availability: a %s layer is replaced
 one-name:

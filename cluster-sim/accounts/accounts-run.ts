@@ -1,7 +1,7 @@
 /**
  * One run of the scenario `accounts`. Accounts, groups and grants change while nodes are cut off, crash, lose their disks and
  * join. After each healing, nodes that accepted nothing must join by themselves, and the others must be kept out. Those
- * are then admitted or wiped. Before and after that, nothing that was ended may work.
+ * are then admitted or wiped. Before and after that, nothing that was ended may work. At the end, a node is evicted.
  *
  * It has a runner of its own because the checkers of `runner/run.ts` require every acknowledged op to reach every node.
  */
@@ -18,6 +18,7 @@ import type { Story } from "../stories/story.ts";
 import type { World } from "../world.ts";
 import { AccessOracle } from "./access-oracle.ts";
 import { AccountRequests, FOUNDER, isMember } from "./account-requests.ts";
+import { EvictionRound } from "./eviction-round.ts";
 
 const LIVENESS_MS_MAX = 90_000;
 const SLICE_MS = 250;
@@ -26,6 +27,8 @@ const EXPOSURE_MS = 4_000;
 /** A group that no step changes. */
 const FOUNDERS = "founders";
 const AUTH = { adminPasswordFile: "password" };
+/** No file is read. With `peers.tls`, nodes enforce evictions. */
+const PEERS = { tls: { caFile: "ca", certFile: "cert", keyFile: "key", renew: false } };
 
 export class AccountsRun {
   readonly #run: StepRun;
@@ -63,7 +66,20 @@ export class AccountsRun {
       if (!this.#run.isClean()) return;
     }
     await this.#healAndCheck();
+    if (this.#run.isClean()) await this.#evictAndCheck();
     await Promise.all(this.#hosts.map(async (host) => await host.stop()));
+  }
+
+  async #evictAndCheck(): Promise<void> {
+    const running = this.#hosts.filter(({ node }) => node !== undefined);
+    if (running.length < 2) return;
+    // A node that has just joined may not be in every member list yet.
+    await this.#world.delay(EXPOSURE_MS);
+    const round = new EvictionRound(this.#run, running);
+    const isStaying = (host: NodeHost): boolean => host !== round.evicted;
+    if (!(await round.play()) || !(await this.#agree(isStaying))) return;
+    await this.#world.delay(EXPOSURE_MS);
+    if (await this.#agree(isStaying)) round.check();
   }
 
   async #healAndCheck(): Promise<void> {
@@ -131,7 +147,7 @@ export class AccountsRun {
     const join = setup === "auth" ? [] : this.#founders().map(({ address }) => address);
     host.kill("power");
     host.putBack(undefined);
-    host.configure({ join, auth: setup === "join" ? undefined : AUTH, forceSolo: setup === "forceSolo" });
+    host.configure({ join, peers: PEERS, auth: setup === "join" ? undefined : AUTH, forceSolo: setup === "forceSolo" });
     await host.start();
     // As the manual asks: left on, it would make a node that crashes while it catches up go by half the accounts.
     host.configure({ forceSolo: false });

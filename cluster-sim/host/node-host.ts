@@ -6,6 +6,7 @@
  * A dead process must do nothing more, not even finish what it was doing: its timers never fire, its links are closed,
  * and its calls to the store never settle.
  */
+
 import { type Advertised, createNode, type Node } from "../../nodes/node.ts";
 import type { Kv, KvWrite } from "../../nodes/ports/kv.ts";
 import type { NodeInfo, NodeReport } from "../../nodes/ports/peers.ts";
@@ -31,6 +32,7 @@ import { BUILDS, type Build } from "./builds.ts";
 import type { Footprint, Footprints } from "./footprint.ts";
 import { hostKv } from "./host-kv.ts";
 import { EMPTY_STORE, everyRowOf, type HostStore, journaledStore, plainStore, type StoreImage } from "./host-store.ts";
+import { refusingEvicted } from "./refusing-evicted.ts";
 import { chopped, type Lie, lying, observed, tapped } from "./service-wrappers.ts";
 import { diskError, mayFence, type StorageFault } from "./storage-fault.ts";
 import { StoredOps } from "./stored-ops.ts";
@@ -288,7 +290,7 @@ export class NodeHost {
       boot: node.self.boot,
       durableBoot: this.#self?.boot ?? 0,
     });
-    const honest = this.#deps.bounds.watching(tapped(node.peerService, onSent), this.name);
+    const honest = this.#deps.bounds.watching(tapped(refusingEvicted(node, this.#config), onSent), this.name);
     const service = this.#deps.probes.watching(
       observed(
         lying(honest, () => this.lie),

@@ -1,14 +1,8 @@
 /** Catches up on the cluster's accounts (phase `pending` to `ready`), then publishes local htpasswd and OIDC users. */
 
 import type { ExpiringRobotJson } from "../../shared/api/cluster.ts";
-import {
-  ACCOUNTS,
-  ADMIN,
-  PROVIDERS,
-  SIGNING_KEY_NAME,
-  SIGNING_KEYS,
-  type SigningKey,
-} from "../../shared/auth/account.ts";
+import { ACCOUNTS, ADMIN, PROVIDERS, SIGNING_KEY_NAME, SIGNING_KEYS } from "../../shared/auth/account.ts";
+import type { KeyExclusions } from "../../shared/auth/key-exclusions.ts";
 import { RETIRED_CREDENTIALS } from "../../shared/auth/removal.ts";
 import { hashSecret } from "../../shared/auth/secret-hash.ts";
 import { DOMAIN_NAME, DOMAINS, isDomainId, NO_DOMAIN } from "../../shared/auth/trust-domain.ts";
@@ -17,7 +11,6 @@ import { hasLiveVersion } from "../../shared/crdt/document.ts";
 import { messageOf, RegistryError } from "../../shared/oci/errors.ts";
 import type { NodeInfo, PeerService } from "../ports/peers.ts";
 import type { Ports } from "../ports/ports.ts";
-import type { Random } from "../ports/random.ts";
 import type { AgeClock } from "../storage/expiry/age-clock.ts";
 import type { Metadata } from "../storage/metadata/metadata.ts";
 import { AccountDirectory } from "./accounts/account-directory.ts";
@@ -28,6 +21,7 @@ import { guardPeers, isPeerListenerOpen, NEEDS_PEER_TLS } from "./accounts/guard
 import { LoginReplication } from "./accounts/login-replication.ts";
 import { PersonLogins } from "./accounts/person-logins.ts";
 import { expiringRobots, measureRobotExpiry } from "./accounts/robot-expiry.ts";
+import { newSigningKey, SigningKeys } from "./accounts/signing-keys.ts";
 import { Admission } from "./admission/admission.ts";
 import { guardDomain } from "./admission/guard-domain.ts";
 import { Inspector } from "./admission/inspector.ts";
@@ -61,6 +55,7 @@ export type AccountsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetr
 export class Accounts {
   readonly directory: AccountDirectory;
   readonly auditLog: AuditLog;
+  readonly signingKeys: SigningKeys;
   readonly failedLogins: FailedLogins;
   readonly admission: Admission;
   readonly personLogins: PersonLogins;
@@ -77,6 +72,7 @@ export class Accounts {
     this.#deps = deps;
     this.directory = directory;
     this.auditLog = new AuditLog(deps);
+    this.signingKeys = new SigningKeys({ ...deps, accounts: directory, auditLog: this.auditLog });
     this.failedLogins = new FailedLogins({ ...deps, auditLog: this.auditLog });
     this.personLogins = new PersonLogins({ ...deps, directory, auditLog: this.auditLog });
     this.loginReplication = new LoginReplication({ ...deps, accounts: directory, auditLog: this.auditLog });
@@ -157,14 +153,14 @@ export class Accounts {
   }
 
   /** Invalidates every issued token. Returns the ID of the new key. */
-  async rotateKey(actor: string): Promise<string> {
+  async rotateKey(actor: string, memberKeys?: KeyExclusions["memberKeys"]): Promise<string> {
     this.expectReady();
-    const key = newSigningKey(this.#deps.random);
-    await this.#deps.metadata.transact(actor, async (transaction) => {
-      await transaction.putDocument(SIGNING_KEYS, SIGNING_KEY_NAME, key);
-      await this.auditLog.append(transaction, { action: "key.rotate", subject: key.id });
-    });
-    return key.id;
+    const { metadata } = this.#deps;
+    const { result: keyId } = await metadata.transact(
+      actor,
+      async (transaction) => await this.signingKeys.rotate(transaction, memberKeys),
+    );
+    return keyId;
   }
 
   #pendingReason(): string {
@@ -173,7 +169,8 @@ export class Accounts {
     const awaited = this.#catchUp.awaitedAddresses();
     const reason =
       awaited.length > 0 ? `it waits for ${awaited.join(", ")}` : (this.#failure ?? "it has to catch up with a member");
-    return `this node does not know the cluster's accounts yet: ${reason}`;
+    const problem = this.admission.inspectionProblem();
+    return `this node does not know the cluster's accounts yet: ${reason}${problem === undefined ? "" : ` (${problem})`}`;
   }
 
   #addWorker(): void {
@@ -218,6 +215,7 @@ export class Accounts {
     const domain = this.phase === "pending" ? await this.#caughtUpDomain(signal) : undefined;
     if (domain !== undefined) await this.#becomeReady(domain);
     if (this.phase !== "ready") return;
+    await this.signingKeys.rotateIfExposed();
     await this.#publishProviders();
     await this.failedLogins.writeIfDue();
     const { overflow } = this.directory;
@@ -276,9 +274,4 @@ export class Accounts {
       await this.auditLog.append(transaction, { action: "providers.change", subject: node, detail });
     });
   }
-}
-
-function newSigningKey(random: Random): SigningKey {
-  const randomText = (bytes: number): string => Buffer.from(random.bytes(bytes)).toString("base64url");
-  return { id: randomText(9), secret: randomText(32) };
 }

@@ -32,6 +32,7 @@ import { describeFreshness } from "../registry/cluster/describe-freshness.ts";
 import { describeScrub } from "../registry/cluster/describe-scrub.ts";
 import { DescribeSync } from "../registry/cluster/describe-sync.ts";
 import { describeUpstreams } from "../registry/cluster/describe-upstreams.ts";
+import { EvictMember } from "../registry/cluster/evict-member.ts";
 import { listUnapplied } from "../registry/cluster/list-unapplied.ts";
 import { LocateMember } from "../registry/cluster/locate-member.ts";
 import { RefusedPulls } from "../registry/cluster/refused-pulls.ts";
@@ -190,6 +191,7 @@ function edgeOperations({ core, accounts, pulls, clusterView, edgeTable, edgeExc
 function clusterOperations(parts: Parts) {
   const { config, runtime, storage, members, core, accounts, gc, clusterView, startCatchUp, departures } = parts;
   const unapplied = { listUnapplied: bind(listUnapplied, storage) };
+  const changeMember = new ChangeMember({ ...members, accounts, departures });
   return {
     describeCluster: bind(describeCluster, { view: clusterView }),
     events: parts.events,
@@ -219,7 +221,14 @@ function clusterOperations(parts: Parts) {
     newNode: parts.newNode,
     /** `undefined` without mutual TLS. */
     enrollment: parts.enrollment,
-    changeMember: new ChangeMember({ ...members, accounts, departures }),
+    changeMember,
+    evictMember: new EvictMember({
+      ...parts.core,
+      config: parts.config,
+      accounts,
+      changeMember,
+      enrollment: parts.enrollment,
+    }),
     departures,
     /** Why the node may refuse clients' writes. */
     restrictions: {

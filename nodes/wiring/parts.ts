@@ -2,7 +2,7 @@
 
 import { MEMBER_KEYS } from "../../shared/auth/enrollment.ts";
 import { bind } from "../../shared/bind.ts";
-import { CA_KEY_FEATURE, READ_ONLY_FEATURE } from "../../shared/cluster/member.ts";
+import { CA_KEY_FEATURE, INVITED_FEATURE, READ_ONLY_FEATURE } from "../../shared/cluster/member.ts";
 import type { NodeConfig } from "../../shared/config/config.ts";
 import { hubRule } from "../../shared/config/sections/edge.ts";
 import { PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from "../../shared/limits.ts";
@@ -197,6 +197,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openStorage>>, a
   const ownInfo = (): NodeInfo => withProtocolFloor(baseInfo(), policy);
   const peers = ports.peers(ownInfo);
 
+  const isAuthenticated = config.peers?.tls !== undefined;
   const untrustedNodes = new UntrustedNodes({ ...runtime, enforcement, ownInfo });
   const directory = new PeerDirectory({
     ...runtime,
@@ -206,12 +207,13 @@ async function openReplication(lower: Awaited<ReturnType<typeof openStorage>>, a
     peers,
     fence: (cause) => metadata.fence(cause),
     accepts: (info, address) => untrustedNodes.checkPeer(info, address),
+    isShutOut: (node): boolean => isAuthenticated && membership.isEvicted(node),
   });
   policy.onChange(() => directory.updateHandshake(ownInfo()));
   const upgraded = await openUpgradeState(metadata, tunables.isUpgraded);
   const features = config.readOnly ? [...upgraded, READ_ONLY_FEATURE] : [...upgraded];
   if (config.peers?.tls?.caKeyFile !== undefined) features.push(CA_KEY_FEATURE);
-  const isAuthenticated = config.peers?.tls !== undefined;
+  if (config.peers?.tls?.renew === true) features.push(INVITED_FEATURE);
   const memberInfo = { ownInfo, labels, features };
   const membership = await Membership.open({ ...runtime, ...memberInfo, metadata, directory, routes, isAuthenticated });
   const members = { directory, membership, paths: new Paths({ ...runtime, directory, membership }) };
@@ -303,7 +305,11 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
 /** Builds the parts that issue, renew and revoke the members' certificates. */
 async function openEnrollment(lower: Awaited<ReturnType<typeof openReplication>>, pki: Pki, accounts: Accounts) {
   const { core, config, ports, ownInfo, newNode } = lower;
-  const memberKeys = new MemberKeys(core.metadata, await DocumentView.open(core.metadata, MEMBER_KEYS));
+  const memberKeys = new MemberKeys(
+    core.metadata,
+    await DocumentView.open(core.metadata, MEMBER_KEYS),
+    accounts.signingKeys,
+  );
   const deps = { ...core, config, ownInfo, newNode, pki, accounts, memberKeys };
   const renewal = new Renewal(deps);
   const caKeyCheck = new CaKeyCheck(deps);

@@ -7,6 +7,7 @@ import { PATHS } from "./endpoint.ts";
 import { LateEventsSchema, WebhookStatusSchema } from "./events.ts";
 import { count, flag, listOf, NO_EXTRA_KEYS, oneOf, optionalList, optionalText, strictObject, text } from "./fields.ts";
 import { GcStateSchema, UnfinishedUploadsSchema } from "./gc.ts";
+import { KEEP_KEY, RemovalSchema } from "./removal.ts";
 import { WorkerSchema } from "./workers.ts";
 
 const ExpiringRobotSchema = Type.Object({ name: Type.String(), expires: Type.String(), expired: Type.Boolean() });
@@ -175,6 +176,7 @@ export const MemberChangeSchema = Type.Object(
       description:
         "evict: remove it from the cluster; admit: readmit it after an eviction or a leave, or merge what it accepted before it joined; leave: it hands over the data that only it stores, and leaves; drain, undrain: make its /healthz/region and /healthz/serving fail, or pass again.",
     }),
+    keepKey: Type.Optional(KEEP_KEY),
   },
   NO_EXTRA_KEYS,
 );
@@ -185,6 +187,7 @@ export const MemberChangedSchema = Type.Object({
   status: Type.Enum(MEMBER_STATUSES, { description: "Its status now." }),
   drained: Type.Optional(Type.Boolean({ description: "After drain and undrain: whether it is drained now." })),
   caKey: Type.Optional(Type.Boolean({ description: "After evict: true if it has the CA's key." })),
+  removal: Type.Optional(RemovalSchema),
   confirmed: Type.Optional(Type.Boolean({ description: "After drain and undrain: whether the node acknowledged it." })),
 });
 export type MemberChangedJson = Static<typeof MemberChangedSchema>;
@@ -277,6 +280,12 @@ export const CLUSTER_API = {
   status: { method: "GET", path: "/cluster", response: ClusterSchema },
   lag: { method: "GET", path: "/cluster/lag", response: LagSchema },
   changeMember: { method: "POST", path: PATHS.members, body: MemberChangeSchema, response: MemberChangedSchema },
+  previewRemoval: {
+    method: "GET",
+    path: "/members/removal",
+    query: Type.Object({ node: text("Name of the member.") }),
+    response: RemovalSchema,
+  },
   reviewAdmission: {
     method: "GET",
     path: "/members/unadmitted",

@@ -4,6 +4,7 @@
  */
 import { type Static, Type } from "typebox";
 import { NO_EXTRA_KEYS } from "./fields.ts";
+import { KEEP_KEY, RemovalSchema } from "./removal.ts";
 
 const TOKEN = Type.String({ maxLength: 2_048, description: "The whole token." });
 
@@ -15,6 +16,7 @@ const InviteSchema = Type.Object(
     expiresInMs: Type.Optional(Type.Integer({ minimum: 1, description: "An hour by default, and at most a week." })),
     withCaKey: Type.Optional(Type.Boolean({ description: "Also hands over the CA's key." })),
     replace: Type.Optional(Type.Boolean({ description: "Replaces the member of this name, and revokes its key." })),
+    keepKey: Type.Optional(KEEP_KEY),
   },
   NO_EXTRA_KEYS,
 );
@@ -23,6 +25,7 @@ export type InviteJson = Static<typeof InviteSchema>;
 const InvitationSchema = Type.Object({
   token: Type.String({ description: "For `meridian join`. It is shown only this once." }),
   expires: Type.String({ description: "When it stops working." }),
+  removal: Type.Optional(RemovalSchema),
 });
 export type InvitationJson = Static<typeof InvitationSchema>;
 

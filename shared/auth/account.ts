@@ -3,6 +3,7 @@
 import { type Static, Type } from "typebox";
 import { defineCollection } from "../crdt/document.ts";
 import { ANONYMOUS, PERMISSIONS } from "./caller.ts";
+import { KEY_EXCLUSIONS } from "./key-exclusions.ts";
 import { STORED_OIDC } from "./oidc-rule.ts";
 
 /** The first user, who always has every permission. */
@@ -60,7 +61,7 @@ export type Providers = Static<typeof PROVIDER>;
 /** The accounts that a node's configuration adds, under the node's name. */
 export const PROVIDERS = defineCollection("auth/providers", PROVIDER);
 
-const KEY = Type.Object({ id: Type.String(), secret: Type.String() });
+const KEY = Type.Object({ id: Type.String(), secret: Type.String(), excludes: Type.Optional(KEY_EXCLUSIONS) });
 export type SigningKey = Static<typeof KEY>;
 /** One document, whose existence means that accounts are on. All its concurrent versions verify tokens. */
 export const SIGNING_KEYS = defineCollection("auth/keys", KEY);

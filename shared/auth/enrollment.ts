@@ -13,6 +13,8 @@ const INVITATION = Type.Object({
   replace: Type.Boolean(),
   /** Whether the name was evicted when it was invited, and has yet to be readmitted. */
   readmits: Type.Boolean(),
+  /** Whether a replacement leaves the signing key alone: its author said so, or it has rotated the key already. */
+  keepKey: Type.Optional(Type.Boolean()),
   /** Fingerprint of the key that redeemed it. */
   usedBy: Type.Optional(Type.String()),
 });

@@ -132,3 +132,9 @@ export const READ_ONLY_FEATURE = "read-only";
 
 /** The feature that a member with a usable `peers.tls.caKeyFile` advertises. */
 export const CA_KEY_FEATURE = "ca-key";
+
+/**
+ * The feature that a member with `peers.tls.renew` advertises, as all do that `init` or `join` has set up. Such a member
+ * evicts itself when it leaves, so that its certificate cannot bring it back on an empty disk. It is listed as `left`.
+ */
+export const INVITED_FEATURE = "invited";

@@ -73,6 +73,12 @@ export class Admission {
     return `it accepted changes before it met the cluster; run \`meridian members admit ${metadata.self.node}\` at ${memberName}, or empty its data directory to discard them`;
   }
 
+  /** Why this node could not inspect a node of another trust domain, such as a member that has evicted it. */
+  inspectionProblem(): string | undefined {
+    const { untrustedNodes, joinDomain } = this.#deps;
+    return untrustedNodes.all().flatMap((untrusted) => joinDomain.inspectionOf(untrusted)?.problem ?? [])[0];
+  }
+
   /** Logs why this node or another is not admitted, once for each reason. */
   log(): void {
     const { enforcement, telemetry } = this.#deps;

@@ -11,30 +11,40 @@ import type { NodeCertificate } from "../../../shared/cluster/node-certificate.t
 import type { DocumentView } from "../../storage/documents/document-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
+import type { SigningKeys } from "../accounts/signing-keys.ts";
 
 type MemberKey = Pick<NodeCertificate, "node" | "keyFingerprint" | "issuedMs">;
 
 export class MemberKeys {
   readonly #metadata: Metadata;
   readonly #records: DocumentView<{ sinceMs: number }>;
+  readonly #signingKeys: SigningKeys;
 
-  constructor(metadata: Metadata, records: DocumentView<{ sinceMs: number }>) {
+  constructor(metadata: Metadata, records: DocumentView<{ sinceMs: number }>, signingKeys: SigningKeys) {
     this.#metadata = metadata;
     this.#records = records;
+    this.#signingKeys = signingKeys;
+  }
+
+  /** Returns when each key of `node` was certified. The copies in the signing key may arrive before the records. */
+  recordsOf(node: MemberKey["node"]): Readonly<Record<string, number>> {
+    const copies = Object.entries(this.#signingKeys.exclusions().memberKeys);
+    const records = this.#records.all().flatMap(({ name, value }) => (value ? [[name, value.sinceMs] as const] : []));
+    return Object.fromEntries([...copies, ...records].filter(([name]) => name.startsWith(`${node} `)));
   }
 
   /** Returns when the newest recorded key of `node` was certified; 0 if it has none. */
   newestMs(node: MemberKey["node"]): number {
-    const records = this.#records.all().filter(({ name }) => name.startsWith(`${node} `));
-    return Math.max(0, ...records.map(({ value }) => value?.sinceMs ?? 0));
+    return Math.max(0, ...Object.values(this.recordsOf(node)));
   }
 
   isRevoked(key: MemberKey): boolean {
-    return (this.#records.get(nameOf(key))?.value?.sinceMs ?? key.issuedMs) < this.newestMs(key.node);
+    return (this.recordsOf(key.node)[nameOf(key)] ?? key.issuedMs) < this.newestMs(key.node);
   }
 
   onChange(listener: () => void): void {
     this.#records.onChange(listener);
+    this.#signingKeys.onChange(listener);
   }
 
   async put(transaction: Transaction, key: MemberKey): Promise<void> {

@@ -3,7 +3,7 @@
  * the request over the peer link. Members trust each other: the node that receives the operator's request checks
  * permissions.
  */
-import type { ClusterMember } from "../../../shared/cluster/member.ts";
+import { type ClusterMember, INVITED_FEATURE } from "../../../shared/cluster/member.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
@@ -24,7 +24,7 @@ type DeparturesDeps = LeaveClusterDeps &
   Pick<Ports, "peers"> & {
     readonly config: Pick<NodeConfig, "routes">;
     readonly ownInfo: () => NodeInfo;
-    readonly membership: Pick<Membership, "rejoin">;
+    readonly membership: Pick<Membership, "rejoin" | "gossipAbout">;
     readonly directory: Pick<PeerDirectory, "peer">;
     readonly pushes: Pick<ActivePushes, "waitUntilFinished">;
   };
@@ -88,11 +88,11 @@ export class Departures {
   }
 
   async #forward(
-    { node, address, status }: ClusterMember,
+    { node, address, status, features }: ClusterMember,
     action: DepartureRequest["action"],
     signal: AbortSignal,
   ): Promise<DepartureRefusal | undefined> {
-    const { peers, ownInfo, directory, config, timers } = this.#deps;
+    const { peers, ownInfo, directory, config, timers, membership } = this.#deps;
     const peer = directory.peer(node);
     // Use a separate connection: the peer directory closes its own as soon as the member has left.
     const target = {
@@ -106,6 +106,10 @@ export class Departures {
         async (deadline) => await link.handshake(ownInfo(), deadline),
         signal,
       );
+      // No gossip reaches a node that has left, and an invited one refuses writes until it knows of its admission.
+      if (action === "rejoin" && features.includes(INVITED_FEATURE)) {
+        await link.gossip(membership.gossipAbout(node), signal);
+      }
       return await link.depart({ node, action }, signal);
     });
     if (failure === undefined) return answer;

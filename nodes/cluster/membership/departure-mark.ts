@@ -2,6 +2,7 @@
  * Persists that this node has left. The marker stores the highest reserved SWIM incarnation, and is valid only while
  * that is unchanged. This detects a downgrade: an older release rejoins at startup and reserves more incarnations.
  */
+import type { MemberUpdate } from "../../../shared/cluster/member.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { putMark, readMark } from "../../storage/metadata/node-marks.ts";
@@ -11,10 +12,11 @@ export async function hasDeparted(metadata: Metadata, reservedUpto: number): Pro
 }
 
 /** May use reserved disk space. Returns false if the write fails; a node with a failing disk must still leave. */
-export async function storeDeparture(metadata: Metadata): Promise<boolean> {
+export async function storeDeparture(metadata: Metadata, selfEviction: MemberUpdate | undefined): Promise<boolean> {
   try {
     await metadata.transact(metadata.self.node, async (transaction) => {
       await transaction.useDiskReserve();
+      if (selfEviction !== undefined) transaction.putMember(selfEviction);
       putMark(transaction, "left", await metadata.reader.nodeState.incarnationsReserved(() => undefined));
     });
     return true;

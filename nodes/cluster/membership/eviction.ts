@@ -1,8 +1,9 @@
 /** Evicts other members, and blocks writes while this node is evicted. */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { isEvicted, isInCluster } from "../../../shared/cluster/member.ts";
+import { INVITED_FEATURE, isEvicted, isInCluster, type MemberUpdate } from "../../../shared/cluster/member.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import { listedStatusOf } from "../../protocol/membership/member-table.ts";
 import type { Swim } from "../../protocol/membership/swim.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
@@ -26,6 +27,12 @@ export async function storeEviction(
   return true;
 }
 
+/** Returns the update by which a leaving node evicts itself; `undefined` if it does not. */
+export function selfEvictionOf(own: MemberUpdate | undefined): MemberUpdate | undefined {
+  if (own?.description?.features.includes(INVITED_FEATURE) !== true || isEvicted(own)) return undefined;
+  return { ...own, evictions: own.evictions + 1 };
+}
+
 /**
  * Blocks writes while this node is evicted, because they would not replicate. A node with no other members stays
  * writable: the two sides of a partition may have evicted each other, and then no node would accept a push.
@@ -44,7 +51,7 @@ export function isolationWarning(self: NodeId, swim: Swim): string | undefined {
 /** Returns a message for the operator if this node is evicted; otherwise `undefined`. */
 function evictionMessage(self: NodeId, swim: Swim): string | undefined {
   const own = swim.updateFor(self);
-  if (own === undefined || !isEvicted(own)) return undefined;
+  if (own === undefined || listedStatusOf(own) !== "evicted") return undefined;
   return `it was evicted from the cluster; \`meridian members admit ${self}\`, asked of another node, takes it back`;
 }
 

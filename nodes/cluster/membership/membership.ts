@@ -1,13 +1,20 @@
 /** The list of the cluster's members, as the rest of the node reads and changes it. `swim-driver.ts` keeps it current. */
 
-import type { NodeId } from "../../../shared/cluster/identity.ts";
-import type { ClusterMember, MemberDescription, MemberLabels, MemberUpdate } from "../../../shared/cluster/member.ts";
+import type { Evictions } from "../../../shared/auth/trust-domain.ts";
+import { isNodeId, type NodeId } from "../../../shared/cluster/identity.ts";
+import {
+  type ClusterMember,
+  isEvicted,
+  type MemberDescription,
+  type MemberLabels,
+  type MemberUpdate,
+} from "../../../shared/cluster/member.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 import type { MemberView } from "../../protocol/membership/member-table.ts";
 import { INCARNATIONS_RESERVED } from "../../protocol/membership/own-status.ts";
 import { Swim } from "../../protocol/membership/swim.ts";
 import { blockWritesAfterDeparture, clearDeparture, hasDeparted, storeDeparture } from "./departure-mark.ts";
-import { blockWritesWhileEvicted, isolationWarning, storeEviction } from "./eviction.ts";
+import { blockWritesWhileEvicted, isolationWarning, selfEvictionOf, storeEviction } from "./eviction.ts";
 import { reserveIncarnations } from "./member-rows.ts";
 import { SwimDriver, type SwimDriverDeps } from "./swim-driver.ts";
 
@@ -19,6 +26,8 @@ export class Membership {
   readonly #swim: Swim;
   readonly #listeners = new Set<() => void>();
   #features: readonly string[];
+  #evictionsMin: ReadonlyMap<string, number> = new Map();
+  #isStarted = false;
 
   private constructor(deps: MembershipDeps, swim: Swim) {
     this.#deps = deps;
@@ -27,6 +36,7 @@ export class Membership {
     this.driver = new SwimDriver(deps, swim, () => {
       blockWritesWhileEvicted(deps.metadata, swim);
       for (const listener of this.#listeners) listener();
+      this.#gossipRaisedEvictions();
     });
     blockWritesWhileEvicted(deps.metadata, swim);
   }
@@ -53,7 +63,9 @@ export class Membership {
   }
 
   start(): void {
+    this.#isStarted = true;
     this.driver.start();
+    this.#gossipRaisedEvictions();
   }
 
   async stop(): Promise<void> {
@@ -65,8 +77,29 @@ export class Membership {
     return this.#swim.members().map((view) => this.#memberOf(view));
   }
 
+  /** Whether another node needs an admission to return. That includes an invited node that has left. */
   isEvicted(node: NodeId): boolean {
-    return this.#swim.member(node)?.status === "evicted";
+    if (node === this.#deps.metadata.self.node) return false;
+    const gossiped = this.#swim.updateFor(node)?.evictions ?? 0;
+    return isEvicted({ evictions: Math.max(gossiped, this.#evictionsMin.get(node) ?? 0) });
+  }
+
+  /** Returns the eviction count of each evicted node. */
+  evictions(): Evictions {
+    const evicted = this.#swim.fullState().filter((news) => isEvicted(news));
+    return Object.fromEntries(evicted.map(({ node, evictions }) => [node, evictions]));
+  }
+
+  /** Applies evictions that gossip may not have brought yet, also to nodes that become known later. */
+  raiseEvictions(evictions: Evictions): void {
+    this.#evictionsMin = new Map(Object.entries(evictions));
+    this.#gossipRaisedEvictions();
+  }
+
+  /** Returns the latest update about `node`, if it is known. */
+  gossipAbout(node: NodeId): readonly MemberUpdate[] {
+    const news = this.#swim.updateFor(node);
+    return news === undefined ? [] : [news];
   }
 
   /** A warning if this node accepts pushes that replicate to no other node; otherwise `undefined`. */
@@ -92,9 +125,9 @@ export class Membership {
   }
 
   /** Evicts a member, or admits it again. The decision is stored durably before it is gossiped. */
-  async setEvicted(node: NodeId, isEvicted: boolean): Promise<void> {
-    if (!(await storeEviction(this.#deps.metadata, this.#swim, node, isEvicted))) return;
-    this.driver.dispatch({ kind: "decided", node, isEvicted, nowMs: this.#deps.clock.monotonicMs() });
+  async setEvicted(node: NodeId, shouldEvict: boolean): Promise<void> {
+    if (!(await storeEviction(this.#deps.metadata, this.#swim, node, shouldEvict))) return;
+    this.driver.dispatch({ kind: "decided", node, isEvicted: shouldEvict, nowMs: this.#deps.clock.monotonicMs() });
   }
 
   /** Gossips this node's changed description. */
@@ -125,11 +158,12 @@ export class Membership {
   /** Stores and gossips that this node has left. Its data must have been handed over already. */
   async announceLeave(): Promise<void> {
     const { metadata, telemetry, clock } = this.#deps;
-    if (!(await storeDeparture(metadata))) {
+    const selfEviction = selfEvictionOf(this.#swim.updateFor(metadata.self.node));
+    if (!(await storeDeparture(metadata, selfEviction))) {
       telemetry.log("warn", "could not store that this node has left: it will join again if it is restarted");
     }
     blockWritesAfterDeparture(metadata);
-    this.driver.dispatch({ kind: "leave", nowMs: clock.monotonicMs() });
+    this.driver.dispatch({ kind: "leave", evictions: selfEviction?.evictions, nowMs: clock.monotonicMs() });
   }
 
   /** Undoes `announceLeave`, if there was one. */
@@ -143,6 +177,15 @@ export class Membership {
 
   receiveGossip(by: NodeId, news: readonly MemberUpdate[]): void {
     this.driver.dispatch({ kind: "gossip-received", by, news, nowMs: this.#deps.clock.monotonicMs() });
+  }
+
+  #gossipRaisedEvictions(): void {
+    const own = this.#deps.metadata.self.node;
+    const raised = [...this.#evictionsMin].flatMap(([node, evictions]) => {
+      const known = isNodeId(node) && node !== own ? this.#swim.updateFor(node) : undefined;
+      return known !== undefined && known.evictions < evictions ? { ...known, evictions } : [];
+    });
+    if (this.#isStarted && raised.length > 0) this.receiveGossip(own, raised);
   }
 
   #memberOf({ node, description, status, incarnation, sinceMs }: MemberView): ClusterMember {

@@ -62,6 +62,8 @@ export type PeerDirectoryDeps = Pick<Ports, "clock" | "timers" | "random" | "tel
   readonly writeGate: Pick<WriteGate, "hold" | "lift">;
   /** Called after each handshake with another node. If it returns false, that node counts as unreachable. */
   readonly accepts?: (info: NodeInfo, address: PeerAddress) => boolean;
+  /** Keeps a node out of `reachable`, so that no data is taken from it. A seed is dialled even after its eviction. */
+  readonly isShutOut?: (node: NodeId) => boolean;
 };
 
 /** Round-trip times are rounded down to this step, so that jitter does not reorder the peers. */
@@ -142,6 +144,7 @@ export class PeerDirectory {
     const { region } = this.#self;
     const sorted = this.peers()
       .filter((member) => isReachable(member))
+      .filter(({ nodeInfo }) => this.#deps.isShutOut?.(nodeInfo.node) !== true)
       .toSorted((left, right) => distanceOf(left, region) - distanceOf(right, region));
     const nearest = new Map<NodeId, ReachablePeer>();
     for (const member of sorted) if (!nearest.has(member.nodeInfo.node)) nearest.set(member.nodeInfo.node, member);

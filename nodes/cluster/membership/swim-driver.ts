@@ -4,7 +4,13 @@
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { isCredible, isInCluster, type MemberStatus, type MemberUpdate } from "../../../shared/cluster/member.ts";
+import {
+  isCredible,
+  isEvicted,
+  isInCluster,
+  type MemberStatus,
+  type MemberUpdate,
+} from "../../../shared/cluster/member.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { unreachable } from "../../../shared/invariant.ts";
 import { PEERS_MAX } from "../../../shared/limits.ts";
@@ -331,9 +337,8 @@ export class SwimDriver {
 
   #dropUntrustedGossip(input: SwimInput): SwimInput {
     if (!("news" in input) || input.news === undefined) return input;
-    if (this.#deps.isAuthenticated === true && this.#swim.member(input.by)?.status === "evicted") {
-      return { ...input, news: [] };
-    }
+    const sender = this.#deps.isAuthenticated === true ? this.#swim.updateFor(input.by) : undefined;
+    if (sender !== undefined && isEvicted(sender)) return { ...input, news: [] };
     const wallMs = this.#deps.clock.wallMs();
     return { ...input, news: input.news.filter((news) => isCredible(news, wallMs)) };
   }

@@ -19,7 +19,11 @@ export const INVITATION_ROUTES: readonly Route[] = [
       const { invitations, renewal } = await enrollmentOf(deps);
       const all = renewal.issuers().map(({ node }) => node);
       const issuers = all.filter((node) => node !== call.json.node || call.json.replace !== true);
-      if (issuers.includes(deps.self.node)) return jsonReply(200, await invitations.invite(call.json, call.actor));
+      if (issuers.includes(deps.self.node)) {
+        const invitation = await invitations.invite(call.json, call.actor);
+        if (call.json.replace !== true) return jsonReply(200, invitation);
+        return jsonReply(200, { ...invitation, removal: deps.operations.evictMember.preview(call.json.node) });
+      }
       const issuer = deps.operations.locateMember.reachable().find(({ node }) => issuers.includes(node));
       if (issuer !== undefined) return await forwardCommand(call, issuer, deps);
       const message =

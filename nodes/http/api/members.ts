@@ -1,12 +1,11 @@
 import { CLUSTER_API } from "../../../shared/api/cluster.ts";
 import { NODE_HEADER } from "../../../shared/api/endpoint.ts";
 import { isNodeId } from "../../../shared/cluster/identity.ts";
-import { CA_KEY_FEATURE } from "../../../shared/cluster/member.ts";
 import { isJsonObject } from "../../../shared/encoding/json.ts";
 import { hostnameOf, isLoopbackHost } from "../../../shared/host-port.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { forwardCommand, misdirectedError } from "../forward/forward-command.ts";
-import { type Call, type HandlerDeps, type Route } from "../request/call.ts";
+import type { Call, HandlerDeps, Route } from "../request/call.ts";
 import { publicOriginOf } from "../request/public-origin.ts";
 import { expectMemberActionPermitted } from "../request/read-only.ts";
 import { apiRoute, longApiRoute } from "./api-route.ts";
@@ -25,13 +24,10 @@ const CHANGE_ROUTE = longApiRoute(CLUSTER_API.changeMember, {
       if (confirmed) await operations.awaitReplication(signal);
       return { node, status: member.status, drained, confirmed };
     }
-    const invitations = action === "evict" ? operations.enrollment?.invitations : undefined;
-    if ((await invitations?.revokeIfUnconnected(node, actor, signal)) === true) {
-      return { node, status: "evicted" as const };
-    }
-    const status = await operations.changeMember.run(node, action, signal, actor);
-    const hasCaKey = action === "evict" && operations.changeMember.find(node).features.includes(CA_KEY_FEATURE);
-    return hasCaKey ? { node, status, caKey: true } : { node, status };
+    if (action !== "evict") return { node, status: await operations.changeMember.run(node, action, signal, actor) };
+    const removal = await operations.evictMember.run({ node, actor, keepKey: json.keepKey === true }, signal);
+    const evicted = { node, status: "evicted" as const, removal };
+    return removal.caKey ? { ...evicted, caKey: true } : evicted;
   },
 });
 
@@ -48,6 +44,11 @@ export const MEMBER_ROUTES: readonly Route[] = [
       throw misdirectedError(message, "give another node's own address as --server");
     },
   },
+  apiRoute(CLUSTER_API.previewRemoval, {
+    access: "manage",
+    summary: "What evicting or replacing a member would leave open",
+    handle: async ({ query }, { operations }) => await Promise.resolve(operations.evictMember.preview(query.node)),
+  }),
   apiRoute(CLUSTER_API.reviewAdmission, {
     access: "manage",
     summary: "What admitting a node would merge",

@@ -11,6 +11,7 @@ import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import {
   compareUpdates,
   type GossipStatus,
+  INVITED_FEATURE,
   isEvicted,
   type MemberDescription,
   type MemberStatus,
@@ -257,6 +258,12 @@ export function statusOf(entry: Pick<MemberEntry, "standing" | "evictions">): Me
   return isEvicted(entry) ? "evicted" : entry.standing;
 }
 
+/** Like `statusOf`, but an invited node that has evicted itself by leaving counts as `left`. */
+export function listedStatusOf(entry: Pick<MemberUpdate, "standing" | "evictions" | "description">): MemberStatus {
+  const hasLeft = entry.standing === "left" && entry.description?.features.includes(INVITED_FEATURE) === true;
+  return hasLeft ? "left" : statusOf(entry);
+}
+
 /** Reports whether the node belongs to the cluster, dead or alive. */
 export function isMember(entry: Pick<MemberEntry, "standing" | "evictions">): boolean {
   return !isEvicted(entry) && entry.standing !== "left";
@@ -272,5 +279,5 @@ export function newsOf(entry: MemberEntry, isDescribed: boolean): MemberUpdate {
 }
 
 export function viewOf({ node, description, standing, evictions, incarnation, sinceMs }: MemberEntry): MemberView {
-  return { node, description, status: statusOf({ standing, evictions }), incarnation, sinceMs };
+  return { node, description, status: listedStatusOf({ standing, evictions, description }), incarnation, sinceMs };
 }

@@ -8,7 +8,7 @@
  */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { MemberDescription, MemberUpdate } from "../../../shared/cluster/member.ts";
-import { type MemberView, statusOf } from "./member-table.ts";
+import { listedStatusOf, type MemberView } from "./member-table.ts";
 import { type LocalHealth, PROBE_PERIOD_MS } from "./suspicion.ts";
 import type { SwimEffect } from "./swim-io.ts";
 
@@ -69,12 +69,13 @@ export class OwnStatus {
   }
 
   view(): MemberView {
-    const status = statusOf({ standing: this.#hasLeft ? "left" : "alive", evictions: this.#evictions });
+    const status = listedStatusOf(this.news());
     const own = { description: this.#description, incarnation: this.#incarnation };
     return { node: this.node, ...own, status, sinceMs: this.#startedMs };
   }
 
-  leave(): void {
+  leave(evictions = 0): void {
+    this.#evictions = Math.max(this.#evictions, evictions);
     this.#hasLeft = true;
   }
 

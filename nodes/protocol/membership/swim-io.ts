@@ -57,7 +57,7 @@ export type SwimInput =
   | { readonly kind: "decided"; readonly node: NodeId; readonly isEvicted: boolean; readonly nowMs: number }
   /** This node's own description has changed. */
   | { readonly kind: "renamed"; readonly description: MemberDescription; readonly nowMs: number }
-  | { readonly kind: "leave"; readonly nowMs: number }
+  | { readonly kind: "leave"; readonly evictions?: number | undefined; readonly nowMs: number }
   /** This node had left, and returns. */
   | { readonly kind: "rejoin"; readonly nowMs: number };
 

@@ -165,7 +165,7 @@ export class Swim implements Machine<SwimInput, SwimEffect> {
       case "rejoin":
         return this.#emitOwn(this.#own.rejoin());
       case "leave":
-        this.#own.leave();
+        this.#own.leave(input.evictions);
         this.#digest = undefined;
         this.#changedNodes.push(this.#own.node);
         return;

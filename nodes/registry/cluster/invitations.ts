@@ -68,6 +68,7 @@ export class Invitations {
   async invite(request: InviteJson, actor: string): Promise<InvitationJson> {
     const { config, ownInfo, pki, metadata, membership, memberKeys, accounts, clock, random } = this.#deps;
     const { node, region, expiresInMs = LIFETIME_MS_DEFAULT, withCaKey = false, replace = false } = request;
+    const keepKey = request.keepKey === true;
     const host = request.host.toLowerCase();
     const url = ownInfo().advertise.registry;
     if (!isNodeId(node) || !isRegion(region)) {
@@ -101,7 +102,14 @@ export class Invitations {
     const nowMs = clock.wallMs();
     const times = { createdMs: Math.max(nowMs, memberKeys.newestMs(node)), expiresMs: nowMs + expiresInMs };
     const authorization = { author: actor, signingKeyId: accounts.directory.current.keys[0]?.id ?? "" };
-    const invitation = { ...times, ...authorization, withCaKey, replace, readmits: membership.isEvicted(node) };
+    const invitation = {
+      ...times,
+      ...authorization,
+      withCaKey,
+      replace,
+      keepKey,
+      readmits: membership.isEvicted(node),
+    };
     const earlier = await Array.fromAsync(metadata.reader.documents(INVITATIONS));
     await metadata.transact(actor, async (transaction) => {
       // Expired invitations stay for a week, so that a late joiner gets the right reason.
@@ -174,7 +182,7 @@ export class Invitations {
   async #markUsed(issued: IssuedToken, keyFingerprint: string, signal: AbortSignal): Promise<void> {
     const { metadata, memberKeys, membership, accounts, clock } = this.#deps;
     const { id, node, invitation } = issued;
-    const used = { ...invitation, usedBy: keyFingerprint };
+    let used = { ...invitation, usedBy: keyFingerprint };
     if (invitation.usedBy === undefined) {
       const issuedMs = Math.max(clock.wallMs(), invitation.createdMs + 1);
       await metadata.transact(node, async (transaction) => {
@@ -187,8 +195,19 @@ export class Invitations {
         });
       });
     }
-    // The members must revoke the old key before they readmit its name.
+    // The members must revoke the old key before they get a new signing key, or readmit its name.
     await awaitReplication(this.#deps, signal);
+    if (invitation.replace && invitation.keepKey !== true) {
+      await metadata.transact(node, async (transaction) => {
+        // A rotation during the wait has withdrawn the token, and this one must not revive it.
+        this.#expectCurrentKey(invitation);
+        const signingKeyId = await accounts.signingKeys.rotate(transaction, memberKeys.recordsOf(node));
+        // Bound to the new key, the token stays repeatable while all others end.
+        used = { ...used, signingKeyId, keepKey: true };
+        await transaction.putDocument(INVITATIONS, id, used);
+      });
+      await awaitReplication(this.#deps, signal);
+    }
     if (!invitation.readmits) return;
     await membership.setEvicted(node, false);
     await metadata.transact(node, async (transaction) => {
@@ -213,14 +232,21 @@ export class Invitations {
     if (clock.wallMs() >= invitation.expiresMs) {
       throw refusal(403, `the token expired at ${new Date(invitation.expiresMs).toISOString()}`, INVITE_AGAIN);
     }
-    const { rights: permissions, keys } = accounts.directory.current;
+    const { rights: permissions } = accounts.directory.current;
     if (!permissions.isClusterAdmin(invitation.author)) {
       throw refusal(403, "the token's author is no longer an administrator", INVITE_AGAIN);
     }
-    if (!keys.some((key) => key.id === invitation.signingKeyId)) {
-      throw refusal(403, "the token was withdrawn by meridian access rotate-key", INVITE_AGAIN);
-    }
+    this.#expectCurrentKey(invitation);
     return { ...token, id, invitation };
+  }
+
+  #expectCurrentKey({ signingKeyId }: Invitation): void {
+    if (this.#deps.accounts.directory.current.keys.some(({ id }) => id === signingKeyId)) return;
+    throw refusal(
+      403,
+      "the token was withdrawn by an eviction, a replacement or meridian access rotate-key",
+      INVITE_AGAIN,
+    );
   }
 
   /** Returns the CSR's key with the invitation's names. */
@@ -246,7 +272,9 @@ export class Invitations {
         : memberKeys.isRevoked({ node, keyFingerprint: usedBy, issuedMs: createdMs });
     const hint = `${INVITE_AGAIN} --replace`;
     if (isSuperseded) throw refusal(403, `another machine has joined as ${node} since the invitation`, hint);
-    if (membership.isEvicted(node) && !readmits) throw refusal(403, `${node} was evicted after the invitation`, hint);
+    if (membership.isEvicted(node) && !readmits) {
+      throw refusal(403, `${node} has left or was evicted after the invitation`, hint);
+    }
     if (membership.isEvicted(config.node)) throw refusal(403, `the issuer ${config.node} was evicted`, INVITE_AGAIN);
   }
 

@@ -23,6 +23,7 @@ export function expectCertified(claimed: NodeId, certificate: CertificateNames |
 /** @throws {StatusError} unless an evicted node may call `method`. */
 export function expectOpenToEvicted(node: NodeId, method: string): void {
   if (!OPEN_TO_EVICTED.has(method)) {
-    throw new StatusError(status.PERMISSION_DENIED, `${node} was evicted from the cluster`);
+    const remedy = `\`meridian members admit ${node}\` takes it back`;
+    throw new StatusError(status.PERMISSION_DENIED, `${node} was evicted from the cluster, or has left; ${remedy}`);
   }
 }

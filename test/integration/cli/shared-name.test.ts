@@ -234,7 +234,8 @@ test("a member is evicted and admitted although the balancer chooses that member
   const post = async (action: string): Promise<number> => {
     balancer.turnTo(NAMES.indexOf("ap-1"));
     const headers = { authorization: `Basic ${btoa(`admin:${PASSWORD}`)}` };
-    const body = JSON.stringify({ node: "ap-1", action });
+    // This balancer keeps sending logins to the evicted node, whose tokens the others would refuse after a rotation.
+    const body = JSON.stringify({ node: "ap-1", action, keepKey: true });
     return (await fetch(`http://${balancer.address}/api/v1/members`, { method: "POST", headers, body })).status;
   };
 

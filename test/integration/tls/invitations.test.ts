@@ -124,11 +124,14 @@ test("of two joiners at once, with one token or two for one name, one succeeds",
   const token = await invite(eu, "us-1");
 
   expect(await race(token, token)).toEqual([expect.stringContaining("already used")]);
-  for (const words of ["ap-1", "ap-1 --replace"]) {
+  for (const words of ["ap-1", "ap-1 --replace --keep-key"]) {
     expect(await race(await invite(eu, words), await invite(eu, words))).toEqual([
       expect.stringContaining("another machine has joined as ap-1"),
     ]);
   }
+  expect(await race(await invite(eu, "ap-1 --replace"), await invite(eu, "ap-1 --replace"))).toEqual([
+    expect.stringContaining("withdrawn by an eviction, a replacement"),
+  ]);
 });
 
 test.each([0, 2])(
@@ -163,6 +166,7 @@ test("invite refuses a member's name without --replace, and bad input", async ()
     ["invite us-1 --region us --host a.test --expires 8d", "at most 7d"],
     ["invite us-1 --region us --host a.test --dry-run", "--dry-run works only"],
     ["invite us-1 --region us", "--region and --host"],
+    ["leave us-1 --keep-key", "only with evict or invite --replace"],
     ["evict us-1 --replace", "only with invite"],
   ] as const) {
     expect(await eu.cli(`members ${words}`)).toMatchObject({ out: "", err: expect.stringContaining(reason) });

@@ -174,7 +174,7 @@ test("only members renew, and --replace readmits an evicted name once", async ()
 
   await eventually(async () => await reaches(eu, replacement));
   expect(await peerPortAccepts(eu, old.files)).toBe(false);
-  await eu.cli("members evict us-1");
+  await eu.cli("members evict us-1 --keep-key");
   await expect(redeem(eu, token, files.key)).rejects.toThrow("evicted after the invitation");
 });
 

@@ -6,11 +6,12 @@ import { effort, IS_SOAK, sampleSeeds } from "../../support/runner/effort.ts";
 const EXAMINED = ["account", "password", "token", "key", "right", "membership", "group right"].map(
   (what) => `ended ${what}s examined`,
 );
+const EVICTION = ["evicted across a cut", "keys after an eviction examined"];
 
-test("no ended credential or right works after cuts, wipes and joins", {
+test("no ended credential or right works after cuts, wipes and joins, and an evicted node knows no valid key", {
   timeout: effort(600_000, 3_600_000),
 }, async () => {
-  const missing = new Set(["cut", "wipe", "join", "accepted outside", "admitted", ...EXAMINED]);
+  const missing = new Set(["cut", "wipe", "join", "accepted outside", "admitted", ...EXAMINED, ...EVICTION]);
 
   for (const seed of sampleSeeds(40, 200)) {
     // A sample ends as soon as it has seen every situation.

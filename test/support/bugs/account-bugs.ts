@@ -35,4 +35,20 @@ export const ACCOUNT_BUGS = [
     seed: 18,
     scenario: "accounts",
   },
+  {
+    name: "wait for gossip before refusing the nodes that a signing key excludes",
+    breaks: "ended access stays ended",
+    file: "nodes/cluster/accounts/signing-keys.ts",
+    correct: "this.onChange(applyEvictions);",
+    wrong: "",
+    scenario: "accounts",
+  },
+  {
+    name: "keep a signing key that was made concurrently with an eviction",
+    breaks: "ended access stays ended",
+    file: "nodes/cluster/accounts.ts",
+    correct: "await this.signingKeys.rotateIfExposed();",
+    wrong: "",
+    scenario: "accounts",
+  },
 ] as const;

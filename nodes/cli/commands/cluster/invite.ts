@@ -6,6 +6,7 @@ import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
+import { reportSecrets } from "./removed-secrets.ts";
 
 export type InviteOptions = ServerOptions & {
   readonly region?: string;
@@ -13,6 +14,7 @@ export type InviteOptions = ServerOptions & {
   readonly expires?: number;
   readonly withCaKey?: true;
   readonly replace?: true;
+  readonly keepKey?: true;
   readonly dryRun?: true;
 };
 
@@ -22,7 +24,7 @@ export function withInviteOptions(command: CliCommand): CliCommand {
     .option("--host <host>", "with invite: the DNS name or IP address at which nodes and clients reach it")
     .option("--expires <duration>", "with invite: how long the token works, at most 7d (default: 1h)", durationOf)
     .option("--with-ca-key", "with invite: give it the CA's key, so that it can invite and renew too")
-    .option("--replace", "with invite: replace the member of this name, and revoke its key");
+    .option("--replace", "with invite: replace the member of this name, revoke its key, and rotate the signing key");
 }
 
 export function expectNoInviteOptions({ region, host, expires, withCaKey, replace }: InviteOptions): void {
@@ -37,7 +39,7 @@ export async function invite(node: string | undefined, options: InviteOptions, s
   }
   const client = await findServer(options, session);
   const members = replace === true ? (await client.cluster(session.signal)).members : [];
-  const json = { node, region, host, expiresInMs: expires, withCaKey, replace };
+  const json = { node, region, host, expiresInMs: expires, withCaKey, replace, keepKey: options.keepKey };
   const value = await client.request(INVITATIONS_API.invite, { json }, session.signal);
   note(session, options.quiet, `run this on ${host} before ${safeText(value.expires)}; it works once, and is a secret`);
   await printResult(session, options.format, {
@@ -48,14 +50,8 @@ export async function invite(node: string | undefined, options: InviteOptions, s
   if (replaced?.reachability === "reachable") {
     warn(session, `${node} is running, and is shut out when the token is used`);
   }
-  if (replaced?.caKey === true) warnOfCaKey(node, session);
-}
-
-export function warnOfCaKey(node: string, session: Session): void {
-  warn(
-    session,
-    `${node} has the CA's key, with which anybody can join: replace the CA, unless that disk was destroyed`,
-  );
+  if (replace !== true) return;
+  reportSecrets({ node, stage: "invited", removal: value.removal, caKey: replaced?.caKey }, options, session);
 }
 
 function usageError(what: string): CliError {

@@ -18,7 +18,8 @@ import { createCountLine } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable } from "../../terminal/table.ts";
 import { type FailingPulls, findFailingPulls, type NodeRemoval, warnOfFailingPulls } from "./failing-pulls.ts";
-import { expectNoInviteOptions, type InviteOptions, invite, warnOfCaKey, withInviteOptions } from "./invite.ts";
+import { expectNoInviteOptions, type InviteOptions, invite, withInviteOptions } from "./invite.ts";
+import { previewRemoval, reportSecrets } from "./removed-secrets.ts";
 
 const COLUMNS: readonly Column[] = [
   { title: "NODE" },
@@ -42,14 +43,16 @@ export function define(program: CliCommand, session: Session): void {
   withInviteOptions(withNodeOptions(httpCommand(program, "members")))
     .description(
       "List every node: its status in the cluster, and whether the queried node reaches it. `evict NODE` removes one " +
-        "permanently, `admit NODE` readmits it or merges the writes it accepted before joining, " +
+        "permanently and rotates the signing key, which ends all sessions and invitations. " +
+        "`admit NODE` readmits it or merges the writes it accepted before joining, " +
         "`leave NODE` lets one hand over its unreplicated data, and then leave until it is admitted again. " +
         "`drain NODE` makes its /healthz/region and /healthz/serving fail while it keeps serving and replicating, until `undrain NODE`. " +
         "`invite NODE` prints the command with which a new machine joins.",
     )
     .addArgument(new Argument("[action]", "what to do").choices([...MEMBER_ACTIONS, "invite"]))
     .argument("[node]", "the member's name")
-    .option("--dry-run", "only list the pulls that would fail, or with admit what would be merged")
+    .option("--dry-run", "only list the pulls that would fail and what would end, or with admit what would be merged")
+    .option("--keep-key", "with evict or invite --replace: keep the signing key, because the machine was destroyed")
     .examples([
       ["meridian members --format json", "for scripts"],
       ["meridian members invite us-1 --region us --host us.example.com", "add a node"],
@@ -59,6 +62,7 @@ export function define(program: CliCommand, session: Session): void {
     ])
     .action(async (action: MemberAction | "invite" | undefined, node: string | undefined, options: InviteOptions) => {
       if (action !== "invite") expectNoInviteOptions(options);
+      expectKeepKeyApplies(action, options);
       if (options.dryRun === true) {
         if (action === "admit" && node !== undefined) return await reviewAdmission(node, options, session);
         const removal = removalOf(action, node);
@@ -80,6 +84,16 @@ export function define(program: CliCommand, session: Session): void {
         hint: "`meridian members` lists them",
       });
     });
+}
+
+function expectKeepKeyApplies(action: string | undefined, { keepKey, replace }: InviteOptions): void {
+  if (keepKey !== true || action === "evict" || replace === true) return;
+  throw new CliError({
+    exitCode: EXIT.usage,
+    what: "--keep-key works only with evict or invite --replace",
+    where: "meridian members",
+    hint: "no other action rotates the signing key",
+  });
 }
 
 async function list(options: ServerOptions, session: Session): Promise<void> {
@@ -113,14 +127,17 @@ function removalOf(action: string | undefined, node: string | undefined): NodeRe
   return isRemoval && node !== undefined ? { action, node } : undefined;
 }
 
-async function dryRun(removal: NodeRemoval, options: ServerOptions, session: Session): Promise<void> {
-  const found = await findFailingPulls(await findServer(options, session), removal, session.signal);
-  await printResult(session, options.format, { value: { node: removal.node, ...found.json }, text: "" });
+async function dryRun({ action, node }: NodeRemoval, options: InviteOptions, session: Session): Promise<void> {
+  const client = await findServer(options, session);
+  const found = await findFailingPulls(client, { action, node }, session.signal);
+  const removal = action === "evict" ? await previewRemoval(client, node, session.signal) : undefined;
+  await printResult(session, options.format, { value: { node, ...found.json, removal }, text: "" });
+  if (action === "evict") reportSecrets({ node, stage: "planned", removal }, options, session);
   warnOfFailingPulls(found, session);
   note(session, options.quiet, "nothing was changed");
 }
 
-async function change(action: MemberAction, node: string, options: ServerOptions, session: Session): Promise<void> {
+async function change(action: MemberAction, node: string, options: InviteOptions, session: Session): Promise<void> {
   const client = await findServer(options, session);
   const removal = removalOf(action, node);
   const checkPulls = async () => removal && (await tryFindFailingPulls(removal, client, session));
@@ -129,14 +146,16 @@ async function change(action: MemberAction, node: string, options: ServerOptions
   const outcome =
     action === "leave"
       ? await leave(node, client, options, session)
-      : await client.changeMember({ node, action }, session.signal);
+      : await client.changeMember({ node, action, ...(options.keepKey && { keepKey: true }) }, session.signal);
   const state = outcome.drained === undefined ? outcome.status : `${action}ed`;
   if (outcome.confirmed === false) warn(session, `${node} has not confirmed this; it takes effect when it is reached`);
   else note(session, options.quiet, state === "left" ? `${node} has left` : `${node} is ${state} now`);
 
   const failing = action === "drain" ? await checkPulls() : before;
   await printResult(session, options.format, { value: { ...outcome, ...failing?.json }, text: `${node} ${state}\n` });
-  if (outcome.caKey === true) warnOfCaKey(node, session);
+  if (action === "evict") {
+    reportSecrets({ node, stage: "evicted", removal: outcome.removal, caKey: outcome.caKey }, options, session);
+  }
   if (failing !== undefined) warnOfFailingPulls(failing, session);
 }
 

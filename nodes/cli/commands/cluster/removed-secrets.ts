@@ -1,0 +1,89 @@
+/** Tells the operator what becomes of the secrets of an evicted or replaced machine. */
+import { CLUSTER_API } from "../../../../shared/api/cluster.ts";
+import type { RemovalJson } from "../../../../shared/api/removal.ts";
+import type { ManagementClient } from "../../remote/management-client.ts";
+import { EXIT, exitCodeOf, isUserError } from "../../terminal/cli-error.ts";
+import { note, warn } from "../../terminal/output.ts";
+import type { Session } from "../../terminal/session.ts";
+import { safeText } from "../../terminal/table.ts";
+
+const KEEP_KEY_HINT = "--keep-key skips that for a destroyed machine";
+const ROTATION = {
+  evicted: "rotated the signing key: all sessions and open invitations have ended",
+  planned: `this would rotate the signing key, and end all sessions and open invitations; ${KEEP_KEY_HINT}`,
+  invited: `using the token rotates the signing key, and ends all sessions and other invitations; ${KEEP_KEY_HINT}`,
+} as const;
+
+type Report = {
+  readonly node: string;
+  readonly stage: keyof typeof ROTATION;
+  /** `undefined` from a node of an earlier release. */
+  readonly removal: RemovalJson | undefined;
+  /** What such a node reports instead. */
+  readonly caKey?: boolean | undefined;
+};
+type Options = { readonly quiet?: boolean | undefined; readonly keepKey?: true };
+
+/** Returns `undefined` if the node is too old to know the route. */
+export async function previewRemoval(
+  client: ManagementClient,
+  node: string,
+  signal: AbortSignal,
+): Promise<RemovalJson | undefined> {
+  try {
+    return await client.request(CLUSTER_API.previewRemoval, { query: { node } }, signal);
+  } catch (cause) {
+    if (isUserError(cause) && exitCodeOf(cause) === EXIT.notFound) return undefined;
+    throw cause;
+  }
+}
+
+export function reportSecrets({ node, stage, removal, caKey }: Report, options: Options, session: Session): void {
+  if (removal?.caKey === true || caKey === true) {
+    warn(
+      session,
+      `${node} has the CA's key, with which anybody can join: replace the CA, unless that disk was destroyed`,
+    );
+  }
+  if (removal === undefined) {
+    warn(session, "a node of an earlier release keeps the signing key; with accounts, run meridian access rotate-key");
+    return;
+  }
+  if (!removal.accounts) return;
+  if (options.keepKey === true) {
+    note(session, options.quiet, `the signing key is kept: whoever has the disk of ${node} can log in as anybody`);
+    return;
+  }
+  if (removal.rotationProblem === undefined) note(session, options.quiet, ROTATION[stage]);
+  for (const gap of gapsOf(node, removal)) warn(session, safeText(gap));
+  note(
+    session,
+    options.quiet,
+    `${node} also knew these; if it was stolen, follow "A stolen machine" in the on-call guide:`,
+  );
+  for (const secret of secretsOf(removal)) note(session, options.quiet, `  ${secret}`);
+}
+
+function* gapsOf(node: string, { rotationProblem, peerTls, unconfirmed, outdated }: RemovalJson): Generator<string> {
+  const rotate = "then run meridian access rotate-key";
+  if (rotationProblem !== undefined) {
+    yield `${node} can still sign logins, because the key was not rotated (${rotationProblem}); repeat this at another node`;
+  }
+  if (!peerTls) yield `without peers.tls, no member can keep the new key from ${node}; stop it, ${rotate}`;
+  if (unconfirmed.length > 0) {
+    yield `these members do not answer, and trust ${node} and the old key until they catch up: ${unconfirmed.join(", ")}`;
+  }
+  if (outdated.length > 0) {
+    yield `these members are too old to keep the new key from ${node}: ${outdated.join(", ")}; upgrade them, ${rotate}`;
+  }
+}
+
+function* secretsOf({ caKey, peerTls }: RemovalJson): Generator<string> {
+  const replaceCa = "meridian cert create-ca, and new certificates for all nodes";
+  yield "the first password, if it had the file: meridian user passwd admin";
+  if (caKey) yield `the CA's key: ${replaceCa}`;
+  else if (peerTls) yield `its certificate, which clients still trust: ${replaceCa}`;
+  yield "all password hashes, and the passwords sent to it: meridian user passwd NAME";
+  yield "the robot tokens sent to it: meridian robot renew NAME --overlap 0";
+  yield "its secrets for buckets, upstreams, webhooks and single sign-on: meridian config print names the files";
+}

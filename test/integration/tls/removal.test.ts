@@ -1,0 +1,114 @@
+import { randomBytes } from "node:crypto";
+import { rm } from "node:fs/promises";
+import type { IncomingMessage } from "node:http";
+import { get } from "node:https";
+import { buffer } from "node:stream/consumers";
+import { expect, test } from "vitest";
+import { digestOf } from "../../../shared/oci/digest.ts";
+import { eventually } from "../../support/eventually.ts";
+import { index } from "../../support/fixtures/oci-fixtures.ts";
+import { AUTHORIZATION, enroll, invite, type Machine, reaches, redeem, startFounder } from "./enrolled-cluster.ts";
+
+async function logIn(at: Machine): Promise<{ readonly authorization: string }> {
+  const { token }: { token: string } = JSON.parse((await at.request("/token")).body.toString());
+  return { authorization: `Bearer ${token}` };
+}
+
+async function statusWith(headers: { readonly authorization: string }, at: Machine): Promise<number | undefined> {
+  return (await at.request("/api/v1/cluster", { headers })).statusCode;
+}
+
+async function push(at: Machine, repo: string): Promise<number | undefined> {
+  const { bytes: body, mediaType } = index([]);
+  const headers = { "content-type": mediaType, authorization: AUTHORIZATION };
+  return (await at.request(`/v2/${repo}/manifests/v1`, { method: "PUT", headers, body })).statusCode;
+}
+
+async function catalogOf(at: Machine): Promise<string> {
+  return (await at.request("/v2/_catalog")).body.toString();
+}
+
+test("evict ends sessions and invitations at once, and an open download finishes", async () => {
+  const eu = await startFounder();
+  const us = await enroll(eu, "us-1");
+  const [headers, invitation, body] = [await logIn(us), await invite(eu, "ap-1"), randomBytes(24 * 1024 * 1024)];
+  await eu.request(`/v2/app/blobs/uploads/?digest=${digestOf(body)}`, { method: "POST", body });
+  const download = await new Promise<IncomingMessage>((resolve) => {
+    get(`https://${eu.registry}/v2/app/blobs/${digestOf(body)}`, { ca: eu.files.ca, headers, agent: false }, resolve);
+  });
+  expect((await eu.cli("members evict us-1 --dry-run")).err).toContain("end all sessions and open invitations");
+  expect(await statusWith(headers, eu)).toBe(200);
+
+  const { out, err } = await eu.cli("members evict us-1");
+
+  expect(out).toBe("us-1 evicted\n");
+  expect(err).toMatch(/all sessions and open invitations have ended.*meridian user passwd admin/s);
+  expect(await statusWith(headers, eu)).toBe(401);
+  expect(digestOf(await buffer(download))).toBe(digestOf(body));
+  await expect(redeem(eu, invitation)).rejects.toThrow("withdrawn by an eviction");
+  expect(await statusWith(await logIn(us), eu)).toBe(401);
+  expect(await statusWith(await logIn(eu), eu)).toBe(200);
+});
+
+test("--keep-key ends nothing, and a later evict names the member that does not answer", async () => {
+  const eu = await startFounder();
+  for (const node of ["us-1", "ap-1"]) await (await enroll(eu, node)).stop();
+  const session = await logIn(eu);
+
+  expect((await eu.cli("members evict us-1 --keep-key")).err).toContain("the signing key is kept");
+  await redeem(eu, await invite(eu, "us-1 --replace --keep-key"));
+
+  expect(await statusWith(session, eu)).toBe(200);
+  expect((await eu.cli("members evict us-1")).err).toContain("the old key until they catch up: ap-1\n");
+});
+
+test("a replacement rotates the key once, when its token is used, and that token stays repeatable", async () => {
+  const eu = await startFounder();
+  const old = await enroll(eu, "us-1");
+  const { err } = await eu.cli("members invite us-1 --replace --region us --host a.test");
+  expect(err).toContain("ends all sessions and other invitations");
+  const [token, other, before] = [await invite(eu, "us-1 --replace"), await invite(eu, "ap-1"), await logIn(old)];
+  expect(await statusWith(before, eu)).toBe(200);
+
+  const { key } = await redeem(eu, token);
+  const after = await logIn(eu);
+  await redeem(eu, token, key);
+
+  expect([await statusWith(before, eu), await statusWith(after, eu)]).toEqual([401, 200]);
+  expect(await statusWith(await logIn(old), eu)).toBe(401);
+  await expect(redeem(eu, other)).rejects.toThrow("withdrawn");
+});
+
+test("a machine that has left stays out on an empty disk, until it is admitted", async () => {
+  const eu = await startFounder();
+  const us = await enroll(eu, "us-1");
+  expect((await eu.cli("members leave us-1")).out).toBe("us-1 left\n");
+  await us.stop();
+  await rm(us.data, { recursive: true });
+  expect(await push(eu, "later")).toBe(201);
+
+  await us.start();
+
+  await expect.poll(() => catalogOf(us)).toContain("meridian members admit us-1");
+  expect((await eu.cli("members")).out).toMatch(/us-1 +us +left/);
+  expect(await eu.cli("members admit us-1")).toMatchObject({ exitCode: 0 });
+  await expect.poll(() => catalogOf(us)).toContain("later");
+  await eventually(async () => await reaches(eu, us));
+});
+
+test("a machine that has left returns by an admission at a member, or by an invitation", async () => {
+  const eu = await startFounder();
+  const us = await enroll(eu, "us-1");
+  await us.cli("members leave us-1");
+  await us.stop();
+  await us.start();
+
+  expect((await us.cli("members admit us-1")).err).toContain("ask another node");
+  expect((await eu.cli("members admit us-1")).out).toBe("us-1 alive\n");
+  expect(await push(us, "back")).toBe(201);
+  await expect.poll(() => catalogOf(eu)).toContain("back");
+
+  expect((await eu.cli("members leave us-1")).out).toBe("us-1 left\n");
+  await us.stop();
+  expect(await catalogOf(await enroll(eu, "us-1 --replace"))).toContain("back");
+});
