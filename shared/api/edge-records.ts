@@ -7,6 +7,7 @@ import {
   EdgeQuestionsSchema,
   type EdgeReceipt,
   EdgeReceiptSchema,
+  EdgeStartSchema,
   EdgeStatusSchema,
 } from "./edges.ts";
 
@@ -16,6 +17,7 @@ const RECORD = Type.Object({
   version: Type.Number(),
   agoMs: Type.Number(),
   robot: Type.Optional(Type.String()),
+  start: Type.Optional(EdgeStartSchema),
   /** Absent in the tombstone of a removed edge. */
   status: Type.Optional(EdgeStatusSchema),
   answers: EdgeAnswersSchema,

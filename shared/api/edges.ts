@@ -45,9 +45,16 @@ export const EdgeAnswersSchema = Type.Array(
 );
 export type EdgeAnswer = Static<typeof EdgeAnswersSchema>[number];
 
+export const EdgeStartSchema = Type.Object(
+  { origin: ID, boot: count("Starts on this data directory."), nonce: ID },
+  { description: "Identifies the process, to tell a restart from a cloned disk. An edge of 0.4.0 omits it." },
+);
+export type EdgeStart = Static<typeof EdgeStartSchema>;
+
 /** Unknown keys are ignored, because an edge may be newer than its hub. */
 const EdgeReportSchema = Type.Object({
   instance: ID,
+  start: Type.Optional(EdgeStartSchema),
   status: EdgeStatusSchema,
   answers: EdgeAnswersSchema,
   pulls: Type.Array(Type.Object({ repository: NAME, reference: NAME, agoMs: count("Age of the last pull.") }), {
@@ -60,6 +67,7 @@ export const EdgeReceiptSchema = Type.Object({
   periodMs: count("When the next report is due, unless something changes."),
   questions: EdgeQuestionsSchema,
   pullsRecorded: flag("If false, the edge sends these pulls again."),
+  isClone: Type.Optional(flag("Another edge uses this `instance`. The report was dropped; repeat it under a new one.")),
 });
 export type EdgeReceipt = Static<typeof EdgeReceiptSchema>;
 
@@ -90,6 +98,7 @@ export const AwaitedEdgeSchema = Type.Object({
   ...CONTACT_FIELDS,
   reached: flag("Whether it has confirmed during this request that it serves the image."),
   why: optionalText("Why `reached` is false."),
+  mayBeReplaced: Type.Optional(flag("It has not answered, but an edge of the same name has, as after a reinstall.")),
 });
 export type AwaitedEdgeJson = Static<typeof AwaitedEdgeSchema>;
 

@@ -7,9 +7,11 @@ import {
   EDGE_REPORT_GAP_MS,
   type EdgeReceipt,
   type EdgeReport,
+  type EdgeStart,
   type EdgeStatus,
 } from "../../../shared/api/edges.ts";
 import type { Caller } from "../../../shared/auth/caller.ts";
+import { descendsFrom, TRACED_STARTS } from "../../../shared/cluster/identity.ts";
 import { safeText } from "../../../shared/format.ts";
 import { isWellFormedGlob } from "../../../shared/glob/glob.ts";
 import { isDigest } from "../../../shared/oci/digest.ts";
@@ -50,6 +52,11 @@ export async function acceptEdgeReport(
     .digest("hex")
     .slice(0, 16);
   const known = edgeTable.get(id);
+  const start = report.start && { origin: report.start.origin, boot: report.start.boot, nonce: report.start.nonce };
+  if (start !== undefined && known?.start !== undefined && !isSameDisk(start, known.start)) {
+    // No entry is added yet, because this may be a delayed report from before a restart.
+    return { periodMs: EDGE_PERIOD_MS_MIN, questions: [], pullsRecorded: false, isClone: true };
+  }
   if (known === undefined) expectBelowEdgeLimit(deps, robot);
   else if (known.agoMs < EDGE_REPORT_GAP_MS) {
     throw new RegistryError("TOOMANYREQUESTS", undefined, { message: "this edge has only just reported" });
@@ -62,7 +69,13 @@ export async function acceptEdgeReport(
   const answers = report.answers
     .filter((answer) => questions.some((question) => question.id === answer.id))
     .map((answer) => ({ id: answer.id, ...(answer.digest === undefined ? {} : { digest: answer.digest }) }));
-  edgeTable.write({ id, ...(robot === undefined ? {} : { robot }), status: parseStatus(report.status), answers });
+  edgeTable.write({
+    id,
+    ...(robot === undefined ? {} : { robot }),
+    ...(start && { start }),
+    status: parseStatus(report.status),
+    answers,
+  });
   telemetry.count("meridian_edge_reports_total", {});
 
   const allowed = report.pulls.flatMap(({ repository: repo, reference: name, agoMs }) =>
@@ -70,6 +83,16 @@ export async function acceptEdgeReport(
   );
   const periodMs = Math.min(EDGE_PERIOD_MS_MAX, Math.max(EDGE_PERIOD_MS_MIN, edgeTable.size * PERIOD_MS_PER_EDGE));
   return { periodMs, questions, pullsRecorded: await pulls.recordReported(allowed) };
+}
+
+/**
+ * Whether `start` is the process that reported last, or a restart of it. A later start that cannot be traced counts as a
+ * restart. If it was a clone's, the other site's next report has the earlier start, and separates the two.
+ */
+function isSameDisk(start: EdgeStart, last: EdgeStart): boolean {
+  const starts = start.boot - last.boot;
+  const isUntraceable = starts > TRACED_STARTS || (starts > 0 && start.origin !== last.origin);
+  return isUntraceable || descendsFrom(start, last);
 }
 
 function robotOf(deps: Deps, name: string): string | undefined {

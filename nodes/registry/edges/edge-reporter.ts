@@ -25,7 +25,7 @@ import { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Upstreams } from "../../ports/upstreams.ts";
-import { openEdgeInstance } from "../../storage/metadata/edge-rows.ts";
+import { openEdgeInstance, saveEdgeInstance } from "../../storage/metadata/edge-rows.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { stateOf } from "../cluster/describe-sync.ts";
 import type { Follow } from "../follow/follow.ts";
@@ -87,11 +87,14 @@ export class EdgeReporter {
     if (clock.monotonicMs() < this.#dueMs && summary === this.#summary) return;
     this.#summary = summary;
 
-    const receipt = await this.#send({ instance: this.#instance, status, answers, pulls }, signal);
+    const { origin, boot, nonce } = metadata.self;
+    const start = { origin, boot, nonce };
+    const receipt = await this.#send({ instance: this.#instance, start, status, answers, pulls }, signal);
     if (receipt === undefined || receipt === "failed") {
       this.#failures += 1;
       return this.#scheduleIn(backoffMs(receipt === undefined ? RETRY_UNSUPPORTED : RETRY, this.#failures));
     }
+    if (receipt.isClone === true) return await this.#replaceInstance();
     this.#failures = 0;
     this.#hasWarned = false;
     if (receipt.pullsRecorded) confirm();
@@ -99,6 +102,13 @@ export class EdgeReporter {
     const hasNewQuestion = receipt.questions.some(({ id }) => !answers.some((answer) => answer.id === id));
     const hasMore = hasNewQuestion || (receipt.pullsRecorded && pulls.length === EDGE_PULLS_MAX);
     this.#scheduleIn(hasMore ? 0 : Math.min(EDGE_PERIOD_MS_MAX, Math.max(EDGE_PERIOD_MS_MIN, receipt.periodMs)));
+  }
+
+  async #replaceInstance(): Promise<void> {
+    const { metadata, random, telemetry } = this.#deps;
+    this.#instance = await saveEdgeInstance(metadata, Buffer.from(random.bytes(8)).toString("hex"));
+    telemetry.log("warn", "a copy of this data directory has reported to the hub; this edge gets a new entry", {});
+    this.#scheduleIn(0);
   }
 
   /** Logs one warning if the hub refuses reports. Outages are logged by the follower. */

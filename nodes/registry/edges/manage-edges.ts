@@ -27,13 +27,14 @@ export class ManageEdges {
   async remove(nameOrId: string, signal: AbortSignal): Promise<EdgeJson> {
     const { edges } = await this.list(signal);
     const found = edges.filter((one) => [one.id, shortNameOf(one), `${shortNameOf(one)}.${one.id}`].includes(nameOrId));
-    const [edge] = found;
+    const [edge] = found.toSorted((left, right) => Date.parse(left.lastContact) - Date.parse(right.lastContact));
     if (edge === undefined) {
       throw new RegistryError("NAME_UNKNOWN", undefined, { message: `no edge is named ${nameOrId.slice(0, 100)}` });
     }
     if (found.length > 1) {
-      const message = `${found.length} edges are named ${nameOrId}; give the full name, such as ${edge.name}`;
-      throw new RegistryError("UNSUPPORTED", undefined, { status: 409, message });
+      const message = `${found.length} edges are named ${nameOrId}`;
+      const hint = `give the full name; ${edge.name} has gone longest without a report, since ${edge.lastContact}`;
+      throw new RegistryError("UNSUPPORTED", { hint }, { status: 409, message });
     }
     this.#deps.edgeTable.write({ id: edge.id, answers: [] });
     await this.#deps.edgeTable.save();

@@ -67,19 +67,12 @@ export async function waitForEdges(
       digest = regions.digest;
 
       const questionId = question.id;
-      const edges: AwaitedEdgeJson[] = [];
-      for (const edge of await selectEdges(deps, request, globs)) {
+      const selected = await selectEdges(deps, request, globs);
+      for (const edge of selected) {
         const answer = edgeTable.get(edge.id)?.answers.find(({ id }) => id === questionId);
         if (answer !== undefined) answers.set(edge.id, answer);
-        const { name, state, lastContact } = edge;
-        const why = whyNotReached(edge, answers.get(edge.id), digest);
-        edges.push({
-          name,
-          state,
-          lastContact,
-          ...(why === undefined ? { reached: true } : { reached: false, why }),
-        });
       }
+      const edges = describeAwaited(selected, answers, digest);
       const isReached = regions.isReached && edges.length > 0 && edges.every(({ reached }) => reached);
       if (isReached || remainingMs() === 0 || signal.aborted) {
         return { ...regions, isReached, edges: request.isAnonymous === true ? anonymize(edges) : edges };
@@ -89,6 +82,22 @@ export async function waitForEdges(
   } finally {
     edgeExchange.withdraw(question);
   }
+}
+
+/** An entry that may have been replaced is still awaited: it could also be a second site that is switched off. */
+function describeAwaited(
+  edges: readonly EdgeJson[],
+  answers: ReadonlyMap<string, EdgeAnswer>,
+  digest: Digest | undefined,
+): AwaitedEdgeJson[] {
+  const answeredNames = new Set(edges.filter(({ id }) => answers.has(id)).map(shortNameOf));
+  return edges.map((edge) => {
+    const { id, name, state, lastContact } = edge;
+    const why = whyNotReached(edge, answers.get(id), digest);
+    if (why === undefined) return { name, state, lastContact, reached: true };
+    const mayBeReplaced = !answers.has(id) && answeredNames.has(shortNameOf(edge));
+    return { name, state, lastContact, reached: false, why, ...(mayBeReplaced && { mayBeReplaced }) };
+  });
 }
 
 function expectValidSelector({ edges, isAnonymous }: EdgeWaitRequest): void {

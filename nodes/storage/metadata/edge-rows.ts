@@ -33,11 +33,14 @@ export function deleteEdgeRecord(transaction: Transaction, id: string): void {
   transaction.deleteLocal(keys.EDGES.row(id));
 }
 
-/** Returns this edge's instance id: its first origin. Using a later origin would make the hub see a new edge. */
+/** Returns this edge's instance id, initially its first origin. A later origin would make the hub see a new edge. */
 export async function openEdgeInstance(metadata: Pick<Metadata, "reader" | "self" | "transact">): Promise<string> {
   const row = await unlessDamaged(metadata.reader.view.get(keys.EDGE_INSTANCE));
   if (row !== undefined) return bufferOf(row).toString("utf8");
-  const { origin } = metadata.self;
-  await writeIfPossible(metadata, async (transaction) => transaction.putLocal(keys.EDGE_INSTANCE, Buffer.from(origin)));
-  return origin;
+  return await saveEdgeInstance(metadata, metadata.self.origin);
+}
+
+export async function saveEdgeInstance(metadata: Pick<Metadata, "self" | "transact">, id: string): Promise<string> {
+  await writeIfPossible(metadata, async (transaction) => transaction.putLocal(keys.EDGE_INSTANCE, Buffer.from(id)));
+  return id;
 }

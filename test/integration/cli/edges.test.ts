@@ -105,6 +105,16 @@ async function waitAgainst(answers: readonly Scripted[], ...words: readonly stri
   return { ...(await type(["wait", `${server.host}/shop/app:v1`, "--edges", "all", ...words])), timeouts };
 }
 
+test("a wait prints the command that removes an entry which a reinstall may have replaced", async () => {
+  const live = { name: "shop.0a", state: "current", lastContact: "2026-01-02T00:00:00Z", reached: true };
+  const old = { ...live, name: "shop.0b", reached: false, mayBeReplaced: true };
+  const json = { reached: false, image: "shop/app:v1", regions: [], unheard: [], edges: [live, old] };
+
+  const { exitCode, err } = await waitAgainst([{ json }], "--timeout", "100ms");
+
+  expect([exitCode, err]).toEqual([6, expect.stringContaining("meridian edges rm shop.0b\n")]);
+});
+
 test("a success that says nothing of edges is a failure", async () => {
   expect(await waitAgainst([outcome()])).toMatchObject({
     exitCode: 1,

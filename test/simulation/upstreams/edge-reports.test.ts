@@ -7,7 +7,7 @@ import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { built, push } from "../../support/simulated/exporting.ts";
-import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 const repo = parseRepositoryName("shop/app");
 const HOUR_MS = 3_600_000;
@@ -82,6 +82,70 @@ test("a removed edge returns with its next report, and not with a member that mi
   await edge.start();
   await world.runFor(10_000);
   expect(await listAt(us)).toEqual(["shop-1 current"]);
+});
+
+test.for(["stopped", "running"])("a clone of a %s edge is awaited as a site of its own", async (original) => {
+  const { cluster, world, eu, edge, link } = await startHub();
+  if (original === "stopped") await edge.stop();
+  const clone = new Member(cluster, "shop-2");
+  for await (const rows of edge.kv.entries({ from: Uint8Array.of(0), to: Uint8Array.of(255) })) {
+    await clone.kv.commit(rows.map((row) => ({ kind: "put", ...row })));
+  }
+  if (original === "stopped") await edge.start();
+  cluster.upstreams.hubLinkOf("shop-2").routeTo(cluster.at("us-1"));
+  await clone.start({ config: { node: "shop-1", join: [], follow: { url: "https://hub.test" } } });
+  await world.runFor(60_000);
+  const listed = await listAt(eu);
+  expect(listed).toHaveLength(2);
+
+  for (const site of [edge, clone]) {
+    await site.crash();
+    await site.start();
+  }
+  await world.runFor(60_000);
+  expect(await listAt(eu)).toEqual(listed);
+  link.routeTo(undefined);
+  await push(eu, `${repo}:v2`, built("second"));
+
+  const [isReached, ...edges] = await world.run(waiting(eu, "v2"));
+  const reasons = new Set(edges.map((line) => String(line).split(": ")[1]));
+  expect([isReached, reasons]).toEqual([false, new Set(["reached", "it has not answered yet"])]);
+});
+
+test("an edge keeps its entry, however often it restarts between two reports", async () => {
+  const { world, eu, edge, link } = await startHub(["eu-1"]);
+  for (const restarts of [1, 2, 3, 4]) {
+    link.routeTo(undefined);
+    for (let done = 0; done < restarts; done += 1) {
+      await (done % 2 === 0 ? edge.crash() : edge.stop());
+      await edge.start();
+    }
+    link.routeTo(eu);
+    await world.runFor(30_000);
+
+    expect(await world.run(waiting(eu))).toEqual([true, "shop-1: reached"]);
+  }
+});
+
+test("after each reinstall, a wait and an ambiguous removal point to the old entry", async () => {
+  const { cluster, world, eu, edge } = await startHub(["eu-1"]);
+  const { manageEdges, waitForEdges } = eu.node.operations;
+  const request = { repo, reference: parseReference("stable"), regions: "all", level: "known", edges: "all" } as const;
+  let site = edge;
+  for (let round = 0; round < 4; round += 1) {
+    const old = `shop-1.${(await world.run(manageEdges.list(SIGNAL))).edges[0]?.id}`;
+    await site.stop();
+    site = (await cluster.startEdge("shop-1")).edge;
+
+    const { edges } = await world.run(waitForEdges({ ...request, timeoutMs: 20_000 }, SIGNAL));
+
+    expect(edges.filter(({ mayBeReplaced }) => mayBeReplaced === true).map(({ name }) => name)).toEqual([old]);
+    await expect(world.run(manageEdges.remove("shop-1", SIGNAL))).rejects.toMatchObject({
+      detail: { hint: expect.stringContaining(old) },
+    });
+    await world.run(manageEdges.remove(old, SIGNAL));
+    expect(await world.run(waiting(eu))).toEqual([true, "shop-1: reached"]);
+  }
 });
 
 test("a wait at any node is for the edges that follow the image, and fails if there is none", async () => {

@@ -111,10 +111,16 @@ export function edgeWaitError(
     exitCode: unconfirmed.length < edges.length ? EXIT.partial : EXIT.timedOut,
     what: `not confirmed by ${names} after ${formatDuration(timeoutMs)}`,
     where: image,
-    hint: isAnonymous
-      ? "log in to see which, and why"
-      : "the table shows why; meridian edges rm NAME removes a site that has closed",
+    hint: isAnonymous ? "log in to see which, and why" : removalHint(edges),
   });
+}
+
+function removalHint(edges: readonly AwaitedEdgeJson[]): string {
+  const [oldest] = edges
+    .filter(({ mayBeReplaced }) => mayBeReplaced === true)
+    .toSorted((left, right) => Date.parse(left.lastContact) - Date.parse(right.lastContact));
+  if (oldest === undefined) return "the table shows why; meridian edges rm NAME removes a site that has closed";
+  return `an edge of the same name has answered. If that is this site, reinstalled, remove its old entry: meridian edges rm ${safeText(oldest.name)}`;
 }
 
 function noEdgeText({ edges }: WaitRequest): string {
