@@ -15,7 +15,7 @@ import type { Accounts } from "../../cluster/accounts.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
-import { conflict, unknownAccount } from "./refusals.ts";
+import { conflict, NAME_TAKEN_HINT, unknownAccount } from "./refusals.ts";
 import { type Renewal, renewalEntry, renewRobot } from "./renew-robot.ts";
 import { revokeAll } from "./revoke-all.ts";
 
@@ -36,7 +36,9 @@ export class ManageAccounts {
   async add(actor: string, name: string, account: StoredAccount): Promise<void> {
     await this.#change(actor, { action: `${account.kind}.add`, subject: name }, async (transaction, kind, after) => {
       const isFirstAdmin = kind === "password-file" && account.kind === "user";
-      if (kind !== undefined && !isFirstAdmin) throw conflict(`the account ${name} exists already (${kind})`);
+      if (kind !== undefined && !isFirstAdmin) {
+        throw conflict(`the account ${name} exists already (${kind})`, NAME_TAKEN_HINT);
+      }
       // A grant that was concurrent with the removal of an earlier account of this name may still exist.
       await revokeAll(transaction, name);
       await transaction.putDocument(ACCOUNTS, name, { ...account, after });
@@ -48,7 +50,7 @@ export class ManageAccounts {
     const expected = this.#deps.accounts.directory.current.byName.get(name)?.find(({ kind }) => kind === "user");
     await this.#change(actor, { action: "user.passwd", subject: name }, async (transaction, kind, after, [stored]) => {
       if (name !== ADMIN) expectKind(name, kind, "user");
-      if (stored?.hash !== expected?.hash) throw conflict(`${name} was changed or replaced meanwhile; try again`);
+      if (stored?.hash !== expected?.hash) throw conflict(`${name} was changed or replaced meanwhile`, "try again");
       const keptIdentity = stored === undefined ? {} : { identity: identityOf(stored) };
       await transaction.putDocument(ACCOUNTS, name, { kind: "user", hash, after, ...keptIdentity });
     });
@@ -103,7 +105,9 @@ export class ManageAccounts {
       const removals = await transaction.document(REMOVALS, name);
       const versions = accounts.directory.versionsIn(await transaction.document(ACCOUNTS, name), removals);
       const [stored] = versions;
-      if (accounts.directory.current.teamRobots.has(name)) throw conflict(`${name} is the name of a team's robot`);
+      if (accounts.directory.current.teamRobots.has(name)) {
+        throw conflict(`${name} is the name of a team's robot`, NAME_TAKEN_HINT);
+      }
       const configured = accounts.directory.current.byName
         .get(name)
         ?.find(({ kind }) => kind !== "user" && kind !== "robot");
@@ -118,7 +122,7 @@ function expectKind(name: string, kind: AccountKind | undefined, expected: Accou
   if (kind === "htpasswd" || kind === "oidc") {
     throw conflict(`${name} comes from a node's configuration (${kind}); change it there`);
   }
-  if (kind !== expected) throw conflict(`${name} is a ${kind}, not a ${expected}`);
+  if (kind !== expected) throw conflict(`${name} is a ${kind}, not a ${expected}`, `see meridian ${kind} --help`);
 }
 
 /** Removes an SSO user ("person") with sessions, grants and groups. Only the provider can prevent a new login. */

@@ -7,7 +7,7 @@ import type { Accounts } from "../../cluster/accounts.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
-import { adminRequired, conflict, expectValidGlob } from "./refusals.ts";
+import { adminRequired, conflict, expectValidGlob, NAME_TAKEN_HINT } from "./refusals.ts";
 import { type Renewal, renewalEntry, renewRobot } from "./renew-robot.ts";
 import { revokeAll } from "./revoke-all.ts";
 
@@ -44,7 +44,7 @@ export class ManageTeamRobots {
       // Grants without an account reserve the name: its htpasswd line or OIDC rule may be configured again.
       const isTaken = byName.has(name) || rights.hasGrants(name) || rights.groupsOf(name).length > 0;
       if (isTaken || (await findRobotsByName(transaction, name)).length > 0) {
-        throw conflict(`the name ${name} is taken`);
+        throw conflict(`the name ${name} is taken`, NAME_TAKEN_HINT);
       }
       const after = seenRemovals(await transaction.document(REMOVALS, name), undefined);
       const id = teamRobotId(name, clock.wallMs(), identityOf(robot));

@@ -1,6 +1,9 @@
 import { globProblem } from "../../../shared/glob/syntax.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 
+export const NAME_TAKEN_HINT =
+  "choose another name; meridian robot renew replaces a token, and meridian user passwd a password";
+
 export function unknownAccount(name: string): RegistryError {
   return new RegistryError("NAME_UNKNOWN", undefined, { message: `no account is called ${name.slice(0, 64)}` });
 }
@@ -9,8 +12,8 @@ export function unknownGroup(name: string): RegistryError {
   return new RegistryError("NAME_UNKNOWN", undefined, { message: `no group is called ${name}` });
 }
 
-export function conflict(message: string): RegistryError {
-  return new RegistryError("UNSUPPORTED", undefined, { status: 409, message });
+export function conflict(message: string, hint?: string): RegistryError {
+  return new RegistryError("UNSUPPORTED", hint === undefined ? undefined : { hint }, { status: 409, message });
 }
 
 export function adminRequired(actor: string, glob: string): RegistryError {

@@ -141,3 +141,11 @@ test.each([
 
   for (const reply of replies) expect(JSON.stringify(jsonOf(reply))).toContain(`"who":"${who}"`);
 });
+
+test("a refusal that no concurrent change caused does not blame one", async () => {
+  await admin("robot add twice");
+
+  expect(await admin("robot add twice")).toMatchObject({ exitCode: 5, err: expect.stringContaining("robot renew") });
+  expect((await admin("user rm twice")).err).toContain("see meridian robot --help");
+  expect((await admin("user rm admin")).err).toContain("resolve the cause above first");
+});

@@ -412,6 +412,7 @@ describe("an answer", () => {
 
     expect(await failureOf(client.manifest(REPO, { kind: "tag", tag: parseTag("v1") }, NEVER))).toMatchObject({
       exitCode,
+      text: expect.not.stringContaining("somebody else"),
     });
   });
 });

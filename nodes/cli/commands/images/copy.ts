@@ -18,11 +18,11 @@ export function define(program: CliCommand, session: Session): void {
     )
     .option("--platform <os/arch>", "only this platform of a multi-platform image")
     .option("--referrers", "also copy signatures, SBOMs and other attachments, including cosign's tags")
-    .option("--all-tags", "copy every tag of a repository, skipping those that are there")
+    .option("--all-tags", "copy every tag of a repository, skipping those that are there; untagged images stay behind")
     .examples([
       ["meridian copy 127.0.0.1:5001/hello:v1 127.0.0.1:5001/prod/hello:v1", "layers are mounted, not sent"],
       ["meridian copy old.example.com/app:1 127.0.0.1:5001/app:1", "from another registry"],
-      ["meridian copy --referrers staging/app:1 prod/app:1", "promote it with its signatures"],
+      ["meridian copy --referrers staging/app:1 prod/app:1", "with its signatures"],
       ["meridian copy --all-tags old.example.com/app 127.0.0.1:5001/app", "a whole repository"],
     ])
     .action(async (sourceName: string, targetName: string, options: CopyOptions) => {
@@ -35,6 +35,7 @@ export function define(program: CliCommand, session: Session): void {
         for (const image of [source, target]) expectRepository(image);
         const all = new AllTagsCopy(options, session);
         await all.copy(copy, await Array.fromAsync(source.client.tags(source.repo, signal)));
+        note(session, options.quiet, "untagged images, if any, are left behind; copy those by digest");
         await all.report();
         return;
       }

@@ -132,8 +132,9 @@ function classify(
     case 405:
       return { kind: "denied", hint: `${host} does not allow this operation` };
     case 409:
+      return { kind: "conflict", hint: hintFor409(request, detail) };
     case 412:
-      return { kind: "conflict", hint: hintForConflict(request, detail) };
+      return { kind: "conflict", hint: hintFor412(request, response) };
     case 421:
       return { kind: "unreachable", hint: `check that ${host} is the name under which the registry is served` };
     case 408:
@@ -156,12 +157,19 @@ export function loginHint(url: URL, refusedName = ""): string {
   return `log in with an account that has access: meridian login ${addressOf(url)}`;
 }
 
-function hintForConflict({ url }: HttpRequest, detail: unknown): string {
+function hintFor409({ url }: HttpRequest, detail: unknown): string {
   if (isJsonObject(detail) && detail["status"] === "left") return "restart its process, and it joins again";
   if (url.pathname === API_PREFIX + PATHS.members || url.pathname === API_PREFIX + PATHS.verify) {
     return "ask another node with --server; meridian members lists them";
   }
-  return "somebody else changed it first; check the current state and try again";
+  return `the current state of ${url.host} does not allow this; resolve the cause above first`;
+}
+
+/** Harbor answers 412 to a request without a precondition, for an immutable tag or a blocked image. */
+function hintFor412({ url, headers = {} }: HttpRequest, response: HttpResponse): string {
+  const isConditional = isFromMeridian(response) || "if-match" in headers || "if-none-match" in headers;
+  if (isConditional) return "somebody else changed it first; check the current state and try again";
+  return `check the rules of ${url.host} on immutable tags, signatures and vulnerabilities`;
 }
 
 /** Suggests a list of what exists: the tags of the repository, or all repositories. */
