@@ -28,6 +28,7 @@ export const COMMANDS: readonly CommandEntry[] = [
     ["push", "push an image to a registry", () => import("./commands/images/push.ts")],
     ["pull", "pull an image into a directory or a file", () => import("./commands/images/pull.ts")],
     ["copy", "copy an image between repositories or registries", () => import("./commands/images/copy.ts")],
+    ["promote", "copy an image, check the policy, then tag it", () => import("./commands/images/promote.ts")],
     ["import", "copy a whole registry", () => import("./commands/images/import.ts")],
     ["tag", "give an image another tag", () => import("./commands/images/tag.ts")],
     ["digest", "print the digest that a tag points to", () => import("./commands/images/digest.ts")],

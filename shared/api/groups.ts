@@ -4,7 +4,7 @@ import { checkedString } from "../yaml/fields.ts";
 import { listOf, strictObject } from "./fields.ts";
 
 /** Limit per request, so that all member names fit into one audit entry. */
-const MEMBERS_MAX = 500;
+export const MEMBERS_MAX = 500;
 
 // Sent in the body and not in the path, because an identity provider's group names may contain slashes.
 const GROUP = checkedString(isGroupName, GROUP_NAME_RULE, { description: "Name of the group, without `group:`." });

@@ -153,6 +153,30 @@ describe("a gate that requires a cosign signature", needs("cosign"), () => {
     },
   );
 
+  test.each(["bundle", "tag"])("promote moves the tag only once a trusted %s signs the image", async (format) => {
+    const old = await push(`stable-${format}`);
+    const [build, parts] = alpineWithMusl(`build-${format}`);
+    await eu.client.pushManifest("staging/app", format, build, parts);
+    const target = `${eu.registry}/prod/app:stable-${format}`;
+    const promote = async () => await cluster.type(`promote ${eu.registry}/staging/app:${format} ${target}`);
+    const signBuild = async (key: string) =>
+      await cosign(
+        `sign ${OFFLINE} --key ${key}.key --new-bundle-format=${format === "bundle"} ${eu.registry}/staging/app@${build.digest}`,
+      );
+
+    expect(await promote()).toMatchObject({ exitCode: 4, err: expect.stringContaining("no cosign signature") });
+    await signBuild("other");
+    expect(await promote()).toMatchObject({ exitCode: 4, err: expect.stringContaining(INVALID) });
+    expect((await cluster.type(`digest ${target}`)).out).toBe(`${old.digest}\n`);
+
+    await signBuild("trusted");
+    expect(await promote()).toMatchObject({ exitCode: 0, out: `${target}@${build.digest}\n` });
+    await expect.poll(async () => await cluster.pull(ap, `prod/app:stable-${format}`)).toBe("pulled");
+    await cosign(
+      `verify --key trusted.pub --insecure-ignore-tlog --new-bundle-format=${format === "bundle"} ${target}`,
+    );
+  });
+
   test("an attestation by the trusted key is no signature", async () => {
     const attested = await push("attested");
     await writeFile(join(cluster.folder, "claim.json"), "{}");

@@ -10,6 +10,7 @@ import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
+import { defineFileCommands } from "./access-from-file.ts";
 import { addExamples, apiCommand } from "./api-command.ts";
 
 const WHO_HELP = "an account, group:NAME, or anonymous";
@@ -40,6 +41,7 @@ export function define(program: CliCommand, session: Session): void {
   );
 
   defineTest(access, session);
+  defineFileCommands(access, session);
 
   apiCommand(
     access,
@@ -55,6 +57,9 @@ export function define(program: CliCommand, session: Session): void {
     ["meridian access test alice push team-a/app", "exits with 4 if it is denied"],
     ["meridian access revoke alice push 'team-a/**'", "the glob as it was granted"],
     ["meridian access list alice", "the grants of one account and its groups"],
+    ["meridian access export > access.yaml", "has no secrets, so it can go into git"],
+    ["meridian access plan access.yaml --prune", "all differences from the file"],
+    ["meridian access apply access.yaml", "shows the plan, and asks first"],
     ["meridian access rotate-key", "after losing a node or a backup"],
   ]);
 }

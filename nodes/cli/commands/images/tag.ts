@@ -1,10 +1,9 @@
-import { SCANS_API } from "../../../../shared/api/scans.ts";
-import type { Digest } from "../../../../shared/oci/digest.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
 import { isTag, type Tag } from "../../../../shared/oci/reference.ts";
 import { byTag } from "../../../platform/registry-client/registry-client.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
-import { findImageWithApi, type ImageWithApi } from "../../remote/find-server.ts";
+import { readGateDecision } from "../../remote/gate-decision.ts";
+import { findImage } from "../../remote/registry-image.ts";
 import { withRetryHint } from "../../remote/retry-hint.ts";
 import { EXIT, ignoreErrors, usageError } from "../../terminal/cli-error.ts";
 import { printResult, warn } from "../../terminal/output.ts";
@@ -17,8 +16,8 @@ export function define(program: CliCommand, session: Session): void {
     .examples([["meridian tag 127.0.0.1:5001/hello:v1 stable latest", "moves them if they exist"]])
     .action(async (text: string, words: readonly string[], options: OutputOptions & HttpOptions) => {
       const tags = words.map(parseTagWord);
-      const managed = await findImageWithApi(text, options, session);
-      const { client, repo, reference, name } = managed.image;
+      const found = await findImage(text, options, session);
+      const { client, repo, reference, name } = found;
       const manifest = await client.manifest(repo, reference, session.signal);
       const source = formatImageName({ ...name, tag: undefined, digest: manifest.digest });
       const hint = `some tags may have moved; to repeat it with the same image: meridian tag ${source} ${tags.join(" ")}`;
@@ -27,17 +26,10 @@ export function define(program: CliCommand, session: Session): void {
       const images = tags.map((tag) => formatImageName({ ...name, tag, digest: manifest.digest }));
       const value = { digest: manifest.digest, images };
       await printResult(session, options.format, { value, text: images.map((image) => `${image}\n`).join("") });
-      const why = await ignoreErrors(Object.values(EXIT), whyBlocked(managed, manifest.digest, session.signal));
+      const gate = await ignoreErrors(Object.values(EXIT), readGateDecision(found, manifest.digest, session.signal));
       const names = tags.map((tag) => `${repo}:${tag}`).join(", ");
-      if (why !== undefined) warn(session, safeText(`pulls of ${names} fail: ${why}`));
+      if (gate?.reason !== undefined) warn(session, safeText(`pulls of ${names} fail: ${gate.reason}`));
     });
-}
-
-/** Queries the security gate. Tagging does not reveal a block, because pushers may read blocked manifests. */
-async function whyBlocked({ client, image }: ImageWithApi, digest: Digest, signal: AbortSignal) {
-  if (!(await image.client.checkIsMeridian(image.repo, signal))) return undefined;
-  const query = { image: `${image.repo}@${digest}`, findings: "false" } as const;
-  return (await client.request(SCANS_API.result, { query, attemptsMax: 1 }, signal)).gate?.reason;
 }
 
 function parseTagWord(word: string): Tag {

@@ -71,6 +71,30 @@ describe("copy", () => {
     expect(await meridian(`digest ${host}/mirror:b`)).toBe(await meridian(`digest ${host}/many:b`));
     expect((await type(["copy", "--all-tags", `${host}/many:a`, `${host}/mirror`])).exitCode).toBe(2);
   });
+
+  test("--all-tags says that it leaves untagged images behind", async () => {
+    await meridian(`push sample:a ${host}/partly:a`);
+    await meridian(`copy ${host}/signed@${CHILD.digest} ${host}/partly@${CHILD.digest}`);
+
+    expect((await type(["copy", "--all-tags", `${host}/partly`, `${host}/tagged`])).err).toContain("untagged images");
+    expect((await node.client.getManifest("tagged", CHILD.digest)).status).toBe(404);
+  });
+});
+
+describe("promote", () => {
+  test("takes all attachments along, and needs a tag to set", async () => {
+    expect(await meridian(`promote ${host}/signed:1 ${host}/a.b/live:1`)).toBe(`${host}/a.b/live:1@${INDEX.digest}`);
+
+    await expectSigned("a.b/live");
+    expect((await type(["promote", `${host}/signed:1`, `${host}/live`])).exitCode).toBe(2);
+  });
+
+  test("warns that another registry has no gate to ask", needs("distribution"), async () => {
+    await using other = await startDockerRegistry();
+
+    expect((await type(["promote", `${host}/signed:1`, `${other.host}/live:1`])).err).toContain("no security policy");
+    expect(await meridian(`digest ${other.host}/live:1`)).toBe(INDEX.digest);
+  });
 });
 
 describe("docker-registry, which has no referrers API,", needs("distribution"), () => {

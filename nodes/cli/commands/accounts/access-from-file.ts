@@ -1,0 +1,106 @@
+/** `access export`, `access plan` and `access apply`. */
+import { buffer } from "node:stream/consumers";
+import { pluralize, safeText } from "../../../../shared/format.ts";
+import { PROBLEMS_MAX } from "../../../../shared/yaml/check-value.ts";
+import { type Diagnostic, formatDiagnostic } from "../../../../shared/yaml/problem.ts";
+import { readYaml } from "../../../../shared/yaml/read-yaml.ts";
+import { type AccessChange, additionsOf, describeChange, removalsOf, sendChange } from "../../access/access-changes.ts";
+import { ACCESS_FILE, accessFileOf, formatAccessFile } from "../../access/access-file.ts";
+import { readAccessState } from "../../access/access-state.ts";
+import { accessProblems, keepsCaller, unknownGroups } from "../../access/check-access.ts";
+import { readYamlSource } from "../../config/read-source.ts";
+import type { CliCommand, ServerOptions } from "../../options.ts";
+import { findServer } from "../../remote/find-server.ts";
+import type { ManagementClient } from "../../remote/management-client.ts";
+import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { printResult, warn } from "../../terminal/output.ts";
+import { confirm } from "../../terminal/prompt.ts";
+import type { Session } from "../../terminal/session.ts";
+import { formatLines } from "../../terminal/table.ts";
+import { apiCommand } from "./api-command.ts";
+
+const PRUNE_HELP = "also remove the groups, members and grants that the file lacks";
+
+type Options = ServerOptions & { readonly prune?: true; readonly yes?: true };
+/** `prunable` has the removals that are left out for lack of `--prune`. */
+type Plan = { readonly changes: readonly AccessChange[]; readonly prunable: readonly AccessChange[] };
+
+export function defineFileCommands(access: CliCommand, session: Session): void {
+  apiCommand(access, "export", "Print the local groups and all grants as an access file.").action(
+    async (options: Options) => {
+      const value = accessFileOf(await readAccessState(await findServer(options, session), session.signal));
+      await printResult(session, options.format, { value, text: formatAccessFile(value) });
+    },
+  );
+
+  apiCommand(access, "plan <file>", "Show what applying an access file would change.")
+    .option("--prune", PRUNE_HELP)
+    .action(async (file: string, options: Options) => {
+      const value = await planFile(await findServer(options, session), file, options, session);
+      const text = `${planText(value)}${pluralize(value.changes.length, "change")} to apply\n`;
+      await printResult(session, options.format, { value, text });
+    });
+
+  apiCommand(access, "apply <file>", "Add the groups and grants of an access file. `-` reads standard input.")
+    .option("--prune", PRUNE_HELP)
+    .option("-y, --yes", "skip the confirmation prompt")
+    .action(async (file: string, options: Options) => await applyFile(file, options, session));
+}
+
+async function applyFile(file: string, options: Options, session: Session): Promise<void> {
+  const api = await findServer(options, session);
+  const value = await planFile(api, file, options, session);
+  const count = pluralize(value.changes.length, "change");
+  if (options.quiet !== true) session.err.write(planText(value));
+  if (value.changes.length > 0) await confirm(session, `Apply ${count}?`, options.yes);
+
+  for (const [done, change] of value.changes.entries()) {
+    await sendChange(api, change, session.signal).catch((cause: unknown) => {
+      warn(session, `stopped at "${describeChange(change)}", after ${done} of ${count}; another run does the rest`);
+      throw cause;
+    });
+  }
+  await printResult(session, options.format, { value, text: `${count} applied\n` });
+}
+
+async function planFile(api: ManagementClient, file: string, options: Options, session: Session): Promise<Plan> {
+  const name = file === "-" ? "stdin" : file;
+  const document = readYaml(file === "-" ? await buffer(session.input) : await readYamlSource(file), ACCESS_FILE);
+  if (document.kind === "invalid") throw invalidFile(name, document.mistakes);
+  const { value, locate } = document;
+  // A command that failed earlier in a pipeline must not remove every grant.
+  if (Object.keys(value).length === 0) throw refusal(`${name} is empty`, "to have no grants, write grants: []");
+
+  const state = await readAccessState(api, session.signal);
+  const isPruning = options.prune === true;
+  const mistakes = accessProblems(value, state, isPruning).take(PROBLEMS_MAX).map(locate).toArray();
+  if (mistakes.length > 0) throw invalidFile(name, mistakes);
+  if (isPruning && !keepsCaller(value, state)) {
+    throw refusal(
+      `${name} would take admin on ** from you, ${safeText(state.caller.name)}, and you may be the last administrator`,
+      "keep that grant, or apply the file as an administrator who stays",
+    );
+  }
+  for (const problem of unknownGroups(value, state)) warn(session, formatDiagnostic(name, locate(problem)));
+
+  // Additions come first, so that a permission that moves to a group is never missing.
+  const [additions, removals] = [additionsOf(value, state), removalsOf(value, state)];
+  return isPruning
+    ? { changes: [...additions, ...removals], prunable: [] }
+    : { changes: additions, prunable: removals };
+}
+
+function planText({ changes, prunable }: Plan): string {
+  const kept =
+    prunable.length === 0 ? [] : [`not in the file, and kept without --prune: ${pluralize(prunable.length, "entry")}`];
+  return formatLines([...changes.map(describeChange), ...kept]);
+}
+
+function invalidFile(name: string, mistakes: readonly Diagnostic[]): CliError {
+  const lines = mistakes.map((mistake) => safeText(formatDiagnostic(name, mistake)));
+  return refusal("the access file is not valid", "docs/accounts.md describes the format", lines);
+}
+
+function refusal(what: string, hint: string, lines: readonly string[] = []): CliError {
+  return new CliError({ exitCode: EXIT.failed, what: [`${what}; nothing was changed`, ...lines].join("\n"), hint });
+}

@@ -1,0 +1,20 @@
+import { SCANS_API, type ScanJson } from "../../../shared/api/scans.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { ANY_HOST } from "../../../shared/oci/image-name.ts";
+import type { Repository } from "../../platform/registry-client/referrers.ts";
+import { ManagementClient } from "./management-client.ts";
+
+/**
+ * Asks the security gate about an image. Reading the image would not reveal a block, because pushers may read blocked
+ * manifests. Returns `undefined` if the registry is not Meridian.
+ */
+export async function readGateDecision(
+  { client, repo }: Repository,
+  digest: Digest,
+  signal: AbortSignal,
+): Promise<ScanJson["gate"]> {
+  if (!(await client.checkIsMeridian(repo, signal))) return undefined;
+  const api = new ManagementClient(client.base, client.http);
+  const query = { image: `${ANY_HOST}/${repo}@${digest}`, findings: "false" } as const;
+  return (await api.request(SCANS_API.result, { query, attemptsMax: 1 }, signal)).gate ?? { blocked: false };
+}
