@@ -63,7 +63,9 @@ test("a caller without an account gets only counts from wait, and cannot search 
 
   expect(table).toMatchObject({ exitCode: 7, out: expect.stringMatching(/confirmed by 0 of 1 edge\n$/) });
   expect(table.err).toContain("not confirmed by 1 edge after");
-  expect(JSON.parse(json.out).edges).toEqual([{ name: "(hidden)", state: "unknown", lastContact: "", reached: false }]);
+  expect(JSON.parse(json.out)).toHaveProperty("edges", [
+    { name: "(hidden)", state: "unknown", lastContact: "", reached: false },
+  ]);
   expect(await wait("c*")).toMatchObject({ exitCode: 4 });
 });
 
