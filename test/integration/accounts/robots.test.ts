@@ -69,8 +69,8 @@ test("a renewal without overlap ends all earlier tokens and their bearer tokens,
 
   const third = await robot("renew", "leaked", "--overlap 0");
 
-  expect(await pushes(first, bearer, second, third)).toEqual([401, 401, 401, 202]);
   expect((await run("audit -n 1")).out).toMatch(/admin +robot.renew +leaked +expires .*, overlap 0ms/);
+  expect(await pushes(first, bearer, second, third)).toEqual([401, 401, 401, 202]);
 });
 
 test("a node that cannot renew is said to need an upgrade", async () => {
