@@ -1,7 +1,8 @@
 /**
  * One run of the scenario `auto`. The first node takes all pushes. Each other region pulls two repositories: a *busy* one
  * throughout, and a *rare* one only before the faults. No layer may reach a region that does not pull its repository.
- * The rare releases that were pushed amid the faults must arrive without a pull, and so must the next busy one.
+ * The rare releases that were pushed amid the faults must arrive without a pull, and so must the next busy one
+ * once most of the recent ones have been pulled.
  */
 import { invariant } from "../../shared/invariant.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
@@ -16,6 +17,8 @@ import { type Release, Service } from "./service.ts";
 const POLICY = JSON.stringify({ replication: [{ match: "**", regions: { "*": "auto" }, minRegions: 1 }] });
 /** The one that is pulled, and as many as may go unpulled. */
 const RARE_RELEASES_MAX = 4;
+/** Most of the eight recent images by which `auto` decides. */
+const PULLS_TO_RESUME = 5;
 const SETTLE_MS = 6_000;
 /** Longer than two passes over the pending images. */
 const COPY_MS_MAX = 150_000;
@@ -62,7 +65,7 @@ export class AutoRun {
     );
     await world.delay(SETTLE_MS);
     const watching = this.#watch();
-    await this.#releaseAndPull([...this.#busy, ...this.#rare]);
+    await this.#releaseAndPull([...this.#busy, ...this.#rare], 1);
 
     const requests = await this.#run.begin(settings.autoSteps ?? [], async (step) => await this.#perform(step));
     for (const host of this.#hosts) this.#run.heal(host);
@@ -70,7 +73,7 @@ export class AutoRun {
     await world.delay(SETTLE_MS);
     for (const service of this.#rare) await this.#expectCopied(service, service.releases.slice(1));
 
-    await this.#releaseAndPull(this.#busy);
+    await this.#releaseAndPull(this.#busy, PULLS_TO_RESUME);
     for (const service of this.#busy) {
       await service.release(this.#source);
       await this.#expectCopied(service, service.releases.slice(-1));
@@ -82,13 +85,17 @@ export class AutoRun {
   }
 
   /** Pulls at one node of each region. Its restart stores the pulls, which a crash in the next minute would lose. */
-  async #releaseAndPull(services: readonly Service[]): Promise<void> {
+  async #releaseAndPull(services: readonly Service[], count: number): Promise<void> {
     const { world } = this.#run.deps;
-    for (const service of services) await service.release(this.#source);
+    for (let made = 0; made < count; made += 1) {
+      for (const service of services) await service.release(this.#source);
+    }
     await world.delay(SETTLE_MS);
     for (const [region, inRegion] of Map.groupBy(services, (service) => service.region)) {
       const host = world.prngFor(`puller at ${world.nowMs}`).pick(this.#hosts.filter((one) => one.region === region));
-      for (const service of inRegion) await service.pull(host);
+      for (const service of inRegion) {
+        for (const release of service.releases.slice(-count)) await service.pull(host, release);
+      }
       await host.stop();
       await host.start();
     }
@@ -164,7 +171,8 @@ export class AutoRun {
   #expectNoOtherCopy({ repo, region, releases }: Service): void {
     const others = this.#hosts.filter((host) => host.region !== region && host !== this.#source);
     for (const { blobs } of releases.filter((release) => !this.#displaced.has(release))) {
-      const holder = others.find((host) => blobs.some((digest) => host.holdsBlob(digest)));
+      // The first blob is the config, which a bot's read of the manifest prefetches.
+      const holder = others.find((host) => blobs.slice(1).some((digest) => host.holdsBlob(digest)));
       this.#run.count("releases expected nowhere else");
       this.#run.findings.expect(
         holder === undefined,

@@ -39,8 +39,7 @@ export class Service {
     release.isAcknowledged = true;
   }
 
-  async pull(host: NodeHost): Promise<void> {
-    const release = this.#latest();
+  async pull(host: NodeHost, release = this.#latest()): Promise<void> {
     await host.ask(async ({ operations }) => {
       await operations.pullManifest.run(this.repo, release.reference);
       for (const digest of release.blobs) {
@@ -54,12 +53,13 @@ export class Service {
     });
   }
 
-  /** Reads the manifest as a pusher and a scanner do. */
+  /** Reads the manifest as a pusher, a scanner and an update bot do. */
   async inspect(host: NodeHost): Promise<void> {
     const { reference } = this.#latest();
     await host.ask(async ({ operations: { pullManifest } }) => {
       await pullManifest.head(this.repo, reference);
       await pullManifest.run(this.repo, reference, { isInspecting: true });
+      await pullManifest.run(this.repo, reference);
     });
   }
 

@@ -2,6 +2,7 @@
  * Decides whether a region in the mode `auto` copies a newly tagged image. Records merge in any order and include past
  * decisions, so the nodes of a region agree without a leader.
  *
+ * A tag pattern must pass the test of `copy-payoff.ts`. That test ends at the last pull, so copies since then are limited.
  * Unpulled copies are counted per tag *pattern*, so that CI builds do not stop the releases of the same repository. Only
  * the pull of an image at least as new clears them: pods that restart with an old image say nothing about new ones.
  */
@@ -14,22 +15,20 @@ import {
   type TagPattern,
 } from "../../shared/cluster/demand.ts";
 import { formatAge } from "../../shared/format.ts";
+import { type Payoffs, patternOf, wouldHavePaid } from "./copy-payoff.ts";
 
-const UNPULLED_COPIES_MAX = 3;
+export const UNPULLED_COPIES_MAX = 3;
 const CLOCK_SKEW_MS_MAX = 3_600_000;
 
 export type TaggedImage = { readonly digest: string; readonly tags: readonly string[]; readonly writtenMs: number };
 export type Decision = { readonly copies: boolean; readonly why: string };
+type Circumstances = { readonly payoffs: Payoffs; readonly isNewlyTagged: boolean; readonly nowMs: number };
 type Entry = { readonly name: string; readonly atMs: number };
-
-/** Replaces commit hashes and numbers: `v1.2.3` becomes `v#.#.#`, and `main-3f9c2ab` becomes `main-#`. */
-function patternOf(tag: string): string {
-  return tag.replaceAll(/[0-9a-f]{7,}|[0-9]+/g, "#");
-}
 
 export function mergeDemand(records: readonly Demand[]): Demand {
   const mergePatterns = (left: TagPattern, right: TagPattern): TagPattern => ({
     ...later(left, right),
+    pulled: latest([...(left.pulled ?? []), ...(right.pulled ?? [])], later),
     copies: latest([...left.copies, ...right.copies], (one, other) =>
       one.atMs === other.atMs ? { ...one, decidedMs: Math.min(one.decidedMs, other.decidedMs) } : later(one, other),
     ),
@@ -43,19 +42,16 @@ export function mergeDemand(records: readonly Demand[]): Demand {
   return records.reduce(mergeTwo, NO_DEMAND);
 }
 
-/** A pull by digest names no tag. It counts for the patterns with the fewest unpulled copies: a release's, not its build's. */
+/** A pull by digest names no tag. So a pull counts for the patterns of all the image's tags. */
 export function withPull(demand: Demand, image: TaggedImage, platforms: readonly string[], atMs: number): Demand {
   // A tag such as `latest` may have moved on since the pull.
   const copiedAs = demand.patterns.filter(({ copies }) => copies.some(({ name }) => name === image.digest));
   const names = [...new Set([...image.tags.map(patternOf), ...copiedAs.map(({ name }) => name)])];
-  const countOf = (name: string): number => Math.min(UNPULLED_COPIES_MAX, unpulled(find(demand, name)).length);
-  const fewest = names.reduce((count, name) => Math.min(count, countOf(name)), UNPULLED_COPIES_MAX);
-  const pulled = (name: string): TagPattern => ({ name, atMs: image.writtenMs, copies: [] });
-  const patterns = names.filter((name) => countOf(name) === fewest).map(pulled);
-  const others = names.length === 0 ? pulled("") : demand.others;
+  const pulled = [{ name: image.digest, atMs: image.writtenMs }];
+  const patterns = names.map((name) => ({ name, atMs: image.writtenMs, copies: [], pulled }));
   return mergeDemand([
     demand,
-    { pulledMs: atMs, platforms: platforms.map((name) => ({ name, atMs })), patterns, others },
+    { ...NO_DEMAND, pulledMs: atMs, platforms: platforms.map((name) => ({ name, atMs })), patterns },
   ]);
 }
 
@@ -86,22 +82,29 @@ export function pulledPlatforms({ platforms }: Demand, nowMs: number): readonly 
 }
 
 /** Unless `isNewlyTagged`, only an earlier decision makes the region copy the image. */
-export function decide(demand: Demand, image: TaggedImage, isNewlyTagged: boolean, nowMs: number): Decision {
+export function decide(demand: Demand, image: TaggedImage, { payoffs, isNewlyTagged, nowMs }: Circumstances): Decision {
   const no = (why: string): Decision => ({ copies: false, why: `not copied in advance: ${why}` });
   if (image.tags.length === 0) return no("the image has no tag");
   if (nowMs - demand.pulledMs > DEMAND_MS) return no(`no pull from this repository in ${DEMAND_DAYS} days`);
   if (nowMs - image.writtenMs > DEMAND_MS) return no(`the image was tagged over ${DEMAND_DAYS} days ago`);
   if (!hasCopy(demand, image)) {
-    const newer = patternsOf(demand, image).filter(({ atMs }) => atMs <= image.writtenMs);
-    if (newer.length === 0) return no("a newer image has been pulled");
-    if (newer.every((pattern) => isStopped(pattern, image))) {
-      return no(`${UNPULLED_COPIES_MAX} copies in a row with such tags were not pulled`);
-    }
+    const reasons = patternsOf(demand, image)
+      .filter((pattern) => pattern !== demand.others)
+      .map((pattern) => reasonAgainst(pattern, image, payoffs));
+    if (!reasons.includes(undefined)) return no(reasons[0] ?? "no image with such tags has been pulled");
     if (!isNewlyTagged) return no("the region was not copying such tags when it was tagged");
   }
   const platforms = pulledPlatforms(demand, nowMs).join(", ");
   const pulled = `the repository was pulled ${formatAge(Math.max(0, nowMs - demand.pulledMs))}`;
   return { copies: true, why: `copied in advance: ${pulled}${platforms === "" ? "" : `, for ${platforms}`}` };
+}
+
+function reasonAgainst(pattern: TagPattern, image: TaggedImage, payoffs: Payoffs): string | undefined {
+  if (pattern.atMs > image.writtenMs) return "a newer image has been pulled";
+  if (isStopped(pattern, image)) return `${UNPULLED_COPIES_MAX} copies in a row with such tags were not pulled`;
+  const payoff = payoffs.get(pattern.name);
+  if (payoff === undefined || wouldHavePaid(payoff)) return undefined;
+  return `the region pulled only ${payoff.pulled} of ${payoff.recent} recent images with such tags`;
 }
 
 function isStopped(pattern: TagPattern, { writtenMs }: TaggedImage): boolean {

@@ -166,10 +166,10 @@ export function createOperations(parts: Parts) {
   };
 }
 
-function trafficOperations({ core, transfers, trafficStore }: Parts) {
+function trafficOperations({ core, transfers, trafficStore, demand }: Parts) {
   // One report at a time, since each holds all repositories in memory and makes every member read its rows.
   const mutex = new Mutex();
-  const describe = bind(describeTraffic, { ...core, trafficStore });
+  const describe = bind(describeTraffic, { ...core, trafficStore, demand });
   return {
     countReads: new CountReads({ ...transfers, region: core.metadata.self.region }),
     describeTraffic: async (...query: Parameters<typeof describe>) =>

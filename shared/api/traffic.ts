@@ -29,7 +29,7 @@ const QuerySchema = Type.Object({
 const AdviceSchema = Type.Object({
   repository: Type.String(),
   region: Type.String(),
-  kind: oneOf(["unused", "waiting"], "The region copies the repository and never pulls it, or keeps waiting for it."),
+  kind: oneOf(["unused", "waiting"], "The region pulls nothing of an eager rule, or keeps waiting for the repository."),
   rule: optionalText("`match` of the replication rule to change. Only for administrators, and if a rule matches."),
   suggestedMode: text("The mode to give the region."),
   message: text("The finding and the change, in full sentences."),
@@ -42,6 +42,7 @@ export const TrafficSchema = Type.Object({
     savedBytes: Type.Integer({
       description: "Bytes served outside the region of the push, less all bytes copied. Negative if copies cost more.",
     }),
+    grossSavedBytes: Type.Optional(count("`savedBytes` before the copies are subtracted.")),
   }),
   rows: listOf(
     Type.Object({

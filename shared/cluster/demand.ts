@@ -14,7 +14,12 @@ const ENTRY = { name: Type.String(), atMs: UNIX_MS };
 /** An image that the region decided to copy: its digest, when it was tagged, and when the region decided. */
 const COPY = Type.Object({ ...ENTRY, decidedMs: UNIX_MS });
 /** A tag pattern, and when the newest image that was pulled under it had been tagged. */
-const PATTERN = Type.Object({ ...ENTRY, copies: Type.Array(COPY, BOUNDED) });
+const PATTERN = Type.Object({
+  ...ENTRY,
+  copies: Type.Array(COPY, BOUNDED),
+  /** The images of which a layer was read: their digests, and when they were tagged. Release 0.4.0 records none. */
+  pulled: Type.Optional(Type.Array(Type.Object(ENTRY), BOUNDED)),
+});
 
 const DEMAND = Type.Object({
   /** The last pull; 0 for none. */
@@ -22,7 +27,7 @@ const DEMAND = Type.Object({
   /** The last pull of each platform of an index. */
   platforms: Type.Array(Type.Object(ENTRY), BOUNDED),
   patterns: Type.Array(PATTERN, BOUNDED),
-  /** All patterns that were never pulled, as one. Otherwise tags named after branches would never stop the copies. */
+  /** All patterns that were never pulled, as one. Only nodes of release 0.4.0 copy these. */
   others: PATTERN,
 });
 

@@ -30,13 +30,16 @@ test("under auto, the next release is local where the last was pulled, and the c
   const replication = [{ match: "**", regions: { "*": "auto" }, minRegions: 1 }];
   const security = [{ match: "unsigned", signedBy: [new Signer().publicKey] }];
   await applyPolicy(eu.registry, JSON.stringify({ replication, security }));
-  await new RegionClient(eu).pushImage("app", ["v1"], [randomBytes(50_000)]);
+  const first = randomBytes(50_000);
+  await new RegionClient(eu).pushImage("app", ["v1"], [first]);
   await meridian("wait", `${eu.registry}/app:v1`, "--regions", "all", "--level", "pullable");
   await meridian("pull", `${us.registry}/app:v1`, `oci:${join(directory.path, "image")}`);
   await meridian("inspect", `${ap.registry}/app:v1`);
   for (const headers of [{ "meridian-purpose": "probe" }, { "user-agent": "cosign/2" }, { "user-agent": "trivy/1" }]) {
     const response = await fetch(`http://${ap.registry}/v2/app/manifests/v1`, { headers });
     expect(await response.json()).toHaveProperty("layers");
+    const blob = await fetch(`http://${ap.registry}/v2/app/blobs/${sha256(first)}`, { headers });
+    expect(await blob.bytes()).toHaveLength(first.length);
   }
 
   await new RegionClient(eu).pushImage("app", ["v2"], [layer]);

@@ -12,7 +12,7 @@ const COUNTS = { pulls: 5, refusedPulls: 0, servedBytes: 1000, localBytes: 999, 
 /** A report that would take days of pulls to produce. */
 const LARGE: TrafficJson = {
   since: "2026-03-01T00:00:00.000Z",
-  total: { ...COUNTS, savedBytes: -2048 },
+  total: { ...COUNTS, savedBytes: -2048, grossSavedBytes: 1024 },
   rows: Array.from({ length: 10_000 }, (_, pulls) => ({ ...COUNTS, pulls, repository: `app${pulls}`, region: "eu" })),
   days: ["2026-03-01", "2026-03-03"].map((day) => ({ ...COUNTS, day, region: "eu" })),
   advice: [
@@ -77,7 +77,7 @@ describe("the console's traffic", needs("chromium"), () => {
   test("pages and searches 10,000 repositories, with advice, missing members and days without pulls", async () => {
     await page.route(ROUTE, async (route) => await route.fulfill({ json: LARGE }));
     await page.goto("#/traffic");
-    await page.getByText(/^99% of the .+ Replication copied 2 KiB more/).waitFor();
+    await page.getByText(/^99% of the .+ replication saved 1 KiB and copied 3 KiB/).waitFor();
     for (const text of ["eu never pulls app0.", "exclude us-1"]) await page.getByText(text).waitFor();
     expect((await card("Pulls per day").locator("details td").allTextContents()).join(" ")).toBe("5 0 5 0 0 0 0");
 

@@ -4,10 +4,12 @@
  * Only changes are read from the feed, never a sweep, so a new policy copies no existing image.
  */
 import { LRUCache } from "lru-cache";
-import { DEMAND_MS } from "../../../shared/cluster/demand.ts";
+import { DEMAND_MS, type Demand } from "../../../shared/cluster/demand.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { autoTags, usesAuto } from "../../../shared/policy/evaluate.ts";
+import { autoTags, modeOf, usesAuto } from "../../../shared/policy/evaluate.ts";
+import type { Policy } from "../../../shared/policy/policy.ts";
+import type { Payoffs } from "../../protocol/copy-payoff.ts";
 import { decide, hasCopy, pulledPlatforms, withCopy } from "../../protocol/demand.ts";
 import type { Image } from "../../storage/images/images.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
@@ -24,16 +26,19 @@ const ORDER = { lane: "auto", isBackfill: true };
 /** Less than the backlog at which the reconciler pauses. Further images stay pending. */
 const BACKLOG_MAX = 500;
 const FETCHED_MAX = 10_000;
+const PAYOFFS_MAX = 500;
 const BATCH_MS = 20;
 const RECHECK_DELAY_MS = 5_000;
 
 type AutoCopiesDeps = PlacementDeps & { readonly placement: Placement; readonly demand: DemandRecords };
+type CachedPayoffs = { readonly policy: Policy; readonly pulls: string; readonly payoffs: Payoffs };
 
 export class AutoCopies {
   readonly #deps: AutoCopiesDeps;
   readonly #subscription: Subscription;
   /** Finished jobs. Without them, a small cache would evict and fetch the blobs of a pending image again and again. */
   readonly #fetched = new LRUCache<string, true>({ maxSize: FETCHED_MAX, sizeCalculation: () => 1 });
+  readonly #payoffs = new LRUCache<RepositoryName, CachedPayoffs>({ maxSize: PAYOFFS_MAX, sizeCalculation: () => 1 });
 
   constructor(deps: AutoCopiesDeps) {
     const { feed, workers, policy, metadata, directory, membership } = deps;
@@ -75,6 +80,7 @@ export class AutoCopies {
     const { demand: records, policy, metadata, clock } = this.#deps;
     const { region } = metadata.self;
     const { demand: known, unanswered } = await records.inRegion(region, repo, signal);
+    const payoffs = await this.#payoffsOf(repo, known);
     const nowMs = Math.floor(clock.wallMs());
     const unfinished: Image[] = [];
     let demand = known;
@@ -82,7 +88,7 @@ export class AutoCopies {
       const tagged = { ...image, tags: autoTags(policy.current(), image, region) };
       // A new signature or scan report also brings up its subject, however old that is.
       const isNewlyTagged = page.names.some((name) => name.repo === repo && name.digest === image.digest);
-      const { copies } = decide(demand, tagged, isNewlyTagged, nowMs);
+      const { copies } = decide(demand, tagged, { payoffs, isNewlyTagged, nowMs });
       if (copies && (page.source === "changes" || !hasCopy(demand, tagged))) demand = withCopy(demand, tagged, nowMs);
       const isCopying = copies && (await this.#enqueueMissing(image, pulledPlatforms(demand, nowMs)));
       // A node that did not answer may know of pulls, or may be declared dead and leave its blobs to this one.
@@ -90,6 +96,20 @@ export class AutoCopies {
     }
     if (demand !== known) await records.save(repo, demand);
     return unfinished;
+  }
+
+  /** Cached until another image is pulled, so that a push does not cost a scan of all tags. */
+  async #payoffsOf(repo: RepositoryName, demand: Demand): Promise<Payoffs> {
+    const { demand: records, metadata } = this.#deps;
+    const policy = this.#deps.policy.current();
+    const pulls = JSON.stringify(demand.patterns.map(({ name, pulled }) => [name, pulled]));
+    const cached = this.#payoffs.get(repo);
+    if (cached?.policy === policy && cached.pulls === pulls) return cached.payoffs;
+    const { region } = metadata.self;
+    const payoffs = await records.payoffs(repo, demand, (tag) => modeOf(policy, repo, tag, region) === "auto");
+    // Expired demand has none, and may be renewed by a pull of the same image.
+    if (payoffs.size > 0) this.#payoffs.set(repo, { policy, pulls, payoffs });
+    return payoffs;
   }
 
   /** Returns whether this node lacks any of its share of the image. */

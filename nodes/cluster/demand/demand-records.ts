@@ -7,10 +7,12 @@ import { DEMAND_MS, type Demand, NO_DEMAND } from "../../../shared/cluster/deman
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Ports } from "../../ports/ports.ts";
+import { hasLayerReads, type Payoffs, payoffsOf } from "../../protocol/copy-payoff.ts";
 import { mergeDemand, withoutFuturePulls, withPull } from "../../protocol/demand.ts";
 import { expiredDemand, putDemand, readDemand } from "../../storage/images/demand-rows.ts";
+import { tagWrites } from "../../storage/images/tag-writes.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { writeIfPossible } from "../../storage/metadata/saved-state.ts";
 import { unlessDamaged } from "../../storage/schema/envelope.ts";
@@ -22,7 +24,7 @@ import { pulledImages, type Reads } from "./platforms.ts";
 
 const CALL_TIMEOUT_MS = 1_000;
 /** Bounds the memory and the work that a crawler causes. Further reads before the next flush are ignored. */
-const BUFFERED_MAX = { repositories: 2_000, manifests: 64, blobs: 64 };
+const BUFFERED_MAX = { repositories: 2_000, manifests: 64, blobs: 256 };
 
 type DemandRecordsDeps = AskMembersDeps &
   Pick<Ports, "clock"> & { readonly metadata: Metadata; readonly placement: Pick<Placement, "images" | "map"> };
@@ -40,17 +42,27 @@ export class DemandRecords {
     this.#deps = deps;
   }
 
-  noteManifest(repo: RepositoryName, digest: Digest): void {
-    if (this.#deps.placement.map.ring.regions.length < 2) return;
-    if (this.#reads.size >= BUFFERED_MAX.repositories && !this.#reads.has(repo)) return;
-    const reads = this.#reads.getOrInsertComputed(repo, () => ({ manifests: new Set(), blobs: new Set(), atMs: 0 }));
-    if (reads.manifests.size < BUFFERED_MAX.manifests) reads.manifests.add(digest);
-    reads.atMs = Math.floor(this.#deps.clock.wallMs());
+  noteManifest(repo: RepositoryName, digest: Digest, tag: Tag | undefined): void {
+    const manifests = this.#readsOf(repo)?.manifests;
+    if (manifests === undefined || manifests.size >= BUFFERED_MAX.manifests) return;
+    manifests.set(digest, tag ?? manifests.get(digest));
   }
 
   noteBlob(repo: RepositoryName, digest: Digest): void {
-    const blobs = this.#reads.get(repo)?.blobs;
-    if (blobs !== undefined && blobs.size < BUFFERED_MAX.blobs) blobs.add(digest);
+    const reads = this.#readsOf(repo);
+    if (reads === undefined || reads.blobs.size >= BUFFERED_MAX.blobs) return;
+    reads.blobs.add(digest);
+    reads.atMs = Math.floor(this.#deps.clock.wallMs());
+  }
+
+  #readsOf(repo: RepositoryName): Reads | undefined {
+    if (this.#deps.placement.map.ring.regions.length < 2) return undefined;
+    if (this.#reads.size >= BUFFERED_MAX.repositories) return this.#reads.get(repo);
+    return this.#reads.getOrInsertComputed(repo, () => ({
+      manifests: new Map(),
+      blobs: new Set(),
+      atMs: Math.floor(this.#deps.clock.wallMs()),
+    }));
   }
 
   /** Returns this node's record, with the buffered reads and `learned` merged into it. Answers `PeerCalls.demand`. */
@@ -85,6 +97,17 @@ export class DemandRecords {
     const unanswered = members.flatMap(({ node }, index) => (answers[index] === undefined ? node : []));
     if (region === metadata.self.region) answers.push(await this.local(repo));
     return { demand: mergeDemand(answers.filter((answer) => answer !== undefined)), unanswered };
+  }
+
+  /** Compares a region's pulls with what was tagged. Reads all tags of the repository, if there are recent pulls. */
+  async payoffs(repo: RepositoryName, demand: Demand, isCovered: (tag: Tag) => boolean): Promise<Payoffs> {
+    const { metadata, clock } = this.#deps;
+    if (clock.wallMs() - demand.pulledMs > DEMAND_MS || !demand.patterns.some(hasLayerReads)) return new Map();
+    const writes = Array.fromAsync(tagWrites(metadata.bulkReads, repo, demand.pulledMs - DEMAND_MS), (write) => ({
+      ...write,
+      isCovered: isCovered(write.tag),
+    }));
+    return payoffsOf(demand, (await unlessDamaged(writes)) ?? []);
   }
 
   /** Stores the region's record with new decisions at once, so that they survive a crash. */

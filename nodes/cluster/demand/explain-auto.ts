@@ -31,7 +31,9 @@ export async function explainAuto(
       return [region, { copies: true, why: "kept regardless of pulls: pushed here, or required by the policy" }];
     }
     const { demand, unanswered } = await records.inRegion(region, repo, signal);
-    const decision = decide(demand, { ...image, tags: autoTags(policy, image, region) }, digest === undefined, nowMs);
+    const payoffs = await records.payoffs(repo, demand, (tag) => modeOf(policy, repo, tag, region) === "auto");
+    const tagged = { ...image, tags: autoTags(policy, image, region) };
+    const decision = decide(demand, tagged, { payoffs, isNewlyTagged: digest === undefined, nowMs });
     const isKnown = decision.copies || unanswered.length === 0;
     return [region, isKnown ? decision : { copies: false, why: `unknown: no response from ${unanswered.join(", ")}` }];
   });

@@ -11,7 +11,7 @@
 </script>
 
 <Card {title} hint="UTC">
-  <div class="muted" role="img" aria-label="Line chart of the table below" bind:this={element}></div>
+  <div class="muted" role="img" aria-label="Bar chart of the table below" bind:this={element}></div>
   <details class="small">
     <summary class="footer muted">Show as a table</summary>
     <table class="nowrap">

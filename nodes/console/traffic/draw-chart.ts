@@ -2,10 +2,10 @@ import UPlot from "uplot";
 import type { Series } from "./report.ts";
 
 const HEIGHT = 200;
-/** Each colour has a contrast of 3:1 in both themes. The dashes tell lines apart without colour, and where they overlap. */
+/** Each colour has a contrast of 3:1 in both themes. Without colour, a day's bars are told apart by the legend's order. */
 const COLOURS = ["#6b78f0", "#14996e", "#c27c06", "#ea4c62", "#1c93c4", "#b262d9", "#7d8699"];
-const DASHES = [[], [8, 4], [2, 3]];
-const DASH_STYLES = ["solid", "dashed", "dotted"];
+/** The share of a day's width that its bars fill. */
+const GROUP_WIDTH = 0.8;
 const GRID = { stroke: "#8b94a733", width: 1 };
 const TICK_STEPS = {
   count: Array.from({ length: 12 }, (_, power) => [1, 2, 5].map((step) => step * 10 ** power)).flat(),
@@ -19,19 +19,39 @@ export type Chart = {
   readonly format: (value: number) => string;
 };
 
-/** Draws a line chart that follows the element's width and the theme. Returns a function that removes it. */
+/** Draws the bars of one of `count` series, which stand side by side within each day. */
+function barsOf(position: number, count: number): UPlot.Series.PathBuilder {
+  const width = GROUP_WIDTH / count;
+  const offset = position * width - GROUP_WIDTH / 2;
+  return (plot, series) => {
+    const fill = new Path2D();
+    const bottom = plot.valToPos(0, "y", true);
+    for (const [day, value] of Array.from(plot.data[series] ?? []).entries()) {
+      const left = plot.valToPos(day + offset, "x", true);
+      const right = plot.valToPos(day + offset + width, "x", true);
+      const top = plot.valToPos(value ?? 0, "y", true);
+      fill.rect(left, top, right - left, bottom - top);
+    }
+    return { fill };
+  };
+}
+
+/** Draws a bar chart that follows the element's width and the theme. Returns a function that removes it. */
 export function drawChart(element: HTMLElement, { dates, series, unit, format }: Chart): () => void {
   const axis = { stroke: () => getComputedStyle(element).color, grid: GRID, ticks: GRID };
   const options: UPlot.Options = {
     width: element.clientWidth,
     height: HEIGHT,
-    cursor: { y: false, drag: { x: false } },
-    legend: { markers: { dash: (_, at) => DASH_STYLES[(at - 1) % DASHES.length] ?? "solid" } },
-    scales: { x: { time: false }, y: { range: (_, _min, max) => [0, Math.max(1, max * 1.1)] } },
+    cursor: { y: false, points: { show: false }, drag: { x: false } },
+    scales: {
+      x: { time: false, range: () => [-0.5, dates.length - 0.5] },
+      y: { range: (_, _min, max) => [0, Math.max(1, max * 1.1)] },
+    },
     axes: [
       {
         ...axis,
         size: 32,
+        grid: { show: false },
         incrs: [1, 2, 7, 14, 30],
         values: (_, ticks) => ticks.map((at) => dates[at]?.slice(5) ?? ""),
       },
@@ -43,9 +63,9 @@ export function drawChart(element: HTMLElement, { dates, series, unit, format }:
       ...series.map(
         ({ label, values }, at): UPlot.Series => ({
           label,
-          width: 2,
-          stroke: COLOURS[at % COLOURS.length] ?? "",
-          dash: DASHES[at % DASHES.length] ?? [],
+          width: 0,
+          fill: COLOURS[at % COLOURS.length] ?? "",
+          paths: barsOf(at, series.length),
           points: { show: false },
           value: (_, value: number | null) => format(value ?? values.reduce((sum, one) => sum + one, 0)),
         }),

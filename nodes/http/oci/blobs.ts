@@ -36,7 +36,8 @@ export async function getBlob(call: Call, deps: HandlerDeps): Promise<Reply> {
   const isPartial = ranges > 0 && ranges <= REMOTE_RANGES_MAX;
   const plan = { isPull: true, signal: call.signal, firstSpan: (size: number) => firstSpanOf(call, digest, size) };
   const { caller, deadline } = call;
-  const options = { caller, deadline, plan, isPartial, isInspecting: ranges > 0 || isInspecting(call) };
+  const purpose = { isInspecting: ranges > 0 || isInspecting(call), isTraffic: isTraffic(call) };
+  const options = { caller, deadline, plan, isPartial, ...purpose };
   const opened = await operations.pullBlob.run(repo, digest, call.signal, options);
   const requested = parseRange(rangeOf(call, digest), opened.size);
   const blob = isDownloadPart(requested, opened.size)
@@ -67,9 +68,10 @@ export function cachedBlob(read: CacheableRead, { operations }: HandlerDeps): Re
   const repo = parseRepositoryName(pathParam(read, "name"));
   const digest = parseDigest(pathParam(read, "digest"));
   if (isOllama(read) || evaluateConditions(read.headers, digest) !== "proceed") return undefined;
-  const bytes = operations.pullBlob.getCached(repo, digest, read.bytesMax, isInspecting(read));
+  const purpose = { isInspecting: isInspecting(read), isTraffic: isTraffic(read) };
+  const bytes = operations.pullBlob.getCached(repo, digest, read.bytesMax, purpose);
   if (bytes === undefined) return undefined;
-  if (isTraffic(read)) operations.countReads.blob(repo, digest, bytes.length);
+  if (purpose.isTraffic) operations.countReads.blob(repo, digest, bytes.length);
   return {
     status: 200,
     headers: { ...headersOf(digest, "local"), ...CONTENT_HEADERS },

@@ -37,9 +37,13 @@ export type PullBlobOptions = Pick<Puller, "caller"> & {
   readonly isPartial?: boolean;
   /** The reader is not downloading an image, so no other layer is fetched ahead. `isPartial` implies it. */
   readonly isInspecting?: boolean;
+  /** Whether the read counts as demand for the mode `auto`. By default, unless `isInspecting`. */
+  readonly isTraffic?: boolean;
 };
 
-export type PullBlobDeps = Pick<Ports, "timers" | "telemetry"> & {
+export type ReadPurpose = Pick<PullBlobOptions, "isInspecting" | "isTraffic">;
+
+type PullBlobDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly reader: MetadataReader;
   readonly held: LocalBlobSizes;
   readonly blobs: Pick<Blobs, "open" | "getCached" | "lost" | "isVerifying">;
@@ -67,7 +71,8 @@ export class PullBlob {
   }
 
   /** Returns a blob of up to `bytesMax` synchronously, if its link, gate decision and bytes are all in memory. */
-  getCached(repo: RepositoryName, digest: Digest, bytesMax: number, isInspecting = false): Uint8Array | undefined {
+  getCached(repo: RepositoryName, digest: Digest, bytesMax: number, purpose: ReadPurpose = {}): Uint8Array | undefined {
+    const { isInspecting = false, isTraffic = true } = purpose;
     const size = this.#deps.held.peek(repo, digest);
     if (size === undefined || size > bytesMax || !this.#deps.residency.allows(repo)) return undefined;
     if (!this.#deps.gate.isKnownToPass("blob", repo, digest)) return undefined;
@@ -75,7 +80,7 @@ export class PullBlob {
     if (bytes?.length !== size) return undefined;
     this.#deps.telemetry.count("meridian_blob_source_total", LOCAL_SOURCE);
     if (!isInspecting) this.#deps.fetchAhead.afterBlob(repo, digest);
-    if (!isInspecting) this.#deps.layerReads.note(repo, digest);
+    if (!isInspecting) this.#deps.layerReads.note(repo, digest, isTraffic);
     this.#deps.cachedBlobs.counterFor(repo)?.(size);
     return bytes;
   }
@@ -93,11 +98,11 @@ export class PullBlob {
     expectFollowed(upstreamOf(this.#deps.policy.current().upstreams, repo));
     this.#deps.residency.expectAllowed(repo);
     await this.#deps.gate.expectBlob(repo, digest, options);
-    const { plan, isPartial = false, isInspecting = false, deadline } = options;
+    const { plan, isPartial = false, isInspecting = false, isTraffic = !isInspecting, deadline } = options;
     deadline?.exemptWhile(() => this.#deps.blobs.isVerifying(digest));
     deadline?.explainWith(() => this.#deps.fetchBlob.upstreamErrorOf(repo, digest));
     // Recorded before the read, so that a failed download is retried. Lazy-pulling runtimes read layers in ranges.
-    if (isPartial || !isInspecting) this.#deps.layerReads.note(repo, digest);
+    if (isPartial || !isInspecting) this.#deps.layerReads.note(repo, digest, isTraffic);
     const blob = await this.#open(repo, digest, options, signal);
     const inFlight = blob.source === "local" ? undefined : blob;
     const isRead = plan === undefined || plan.firstSpan(blob.size) !== undefined;

@@ -226,7 +226,8 @@ export class PullManifest {
       this.#deps.pulls.record(repo, digest);
       if (tag !== undefined) this.#deps.pulls.record(repo, tag.tag);
     }
-    if (isTraffic && isHead !== true) this.#deps.demand.noteManifest(repo, digest);
+    // Docker and containerd name the tag only in a HEAD. No manifest is demand until one of its layers is read.
+    if (isTraffic) this.#deps.demand.noteManifest(repo, digest, tag?.tag);
     if (isHead !== true) this.#deps.fetchAhead.afterManifest(repo, pulled);
   }
 

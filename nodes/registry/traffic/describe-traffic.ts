@@ -11,6 +11,7 @@ import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { modeInRule } from "../../../shared/policy/sections/replication.ts";
 import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { DAY_MS } from "../../../shared/units.ts";
+import type { DemandRecords } from "../../cluster/demand/demand-records.ts";
 import { type AskMembersDeps, askMembers } from "../../cluster/membership/ask-members.ts";
 import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -31,6 +32,7 @@ type DescribeTrafficDeps = AskMembersDeps & {
   readonly metadata: Pick<Metadata, "self" | "reader" | "bulkReads">;
   readonly policy: Pick<PolicyView, "current">;
   readonly trafficStore: Source;
+  readonly demand: Pick<DemandRecords, "inRegion" | "payoffs">;
 };
 
 type TrafficQuery = {
@@ -51,17 +53,21 @@ export async function describeTraffic(
   if (repo !== undefined && !(caller.mayList(repo) && (await metadata.reader.repositoryExists(repo)))) {
     throw new RegistryError("NAME_UNKNOWN", { name: repo });
   }
-  const { sums, firstDay, unanswered } = await gather(deps, query, signal);
+  const { sums, firstDay, isComplete, unanswered } = await gather(deps, query, signal);
 
   const policy = deps.policy.current();
   const total = zeroCounts();
   const rows: TrafficJson["rows"] = [];
-  let savedBytes = 0;
+  const savings = { savedBytes: 0, grossSavedBytes: 0 };
   await forEachYielding(timers, sortedByKey(sums.byRepository), ([repository, regions]) => {
     for (const [region, { counts }] of sortedByKey(regions)) {
       addCounts(total, counts);
       // An upstream's images were not pushed in any region, so there is nothing to compare with.
-      if (upstreamOf(policy.upstreams, repository) === undefined) savedBytes += savedBytesOf(counts);
+      if (upstreamOf(policy.upstreams, repository) === undefined) {
+        const gross = grossSavedBytesOf(counts);
+        savings.grossSavedBytes += gross;
+        savings.savedBytes += gross - counts.onDemandBytes - counts.inAdvanceBytes;
+      }
       rows.push({ repository, region, mode: modesOf(policy, repository, region), ...countsJson(counts) });
     }
   });
@@ -76,22 +82,29 @@ export async function describeTraffic(
     ring: new Ring(membership.members()),
     view: metadata.bulkReads,
     isAdmin: caller.isClusterAdmin(),
+    demand: deps.demand,
+    isComplete,
+    signal,
   };
   const advice = unanswered.length === 0 ? await advise(context, sums) : [];
-  return { since: startOf(firstDay), total: { ...countsJson(total), savedBytes }, rows, days, advice, unanswered };
+  return { since: startOf(firstDay), total: { ...countsJson(total), ...savings }, rows, days, advice, unanswered };
 }
 
 async function gather(deps: DescribeTrafficDeps, { days, repo, caller }: TrafficQuery, signal: AbortSignal) {
   const today = dayOf(deps.clock.wallMs());
   const firstDay = Math.max(0, today - days + 1);
   const sums = new TrafficSums(firstDay, today);
+  let isComplete = repo === undefined;
   const ask = async (source: Source, region: Region | undefined, deadline: AbortSignal): Promise<void> => {
     invariant(region !== undefined, "only reachable members are asked");
     let after: RepositoryName | undefined;
     do {
       deadline.throwIfAborted();
       const page = await source.traffic({ firstDay, repo, after }, deadline);
-      for (const row of page.rows) if (caller.mayList(row.repo)) sums.add(region, row.repo, row.days);
+      for (const row of page.rows) {
+        if (caller.mayList(row.repo)) sums.add(region, row.repo, row.days);
+        else isComplete = false;
+      }
       after = page.next;
     } while (after !== undefined);
   };
@@ -103,15 +116,15 @@ async function gather(deps: DescribeTrafficDeps, { days, repo, caller }: Traffic
     ask(deps.trafficStore, deps.metadata.self.region, signal),
   ]);
   sums.finish();
-  return { sums, firstDay, unanswered: [...unanswered.keys()].toSorted() };
+  return { sums, firstDay, isComplete, unanswered: [...unanswered.keys()].toSorted() };
 }
 
 /** Compares with serving each image from the region of its push. A blob request names no image, so pulls apportion the bytes. */
-function savedBytesOf({ pulls, remotePulls, servedBytes, onDemandBytes, inAdvanceBytes }: TrafficCounts): number {
+function grossSavedBytesOf({ pulls, remotePulls, servedBytes, onDemandBytes, inAdvanceBytes }: TrafficCounts): number {
   const copiedBytes = onDemandBytes + inAdvanceBytes;
   // A client with a cached manifest reads layers without a pull. Only copies then show that the push was elsewhere.
   const remoteShare = pulls === 0 ? Math.sign(copiedBytes) : remotePulls / pulls;
-  return Math.round(servedBytes * remoteShare) - copiedBytes;
+  return Math.round(servedBytes * remoteShare);
 }
 
 function modesOf(policy: Policy, repo: RepositoryName, region: Region): string {

@@ -36,9 +36,9 @@ export class LayerReads {
   }
 
   /** Records the read in the background, and never throws. */
-  note(repo: RepositoryName, blob: Digest): void {
+  note(repo: RepositoryName, blob: Digest, isTraffic: boolean): void {
     const { policy, workers, clock, telemetry, demand } = this.#deps;
-    demand.noteBlob(repo, blob);
+    if (isTraffic) demand.noteBlob(repo, blob);
     if (upstreamOf(policy.current().upstreams, repo) === undefined) return;
     const [key, nowMs] = [`${repo} ${blob}`, clock.monotonicMs()];
     const isDuplicate = nowMs - (this.#lastReadAtMs.get(key) ?? Number.NEGATIVE_INFINITY) < DEDUPLICATE_MS;

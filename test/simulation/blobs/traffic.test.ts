@@ -7,9 +7,11 @@ import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { encodeRepository } from "../../../nodes/storage/schema/rows.ts";
 import { dayOf, encodeDays, zeroCounts } from "../../../shared/cluster/traffic-counts.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
-import { parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { parseRepositoryName, type RepositoryName } from "../../../shared/oci/reference.ts";
+import { trafficHeadline } from "../../../shared/status/traffic-text.ts";
 import { DAY_MS } from "../../../shared/units.ts";
-import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { push } from "../placement/placing.ts";
 
 const APP = parseRepositoryName("app");
 const SIZE = 100_000;
@@ -19,8 +21,8 @@ function blobsOf(release: string, length = 2): readonly Buffer[] {
   return Array.from({ length }, (_, index) => Buffer.alloc(SIZE, `${release} ${index}`));
 }
 
-async function report(member: Member, days = 7, isAdmin = true) {
-  const query = { days, repo: undefined, caller: { mayList: () => true, isClusterAdmin: () => isAdmin } };
+async function report(member: Member, days = 7, isAdmin = true, repo?: RepositoryName) {
+  const query = { days, repo, caller: { mayList: () => true, isClusterAdmin: () => isAdmin } };
   return await member.run(async ({ describeTraffic }) => await describeTraffic(query, SIGNAL));
 }
 
@@ -59,6 +61,29 @@ async function releaseTo(cluster: SimCluster, node: string, blobs: readonly Buff
   return digest;
 }
 
+/** Tags an image in eu, of which us reads the manifest and the first `count` blobs: the config, then the layer. */
+async function tagAndRead(cluster: SimCluster, tag: string, count = 2): Promise<void> {
+  const blobs = blobsOf(tag);
+  await push(cluster.at("eu-1"), `app:${tag}`, ...blobs);
+  await cluster.world.runFor(1_000);
+  if (count > 0) await pull(cluster, cluster.at("us-1"), digestOf(manifestOf(blobs)), blobs.slice(0, count));
+}
+
+/** us and ap copy two repositories that they do not pull. After `days`, each reads `count` blobs of `app`. */
+async function startUnused({ rule = {}, days = 8, count = 2 }) {
+  const cluster = await SimCluster.start(["eu-1", "us-1", "ap-1"]);
+  const eu = cluster.at("eu-1");
+  await cluster.apply({ replication: [{ match: "prod/*", regions: { "*": "eager" }, minRegions: 1, ...rule }] });
+  await eu.push("prod/api", ...blobsOf("api", 3));
+  await eu.push("prod/billing", ...blobsOf("billing"));
+  await cluster.world.runFor(3_000);
+  for (const { clock } of cluster.members) clock.elapse(days * DAY_MS);
+  await cluster.world.runFor(10_000);
+  await tagAndRead(cluster, "v1", count);
+  await pullBlobs(cluster, cluster.at("ap-1"), blobsOf("v1").slice(0, count));
+  return eu;
+}
+
 async function startWithPull() {
   const cluster = await SimCluster.start(["eu-1"]);
   await releaseTo(cluster, "eu-1", blobsOf("v1"));
@@ -85,6 +110,7 @@ test("layers that a pull fetches ahead, or through a gateway, are on demand and 
     onDemandBytes: size,
     inAdvanceBytes: 0,
     savedBytes: size,
+    grossSavedBytes: 2 * size,
   });
 });
 
@@ -112,8 +138,8 @@ test("layers that a scan copied are local, and save bytes even if the clients ha
 
 test("advice shows a rule's glob only to administrators, since it can name other repositories", async () => {
   const cluster = await SimCluster.start(["eu-1", "us-1"]);
-  await cluster.apply({ replication: [{ match: "{app,secret}", regions: { us: "eager" }, minRegions: 1 }] });
-  await releaseTo(cluster, "eu-1", blobsOf("v1"));
+  await cluster.apply({ replication: [{ match: "{app,secret}", minRegions: 1 }] });
+  for (const tag of ["v1", "v2", "v3"]) await tagAndRead(cluster, tag);
 
   const { advice } = await report(cluster.at("eu-1"), 7, false);
 
@@ -121,19 +147,56 @@ test("advice shows a rule's glob only to administrators, since it can name other
   expect(advice[0]?.message).toContain('Set "us: auto" in replication rule 1.');
 });
 
+test("advice against eager names what is given up, and needs a report on all repositories", async () => {
+  const eu = await startUnused({ rule: { regions: { us: "eager" } } });
+
+  expect((await report(eu, 30)).advice.map(({ message }) => message)).toEqual([
+    'us copied 488KiB for replication rule 1 (prod/*) and pulled none of it in 8 days. "us: auto" would save these copies, ' +
+      "but in an outage of other regions us could lack any image of that rule, including prod/api, prod/billing. " +
+      'Keep "eager" if us is their standby.',
+  ]);
+  expect((await report(eu, 30, false)).advice).toEqual([]);
+  expect((await report(eu, 30, true, parseRepositoryName("prod/api"))).advice).toEqual([]);
+});
+
 test.each([
-  [{ minRegions: 1 }, 2],
-  [{ minRegions: 2 }, 1],
-  [{ minRegions: 1, writeConcern: { regions: 3 } }, 0],
-])("with %j, the advice names %i of two eager regions that never pull", async (rule, named) => {
-  const cluster = await SimCluster.start(["eu-1", "us-1", "ap-1"]);
-  await cluster.apply({ replication: [{ match: "a*", regions: { "*": "eager" }, ...rule }] });
+  [2, "nothing needs their copies", {}],
+  [1, "minRegions needs one", { rule: { minRegions: 2 } }],
+  [0, "a write concern needs both", { rule: { writeConcern: { regions: 3 } } }],
+  [0, "they pull another repository of the rule", { rule: { match: "**" } }],
+  [0, "a whole week may not have passed", { days: 7 }],
+  [0, "they are standbys that pull nothing", { count: 0 }],
+  [0, "they are standbys in which a bot reads labels", { count: 1 }],
+])("the advice names %i of two eager regions if %s", async (length, _, options) => {
+  const { advice, unanswered } = await report(await startUnused(options), 30);
 
+  expect(unanswered).toEqual([]);
+  expect(advice).toMatchObject(Array.from({ length }, () => ({ kind: "unused", rule: "prod/*" })));
+});
+
+test.each([
+  ["one build in three is deployed", [0, 0, 2, 0, 0, 2, 0, 0, 2]],
+  ["a bot reads only labels", [1, 1, 1]],
+  ["the deployments have ended", [2, 2, 2, 0, 0, 0]],
+])("auto is not advised if %s", async (_, counts) => {
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
+  await cluster.apply({ replication: [{ match: "app", minRegions: 1 }] });
+
+  for (const [build, count] of counts.entries()) await tagAndRead(cluster, `sha-${build}`, count);
+
+  expect(await report(cluster.at("eu-1"))).toMatchObject({ total: { pulls: 3 }, advice: [], unanswered: [] });
+});
+
+test("the headline shows the copies of minRegions beside the savings", async () => {
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
+  await cluster.apply({ replication: [{ match: "app", minRegions: 2 }] });
   await releaseTo(cluster, "eu-1", blobsOf("v1"));
+  await releaseTo(cluster, "us-1", blobsOf("v2"));
 
-  const { total, advice } = await report(cluster.at("us-1"));
-  expect(total).toMatchObject({ onDemandBytes: 0, inAdvanceBytes: 4 * SIZE, savedBytes: -4 * SIZE });
-  expect(advice).toMatchObject(Array.from({ length: named }, () => ({ kind: "unused", rule: "a*" })));
+  const { total } = await report(cluster.at("eu-1"));
+
+  expect(total).toMatchObject({ onDemandBytes: 0, inAdvanceBytes: 4 * SIZE, savedBytes: -2 * SIZE });
+  expect(trafficHeadline(total)).toContain("saved 195 KiB and copied 391 KiB, including any copies kept for outages.");
 });
 
 test("a region that waits for three releases is told the rule, unless a member is missing", async () => {
@@ -141,7 +204,7 @@ test("a region that waits for three releases is told the rule, unless a member i
   await cluster.apply({ replication: [{ match: "a*", minRegions: 1 }] });
 
   const messages = await Array.fromAsync(["v1", "v2", "v3"], async (release) => {
-    await releaseTo(cluster, "us-1", blobsOf(release));
+    await tagAndRead(cluster, release);
     return (await report(cluster.at("eu-1"))).advice.map(({ message }) => message);
   });
   cluster.isolate(cluster.at("ap-1"));

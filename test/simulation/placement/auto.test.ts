@@ -3,6 +3,7 @@ import { runStory } from "../../../cluster-sim/runner/run.ts";
 import { drawStory } from "../../../cluster-sim/stories/story.ts";
 import { DemandRecords } from "../../../nodes/cluster/demand/demand-records.ts";
 import { COPY_FREE_BYTES_MIN } from "../../../nodes/cluster/placement/disk-budget.ts";
+import { addChecksum } from "../../../nodes/storage/schema/envelope.ts";
 import { bytesOf, DEMAND } from "../../../nodes/storage/schema/keys.ts";
 import { DEMAND_MS } from "../../../shared/cluster/demand.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
@@ -70,34 +71,100 @@ test("an image from before the policy is not copied, even when it is signed", as
   expect([isCopied("v2"), await release("v3")]).toEqual([false, ["v3"]]);
 });
 
-test("three unpulled copies stop it, through a crash and pulls of old images, until a new one is pulled", async () => {
+test("three unpulled copies stop it, through a crash and pulls of old images, until most are pulled", async () => {
   const { cluster, us, release } = await start();
   expect(await release("v3", "v4", "v5", "v6")).toEqual(["v3", "v4", "v5"]);
 
   await us.crash();
   await us.start();
   await cluster.world.runFor(SETTLE_MS);
-  await pull(us, "v1");
+  await pull(us, "v1", blob("v1"));
   expect(await release("v7")).toEqual([]);
 
-  await pull(us, "v7");
-  expect(await release("v8")).toEqual(["v8"]);
+  await pull(us, "v7", blob("v7"));
+  expect(await release("v8")).toEqual([]);
+
+  for (const name of ["v5", "v6", "v8"]) await pull(us, name, blob(name));
+  expect(await release("v9")).toEqual(["v9"]);
 });
 
-test("builds stay stopped while the releases that are retagged from them are copied and pulled", async () => {
+test.each([
+  ["commit builds", (build: number) => `sha-${build}`, false],
+  ["commit builds that are deleted unless deployed", (build: number) => `sha-${build}`, true],
+  ["moves of one tag", () => "latest", false],
+])("of %s, none is copied if one in four is deployed and a bot reads the labels of all", async (_, tagOf, deletes) => {
+  const { cluster, eu, us, isCopied } = await start();
+  const copied: number[] = [];
+
+  for (let build = 1; build <= 10; build += 1) {
+    const blobs = [blob(`config ${build}`), blob("base"), blob(`build ${build}`), blob("shared top")];
+    await push(eu, `app:${tagOf(build)}`, ...blobs);
+    await cluster.world.runFor(1_000);
+    if (isCopied(`build ${build}`)) copied.push(build);
+    await pull(us, tagOf(build), blob(`config ${build}`));
+    if (build % 4 === 0) await pull(us, tagOf(build), ...blobs);
+    else if (deletes) await eu.deleteManifest("app", digestOf(manifestOf(blobs)));
+  }
+
+  expect(copied).toEqual([]);
+});
+
+test("a moving tag whose images are all pulled is copied from its second image on", async () => {
+  const { cluster, eu, us, isCopied } = await start();
+
+  const copied = await Array.fromAsync(["a", "b", "c"], async (name) => {
+    await push(eu, "app:latest", blob("config"), blob(name));
+    await cluster.world.runFor(1_000);
+    const wasCopied = isCopied(name);
+    await pull(us, "latest", blob(name));
+    return wasCopied;
+  });
+
+  expect(copied).toEqual([false, true, true]);
+});
+
+test("a pull counts if a load balancer sends its manifest and its layer to different nodes", async () => {
+  const { cluster, eu, us, release } = await start(["us-2"]);
+  await push(eu, "app:rc1", blob("config"), blob("rc1"));
+
+  await pull(us, "rc1", blob("config"));
+  await cluster.at("us-2").pull(APP, blob("rc1"));
+
+  expect(await release("rc2")).toEqual(["rc2"]);
+});
+
+test("a pull counts if the image shares all its layers with another", async () => {
+  const { eu, us, release } = await start();
+  for (const name of ["main", "rc1"]) await push(eu, `app:${name}`, blob(name), blob("shared"));
+
+  await pull(us, "rc1", blob("shared"));
+
+  expect(await release("rc2")).toEqual(["rc2"]);
+});
+
+test("demand that release 0.4.0 stored still copies", async () => {
+  const { cluster, us, release } = await start();
+  await us.stop();
+  const [key, atMs] = [bytesOf(DEMAND.row(APP)), Math.floor(us.clock.wallMs())];
+  const others = { name: "", atMs: 0, copies: [] };
+  const row = JSON.stringify({ pulledMs: atMs, platforms: [], patterns: [{ name: "rc#", atMs, copies: [] }], others });
+  await cluster.world.run(us.kv.commit([{ kind: "put", key, value: addChecksum(key, Buffer.from(row)) }]));
+  await us.start();
+  await cluster.world.runFor(10_000);
+
+  expect(await release("rc1")).toEqual(["rc1"]);
+});
+
+test("builds are not copied, while the releases that are retagged from them are copied and pulled", async () => {
   const { cluster, eu, us, release, isCopied } = await start();
-  expect(await release("sha-3f9c2ab", "fix-login", "pr-7", "sha-abcdef0")).toEqual([
-    "sha-3f9c2ab",
-    "fix-login",
-    "pr-7",
-  ]);
+  expect(await release("sha-3f9c2ab", "fix-login", "pr-7", "sha-abcdef0")).toEqual([]);
 
   const build = manifestOf([blob("sha-abcdef0")]);
   await tag(eu, "app:v3", build);
   await cluster.world.runFor(SETTLE_MS);
   expect(isCopied("sha-abcdef0")).toBe(true);
 
-  await pull(us, digestOf(build));
+  await pull(us, digestOf(build), blob("sha-abcdef0"));
   expect(await release("sha-0123abc", "v4")).toEqual(["v4"]);
 });
 
@@ -170,6 +237,7 @@ test("demand ends after 14 days, and its row is deleted", async () => {
 
   const other = parseReference(await eu.push("other", blob("other")));
   await us.run(async ({ pullManifest }) => await pullManifest.run(parseRepositoryName("other"), other));
+  await us.pull("other", blob("other"));
   await us.stop();
   expect(await cluster.world.run(us.kv.get(bytesOf(DEMAND.row(APP))))).toBeUndefined();
 });
@@ -179,6 +247,7 @@ test("an edge's download is demand, as it is a pull in the traffic report, and s
   const ap = cluster.at("ap-1");
   await cluster.world.runFor(60_000);
   await ap.run(async ({ pullManifest }) => await pullManifest.run(APP, parseReference("v1"), { isFollowing: true }));
+  await ap.pull(APP, blob("v1"));
   await ap.stop();
   await ap.start();
   await cluster.world.runFor(10_000);
@@ -191,7 +260,7 @@ test("an edge's download is demand, as it is a pull in the traffic report, and s
 test("demand that a wrong clock dated in the future ends too", async () => {
   const { cluster, us, release } = await start();
   us.clock.shift(10 * DEMAND_MS);
-  await pull(us, "v1");
+  await pull(us, "v1", blob("v1"));
   us.clock.shift(-10 * DEMAND_MS);
   await cluster.world.runFor(10_000);
   expect(await release("v3")).toEqual(["v3"]);

@@ -62,11 +62,11 @@ export const PLACEMENT_BUGS = [
     scenario: "lifecycle",
   },
   {
-    name: "take a pusher's HEAD for demand",
+    name: "take a bot's read of a manifest for demand",
     breaks: "auto follows pulls",
-    file: "nodes/registry/manifests/pull-manifest.ts",
-    correct: "if (isTraffic && isHead !== true) this.#deps.demand",
-    wrong: "this.#deps.demand",
+    file: "nodes/cluster/demand/platforms.ts",
+    correct: 'if (unexplained.has(layers.at(-1) ?? "")) add(',
+    wrong: "add(",
     scenario: "auto",
   },
   {

@@ -16,6 +16,7 @@ export function define(program: CliCommand, session: Session): void {
     .option("--since <days>", "UTC days, including today: 1d to 90d", "7d")
     .examples([
       ["meridian traffic", "where pulls come from, and which replication rules to change"],
+      ["meridian traffic --since 30d", "also finds eager rules whose copies a region never pulls"],
       ["meridian traffic team/app --since 30d", "one repository over a month"],
     ])
     .action(async (repository: string | undefined, options: ServerOptions & { readonly since: string }) => {
