@@ -27,6 +27,7 @@ import {
 } from "./backup-directory.ts";
 import { forEachBlob, withProgress } from "./blob-copying.ts";
 import { restoreCertificate } from "./restore-certificate.ts";
+import { revivedAccess } from "./revived-access.ts";
 import { type Gaps, gapsOf } from "./snapshot-gaps.ts";
 
 const DAMAGED_BLOB_HINT = "add --partial to restore the other images, or use another copy";
@@ -70,6 +71,7 @@ export async function restoreBackup(run: RestoreRun, chosen: string | undefined)
   // Going back to earlier images must not bring back an earlier key or CA.
   const latest = (await latestAfter(directory, name)) ?? snapshot;
   for (const warning of await restoreCertificate(run.target, latest)) run.warn(warning);
+  if (latest !== snapshot) for (const warning of await revivedAccess(snapshot, latest)) run.warn(warning);
 
   const hadBlobsDirectory = (await listIfExists(join(data, "blobs"))) !== undefined;
   await markTarget(data);

@@ -19,7 +19,7 @@ import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable } from "../../terminal/table.ts";
 import { type FailingPulls, findFailingPulls, type NodeRemoval, warnOfFailingPulls } from "./failing-pulls.ts";
 import { expectNoInviteOptions, type InviteOptions, invite, withInviteOptions } from "./invite.ts";
-import { previewRemoval, reportSecrets } from "./removed-secrets.ts";
+import { expectRotated, previewRemoval, reportSecrets } from "./removed-secrets.ts";
 
 const COLUMNS: readonly Column[] = [
   { title: "NODE" },
@@ -157,6 +157,7 @@ async function change(action: MemberAction, node: string, options: InviteOptions
     reportSecrets({ node, stage: "evicted", removal: outcome.removal, caKey: outcome.caKey }, options, session);
   }
   if (failing !== undefined) warnOfFailingPulls(failing, session);
+  expectRotated(node, outcome.removal);
 }
 
 /** Only warns on an error, because this check must not block the membership change. */

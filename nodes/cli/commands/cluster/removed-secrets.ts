@@ -2,7 +2,7 @@
 import { CLUSTER_API } from "../../../../shared/api/cluster.ts";
 import type { RemovalJson } from "../../../../shared/api/removal.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
-import { EXIT, exitCodeOf, isUserError } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, exitCodeOf, isUserError } from "../../terminal/cli-error.ts";
 import { note, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
@@ -62,13 +62,21 @@ export function reportSecrets({ node, stage, removal, caKey }: Report, options: 
     `${node} also knew these; if it was stolen, follow "A stolen machine" in the on-call guide:`,
   );
   for (const secret of secretsOf(removal)) note(session, options.quiet, `  ${secret}`);
+  note(session, options.quiet, `afterwards take a new backup: a cluster restored from an earlier one trusts ${node}`);
 }
 
-function* gapsOf(node: string, { rotationProblem, peerTls, unconfirmed, outdated }: RemovalJson): Generator<string> {
+/** @throws {CliError} if the eviction left the signing key as it was, so that no script takes it for complete. */
+export function expectRotated(node: string, removal: RemovalJson | undefined): void {
+  if (removal?.rotationProblem === undefined) return;
+  throw new CliError({
+    exitCode: EXIT.partial,
+    what: `${node} can still sign logins, because the key was not rotated: ${safeText(removal.rotationProblem)}`,
+    hint: "repeat the command with another node as --server",
+  });
+}
+
+function* gapsOf(node: string, { peerTls, unconfirmed, outdated }: RemovalJson): Generator<string> {
   const rotate = "then run meridian access rotate-key";
-  if (rotationProblem !== undefined) {
-    yield `${node} can still sign logins, because the key was not rotated (${rotationProblem}); repeat this at another node`;
-  }
   if (!peerTls) yield `without peers.tls, no member can keep the new key from ${node}; stop it, ${rotate}`;
   if (unconfirmed.length > 0) {
     yield `these members do not answer, and trust ${node} and the old key until they catch up: ${unconfirmed.join(", ")}`;
