@@ -26,6 +26,15 @@
     { path: "audit", label: "Audit", isShown: me?.admin },
   ]);
 
+  let nav: HTMLElement | undefined = $state();
+  const currentTab = $derived(tabs.filter(({ isShown }) => isShown).findIndex(({ path }) => path === section));
+
+  // On a phone, the tabs scroll sideways.
+  $effect(() => {
+    const tab = nav?.children[currentTab];
+    if (nav && tab instanceof HTMLElement) nav.scrollLeft = tab.offsetLeft + (tab.offsetWidth - innerWidth) / 2;
+  });
+
   const { dataset } = document.documentElement;
   dataset["theme"] = localStorage.getItem(THEME_KEY) ?? "";
 
@@ -39,7 +48,7 @@
 
 <header>
   <a class="brand row" href="#/"><img src={logo} alt="" width="26" height="26">Meridian</a>
-  <nav aria-label="Pages">
+  <nav aria-label="Pages" bind:this={nav}>
     {#each tabs.filter(({ isShown }) => isShown) as { path, label } (path)}
       <a href="#/{path}" aria-current={path === section ? "page" : undefined}>{label}</a>
     {/each}
@@ -79,12 +88,15 @@
   }
   nav {
     display: flex;
-    flex-wrap: wrap;
     gap: 0 0.75rem;
+    margin-bottom: -1px;
+    overflow-x: auto;
+    scrollbar-width: thin;
   }
   nav a {
+    flex: none;
     align-content: center;
-    margin-bottom: -1px;
+    outline-offset: -2px;
     padding: 0.6rem 0;
     border-block: 2px solid transparent;
     color: var(--muted);
@@ -113,6 +125,13 @@
     nav {
       order: 1;
       width: 100%;
+    }
+  }
+  /* The last visible tab fades, to show that there are more. */
+  @media (width < 48rem) {
+    nav {
+      padding-right: 2.5rem;
+      mask-image: linear-gradient(to left, transparent, black 2.5rem);
     }
   }
 </style>

@@ -64,6 +64,11 @@
     <EdgesPage />
   {:else if route.page === "storage"}
     <StoragePage {isAdmin} />
+  {:else if route.page === "audit" && !me.accounts}
+    <Heading title="Audit log">Who changed what, in all regions</Heading>
+    <p class="card empty">
+      <strong>The audit log needs accounts</strong>They are disabled here. <a href="#/access">Enable accounts</a>
+    </p>
   {:else if route.page === "audit"}
     <AuditPage />
   {:else if route.page === "access"}

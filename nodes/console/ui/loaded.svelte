@@ -23,7 +23,7 @@
     <strong>{TITLES[query.error.status] ?? "Could not load this"}</strong>
     {query.error.message}
     {#if query.error.status === 401}
-      <a href="#/login">Log in</a>
+      <p><a href="#/login">Log in</a></p>
     {/if}
   </div>
 {:else}

@@ -18,6 +18,7 @@ import { stateLine, uploadsLine } from "../gc/gc-text.ts";
 
 const IMAGES_LISTED = 5;
 const HASH_DIGITS = 8;
+const CONTENT_LEGEND = "\nCONTENT is a checksum: nodes with the same one have the same tags and manifests.\n";
 const CONFLICTS_TIMEOUT_MS = 5_000;
 const COLUMNS = [
   "REGION",
@@ -86,7 +87,7 @@ export function statusText(facts: ClusterFacts): string {
     lagOf(member.node, lag),
     formatCount(member.repositories),
     formatCount(member.tags),
-    (member.stateHash ?? "").slice(0, HASH_DIGITS),
+    contentOf(member),
     member.uptimeMs === undefined ? "" : formatDuration(member.uptimeMs),
     member.self ? "" : throughputOf(member.node, cluster.node, lag),
   ]);
@@ -95,8 +96,13 @@ export function statusText(facts: ClusterFacts): string {
   // `copies.unreachable` has only named members, so add the addresses that never responded.
   const unheard = members.flatMap(({ node, address }) => (node === undefined ? address : []));
   const copies = cluster.copies && { ...cluster.copies, unreachable: [...cluster.copies.unreachable, ...unheard] };
+  const legend = members.some(({ stateHash }) => stateHash !== undefined) ? CONTENT_LEGEND : "";
   const alerts = alertsText(alertsOf(facts), IMAGES_LISTED);
-  return `${head}${formatTable(COLUMNS, rows)}${copiesText(copies)}${scrub}${gc}${alerts}`;
+  return `${head}${formatTable(COLUMNS, rows)}${legend}${copiesText(copies)}${scrub}${gc}${alerts}`;
+}
+
+function contentOf({ stateHash = "" }: MemberJson): string {
+  return /^0+$/.test(stateHash) ? "empty" : stateHash.slice(0, HASH_DIGITS);
 }
 
 function scrubLine({ since, underWay, blobs, bytes, rotten: corrupt }: ScrubJson): string {

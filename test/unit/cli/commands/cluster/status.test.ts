@@ -197,6 +197,17 @@ test("the table of workers says what it cannot show", () => {
   expect(workersTable(OLD_NODE)).toBe("\neu-1 runs a release that does not report its workers\n");
 });
 
+test("the checksum is explained, and that of no content reads as empty", () => {
+  const members = Object.entries({ "eu-1": "0".repeat(64), "us-1": "0a".repeat(32) }).map(
+    ([node, stateHash]) =>
+      ({ node, stateHash, address: node, self: false, reachability: "reachable", forMs: 0 }) as const,
+  );
+
+  const text = textOf({ cluster: "meridian", node: "eu-1", region: "eu", members });
+
+  expect(text).toMatch(/eu-1 .* empty .*\n.* us-1 .* 0a0a0a0a .*\n\nCONTENT is a checksum/);
+});
+
 test("the throughput from and to each peer is shown only where it was measured", () => {
   const members = ["eu-1", "us-1", "ap-1", "sa-1"].map(
     (node) => ({ node, address: node, self: node === "eu-1", reachability: "reachable", forMs: 0 }) as const,
