@@ -27,7 +27,7 @@ test("the README's commands work as written", async () => {
   const { path: cwd, remove } = await temporaryFolder();
   const env = { ...process.env, MERIDIAN_LAB_STATE: join(cwd, "lab.json") };
   for (const folder of ["nodes", "deploy"]) await symlink(join(ROOT, folder), join(cwd, folder));
-  await run("make", ["demo", "DETACH=1"], { cwd: ROOT, env });
+  const demo = await run("make", ["demo", "DETACH=1"], { cwd: ROOT, env });
   onTestFinished(async () => {
     await run(join(ROOT, "nodes/cli/meridian"), ["lab", "down"], { env });
     await remove();
@@ -41,6 +41,9 @@ test("the README's commands work as written", async () => {
 
   const { stdout } = await run("bash", ["-ec", script], { cwd, env });
 
+  expect(demo.stdout.match(/^ +demo\/\w+:v1 .* (us|ap)( +[\d.]+m?s +(eu|us|ap)){2}$/gm)).toHaveLength(6);
+  expect(demo.stdout).toMatch(/^ +demo\/\w+:v1 .* ap +[\d.]+m?s +(eu|us) /m);
+  expect(demo.stdout).toMatch(/^ +demo\/\w+:v1 .* ap .*s +ap$/m);
   expect(stdout).toMatch(/current[^]*lost/);
   const pushed = /prod\/app\S*@(sha256:\w+)/.exec(stdout)?.[1] ?? "no push to prod";
   expect(await readFile(join(cwd, "release/index.json"), "utf8")).toContain(pushed);

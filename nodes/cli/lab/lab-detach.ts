@@ -9,6 +9,7 @@ import { printResult } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
 import { detachedText } from "./lab-banner.ts";
 import { findLab } from "./lab-control.ts";
+import { runSamples } from "./samples.ts";
 import type { UpOptions } from "./up-options.ts";
 
 const MAIN = fileURLToPath(START_FILE);
@@ -34,7 +35,9 @@ export async function startDetachedLab(options: UpOptions, session: Session): Pr
 
   const status = await (await findLab(session))?.status(session.signal);
   if (status === undefined) throw startError("it was stopped again at once");
-  await printResult(session, options.format, { value: status, text: detachedText(status) });
+  const samples = options.samples === true ? await runSamples(status, session) : "";
+  session.signal.throwIfAborted();
+  await printResult(session, options.format, { value: status, text: samples + detachedText(status) });
 }
 
 /** Returns the first message of the process; `undefined` when it ends without one. */

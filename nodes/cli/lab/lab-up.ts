@@ -23,6 +23,7 @@ import { LabAccess } from "./lab-access.ts";
 import { bannerText, helpText } from "./lab-banner.ts";
 import { labStatusText } from "./lab-status-text.ts";
 import { createLoadClient } from "./load-client.ts";
+import { runSamples } from "./samples.ts";
 import type { UpOptions } from "./up-options.ts";
 
 const PORT_BASE_MAX = 50_000;
@@ -84,8 +85,10 @@ type LabSession = {
 };
 
 async function runSession(lab: Lab, load: Load, { options, session, control, ended }: LabSession): Promise<void> {
+  const samples = options.samples === true ? await runSamples(lab, { ...session, signal: ended }) : "";
+  if (ended.aborted) return;
   const value = { control: control.address, ...statusOfLab(lab, load) };
-  await printResult(session, options.format, { value, text: bannerOf(lab, control, options) });
+  await printResult(session, options.format, { value, text: samples + bannerOf(lab, control, options) });
   const prompt = startPrompt({
     input: session.input,
     write: (text) => session.err.write(text),

@@ -33,6 +33,7 @@ function defineUp(lab: CliCommand, session: Session): void {
     .option("--secure", "with TLS, mutual TLS and accounts; prints how to log in")
     .option("--front", "a health-checked load balancer for each region's clients: 5201, 5202, …")
     .option("--scan", "the first node scans images with the trivy on PATH, which downloads its database")
+    .option("--samples", "push images under demo/ in the first region, and time their pulls in the others")
     .option("--detach", "return when all are ready")
     .option("--keep <directory>", "keep the data in this directory; otherwise it is deleted at the end")
     .option("--port-base <number>", "first port to use; 0 takes any free ones", "5000")

@@ -37,10 +37,14 @@ class SingleAttemptClient extends RegistryHttpClient {
   override readonly mayResume = false;
   /** The name of the node that answered last. */
   answeredBy: string | undefined;
+  /** The largest blob that was read, with its `Meridian-Source`. */
+  largestBlob: { readonly size: number; readonly source: string } | undefined;
 
   override async send(request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
     const response = await super.send({ ...request, attemptsMax: 1 }, signal);
     this.answeredBy = response.header("meridian-node") ?? this.answeredBy;
+    const [size, source] = [Number(response.header("content-length")), response.header("meridian-source")];
+    if (source !== undefined && size > (this.largestBlob?.size ?? 0)) this.largestBlob = { size, source };
     return response;
   }
 }
@@ -48,8 +52,8 @@ class SingleAttemptClient extends RegistryHttpClient {
 export type LabClient = LoadClient & { readonly management: (registry: string) => ManagementClient };
 
 /** Uses only one platform of a sample, because the lab's nodes and their load share one machine. */
-async function smallImage(name: string, signal: AbortSignal): Promise<ImageReader> {
-  const sample = await sampleImage(name);
+async function smallImage(name: string, signal: AbortSignal, layerBytes = 0): Promise<ImageReader> {
+  const sample = await sampleImage(name, layerBytes);
   const [platform] = manifestIn(sample.root).children;
   return platform === undefined ? sample : { ...sample, root: await sample.manifest(platform, signal) };
 }
@@ -86,6 +90,16 @@ export function createLoadClient(access?: LabAccess): LabClient {
   };
 }
 
+type SampleClient = OneImageClient & {
+  /** Returns where the largest blob since the last call came from. */
+  readonly takeSource: () => string | undefined;
+};
+
+/** The images that it pushes have a further layer of `layerBytes`. */
+export function createSampleClient(access: LabAccess, layerBytes = 0): SampleClient {
+  return connect((registry) => access.urlOf(registry), { idleMs: IDLE_MS, ...access.clientOptions() }, layerBytes);
+}
+
 /** A holder answers at once. Another node asks its peers first, so its answer may not come in time. */
 async function isLocal(answer: Promise<HttpResponse>): Promise<boolean> {
   const response = await answer.catch(() => undefined);
@@ -102,12 +116,17 @@ function causeOf(error: unknown): FailureCause {
 }
 
 /** Opens new connections: the load balancer picks a node per connection, so a reused one would never fail over. */
-function connect(urlOf: (registry: string) => URL, options: HttpClientOptions): OneImageClient {
+function connect(urlOf: (registry: string) => URL, options: HttpClientOptions, layerBytes = 0): SampleClient {
   const agents = agentsOf(options);
   const http = new SingleAttemptClient({ ...options, agents });
   return {
-    ...imageTransfers((registry) => new RegistryClient(urlOf(registry), http)),
+    ...imageTransfers((registry) => new RegistryClient(urlOf(registry), http), layerBytes),
     answeredBy: () => http.answeredBy,
+    takeSource: () => {
+      const source = http.largestBlob?.source;
+      http.largestBlob = undefined;
+      return source;
+    },
     [Symbol.asyncDispose]: async () => await agents.close(),
   };
 }
@@ -117,10 +136,13 @@ function agentsOf({ idleMs, ca }: HttpClientOptions): Agents {
   return new Agents({ idleMs, trustedCas: ca === undefined ? undefined : () => [ca] });
 }
 
-function imageTransfers(clientOf: (registry: string) => RegistryClient): Pick<LoadClient, "push" | "pull"> {
+function imageTransfers(
+  clientOf: (registry: string) => RegistryClient,
+  layerBytes = 0,
+): Pick<LoadClient, "push" | "pull"> {
   return {
     push: async (registry, tag, signal, repository = LOAD_REPOSITORY) => {
-      const reader = await smallImage(formatImageName({ repository, tag }), signal);
+      const reader = await smallImage(formatImageName({ repository, tag }), signal, layerBytes);
       const name = { registry, repo: parseRepositoryName(repository), tag: parseTag(tag), digest: undefined };
       const target = { client: clientOf(registry), name, reference: byTag(name.tag) };
       await transferImage(reader, writeToRegistry(target), SILENT_PROGRESS, signal);

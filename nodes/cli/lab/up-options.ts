@@ -8,6 +8,7 @@ export type UpOptions = OutputOptions & {
   readonly secure?: true;
   readonly front?: true;
   readonly scan?: true;
+  readonly samples?: true;
   readonly detach?: true;
   readonly background?: true;
 };

@@ -64,7 +64,11 @@ export async function typePage(page: string, { demo = "", cwd }: Start = {}): Pr
 
 async function startDemo(command: string, env: Environment): Promise<Demo> {
   const flags = Array.from(command.matchAll(/(\w+)=1/g), ([, name = ""]) => `--${name.toLowerCase()}`);
-  const { stdout, stderr } = await run("meridian", ["lab", "up", "--detach", "--port-base", "0", ...flags], { env });
+  const { stdout, stderr } = await run(
+    "meridian",
+    ["lab", "up", "--detach", "--samples", "--port-base", "0", ...flags],
+    { env },
+  );
   onTestFinished(async () => void (await run("meridian", ["lab", "down"], { env })));
   const state = await readFile(env["MERIDIAN_LAB_STATE"] ?? "", "utf8");
   const { nodes }: { nodes: { registry: string; ops: string }[] } = JSON.parse(state);
