@@ -145,6 +145,9 @@ export class SimDisk implements Disk {
     await this.#diskState.call("remove", () => this.#blobs.delete(digest));
   };
 
+  readonly otherBytes = async (): Promise<number> =>
+    await this.#diskState.call("free bytes", () => this.reserve.heldBytes());
+
   readonly freeBytes = async (): Promise<number> =>
     await this.#diskState.call("free bytes", () => this.reserve.freeBytes());
 
@@ -157,8 +160,8 @@ export class SimDisk implements Disk {
         this.#expectAlive(life);
         return await change(...names);
       };
-    const { isRemote, put, reserve, staged, open, stat, stamp, blobs, freeBytes } = this;
-    const reads = { staged, open, stat, stamp, blobs, freeBytes };
+    const { isRemote, put, reserve, staged, open, stat, stamp, blobs, freeBytes, otherBytes } = this;
+    const reads = { staged, open, stat, stamp, blobs, freeBytes, otherBytes };
     return {
       ...reads,
       isRemote,

@@ -66,6 +66,7 @@ export const COMMANDS: readonly CommandEntry[] = [
     ["status", "show the cluster at a glance", () => import("./commands/cluster/status.ts")],
     ["probe", "push and pull through a name, as a client would", () => import("./probe/probe.ts")],
     ["events", "print or follow cluster events", () => import("./commands/cluster/events.ts")],
+    ["usage", "show what fills the disks", () => import("./commands/gc/usage.ts")],
     ["gc", "inspect and run garbage collection", () => import("./commands/gc/gc.ts")],
     ["members", "list the nodes; evict or readmit one", () => import("./commands/cluster/members.ts")],
     ["verify", "check that nodes are consistent, and list differences", () => import("./commands/cluster/verify.ts")],

@@ -24,6 +24,7 @@ import { SYNC_ROUTES } from "./api/sync.ts";
 import { TAG_ROUTES } from "./api/tags.ts";
 import { TRAFFIC_ROUTE } from "./api/traffic.ts";
 import { UPSTREAMS_ROUTE } from "./api/upstreams.ts";
+import { USAGE_ROUTE } from "./api/usage.ts";
 import { VERIFY_ROUTES } from "./api/verify.ts";
 import { VULNERABILITY_ROUTES } from "./api/vulnerabilities.ts";
 import { OCI_ROUTES } from "./oci/oci-routes.ts";
@@ -55,6 +56,7 @@ export const ROUTES: readonly Route[] = [
   ...DELETED_ROUTES,
   ...IMAGE_ROUTES,
   CATALOG_ROUTE,
+  USAGE_ROUTE,
   TRAFFIC_ROUTE,
   ...LAB_ROUTES,
   ...VERIFY_ROUTES,

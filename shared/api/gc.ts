@@ -4,9 +4,10 @@ import { type Static, Type } from "typebox";
 import { Check } from "typebox/schema";
 import { count, listOf, optionalText, text } from "./fields.ts";
 import { PurgeRequestSchema, PurgeResultSchema } from "./purge.ts";
+import { NodeUsageSchema } from "./usage.ts";
 
 /** The actions that one node can perform. `retain` runs retention, and `run` a collection cycle. */
-export const GC_ACTIONS = ["status", "plan", "retain", "run"] as const;
+export const GC_ACTIONS = ["status", "plan", "retain", "run", "usage"] as const;
 export type GcAction = (typeof GC_ACTIONS)[number];
 
 export const GC_LISTED_MAX = 100;
@@ -66,6 +67,7 @@ const GcReportSchema = Type.Object({
   ),
   cycle: Type.Optional(GcCycleSchema),
   uploads: Type.Optional(UnfinishedUploadsSchema),
+  usage: Type.Optional(NodeUsageSchema),
   evictionWaits: optionalText("Why eviction of surplus copies is delayed."),
 });
 export type GcReport = Static<typeof GcReportSchema>;

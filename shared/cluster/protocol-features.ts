@@ -81,6 +81,8 @@ export const FIRST_PROTOCOL_WITH = {
   detours: 6,
   /** Refuses the machines that the signing key excludes, and takes no data from an evicted seed. */
   keyExclusions: 6,
+  /** Answers the action `usage` of `collect`. */
+  usage: 6,
 } as const;
 
 invariant(Math.max(...Object.values(FIRST_PROTOCOL_WITH)) <= PROTOCOL_VERSION_MAX, "this node has every feature");

@@ -373,7 +373,8 @@ security: [{ match: team/web, blockSeverity: high, unscanned: block }]`;
     await page.getByRole("link", { name: "Storage" }).click();
 
     await sees("KiB", card("Usage"));
-    await sees("KiB", page.locator('[data-label="Stored"]'));
+    await sees("KiB", page.locator('[data-label="Required"]'));
+    await sees("%)", card("Largest repositories"));
     await sees("private/**", card("Quotas"));
     for (const node of ["eu-1", "us-1", "ap-1"]) await sees(node, card("Garbage collection"));
     await expectAccessible();

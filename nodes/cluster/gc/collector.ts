@@ -29,6 +29,7 @@ import { type CycleOutcome, runCycle } from "./cycle.ts";
 import { Evictor } from "./evictor.ts";
 import { createTableScan, type GcDeps, type PassDeps } from "./gc-deps.ts";
 import { PurgeSteps } from "./purge-steps.ts";
+import { UsageCounter } from "./usage-counter.ts";
 
 /** The timeout for a peer call that scans the node's tables. */
 export const CYCLE_TIMEOUT_MS = 3_600_000;
@@ -39,11 +40,12 @@ const FIRST_CYCLE_MS_MIN = 30_000;
 /** How long a dry run scans before it yields to the event loop. A user waits, so it is longer than in a cycle. */
 const DRY_RUN_SLICE_MS = 8;
 
-type Outcome = GcState & Pick<GcReport, "cycle" | "retention">;
+type Outcome = GcState & Pick<GcReport, "cycle" | "retention" | "usage">;
 
 export class Collector {
   readonly #deps: PassDeps & { readonly evictor: Evictor };
   readonly #purgeSteps: PurgeSteps;
+  readonly #usage: UsageCounter;
   #lastState: GcState | undefined;
   #lastCycle: GcCycle | undefined;
   #stalledSinceMs: number | undefined;
@@ -54,6 +56,7 @@ export class Collector {
     const shared: PassDeps = { ...deps, passes, onFreed: (...freed) => this.#countFreed(...freed) };
     this.#deps = { ...shared, evictor: new Evictor(shared) };
     this.#purgeSteps = new PurgeSteps(shared);
+    this.#usage = new UsageCounter(deps);
 
     const { intervalMs } = deps.config.gc;
     let pauseMs: number | undefined;
@@ -104,6 +107,7 @@ export class Collector {
   }
 
   async #runAction(action: GcAction, onRead?: OnScanProgress): Promise<Outcome> {
+    if (action === "usage") return { ...this.state(), usage: await this.#usage.read() };
     if (action === "retain") {
       await this.#deps.metadata.writeGate.releaseDiskReserve();
       const { waitingFor, ...deleted } = await this.#deps.retention.run(this.#deps.workers.signal, onRead);

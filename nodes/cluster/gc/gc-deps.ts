@@ -23,7 +23,7 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "telemetry
   readonly metadata: Metadata;
   readonly blobs: Blobs;
   readonly uploads: Pick<Uploads, "unfinished" | "discardAbandoned">;
-  readonly unnamed: Pick<UnnamedBlobs, "update" | "isAbandoned" | "forget">;
+  readonly unnamed: Pick<UnnamedBlobs, "update" | "has" | "isAbandoned" | "forget">;
   readonly unfinished: { readonly total: () => Promise<UnfinishedUploadsJson> };
   readonly policy: PolicyView;
   readonly directory: PeerDirectory;

@@ -56,13 +56,19 @@ async function* surplusCopies(
   withCache: boolean,
   tableScan: TableScan,
 ): AsyncGenerator<SurplusCopy> {
-  const isCached = async (digest: Digest): Promise<boolean> =>
-    (await metadata.reader.repositoryOfBlob(digest)) !== undefined && !(await placement.map.isWantedHere(digest));
   for await (const { digest, size } of storedBlobs(tableScan)) {
     const reason = (await residency.isBarred(digest, metadata.self.region)) ? "never" : "cache";
-    if (reason === "cache" && !(withCache && (await isCached(digest)))) continue;
+    if (reason === "cache" && !(withCache && (await isLazyCopy({ metadata, placement }, digest)))) continue;
     yield { digest, size, reason, usedMs: await blobs.pins.lastUse(digest) };
   }
+}
+
+/** Whether a repository has the blob, but the policy does not require it on this node. */
+export async function isLazyCopy(
+  { metadata, placement }: Pick<GcDeps, "metadata" | "placement">,
+  digest: Digest,
+): Promise<boolean> {
+  return (await metadata.reader.repositoryOfBlob(digest)) !== undefined && !(await placement.map.isWantedHere(digest));
 }
 
 /** Copies banned by a `never` rule first, then the least recently used. */

@@ -83,6 +83,10 @@ export class UnnamedBlobs {
     if (blob !== undefined) this.#attachToPush(blob, this.pushes.join(repo));
   }
 
+  has(digest: Digest): boolean {
+    return this.#blobs.has(digest);
+  }
+
   forget(digest: Digest): void {
     this.#totalBytes -= this.#blobs.get(digest)?.size ?? 0;
     this.#blobs.delete(digest);

@@ -12,7 +12,7 @@
   const query = new Query(() => call(GC_API.status, {}), 15_000);
 </script>
 
-<Card title="Garbage collection" hint="stored bytes and garbage as of each node's last cycle">
+<Card title="Garbage collection" hint="garbage as of each node's last cycle">
   <Loaded {query}>
     {#snippet children({ nodes, unreachable })}
       {#if unreachable.length > 0}
@@ -24,7 +24,6 @@
             <th>Node</th>
             <th>State</th>
             <th>Last cycle</th>
-            <th>Stored</th>
             <th>Unfinished uploads</th>
             <th>In grace period</th>
             <th>In trash</th>
@@ -49,7 +48,6 @@
                   <span class="muted">none yet</span>
                 {/if}
               </td>
-              <td data-label="Stored">{cycle?.storedBytes === undefined ? "–" : spacedSize(cycle.storedBytes)}</td>
               <td data-label="Unfinished uploads">
                 {uploads ? spacedSize(uploads.bytes) : "–"}
                 {#if uploads?.abandonedBytes}

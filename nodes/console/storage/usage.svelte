@@ -1,25 +1,86 @@
 <script lang="ts">
-  import { CATALOG_API } from "../../../shared/api/catalog.ts";
+  import { USAGE_API } from "../../../shared/api/usage.ts";
   import { spacedSize } from "../../../shared/format.ts";
+  import { STORED_COLUMNS, STORED_LEGEND, untaggedShare } from "../../../shared/status/usage-text.ts";
   import { call } from "../api/http.ts";
   import { Query } from "../state/query.svelte.ts";
   import Card from "../ui/card.svelte";
-  import Figures from "../ui/figures.svelte";
   import Loaded from "../ui/loaded.svelte";
+  import Time from "../ui/time.svelte";
 
   const { isAdmin }: { isAdmin: boolean } = $props();
-  const query = new Query(() => call(CATALOG_API.list, { query: { n: "1" } }), 15_000);
+  const query = new Query(() => call(USAGE_API.get, {}), 15_000);
 </script>
 
-<Card title="Usage" hint={isAdmin ? "" : "of the repositories that you may pull"}>
-  <Loaded {query}>
-    {#snippet children({ total })}
-      {const size = $derived(total.sizeBytes === undefined ? "counting…" : spacedSize(total.sizeBytes))}
-      <Figures figures={{ "Size of images": size, Repositories: total.repositories }} />
-      <p class="footer muted small">
-        A layer counts once in each repository that has it; a node stores it only once.
-        <a href="#/repositories?grouped=false&sort=-size">Largest repositories</a>
-      </p>
-    {/snippet}
-  </Loaded>
-</Card>
+<Loaded {query}>
+  {#snippet children({ nodes, repositories, isCounting })}
+    <Card title="Usage">
+      {#each nodes.filter(({ note }) => note) as { node, note } (node)}
+        <p class="note warn">{node}: {note}.</p>
+      {/each}
+      <table class="responsive">
+        <thead>
+          <tr>
+            <th>Node</th>
+            {#each STORED_COLUMNS as { label } (label)}
+              <th>{label}</th>
+            {/each}
+            <th>Counted</th>
+          </tr>
+        </thead>
+        <tbody>
+          {#each nodes as { node, stored } (node)}
+            {#if stored}
+              <tr>
+                <td><strong class="nowrap">{node}</strong></td>
+                {#each STORED_COLUMNS as { key, label } (key)}
+                  <td data-label={label} class="nowrap">
+                    {spacedSize(stored[key])}
+                    {#if key === "totalBytes" && stored.bucketBytes !== undefined}
+                      <p class="muted small">{spacedSize(stored.bucketBytes)} in S3</p>
+                    {/if}
+                  </td>
+                {/each}
+                <td data-label="Counted"><Time at={stored.at} /></td>
+              </tr>
+            {/if}
+          {/each}
+        </tbody>
+      </table>
+      <p class="footer muted small">{STORED_LEGEND}</p>
+    </Card>
+    <Card title="Largest repositories" hint={isAdmin ? "" : "of those that you may pull"}>
+      {#if isCounting}
+        <p class="note warn">Not all repositories are counted yet.</p>
+      {/if}
+      {#if repositories.length > 0}
+        <table class="responsive">
+          <thead>
+            <tr>
+              <th>Repository</th>
+              <th>Size</th>
+              <th>Untagged</th>
+              <th>Counted</th>
+            </tr>
+          </thead>
+          <tbody>
+            {#each repositories as one (one.name)}
+              <tr>
+                <td><a href="#/repositories/{one.name}">{one.name}</a></td>
+                <td data-label="Size">{spacedSize(one.sizeBytes)}</td>
+                <td data-label="Untagged">{spacedSize(one.untaggedBytes)} ({untaggedShare(one)})</td>
+                <td data-label="Counted"><Time at={one.at} /></td>
+              </tr>
+            {/each}
+          </tbody>
+        </table>
+        <p class="footer muted small">
+          A layer counts once in each repository that has it; a node stores it only once.
+          <a href="#/repositories?grouped=false&sort=-size">All repositories by size</a>
+        </p>
+      {:else if !isCounting}
+        <p class="empty">There are no repositories to show.</p>
+      {/if}
+    </Card>
+  {/snippet}
+</Loaded>

@@ -9,12 +9,13 @@
  * algorithm is sharded into 256 directories, which keeps them small and their fsyncs cheap.
  */
 import { readdir, rename, stat } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { invariant } from "../../../shared/invariant.ts";
 import { algorithmOf, DIGEST_ALGORITHMS, type Digest, hexOf, isDigest } from "../../../shared/oci/digest.ts";
 import type { StagingName } from "../../ports/staging.ts";
 import { DataDirectoryError } from "../files/data-directory-error.ts";
 import { makeDirectories, makeDirectory, syncDirectory } from "../files/directories.ts";
+import { directorySize } from "../files/directory-size.ts";
 import { codeOf } from "../system/system-error.ts";
 
 const STAGING_NAME = /^[a-z0-9-]{1,64}$/;
@@ -46,6 +47,11 @@ export class BlobDirectories {
     await syncDirectory(directories.#blobs);
     await directories.#expectOneFileSystem();
     return directories;
+  }
+
+  async otherBytes(): Promise<number> {
+    const committed = DIGEST_ALGORITHMS.map((algorithm) => join(this.#blobs, algorithm));
+    return await directorySize(dirname(this.#blobs), [...committed, this.staging]);
   }
 
   stagingPath(name: StagingName): string {

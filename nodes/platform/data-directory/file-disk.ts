@@ -135,6 +135,8 @@ export class FileDisk implements Disk {
     await Promise.all([this.#writerThreads.stop(), this.#sender.stop()]);
   }
 
+  readonly otherBytes = async (): Promise<number> => await this.#directories.otherBytes();
+
   readonly freeBytes = async (): Promise<number> => {
     const { bavail, frsize } = await withDiskErrors("asking for room", () => statfs(this.#directories.staging));
     return bavail * frsize;

@@ -1,6 +1,8 @@
 /** Lists repositories sorted by name, size, last push or last pull, optionally grouped by their first path segment. */
 import type { CatalogEntryJson, CatalogJson, CatalogOrder } from "../../../shared/api/catalog.ts";
+import type { UsageJson } from "../../../shared/api/usage.ts";
 import type { Caller } from "../../../shared/auth/caller.ts";
+import { COUNT_WAIT_MS } from "../../cluster/gc/usage-counter.ts";
 import type { PullsByRepository, RepositoryPulls } from "../../cluster/pulls/repository-pulls.ts";
 import { waitAtMost } from "../../cluster/runtime/deadline.ts";
 import type { Timers } from "../../ports/timers.ts";
@@ -12,6 +14,7 @@ import type { TotalsCache } from "./totals-cache.ts";
 /** After this timeout, a page is returned with the statistics known so far, and counting continues. */
 const STATS_TIMEOUT_MS = 250;
 const PREVIEW_NAMES = 3;
+const LARGEST_LISTED = 10;
 
 type CatalogDeps = {
   readonly lists: Lists;
@@ -96,6 +99,23 @@ export class Catalog {
       isCounting: sizeBytes === undefined || totals.isOverdue || pulls === undefined,
       next,
       pulls,
+    };
+  }
+
+  /** Returns the largest of `all` that the caller may list. */
+  async largest(all: readonly CountedRepository[], caller: Pick<Caller, "mayList">): Promise<Omit<UsageJson, "nodes">> {
+    const { totals, timers } = this.#deps;
+    await waitAtMost(timers, COUNT_WAIT_MS, totals.refresh(all));
+
+    const visible = all.filter(({ name }) => caller.mayList(name));
+    const counted = visible.flatMap(({ name }) => {
+      const total = totals.of(name);
+      return total === undefined ? [] : { name, sizeBytes: total.sizeBytes, untaggedBytes: total.untaggedBytes };
+    });
+    const largest = counted.toSorted((left, right) => right.sizeBytes - left.sizeBytes).slice(0, LARGEST_LISTED);
+    return {
+      repositories: largest.map((one) => ({ ...one, at: new Date(totals.currentAtMs(one.name)).toISOString() })),
+      isCounting: counted.length < visible.length,
     };
   }
 

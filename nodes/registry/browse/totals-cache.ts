@@ -17,7 +17,7 @@ const STEP_MANIFESTS = 2_000;
 const COOLDOWN_MS_PER_HUNDRED = 200;
 /** During a recount, the previous totals are reported as complete up to this age. */
 const OVERDUE_MS = 30_000;
-const EMPTY: RepositoryTotal = { sizeBytes: 0, pushedMs: 0 };
+const EMPTY: RepositoryTotal = { sizeBytes: 0, untaggedBytes: 0, pushedMs: 0 };
 
 type CountedTotalsDeps = Pick<Ports, "clock"> & {
   readonly metadata: Pick<Metadata, "changeLog" | "bulkReads">;
@@ -26,7 +26,11 @@ type CountedTotalsDeps = Pick<Ports, "clock"> & {
 
 /** Repositories with adjacent keys, which one range scan reads. */
 type ScanRange = CountedRepository[];
-type CachedTotal = { readonly total: Readonly<RepositoryTotal>; readonly cooldownEndsMs: number };
+type CachedTotal = {
+  readonly total: Readonly<RepositoryTotal>;
+  readonly countedMs: number;
+  readonly cooldownEndsMs: number;
+};
 
 export class TotalsCache {
   readonly #deps: CountedTotalsDeps;
@@ -60,6 +64,12 @@ export class TotalsCache {
   /** Returns `undefined` until the repository has been counted once. */
   of(repo: RepositoryName): Readonly<RepositoryTotal> | undefined {
     return this.#totals.get(repo)?.total;
+  }
+
+  /** Returns the last wall time at which the repository's total was known to be current. */
+  currentAtMs(repo: RepositoryName): number {
+    const isCurrent = this.#upToDate.has(repo) && this.#done === undefined;
+    return isCurrent ? this.#deps.clock.wallMs() : (this.#totals.get(repo)?.countedMs ?? 0);
   }
 
   /** Recounts the repositories that changed. `all` must be in byte order. May never resolve if the node stops. */
@@ -113,12 +123,13 @@ export class TotalsCache {
     const [first, last] = [range[0], range.at(-1)];
     if (first === undefined || last === undefined) return;
     for (const { name } of range) this.#upToDate.add(name);
+    const countedMs = clock.wallMs();
     try {
       const totals = await readTotals(metadata.bulkReads, first.name, last.name);
       const nowMs = clock.monotonicMs();
       for (const { name, manifests } of range) {
         const cooldownEndsMs = nowMs + COOLDOWN_MS_PER_HUNDRED * Math.floor(manifests / 100);
-        this.#totals.set(name, { total: totals.get(name) ?? EMPTY, cooldownEndsMs });
+        this.#totals.set(name, { total: totals.get(name) ?? EMPTY, countedMs, cooldownEndsMs });
       }
     } catch (cause) {
       for (const { name } of range) this.#upToDate.delete(name);

@@ -1,7 +1,9 @@
 import type { GcAction, GcCluster, GcReport } from "../../../shared/api/gc.ts";
 import type { OnScanProgress } from "../../../shared/api/progress.ts";
+import type { UsageJson } from "../../../shared/api/usage.ts";
 import type { Collector } from "../../cluster/gc/collector.ts";
 import { CYCLE_TIMEOUT_MS } from "../../cluster/gc/collector.ts";
+import { COUNT_WAIT_MS } from "../../cluster/gc/usage-counter.ts";
 import type { AskMembersDeps } from "../../cluster/membership/ask-members.ts";
 import { askMembers } from "../../cluster/membership/ask-members.ts";
 
@@ -24,6 +26,20 @@ export class CollectEverywhere {
       this.#deps.gc.perform(action, onProgress),
     ]);
     return { nodes: [localReport, ...answers.values()], unreachable: [...unanswered.keys()] };
+  }
+
+  async usage(signal: AbortSignal): Promise<UsageJson["nodes"]> {
+    const options = { needs: "usage", timeoutMs: COUNT_WAIT_MS + STATUS_TIMEOUT_MS, signal } as const;
+    const [{ answers, unanswered }, localReport] = await Promise.all([
+      askMembers(this.#deps, options, async (link, deadline) => await link.collect("usage", deadline)),
+      this.#deps.gc.perform("usage"),
+    ]);
+    const counted = [localReport, ...answers.values()].map(({ node, usage }) => ({ node, ...usage }));
+    const missing = Array.from(unanswered, ([node, { reason }]) => ({
+      node,
+      note: reason === "too-old" ? "its release is too old to report its usage" : "it did not answer",
+    }));
+    return [...counted, ...missing].toSorted((left, right) => (left.node < right.node ? -1 : 1));
   }
 
   /** Applies retention rules on all nodes before any collects garbage, so that every node sees those deletes. */

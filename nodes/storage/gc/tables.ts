@@ -4,13 +4,13 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { SizedBlob } from "../images/repository-graph.ts";
 import type { TableScan } from "../rows/table-scan.ts";
 import * as keys from "../schema/keys.ts";
-import { type ContentRow, decodeBlob, decodeContent } from "../schema/rows.ts";
+import { type BlobRow, type ContentRow, decodeBlob, decodeContent } from "../schema/rows.ts";
 
 type RepoDigest = { readonly repo: RepositoryName; readonly digest: Digest };
 
-export async function* storedBlobs(tableScan: TableScan): AsyncGenerator<SizedBlob, void> {
+export async function* storedBlobs(tableScan: TableScan): AsyncGenerator<SizedBlob & BlobRow, void> {
   for await (const page of tableScan.pages(keys.BLOBS.all)) {
-    for (const { key, value } of page) yield { digest: keys.digestPart(key, 0), size: decodeBlob(value).size };
+    for (const { key, value } of page) yield { digest: keys.digestPart(key, 0), ...decodeBlob(value) };
   }
 }
 

@@ -3,11 +3,15 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Store } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeTagRow } from "../schema/rows.ts";
+import { subjectOfTag } from "./repository-graph.ts";
+import { RepositorySize } from "./repository-size.ts";
 import { servedManifests } from "./served-manifests.ts";
 
 export type RepositoryTotal = {
   /** The declared sizes of the repository's manifests and their blobs, each digest once. */
   sizeBytes: number;
+  /** The part of `sizeBytes` that no tagged image needs. */
+  untaggedBytes: number;
   /** The last write of a manifest or tag that is not deleted; 0 for none. */
   pushedMs: number;
 };
@@ -20,28 +24,31 @@ export async function readTotals(
 ): Promise<ReadonlyMap<RepositoryName, Readonly<RepositoryTotal>>> {
   const totals = new Map<RepositoryName, RepositoryTotal>();
   const notePush = (repo: RepositoryName, hlc: Hlc): RepositoryTotal => {
-    const total = totals.getOrInsert(repo, { sizeBytes: 0, pushedMs: 0 });
+    const total = totals.getOrInsert(repo, { sizeBytes: 0, untaggedBytes: 0, pushedMs: 0 });
     total.pushedMs = Math.max(total.pushedMs, wallMsOf(hlc));
     return total;
   };
 
-  const counted = new Set<string>();
-  for await (const batch of servedManifests(store, first, last)) {
-    for (const { repo, hlc, manifest, ...own } of batch) {
-      if (!totals.has(repo)) counted.clear();
-      const total = notePush(repo, hlc);
-      for (const { digest, size } of [own, ...(manifest?.blobs ?? []), ...(manifest?.others ?? [])]) {
-        if (!counted.has(digest)) total.sizeBytes += size;
-        counted.add(digest);
-      }
-    }
-  }
+  const sizes = new Map<RepositoryName, RepositorySize>();
+  const sizeOf = (repo: RepositoryName): RepositorySize => sizes.getOrInsertComputed(repo, () => new RepositorySize());
 
   const tags = { from: keys.TAGS.under(first).from, to: keys.TAGS.under(last).to };
   for await (const rows of store.groups(tags)) {
     for (const { key, value } of rows) {
       const { visible } = decodeTagRow(value);
-      if (visible?.value.kind === "tag") notePush(keys.repositoryPart(key, 0), visible.hlc);
+      if (visible?.value.kind !== "tag") continue;
+      const repo = keys.repositoryPart(key, 0);
+      notePush(repo, visible.hlc);
+      sizeOf(repo).addTag(visible.value.digest, subjectOfTag(keys.tagPart(key, 1)));
+    }
+  }
+
+  for await (const batch of servedManifests(store, first, last)) {
+    for (const manifest of batch) {
+      const [total, size] = [notePush(manifest.repo, manifest.hlc), sizeOf(manifest.repo)];
+      size.addManifest(manifest);
+      total.sizeBytes = size.sizeBytes;
+      total.untaggedBytes = size.untaggedBytes;
     }
   }
   return totals;

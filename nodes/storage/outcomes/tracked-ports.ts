@@ -62,6 +62,7 @@ function trackedDisk(disk: Disk, track: Track): Disk {
     },
     rename: (from, to) => track(storeCall("disk.rename"), disk.rename(from, to)),
     freeBytes: () => track(storeCall("disk.freeBytes"), disk.freeBytes()),
+    otherBytes: () => disk.otherBytes(),
     staged: () => disk.staged(),
     reserve: trackedReserve(disk.reserve, track),
   };

@@ -7,6 +7,7 @@ import { relativeBlobPath } from "../../../nodes/platform/blobs/blob-directories
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { type } from "../../support/clients/cli-session.ts";
 import { expectStatus, locationOf } from "../../support/clients/registry-client.ts";
+import { expectUsageLikeDu, usageAt } from "../../support/clients/usage.ts";
 import { eventually } from "../../support/eventually.ts";
 import { applyPolicy } from "../../support/fixtures/lazy-policy.ts";
 import { digestOf, EMPTY, image, layer, noise } from "../../support/fixtures/oci-fixtures.ts";
@@ -80,6 +81,20 @@ describe("a node on S3", needs("seaweedfs"), () => {
   async function startAp(eu: ConfiguredNode): Promise<ConfiguredNode> {
     return await startConfiguredNode({ ...setUp().onDisk, node: "ap-1", region: "ap", join: [eu.peer] });
   }
+
+  test("reports the usage of its bucket apart from that of its disk", async () => {
+    const { onS3 } = setUp();
+    await using node = await startConfiguredNode(onS3);
+    const size = 6 * MIB;
+    const blob = layer("usage", size);
+    await node.client.pushManifest(REPO, "v1", image({ layers: [blob] }), [EMPTY, blob]);
+    await pulled(node, blob.digest);
+
+    await expect
+      .poll(async () => (await usageAt(node.registry)).nodes[0]?.stored)
+      .toMatchObject({ requiredBytes: size + EMPTY.bytes.length, cacheBytes: size, uploadBytes: 0, bucketBytes: size });
+    await expectUsageLikeDu(node.registry, onS3.data);
+  });
 
   test("in rescue mode neither moves files to the bucket nor quarantines a corrupt object", async () => {
     const [filled, unused] = [setUp(), setUp()];

@@ -72,11 +72,11 @@ export class FaultyPorts {
       checkpointBytesMin: 8_192,
       outdatedPercent: 0,
     });
-    const { stage, resume, rename, staged, freeBytes, ...files } = disk.ofProcess();
+    const { stage, resume, rename, staged, freeBytes, otherBytes, ...files } = disk.ofProcess();
     const staging = this.#wrap("StagingArea", { stage, resume, rename, staged, freeBytes });
     const local = {
       kv: this.#wrap("Kv", await world.run(opening)),
-      disk: { ...this.#wrap("BlobStore", files), ...staging, reserve },
+      disk: { ...this.#wrap("BlobStore", files), ...staging, reserve, otherBytes },
     };
     if (kind === "disk") return local;
     return {

@@ -1,0 +1,98 @@
+/**
+ * Counts what this node stores, with the mark phase of garbage collection. It counts on request, because the last cycle
+ * may be an hour old, and a node whose collection is off has none. It writes nothing, so it works on a full disk.
+ */
+import type { NodeUsageJson, StoredJson } from "../../../shared/api/usage.ts";
+import { InvariantError } from "../../../shared/invariant.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
+import { isCacheName } from "../../storage/blobs/staging-names.ts";
+import { findReferences } from "../../storage/gc/references.ts";
+import { storedBlobs } from "../../storage/gc/tables.ts";
+import { detach, waitAtMost } from "../runtime/deadline.ts";
+import { createTableScan, type GcDeps } from "./gc-deps.ts";
+import { isLazyCopy } from "./surplus.ts";
+
+/** After this long, a request gets the previous figures, and the count continues. */
+export const COUNT_WAIT_MS = 3_000;
+/** A count that takes longer is reused for a multiple of its duration, so that an open console keeps no node busy. */
+const QUICK_COUNT_MS = 500;
+const REUSE_FACTOR = 20;
+
+export class UsageCounter {
+  readonly #deps: GcDeps;
+  #last: NodeUsageJson = {};
+  #reuseUntilMs = Number.NEGATIVE_INFINITY;
+  #counting: Promise<NodeUsageJson> | undefined;
+
+  constructor(deps: GcDeps) {
+    this.#deps = deps;
+  }
+
+  async read(): Promise<NodeUsageJson> {
+    const { clock, timers } = this.#deps;
+    if (clock.monotonicMs() < this.#reuseUntilMs) return this.#last;
+    this.#counting ??= this.#count();
+    detach(this.#counting);
+    const counted = await waitAtMost(timers, COUNT_WAIT_MS, this.#counting);
+    return counted ?? { ...this.#last, note: "it is still counting" };
+  }
+
+  async #count(): Promise<NodeUsageJson> {
+    const { clock } = this.#deps;
+    const startedMs = clock.monotonicMs();
+    try {
+      this.#last = { stored: await countStored(this.#deps) };
+    } catch (cause) {
+      if (cause instanceof InvariantError) throw cause;
+      // Any account may read the note, and the cause may name a repository.
+      this.#deps.telemetry.log("warn", "could not count the stored bytes", { problem: messageOf(cause) });
+      this.#last = { ...this.#last, note: "its count failed; see its log" };
+    }
+    const tookMs = clock.monotonicMs() - startedMs;
+    if (tookMs > QUICK_COUNT_MS) this.#reuseUntilMs = clock.monotonicMs() + REUSE_FACTOR * tookMs;
+    this.#counting = undefined;
+    return this.#last;
+  }
+}
+
+async function countStored(deps: GcDeps): Promise<StoredJson> {
+  const { clock, config, disk, blobs, unnamed, directory, workers } = deps;
+  const at = new Date(clock.wallMs()).toISOString();
+  const tableScan = createTableScan(deps, workers.signal);
+  const { needed } = await findReferences(tableScan);
+  await unnamed.update();
+
+  const kinds = { requiredBytes: 0, cacheBytes: 0, trashBytes: 0, uploadBytes: 0, otherBytes: 0 };
+  const mayEvict = directory.peers().length > 0;
+  const kindOf = async (digest: Digest): Promise<keyof typeof kinds> => {
+    if (needed.has(digest) || (await isReferenced(deps, digest))) {
+      return mayEvict && (await isLazyCopy(deps, digest)) ? "cacheBytes" : "requiredBytes";
+    }
+    return unnamed.has(digest) ? "uploadBytes" : "trashBytes";
+  };
+  let [inlineBytes, blobStoreBytes] = [0, 0];
+  for await (const { digest, size, isInline } of storedBlobs(tableScan)) {
+    if (blobs.lost.has(digest)) continue;
+    kinds[await kindOf(digest)] += size;
+    if (isInline) inlineBytes += size;
+    else blobStoreBytes += size;
+  }
+  for (const { name, size } of await disk.staged()) kinds[isCacheName(name) ? "cacheBytes" : "uploadBytes"] += size;
+  // Inline blobs are in the files of the metadata, and have been counted above.
+  kinds.otherBytes = Math.max(0, (await disk.otherBytes()) - inlineBytes);
+
+  return {
+    at,
+    ...kinds,
+    totalBytes: Object.values(kinds).reduce((sum, bytes) => sum + bytes),
+    ...(config.storage.driver === "s3" ? { bucketBytes: blobStoreBytes } : {}),
+    freeBytes: await disk.freeBytes(),
+  };
+}
+
+/** Finds a manifest that was pushed after the mark phase, so that its blobs do not count as trash. */
+async function isReferenced({ placement }: GcDeps, blob: Digest): Promise<boolean> {
+  for await (const { digest } of placement.images.manifestsReferencing(blob)) if (digest !== blob) return true;
+  return false;
+}

@@ -1,0 +1,41 @@
+/** What the nodes store, and the largest repositories. */
+import { type Static, Type } from "typebox";
+import { count, flag, listOf, optionalText, text } from "./fields.ts";
+
+const StoredSchema = Type.Object({
+  at: text("When the count began."),
+  requiredBytes: count("Blobs that the policy keeps on this node."),
+  cacheBytes: count("Copies that the node may evict, and the disk cache of a node on S3."),
+  trashBytes: count("Blobs that no image needs, in the grace period or in the trash."),
+  uploadBytes: count("Unfinished pushes and transfers."),
+  otherBytes: count("The rest of the data directory, mostly metadata and the disk reserve."),
+  totalBytes: count("The sum of the five kinds."),
+  bucketBytes: Type.Optional(count("On S3, the part of the total that is in the bucket.")),
+  freeBytes: count("Free space on the disk."),
+});
+export type StoredJson = Static<typeof StoredSchema>;
+
+export const NodeUsageSchema = Type.Object({
+  stored: Type.Optional(StoredSchema),
+  note: optionalText("Why `stored` is missing, or is from an earlier count."),
+});
+export type NodeUsageJson = Static<typeof NodeUsageSchema>;
+
+const UsageSchema = Type.Object({
+  nodes: listOf(Type.Object({ node: Type.String(), ...NodeUsageSchema.properties }), "Every member, by name."),
+  repositories: listOf(
+    Type.Object({
+      name: Type.String(),
+      sizeBytes: count("Its manifests and their blobs, each digest once, wherever they are stored."),
+      untaggedBytes: count("The part that no tagged image needs."),
+      at: text("When these sizes were last known to be current."),
+    }),
+    "The ten largest that the caller may pull.",
+  ),
+  isCounting: flag("Some repositories have no size yet, so the list may change. Retry later."),
+});
+export type UsageJson = Static<typeof UsageSchema>;
+
+export const USAGE_API = {
+  get: { method: "GET", path: "/usage", response: UsageSchema },
+} as const;

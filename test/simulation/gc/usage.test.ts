@@ -1,0 +1,66 @@
+import { expect, test } from "vitest";
+import type { Disk } from "../../../nodes/ports/disk.ts";
+import { SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
+
+async function usageOf(cluster: SimCluster) {
+  return await cluster.at("eu-1").run(async ({ collectEverywhere }) => await collectEverywhere.usage(SIGNAL));
+}
+
+async function startWith(otherBytes: Disk["otherBytes"]): Promise<SimCluster> {
+  const cluster = SimCluster.unstarted(["eu-1"]);
+  const eu = cluster.at("eu-1");
+  await eu.start({ ports: { disk: { ...eu.disk.ofProcess(), otherBytes } } });
+  await eu.push("app", Buffer.alloc(1_000));
+  return cluster;
+}
+
+test.each([true, false])("usage tells the kinds of bytes apart before any cycle (collection: %s)", async (enabled) => {
+  const cluster = await SimCluster.start(["eu-1", "us-1"], { config: { gc: { enabled } } });
+  await cluster.apply({ replication: [{ match: "**", minRegions: 1 }] });
+  const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+  await eu.push("app", Buffer.alloc(1_000), Buffer.alloc(20_000));
+  await us.pull("app", Buffer.alloc(20_000));
+  await eu.deleteManifest("old", await eu.push("old", Buffer.alloc(1_000), Buffer.alloc(300)));
+  await eu.upload("app", Buffer.alloc(40));
+  await cluster.world.runFor(1_000);
+
+  expect(await usageOf(cluster)).toMatchObject([
+    { node: "eu-1", stored: { requiredBytes: 21_000, cacheBytes: 0, trashBytes: 300, uploadBytes: 40 } },
+    { node: "us-1", stored: { requiredBytes: 0, cacheBytes: 20_000, trashBytes: 0, uploadBytes: 0 } },
+  ]);
+});
+
+test("a member that is too old or unreachable is listed with the reason, and without figures", async () => {
+  const cluster = await SimCluster.start(["eu-1", "us-1", "ap-1"]);
+  await cluster.at("us-1").stop();
+  await cluster.at("us-1").start({ tunables: { protocol: { min: 1, max: 5 } } });
+  await cluster.world.runFor(10_000);
+  cluster.isolate(cluster.at("ap-1"));
+
+  expect(await usageOf(cluster)).toEqual([
+    { node: "ap-1", note: "it did not answer" },
+    { node: "eu-1", stored: expect.objectContaining({ requiredBytes: 0 }) },
+    { node: "us-1", note: "its release is too old to report its usage" },
+  ]);
+});
+
+test("a slow count goes on in the background, and is reused for a while with its own time", async () => {
+  const measured = Promise.withResolvers<number>();
+  const cluster = await startWith(async () => await measured.promise);
+
+  expect(await usageOf(cluster)).toEqual([{ node: "eu-1", note: "it is still counting" }]);
+  measured.resolve(0);
+  const first = await usageOf(cluster);
+  await cluster.at("eu-1").push("app", Buffer.alloc(500));
+
+  expect(first).toMatchObject([{ stored: { requiredBytes: 1_000 } }]);
+  expect(await usageOf(cluster)).toEqual(first);
+  await cluster.world.runFor(70_000);
+  expect(await usageOf(cluster)).toMatchObject([{ stored: { requiredBytes: 1_500 } }]);
+});
+
+test("a count that fails says so", async () => {
+  const cluster = await startWith(async () => await Promise.reject(new Error("EIO")));
+
+  expect(await usageOf(cluster)).toEqual([{ node: "eu-1", note: "its count failed; see its log" }]);
+});
