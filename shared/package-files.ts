@@ -11,6 +11,7 @@ export const START_FILE: URL = packageFile("nodes/bundle/start.mjs");
 
 /** Each worker thread is an entry point of the bundle. */
 export const THREAD_SOURCES = {
+  "delta-thread": "nodes/platform/deltas/delta-thread.ts",
   "password-thread": "nodes/http/auth/password-thread.ts",
   "send-thread": "nodes/platform/sendfile/send-thread.ts",
   "tls-thread": "nodes/http/tls/tls-thread.ts",

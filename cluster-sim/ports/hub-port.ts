@@ -1,6 +1,8 @@
 /** The `Upstreams` port of an edge whose hub is simulated too. Each call runs the operation behind its HTTP route. */
 import type { Node } from "../../nodes/node.ts";
 import type {
+  DeltaPair,
+  DeltaRead,
   UpstreamBlobRead,
   UpstreamChange,
   UpstreamEvent,
@@ -12,6 +14,7 @@ import type {
 import type { Operations } from "../../nodes/wiring/operations.ts";
 import type { EdgeReport } from "../../shared/api/edges.ts";
 import type { EventJson } from "../../shared/api/events.ts";
+import type { Caller } from "../../shared/auth/caller.ts";
 import { UpstreamError } from "../../shared/cluster/upstream-error.ts";
 import { wallMsOf } from "../../shared/crdt/hlc.ts";
 import { isJsonObject } from "../../shared/encoding/json.ts";
@@ -25,6 +28,16 @@ const CHUNK_BYTES = 64 * 1024;
 const PAGE = { after: undefined, limit: PAGE_ENTRIES_MAX };
 const EVENT_TYPES = new Set(["image.pushed", "image.deleted", "tag.moved", "scan.finished"]);
 const INSPECTING = { isInspecting: true, askUpstream: "never" } as const;
+
+const PULLER: Caller = {
+  name: "edge",
+  isAuthenticated: () => true,
+  isClusterAdmin: () => false,
+  hasAdminAccount: () => false,
+  may: (permission) => permission === "pull",
+  mayList: () => true,
+  requireScope: () => undefined,
+};
 
 type AnswerTo<Call extends keyof Upstreams> = Awaited<ReturnType<Upstreams[Call]>>;
 
@@ -100,6 +113,24 @@ export class HubPort implements Upstreams {
     return this.#read("readRange", source, read, signal);
   }
 
+  async deltaStatus(
+    { remote }: UpstreamSource,
+    pair: DeltaPair,
+    signal: AbortSignal,
+  ): Promise<AnswerTo<"deltaStatus">> {
+    const ask = async ({ serveDeltas }: Operations) => await serveDeltas.status(remote, pair, PULLER);
+    return (
+      (await this.#ask({ call: "deltaStatus", remote, name: pair.layer }, signal, ask)) ?? { state: "unavailable" }
+    );
+  }
+
+  readDelta({ remote }: UpstreamSource, read: DeltaRead, signal: AbortSignal): AsyncIterable<Uint8Array> {
+    return this.#send({ call: "readDelta", remote, name: read.layer }, signal, async function* body({ operations }) {
+      const file = await operations.serveDeltas.open(remote, read, PULLER);
+      yield* inChunks(file.read({ start: read.offset, end: file.size() }));
+    });
+  }
+
   async tags({ remote }: UpstreamSource, signal: AbortSignal): Promise<AnswerTo<"tags">> {
     const list = async ({ listTags }: Operations) => await listTags(remote, PAGE);
     return (await this.#ask({ call: "tags", remote }, signal, list))?.entries;
@@ -150,11 +181,7 @@ export class HubPort implements Upstreams {
         if (call === "readRange" && blob.source !== "local") {
           throw new UpstreamError("missing", "it is stored elsewhere");
         }
-        for await (const chunk of blob.read(span, open)) {
-          for (let at = 0; at < chunk.length; at += CHUNK_BYTES) {
-            yield Buffer.from(chunk.subarray(at, at + CHUNK_BYTES));
-          }
-        }
+        yield* inChunks(blob.read(span, open));
       } finally {
         await blob.close();
       }
@@ -190,6 +217,12 @@ export class HubPort implements Upstreams {
     } finally {
       if (this.#hasCrashed()) await Promise.withResolvers<never>().promise;
     }
+  }
+}
+
+async function* inChunks(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  for await (const chunk of chunks) {
+    for (let at = 0; at < chunk.length; at += CHUNK_BYTES) yield Buffer.from(chunk.subarray(at, at + CHUNK_BYTES));
   }
 }
 

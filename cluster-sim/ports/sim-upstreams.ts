@@ -300,6 +300,10 @@ export class SimUpstreams {
         stream(this.at(url).send({ node, call: "readBlob", remote, name: read.digest }, read, signal)),
       readRange: ({ url, remote }, read, signal) =>
         stream(this.at(url).sendRange({ node, call: "readRange", remote, name: read.digest }, read, process, signal)),
+      deltaStatus: async () => ({ state: "unavailable" }),
+      readDelta: () => {
+        throw new UpstreamError("missing", "it computes no deltas");
+      },
       tags: async (source, signal, onProgress) => {
         const upstream = this.at(source.url);
         const all = (await ask(source, "tags", "", signal))?.tags.keys().toArray();

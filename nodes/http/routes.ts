@@ -8,6 +8,7 @@ import { CATALOG_ROUTE } from "./api/catalog.ts";
 import { CLUSTER_ROUTES } from "./api/cluster.ts";
 import { COPIES_ROUTES } from "./api/copies.ts";
 import { DELETED_ROUTES } from "./api/deleted.ts";
+import { DELTA_ROUTES } from "./api/deltas.ts";
 import { EDGE_ROUTES } from "./api/edges.ts";
 import { EVENTS_ROUTE } from "./api/events.ts";
 import { FRESHNESS_ROUTE } from "./api/freshness.ts";
@@ -48,6 +49,7 @@ export const ROUTES: readonly Route[] = [
   UPSTREAMS_ROUTE,
   ...SYNC_ROUTES,
   ...EDGE_ROUTES,
+  ...DELTA_ROUTES,
   ...REPLICATION_ROUTES,
   ...REPOSITORY_ROUTES,
   ...SCAN_ROUTES,

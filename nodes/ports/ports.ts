@@ -2,6 +2,7 @@ import type { CertificateJson } from "../../shared/api/cluster.ts";
 import type { AskRegistry } from "./ask-registry.ts";
 import type { BlobStore } from "./blob-store.ts";
 import type { Clock } from "./clock.ts";
+import type { DeltaCodec } from "./delta-codec.ts";
 import type { Disk } from "./disk.ts";
 import type { DiskCache } from "./disk-cache.ts";
 import type { ExportTargets } from "./export-targets.ts";
@@ -48,5 +49,7 @@ export type Ports = {
   readonly upstreams?: Upstreams | undefined;
   /** Needed only if the policy has exports. */
   readonly exportTargets?: ExportTargets | undefined;
+  /** Without it, deltas are computed on the calling thread. */
+  readonly deltaCodec?: DeltaCodec | undefined;
   readonly telemetry: Telemetry;
 };

@@ -54,6 +54,16 @@ export type UpstreamRangeRead = Omit<UpstreamBlobRead, "offset"> & {
   readonly connection?: number;
 };
 
+/** The delta that turns `base` into `layer`. */
+export type DeltaPair = { readonly layer: Digest; readonly base: Digest };
+
+/** `digest` is that of the delta itself. See `shared/api/deltas.ts` for the states. */
+export type DeltaStatus =
+  | { readonly state: "pending" | "unsuitable" | "unavailable" }
+  | { readonly state: "ready"; readonly digest: Digest; readonly size: number };
+
+export type DeltaRead = DeltaPair & { readonly digest: Digest; readonly offset: number };
+
 export type RateLimit = { readonly limit: number | undefined; readonly remaining: number };
 
 /**
@@ -92,6 +102,10 @@ export type Upstreams = {
     read: UpstreamRangeRead,
     signal: AbortSignal,
   ) => AsyncIterable<Uint8Array>;
+  /** Makes the hub compute the delta, without waiting for that. An older hub's state is `unavailable`. */
+  readonly deltaStatus: (source: UpstreamSource, pair: DeltaPair, signal: AbortSignal) => Promise<DeltaStatus>;
+  /** Reads to the end in one request, unverified. Fails as `missing` unless the responding node has that delta. */
+  readonly readDelta: (source: UpstreamSource, read: DeltaRead, signal: AbortSignal) => AsyncIterable<Uint8Array>;
   readonly digests: (source: UpstreamSource, signal: AbortSignal) => Promise<UpstreamDigests | undefined>;
   /** The version at which the tag or manifest was deleted, if the answering node has recorded one. */
   readonly tombstone: (

@@ -19,6 +19,7 @@ import { type HttpDeps, startHttp } from "../http/server/server.ts";
 import { createNode, type Node, type RunConfig } from "../node.ts";
 import { type DataDirectory, openDataDirectory } from "../platform/data-directory/data-directory.ts";
 import { type OpenedBlobStore, openBlobStore } from "../platform/data-directory/open-blob-store.ts";
+import { threadedDeltaCodec } from "../platform/deltas/threaded-codec.ts";
 import { DataDirectoryError } from "../platform/files/data-directory-error.ts";
 import { watchMetadata } from "../platform/level/watch-metadata.ts";
 import { type WatchTablesDeps, watchTables } from "../platform/level/watch-tables.ts";
@@ -168,6 +169,7 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
     sendWebhook: await openWebhooks(config, telemetry),
     scanner: config.scanner && (await Trivy.open(config.scanner.trivy, config.data, telemetry)),
     upstreams,
+    deltaCodec: threadedDeltaCodec,
     exportTargets,
     peers: hasPeers(config) ? grpc.peers : NO_PEERS,
     askRegistry,

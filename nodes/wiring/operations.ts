@@ -41,6 +41,7 @@ import { AwaitFreshness } from "../registry/consistency/await-freshness.ts";
 import { awaitReplication } from "../registry/consistency/await-replication.ts";
 import { awaitVersion } from "../registry/consistency/await-version.ts";
 import { findNodesAhead } from "../registry/consistency/nodes-ahead.ts";
+import { ServeDeltas } from "../registry/deltas/serve-deltas.ts";
 import { acceptEdgeReport } from "../registry/edges/accept-edge-report.ts";
 import { ManageEdges } from "../registry/edges/manage-edges.ts";
 import { waitForEdges } from "../registry/edges/wait-for-edges.ts";
@@ -130,6 +131,7 @@ export function createOperations(parts: Parts) {
 
     headBlob: new HeadBlob({ cachedBlobs, reader, held, blobs, pushes, policy, residency, askPeers }),
     pullBlob,
+    serveDeltas: new ServeDeltas({ reader, policy, residency, gate: pullGate, deltaCache: parts.deltaCache, isRescue }),
     pushBlob: bind(pushBlob, { uploads }),
     mountBlob: bind(mountBlob, { ...storage, policy, residency, gate, pushes, quotas, askPeers, ...parts.earlyCopy }),
     uploads,

@@ -2,6 +2,7 @@
 
 import { MEMBER_KEYS } from "../../shared/auth/enrollment.ts";
 import { bind } from "../../shared/bind.ts";
+import { DELTA_LAYER_BYTES_MIN } from "../../shared/cluster/delta-job.ts";
 import { CA_KEY_FEATURE, INVITED_FEATURE, READ_ONLY_FEATURE } from "../../shared/cluster/member.ts";
 import type { NodeConfig } from "../../shared/config/config.ts";
 import { hubRule } from "../../shared/config/sections/edge.ts";
@@ -72,6 +73,7 @@ import { UpstreamAccess } from "../cluster/upstreams/upstream-access.ts";
 import type { NodeInfo } from "../ports/peers.ts";
 import type { Pki } from "../ports/pki.ts";
 import type { Ports } from "../ports/ports.ts";
+import { runDeltaJob } from "../protocol/delta/codec.ts";
 import { OperationOutcomes } from "../protocol/outcomes.ts";
 import type { Rate } from "../protocol/token-bucket.ts";
 import { AddWinsRepair } from "../registry/add-wins/add-wins-repair.ts";
@@ -80,6 +82,9 @@ import { allowedUploads } from "../registry/blobs/allowed-uploads.ts";
 import { pushBlob } from "../registry/blobs/push-blob.ts";
 import { Invitations } from "../registry/cluster/invitations.ts";
 import { AskPeers } from "../registry/consistency/ask-peers.ts";
+import { DeltaCache } from "../registry/deltas/delta-cache.ts";
+import { DeltaCopies } from "../registry/deltas/delta-copies.ts";
+import { DeltaJobs } from "../registry/deltas/delta-jobs.ts";
 import { EdgeReporter } from "../registry/edges/edge-reporter.ts";
 import { FetchAhead } from "../registry/fetch-ahead/fetch-ahead.ts";
 import { Follow } from "../registry/follow/follow.ts";
@@ -116,6 +121,7 @@ export type Tunables = Pick<MetadataDeps, "opLogOpsMax" | "read"> & {
   readonly evictionWindow?: number;
   readonly windowScans?: number;
   readonly versionWaitMsMax?: number;
+  readonly deltaLayerBytesMin?: number;
   readonly followThreshold?: StreamThreshold;
   /** Makes a new data directory count as one from a release without policies. */
   readonly isUpgraded?: boolean;
@@ -127,7 +133,8 @@ export type Parts = Awaited<ReturnType<typeof openParts>>;
 
 export async function openParts(config: RunConfig, advertise: Advertised, ports: Ports, tunables: Tunables) {
   const storageParts = await openStorage(config, ports, tunables);
-  return await openEdges(await openRegistry(await openCluster(await openReplication(storageParts, advertise))));
+  const clusterParts = await openCluster(await openReplication(storageParts, advertise));
+  return await openEdges(await openRegistry(withDeltas(clusterParts)));
 }
 
 /** Opens the storage, recovering every write that was acknowledged before the restart. */
@@ -319,9 +326,19 @@ async function openEnrollment(lower: Awaited<ReturnType<typeof openReplication>>
   return { memberKeys, renewal, health, certificates, invitations: new Invitations(deps) };
 }
 
+/** Builds both ends of layer deltas: any node may be a hub, also an edge. */
+function withDeltas(lower: Awaited<ReturnType<typeof openCluster>>) {
+  const { config, ports, tunables, core, transfers, upstreamAccess } = lower;
+  const deltaJobs = new DeltaJobs({ ...core, codec: ports.deltaCodec ?? runDeltaJob });
+  const deps = { ...core, ...transfers, upstreamAccess, deltaJobs };
+  const layerBytesMin = tunables.deltaLayerBytesMin ?? DELTA_LAYER_BYTES_MIN;
+  const deltaCopies = config.follow?.deltas === true ? new DeltaCopies({ ...deps, layerBytesMin }) : undefined;
+  return { ...lower, deltaCache: new DeltaCache(deps), deltaCopies };
+}
+
 /** Builds policy enforcement (quotas, security), garbage collection, upstream caching and status reporting. */
-async function openRegistry(lower: Awaited<ReturnType<typeof openCluster>>) {
-  const { config, ports, tunables, runtime, storage, members, policy, core, ownInfo } = lower;
+async function openRegistry(lower: ReturnType<typeof withDeltas>) {
+  const { config, ports, tunables, runtime, storage, members, policy, core, ownInfo, deltaCache, deltaCopies } = lower;
   const { newNode, replicate, watchDisk, fetchContent, probeMiss, pushes, upstreamAccess } = lower;
   const { feed, transfers, placement, impairments, watchOutcomes, retention, events, sync, pulls } = lower;
   const { metadata, blobs, uploads, unnamed } = storage;
@@ -329,7 +346,8 @@ async function openRegistry(lower: Awaited<ReturnType<typeof openCluster>>) {
   const { windowScans, evictionWindow, followThreshold } = tunables;
 
   const removeAbandoned: Collector["removeAbandoned"] = async (...args) => await gc.removeAbandoned(...args);
-  const unfinished = new UnfinishedUploads({ ...core, fetchBlob, pushes, watchDisk, placement, removeAbandoned });
+  const reclaimers = { fetchBlob, deltaCache, removeAbandoned };
+  const unfinished = new UnfinishedUploads({ ...core, ...reclaimers, pushes, watchDisk, placement });
   const quotas = await Quotas.open({ ...runtime, ...storage, policy, feed, unfinished });
   const scanUploads = allowedUploads(uploads, { names: residency, unnamed });
   const scanDeps = { windowScans, scanner: ports.scanner, pushBlob: bind(pushBlob, { uploads: scanUploads }) };
@@ -359,7 +377,7 @@ async function openRegistry(lower: Awaited<ReturnType<typeof openCluster>>) {
   const gc: Collector = new Collector({ ...core, ...blobUsers, config, feed, evictionWindow });
   const cacheDeps = { ...core, ...transfers, quotas, signatures, upstreamAccess, probeMiss };
   const hubUpstreams = await HubUpstreams.open(cacheDeps, policy.current().upstreams);
-  const follow = new Follow({ ...cacheDeps, hubUpstreams, watchDisk, startCatchUp: lower.startCatchUp });
+  const follow = new Follow({ ...cacheDeps, hubUpstreams, deltaCopies, watchDisk, startCatchUp: lower.startCatchUp });
   sync.add(follow);
   const isEdgeOnDisk = config.follow !== undefined && ports.blobStore?.isRemote !== true && !lower.isRescue;
   const upstreamCache = new UpstreamCache({ ...cacheDeps, gate });

@@ -15,5 +15,15 @@ export const SYNC_METRICS = {
     ["state"],
   ),
   meridian_edge_last_contact_seconds: gauge("Time since the edge last reported to any node of this hub.", ["edge"]),
+  meridian_deltas_computed_total: counter(
+    "Deltas that this hub was asked to compute: ready, unsuitable or unavailable.",
+    ["result"],
+  ),
+  meridian_delta_copies_total: counter("Layers for which this edge tried a delta: rebuilt, none or failed.", [
+    "result",
+  ]),
+  meridian_delta_saved_bytes_total: counter(
+    "Bytes of the layers that this edge has rebuilt, less those of their deltas.",
+  ),
   meridian_edge_reports_total: counter("Reports of edges that this node has accepted."),
 } as const satisfies MetricTable;

@@ -239,13 +239,14 @@ export class FetchBlob {
     }
   }
 
+  /** Like `isFetching`, but includes verifications at an upstream, and transfers that are ending. */
+  isTransferring(digest: Digest): boolean {
+    return this.#batches.has(digest) || this.#unfinished.values().some(({ wanted }) => wanted.digest === digest);
+  }
+
   /** Reports whether a transfer of the blob is running, or has left bytes to resume from. */
   hasPartOf(digest: Digest): boolean {
-    return (
-      this.#batches.has(digest) ||
-      this.partials.has(digest) ||
-      this.#unfinished.values().some(({ wanted }) => wanted.digest === digest)
-    );
+    return this.partials.has(digest) || this.isTransferring(digest);
   }
 
   /** Ends the transfers of a purged or region-banned blob and their readers, and removes what has arrived. */

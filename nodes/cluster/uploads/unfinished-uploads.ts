@@ -31,6 +31,7 @@ export type UnfinishedUploadsDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly uploads: Pick<Uploads, "unfinished" | "discardAbandoned">;
   readonly unnamed: UnnamedBlobs;
   readonly fetchBlob: Pick<FetchBlob, "partials">;
+  readonly deltaCache: { readonly bytes: number; readonly reclaim: () => Promise<boolean> };
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly pushes: Pick<ActivePushes, "repositoriesAt">;
   readonly watchDisk: Pick<WatchDisk, "shortage">;
@@ -116,9 +117,10 @@ export class UnfinishedUploads {
 
   /** Returns an upper bound on the bytes that `#reclaim` can free. */
   async #reclaimableBytes(): Promise<number> {
-    const { uploads, fetchBlob } = this.#deps;
+    const { uploads, fetchBlob, deltaCache } = this.#deps;
     const outOfSpace = uploads.unfinished().filter(({ isOutOfSpace, isAbandoned }) => isOutOfSpace && !isAbandoned);
-    return (await this.total()).abandonedBytes + totalSize(outOfSpace) + fetchBlob.partials.reclaimableBytes();
+    const { abandonedBytes } = await this.total();
+    return abandonedBytes + totalSize(outOfSpace) + fetchBlob.partials.reclaimableBytes() + deltaCache.bytes;
   }
 
   async #reclaimSingleFlight(neededBytes: number): Promise<boolean> {
@@ -132,6 +134,7 @@ export class UnfinishedUploads {
   async #reclaim(neededBytes: number): Promise<boolean> {
     const { metadata, uploads, fetchBlob, unnamed, timers, workers } = this.#deps;
     if (metadata.fenceReason() !== undefined) return false;
+    if (await this.#deps.deltaCache.reclaim()) return true;
     const sessions = uploads.unfinished();
     if ((await uploads.discardAbandoned(sessions.filter(({ isAbandoned }) => isAbandoned))).length > 0) return true;
     // An out-of-space session may still be retried, so discard it only if that lets another upload succeed.

@@ -26,6 +26,9 @@ import {
 import type { Ports } from "../../ports/ports.ts";
 import type { RelayedQuery, UpstreamQuery, UpstreamResult } from "../../ports/upstream-questions.ts";
 import type {
+  DeltaPair,
+  DeltaRead,
+  DeltaStatus,
   UpstreamBlobRead,
   UpstreamDigests,
   UpstreamEvent,
@@ -201,6 +204,20 @@ export class UpstreamAccess {
       yield chunk;
     }
     this.#backoff.succeeded(call);
+  }
+
+  /** Handles failures as `readRange` does, and so does `readDelta`. */
+  async deltaStatus(from: UpstreamRepository, pair: DeltaPair, signal: AbortSignal): Promise<DeltaStatus> {
+    const { port, source } = this.#prepareCall(from, { method: "readBlob", item: pair.layer });
+    return await port.deltaStatus(source, pair, signal);
+  }
+
+  async *readDelta(from: UpstreamRepository, read: DeltaRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    const { port, source } = this.#prepareCall(from, { method: "readBlob", item: read.layer });
+    for await (const chunk of port.readDelta(source, read, signal)) {
+      this.counters.noteFetched(from.rule, chunk.length);
+      yield chunk;
+    }
   }
 
   noteManifest(rule: UpstreamRule, result: ManifestResult): void {

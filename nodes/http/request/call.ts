@@ -3,7 +3,7 @@ import type { FastifySchema } from "fastify";
 import type { AccessKind } from "../../../shared/api/access.ts";
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 import type { FairQueue } from "../../../shared/collections/fair-queue.ts";
-import { type HostPort } from "../../../shared/host-port.ts";
+import type { HostPort } from "../../../shared/host-port.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
 import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";

@@ -12,6 +12,9 @@ import type { JsonObject } from "../../../shared/encoding/json.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { isTag, type Reference, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import type {
+  DeltaPair,
+  DeltaRead,
+  DeltaStatus,
   RateLimit,
   UpstreamBlobRead,
   UpstreamDigests,
@@ -92,6 +95,19 @@ export class HttpUpstreams implements Upstreams {
   async *readRange(source: UpstreamSource, read: UpstreamRangeRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     try {
       yield* readStoredRange(this.#client(source), source.remote, read, signal);
+    } catch (cause) {
+      throw upstreamFailure(cause, new URL(source.url).host);
+    }
+  }
+
+  async deltaStatus(source: UpstreamSource, pair: DeltaPair, signal: AbortSignal): Promise<DeltaStatus> {
+    const asking = this.#api(source.url, source.remote).deltaStatus(source.remote, pair, signal);
+    return (await withUpstreamErrors(source, asking)) ?? { state: "unavailable" };
+  }
+
+  async *readDelta(source: UpstreamSource, read: DeltaRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    try {
+      yield* this.#api(source.url, source.remote).readDelta(source.remote, read, signal);
     } catch (cause) {
       throw upstreamFailure(cause, new URL(source.url).host);
     }

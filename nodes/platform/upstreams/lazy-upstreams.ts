@@ -21,6 +21,10 @@ export function lazyUpstreams(options: HttpUpstreamsOptions): ClosableUpstreams 
     async *readRange(...args) {
       yield* (await load()).readRange(...args);
     },
+    deltaStatus: async (...args) => await (await load()).deltaStatus(...args),
+    async *readDelta(...args) {
+      yield* (await load()).readDelta(...args);
+    },
     tags: async (...args) => await (await load()).tags(...args),
     referrers: async (...args) => await (await load()).referrers(...args),
     catalog: async (...args) => await (await load()).catalog(...args),

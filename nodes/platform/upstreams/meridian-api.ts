@@ -4,6 +4,7 @@ import { createParser } from "eventsource-parser";
 import { parseEdgeReceipt } from "../../../shared/api/edge-records.ts";
 import { EDGE_REPORT_BYTES_MAX, EDGES_API, type EdgeReceipt, type EdgeReport } from "../../../shared/api/edges.ts";
 import { API_PREFIX, pathOf } from "../../../shared/api/endpoint.ts";
+import { DELTA_FORMAT } from "../../../shared/cluster/delta-job.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { HubUpstream } from "../../../shared/crdt/hub-upstreams.ts";
 import { isListedVersion, type ListedVersion } from "../../../shared/crdt/listed-version.ts";
@@ -13,6 +14,9 @@ import { PAGE_ENTRIES_MAX } from "../../../shared/limits.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { isRepositoryName, isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import type {
+  DeltaPair,
+  DeltaRead,
+  DeltaStatus,
   ListedManifest,
   UpstreamChange,
   UpstreamDigests,
@@ -124,6 +128,23 @@ export class MeridianApi {
     const receipt = parseEdgeReceipt(new TextDecoder().decode(await response.bytes(EDGE_REPORT_BYTES_MAX)));
     if (receipt !== undefined) return receipt;
     throw new UpstreamError("invalid", "its answer to the report cannot be read");
+  }
+
+  async deltaStatus(repo: RepositoryName, { layer, base }: DeltaPair, signal: AbortSignal): Promise<DeltaStatus> {
+    const path = `/repositories/${repo}/delta?layer=${layer}&base=${base}&format=${DELTA_FORMAT}`;
+    const { state, digest, size } = (await this.#read(path, signal, {})) ?? {};
+    if (state === "pending" || state === "unsuitable") return { state };
+    const isSize = typeof size === "number" && Number.isSafeInteger(size) && size > 0;
+    return state === "ready" && isDigestText(digest) && isSize ? { state, digest, size } : { state: "unavailable" };
+  }
+
+  async *readDelta(repo: RepositoryName, read: DeltaRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    const query = `layer=${read.layer}&base=${read.base}&digest=${read.digest}&offset=${read.offset}`;
+    const url = new URL(`${API_PREFIX}/repositories/${repo}/delta-content?${query}`, this.#base);
+    const request = { method: "GET", url } as const;
+    const response = await this.#sender.send(request, signal);
+    if (response.status !== 200) throw await failureOf(request, response);
+    yield* response.body;
   }
 
   /** The fallback for release 0.2.0, which has no `digests` endpoint. */

@@ -7,15 +7,19 @@ import { backoffMs } from "../../../shared/backoff.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { singleFlight } from "../../../shared/collections/single-flight.ts";
+import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
+import { isHub } from "../../../shared/policy/sections/upstreams.ts";
 import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
 import { endDeferral, markPlatform } from "../../cluster/placement/mark-platform.ts";
 import type { FetchBlob } from "../../cluster/transfer/fetch-blob.ts";
+import type { DeltaCopies } from "../deltas/delta-copies.ts";
 import type { CachedManifestsDeps } from "../upstreams/cached-manifests.ts";
 import { fetchManifest } from "../upstreams/fetch-manifest.ts";
 import { expectWritable, type FetchedManifest, storeManifest } from "../upstreams/store-manifest.ts";
+import { type DeltaBases, gzipLayersOf } from "./delta-bases.ts";
 import { blobsOf, type Selection, walkManifests } from "./image-parts.ts";
 import { CancelledError } from "./job-queue.ts";
 import { type FollowedRepository, withUpstreamTimeout } from "./listing.ts";
@@ -25,13 +29,17 @@ const CONCURRENCY = 4;
 const REFUSALS_MAX = 10_000;
 const REFUSAL_BACKOFF = { firstMs: 60_000, maxMs: 6 * 3_600_000 };
 
-export type ImageCopierDeps = CachedManifestsDeps & { readonly fetchBlob: Pick<FetchBlob, "cancel"> };
+export type ImageCopierDeps = CachedManifestsDeps & {
+  readonly fetchBlob: Pick<FetchBlob, "cancel">;
+  readonly deltaCopies: DeltaCopies | undefined;
+};
 
 export type CopyContext = {
   readonly from: FollowedRepository;
   /** Set by `sync run`: ignores the backoff after earlier failures. */
   readonly isForced: boolean;
   readonly signal: AbortSignal;
+  readonly deltaBases?: DeltaBases;
 };
 
 type Refusal = {
@@ -58,11 +66,12 @@ export class ImageCopier {
     const { repo } = copy.from;
     const [, ...children] = await walkManifests(image, async (digest) => {
       const { manifest, absent } = await this.#copyManifest(copy, digest, digest === image.digest);
-      await forEachConcurrently(
-        blobsOf(manifest, absent),
-        CONCURRENCY,
-        async (blob) => await this.#copyBlob(copy, blob),
-      );
+      const gzipLayers = new Map(gzipLayersOf(manifest).map((layer) => [layer.digest, layer]));
+      await forEachConcurrently(blobsOf(manifest, absent), CONCURRENCY, async (blob) => {
+        const layer = gzipLayers.get(blob);
+        if (layer !== undefined) await this.#tryDelta(copy, digest, layer);
+        await this.#copyBlob(copy, blob);
+      });
       return manifest;
     });
     // Mark the platforms as in use only after all are copied: an index counts as replicated once those in use are.
@@ -82,6 +91,21 @@ export class ImageCopier {
     const fetched = await this.#copyManifest(copy, digest, false);
     await storeManifest(this.#deps, copy.from, fetched, { tag, localDigest, wasHeld, isFollowed: true });
     return (await read()) === digest;
+  }
+
+  async #tryDelta(
+    { from, deltaBases, signal }: CopyContext,
+    manifest: Digest,
+    layer: SupportedDescriptor,
+  ): Promise<void> {
+    const { deltaCopies, upstreamAccess } = this.#deps;
+    if (deltaCopies === undefined || deltaBases === undefined || layer.size < deltaCopies.layerBytesMin) return;
+    if (!isHub(from.rule) || !upstreamAccess.isMeridian(from.rule)) return;
+    const head = async (limit: AbortSignal) =>
+      await upstreamAccess.resolve(from, { kind: "digest", digest: manifest }, limit);
+    const expectHubReachable = async () => await withUpstreamTimeout(this.#deps, head, signal);
+    const findBases = async () => await deltaBases.find(manifest, layer);
+    await deltaCopies.tryCopy({ from, layer, findBases, expectHubReachable }, signal);
   }
 
   async #copyBlob({ from: { repo }, isForced, signal }: CopyContext, digest: Digest): Promise<void> {

@@ -16,6 +16,7 @@ import { OutOfSpaceError } from "../../storage/writer/disk-full.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import { locationOfReferrers, lookupsFromTags, recordLookups } from "../upstreams/absent-attachments.ts";
 import type { Attachment, Comparison } from "./comparison.ts";
+import { DeltaBases } from "./delta-bases.ts";
 import type { CopyContext, ImageCopier, ImageCopierDeps } from "./image-copier.ts";
 import { type ImagePartsDeps, manifestsIfComplete, type Selection } from "./image-parts.ts";
 import type { Job, JobQueue, Priority } from "./job-queue.ts";
@@ -217,10 +218,9 @@ export class WantedImage implements Job {
     const wasStored = (await deps.metadata.reader.manifest(copy.from.repo, digest)) !== undefined;
     const wasComplete = this.hasArrived;
     if (this.tags.length === 0 && !wasComplete) await this.#expectSpaceForUntagged();
-    const parts = await this.#copyAndCheck(copy, {
-      digest,
-      platforms: this.#assignment.comparison.scope.rule.platforms,
-    });
+    const { scope } = this.#assignment.comparison;
+    const deltaBases = new DeltaBases(deps, scope, { digest, tags: this.tags });
+    const parts = await this.#copyAndCheck({ ...copy, deltaBases }, { digest, platforms: scope.rule.platforms });
 
     // CI pipelines sign after they push, so attachments come from the latest listing.
     const { comparison, tags } = this.#assignment;

@@ -12,6 +12,7 @@ import type { BlobState } from "./blob-state.ts";
 export type RemovalCheck = (transaction: Transaction) => Promise<boolean>;
 
 export class BlobRemoval {
+  onRemoval: ((digest: Digest) => Promise<void>) | undefined;
   readonly #state: BlobState;
   /** Blobs that have a removal mark. */
   readonly #pending = new Set<Digest>();
@@ -59,6 +60,7 @@ export class BlobRemoval {
   /** Completes a pending removal. The caller holds the digest's lock. */
   async finish(digest: Digest): Promise<void> {
     const { store, metadata, orphaned, diskCache } = this.#state;
+    await this.onRemoval?.(digest);
     if ((await diskCache?.remove(digest)) === false) {
       throw new RegistryError("UNAVAILABLE", { digest }, { message: "the cached copy of a blob cannot be removed" });
     }

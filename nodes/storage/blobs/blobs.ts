@@ -165,6 +165,11 @@ export class Blobs {
     return this.#removal.isSuspended;
   }
 
+  /** `listener` removes what was derived from a blob. It runs under that blob's lock. */
+  onRemoval(listener: (digest: Digest) => Promise<void>): void {
+    this.#removal.onRemoval = listener;
+  }
+
   onProblem(listener: (digest: Digest) => void): void {
     this.#state.onProblem = listener;
   }

@@ -24,6 +24,9 @@ const FOLLOW = closedObject(
     newest,
     platforms,
     every,
+    deltas: Type.Optional(
+      Type.Boolean({ description: "Download only what has changed in a gzip layer. For links below 25 Mbit/s." }),
+    ),
   },
   { description: "Makes this node an edge: a read-only copy of another registry, with no peers." },
 );
@@ -47,7 +50,7 @@ export const EDGE = section({
 });
 
 /** The upstream that an edge adds to its policy. */
-export function hubRule({ url, ...rule }: Static<typeof FOLLOW>): UpstreamRule {
+export function hubRule({ url, deltas: _deltas, ...rule }: Static<typeof FOLLOW>): UpstreamRule {
   const allow = rule.match ?? "**";
   return parseUpstreamRule({ prefix: "", url, allow, follow: [{ ...rule, match: allow, prune: true }] }, 0);
 }

@@ -1,0 +1,113 @@
+/** An edge's requests for one delta: waits until the hub has computed it, and downloads it across interruptions. */
+import { backoffMs } from "../../../shared/backoff.ts";
+import { DELTA_SHARE_MAX, DeltaError } from "../../../shared/cluster/delta-job.ts";
+import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { BLOB_FETCH_LAST_STALL_MS } from "../../../shared/limits.ts";
+import { algorithmOf, type Digest } from "../../../shared/oci/digest.ts";
+import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
+import { IdleTimeout } from "../../cluster/runtime/idle-timeout.ts";
+import type { FetchBlob } from "../../cluster/transfer/fetch-blob.ts";
+import type { BandwidthLimiter } from "../../cluster/transfer/outbound/bandwidth-limiter.ts";
+import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { IncomingBytes } from "../../storage/blobs/incoming-bytes.ts";
+import type { SizedBlob } from "../../storage/images/repository-graph.ts";
+
+/** An edge waits for its hub half as long as the layer would take at 2 Mbit/s, and a little more. */
+const WAIT = { bytesPerMs: 500, extraMs: 30_000 };
+/** The pause between two requests grows with the time waited. */
+const POLL = { firstMs: 500, maxMs: 15_000, shareOfWait: 0.1 };
+/** Failed requests in a row, none of which brought a byte. */
+const FAILURES_MAX = 3;
+const RETRY = { firstMs: 1_000 };
+
+export type DeltaDownloadDeps = Pick<Ports, "clock" | "timers"> & {
+  readonly upstreamAccess: Pick<UpstreamAccess, "deltaStatus" | "readDelta">;
+  readonly limiter: Pick<BandwidthLimiter, "download">;
+  readonly fetchBlob: Pick<FetchBlob, "partials">;
+};
+
+type WantedDelta = { readonly from: UpstreamRepository; readonly layer: SizedBlob; readonly base: Digest };
+
+/** Disposal keeps an unfinished download among the partial blobs, under the digest of the delta. */
+export class DeltaDownload implements AsyncDisposable {
+  readonly #deps: DeltaDownloadDeps;
+  readonly #wanted: WantedDelta;
+  #staged: (SizedBlob & { readonly file: IncomingBytes }) | undefined;
+  #failures = 0;
+
+  constructor(deps: DeltaDownloadDeps, wanted: WantedDelta) {
+    this.#deps = deps;
+    this.#wanted = wanted;
+  }
+
+  /** Returns the verified delta, or `undefined` if the hub has none. @throws {UpstreamError} or {DeltaError} */
+  async run(signal: AbortSignal): Promise<IncomingBytes | undefined> {
+    const { clock, timers } = this.#deps;
+    const waitMsMax = WAIT.extraMs + this.#wanted.layer.size / WAIT.bytesPerMs;
+    let waitedMs = 0;
+    while (waitedMs < waitMsMax) {
+      const startMs = clock.monotonicMs();
+      const outcome = await this.#attempt(signal);
+      if (outcome === "failed") {
+        await timers.sleep(backoffMs(RETRY, this.#failures), signal);
+        continue;
+      }
+      if (outcome !== "pending") return outcome;
+      await timers.sleep(Math.ceil(Math.min(POLL.maxMs, POLL.firstMs + POLL.shareOfWait * waitedMs)), signal);
+      waitedMs += clock.monotonicMs() - startMs;
+    }
+    throw new DeltaError("the hub has not computed it in time");
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    if (this.#staged === undefined) return;
+    const { file, size } = this.#staged;
+    await this.#deps.fetchBlob.partials.release(file, file.size() < size);
+  }
+
+  async #attempt(outer: AbortSignal): Promise<IncomingBytes | "pending" | "failed" | undefined> {
+    const { from, layer, base } = this.#wanted;
+    const stalled = new AbortController();
+    const idleTimeout = new IdleTimeout(this.#deps, BLOB_FETCH_LAST_STALL_MS, () => stalled.abort());
+    const signal = AbortSignal.any([outer, stalled.signal]);
+    try {
+      const status = await this.#deps.upstreamAccess.deltaStatus(from, { layer: layer.digest, base }, signal);
+      if (status.state !== "ready") return status.state === "pending" ? "pending" : undefined;
+      // Behind a load balancer, a node of another release may have compressed it differently.
+      if (this.#staged !== undefined && this.#staged.digest !== status.digest) return "pending";
+      return await this.#receive(status, idleTimeout, signal);
+    } catch (cause) {
+      outer.throwIfAborted();
+      const error = stalled.signal.aborted ? new UpstreamError("unreachable", "it sent nothing for too long") : cause;
+      if (!(error instanceof UpstreamError)) throw error;
+      // Another node of the hub has answered, and is now computing the delta too.
+      if (error.kind === "missing" || error.kind === "limited") return "pending";
+      this.#failures += 1;
+      if (error.kind !== "unreachable" || this.#failures >= FAILURES_MAX) throw error;
+      return "failed";
+    } finally {
+      idleTimeout.cancel();
+    }
+  }
+
+  async #receive(delta: SizedBlob, idleTimeout: IdleTimeout, signal: AbortSignal): Promise<IncomingBytes> {
+    const { upstreamAccess, limiter, fetchBlob } = this.#deps;
+    const { from, layer, base } = this.#wanted;
+    if (delta.size > DELTA_SHARE_MAX * layer.size) throw new DeltaError("the delta is too large");
+    this.#staged ??= { ...delta, file: await fetchBlob.partials.stage(delta.digest, delta.size, false) };
+    const { file, digest, size } = this.#staged;
+
+    const chunks = upstreamAccess.readDelta(from, { layer: layer.digest, base, digest, offset: file.size() }, signal);
+    for await (const chunk of limiter.download(chunks, signal)) {
+      idleTimeout.pause();
+      if (file.size() + chunk.length > size) throw new DeltaError("the delta is longer than announced");
+      await file.append(chunk);
+      if (file.size() === size) break;
+      if (chunk.length > 0) this.#failures = 0;
+      idleTimeout.reset();
+    }
+    if ((await file.digest(algorithmOf(digest))) !== digest) throw new DeltaError("the delta is damaged");
+    return file;
+  }
+}

@@ -1,0 +1,116 @@
+/** Runs the delta codec on this node's files, one job at a time, within limits on time and disk space. */
+import { DELTA_LAYER_BYTES_MAX, DeltaError, type DeltaIo, type DeltaJob } from "../../../shared/cluster/delta-job.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
+import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
+import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { withTimeout } from "../../cluster/runtime/deadline.ts";
+import type { StoredBlob } from "../../ports/blob-store.ts";
+import type { DeltaCodec } from "../../ports/delta-codec.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Staging } from "../../ports/staging.ts";
+import { wholeSpan } from "../../storage/blobs/blob-reader.ts";
+import type { Blobs } from "../../storage/blobs/blobs.ts";
+
+/** Tokens usually take 1.3 times the space of their layer, and 12 times for a run of zeros. */
+const SCRATCH = { perBaseByte: 3, extraBytes: 16 * 1024 * 1024 };
+/** About ten times what a slow core needs. */
+const TIMEOUT = { bytesPerMs: 1_000, extraMs: 60_000 };
+
+type Deps = Pick<Ports, "timers" | "disk"> & {
+  readonly blobs: Pick<Blobs, "open" | "stage">;
+  readonly codec: DeltaCodec;
+};
+
+type Source = Pick<StoredBlob, "size" | "read">;
+
+type Files = {
+  readonly base: Digest;
+  /** A stored layer, or a downloaded delta. */
+  readonly input: Digest | Source;
+  readonly output: Staging;
+  readonly outputBytesMax: number;
+};
+
+export class DeltaJobs {
+  readonly #deps: Deps;
+  readonly #mutex = new Mutex();
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+  }
+
+  /** Refuses early, because running out of space would fail pushes, or make an edge delete images. */
+  async expectSpace(baseBytes: number, outputBytes: number): Promise<void> {
+    const neededBytes = UPLOAD_FREE_BYTES_MIN + scratchBytesMax(baseBytes) + outputBytes;
+    if ((await this.#deps.disk.freeBytes()) < neededBytes) throw new Error("the disk has too little scratch space");
+  }
+
+  /** @throws {DeltaError} or an error of the disk. */
+  async run(job: DeltaJob, files: Files, signal: AbortSignal): Promise<void> {
+    await this.#mutex.run(async () => await this.#run(job, files, signal));
+  }
+
+  async #run(job: DeltaJob, files: Files, signal: AbortSignal): Promise<void> {
+    const { blobs, timers, codec } = this.#deps;
+    const { output, outputBytesMax } = files;
+    signal.throwIfAborted();
+    await using stack = new AsyncDisposableStack();
+    const base = await this.#open(files.base, stack);
+    const input = typeof files.input === "string" ? await this.#open(files.input, stack) : files.input;
+    if (Math.max(base.size, input.size) > DELTA_LAYER_BYTES_MAX) throw new DeltaError("a layer is too large");
+    await this.expectSpace(base.size, outputBytesMax);
+    const scratch = stack.adopt(await blobs.stage(), async (file) => await file.discard());
+    const io: DeltaIo = {
+      readBase: readerOf(base, stack),
+      readInput: readerOf(input, stack),
+      writeOutput: async (chunk) => await appendUpTo(outputBytesMax, output, chunk),
+      writeScratch: async (chunk) => await appendUpTo(scratchBytesMax(base.size), scratch, chunk),
+      readScratch: async (spans) => await readSpans(scratch, spans),
+    };
+
+    const run = async (deadline: AbortSignal): Promise<void> => {
+      await codec(job, io, deadline).catch((cause: unknown) => {
+        throw deadline.aborted && !signal.aborted ? new DeltaError("it takes too long") : cause;
+      });
+    };
+    const bytes = base.size + Math.max(input.size, outputBytesMax);
+    await withTimeout(timers, TIMEOUT.extraMs + Math.ceil(bytes / TIMEOUT.bytesPerMs), run, signal);
+    await output.settle();
+  }
+
+  async #open(digest: Digest, stack: AsyncDisposableStack): Promise<Source> {
+    const blob = await this.#deps.blobs.open(digest, { firstSpan: () => undefined });
+    if (blob === undefined) throw new Error(`${digest} is no longer stored here`);
+    return stack.adopt(blob, async () => await blob.close());
+  }
+}
+
+function scratchBytesMax(baseBytes: number): number {
+  return SCRATCH.perBaseByte * baseBytes + SCRATCH.extraBytes;
+}
+
+function readerOf(source: Source, stack: AsyncDisposableStack): DeltaIo["readInput"] {
+  async function* copies(): AsyncGenerator<Uint8Array<ArrayBuffer>, undefined> {
+    for await (const chunk of source.read(wholeSpan(source.size))) yield new Uint8Array(chunk);
+  }
+  const chunks = stack.use(copies());
+  return async () => (await chunks.next()).value;
+}
+
+async function appendUpTo(bytesMax: number, file: Staging, chunk: Uint8Array): Promise<void> {
+  if (file.size() + chunk.length > bytesMax) throw new DeltaError(`the result exceeds ${bytesMax} bytes`);
+  await file.append(chunk);
+}
+
+async function readSpans(file: Staging, spans: readonly ByteSpan[]): Promise<Uint8Array<ArrayBuffer>> {
+  const bytes = new Uint8Array(spans.reduce((sum, { start, end }) => sum + end - start, 0));
+  let offset = 0;
+  for (const span of spans) {
+    for await (const chunk of file.read(span)) {
+      bytes.set(chunk, offset);
+      offset += chunk.length;
+    }
+  }
+  return bytes;
+}

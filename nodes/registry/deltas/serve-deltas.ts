@@ -1,0 +1,62 @@
+/** A hub's answers to requests for deltas. Every request is checked, because repositories share the cache. */
+import type { Caller } from "../../../shared/auth/caller.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { expectFollowed, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import type { Residency } from "../../cluster/transfer/residency.ts";
+import type { Staging } from "../../ports/staging.ts";
+import type { DeltaPair, DeltaRead, DeltaStatus } from "../../ports/upstreams.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import { linkStateOf } from "../blobs/blob-link-state.ts";
+import type { PullGate } from "../security/gate/pull-gate.ts";
+import type { DeltaCache } from "./delta-cache.ts";
+
+const UNAVAILABLE = { status: { state: "unavailable" } } as const;
+
+type Deps = {
+  readonly reader: MetadataReader;
+  readonly policy: Pick<PolicyView, "current">;
+  readonly residency: Pick<Residency, "expectAllowed">;
+  readonly gate: Pick<PullGate, "expectBlob">;
+  readonly deltaCache: DeltaCache;
+  readonly isRescue: boolean;
+};
+
+export class ServeDeltas {
+  readonly #deps: Deps;
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+  }
+
+  /** `caller` may pull from `repo`. @throws {RegistryError} `DENIED`, as a pull of the layer does. */
+  async status(repo: RepositoryName, pair: DeltaPair, caller: Caller): Promise<DeltaStatus> {
+    return (await this.#find(repo, pair, caller)).status;
+  }
+
+  /** @throws {RegistryError} as `status` does; `BLOB_UNKNOWN` unless this node has those bytes of that delta. */
+  async open(repo: RepositoryName, read: DeltaRead, caller: Caller): Promise<Pick<Staging, "size" | "read">> {
+    const { digest, offset } = read;
+    const { status, file } = await this.#find(repo, read, caller);
+    if (file !== undefined && status.state === "ready" && status.digest === digest && offset < status.size) return file;
+    throw new RegistryError("BLOB_UNKNOWN", { digest }, { message: "this node does not have that delta" });
+  }
+
+  async #find(
+    repo: RepositoryName,
+    { layer, base }: DeltaPair,
+    caller: Caller,
+  ): Promise<ReturnType<DeltaCache["get"]>> {
+    const { reader, policy, residency, gate, deltaCache, isRescue } = this.#deps;
+    expectFollowed(upstreamOf(policy.current().upstreams, repo));
+    residency.expectAllowed(repo);
+    // The base skips the gate, or the fix of a vulnerability would get no delta. A delta has no bytes of its base.
+    await gate.expectBlob(repo, layer, { caller });
+    if (isRescue || !caller.isAuthenticated()) return UNAVAILABLE;
+    for (const digest of [layer, base]) {
+      if ((await linkStateOf(reader, repo, digest)) !== "linked") return UNAVAILABLE;
+    }
+    return deltaCache.get({ repo, layer, base, account: caller.name });
+  }
+}

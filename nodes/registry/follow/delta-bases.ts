@@ -1,0 +1,121 @@
+/** Chooses the stored layers from which an edge tries to rebuild a new one. */
+import { DELTA_LAYER_BYTES_MAX, DELTA_SHARE_MAX } from "../../../shared/cluster/delta-job.ts";
+import { isSupported, type SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
+import type { Tag } from "../../../shared/oci/reference.ts";
+import { type ImagePartsDeps, walkManifests } from "./image-parts.ts";
+import type { ListingDeps } from "./listing.ts";
+import { newestFirst } from "./newest-first.ts";
+import type { PruneScope } from "./prune.ts";
+
+const TAGS_SEARCHED = 16;
+/** Each base that proves unsuitable costs the hub a computation. */
+const BASES_MAX = 2;
+/** Another position counts like this much difference in size. Size decides, since layers get added and reordered. */
+const MOVED_PENALTY = 0.02;
+const GZIP_MEDIA_TYPE = /[.+]gzip$/;
+
+type Deps = ImagePartsDeps & Pick<ListingDeps, "timers">;
+type Layer = SupportedDescriptor;
+type NewImage = { readonly digest: Digest; readonly tags: readonly Tag[] };
+
+/** One platform of a stored image. `platform` is known only in an index. */
+type StoredImage = {
+  readonly digest: Digest;
+  readonly platform: string | undefined;
+  readonly layers: readonly Layer[];
+};
+/** `isReplaced`: it has one of the new image's tags. */
+type Candidate = StoredImage & { readonly isReplaced: boolean };
+
+export function gzipLayersOf(manifest: Manifest | undefined): readonly Layer[] {
+  const layers = manifest?.kind === "image" ? manifest.layers.filter(isSupported) : [];
+  return layers.filter(({ mediaType, size }) => GZIP_MEDIA_TYPE.test(mediaType) && size <= DELTA_LAYER_BYTES_MAX);
+}
+
+/** Serves the copy of one image. */
+export class DeltaBases {
+  readonly #deps: Deps;
+  readonly #scope: PruneScope;
+  readonly #image: NewImage;
+  #candidates: Promise<readonly Candidate[]> | undefined;
+
+  constructor(deps: Deps, scope: PruneScope, image: NewImage) {
+    this.#deps = deps;
+    this.#scope = scope;
+    this.#image = image;
+  }
+
+  /** Prefers the image that the new one replaces, then one that shares more layers with it, then a newer one. */
+  async find(manifest: Digest, layer: Layer): Promise<readonly Layer[]> {
+    const target = (await this.#platformsOf(this.#image.digest)).find(({ digest }) => digest === manifest);
+    if (target === undefined) return [];
+    const kept = new Set(target.layers.map(({ digest }) => digest));
+    const sharedCount = ({ layers }: Candidate): number => layers.filter(({ digest }) => kept.has(digest)).length;
+    this.#candidates ??= this.#findCandidates();
+    const ranked = (await this.#candidates)
+      .filter(({ platform }) => platform === undefined || target.platform === undefined || platform === target.platform)
+      .toSorted(
+        (left, right) => Number(right.isReplaced) - Number(left.isReplaced) || sharedCount(right) - sharedCount(left),
+      );
+
+    const position = target.layers.findIndex(({ digest }) => digest === layer.digest);
+    const bases = new Map<Digest, Layer>();
+    for (const base of ranked.flatMap(({ layers }) => mostSimilarFirst(layers, layer, position))) {
+      if (kept.has(base.digest) || !(await this.#isStored(base))) continue;
+      bases.set(base.digest, base);
+      if (bases.size === BASES_MAX) break;
+    }
+    return [...bases.values()];
+  }
+
+  async #isStored({ digest, size }: Layer): Promise<boolean> {
+    const { blobs, metadata } = this.#deps;
+    if ((await blobs.readableSize(digest)) !== size) return false;
+    return (await metadata.reader.accessTo(this.#scope.from.repo, digest)) === "granted";
+  }
+
+  async #findCandidates(): Promise<readonly Candidate[]> {
+    const { from, listing } = this.#scope;
+    const { tags } = this.#image;
+    // The hub computes no delta from an image that it has deleted.
+    const listed = listing.localTags.filter((tag) => listing.tags.has(tag));
+    const newest = await newestFirst(this.#deps, listing, listed.length > 0 ? listed : listing.localTags);
+    const candidates: Candidate[] = [];
+    for (const tag of new Set([...tags.slice(0, TAGS_SEARCHED), ...newest.slice(0, TAGS_SEARCHED)])) {
+      const current = await this.#deps.metadata.reader.tag(from.repo, tag);
+      if (current === undefined) continue;
+      const isReplaced = tags.includes(tag);
+      for (const image of await this.#platformsOf(current.digest)) candidates.push({ ...image, isReplaced });
+    }
+    return candidates;
+  }
+
+  async #platformsOf(root: Digest): Promise<readonly StoredImage[]> {
+    const platforms = new Map<Digest, string | undefined>();
+    const images: StoredImage[] = [];
+    await walkManifests({ digest: root, platforms: this.#scope.rule.platforms }, async (digest) => {
+      const stored = await this.#deps.metadata.reader.manifest(this.#scope.from.repo, digest);
+      const manifest = stored && readManifest(stored.bytes, stored.mediaType);
+      for (const { digest: child, platform } of manifest?.children ?? []) {
+        platforms.set(child, platform && [platform.os, platform.architecture, platform.variant].join("/"));
+      }
+      images.push({ digest, platform: platforms.get(digest), layers: gzipLayersOf(manifest) });
+      return manifest;
+    });
+    return images;
+  }
+}
+
+/** Leaves out layers that are too small to give a good delta, and as much too large. */
+function mostSimilarFirst(layers: readonly Layer[], wanted: Layer, position: number): readonly Layer[] {
+  const scored = layers.map((layer, index) => {
+    const difference = Math.abs(layer.size - wanted.size) / Math.max(layer.size, wanted.size);
+    return { layer, distance: difference + (index === position ? 0 : MOVED_PENALTY) };
+  });
+  return scored
+    .filter(({ distance }) => distance <= DELTA_SHARE_MAX)
+    .toSorted((left, right) => left.distance - right.distance)
+    .map(({ layer }) => layer);
+}
