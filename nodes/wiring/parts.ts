@@ -407,7 +407,7 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
 
 /** Builds the hub's table of edges and, on an edge, the reporter to its hub. */
 async function openEdges(lower: Awaited<ReturnType<typeof openRegistry>>) {
-  const { config, core, follow, pulls, watchDisk } = lower;
+  const { config, core, follow, pulls, watchDisk, deltaCopies } = lower;
   const { upstreams } = lower.ports;
   const hub = config.follow && hubRule(config.follow);
   const edgeTable = await EdgeTable.open(core);
@@ -416,6 +416,7 @@ async function openEdges(lower: Awaited<ReturnType<typeof openRegistry>>) {
     ...lower,
     edgeTable,
     edgeExchange: new EdgeExchange({ ...core, edgeTable }),
-    edgeReporter: hub && upstreams && new EdgeReporter({ ...core, hub, upstreams, follow, pulls, watchDisk }),
+    edgeReporter:
+      hub && upstreams && new EdgeReporter({ ...core, hub, upstreams, follow, pulls, watchDisk, deltaCopies }),
   };
 }

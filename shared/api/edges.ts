@@ -28,6 +28,7 @@ const STATUS_FIELDS = {
   problem: Type.Optional(Type.String({ maxLength: EDGE_PROBLEM_LENGTH_MAX, description: "Its oldest problem." })),
   freeBytes: Type.Optional(count("Free space on its disk.")),
   totalBytes: Type.Optional(count("Size of its disk.")),
+  savedBytes: Type.Optional(count("Bytes that deltas have saved since its start. Absent if they are off.")),
 };
 
 export const EdgeStatusSchema = Type.Object({ ...STATUS_FIELDS, state: Type.Enum(REPORTED_STATES) });

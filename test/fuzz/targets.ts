@@ -39,6 +39,7 @@ import { parseReference, parseRepositoryName, parseTag } from "../../shared/oci/
 import { parseDuration, parseSize } from "../../shared/units.ts";
 import { parseYaml } from "../../shared/yaml/read-yaml.ts";
 import type { FuzzTarget } from "../support/fuzz/fuzzer.ts";
+import { DELTA_TARGETS } from "./delta-targets.ts";
 import { GUARD_TARGETS } from "./guard-targets.ts";
 import { WIRE_TARGETS } from "./wire-targets.ts";
 
@@ -276,5 +277,6 @@ export const FUZZ_TARGETS: readonly FuzzTarget[] = [
     if (news !== undefined) expectSame("news of members", decodeMemberUpdates(encodeMemberUpdates(news)), news);
   }),
   ...GUARD_TARGETS,
+  ...DELTA_TARGETS,
   ...WIRE_TARGETS,
 ];

@@ -1,5 +1,6 @@
 <script lang="ts">
   import type { EdgeJson } from "../../../shared/api/edges.ts";
+  import { spacedSize } from "../../../shared/format.ts";
   import Disk from "../ui/disk.svelte";
   import Time from "../ui/time.svelte";
 
@@ -12,6 +13,9 @@
   <td>
     <strong>{edge.name}</strong>
     <span class="muted small">{edge.version}</span>
+    {#if edge.savedBytes !== undefined}
+      <p class="muted small">Deltas saved {spacedSize(edge.savedBytes)} since its start</p>
+    {/if}
     {#if edge.problem}
       <p class="small">{edge.problem}</p>
     {/if}

@@ -123,6 +123,7 @@ function parseStatus({
   problem,
   freeBytes,
   totalBytes,
+  savedBytes,
 }: EdgeStatus): EdgeStatus {
   if (!isWellFormedGlob(match, "repository") || (tags !== undefined && !isWellFormedGlob(tags, "tag"))) {
     throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message: "match and tags must be globs" });
@@ -138,5 +139,6 @@ function parseStatus({
     ...(problem === undefined ? {} : { problem: safeText(problem).slice(0, EDGE_PROBLEM_LENGTH_MAX) }),
     ...(freeBytes === undefined ? {} : { freeBytes }),
     ...(totalBytes === undefined ? {} : { totalBytes }),
+    ...(savedBytes === undefined ? {} : { savedBytes }),
   };
 }

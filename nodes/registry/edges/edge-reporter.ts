@@ -28,6 +28,7 @@ import type { Upstreams } from "../../ports/upstreams.ts";
 import { openEdgeInstance, saveEdgeInstance } from "../../storage/metadata/edge-rows.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { stateOf } from "../cluster/describe-sync.ts";
+import type { DeltaCopies } from "../deltas/delta-copies.ts";
 import type { Follow } from "../follow/follow.ts";
 import { UnreportedPulls, type UnreportedPullsDeps } from "./unreported-pulls.ts";
 
@@ -42,6 +43,7 @@ type Deps = UnreportedPullsDeps &
     readonly hub: UpstreamRule;
     readonly upstreams: Pick<Upstreams, "isMeridian" | "report">;
     readonly follow: Pick<Follow, "storedCount" | "servableDigest" | "onChanged" | "reports">;
+    readonly deltaCopies: Pick<DeltaCopies, "savedBytes"> | undefined;
     readonly metadata: Metadata;
     readonly watchDisk: Pick<WatchDisk, "space">;
     readonly workers: Pick<Workers, "add">;
@@ -136,7 +138,7 @@ export class EdgeReporter {
   }
 
   async #collectStatus(): Promise<Pick<EdgeReport, "status" | "answers">> {
-    const { follow, hub, metadata, watchDisk } = this.#deps;
+    const { follow, hub, metadata, watchDisk, deltaCopies } = this.#deps;
     const [rule] = hub.follow;
     const answers = await Array.fromAsync(this.#questions, async ({ id, repository, reference }) => {
       const digest = isRepositoryName(repository) ? await follow.servableDigest(repository, reference) : undefined;
@@ -156,6 +158,7 @@ export class EdgeReporter {
         problem: [problem.repository ?? [], problem.message].flat().join(": ").slice(0, EDGE_PROBLEM_LENGTH_MAX),
       }),
       ...watchDisk.space,
+      ...(deltaCopies && { savedBytes: deltaCopies.savedBytes }),
     };
     return { status, answers };
   }

@@ -41,15 +41,18 @@ async function remove(edge: string, options: ServerOptions, session: Session): P
 }
 
 function edgesText({ edges, unanswered }: EdgesJson): string {
-  const table =
-    edges.length === 0
-      ? "no edge has reported; docs/edges.md shows how to add one\n"
-      : formatTable(COLUMNS, edges.map(rowOf));
+  const table = edges.length === 0 ? "no edge has reported; docs/edges.md shows how to add one\n" : edgesTable(edges);
   const alerts = [
     ...(unanswered.length === 0 ? [] : [`${unanswered.join(", ")} did not answer, and may have newer reports`]),
     ...edges.flatMap(({ name, problem }) => (problem === undefined ? [] : [`${name}: ${problem}`])),
   ];
   return table + (alerts.length === 0 ? "" : `\n${alerts.map((alert) => `! ${safeText(alert)}\n`).join("")}`);
+}
+
+function edgesTable(edges: readonly EdgeJson[]): string {
+  if (edges.every(({ savedBytes }) => savedBytes === undefined)) return formatTable(COLUMNS, edges.map(rowOf));
+  const rows = edges.map((edge) => [...rowOf(edge), edge.savedBytes === undefined ? "" : formatSize(edge.savedBytes)]);
+  return formatTable([...COLUMNS, alignRight("SAVED")], rows);
 }
 
 function rowOf(edge: EdgeJson): readonly string[] {
