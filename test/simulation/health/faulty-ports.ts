@@ -141,10 +141,13 @@ export class FaultyPorts {
   async #call(method: string, given: readonly unknown[], call: () => unknown): Promise<unknown> {
     const fault = this.before(method, given);
     // A staging ends even if its end fails.
-    const isEnding = /^Staging\.(?:close|discard)$/.test(method);
-    if (isEnding) await Promise.all([call(), fault]);
-    else if (fault !== undefined) await fault;
-    const result = isEnding ? undefined : await call();
+    if (/^Staging\.(?:close|discard)$/.test(method)) {
+      const ending = call();
+      await Promise.all([ending, fault]).finally(() => ending);
+      return undefined;
+    }
+    if (fault !== undefined) await fault;
+    const result = await call();
     const port = RETURNS[method];
     return port === undefined || typeof result !== "object" || result === null ? result : this.#wrap(port, result);
   }
