@@ -155,7 +155,7 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
   cleanup.push(store.close);
   const timers = new SystemTimers();
   const grpc = createGrpc(telemetry, certificates.peer);
-  const { upstreams, exportTargets, authFile } = await openUpstreams(config);
+  const { authFile, ...outbound } = await openUpstreams(config);
   const ports: Ports = {
     clock,
     timers,
@@ -168,9 +168,8 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
     kv: data.kv,
     sendWebhook: await openWebhooks(config, telemetry),
     scanner: config.scanner && (await Trivy.open(config.scanner.trivy, config.data, telemetry)),
-    upstreams,
+    ...outbound,
     deltaCodec: threadedDeltaCodec,
-    exportTargets,
     peers: hasPeers(config) ? grpc.peers : NO_PEERS,
     askRegistry,
     telemetry,
@@ -209,7 +208,7 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
       await stopServing({ node, http, peers, store }, config.shutdownGrace.ms);
       await Promise.all([stopMaintenance(), stopAuthFiles()]);
       await node.stop();
-      await Promise.all([upstreams.close(), exportTargets.close()]);
+      await Promise.all([outbound.upstreams.close(), outbound.exportTargets.close()]);
       await store.close();
       await data.close();
       await watchdog.stop();
