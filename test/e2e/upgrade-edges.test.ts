@@ -1,104 +1,30 @@
 /** An edge and its hub as real processes, one of them of a release. The hub has accounts. */
-import { spawn } from "node:child_process";
-import { once } from "node:events";
-import { mkdtemp, writeFile } from "node:fs/promises";
-import { join } from "node:path";
-import { afterAll, expect, onTestFinished, test } from "vitest";
-import { AccountClient, ADMIN_PASSWORD, basic, tokenIn } from "../integration/accounts/secured-node.ts";
-import { type } from "../support/clients/cli-session.ts";
-import { expectStatus, RegistryClient } from "../support/clients/registry-client.ts";
-import { PROJECT } from "../support/deploy/programs.ts";
-import { LAST_RELEASE, RELEASE_0_3, unpackRelease } from "../support/deploy/release.ts";
-import { eventually } from "../support/eventually.ts";
-import { artifact, type Content, config, EMPTY, image, layer } from "../support/fixtures/oci-fixtures.ts";
-import { reservedPort } from "../support/reserved-port.ts";
+import { gzipSync } from "node:zlib";
+import { afterAll, expect, test } from "vitest";
+import { expectStatus, type RegistryClient } from "../support/clients/registry-client.ts";
+import { artifact, type Content, config, content, EMPTY, image, layer } from "../support/fixtures/oci-fixtures.ts";
 import { needs } from "../support/runner/requirements.ts";
 import { Signer, signatureTag } from "../support/security/signer.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
+import { deltaResults } from "../support/upstreams/delta-results.ts";
+import { PATIENCE_MS, REPO, startPair } from "./edge-pair.ts";
 
-type Version = "0.3.0" | "released" | "current";
-type Listed = readonly { readonly tag?: string; readonly digest: string }[];
-
-const REPO = "shop/app";
-const PATIENCE_MS = 90_000;
 const OPTIONS = { ...needs("history"), timeout: 600_000 };
 
 const root = await temporaryFolder();
 afterAll(root.remove);
-const programs = new Map<Version, Promise<string>>();
 
-async function programOf(version: Version): Promise<string> {
-  if (version === "current") return join(PROJECT, "nodes/cli/meridian");
-  const { commit } = version === "released" ? LAST_RELEASE : RELEASE_0_3;
-  return await programs.getOrInsertComputed(version, async () => await unpackRelease(commit, join(root.path, version)));
-}
-
-async function newNode(folder: string, node: string, keys: object) {
-  const address = async () => `127.0.0.1:${await reservedPort()}`;
-  const port = await reservedPort();
-  const listen = { registry: `127.0.0.1:${port}`, peer: await address(), ops: await address() };
-  const file = join(folder, `${node}.json`);
-  await writeFile(file, JSON.stringify({ node, data: join(folder, node), listen, shutdownGrace: "200ms", ...keys }));
-  let child: ReturnType<typeof spawn> | undefined;
-  const stop = async (): Promise<void> => {
-    if (child?.kill() === true) await once(child, "exit");
-  };
-  const start = async (version: Version): Promise<void> => {
-    const words = ["serve", "--config", file, "--stop-with-input"];
-    child = spawn(await programOf(version), words, { stdio: ["pipe", "ignore", "ignore"] });
-    const isReady = async () => (await fetch(`http://${listen.ops}/readyz`).catch(() => undefined))?.ok === true;
-    await eventually(isReady, PATIENCE_MS);
-  };
-  const environment = { MERIDIAN_SERVER: `http://${listen.registry}`, DOCKER_CONFIG: folder };
-  const meridian = async (line: string) =>
-    await type(line.replace("HOST", listen.registry).split(" "), { environment, input: ADMIN_PASSWORD });
-  onTestFinished(stop);
-  return { ...listen, port, start, stop, meridian };
-}
-
-async function startPair(versions: { readonly hub: Version; readonly edge: Version }) {
-  const folder = await mkdtemp(join(root.path, "pair-"));
-  const [adminPasswordFile, upstreamAuthFile] = [join(folder, "password"), join(folder, "login.json")];
-  await writeFile(adminPasswordFile, ADMIN_PASSWORD);
-  const hub = await newNode(folder, "hub", { auth: { adminPasswordFile } });
-  const follow = { url: `http://${hub.registry}`, match: "shop/**" };
-  const edge = await newNode(folder, "shop-17", { follow, upstreamAuthFile });
-  const admin = new AccountClient(hub.port, basic("admin", ADMIN_PASSWORD));
-  const atEdge = new RegistryClient("127.0.0.1", edge.port);
-  for (const client of [admin, atEdge]) onTestFinished(() => client.close());
-
-  await hub.start(versions.hub);
-  await eventually(async () => (await hub.meridian("login HOST -u admin --password-stdin")).exitCode === 0);
-  const password = tokenIn(await admin.api("POST", "robots", { name: "shop-17" }));
-  expect(await admin.access("grant shop-17 pull shop/**")).toBe(200);
-  await writeFile(upstreamAuthFile, JSON.stringify({ auths: { [hub.registry]: { username: "shop-17", password } } }));
-  await edge.start(versions.edge);
-
-  const expectToFollow = async (): Promise<void> => {
-    const wanted = await listing(admin);
-    expect(wanted).not.toEqual([]);
-    await expect.poll(async () => await listing(atEdge), { timeout: PATIENCE_MS }).toEqual(wanted);
-  };
-  const expectToServeOffline = async (tag: string, manifest: Content, blobs: readonly Content[]): Promise<void> => {
-    await hub.stop();
-    expect((await atEdge.getManifest(REPO, tag)).body).toEqual(manifest.bytes);
-    for (const { digest, bytes } of blobs) expect((await atEdge.getBlob(REPO, digest)).body.equals(bytes)).toBe(true);
-  };
-  return { hub, edge, admin, expectToFollow, expectToServeOffline };
-}
-
-/** The tags and referrers that a node has. Unlike a pull, this makes an edge fetch nothing. */
-async function listing(client: RegistryClient): Promise<readonly string[]> {
-  const { body } = await client.get(`/api/v1/repositories/${REPO}/digests`);
-  const { tags = [], referrers = [] }: { tags?: Listed; referrers?: Listed } = JSON.parse(body.toString());
-  return [...tags, ...referrers].map(({ tag = "", digest }) => `${tag}@${digest}`).toSorted();
-}
-
-async function push(admin: RegistryClient, tag: string, seed = tag) {
-  const blobs = [config(seed), layer(seed, 256 * 1024)];
+async function push(admin: RegistryClient, tag: string, seed = tag, onlyLayer = layer(seed, 256 * 1024)) {
+  const blobs = [config(seed), onlyLayer];
   const manifest = image({ config: config(seed), layers: blobs.slice(1) });
   await admin.pushManifest(REPO, tag, manifest, blobs);
   return { manifest, blobs };
+}
+
+/** The layers differ only in their last bytes, and are large enough for a delta. */
+async function pushSimilar(admin: RegistryClient, tag: string) {
+  const { bytes, mediaType } = layer("common", 2 * 1024 * 1024);
+  return await push(admin, tag, tag, content(gzipSync(Buffer.concat([bytes, Buffer.from(tag)])), mediaType));
 }
 
 /** Signs by cosign's tag and by a referrer, and returns the blobs of both. */
@@ -135,7 +61,7 @@ test.for([
   "a $edge edge follows releases, signatures, a rollback and deletes of a $hub hub",
   OPTIONS,
   async (pair) => {
-    const { hub, edge, admin, expectToFollow, expectToServeOffline } = await startPair(pair);
+    const { hub, edge, admin, expectToFollow, expectToServeOffline } = await startPair(root.path, pair);
 
     const [first, , deleted] = [await push(admin, "stable"), await push(admin, "v1"), await push(admin, "v2")];
     await expectToFollow();
@@ -166,7 +92,7 @@ test.for([
   "an upgraded edge of a $hub hub downloads no layer again, and follows a rollback and deletes (from $edge)",
   OPTIONS,
   async (pair) => {
-    const site = await startPair(pair);
+    const site = await startPair(root.path, pair);
     const { hub, edge, admin, expectToFollow } = site;
     const [first] = [await push(admin, "stable"), await push(admin, "v1"), await push(admin, "v2")];
     const signatures = await sign(admin, first.manifest);
@@ -189,3 +115,36 @@ test.for([
     await site.expectToServeOffline("stable", first.manifest, [...first.blobs, ...signatures]);
   },
 );
+
+test.for([
+  // The first layer has no base, so it counts as `none`.
+  { edge: "current", hub: "released", options: { deltas: true }, results: { none: 2 } },
+  { edge: "released", hub: "current", options: {}, results: {} },
+] as const)("a $edge edge gets no delta from a $hub hub, but the whole layer", OPTIONS, async (pair) => {
+  const { edge, admin, expectToFollow, expectToServeOffline } = await startPair(root.path, pair, pair.options);
+  await pushSimilar(admin, "v1");
+  await expectToFollow();
+
+  const { manifest, blobs } = await pushSimilar(admin, "v2");
+  await expectToFollow();
+
+  expect(await deltaResults(edge.ops)).toEqual(pair.results);
+  await expectToServeOffline("v2", manifest, blobs);
+});
+
+test("a running edge gets a delta once its hub is upgraded, from a base that the release stored", OPTIONS, async () => {
+  const site = await startPair(root.path, { edge: "current", hub: "released" }, { deltas: true });
+  const { hub, edge, admin, expectToFollow } = site;
+  for (const tag of ["v1", "v2"]) {
+    await pushSimilar(admin, tag);
+    await expectToFollow();
+  }
+
+  await hub.stop();
+  await hub.start("current");
+  const { manifest, blobs } = await pushSimilar(admin, "v3");
+  await expectToFollow();
+
+  expect(await deltaResults(edge.ops)).toEqual({ none: 2, rebuilt: 1 });
+  await site.expectToServeOffline("v3", manifest, blobs);
+});

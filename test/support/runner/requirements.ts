@@ -23,6 +23,7 @@ export type RequirementName =
   | "dockerd"
   | "skopeo"
   | "podman"
+  | "buildah"
   | "chromium"
   | "containerd"
   | "distribution"
@@ -107,6 +108,11 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
     requiredBy: "REQUIRE_TOOLS",
     remedy: "apt-get install podman",
     probe: () => probeProgram("podman", ["--version"], "podman does not run"),
+  },
+  buildah: {
+    requiredBy: "REQUIRE_TOOLS",
+    remedy: "apt-get install buildah",
+    probe: () => probeProgram("buildah", ["--version"], "buildah does not run"),
   },
   chromium: {
     requiredBy: "REQUIRE_TOOLS",
