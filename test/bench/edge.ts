@@ -76,9 +76,9 @@ async function startEdge(pool: ServerPool, hub: Address): Promise<BenchServer> {
   return await pool.startNode("edge", [], { follow: { url: urlOf(hub) } });
 }
 
-async function untilResident(edge: BenchServer, image: string): Promise<void> {
+export async function untilResident(edge: BenchServer, image: string, giveUpMs = GIVE_UP_MS): Promise<void> {
   const request = { image, level: "resident", regions: ["edge"], timeoutMs: 100 };
-  await eventually(async () => (await post(edge, "/wait", request)).includes('"reached":true'), GIVE_UP_MS);
+  await eventually(async () => (await post(edge, "/wait", request)).includes('"reached":true'), giveUpMs);
 }
 
 async function post({ address }: BenchServer, path: string, json?: object): Promise<string> {

@@ -28,6 +28,7 @@ import { type Cell, chosenCells, isChosen } from "./cells.ts";
 import { judgeFourNodes, judgeTwentyFourNodes } from "./cluster.ts";
 import { type ColdPair, pullCold } from "./cold-pull.ts";
 import { measureConsole } from "./console.ts";
+import { judgeDeltaMemory, judgeDeltaTime, judgeGoDelta, judgeNpmDelta } from "./deltas/deltas.ts";
 import { judgeEdgeRelease, judgeEdgeRound } from "./edge.ts";
 import { judgeIdleEdges } from "./edge-fleet.ts";
 import { measureGc } from "./gc.ts";
@@ -131,6 +132,10 @@ const SOLO_CELLS = {
   "edge-release": judgeEdgeRelease,
   "edge-idle": judgeIdleEdges,
   "edge-round": judgeEdgeRound,
+  "delta-bytes-npm": judgeNpmDelta,
+  "delta-bytes-go": judgeGoDelta,
+  "delta-time": judgeDeltaTime,
+  "delta-memory": judgeDeltaMemory,
   "transfer-memory": judgeTransferMemory,
   "small-images": judgeSmallImages,
   stalls: judgeStalls,
