@@ -64,9 +64,10 @@ export async function describeTraffic(
       addCounts(total, counts);
       // An upstream's images were not pushed in any region, so there is nothing to compare with.
       if (upstreamOf(policy.upstreams, repository) === undefined) {
-        const gross = grossSavedBytesOf(counts);
-        savings.grossSavedBytes += gross;
-        savings.savedBytes += gross - counts.onDemandBytes - counts.inAdvanceBytes;
+        // What a pull waited for has crossed between regions all the same.
+        const gross = remoteServedBytes(counts) - counts.onDemandBytes;
+        savings.grossSavedBytes += Math.max(0, gross);
+        savings.savedBytes += gross - counts.inAdvanceBytes;
       }
       rows.push({ repository, region, mode: modesOf(policy, repository, region), ...countsJson(counts) });
     }
@@ -120,7 +121,7 @@ async function gather(deps: DescribeTrafficDeps, { days, repo, caller }: Traffic
 }
 
 /** Compares with serving each image from the region of its push. A blob request names no image, so pulls apportion the bytes. */
-function grossSavedBytesOf({ pulls, remotePulls, servedBytes, onDemandBytes, inAdvanceBytes }: TrafficCounts): number {
+function remoteServedBytes({ pulls, remotePulls, servedBytes, onDemandBytes, inAdvanceBytes }: TrafficCounts): number {
   const copiedBytes = onDemandBytes + inAdvanceBytes;
   // A client with a cached manifest reads layers without a pull. Only copies then show that the push was elsewhere.
   const remoteShare = pulls === 0 ? Math.sign(copiedBytes) : remotePulls / pulls;

@@ -110,7 +110,7 @@ test("layers that a pull fetches ahead, or through a gateway, are on demand and 
     onDemandBytes: size,
     inAdvanceBytes: 0,
     savedBytes: size,
-    grossSavedBytes: 2 * size,
+    grossSavedBytes: size,
   });
 });
 
@@ -187,6 +187,16 @@ test.each([
   expect(await report(cluster.at("eu-1"))).toMatchObject({ total: { pulls: 3 }, advice: [], unanswered: [] });
 });
 
+test("a pull that waited for its copy has saved nothing", async () => {
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
+  await cluster.apply({ replication: [{ match: "app", minRegions: 1 }] });
+  await releaseTo(cluster, "us-1", blobsOf("v1"));
+
+  const { total } = await report(cluster.at("eu-1"));
+
+  expect(trafficHeadline(total)).toBe("0% of the 195 KiB served was already in the region.");
+});
+
 test("the headline shows the copies of minRegions beside the savings", async () => {
   const cluster = await SimCluster.start(["eu-1", "us-1"]);
   await cluster.apply({ replication: [{ match: "app", minRegions: 2 }] });
@@ -196,7 +206,7 @@ test("the headline shows the copies of minRegions beside the savings", async () 
   const { total } = await report(cluster.at("eu-1"));
 
   expect(total).toMatchObject({ onDemandBytes: 0, inAdvanceBytes: 4 * SIZE, savedBytes: -2 * SIZE });
-  expect(trafficHeadline(total)).toContain("saved 195 KiB and copied 391 KiB, including any copies kept for outages.");
+  expect(trafficHeadline(total)).toContain("saved 195 KiB and copied 391 KiB in advance, including any copies");
 });
 
 test("a region that waits for three releases is told the rule, unless a member is missing", async () => {
