@@ -1,4 +1,5 @@
 /** Finds, reads and writes an image in a registry. */
+
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { isDockerHub } from "../../../shared/oci/docker-hub.ts";
 import {
@@ -11,6 +12,7 @@ import {
 } from "../../../shared/oci/image-name.ts";
 import { isManifestMediaType } from "../../../shared/oci/media-types.ts";
 import { parseRepositoryName, type Reference, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
+import type { HttpSender } from "../../platform/registry-client/client.ts";
 import type { ManifestContent } from "../../platform/registry-client/content.ts";
 import { putManifest, type Repository } from "../../platform/registry-client/referrers.ts";
 import { byDigest, byTag, RegistryClient } from "../../platform/registry-client/registry-client.ts";
@@ -40,7 +42,7 @@ export async function findImage(
   text: string,
   options: HttpSettings,
   session: Session,
-  http = httpClientFor(options, session),
+  http: HttpSender = httpClientFor(options, session),
 ): Promise<RegistryImage> {
   const [, named = text, shortDigest] = SHORT_DIGEST.exec(text) ?? [];
   const parsed = parseName(named);

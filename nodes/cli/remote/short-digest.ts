@@ -1,7 +1,7 @@
 /** Completes the short digests that `history` prints. */
 import { type Digest, hexOf, isDigest } from "../../../shared/oci/digest.ts";
 import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
-import type { RegistryHttpClient } from "../../platform/registry-client/client.ts";
+import type { HttpSender } from "../../platform/registry-client/client.ts";
 import { byTag, RegistryClient } from "../../platform/registry-client/registry-client.ts";
 import { forEachAbortable } from "../concurrently.ts";
 import { CliError, EXIT, ignoreErrors } from "../terminal/cli-error.ts";
@@ -9,7 +9,7 @@ import { ManagementClient } from "./management-client.ts";
 
 type Scope = {
   readonly base: URL;
-  readonly http: RegistryHttpClient;
+  readonly http: HttpSender;
   readonly repo: RepositoryName;
   readonly tag: Tag | undefined;
 };

@@ -30,6 +30,23 @@ for (const name of [
 }
 afterAll(() => void vi.unstubAllEnvs());
 
+test("promote waits for a pending scan, and sets the tag only if the result passes", needs("trivy"), async () => {
+  await using cluster = await GatedCluster.create();
+  await installDatabase(cluster.folder, ADVISORIES);
+  const eu = await cluster.add("eu", { scanner: { trivy: { cacheDir: cluster.folder, skipDbUpdate: true } } });
+  const promote = async (tag: string) =>
+    await cluster.type(`promote ${eu.registry}/staging:${tag} ${eu.registry}/prod/app:stable`);
+
+  await cluster.apply({ security: [{ ...RULE, unscanned: "allow" }] });
+  await eu.client.pushManifest("staging", "old", ...VULNERABLE);
+  expect(await promote("old")).toMatchObject({ exitCode: 4, err: expect.stringContaining("CVE-2099-1") });
+  expect((await eu.client.getManifest("prod/app", "stable")).status).toBe(404);
+
+  await cluster.apply({ security: [RULE] });
+  await eu.client.pushManifest("staging", "new", ...FIXED);
+  expect(await promote("new")).toMatchObject({ exitCode: 0 });
+});
+
 describe("two regions with Trivy", needs("trivy"), () => {
   let cluster: GatedCluster;
   let eu: ConfiguredNode;

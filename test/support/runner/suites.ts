@@ -79,7 +79,7 @@ const SLOW = [
   "integration/lab/{lab,lab-command,peer-connections,rollout-hosts}",
   "integration/node/{head-first-clients,node-recovery,public-health,repeated-push,rollout}",
   "integration/rpc/hostile-subscribers",
-  "integration/security/{coverage,trivy}",
+  "integration/security/{coverage,promote,trivy}",
   "integration/storage/{s3,true-answers}",
   "integration/tls/{added-name,missing-ca-key,saved-directory}",
   "integration/tls/{invitations,removal,renewal}",

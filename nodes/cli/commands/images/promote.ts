@@ -1,9 +1,16 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import { safeText } from "../../../../shared/format.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { RepositoryCopy } from "../../copy/repository-copy.ts";
-import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
+import {
+  type CliCommand,
+  type HttpOptions,
+  IDLE_MS_DEFAULT,
+  type OutputOptions,
+  withOutputOptions,
+} from "../../options.ts";
 import { httpClientFor } from "../../remote/connect.ts";
-import { readGateDecision } from "../../remote/gate-decision.ts";
+import { type GateDecision, readGateDecision } from "../../remote/gate-decision.ts";
 import {
   findImage,
   imageIn,
@@ -13,22 +20,30 @@ import {
   writeToRegistry,
 } from "../../remote/registry-image.ts";
 import { withRetryHint } from "../../remote/retry-hint.ts";
+import { WrittenVersions } from "../../remote/written-versions.ts";
 import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
 import { note, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { printTransferred } from "./print-transferred.ts";
 
+const SCAN_WAIT_MS_DEFAULT = 10 * 60_000;
+const POLL_PERIOD_MS = 500;
+
+type Options = OutputOptions & HttpOptions;
+
 export function define(program: CliCommand, session: Session): void {
-  httpCommand(program, "promote <source> <target>")
+  withOutputOptions(program.command("promote <source> <target>"))
     .description(
       "Copy an image with its signatures, then set the target's tag if its security policy admits the image.",
     )
+    .waitOptions("longest time to wait for a pending scan", SCAN_WAIT_MS_DEFAULT)
     .examples([["meridian promote staging/app:build-17 prod/app:v1", "exits with 4 if the policy blocks it"]])
-    .action(async (sourceName: string, targetName: string, options: OutputOptions & HttpOptions) => {
+    .action(async (sourceName: string, targetName: string, options: Options) => {
       const { signal } = session;
-      const http = httpClientFor(options, session);
+      const http = httpClientFor({ ...options, timeout: IDLE_MS_DEFAULT }, session);
       const source = await findImage(sourceName, options, session, http);
-      const target = await findImage(targetName, options, session, http);
+      const written = new WrittenVersions(http);
+      const target = await findImage(targetName, options, session, written);
       if (!target.hasReference || target.reference.kind !== "tag") {
         throw usageError("the target needs a tag, and no digest", `write ${target.client.address}/${target.repo}:TAG`);
       }
@@ -40,7 +55,8 @@ export function define(program: CliCommand, session: Session): void {
       const transferred = { ...copied, referrers: copy.referrers };
       note(session, options.quiet, `referrers: ${copy.referrers.copied} copied`);
 
-      await expectAdmitted(target, root.digest, session);
+      const readGate = async () => await readGateDecision(target, root.digest, signal, { minVersion: written.token() });
+      expectAdmitted(await decisionAfterScan(readGate, options, session), target, root.digest, session);
 
       const hint = `the tag may have moved; to repeat it with the same image: meridian promote ${nameWithDigest(source, root.digest)} ${targetName}`;
       await withRetryHint(hint, writeToRegistry(target).name(root, signal));
@@ -48,15 +64,32 @@ export function define(program: CliCommand, session: Session): void {
     });
 }
 
-async function expectAdmitted(target: RegistryImage, digest: Digest, session: Session): Promise<void> {
-  const gate = await readGateDecision(target, digest, session.signal);
+/** A gate admits unscanned images by default, and would block the tag as soon as the result arrives. */
+async function decisionAfterScan(
+  readGate: () => Promise<GateDecision | undefined>,
+  options: Options,
+  session: Session,
+) {
+  const { signal } = session;
+  const endMs = performance.now() + options.timeout;
+  let gate = await readGate();
+  if (gate?.isScanPending === true) note(session, options.quiet, "waiting for the scan");
+  while (gate?.isScanPending === true && performance.now() < endMs) {
+    await sleep(POLL_PERIOD_MS, undefined, { signal });
+    gate = await readGate();
+  }
+  return gate;
+}
+
+function expectAdmitted(gate: GateDecision | undefined, target: RegistryImage, digest: Digest, session: Session): void {
   if (gate === undefined) return warn(session, `${target.host} is not Meridian, so no security policy was checked`);
+  if (gate.isScanPending) warn(session, "the scan has not finished, so the image is judged as unscanned");
   if (gate.warning !== undefined) warn(session, gate.warning);
   if (!gate.blocked) return;
   throw new CliError({
     exitCode: EXIT.denied,
     what: `${safeText(gate.reason ?? "blocked by the security policy")}; the tag was not changed`,
     where: target.fullName,
-    hint: `sign or fix the image, and promote it again; meridian scan ${imageIn(target, { digest }).fullName} waits for its scan`,
+    hint: `sign or fix the image, and promote it again; meridian scan ${imageIn(target, { digest }).fullName} shows its findings`,
   });
 }

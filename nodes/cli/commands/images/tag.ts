@@ -26,7 +26,8 @@ export function define(program: CliCommand, session: Session): void {
       const images = tags.map((tag) => formatImageName({ ...name, tag, digest: manifest.digest }));
       const value = { digest: manifest.digest, images };
       await printResult(session, options.format, { value, text: images.map((image) => `${image}\n`).join("") });
-      const gate = await ignoreErrors(Object.values(EXIT), readGateDecision(found, manifest.digest, session.signal));
+      const decision = readGateDecision(found, manifest.digest, session.signal, { attemptsMax: 1 });
+      const gate = await ignoreErrors(Object.values(EXIT), decision);
       const names = tags.map((tag) => `${repo}:${tag}`).join(", ");
       if (gate?.reason !== undefined) warn(session, safeText(`pulls of ${names} fail: ${gate.reason}`));
     });
