@@ -69,14 +69,14 @@ export class DeltaCopies {
   }
 
   async #tryCopy(wanted: WantedLayer, signal: AbortSignal): Promise<void> {
-    const { blobs, fetchBlob, telemetry } = this.#deps;
+    const { telemetry } = this.#deps;
     const { digest } = wanted.layer;
-    if (this.#failed.has(digest) || fetchBlob.isTransferring(digest)) return;
-    if ((await blobs.readableSize(digest)) !== undefined) return;
+    if (this.#failed.has(digest) || (await this.#isStoredOrArriving(digest))) return;
     using client = this.#watchForClient(digest);
     try {
-      const result = await this.#copy(wanted, AbortSignal.any([signal, client.signal]));
-      telemetry.count("meridian_delta_copies_total", { result });
+      const deltaBytes = await this.#copy(wanted, AbortSignal.any([signal, client.signal]));
+      if (deltaBytes !== undefined) await this.#recordRebuilt(wanted, deltaBytes, signal);
+      telemetry.count("meridian_delta_copies_total", { result: deltaBytes === undefined ? "none" : "rebuilt" });
     } catch (cause) {
       if (cause instanceof InvariantError || signal.aborted) throw cause;
       if (client.signal.aborted) return;
@@ -89,17 +89,24 @@ export class DeltaCopies {
 
   /** Aborts when a client has started the plain download, from which the delta would only take bandwidth. */
   #watchForClient(digest: Digest): Disposable & { readonly signal: AbortSignal } {
-    const { timers, fetchBlob } = this.#deps;
-    const pulled = new AbortController();
-    const check = (): void => {
-      if (fetchBlob.isTransferring(digest)) pulled.abort();
-      else timer = timers.after(CLIENT_CHECK_MS, check);
+    const ended = new AbortController();
+    const end = (): void => ended.abort();
+    const watch = async (): Promise<void> => {
+      do await this.#deps.timers.sleep(CLIENT_CHECK_MS, ended.signal);
+      while (!(await this.#isStoredOrArriving(digest)));
     };
-    let timer = timers.after(CLIENT_CHECK_MS, check);
-    return { signal: pulled.signal, [Symbol.dispose]: () => timer.cancel() };
+    // The plain download reports a store that cannot be read.
+    watch().then(end, end);
+    return { signal: ended.signal, [Symbol.dispose]: end };
   }
 
-  async #copy(wanted: WantedLayer, signal: AbortSignal): Promise<"rebuilt" | "none"> {
+  async #isStoredOrArriving(digest: Digest): Promise<boolean> {
+    const { blobs, fetchBlob } = this.#deps;
+    return fetchBlob.isTransferring(digest) || (await blobs.readableSize(digest)) !== undefined;
+  }
+
+  /** Returns the size of the delta, or `undefined` if there is none. */
+  async #copy(wanted: WantedLayer, signal: AbortSignal): Promise<number | undefined> {
     const { from, layer } = wanted;
     for (const base of await wanted.findBases()) {
       await this.#deps.deltaJobs.expectSpace(base.size, 2 * layer.size);
@@ -107,13 +114,13 @@ export class DeltaCopies {
       const delta = await download.run(signal);
       if (delta === undefined) continue;
       await this.#rebuild(wanted, base.digest, delta, signal);
-      return "rebuilt";
+      return delta.size();
     }
-    return "none";
+    return undefined;
   }
 
   async #rebuild({ from, layer }: WantedLayer, base: Digest, delta: Staging, signal: AbortSignal): Promise<void> {
-    const { blobs, deltaJobs, fetchBlob, metadata, telemetry } = this.#deps;
+    const { blobs, deltaJobs, metadata } = this.#deps;
     const { digest, size } = layer;
     const expectStillWanted = async (): Promise<void> => {
       if (!(await metadata.reader.linksBlob(from.repo, digest))) throw new Error("its image was deleted");
@@ -128,9 +135,14 @@ export class DeltaCopies {
     } finally {
       await output.discard();
     }
+  }
+
+  async #recordRebuilt({ from, layer }: WantedLayer, deltaBytes: number, signal: AbortSignal): Promise<void> {
+    const { fetchBlob, telemetry } = this.#deps;
+    const { digest, size } = layer;
     await recordVerification(this.#deps, from.rule, digest, signal);
     await fetchBlob.partials.discard(digest);
-    this.savedBytes += size - delta.size();
-    telemetry.count("meridian_delta_saved_bytes_total", {}, size - delta.size());
+    this.savedBytes += size - deltaBytes;
+    telemetry.count("meridian_delta_saved_bytes_total", {}, size - deltaBytes);
   }
 }
