@@ -7,6 +7,7 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import process from "node:process";
+import { DELTA_COUNTS } from "./edges/delta-faults.ts";
 import { FAULT_SHAPES } from "./faults/faults.ts";
 import { PROBES, type Probe } from "./model/probes.ts";
 import { PULLS_JUDGED } from "./pulls/pulls-run.ts";
@@ -24,6 +25,8 @@ const TRIES_MAX = 400;
 const SEEDS_OF_REPORT = 20;
 /** A sweep of the scenario `promotions` fails without it. */
 const RELEASE_EXAMINED: Probe = "a signed release examined";
+/** So many seeds of `edges` must meet every fault of a delta. */
+const SEEDS_OF_DELTAS = 100;
 
 function commit(): string {
   try {
@@ -120,9 +123,11 @@ async function main(): Promise<number> {
   const failed: string[] = [];
   const sums: Sums = { virtualMs: 0, ops: 0, agreed: [], requests: new Map(), probes: new Map() };
   let runsWithJobs = 0;
+  let runsWithDeltas = 0;
   let isOfPulls = false;
   for await (const { spec, outcome } of runAll(options)) {
     if (outcome.story.settings.buildMs !== undefined) runsWithJobs += 1;
+    if (outcome.story.settings.edgePlan?.deltaFaults !== undefined) runsWithDeltas += 1;
     isOfPulls ||= outcome.story.settings.pullPlan !== undefined;
     add(sums, outcome);
     if (outcome.findings.length > 0) {
@@ -141,7 +146,9 @@ async function main(): Promise<number> {
   if (isVacuous) console.log("FAILED: no release job has succeeded during the faults, so none was examined");
   const isUnjudged = isOfPulls && !sums.requests.has(PULLS_JUDGED);
   if (isUnjudged) console.log("FAILED: no pull was judged");
-  return failed.length > 0 || isVacuous || isUnjudged ? 1 : 0;
+  const unseen = runsWithDeltas < SEEDS_OF_DELTAS ? [] : DELTA_COUNTS.filter((name) => !sums.requests.has(name));
+  for (const name of unseen) console.log(`FAILED: no ${name}`);
+  return failed.length > 0 || isVacuous || isUnjudged || unseen.length > 0 ? 1 : 0;
 }
 
 try {

@@ -11,6 +11,7 @@ import type { EdgeSite } from "./edge-site.ts";
 
 /** A layer takes about two seconds. */
 const SLOW = { bytesPerMs: 0.3, roundTripMs: 200 };
+const SLOW_FOR_GZIP = { ...SLOW, bytesPerMs: 2 };
 const FAST = { bytesPerMs: 50_000, roundTripMs: 40 };
 /** Long enough for the edge to reconnect and compare. */
 const STALE_MS = 3_000;
@@ -50,7 +51,7 @@ export async function inject(deps: FaultDeps, fault: Fault): Promise<void> {
       await world.delay(forMs);
       return link.routeTo(serverOn(host));
     case "slow":
-      Object.assign(link, SLOW);
+      Object.assign(link, site.hasDeltas ? SLOW_FOR_GZIP : SLOW);
       await world.delay(forMs);
       Object.assign(link, FAST);
       return;

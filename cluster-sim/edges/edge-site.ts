@@ -16,6 +16,7 @@ type EdgeSiteDeps = Checking & HostDeps & { readonly upstreams: SimUpstreams };
 
 export class EdgeSite {
   readonly host: NodeHost;
+  readonly hasDeltas: boolean;
   readonly link: HubLink;
   readonly store: EdgeStore;
   readonly state: CurrentState;
@@ -24,16 +25,28 @@ export class EdgeSite {
   readonly #deps: Checking;
   #isCommitting = false;
 
-  constructor(deps: EdgeSiteDeps, name: string, rule: EdgeFilter & { readonly every: string }) {
+  constructor(
+    deps: EdgeSiteDeps,
+    name: string,
+    rule: EdgeFilter & { readonly every: string; readonly deltas: boolean },
+  ) {
     this.#deps = deps;
+    this.hasDeltas = rule.deltas;
     const settings = { ...deps.settings, config: { follow: { url: "https://hub.test", match: "shop/**", ...rule } } };
     const changed = (): void => this.#changed();
     const onDurable = (op: Uint8Array): void => {
       this.store.oracle.learn(op);
       changed();
     };
+    const onCounted: HostDeps["onCounted"] = (metric, [result]) => {
+      if (metric === "meridian_delta_copies_total") deps.count(`deltas ${result}`);
+    };
     const place = { name: parseNodeId(name), region: "ap-south", aheadMs: 0 } as const;
-    this.host = new NodeHost({ ...deps, settings, onDurable, onNamed: changed, onRemoved: changed }, place, []);
+    this.host = new NodeHost(
+      { ...deps, settings, onDurable, onCounted, onNamed: changed, onRemoved: changed },
+      place,
+      [],
+    );
     this.store = new EdgeStore(this.host, rule);
     this.state = new CurrentState(deps, this.store);
     this.link = deps.upstreams.hubLinkOf(name);

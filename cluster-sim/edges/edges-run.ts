@@ -11,6 +11,7 @@ import { StepRun } from "../steps/step-run.ts";
 import type { Story } from "../stories/story.ts";
 import type { Checking } from "./checking.ts";
 import { statusOf } from "./current-state.ts";
+import { DeltaFaults } from "./delta-faults.ts";
 import { differencesOfEdge } from "./differences.ts";
 import { inject, serverOn } from "./edge-faults.ts";
 import { EdgeSite } from "./edge-site.ts";
@@ -32,6 +33,7 @@ export class EdgesRun {
   readonly #export: ExportedTags;
   readonly #hosts: readonly NodeHost[];
   readonly #sites: readonly EdgeSite[];
+  readonly #deltaFaults: readonly DeltaFaults[];
   #agreedAfterMs: number | undefined;
 
   constructor(story: Story, plan: EdgePlan, telling: Telling) {
@@ -45,9 +47,16 @@ export class EdgesRun {
       target: this.#export.target,
       onDurable: (op) => void hub.oracle.learn(op),
     });
+    const rule = { every: plan.every, deltas: plan.deltaFaults !== undefined };
     this.#sites = plan.filters.map(
-      (filter, at) => new EdgeSite({ ...deps, ...this.#checking }, `edge${at}`, { ...filter, every: plan.every }),
+      (filter, at) => new EdgeSite({ ...deps, ...this.#checking }, `edge${at}`, { ...filter, ...rule }),
     );
+    const faultDeps = { ...this.#checking, run: this.#run, hosts: this.#hosts };
+    this.#deltaFaults = this.#sites.map(({ host, link }) => {
+      const faults = new DeltaFaults(faultDeps, host, plan.deltaFaults ?? []);
+      link.deltasAt = faults.deltasAt;
+      return faults;
+    });
   }
 
   mistake(what: string, cause: unknown): void {
@@ -65,6 +74,7 @@ export class EdgesRun {
     this.#look();
     const begun = await run.begin(this.#plan.steps, async (step) => await this.#perform(step));
     if (run.isClean()) await Promise.all(begun);
+    for (const faults of this.#deltaFaults) await faults.stopPruning();
     if (run.isClean()) await this.#converge();
     if (run.isClean()) await this.#waitHealed();
     if (!run.isClean()) return;
@@ -99,7 +109,8 @@ export class EdgesRun {
     if (host === undefined || site === undefined) return undefined;
     const { deps } = this.#run;
     const key = { kind: "tag", repo: parseRepositoryName(step.repo), tag: parseTag(step.tag) } as const;
-    const { image } = releaseOf(step.image);
+    const release = releaseOf(this.#plan, step.image);
+    const { image } = release;
     const reference = parseReference(kind === "wait-digest" ? image.digest : key.tag);
     const subject = isFault(kind) ? `for ${forMs} ms` : `${key.repo}:${key.tag} ${image.name}`;
     deps.note(host.name, `${kind} ${subject} (${site.host.name})`);
@@ -119,7 +130,7 @@ export class EdgesRun {
         timeoutMs: forMs + MEET_MS,
       });
     }
-    return await host.ask(async (node) => await write(node, kind, step));
+    return await host.ask(async (node) => await write(node, kind, step, release));
   }
 
   async #converge(): Promise<void> {

@@ -16,8 +16,8 @@ export class HubHistory {
   readonly oracle = new Oracle();
   readonly #releases = new Map<Digest, Release>();
 
-  constructor({ steps }: EdgePlan) {
-    for (const release of steps.map(({ image }) => releaseOf(image))) {
+  constructor(plan: EdgePlan) {
+    for (const release of plan.steps.map(({ image }) => releaseOf(plan, image))) {
       for (const { digest } of [...manifestsIn(release.image), release.signature]) this.#releases.set(digest, release);
     }
   }

@@ -8,8 +8,8 @@ import {
   type RepositoryName,
   type Tag,
 } from "../../shared/oci/reference.ts";
-import type { EdgeStep, HubWrite } from "../model/edge-plan.ts";
-import { type Image, imageOf, imageWith, indexOf, manifestsIn, signatureOf } from "../model/images.ts";
+import type { EdgePlan, EdgeStep, HubWrite } from "../model/edge-plan.ts";
+import { type Image, imageOf, imageWith, indexOf, manifestsIn, signatureOf, withGzipLayer } from "../model/images.ts";
 
 const { signal } = new AbortController();
 const actor = "client";
@@ -18,10 +18,11 @@ const actor = "client";
 export type Release = { readonly image: Image; readonly signature: Image; readonly signatureTag: Tag | undefined };
 
 /** Releases share layers, but no manifest. */
-export function releaseOf(number: number): Release {
+export function releaseOf(plan: EdgePlan, number: number): Release {
   const first = 4 * number;
   const size = number % 5 === 2 ? "large" : "small";
-  const image = number % 7 === 3 ? indexOf(first, Number.POSITIVE_INFINITY) : imageOf(first, size);
+  const plain = number % 7 === 3 ? indexOf(first, Number.POSITIVE_INFINITY) : imageOf(first, size);
+  const image = plan.deltaFaults === undefined ? plain : withGzipLayer(plain);
   if (number % 3 !== 1) return { image, signature: signatureOf(image), signatureTag: undefined };
   return {
     image,
@@ -30,10 +31,10 @@ export function releaseOf(number: number): Release {
   };
 }
 
-export async function write(node: Node, kind: HubWrite, step: EdgeStep): Promise<void> {
+export async function write(node: Node, kind: HubWrite, step: EdgeStep, release: Release): Promise<void> {
   const { rollbackTag, deleteManifest } = node.operations;
   const [repo, tag] = [parseRepositoryName(step.repo), parseTag(step.tag)];
-  const { image, signature, signatureTag } = releaseOf(step.image);
+  const { image, signature, signatureTag } = release;
   switch (kind) {
     case "push":
       return await push(node, repo, image, tag);

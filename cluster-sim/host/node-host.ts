@@ -23,7 +23,7 @@ import type { SimNetwork } from "../network/sim-network.ts";
 import { SimClock } from "../ports/sim-clock.ts";
 import { type Corruption, type DiskImage, SimDisk } from "../ports/sim-disk.ts";
 import type { SimTarget } from "../ports/sim-export-targets.ts";
-import { SimTelemetry } from "../ports/sim-telemetry.ts";
+import { SimTelemetry, type TelemetryWatch } from "../ports/sim-telemetry.ts";
 import { SimTimers } from "../ports/sim-timers.ts";
 import type { SimUpstreams } from "../ports/sim-upstreams.ts";
 import type { World } from "../world.ts";
@@ -68,6 +68,7 @@ export type HostDeps = {
   readonly onSent?: (chunk: Uint8Array, receiver: NodeInfo) => void;
   /** Called when `holder` begins to wait for its disk or its store: one step on the way to being durable. */
   readonly onStep?: ((holder: NodeHost, forMs: number) => void) | undefined;
+  readonly onCounted?: TelemetryWatch["counted"];
   readonly settings: Pick<
     Settings,
     | "config"
@@ -111,6 +112,7 @@ type Life = {
 const STOP_GRACE_MS = 2_000;
 /** Pause before a process that could not start is started again. */
 const RESTART_MS = 500;
+const FOR_SMALL_LAYERS = { deltaLayerBytesMin: 0, followThreshold: { bytes: 1, delayMs: 0 } };
 const DISK_MS_MAX = 2;
 const JOURNAL_MS_MAX = 2;
 
@@ -241,7 +243,7 @@ export class NodeHost {
     this.#mayBeFenced = this.#storageFault !== undefined && mayFence(this.#storageFault);
     const life: Life = {
       timers: new SimTimers(world),
-      telemetry: new SimTelemetry(this.#deps.probes),
+      telemetry: this.#newTelemetry(),
       gone: Promise.withResolvers<never>(),
       node: undefined,
       stopListening: () => undefined,
@@ -268,7 +270,7 @@ export class NodeHost {
       opLogOpsMax,
       isUpgraded,
       blobInlineBytesMax,
-      followThreshold: { bytes: 1, delayMs: 0 },
+      ...FOR_SMALL_LAYERS,
       ...audit,
       ...(build === undefined ? {} : BUILDS[build]),
     };
@@ -303,6 +305,17 @@ export class NodeHost {
     node.start();
     this.#runs = build;
     note(this.name, `started, boot ${node.self.boot} of ${node.self.origin}`);
+  }
+
+  #newTelemetry(): SimTelemetry {
+    const { probes, onCounted } = this.#deps;
+    return new SimTelemetry({
+      logged: (event) => probes.logged(event),
+      counted: (metric, labels) => {
+        probes.counted(metric, labels);
+        onCounted?.(metric, labels);
+      },
+    });
   }
 
   #otherRegistries(life: Life) {

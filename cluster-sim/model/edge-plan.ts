@@ -8,10 +8,13 @@ const READS = ["head", "pull", "pull-digest", "wait", "wait-digest", "sync"] as 
 /** `stale` cuts a node off, and later fails the edge over to it. `balance` sends each request to any node. */
 const LINK_FAULTS = ["failover", "stale", "balance", "offline", "slow"] as const;
 const FAULTS = [...LINK_FAULTS, "cut", "crash", "fill", "crash-edge", "fill-edge", "target-down"] as const;
+/** A `forged` delta is damaged, and announced with the digest of the damaged bytes. `pruned` is about its base. */
+const DELTA_FAULTS = ["damaged", "forged", "pruned"] as const;
 /** Copying an image to five nodes takes most of the processor time of a run. */
 const PUSH_EVERY_MS = 3_000;
 
 export type HubWrite = (typeof WRITES)[number] | (typeof EDITS)[number];
+export type DeltaFault = (typeof DELTA_FAULTS)[number] | "none";
 export type EdgeFault = (typeof FAULTS)[number];
 
 /** Each kind uses only some of the fields. */
@@ -34,6 +37,8 @@ export type EdgePlan = {
   readonly filters: readonly EdgeFilter[];
   readonly every: string;
   readonly stripsPrefix: boolean;
+  /** Turns deltas on, and gives each image a gzip layer. Each delta meets one of these faults. */
+  readonly deltaFaults?: readonly DeltaFault[] | undefined;
   readonly steps: readonly EdgeStep[];
 };
 
@@ -60,5 +65,6 @@ export function planEdges(prng: Prng, nodes: readonly NodeId[], safetyMs: number
     const forMs = prng.integer(1_000, 6_000);
     steps.push({ atMs, kind, ...where, ...subject, ...(kind === "promote" ? { tag } : {}), forMs });
   }
-  return { filters, every: prng.pick(["5s", "30s"]), stripsPrefix: prng.chance(0.5), steps };
+  const plan = { filters, every: prng.pick(["5s", "30s"]), stripsPrefix: prng.chance(0.5), steps };
+  return { ...plan, deltaFaults: ["none", ...DELTA_FAULTS.filter(() => prng.chance(0.5))] };
 }

@@ -1,5 +1,7 @@
 /** Images as clients push them: a few bytes each, always the same for the same name, with layers that images share. */
 
+import { hash } from "node:crypto";
+import { gzipSync } from "node:zlib";
 import { invariant } from "../../shared/invariant.ts";
 import { type Digest, digestOf } from "../../shared/oci/digest.ts";
 import { OCI_IMAGE_INDEX, OCI_IMAGE_MANIFEST } from "../../shared/oci/media-types.ts";
@@ -19,10 +21,13 @@ type Size = "small" | "large";
 
 const CONFIG = "application/vnd.oci.image.config.v1+json";
 const LAYER = "application/vnd.oci.image.layer.v1.tar";
+const GZIP_MAGIC = 0x1f_8b;
 /** Number of base layers. Images whose numbers are equal modulo this share one. */
 const BASES = 3;
 /** Letters that make a manifest too large to travel inside an op. */
 const LARGE_LETTERS = 33_000;
+/** These compress to about 4 KiB. */
+const GZIP_LINES = 110;
 
 /** Images made so far, by name and by digest: a run asks for the same few thousands of times. */
 const NAMED = new Map<string, Image>();
@@ -45,6 +50,17 @@ export function referrerOf(number: number): Image & { readonly subject: Image } 
 
 export function signatureOf(subject: Image): Image {
   return NAMED.getOrInsertComputed(`signature-${subject.name}`, (name) => manifestWith(name, [], "small", subject));
+}
+
+/** Replaces each platform's last layer by a gzip layer that differs in one line from that of any other image. */
+export function withGzipLayer(image: Image): Image {
+  return NAMED.getOrInsertComputed(`gzip-${image.name}`, (name) => {
+    if (image.children.length > 0) return indexWith(name, image.children.map(withGzipLayer));
+    const lines = Array.from({ length: GZIP_LINES }, (_, at) => hash("sha256", `line ${at}`));
+    const layer = gzipSync(lines.with(GZIP_LINES / 2, name).join("\n"));
+    const size = image.bytes.length > LARGE_LETTERS ? "large" : "small";
+    return manifestWith(name, [...image.blobs.slice(1, -1), layer], size);
+  });
 }
 
 /** An index that names nothing, so that a single request pushes it. */
@@ -73,14 +89,18 @@ export function manifestsIn(image: Image): readonly Image[] {
   return [image, ...image.children.flatMap((child) => manifestsIn(child))];
 }
 
-function manifestWith(name: string, texts: readonly string[], size: Size, subject?: Image): Image {
-  const blobs = [JSON.stringify({ architecture: "amd64", os: "linux", name }), ...texts].map((text) =>
-    Buffer.from(text),
+function manifestWith(name: string, contents: readonly (string | Uint8Array)[], size: Size, subject?: Image): Image {
+  const blobs = [JSON.stringify({ architecture: "amd64", os: "linux", name }), ...contents].map((content) =>
+    Buffer.from(content),
   );
-  const [config, ...layers] = blobs.map((bytes) => ({ digest: digestOf(bytes), size: bytes.length }));
+  const [config, ...layers] = blobs.map((bytes) => ({
+    mediaType: bytes.readUInt16BE() === GZIP_MAGIC ? `${LAYER}+gzip` : LAYER,
+    digest: digestOf(bytes),
+    size: bytes.length,
+  }));
   const document = {
-    config: { mediaType: CONFIG, ...config },
-    layers: layers.map((layer) => ({ mediaType: LAYER, ...layer })),
+    config: { ...config, mediaType: CONFIG },
+    layers,
     ...(subject === undefined ? {} : { subject: descriptorOf(subject) }),
     annotations: { name, ...(size === "large" ? { notes: "x".repeat(LARGE_LETTERS) } : {}) },
   };

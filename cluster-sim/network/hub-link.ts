@@ -21,6 +21,8 @@ export type HubRequest = {
 
 export type Handler<Item> = (node: Node, signal: AbortSignal) => AsyncGenerator<Item>;
 
+export type DeltaServer = Pick<Node["operations"]["serveDeltas"], "status" | "open">;
+
 export class HubLink {
   /** Those that have reached a node. */
   readonly requests: (HubRequest & { readonly node: string })[] = [];
@@ -29,6 +31,8 @@ export class HubLink {
   bytesPerMs = 50_000;
   /** Called when a request reaches a node, and may throw an `UpstreamError`. It may return a listener for the answer. */
   onRequest: (request: HubRequest, node: Node) => (() => void) | undefined = () => undefined;
+  /** Replaced to tamper with deltas. */
+  deltasAt: (node: Node) => DeltaServer = (node) => node.operations.serveDeltas;
   readonly #world: World;
   readonly #connections = new Set<AbortController>();
   #choose: (request: HubRequest) => HubServer | undefined = () => undefined;

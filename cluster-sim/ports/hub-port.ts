@@ -29,7 +29,7 @@ const PAGE = { after: undefined, limit: PAGE_ENTRIES_MAX };
 const EVENT_TYPES = new Set(["image.pushed", "image.deleted", "tag.moved", "scan.finished"]);
 const INSPECTING = { isInspecting: true, askUpstream: "never" } as const;
 
-const PULLER: Caller = {
+export const PULLER: Caller = {
   name: "edge",
   isAuthenticated: () => true,
   isClusterAdmin: () => false,
@@ -118,15 +118,16 @@ export class HubPort implements Upstreams {
     pair: DeltaPair,
     signal: AbortSignal,
   ): Promise<AnswerTo<"deltaStatus">> {
-    const ask = async ({ serveDeltas }: Operations) => await serveDeltas.status(remote, pair, PULLER);
+    const ask = async (_: Operations, node: Node) => await this.#link.deltasAt(node).status(remote, pair, PULLER);
     return (
       (await this.#ask({ call: "deltaStatus", remote, name: pair.layer }, signal, ask)) ?? { state: "unavailable" }
     );
   }
 
   readDelta({ remote }: UpstreamSource, read: DeltaRead, signal: AbortSignal): AsyncIterable<Uint8Array> {
-    return this.#send({ call: "readDelta", remote, name: read.layer }, signal, async function* body({ operations }) {
-      const file = await operations.serveDeltas.open(remote, read, PULLER);
+    const { deltasAt } = this.#link;
+    return this.#send({ call: "readDelta", remote, name: read.layer }, signal, async function* body(node) {
+      const file = await deltasAt(node).open(remote, read, PULLER);
       yield* inChunks(file.read({ start: read.offset, end: file.size() }));
     });
   }
@@ -192,11 +193,11 @@ export class HubPort implements Upstreams {
   async #ask<Answer>(
     request: HubRequest,
     signal: AbortSignal,
-    operation: (operations: Operations) => Promise<Answer>,
+    operation: (operations: Operations, node: Node) => Promise<Answer>,
   ): Promise<Answer | undefined> {
-    async function* answer({ operations }: Node): AsyncGenerator<Answer | undefined> {
+    async function* answer(node: Node): AsyncGenerator<Answer | undefined> {
       try {
-        yield await operation(operations);
+        yield await operation(node.operations, node);
       } catch (cause) {
         if (!(cause instanceof RegistryError) || cause.status !== 404) throw cause;
         yield undefined;

@@ -88,10 +88,15 @@ export class SimCluster {
   }
 
   /** Starts an edge of this cluster, whose link leads to the first node. `follow` has further keys of that section. */
-  async startEdge(name: string, follow: object = {}, config: object = {}): Promise<{ edge: Member; link: HubLink }> {
+  async startEdge(
+    name: string,
+    follow: object = {},
+    config: object = {},
+    tunables: Tunables = {},
+  ): Promise<{ edge: Member; link: HubLink }> {
     const [edge, link] = [new Member(this, name), this.upstreams.hubLinkOf(name)];
     link.routeTo(this.members[0]);
-    await edge.start({ config: { join: [], follow: { url: "https://hub.test", ...follow }, ...config } });
+    await edge.start({ config: { join: [], follow: { url: "https://hub.test", ...follow }, ...config }, tunables });
     return { edge, link };
   }
 
@@ -166,6 +171,10 @@ export class Member {
   /** `undefined` while it is down. */
   get listening(): Node | undefined {
     return this.#isListening ? this.#node : undefined;
+  }
+
+  get timersPending(): number {
+    return this.#timers?.pending ?? 0;
   }
 
   get timersFired(): number {

@@ -1,0 +1,122 @@
+/** Damages the deltas that one edge downloads, or prunes their bases meanwhile. */
+import type { Node } from "../../nodes/node.ts";
+import type { DeltaPair } from "../../nodes/ports/upstreams.ts";
+import type { ByteSpan } from "../../shared/oci/byte-range.ts";
+import { type Digest, digestOf } from "../../shared/oci/digest.ts";
+import type { RepositoryName } from "../../shared/oci/reference.ts";
+import type { NodeHost } from "../host/node-host.ts";
+import type { DeltaFault } from "../model/edge-plan.ts";
+import { imageWith } from "../model/images.ts";
+import type { DeltaServer } from "../network/hub-link.ts";
+import { Prng } from "../prng.ts";
+import type { StepRun } from "../steps/step-run.ts";
+import type { Checking } from "./checking.ts";
+
+/** A sweep must have counted each of these. */
+export const DELTA_COUNTS = ["deltas rebuilt", "deltas failed", "deltas damaged", "deltas forged", "bases pruned"];
+/** Long enough for the edge to hear of a delete and compare. */
+const PRUNE_MS = 2_000;
+const { signal } = new AbortController();
+const actor = "operator";
+
+type Deps = Checking & { readonly run: Pick<StepRun, "attempt">; readonly hosts: readonly NodeHost[] };
+
+export class DeltaFaults {
+  readonly #deps: Deps;
+  readonly #edge: NodeHost;
+  readonly #faults: readonly DeltaFault[];
+  /** The true digests of forged deltas, by the announced ones. */
+  readonly #originals = new Map<Digest, Digest>();
+  readonly #prunes: Promise<void>[] = [];
+  #mayPrune = true;
+
+  constructor(deps: Deps, edge: NodeHost, faults: readonly DeltaFault[]) {
+    this.#deps = deps;
+    this.#edge = edge;
+    this.#faults = faults;
+  }
+
+  /** For `HubLink.deltasAt`. */
+  readonly deltasAt = (node: Node): DeltaServer => ({
+    status: async (repo, pair, caller) => {
+      const { serveDeltas } = node.operations;
+      const status = await serveDeltas.status(repo, pair, caller);
+      if (status.state !== "ready" || this.#faultOf(pair) !== "forged") return status;
+      const file = await serveDeltas.open(repo, { ...pair, digest: status.digest, offset: 0 }, caller);
+      const forged = this.#damage(await bytesOf(file));
+      this.#originals.set(digestOf(forged), status.digest);
+      return { ...status, digest: digestOf(forged), size: forged.length };
+    },
+    open: async (repo, read, caller) => {
+      const digest = this.#originals.get(read.digest) ?? read.digest;
+      const file = await node.operations.serveDeltas.open(repo, { ...read, digest }, caller);
+      const fault = this.#faultOf(read);
+      if (fault === "damaged" || fault === "forged") {
+        this.#deps.count(`deltas ${fault}`);
+        return fileOf(this.#damage(await bytesOf(file)));
+      }
+      if (fault === "pruned" && this.#mayPrune) {
+        this.#prunes.push(this.#deps.run.attempt("delete-base", async () => await this.#prune(node, repo, read.base)));
+        await this.#prunes.at(-1);
+      }
+      return file;
+    },
+  });
+
+  /** Ends the writes to the hub. The damage goes on, since edges must converge in spite of it. */
+  async stopPruning(): Promise<void> {
+    this.#mayPrune = false;
+    await Promise.all(this.#prunes);
+  }
+
+  #faultOf({ layer }: DeltaPair): DeltaFault {
+    return this.#prngOf(layer).pick(this.#faults);
+  }
+
+  /** Gives the same numbers at each call, so that all requests for a delta agree. */
+  #prngOf(digest: Digest): Prng {
+    return new Prng(`${this.#deps.world.seed} ${this.#edge.name} ${digest}`);
+  }
+
+  #damage(delta: Buffer): Buffer {
+    const prng = this.#prngOf(digestOf(delta));
+    const at = prng.integer(1, delta.length - 1);
+    if (prng.chance(0.2)) return delta.subarray(0, at);
+    const flipped = Buffer.from(delta);
+    flipped.writeUInt8(delta.readUInt8(at) ^ (1 << prng.integer(0, 7)), at);
+    return flipped;
+  }
+
+  /** Deletes the base's image at the hub, and purges it at the edge. */
+  async #prune(node: Node, repo: RepositoryName, base: Digest): Promise<void> {
+    const { world, hub, hosts, run, note, count } = this.#deps;
+    const host = hosts.find((one) => one.node === node);
+    const manifests = hub.oracle.manifestKeys().map(({ digest }) => imageWith(digest));
+    const owner = manifests.find(({ blobs }) => blobs.some((blob) => digestOf(blob) === base));
+    if (host === undefined || owner === undefined) return;
+    const { image } = hub.releaseWith(owner.digest);
+    note(host.name, `delete-base ${repo} ${image.name} (${this.#edge.name})`);
+    const reference = { kind: "digest", digest: image.digest } as const;
+    await host.ask(async ({ operations }) => await operations.deleteManifest({ repo, reference, actor }));
+    await world.delay(PRUNE_MS);
+    await this.#edge.ask(async ({ operations }) => {
+      // The edge's own prune waits while a tagged image is being copied.
+      await run.attempt("delete-at-edge", async () => await operations.deleteManifest({ repo, reference, actor }));
+      await operations.purge({ target: { repo, digest: image.digest }, actor }, signal);
+    });
+    if (!this.#edge.holdsWhole(base)) count("bases pruned");
+  }
+}
+
+type DeltaFile = Awaited<ReturnType<DeltaServer["open"]>>;
+
+async function bytesOf(file: DeltaFile): Promise<Buffer> {
+  return Buffer.concat(await Array.fromAsync(file.read({ start: 0, end: file.size() }), (chunk) => Buffer.from(chunk)));
+}
+
+function fileOf(bytes: Buffer): DeltaFile {
+  async function* read({ start, end }: ByteSpan): AsyncGenerator<Uint8Array> {
+    yield bytes.subarray(start, end);
+  }
+  return { size: () => bytes.length, read };
+}

@@ -1,0 +1,260 @@
+import { gzipSync, zstdCompressSync } from "node:zlib";
+import { expect, test } from "vitest";
+import { PULLER } from "../../../cluster-sim/ports/hub-port.ts";
+import { runDeltaJob } from "../../../nodes/protocol/delta/codec.ts";
+import type { DeltaIo, DeltaJob } from "../../../shared/cluster/delta-job.ts";
+import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
+import { digestOf } from "../../../shared/oci/digest.ts";
+import { parseRepositoryName } from "../../../shared/oci/reference.ts";
+import {
+  type Content,
+  config,
+  content,
+  descriptorOf,
+  image,
+  index,
+  noise,
+} from "../../support/fixtures/oci-fixtures.ts";
+import { push, statusAt } from "../../support/simulated/exporting.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { leaveFree, stagedBytes } from "../space/uploader.ts";
+
+const repo = parseRepositoryName("shop/app");
+const KIB = 1024;
+const TAR = "application/vnd.oci.image.layer.v1.tar";
+const [OLD, NEW] = [layerOf("app", 1), layerOf("app", 2)];
+
+/** The versions of one name share their first `sharedKib`. */
+function layerOf(name: string, version: number, sharedKib = 32, ownKib = 1): Content {
+  const parts = [noise(sharedKib * KIB, name), noise(ownKib * KIB, `${name} ${version}`)];
+  return content(gzipSync(Buffer.concat(parts)), `${TAR}+gzip`);
+}
+
+async function startHub(names = ["eu-1"]) {
+  const codec = { delayMs: 0, jobs: 0 };
+  const deltaCodec = async (job: DeltaJob, io: DeltaIo): Promise<void> => {
+    codec.jobs += 1;
+    await cluster.world.delay(codec.delayMs);
+    await runDeltaJob(job, io);
+  };
+  const cluster = await SimCluster.start(names, { ports: { deltaCodec } });
+  const [hub, { world }] = [cluster.at("eu-1"), cluster];
+  const release = async (tag: string | undefined, layers: readonly Content[], waitMs = 5_000): Promise<Content> => {
+    const manifest = image({ config: config("app"), layers });
+    await push(hub, tag === undefined ? repo : `${repo}:${tag}`, [manifest, [config("app"), ...layers]]);
+    await world.runFor(waitMs);
+    return manifest;
+  };
+  return { cluster, world, hub, codec, release };
+}
+
+async function startEdge(cluster: SimCluster, name = "shop-1") {
+  const { edge, link } = await cluster.startEdge(name, { deltas: true, tags: "v*" }, {}, { deltaLayerBytesMin: 0 });
+  const offsets: number[] = [];
+  link.deltasAt = ({ operations: { serveDeltas } }) => ({
+    status: async (...request) => await serveDeltas.status(...request),
+    open: async (remote, read, caller) => {
+      offsets.push(read.offset);
+      return await serveDeltas.open(remote, read, caller);
+    },
+  });
+  const arrivalOf = ({ bytes, digest }: Content): "missing" | "plain" | "delta" => {
+    if (!edge.disk.image().has(digestOf(bytes))) return "missing";
+    const calls = link.requests.filter((request) => request.name === digest).map(({ call }) => call);
+    return calls.includes("readBlob") || calls.includes("readRange") ? "plain" : "delta";
+  };
+  await cluster.world.runFor(10_000);
+  return { edge, link, offsets, arrivalOf };
+}
+
+/** An edge that holds `v1` with these layers. */
+async function following(layers = [OLD], names = ["eu-1"]) {
+  const started = await startHub(names);
+  const first = await started.release("v1", layers);
+  return { ...started, first, ...(await startEdge(started.cluster)) };
+}
+
+async function expectNothingLeft(...members: readonly Member[]): Promise<void> {
+  for (const member of members) {
+    await member.stop();
+    expect([member.timersPending, await member.run(member.disk.staged)]).toEqual([0, []]);
+  }
+}
+
+test.for(["v1", "v2"])("a layer of %s is rebuilt from that of v1, and served offline", async (tag) => {
+  const { hub, edge, link, release, arrivalOf } = await following();
+
+  await release(tag, [NEW]);
+
+  expect([arrivalOf(NEW), (await statusAt(edge)).state]).toEqual(["delta", "current"]);
+  expect(edge.telemetry.read("meridian_delta_saved_bytes_total")).toBe(NEW.bytes.length - (await stagedBytes(hub)));
+  link.routeTo(undefined);
+  await edge.pull(repo, NEW.bytes);
+  await expectNothingLeft(edge, hub);
+});
+
+test("added and reordered layers find their bases", async () => {
+  const versionOf = (version: number) => [32, 33, 48, 64].map((kib) => layerOf(`part ${kib}`, version, kib));
+  const { release, arrivalOf } = await following(versionOf(1));
+  const layers = [layerOf("added", 1, 40), ...versionOf(2).toReversed()];
+
+  await release("v2", layers);
+
+  expect(layers.map(arrivalOf)).toEqual(["plain", "delta", "delta", "delta", "delta"]);
+});
+
+test("a moved tag prefers its own image to newer ones", async () => {
+  const { release, arrivalOf } = await following();
+  for (const tag of ["v2", "v3"]) await release(tag, [layerOf(tag, 1)]);
+
+  await release("v1", [NEW]);
+
+  expect(arrivalOf(NEW)).toBe("delta");
+});
+
+test("each platform has its own base", async () => {
+  const { world, hub, codec, release, arrivalOf } = await following([]);
+  const architectures = ["amd64", "arm64", "riscv64"];
+  for (const version of [1, 2]) {
+    const children = [];
+    for (const architecture of architectures) {
+      const child = await release(undefined, [layerOf(architecture, version)], 0);
+      children.push({ ...descriptorOf(child), platform: { os: "linux", architecture } });
+    }
+    await push(hub, `${repo}:v${version}`, [index(children), []]);
+    await world.runFor(10_000);
+  }
+
+  expect(architectures.map((name) => arrivalOf(layerOf(name, 2)))).toEqual(["delta", "delta", "delta"]);
+  expect(codec.jobs).toBe(3);
+});
+
+test("a delta is computed once for many edges", async () => {
+  const { cluster, codec, release, ...first } = await following();
+  const sites = [first, await startEdge(cluster, "shop-2"), await startEdge(cluster, "shop-3")];
+  codec.delayMs = 2_000;
+
+  await release("v1", [NEW]);
+
+  expect([codec.jobs, ...sites.map(({ arrivalOf }) => arrivalOf(NEW))]).toEqual([1, "delta", "delta", "delta"]);
+});
+
+test("the nodes of a lazy region serve a delta from behind a balancer", async () => {
+  const { cluster, release } = await startHub(["eu-1", "us-1", "us-2", "us-3"]);
+  await cluster.apply({ replication: [{ match: "**", regions: { eu: "eager", us: "lazy" }, minRegions: 1 }] });
+  await release("v1", [OLD]);
+  const { link, arrivalOf } = await startEdge(cluster);
+  expect(cluster.holders(OLD.bytes)).toEqual(["eu-1"]);
+  link.balance(() => cluster.at(`us-${1 + (link.requests.length % 3)}`));
+
+  await release("v1", [NEW], 10_000);
+
+  expect(arrivalOf(NEW)).toBe("delta");
+});
+
+test("a client's pull waits for no delta, and ends the edge's wait too", async () => {
+  const { world, hub, edge, codec, release, offsets } = await following();
+  codec.delayMs = 20_000;
+  await release("v1", [NEW], 2_500);
+  expect(codec.jobs).toBe(1);
+
+  expect(await hub.pull(repo, NEW.bytes)).toBeLessThan(100);
+  expect(await edge.pull(repo, NEW.bytes)).toBeLessThan(500);
+
+  await world.runFor(3_000);
+  expect((await statusAt(edge)).state).toBe("current");
+  await world.runFor(30_000);
+  expect([offsets, edge.telemetry.read("meridian_delta_saved_bytes_total")]).toEqual([[], 0]);
+  await expectNothingLeft(edge, hub);
+});
+
+test.for([
+  { cause: "a reset", kib: 256, cutMs: 0 },
+  { cause: "a long cut", kib: 1_100, cutMs: 120_000 },
+  { cause: "a restart", kib: 1_100, cutMs: 0 },
+])("a delta of $kib KiB resumes after $cause", async ({ cause, kib, cutMs }) => {
+  const { world, hub, edge, link, release, offsets, arrivalOf } = await following([layerOf("app", 1, kib)]);
+  const layer = layerOf("app", 2, kib, kib);
+  link.bytesPerMs = kib / 10;
+  await release("v1", [layer]);
+
+  link.routeTo(undefined);
+  if (cause === "a restart") await edge.stop();
+  await world.runFor(cutMs);
+  link.routeTo(hub);
+  if (cause === "a restart") await edge.start();
+  await world.runFor(30_000 + cutMs);
+
+  expect([arrivalOf(layer), offsets.map((offset) => offset > 0)]).toEqual(["delta", [false, true]]);
+  await expectNothingLeft(edge, hub);
+});
+
+test("a newer release preempts the download of a delta", async () => {
+  const { hub, edge, link, release, offsets, arrivalOf } = await following([layerOf("app", 1, 256)]);
+  const [large, small] = [layerOf("app", 2, 256, 200), layerOf("app", 3, 256)];
+  link.bytesPerMs = 8;
+  await release("v1", [large], 10_000);
+  expect(offsets).toEqual([0]);
+
+  await release("v1", [small]);
+
+  expect([large, small].map(arrivalOf)).toEqual(["missing", "delta"]);
+  await expectNothingLeft(edge, hub);
+});
+
+const ZSTD = zstdCompressSync(noise(32 * KIB, "app"));
+
+test.for([
+  { cause: "a zstd layer", layer: content(ZSTD, `${TAR}+zstd`), jobs: 0 },
+  { cause: "a zstd layer that is labelled gzip", layer: content(ZSTD, `${TAR}+gzip`), jobs: 1 },
+  { cause: "a poor delta", layer: layerOf("app", 2, 10, 23), jobs: 1 },
+  { cause: "a slow hub", delayMs: 50_000, jobs: 1 },
+  { cause: "a short disk at the hub", short: "hub" as const, jobs: 0 },
+  { cause: "a short disk at the edge", short: "edge" as const, jobs: 0 },
+])("$cause ends in the plain download", async ({ layer = NEW, delayMs = 0, short, jobs }) => {
+  const { hub, edge, codec, release, offsets, arrivalOf } = await following();
+  codec.delayMs = delayMs;
+  if (short !== undefined) leaveFree({ hub, edge }[short], UPLOAD_FREE_BYTES_MIN + 100 * KIB);
+
+  await release("v2", [layer], 5_000 + delayMs);
+
+  expect([arrivalOf(OLD), arrivalOf(layer), codec.jobs, offsets]).toEqual(["plain", "plain", jobs, []]);
+  await expectNothingLeft(edge, hub);
+});
+
+test.for([
+  { purged: "layer", state: "finished", delayMs: 0 },
+  { purged: "base", state: "finished", delayMs: 0 },
+  { purged: "layer", state: "unfinished", delayMs: 10_000 },
+])("a purge of the $purged removes the $state delta", async ({ purged, delayMs }) => {
+  const { world, hub, codec, first, release } = await following();
+  codec.delayMs = delayMs;
+  const second = await release("v2", [NEW]);
+  const digest = digestOf((purged === "base" ? first : second).bytes);
+  expect([codec.jobs, (await stagedBytes(hub)) > 0]).toEqual([1, delayMs === 0]);
+
+  await hub.deleteManifest(repo, digest);
+  await hub.run(async ({ purge }) => await purge({ target: { repo, digest }, actor: "admin" }, SIGNAL));
+  await world.runFor(delayMs);
+
+  expect(await hub.run(hub.disk.staged)).toEqual([]);
+});
+
+test("one account cannot fill the queue, and accounts take turns", async () => {
+  const { world, hub, codec, release } = await startHub();
+  const many = Array.from({ length: 70 }, (_, at) => layerOf("other", at, 0));
+  await release("v1", [OLD, NEW, ...many]);
+  const ask = async (name: string, { bytes }: Content) => {
+    const pair = { layer: digestOf(bytes), base: digestOf(OLD.bytes) };
+    return (await hub.run(async ({ serveDeltas }) => await serveDeltas.status(repo, pair, { ...PULLER, name }))).state;
+  };
+  codec.delayMs = 1_000;
+
+  for (const layer of many) await ask("greedy", layer);
+  await ask("modest", NEW);
+  await world.runFor(2_500);
+
+  expect(await ask("modest", NEW)).toBe("ready");
+  await world.runFor(20_000);
+  expect(codec.jobs).toBe(8 + 1);
+});
