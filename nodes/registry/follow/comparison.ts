@@ -64,12 +64,13 @@ export class Comparison {
     });
     const rolledBack: Digest[] = [];
     await this.#forEach(listed, async (tag) => {
-      const before = desired.get(tag)?.digest;
+      const { digest: before, version } = desired.get(tag) ?? {};
       await this.#reconcile(tag);
       const after = desired.get(tag)?.digest;
       if (before === undefined || after === undefined || before === after || isHeld(before)) return;
       const local = (await this.#deps.metadata.reader.tag(from.repo, tag))?.digest;
-      if (local !== before && (local === after || isHeld(after))) rolledBack.push(before);
+      const isEarlierImage = local === after || (isHeld(after) && !this.#wasPushedAfter(after, version));
+      if (local !== before && isEarlierImage) rolledBack.push(before);
     });
     const unlisted: Tag[] = [];
     const unselected: Tag[] = [];
@@ -124,6 +125,12 @@ export class Comparison {
       if (names.size > 0) await this.#desired.save(this.scope.signal);
       return attachments;
     });
+  }
+
+  /** A release that is pushed by digest can be here before its tag moves, which is then no rollback. */
+  #wasPushedAfter(digest: Digest, version: DesiredState["version"]): boolean {
+    const pushed = this.#desired.all.get(digest)?.version;
+    return pushed !== undefined && version !== undefined && pushed > version;
   }
 
   /** Updates the desired state of a tag or digest from the listing, unless the listing is stale. */
