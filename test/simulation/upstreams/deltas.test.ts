@@ -17,7 +17,6 @@ import {
 } from "../../support/fixtures/oci-fixtures.ts";
 import { push, statusAt } from "../../support/simulated/exporting.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
-import { leaveFree, stagedBytes } from "../space/uploader.ts";
 
 const repo = parseRepositoryName("shop/app");
 const KIB = 1024;
@@ -87,7 +86,8 @@ test.for(["v1", "v2"])("a layer of %s is rebuilt from that of v1, and served off
   await release(tag, [NEW]);
 
   expect([arrivalOf(NEW), (await statusAt(edge)).state]).toEqual(["delta", "current"]);
-  expect(edge.telemetry.read("meridian_delta_saved_bytes_total")).toBe(NEW.bytes.length - (await stagedBytes(hub)));
+  const savedBytes = edge.telemetry.read("meridian_delta_saved_bytes_total");
+  expect(await hub.run(hub.disk.staged)).toMatchObject([{ size: NEW.bytes.length - savedBytes }]);
   link.routeTo(undefined);
   await edge.pull(repo, NEW.bytes);
   await expectNothingLeft(edge, hub);
@@ -214,7 +214,10 @@ test.for([
 ])("$cause ends in the plain download", async ({ layer = NEW, delayMs = 0, short, jobs }) => {
   const { hub, edge, codec, release, offsets, arrivalOf } = await following();
   codec.delayMs = delayMs;
-  if (short !== undefined) leaveFree({ hub, edge }[short], UPLOAD_FREE_BYTES_MIN + 100 * KIB);
+  if (short !== undefined) {
+    const { disk, storageFaults } = { hub, edge }[short];
+    storageFaults.takenBytes = disk.reserve.freeBytes() - UPLOAD_FREE_BYTES_MIN - 100 * KIB;
+  }
 
   await release("v2", [layer], 5_000 + delayMs);
 
@@ -231,7 +234,7 @@ test.for([
   codec.delayMs = delayMs;
   const second = await release("v2", [NEW]);
   const digest = digestOf((purged === "base" ? first : second).bytes);
-  expect([codec.jobs, (await stagedBytes(hub)) > 0]).toEqual([1, delayMs === 0]);
+  expect([codec.jobs, (await hub.run(hub.disk.staged)).length > 0]).toEqual([1, delayMs === 0]);
 
   await hub.deleteManifest(repo, digest);
   await hub.run(async ({ purge }) => await purge({ target: { repo, digest }, actor: "admin" }, SIGNAL));
