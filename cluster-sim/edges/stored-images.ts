@@ -70,7 +70,10 @@ export class StoredImages {
       const { repo, digest } = key;
       if (edge.isWhole(repo, digest)) this.#whole.add(keyNameOf(key));
       else if (this.#whole.delete(keyNameOf(key)) && !hub.wasDeleted(repo, digest)) {
-        const isWanted = edge.wantsUntagged || served.has(hub.releaseWith(digest).image.digest);
+        const { image } = hub.releaseWith(digest);
+        // An index that was rolled back before it arrived is not followed. One that had arrived has its own finding.
+        const isGivenUp = image.children.some((child) => child.digest === digest) && hub.wasRolledBack(image.digest);
+        const isWanted = (edge.wantsUntagged && !isGivenUp) || served.has(image.digest);
         findings.expect(
           !isWanted,
           "nothing wanted is deleted",

@@ -75,6 +75,6 @@ export const EDGE_BUGS = [
     wrong: "",
     breaks: "exports converge",
     scenario,
-    seed: 4,
+    seed: 9,
   },
 ] as const;
