@@ -27,6 +27,13 @@ import { HubPort } from "./hub-port.ts";
 import { SimClock } from "./sim-clock.ts";
 import { SimTimers } from "./sim-timers.ts";
 
+const NO_DELTAS: Pick<Upstreams, "deltaStatus" | "readDelta"> = {
+  deltaStatus: async () => ({ state: "unavailable" }),
+  readDelta: () => {
+    throw new UpstreamError("missing", "it computes no deltas");
+  },
+};
+
 const CHUNK_BYTES = 64 * 1024;
 const KEEP_ALIVE_MS = 15_000;
 const SILENCE_MS = 24 * 3_600_000;
@@ -300,10 +307,7 @@ export class SimUpstreams {
         stream(this.at(url).send({ node, call: "readBlob", remote, name: read.digest }, read, signal)),
       readRange: ({ url, remote }, read, signal) =>
         stream(this.at(url).sendRange({ node, call: "readRange", remote, name: read.digest }, read, process, signal)),
-      deltaStatus: async () => ({ state: "unavailable" }),
-      readDelta: () => {
-        throw new UpstreamError("missing", "it computes no deltas");
-      },
+      ...NO_DELTAS,
       tags: async (source, signal, onProgress) => {
         const upstream = this.at(source.url);
         const all = (await ask(source, "tags", "", signal))?.tags.keys().toArray();

@@ -68,6 +68,6 @@ test.for(["buildah", "Docker"] as const)(
     // The counter does see a layer that crosses whole.
     expect(first.carriedBytes).toBeGreaterThan(first.layer.size);
     expect(sentBytes / second.layer.size).toBeLessThan(0.1);
-    expect(await deltaResults(edge.ops)).toEqual({ none: 1, rebuilt: 1 });
+    expect(await deltaResults(edge.ops)).toEqual({ rebuilt: 1 });
   },
 );

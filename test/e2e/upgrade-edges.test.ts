@@ -117,8 +117,7 @@ test.for([
 );
 
 test.for([
-  // The first layer has no base, so it counts as `none`.
-  { edge: "current", hub: "released", options: { deltas: true }, results: { none: 2 } },
+  { edge: "current", hub: "released", options: { deltas: true }, results: { none: 1 } },
   { edge: "released", hub: "current", options: {}, results: {} },
 ] as const)("a $edge edge gets no delta from a $hub hub, but the whole layer", OPTIONS, async (pair) => {
   const { edge, admin, expectToFollow, expectToServeOffline } = await startPair(root.path, pair, pair.options);
@@ -145,6 +144,6 @@ test("a running edge gets a delta once its hub is upgraded, from a base that the
   const { manifest, blobs } = await pushSimilar(admin, "v3");
   await expectToFollow();
 
-  expect(await deltaResults(edge.ops)).toEqual({ none: 2, rebuilt: 1 });
+  expect(await deltaResults(edge.ops)).toEqual({ none: 1, rebuilt: 1 });
   await site.expectToServeOffline("v3", manifest, blobs);
 });

@@ -97,6 +97,7 @@ export class UnfinishedUploads {
     this.#listedAtLastCheck = new Set(unnamed.list());
     await this.#pollPeerActivity(signal);
     const isLowOnSpace = watchDisk.shortage !== undefined || placement.budget.pauseReason !== undefined;
+    if (isLowOnSpace) await this.#deps.deltaCache.reclaim();
     if (isLowOnSpace && abandonedBytes > 0) await this.#reclaimSingleFlight(Number.POSITIVE_INFINITY);
   }
 

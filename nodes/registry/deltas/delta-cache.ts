@@ -77,8 +77,8 @@ export class DeltaCache {
     const { workers } = this.#deps;
     const pending = [...this.#entries.values()].filter(({ status }) => status.state === "pending");
     const own = pending.filter(({ account }) => account === request.account);
-    if (pending.length >= PENDING_MAX || own.length >= PENDING_PER_ACCOUNT_MAX || workers.signal.aborted)
-      return undefined;
+    const isFull = pending.length >= PENDING_MAX || own.length >= PENDING_PER_ACCOUNT_MAX;
+    if (isFull || workers.signal.aborted) return undefined;
 
     const entry: Entry = {
       ...request,
@@ -96,7 +96,8 @@ export class DeltaCache {
   async #fill(entry: Entry): Promise<void> {
     const { clock, telemetry, workers } = this.#deps;
     try {
-      await this.#compute(entry, AbortSignal.any([entry.removed.signal, workers.signal]));
+      const signal = AbortSignal.any([entry.removed.signal, workers.signal]);
+      await entry.accountMutex.run(async () => await this.#compute(entry, signal));
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
       entry.status = { state: cause instanceof DeltaError ? "unsuitable" : "unavailable" };
@@ -111,13 +112,13 @@ export class DeltaCache {
   async #compute(entry: Entry, signal: AbortSignal): Promise<void> {
     const { blobs, fetchBlob, deltaJobs } = this.#deps;
     const { repo, layer, base } = entry;
+    signal.throwIfAborted();
     // A node of a lazy region, or one of several in its region, rarely stores both layers.
     for (const digest of [layer, base]) await fetchBlob.prefetch(digest, signal, "client", { repo, trigger: "read" });
     const outputBytesMax = Math.floor(DELTA_SHARE_MAX * ((await blobs.size(layer)) ?? 0));
     const output = await blobs.stage();
     try {
-      const files = { base, input: layer, output, outputBytesMax };
-      await entry.accountMutex.run(async () => await deltaJobs.run("encode", files, signal));
+      await deltaJobs.run("encode", { base, input: layer, output, outputBytesMax }, signal);
       const digest = await output.digest("sha256");
       signal.throwIfAborted();
       entry.status = { state: "ready", digest, size: output.size() };

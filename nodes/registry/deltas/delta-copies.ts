@@ -4,7 +4,6 @@
  */
 import { LRUCache } from "lru-cache";
 import { DeltaError } from "../../../shared/cluster/delta-job.ts";
-import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { singleFlight } from "../../../shared/collections/single-flight.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -19,7 +18,7 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { DeltaDownload, type DeltaDownloadDeps } from "./delta-download.ts";
+import { DeltaDownload, type DeltaDownloadDeps, HubUnreachableError } from "./delta-download.ts";
 import type { DeltaJobs } from "./delta-jobs.ts";
 
 const FAILURES_KEPT = 1_000;
@@ -51,6 +50,7 @@ export class DeltaCopies {
   readonly #running = new Map<Digest, Promise<void>>();
   /** Layers whose delta is not tried again when their plain download is interrupted. */
   readonly #failed = new LRUCache<Digest, true>({ max: FAILURES_KEPT });
+  #awaitedBytes = 0;
 
   constructor(deps: Deps) {
     this.#deps = deps;
@@ -72,18 +72,23 @@ export class DeltaCopies {
     const { telemetry } = this.#deps;
     const { digest } = wanted.layer;
     if (this.#failed.has(digest) || (await this.#isStoredOrArriving(digest))) return;
+    const bases = await wanted.findBases();
+    if (bases.length === 0) return;
+    this.#awaitedBytes += wanted.layer.size;
     using client = this.#watchForClient(digest);
     try {
-      const deltaBytes = await this.#copy(wanted, AbortSignal.any([signal, client.signal]));
+      const deltaBytes = await this.#copy(wanted, bases, AbortSignal.any([signal, client.signal]));
       if (deltaBytes !== undefined) await this.#recordRebuilt(wanted, deltaBytes, signal);
       telemetry.count("meridian_delta_copies_total", { result: deltaBytes === undefined ? "none" : "rebuilt" });
     } catch (cause) {
+      if (cause instanceof HubUnreachableError) throw cause.cause;
       if (cause instanceof InvariantError || signal.aborted) throw cause;
       if (client.signal.aborted) return;
-      if (cause instanceof UpstreamError && cause.kind === "unreachable") await wanted.expectHubReachable();
       if (cause instanceof DeltaError) this.#failed.set(digest, true);
       telemetry.count("meridian_delta_copies_total", { result: "failed" });
       telemetry.log("warn", "a delta has failed; downloading the whole layer", { digest, problem: messageOf(cause) });
+    } finally {
+      this.#awaitedBytes -= wanted.layer.size;
     }
   }
 
@@ -106,11 +111,11 @@ export class DeltaCopies {
   }
 
   /** Returns the size of the delta, or `undefined` if there is none. */
-  async #copy(wanted: WantedLayer, signal: AbortSignal): Promise<number | undefined> {
-    const { from, layer } = wanted;
-    for (const base of await wanted.findBases()) {
-      await this.#deps.deltaJobs.expectSpace(base.size, 2 * layer.size);
-      await using download = new DeltaDownload(this.#deps, { from, layer, base: base.digest });
+  async #copy(wanted: WantedLayer, bases: readonly SizedBlob[], signal: AbortSignal): Promise<number | undefined> {
+    const awaitedBytes = (): number => this.#awaitedBytes;
+    for (const base of bases) {
+      await this.#deps.deltaJobs.expectSpace(base.size, 2 * wanted.layer.size);
+      await using download = new DeltaDownload(this.#deps, { ...wanted, base: base.digest, awaitedBytes });
       const delta = await download.run(signal);
       if (delta === undefined) continue;
       await this.#rebuild(wanted, base.digest, delta, signal);
@@ -140,9 +145,10 @@ export class DeltaCopies {
   async #recordRebuilt({ from, layer }: WantedLayer, deltaBytes: number, signal: AbortSignal): Promise<void> {
     const { fetchBlob, telemetry } = this.#deps;
     const { digest, size } = layer;
+    const savedBytes = Math.max(0, size - fetchBlob.partials.sizeOf(digest) - deltaBytes);
     await recordVerification(this.#deps, from.rule, digest, signal);
     await fetchBlob.partials.discard(digest);
-    this.savedBytes += size - deltaBytes;
-    telemetry.count("meridian_delta_saved_bytes_total", {}, size - deltaBytes);
+    this.savedBytes += savedBytes;
+    telemetry.count("meridian_delta_saved_bytes_total", {}, savedBytes);
   }
 }

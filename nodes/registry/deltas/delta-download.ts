@@ -13,44 +13,61 @@ import type { Ports } from "../../ports/ports.ts";
 import type { IncomingBytes } from "../../storage/blobs/incoming-bytes.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 
-/** An edge waits for its hub half as long as the layer would take at 2 Mbit/s, and a little more. */
+/** An edge waits for its hub half as long as all the layers that it awaits would take at 2 Mbit/s, and a little more. */
 const WAIT = { bytesPerMs: 500, extraMs: 30_000 };
 /** The pause between two requests grows with the time waited. */
 const POLL = { firstMs: 500, maxMs: 15_000, shareOfWait: 0.1 };
 /** Failed requests in a row, none of which brought a byte. */
-const FAILURES_MAX = 3;
+const FAILURES_MAX = 4;
 const RETRY = { firstMs: 1_000 };
 
-export type DeltaDownloadDeps = Pick<Ports, "clock" | "timers"> & {
+export type DeltaDownloadDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly upstreamAccess: Pick<UpstreamAccess, "deltaStatus" | "readDelta">;
   readonly limiter: Pick<BandwidthLimiter, "download">;
   readonly fetchBlob: Pick<FetchBlob, "partials">;
 };
 
-type WantedDelta = { readonly from: UpstreamRepository; readonly layer: SizedBlob; readonly base: Digest };
+type WantedDelta = {
+  readonly from: UpstreamRepository;
+  readonly layer: SizedBlob;
+  readonly base: Digest;
+  /** The size of all layers whose deltas this edge awaits. They share the hub's queue, and would share the link. */
+  readonly awaitedBytes: () => number;
+  /** Throws if the hub answers no other request either. */
+  readonly expectHubReachable: () => Promise<unknown>;
+};
 
-/** Disposal keeps an unfinished download among the partial blobs, under the digest of the delta. */
+/** A plain download would fail too, and might then start just as the link returns. */
+export class HubUnreachableError extends Error {}
+
+/** Disposal keeps an unfinished or aborted download among the partial blobs, under the digest of the delta. */
 export class DeltaDownload implements AsyncDisposable {
   readonly #deps: DeltaDownloadDeps;
   readonly #wanted: WantedDelta;
   #staged: (SizedBlob & { readonly file: IncomingBytes }) | undefined;
   #failures = 0;
+  #signal: AbortSignal | undefined;
 
   constructor(deps: DeltaDownloadDeps, wanted: WantedDelta) {
     this.#deps = deps;
     this.#wanted = wanted;
   }
 
-  /** Returns the verified delta, or `undefined` if the hub has none. @throws {UpstreamError} or {DeltaError} */
+  /**
+   * Returns the verified delta, or `undefined` if there is none.
+   * @throws {UpstreamError}, {DeltaError} or {HubUnreachableError}
+   */
   async run(signal: AbortSignal): Promise<IncomingBytes | undefined> {
     const { clock, timers } = this.#deps;
-    const waitMsMax = WAIT.extraMs + this.#wanted.layer.size / WAIT.bytesPerMs;
+    this.#signal = signal;
+    let waitMsMax = WAIT.extraMs;
     let waitedMs = 0;
     while (waitedMs < waitMsMax) {
+      waitMsMax = Math.max(waitMsMax, WAIT.extraMs + this.#wanted.awaitedBytes() / WAIT.bytesPerMs);
       const startMs = clock.monotonicMs();
       const outcome = await this.#attempt(signal);
       if (outcome === "failed") {
-        await timers.sleep(backoffMs(RETRY, this.#failures), signal);
+        await this.#prepareRetry(signal);
         continue;
       }
       if (outcome !== "pending") return outcome;
@@ -63,19 +80,35 @@ export class DeltaDownload implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     if (this.#staged === undefined) return;
     const { file, size } = this.#staged;
-    await this.#deps.fetchBlob.partials.release(file, file.size() < size);
+    await this.#deps.fetchBlob.partials.release(file, file.size() < size || this.#signal?.aborted === true);
+  }
+
+  /** The last attempt follows an answered request, so that its failure is not that of the link. */
+  async #prepareRetry(signal: AbortSignal): Promise<void> {
+    if (this.#failures < FAILURES_MAX - 1)
+      return await this.#deps.timers.sleep(backoffMs(RETRY, this.#failures), signal);
+    await this.#wanted.expectHubReachable().catch((cause: unknown) => {
+      throw new HubUnreachableError("the hub does not answer", { cause });
+    });
   }
 
   async #attempt(outer: AbortSignal): Promise<IncomingBytes | "pending" | "failed" | undefined> {
+    const { upstreamAccess, fetchBlob, telemetry } = this.#deps;
     const { from, layer, base } = this.#wanted;
     const stalled = new AbortController();
     const idleTimeout = new IdleTimeout(this.#deps, BLOB_FETCH_LAST_STALL_MS, () => stalled.abort());
     const signal = AbortSignal.any([outer, stalled.signal]);
     try {
-      const status = await this.#deps.upstreamAccess.deltaStatus(from, { layer: layer.digest, base }, signal);
-      if (status.state !== "ready") return status.state === "pending" ? "pending" : undefined;
-      // Behind a load balancer, a node of another release may have compressed it differently.
-      if (this.#staged !== undefined && this.#staged.digest !== status.digest) return "pending";
+      const status = await upstreamAccess.deltaStatus(from, { layer: layer.digest, base }, signal);
+      if (status.state === "pending") return "pending";
+      // Behind a load balancer, another node may lack the delta that has begun, or have compressed it differently.
+      const offered = status.state === "ready" ? status.digest : undefined;
+      if (this.#staged !== undefined && this.#staged.digest !== offered) return "pending";
+      if (status.state !== "ready") {
+        telemetry.log("info", "the hub has no delta", { layer: layer.digest, base, state: status.state });
+        return undefined;
+      }
+      if (status.size >= layer.size - fetchBlob.partials.sizeOf(layer.digest)) return undefined;
       return await this.#receive(status, idleTimeout, signal);
     } catch (cause) {
       outer.throwIfAborted();

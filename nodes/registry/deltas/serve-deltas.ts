@@ -13,6 +13,7 @@ import type { PullGate } from "../security/gate/pull-gate.ts";
 import type { DeltaCache } from "./delta-cache.ts";
 
 const UNAVAILABLE = { status: { state: "unavailable" } } as const;
+const PENDING = { status: { state: "pending" } } as const;
 
 type Deps = {
   readonly reader: MetadataReader;
@@ -54,9 +55,10 @@ export class ServeDeltas {
     // The base skips the gate, or the fix of a vulnerability would get no delta. A delta has no bytes of its base.
     await gate.expectBlob(repo, layer, { caller });
     if (isRescue || !caller.isAuthenticated()) return UNAVAILABLE;
-    for (const digest of [layer, base]) {
-      if ((await linkStateOf(reader, repo, digest)) !== "linked") return UNAVAILABLE;
-    }
+    if ((await linkStateOf(reader, repo, base)) !== "linked") return UNAVAILABLE;
+    const layerState = await linkStateOf(reader, repo, layer);
+    // Edges ask just after a push, which may still be replicating to this node.
+    if (layerState !== "linked") return layerState === "unknown" ? PENDING : UNAVAILABLE;
     return deltaCache.get({ repo, layer, base, account: caller.name });
   }
 }

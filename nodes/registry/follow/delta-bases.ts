@@ -56,9 +56,8 @@ export class DeltaBases {
     this.#candidates ??= this.#findCandidates();
     const ranked = (await this.#candidates)
       .filter(({ platform }) => platform === undefined || target.platform === undefined || platform === target.platform)
-      .toSorted(
-        (left, right) => Number(right.isReplaced) - Number(left.isReplaced) || sharedCount(right) - sharedCount(left),
-      );
+      .toSorted((left, right) => sharedCount(right) - sharedCount(left))
+      .toSorted((left, right) => Number(right.isReplaced) - Number(left.isReplaced));
 
     const position = target.layers.findIndex(({ digest }) => digest === layer.digest);
     const bases = new Map<Digest, Layer>();

@@ -123,6 +123,11 @@ export class PartialBlobs {
     return this.#arrivals.has(digest) || this.#idle.has(partialName(digest));
   }
 
+  /** Returns the bytes that an interrupted transfer has left. */
+  sizeOf(digest: Digest): number {
+    return this.#idle.get(partialName(digest))?.size ?? 0;
+  }
+
   /** Removes the partial copy of the blob. If that fails, `has` stays true. */
   async discard(digest: Digest): Promise<void> {
     await this.waitForArrival(digest);

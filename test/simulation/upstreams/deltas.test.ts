@@ -3,6 +3,7 @@ import { expect, test } from "vitest";
 import { PULLER } from "../../../cluster-sim/ports/hub-port.ts";
 import { runDeltaJob } from "../../../nodes/protocol/delta/codec.ts";
 import type { DeltaIo, DeltaJob } from "../../../shared/cluster/delta-job.ts";
+import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
@@ -187,6 +188,63 @@ test.for([
 
   expect([arrivalOf(layer), offsets.map((offset) => offset > 0)]).toEqual(["delta", [false, true]]);
   await expectNothingLeft(edge, hub);
+});
+
+test.for([
+  { failures: 3, arrival: "delta" },
+  { failures: Number.POSITIVE_INFINITY, arrival: "plain" },
+])("after $failures failed requests to a hub that then answers others: $arrival", async ({ failures, arrival }) => {
+  const { link, release, arrivalOf } = await following();
+  let failuresLeft = failures;
+  link.deltasAt = ({ operations: { serveDeltas } }) => ({
+    status: async (...request) => await serveDeltas.status(...request),
+    open: async (...request) => {
+      failuresLeft -= 1;
+      if (failuresLeft >= 0) throw new UpstreamError("unreachable", "a proxy answered 502");
+      return await serveDeltas.open(...request);
+    },
+  });
+
+  await release("v1", [NEW], 20_000);
+
+  expect(arrivalOf(NEW)).toBe(arrival);
+});
+
+test("a node that the push has not reached yet lets the edge ask again", async () => {
+  const { hub, codec } = await following();
+  const pair = { layer: digestOf(NEW.bytes), base: digestOf(OLD.bytes) };
+
+  const { state } = await hub.run(async ({ serveDeltas }) => await serveDeltas.status(repo, pair, PULLER));
+
+  expect({ state, jobs: codec.jobs }).toEqual({ state: "pending", jobs: 0 });
+});
+
+test("the layers of one release wait for each other in the hub's queue", async () => {
+  const versionOf = (version: number) => [800, 900, 1_000, 1_100].map((kib) => layerOf(`part ${kib}`, version, kib));
+  const { codec, release, arrivalOf } = await following(versionOf(1));
+  codec.delayMs = 8_500;
+  const layers = versionOf(2);
+
+  await release("v1", layers, 45_000);
+
+  expect(layers.map(arrivalOf)).toEqual(["delta", "delta", "delta", "delta"]);
+});
+
+test("a plain download that is nearly finished resumes, instead of a larger delta", async () => {
+  const { world, edge, link, release, offsets, arrivalOf } = await following([layerOf("app", 1, 700)]);
+  const layer = layerOf("app", 2, 700, 600);
+  const { deltasAt } = link;
+  link.deltasAt = (node) => ({ ...deltasAt(node), status: async () => ({ state: "unavailable" }) });
+  link.bytesPerMs = 100;
+  await release("v1", [layer], 11_000);
+  await edge.stop();
+  expect(arrivalOf(layer)).toBe("missing");
+
+  link.deltasAt = deltasAt;
+  await edge.start();
+  await world.runFor(30_000);
+
+  expect({ arrival: arrivalOf(layer), offsets }).toEqual({ arrival: "plain", offsets: [] });
 });
 
 test("a newer release preempts the download of a delta", async () => {
