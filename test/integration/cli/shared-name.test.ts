@@ -228,6 +228,16 @@ test("an undrain ends the drain before it", async () => {
   expect((await statusAt("ap-1")).members.filter(({ drained }) => drained === true)).toEqual([]);
 }, 60_000);
 
+test("an access file is applied at one node, so that no grant arrives before its group", async () => {
+  const grants = ["a", "b", "c"].map((match) => ({ to: "group:from-git", allow: ["pull"], match }));
+
+  await meridian("access apply - --yes", JSON.stringify({ groups: { "from-git": [] }, grants }));
+
+  const lines = (await meridian("audit")).split("\n").filter((line) => line.includes("from-git"));
+  expect(lines).toHaveLength(4);
+  expect(NAMES.filter((node) => lines.some((line) => line.includes(node)))).toHaveLength(1);
+});
+
 test("a member is evicted and admitted although the balancer chooses that member", async () => {
   const statusOfAp = async (): Promise<string | undefined> =>
     (await statusAt("eu-1")).members.find(({ node }) => node === "ap-1")?.status;

@@ -48,7 +48,9 @@ export function defineFileCommands(access: CliCommand, session: Session): void {
 }
 
 async function applyFile(file: string, options: Options, session: Session): Promise<void> {
-  const api = await findServer(options, session);
+  const server = await findServer(options, session);
+  // One node gets all changes. Another may lack a new group, and would give its grants to the identity provider's.
+  const api = server.at((await server.cluster(session.signal)).node);
   const value = await planFile(api, file, options, session);
   const count = pluralize(value.changes.length, "change");
   if (options.quiet !== true) session.err.write(planText(value));
