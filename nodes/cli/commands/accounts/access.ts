@@ -46,7 +46,7 @@ export function define(program: CliCommand, session: Session): void {
   apiCommand(
     access,
     "rotate-key",
-    "Rotate the key that signs bearer tokens. Clients get new tokens automatically.",
+    "Rotate the key that signs bearer tokens. Sessions end, and a running pull may fail.",
   ).action(async (options: ServerOptions) => {
     await printCall(session, options, [ACCOUNTS_API.rotateKey, {}], () => "replaced the signing key\n");
   });
