@@ -85,8 +85,9 @@ export class DeltaDownload implements AsyncDisposable {
 
   /** The last attempt follows an answered request, so that its failure is not that of the link. */
   async #prepareRetry(signal: AbortSignal): Promise<void> {
-    if (this.#failures < FAILURES_MAX - 1)
+    if (this.#failures < FAILURES_MAX - 1) {
       return await this.#deps.timers.sleep(backoffMs(RETRY, this.#failures), signal);
+    }
     await this.#wanted.expectHubReachable().catch((cause: unknown) => {
       throw new HubUnreachableError("the hub does not answer", { cause });
     });
