@@ -14,7 +14,9 @@ test("the console lists failing edges first, and finds and removes one", needs("
 
   const disk = { freeBytes: 40 * 2 ** 30, totalBytes: 64 * 2 ** 30 };
   const problem = `shop/app@sha256:${"0".repeat(64)}: <b>the disk is full</b>`;
-  for (let at = 100; at < 200; at += 1) await reportAsEdge(node.client, `shop-${at}`, disk);
+  for (let at = 100; at < 200; at += 1) {
+    await reportAsEdge(node.client, `shop-${at}`, { ...disk, savedBytes: at * 2 ** 20 });
+  }
   await reportAsEdge(node.client, "tanker", { ...disk, freeBytes: 0, state: "failing", behind: 2, problem });
   await page.reload();
   await page.getByText(problem).waitFor();
@@ -23,6 +25,7 @@ test("the console lists failing edges first, and finds and removes one", needs("
   expect(await page.getByRole("definition").allTextContents()).toEqual(["0", "1", "0", "0", "100"]);
   await page.getByRole("link", { name: "Next page" }).click();
   await expect.poll(names).toEqual(["shop-199"]);
+  expect(await page.locator("tbody").textContent()).toContain("Deltas saved 199 MiB");
   await page.getByRole("searchbox").fill("Tank");
   await expect.poll(names).toEqual(["tanker"]);
   expect(await axeFindings(page)).toEqual([]);

@@ -1,6 +1,7 @@
 import { gzipSync, zstdCompressSync } from "node:zlib";
 import { expect, test } from "vitest";
 import { PULLER } from "../../../cluster-sim/ports/hub-port.ts";
+import { unlessAborted } from "../../../nodes/cluster/runtime/deadline.ts";
 import { runDeltaJob } from "../../../nodes/protocol/delta/codec.ts";
 import type { DeltaIo, DeltaJob } from "../../../shared/cluster/delta-job.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
@@ -208,6 +209,55 @@ test.for([
   await release("v1", [NEW], 20_000);
 
   expect(arrivalOf(NEW)).toBe(arrival);
+});
+
+test("a delta is not downloaded again after a stop during the rebuild", async () => {
+  const { world, hub, edge, release, offsets, arrivalOf } = await following([layerOf("app", 1, 1_100)]);
+  const layer = layerOf("app", 2, 1_100, 1_100);
+  await edge.stop();
+  await release("v1", [layer]);
+  const untilAborted = async (_job: DeltaJob, _io: DeltaIo, signal: AbortSignal): Promise<void> =>
+    await unlessAborted(Promise.withResolvers<void>().promise, signal);
+  await edge.start({ ...edge.settings, ports: { deltaCodec: untilAborted } });
+  await world.runFor(10_000);
+  await edge.stop();
+  expect({ arrival: arrivalOf(layer), offsets }).toEqual({ arrival: "missing", offsets: [0] });
+
+  await edge.start({ ...edge.settings, ports: { deltaCodec: runDeltaJob } });
+  await world.runFor(10_000);
+
+  // A resumed download asks for one byte at least.
+  const lastBytes = (await hub.run(hub.disk.staged)).map(({ size }) => size - 1);
+  expect({ arrival: arrivalOf(layer), offsets }).toEqual({ arrival: "delta", offsets: [0, ...lastBytes] });
+  await expectNothingLeft(edge, hub);
+});
+
+test("a node that refuses a delta does not end its download from another", async () => {
+  const { world, hub, link, release, offsets, arrivalOf } = await following([layerOf("app", 1, 256)]);
+  const layer = layerOf("app", 2, 256, 256);
+  link.bytesPerMs = 25;
+  await release("v1", [layer]);
+  const { deltasAt } = link;
+
+  link.deltasAt = (node) => ({ ...deltasAt(node), status: async () => ({ state: "unavailable" }) });
+  link.routeTo(undefined);
+  link.routeTo(hub);
+  await world.runFor(5_000);
+  link.deltasAt = deltasAt;
+  await world.runFor(30_000);
+
+  expect({ arrival: arrivalOf(layer), requests: offsets.length }).toEqual({ arrival: "delta", requests: 2 });
+});
+
+test("a hub that is low on disk space drops its cached deltas", async () => {
+  const { world, hub, release } = await following();
+  await release("v2", [NEW], 60_000);
+  expect(await hub.run(hub.disk.staged)).toHaveLength(1);
+
+  hub.storageFaults.takenBytes = hub.disk.reserve.freeBytes() - UPLOAD_FREE_BYTES_MIN / 2;
+  await world.runFor(30_000);
+
+  expect(await hub.run(hub.disk.staged)).toEqual([]);
 });
 
 test("a node that the push has not reached yet lets the edge ask again", async () => {

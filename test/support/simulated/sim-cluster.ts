@@ -173,6 +173,11 @@ export class Member {
     return this.#isListening ? this.#node : undefined;
   }
 
+  /** Those of the last start. */
+  get settings(): Settings {
+    return this.#settings;
+  }
+
   get timersPending(): number {
     return this.#timers?.pending ?? 0;
   }
