@@ -5,7 +5,7 @@ import { count, flag, listOf, optionalText, text } from "./fields.ts";
 const StoredSchema = Type.Object({
   at: text("When the count began."),
   requiredBytes: count("Blobs that the policy keeps on this node."),
-  cacheBytes: count("Copies that the node may evict, and the disk cache of a node on S3."),
+  cacheBytes: count("Copies that the node may evict, layer deltas, and the disk cache of a node on S3."),
   trashBytes: count("Blobs that no image needs, in the grace period or in the trash."),
   uploadBytes: count("Unfinished pushes and transfers."),
   otherBytes: count("The rest of the data directory, mostly metadata and the disk reserve."),

@@ -13,6 +13,7 @@ import type { Ports } from "../../ports/ports.ts";
 import type { Staging } from "../../ports/staging.ts";
 import type { DeltaPair, DeltaStatus } from "../../ports/upstreams.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
+import { newCacheName } from "../../storage/blobs/staging-names.ts";
 import type { DeltaJobs } from "./delta-jobs.ts";
 
 const PENDING_MAX = 64;
@@ -116,7 +117,7 @@ export class DeltaCache {
     // A node of a lazy region, or one of several in its region, rarely stores both layers.
     for (const digest of [layer, base]) await fetchBlob.prefetch(digest, signal, "client", { repo, trigger: "read" });
     const outputBytesMax = Math.floor(DELTA_SHARE_MAX * ((await blobs.size(layer)) ?? 0));
-    const output = await blobs.stage();
+    const output = await blobs.stage(0, newCacheName);
     try {
       await deltaJobs.run("encode", { base, input: layer, output, outputBytesMax }, signal);
       const digest = await output.digest("sha256");

@@ -282,13 +282,13 @@ export class Blobs {
    * discards it. @throws {RegistryError} `UNAVAILABLE` when the bytes would take the space that the metadata store
    * needs, or the node is fenced.
    */
-  async stage(bytes = 0): Promise<IncomingBytes> {
+  async stage(bytes = 0, newName = newFetchName): Promise<IncomingBytes> {
     const { metadata, random } = this.#deps;
     // Checked first, or a client that streams the bytes as they arrive would get this error instead of the last chunk.
     const fence = metadata.fenceReason();
     if (fence !== undefined) throw fencedError(fence);
     await this.space.reserve(bytes);
-    return this.newStaging(newFetchName(metadata.self, random));
+    return this.newStaging(newName(metadata.self, random));
   }
 
   /**

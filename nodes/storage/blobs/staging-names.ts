@@ -21,7 +21,7 @@ export function newFetchName(run: Boot, random: Random): StagingName {
   return prefixOf(run) + Buffer.from(random.bytes(NAME_BYTES)).toString("hex");
 }
 
-/** Returns a name for a copy in the disk cache, which only the process `run` will use. */
+/** Returns a name for a cached blob or delta, which only the process `run` will use. */
 export function newCacheName(run: Boot, random: Random): StagingName {
   return newFetchName(run, random).slice(0, -CACHE_SUFFIX.length) + CACHE_SUFFIX;
 }

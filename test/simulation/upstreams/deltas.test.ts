@@ -369,3 +369,13 @@ test("one account cannot fill the queue, and accounts take turns", async () => {
   await world.runFor(20_000);
   expect(codec.jobs).toBe(8 + 1);
 });
+
+test("usage counts a hub's deltas as cache", async () => {
+  const { hub, release } = await following();
+  await release("v2", [NEW]);
+
+  const [usage] = await hub.run(async ({ collectEverywhere }) => await collectEverywhere.usage(SIGNAL));
+
+  expect(usage?.stored).toMatchObject({ uploadBytes: 0 });
+  expect(usage?.stored?.cacheBytes).toBeGreaterThan(KIB);
+});
