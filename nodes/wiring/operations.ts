@@ -162,7 +162,7 @@ export function createOperations(parts: Parts) {
     manageAccounts: new ManageAccounts({ ...runtime, metadata, accounts }),
     manageGroups: new ManageGroups({ metadata, accounts }),
     manageTeamRobots: new ManageTeamRobots({ ...runtime, metadata, accounts }),
-    changePermissions: bind(changePermissions, { metadata, accounts }),
+    changePermissions: bind(changePermissions, { ...runtime, ...members, metadata, accounts }),
 
     ...policyOperations(parts),
   };

@@ -36,3 +36,16 @@ export async function syncBarrier(
   });
   return [...unanswered.keys()].toSorted();
 }
+
+/** A one-way `syncBarrier`: a member that refuses writes, as with a full disk, need not have this node's changes. */
+export async function readBarrier(
+  deps: SyncBarrierDeps,
+  timeoutMs: number,
+  signal: AbortSignal,
+): Promise<readonly NodeId[]> {
+  return await syncBarrier(deps, timeoutMs, signal, async (link, deadline) => {
+    const held = (await link.report(deadline, "brief")).held.clone();
+    held.merge(deps.metadata.versionVector());
+    return held;
+  });
+}

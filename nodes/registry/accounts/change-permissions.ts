@@ -1,15 +1,19 @@
 import type { GrantJson } from "../../../shared/api/accounts.ts";
-import { GRANTS, grantName } from "../../../shared/auth/account.ts";
+import { GRANTS, grantName, isAccountName } from "../../../shared/auth/account.ts";
 import { ANONYMOUS, type Permission } from "../../../shared/auth/caller.ts";
 import { GROUP_NAME_RULE, groupIn, isGroupName } from "../../../shared/auth/group.ts";
 import { isWithin } from "../../../shared/auth/permissions.ts";
 import { documentKey } from "../../../shared/crdt/document.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
+import { readBarrier, type SyncBarrierDeps } from "../../cluster/replication/sync-barrier.ts";
+import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { adminRequired, conflict, expectValidGlob, unknownAccount } from "./refusals.ts";
+import { adminRequired, conflict, expectValidGlob, undecidedGroup, unknownAccount } from "./refusals.ts";
 
-type Deps = { readonly metadata: Metadata; readonly accounts: Accounts };
+const CATCH_UP_MS_MAX = 5_000;
+
+type Deps = SyncBarrierDeps & { readonly metadata: Metadata; readonly accounts: Accounts; readonly workers: Workers };
 
 export type PermissionChange = GrantJson & { readonly action: "grant" | "revoke"; readonly actor: string };
 
@@ -21,6 +25,12 @@ export async function changePermissions(deps: Deps, change: PermissionChange): P
   const { metadata, accounts } = deps;
   const { action, actor, who, rights, match } = change;
   validate(deps, change);
+  if (action === "grant" && mayBeUnknownLocalGroup(accounts, who)) {
+    const unanswered = await readBarrier(deps, CATCH_UP_MS_MAX, deps.workers.signal);
+    if (unanswered.length > 0 && mayBeUnknownLocalGroup(accounts, who)) throw undecidedGroup(who, unanswered);
+    // The actor may have lost its permission meanwhile.
+    validate(deps, change);
+  }
   const granteeBinding = accounts.directory.grantBinding(who);
 
   const { result } = await metadata.transact(actor, async (transaction) => {
@@ -42,6 +52,17 @@ export async function changePermissions(deps: Deps, change: PermissionChange): P
     return changed;
   });
   return result;
+}
+
+/**
+ * Whether another node could have created this group. A grant that is meant for it would go to the identity provider's
+ * group of the same name. No local group can take a name that has grants, or that is not a valid account name.
+ */
+function mayBeUnknownLocalGroup(accounts: Accounts, who: string): boolean {
+  const group = groupIn(who);
+  if (group === undefined || !isAccountName(group)) return false;
+  const { groups, rights } = accounts.directory.current;
+  return groups.get(group)?.kind !== "local" && !rights.hasGrants(who);
 }
 
 function validate({ accounts }: Deps, { action, actor, who, rights, match }: PermissionChange): void {

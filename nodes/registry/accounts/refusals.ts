@@ -12,6 +12,12 @@ export function unknownGroup(name: string): RegistryError {
   return new RegistryError("NAME_UNKNOWN", undefined, { message: `no group is called ${name}` });
 }
 
+export function undecidedGroup(who: string, unanswered: readonly string[]): RegistryError {
+  const message = `cannot tell whether ${who} is local or of single sign-on without the changes of ${unanswered.join(", ")}`;
+  const hint = "try again when all members are reachable, or grant the permissions to each account";
+  return new RegistryError("UNAVAILABLE", { hint }, { message, retryAfterSeconds: 1 });
+}
+
 export function conflict(message: string, hint?: string): RegistryError {
   return new RegistryError("UNSUPPORTED", hint === undefined ? undefined : { hint }, { status: 409, message });
 }

@@ -1,8 +1,6 @@
 /** Brings a node up to date before a snapshot that is to contain every image of the cluster. */
-import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
-import { type SyncBarrierDeps, syncBarrier } from "../../cluster/replication/sync-barrier.ts";
+import { readBarrier, type SyncBarrierDeps } from "../../cluster/replication/sync-barrier.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { PeerLink } from "../../ports/peers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
 const CATCH_UP_MS_MAX = 10_000;
@@ -20,15 +18,9 @@ export async function catchUp(deps: CatchUpDeps, signal: AbortSignal): Promise<r
   const waitWhile = async (isPending: () => Promise<boolean> | boolean): Promise<void> => {
     while (clock.monotonicMs() < endMs && (await isPending())) await timers.sleep(POLL_MS, signal);
   };
-  // Makes the barrier one-way: a member that refuses writes, as with a full disk, need not have this node's changes.
-  const readMergedVector = async (link: PeerLink, deadline: AbortSignal): Promise<VersionVector> => {
-    const held = (await link.report(deadline, "brief")).held.clone();
-    held.merge(metadata.versionVector());
-    return held;
-  };
 
   await waitWhile(() => directory.peers().some(({ reachability }) => reachability === "connecting"));
-  const behind = await syncBarrier(deps, CATCH_UP_MS_MAX, signal, readMergedVector);
+  const behind = await readBarrier(deps, CATCH_UP_MS_MAX, signal);
   await waitWhile(async () => directory.reachable().length > 0 && (await metadata.wantedContents()).length > 0);
 
   // A wiped node knows no member until one of its seeds has answered.

@@ -11,6 +11,14 @@ const leave = async (at: Member) =>
 const removeGroup = async (at: Member) =>
   await at.run(async ({ manageGroups }) => await manageGroups.remove("admin", "team"));
 
+async function logIn(at: Member, groups: string[]): Promise<string> {
+  const vouched = { issuer: "http://127.0.0.1", subject: "1", label: "bob", groups };
+  const { name } = await at.run(
+    async ({ accounts }) => await accounts.personLogins.start(vouched, { begunMs: 0, expiresMs: 2e12, keyId: "" }),
+  );
+  return name;
+}
+
 async function start() {
   const pair = await startPair();
   await join(pair.eu, []);
@@ -77,15 +85,56 @@ test("a grant to a local group that has not arrived does not hold for a provider
 });
 
 test("a grant to a provider's group does not pass to a local group that was made beyond a cut", async () => {
-  const { eu, ap, duringCut } = await startPair();
+  const { eu, ap, duringCut, write } = await startPair();
   await addAlice(eu, "first");
+  const provided = { who: "group:team", right: "pull", match: "app", after: {}, isForProvider: true } as const;
 
   await duringCut(async () => {
     await join(eu);
-    await grant(ap, "group:team", "app");
+    await write(ap, GRANTS, grantName(provided), provided);
   });
 
   expect([mayPull(eu), mayPull(ap)]).toEqual([false, false]);
+});
+
+test.for(["new", "recreated"])("a grant for a %s group beyond a cut does not go to the provider's", async (kind) => {
+  const { eu, ap, duringCut } = kind === "new" ? await startPair() : await start();
+  if (kind === "recreated") await removeGroup(eu);
+  const stranger = await logIn(ap, ["team"]);
+
+  await duringCut(async () => {
+    await join(eu, []);
+    const refusal = await grant(ap, "group:team", "app").catch((cause: unknown) => cause);
+
+    expect(accountsOf(ap).directory.current.rights.find(stranger, "pull", "app")).toBeUndefined();
+    expect(refusal).toMatchObject({ code: "UNAVAILABLE", message: expect.stringContaining("eu-1") });
+  });
+});
+
+test("a grant waits for a local group that is still replicating", async () => {
+  const { eu, ap, settle } = await startPair();
+  await addAlice(eu, "first");
+  await settle();
+
+  await join(eu);
+  await grant(ap, "group:team", "app");
+
+  await settle();
+  expect([mayPull(eu), mayPull(ap)]).toEqual([true, true]);
+});
+
+test("during a cut, a provider's group gets grants if it has some, or if no local group can have its name", async () => {
+  const { ap, duringCut } = await startPair();
+  await grant(ap, "group:team", "old");
+  const name = await logIn(ap, ["team", "/EU Ops"]);
+
+  await duringCut(async () => {
+    await grant(ap, "group:team", "app");
+    await grant(ap, "group:/EU Ops", "ops");
+  });
+
+  const { rights } = accountsOf(ap).directory.current;
+  expect(["old", "app", "ops"].filter((repo) => rights.find(name, "pull", repo) === undefined)).toEqual([]);
 });
 
 test("an account's removal beats its addition to a group, whoever gets the name", async () => {
@@ -129,10 +178,7 @@ test("while a node runs a release without groups, members can be taken out but n
 test("a provider's claim gives nobody the rights of a local group, but a person can be added to it", async () => {
   const { eu } = await start();
   await grant(eu, "group:/EU Ops", "ops");
-  const vouched = { issuer: "http://127.0.0.1", subject: "1", label: "bob", groups: ["team", "/EU Ops"] };
-  const { name } = await eu.run(
-    async ({ accounts }) => await accounts.personLogins.start(vouched, { begunMs: 0, expiresMs: 2e12, keyId: "" }),
-  );
+  const name = await logIn(eu, ["team", "/EU Ops"]);
   const pullable = () =>
     ["app", "ops"].filter((repo) => accountsOf(eu).directory.current.rights.find(name, "pull", repo) !== undefined);
   expect(pullable()).toEqual(["ops"]);
