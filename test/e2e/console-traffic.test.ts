@@ -29,6 +29,15 @@ let client: RegistryClient;
 const card = (name: string): Locator => page.getByRole("region", { name });
 const column = async (label: string) => await page.locator(`[data-label="${label}"]`).allInnerTexts();
 
+/** A script that marks the first series' pixels in one row of the first chart. A bar is as wide at every height. */
+function filledAt(shareOfHeight: number): string {
+  return `{
+    const canvas = document.querySelector("canvas");
+    const { data } = canvas.getContext("2d").getImageData(0, canvas.height * ${shareOfHeight}, canvas.width, 1);
+    Array.from(new Uint32Array(data.buffer), (abgr) => (abgr === 0xfff0786b ? "#" : " ")).join("");
+  }`;
+}
+
 describe("the console's traffic", needs("chromium"), () => {
   beforeAll(async () => {
     const node = stack.use(await startTestNode());
@@ -80,6 +89,8 @@ describe("the console's traffic", needs("chromium"), () => {
     await page.getByText(/^99% of the .+ replication saved 1 KiB and copied 3 KiB/).waitFor();
     for (const text of ["eu never pulls app0.", "exclude us-1"]) await page.getByText(text).waitFor();
     expect((await card("Pulls per day").locator("details td").allTextContents()).join(" ")).toBe("5 0 5 0 0 0 0");
+    await expect.poll(async () => await page.evaluate(filledAt(0.3))).toMatch(/^ *#+ +#+ +$/);
+    expect(await page.evaluate(filledAt(0.6))).toBe(await page.evaluate(filledAt(0.3)));
 
     await page.getByRole("link", { name: "Next page" }).click();
     await expect.poll(async () => (await column("Pulls"))[0]).toBe("9,974");

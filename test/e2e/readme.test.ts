@@ -23,6 +23,12 @@ test("the README's policy is the example that ships", async () => {
   expect(parse(blocksOf("yaml").join("---\n"))).toEqual(parse(example));
 });
 
+test("the demo pushes no samples with EMPTY=1", async () => {
+  const { stdout } = await run("make", ["--dry-run", "demo", "EMPTY=1"], { cwd: ROOT });
+
+  expect(stdout).toMatch(/meridian lab up *$/m);
+});
+
 test("the README's commands work as written", async () => {
   const { path: cwd, remove } = await temporaryFolder();
   const env = { ...process.env, MERIDIAN_LAB_STATE: join(cwd, "lab.json") };
@@ -44,6 +50,8 @@ test("the README's commands work as written", async () => {
   expect(demo.stdout.match(/^ +demo\/\w+:v1 .* (us|ap)( +[\d.]+m?s +(eu|us|ap)){2}$/gm)).toHaveLength(6);
   expect(demo.stdout).toMatch(/^ +demo\/\w+:v1 .* ap +[\d.]+m?s +(eu|us) /m);
   expect(demo.stdout).toMatch(/^ +demo\/\w+:v1 .* ap .*s +ap$/m);
+  // A region that fetched an image for its first pull serves the second itself.
+  expect(demo.stdout).toMatch(/ (us|ap) +[\d.]+m?s +(?!\1)\w+ +[\d.]+m?s +\1$/m);
   expect(stdout).toMatch(/current[^]*lost/);
   const pushed = /prod\/app\S*@(sha256:\w+)/.exec(stdout)?.[1] ?? "no push to prod";
   expect(await readFile(join(cwd, "release/index.json"), "utf8")).toContain(pushed);

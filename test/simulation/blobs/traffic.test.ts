@@ -157,6 +157,9 @@ test("advice against eager names what is given up, and needs a report on all rep
   ]);
   expect((await report(eu, 30, false)).advice).toEqual([]);
   expect((await report(eu, 30, true, parseRepositoryName("prod/api"))).advice).toEqual([]);
+  const caller = { mayList: (repo: string) => repo !== "prod/billing", isClusterAdmin: () => true };
+  const query = { days: 30, repo: undefined, caller };
+  expect((await eu.run(async ({ describeTraffic }) => await describeTraffic(query, SIGNAL))).advice).toEqual([]);
 });
 
 test.each([
