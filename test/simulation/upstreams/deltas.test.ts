@@ -217,7 +217,7 @@ test("a delta is not downloaded again after a stop during the rebuild", async ()
   await edge.stop();
   await release("v1", [layer]);
   const untilAborted = async (_job: DeltaJob, _io: DeltaIo, signal: AbortSignal): Promise<void> =>
-    await unlessAborted(Promise.withResolvers<void>().promise, signal);
+    await unlessAborted(Promise.withResolvers<never>().promise, signal);
   await edge.start({ ...edge.settings, ports: { deltaCodec: untilAborted } });
   await world.runFor(10_000);
   await edge.stop();
