@@ -15,6 +15,9 @@ accounts:
     - integration/accounts/authorization: leaves no gap in a page
     - integration/accounts/authorization: is named by no route
     - integration/accounts/browsing: a search pages through the names
+  "`access apply` is safe":
+    - integration/accounts/access-file: plan changes nothing
+    - integration/accounts/access-file: only --prune removes
 backup:
   A snapshot includes:
     - integration/backup/backup: taken under pushes restores every image
@@ -25,6 +28,10 @@ backup:
   A backup can be restored:
     - integration/storage/s3: shares its backup format
     - integration/storage/s3: is backed up, and restored into another bucket
+  The directory that you saved:
+    - integration/tls/saved-directory: the directory of init restores
+    - integration/tls/saved-directory: an expired certificate is renewed
+    - e2e/guides/deployment: init asks for the backup
 clean-up:
   Without a retention rule:
     - simulation/gc/collection: without a retention rule
@@ -38,6 +45,8 @@ clean-up:
     - simulation/gc/collection: a node that was offline
   A clock that jumps:
     - simulation/gc/clock-jumps: a clock that jumps a year ahead
+  "`usage` lists only":
+    - integration/cli/usage: an account sees the nodes
 deployment:
   During a partition:
     - simulation/placement/availability: each side of a partition
@@ -53,6 +62,17 @@ deployment:
   A node that loses its data:
     - integration/tls/setup: the first password works in every region
     - integration/tls/setup: invite --replace and join give a node a new key
+  During a rollout,:
+    - e2e/rollout: during a cold rollout
+    - unit/http/bulk/bulk-scheduler: downloads pause until
+  A failed TLS thread:
+    - integration/tls/threads: a thread that dies
+  By default, pulls and pushes get response headers:
+    - simulation/deadlines/deadlines: an endless wait for %s ends in 503
+    - simulation/deadlines/deadlines: an endless wait for %s ends in a success
+    - simulation/deadlines/deadlines: a download that waits for
+  The service starts:
+    - e2e/guides/systemd.soak: two machines are set up
 drills:
   The lab's faults:
     - integration/lab/lab: refuses a node that does not exist
@@ -74,6 +94,9 @@ edges:
     - simulation/upstreams/follow: signatures of both formats follow
     - simulation/exports/exports: an index arrives with its platforms
     - simulation/upstreams/follow: wrong bytes leave the tag
+  An edge that cannot use a delta:
+    - simulation/upstreams/deltas: $cause ends in the plain download
+    - e2e/upgrade-edges: a $edge edge gets no delta
 kubernetes:
   With two nodes:
     - kubernetes/manual: no pull and no push fails through a rolling upgrade
@@ -98,9 +121,13 @@ on-call:
     - simulation/gc/collection: a node that was offline
   A member that has the new signing key:
     - simulation/accounts/seeds: no ended credential
+    - integration/tls/removal: evict ends sessions
     - e2e/guides/stolen-machine: after the guide
   A node automatically replaces:
     - simulation/placement/availability: a %s layer is replaced
+  An invited machine that has left:
+    - integration/tls/removal: a machine that has left stays out
+    - integration/tls/removal: a machine that has left returns
 one-name:
   Accounts, permissions and logins:
     - integration/accounts/login: from one region works in another
@@ -125,6 +152,9 @@ pipelines:
     - simulation/policy/wait-leases: $what, also after the node that was asked
   "`wait` does not succeed":
     - integration/security/trivy: wait does not call a blocked image pullable
+  If the policy blocks:
+    - integration/security/cosign: promote moves the tag only
+    - integration/security/trivy: promote waits for a pending scan
 policy:
   A file with a mistake:
     - integration/cli/policy: a mistake gets its line
@@ -138,6 +168,11 @@ policy:
   A partitioned node:
     - simulation/placement/availability: a partitioned node obeys
     - integration/cli/policy: apply names the node that has not confirmed
+  The mode:
+    - simulation/placement/auto: three unpulled copies stop it
+    - simulation/placement/auto: builds are not copied
+  Advice against:
+    - simulation/blobs/traffic: advice against eager names
 scanning:
   Each node enforces gates:
     - simulation/security/gate: a blocked image is replicated
