@@ -111,6 +111,8 @@ export const CELLS: readonly Cell[] = [
     blob("4K", 4 * KIB, 64, { ratio: 1.5 }),
     blob("1M", MIB, 8, { ratio: 1.1 }),
     ...each([1, 8], (connections) => blob("16M", 16 * MIB, connections, { ratio: 1 })),
+    push("10K", 10 * KIB, 8, 6_000),
+    push("64M", 64 * MIB, 1, 2),
   ].map((cell): Cell => ({ ...cell, name: `TLS-${cell.name}`, security: "tls" })),
 ];
 

@@ -11,6 +11,7 @@
  *   COLD_PEERS="zot=http://asked:port,http://source:port"  a server that fetches from another what it lacks
  *   TLS_PEERS="zot=https://user:password@127.0.0.1:5105"   servers for the TLS cells and the rollout
  *   TLS_THREADS=2,0     values of `tls.threads` to compare there
+ *   RELEASED=1          adds the last release
  *   OUT=folder          where results.json, results.txt and the picture go (.cache/bench)
  *   CHART=1             replaces the manual's pictures of the chosen cells, although CELLS leaves some out
  *   PROFILE=folder      where the nodes write CPU profiles
@@ -37,7 +38,7 @@ import {
   DOCKER_REGISTRY,
   OWN,
   OWN_AGAIN,
-  pause,
+  OWN_VERSIONS,
   peersOf,
   type ServerPool,
   withServerPool,
@@ -45,19 +46,9 @@ import {
 import { crowd } from "./harness/crowd.ts";
 import { enableGate } from "./harness/enable-gate.ts";
 import { type Dataset, loadDataset, measure, type Sample, type WarmCell } from "./harness/measure.ts";
-import { residentMiB } from "./harness/processes.ts";
 import { profiled } from "./harness/profiles.ts";
 import { Report } from "./harness/report.ts";
-import {
-  atMost,
-  type CellResult,
-  type Judgement,
-  lineOf,
-  linesOf,
-  linesOfWan,
-  medianOf,
-  resultOf,
-} from "./harness/results.ts";
+import { type CellResult, lineOf, linesOf, linesOfWan, resultOf } from "./harness/results.ts";
 import {
   startCountingPair,
   startGatePair,
@@ -74,6 +65,7 @@ import { runOnS3 } from "./s3.ts";
 import { measureScale } from "./scale.ts";
 import { judgeSmallImages } from "./small-images.ts";
 import { judgeStalls } from "./stalls/stalls.ts";
+import { judgeStart } from "./start.ts";
 import { judgeTrafficReport } from "./traffic.ts";
 import { judgeTransferMemory } from "./transfer-memory.ts";
 import {
@@ -100,9 +92,6 @@ const SECONDS = positive("SECONDS", 0.8);
 const OUT = process.env["OUT"] ?? ".cache/bench";
 const PICTURE = fileURLToPath(new URL("./results.svg", import.meta.url));
 const PULL_PICTURE = fileURLToPath(new URL("./wan/pulls.svg", import.meta.url));
-const IDLE_MIB_MAX = 110;
-const IDLE_MS = 1_500;
-const READY_MS_MAX = 1_000;
 const WARMING_CONNECTIONS = 64;
 /** A just-in-time compiler optimises what has run some ten thousand times. On a slow machine that takes seconds. */
 const WARMING_SECONDS = 2;
@@ -158,7 +147,9 @@ async function main(): Promise<void> {
     if (isChosen(name, words)) await report.attempt(name, async () => await profiled(name, work));
   };
 
-  await runIfChosen("start", async () => await report.keepSolo(await withServerPool(checkStart)));
+  await runIfChosen("start", async () => {
+    await report.keepSolo(await withServerPool(async (pool) => await judgeStart(pool, ROUNDS, say)));
+  });
   await runCompared(cells, report);
   for (const [name, run] of Object.entries(WAN_CELLS)) {
     await runIfChosen(name, async () => {
@@ -243,42 +234,13 @@ function groupsOf(cells: readonly WarmCell[]): readonly (readonly WarmCell[])[] 
   return groups.filter((group) => group.length > 0);
 }
 
-/**
- * Measures how soon our node is ready with compiled sources, and its memory while idle. The start of a server that
- * loads nothing tells how fast the machine is at that moment.
- */
-async function checkStart(pool: ServerPool): Promise<readonly Judgement[]> {
-  const name = "meridian-start";
-  await pool.stop((await pool.startNode(name)).pid);
-  await pool.stop((await pool.startBareServer()).pid);
-  const readyMs: number[] = [];
-  const bareMs: number[] = [];
-  const residents: number[] = [];
-  for (let round = 0; round < ROUNDS; round += 1) {
-    const bare = await pool.startBareServer();
-    bareMs.push(bare.readyMs);
-    await pool.stop(bare.pid);
-    const node = await pool.startNode(name);
-    readyMs.push(node.readyMs);
-    await pause(IDLE_MS);
-    residents.push(await residentMiB(node.pid));
-    await pool.stop(node.pid);
-  }
-  const starts = [
-    atMost("ready ms", medianOf(readyMs), READY_MS_MAX),
-    atMost("idle memory MiB", medianOf(residents), IDLE_MIB_MAX),
-  ];
-  say(...starts.map(lineOf), `a bare node:http server is ready after ${medianOf(bareMs).toFixed(0)} ms`);
-  return starts;
-}
-
 async function runWarm(
   cells: readonly WarmCell[],
   pool: ServerPool,
   keep: (result: CellResult) => Promise<void>,
 ): Promise<void> {
   const servers = [
-    await pool.startNode(OWN),
+    ...(await pool.startVersions()),
     await pool.startDockerRegistry(DOCKER_REGISTRY),
     ...(await peersOf(process.env["PEERS"] ?? "")),
     await pool.startNode(OWN_AGAIN),
@@ -389,13 +351,16 @@ async function runCold(
   }
 }
 
-async function startOwnPair(pool: ServerPool, authority?: TestAuthority): Promise<ColdPair> {
-  const keysOf = async (name: string): Promise<object> => ({ peers: (await authority?.configure(name))?.peers });
-  const source = await pool.startNode("meridian-source", [], await keysOf("meridian-source"));
-  // Otherwise the asked node would copy each image before it is asked.
-  await applyPolicy(`${source.address.host}:${source.address.port}`, LAZY_POLICY);
-  const asked = await pool.startNode("meridian-asked", [source.peer], await keysOf("meridian-asked"));
-  return { name: OWN, source: source.address, asked: { ...asked, name: OWN } };
+async function startOwnPairs(pool: ServerPool, authority?: TestAuthority): Promise<readonly ColdPair[]> {
+  const start = async (name: string, joined: readonly string[]) =>
+    await pool.startNode(name, joined, { peers: (await authority?.configure(name))?.peers });
+  return await Array.fromAsync(OWN_VERSIONS, async (name) => {
+    const source = await start(`${name}-source`, []);
+    // Otherwise the asked node would copy each image before it is asked.
+    await applyPolicy(`${source.address.host}:${source.address.port}`, LAZY_POLICY);
+    const asked = await start(`${name}-asked`, [source.peer]);
+    return { name, source: source.address, asked: { ...asked, name } };
+  });
 }
 
 /** Mutual TLS between our nodes, and TLS between the cache and its upstream. The client uses plain HTTP. */
@@ -406,11 +371,11 @@ async function startTlsPairs(pool: ServerPool): Promise<readonly ColdPair[]> {
   const source = (await pool.startDockerRegistry("docker-registry-source", undefined, undefined, { tls })).address;
   const url = `https://${source.host}:${source.port}`;
   const asked = await pool.startDockerRegistry("docker-registry-cache", url, undefined, { caFile });
-  return [await startOwnPair(pool, authority), { name: DOCKER_REGISTRY, source, asked }];
+  return [...(await startOwnPairs(pool, authority)), { name: DOCKER_REGISTRY, source, asked }];
 }
 
 async function startPairs(pool: ServerPool): Promise<readonly ColdPair[]> {
-  const own = await startOwnPair(pool);
+  const own = await startOwnPairs(pool);
   const upstream = await pool.startDockerRegistry("docker-registry-source");
   const url = `http://${upstream.address.host}:${upstream.address.port}`;
   const cache = await pool.startDockerRegistry("docker-registry-cache", url);
@@ -423,7 +388,7 @@ async function startPairs(pool: ServerPool): Promise<readonly ColdPair[]> {
     const { hostname, port } = new URL(sourceUrl);
     return { name, source: { host: hostname, port: Number(port) }, asked: peer };
   });
-  return [own, { name: DOCKER_REGISTRY, source: upstream.address, asked: cache }, ...(await Promise.all(others))];
+  return [...own, { name: DOCKER_REGISTRY, source: upstream.address, asked: cache }, ...(await Promise.all(others))];
 }
 
 async function compare(

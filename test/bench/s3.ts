@@ -2,7 +2,7 @@
 import process from "node:process";
 import { availability } from "../support/runner/requirements.ts";
 import { S3Server } from "../support/servers/s3-server.ts";
-import { type BenchServer, DOCKER_REGISTRY, OWN, type ServerPool, withServerPool } from "./harness/contestants.ts";
+import { type BenchServer, DOCKER_REGISTRY, type ServerPool, withServerPool } from "./harness/contestants.ts";
 import { type Exchange, expectStatus, requestHead } from "./harness/exchange.ts";
 import { type Dataset, loadDataset, measure, type Sample, type WarmCell } from "./harness/measure.ts";
 import { cpuSeconds } from "./harness/processes.ts";
@@ -39,7 +39,7 @@ export async function runOnS3(cells: readonly WarmCell[], run: S3Run): Promise<r
 
 async function startServers(pool: ServerPool, s3: S3Server): Promise<readonly BenchServer[]> {
   return [
-    await pool.startNode(OWN, [], { storage: { driver: "s3", s3: s3.config } }),
+    ...(await pool.startVersions({ storage: { driver: "s3", s3: s3.config } })),
     await pool.startDockerRegistry(DOCKER_REGISTRY, undefined, s3),
   ];
 }

@@ -1,5 +1,5 @@
 /** Draws for each cell how many times faster our node is than each of the others, on a logarithmic axis. */
-import { isDuplicate } from "./contestants.ts";
+import { isRival } from "./contestants.ts";
 import type { WanResult } from "./results.ts";
 
 export const WIDTH = 860;
@@ -28,7 +28,7 @@ const STYLE = `
 
 /** `subtitle` names the date and the machine. */
 export function chartOf(results: readonly Pick<WanResult, "cell" | "against">[], subtitle: string): string {
-  const rivals = results.flatMap(({ against }) => against.filter(isDuplicate));
+  const rivals = results.flatMap(({ against }) => against.filter(isRival));
   const others = [...new Set(rivals.map(({ name }) => productOf(name)))];
   const ratios = rivals.map(({ ratio }) => ratio);
   const low = Math.min(0.5, ...ratios.map(({ min }) => min));
@@ -39,7 +39,7 @@ export function chartOf(results: readonly Pick<WanResult, "cell" | "against">[],
   const rows: string[] = [];
   let y = TOP;
   for (const { cell, against } of results) {
-    const bars = against.filter(isDuplicate);
+    const bars = against.filter(isRival);
     if (bars.length === 0) continue;
     rows.push(text({ x: LABELS - 10, y: y + (bars.length * BAR) / 2 + 4, anchor: "end" }, cell));
     for (const { name, ratio } of bars) {

@@ -22,7 +22,7 @@ import { nameProfiles } from "./profiles.ts";
 
 export type BenchServer = { readonly name: string; readonly address: Address; readonly pid: number };
 
-export type Started = BenchServer & {
+type Started = BenchServer & {
   /** Milliseconds from the start of the process until it answered; a node must be ready. */
   readonly readyMs: number;
 };
@@ -45,13 +45,16 @@ type NodePorts = { readonly registry: number; readonly peer: number; readonly op
 export const OWN = "meridian";
 export const OWN_AGAIN = "meridian-again";
 export const OWN_WITH_THREADS = "meridian-threads-";
-const RELEASED = "meridian-released";
+/** A node whose name begins with this runs the last release, from the git history. */
+export const RELEASED = "meridian-released";
+/** `RELEASED=1` adds the last release to the cells that compare registries, and to the start. */
+export const OWN_VERSIONS = process.env["RELEASED"] === "1" ? [OWN, RELEASED] : [OWN];
 export const DOCKER_REGISTRY = "docker-registry";
 export const BARE = "bare-node-http";
 
 /** Reports whether targets apply to the comparison with a contestant. The others show noise, ceiling and variants. */
-export function isDuplicate({ name }: { readonly name: string }): boolean {
-  return name !== OWN_AGAIN && name !== BARE && !name.startsWith(OWN_WITH_THREADS);
+export function isRival({ name }: { readonly name: string }): boolean {
+  return ![OWN_AGAIN, BARE, ...OWN_VERSIONS].includes(name) && !name.startsWith(OWN_WITH_THREADS);
 }
 
 const HOST = "127.0.0.1";
@@ -66,6 +69,7 @@ const BARE_SERVER = fileURLToPath(new URL("./bare-server.ts", import.meta.url));
 export class ServerPool {
   readonly folder: string;
   readonly #started: ChildProcess[] = [];
+  #releasedProgram: Promise<string> | undefined;
 
   constructor(folder: string) {
     this.folder = folder;
@@ -84,16 +88,9 @@ export class ServerPool {
     return { ...started, peer: `${HOST}:${peer}`, ops: `${HOST}:${ops}` };
   }
 
-  /** Starts the last release from the git history, as `startNode` starts this one. */
-  async startLastRelease(): Promise<Started> {
-    const program = await unpackRelease(LAST_RELEASE.commit, join(this.folder, "release"));
-    const {
-      registries: [registry = 0],
-      peers: [peer = 0],
-      ops: [ops = 0],
-    } = await anyPorts(1);
-    const [, ...words] = await this.#serveCommand(RELEASED, { registry, peer, ops }, {});
-    return await this.#start(RELEASED, { port: registry }, "/readyz", [program, ...words]);
+  /** Starts a node for each of `OWN_VERSIONS`. */
+  async startVersions(keys: object = {}): Promise<readonly StartedNode[]> {
+    return await Array.fromAsync(OWN_VERSIONS, async (name) => await this.startNode(name, [], keys));
   }
 
   /** Starts `count` nodes at once. Resolves with their process ids when `/healthz/region` has been green at each. */
@@ -176,7 +173,13 @@ export class ServerPool {
     };
     const file = join(folder, "config.yaml");
     await writeFile(file, JSON.stringify(config));
-    return [MERIDIAN, "serve", "--config", file];
+    return [await this.#programOf(name), "serve", "--config", file];
+  }
+
+  async #programOf(name: string): Promise<string> {
+    if (!name.startsWith(RELEASED)) return MERIDIAN;
+    this.#releasedProgram ??= unpackRelease(LAST_RELEASE.commit, join(this.folder, "release"));
+    return await this.#releasedProgram;
   }
 
   /** Runs a command, and resolves when it answers `path`. */

@@ -5,7 +5,7 @@
  * smaller difference is claimed.
  */
 import type { Cell } from "../cells.ts";
-import { DOCKER_REGISTRY, isDuplicate, OWN } from "./contestants.ts";
+import { DOCKER_REGISTRY, isRival, OWN } from "./contestants.ts";
 import type { Sample } from "./measure.ts";
 
 /** Samples by contestant, in the order of the rounds. */
@@ -98,7 +98,7 @@ function entryOf(name: string, samples: readonly Sample[]): Entry {
 
 function judge(cell: Cell, entries: readonly Entry[], against: readonly Against[]): readonly Judgement[] {
   const { ratio, dockerRatio, givenRatio, cpuRatio } = cell.target;
-  const others = against.filter(isDuplicate);
+  const others = against.filter(isRival);
   const own = entries.find(({ name }) => name === OWN);
   const judgements: Judgement[] = [];
   const best = others.toSorted((left, right) => left.ratio.median - right.ratio.median)[0];

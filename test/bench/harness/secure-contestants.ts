@@ -6,7 +6,15 @@ import process from "node:process";
 
 import { basicAuthorization } from "../../../nodes/platform/registry-client/http/message.ts";
 import { requestWith, TestAuthority } from "../../support/fixtures/certificates.ts";
-import { type BenchServer, DOCKER_REGISTRY, OWN, peersOf, type ServerPool } from "./contestants.ts";
+import {
+  type BenchServer,
+  DOCKER_REGISTRY,
+  OWN,
+  OWN_VERSIONS,
+  peersOf,
+  RELEASED,
+  type ServerPool,
+} from "./contestants.ts";
 import { type TlsVariant, tlsVariants } from "./tls-variants.ts";
 
 const REPOSITORY = "bench/img";
@@ -41,7 +49,7 @@ export async function startCountingPair(pool: ServerPool): Promise<readonly Benc
 
 /** Both get the same gate. */
 export async function startReleasePair(pool: ServerPool): Promise<readonly BenchServer[]> {
-  return [await pool.startNode(OWN), await pool.startLastRelease()];
+  return [await pool.startNode(OWN), await pool.startNode(RELEASED)];
 }
 
 /** For the cost of a keyless rule. The second gets a rule with a key. */
@@ -59,6 +67,7 @@ export async function startTlsContestants(pool: ServerPool): Promise<readonly Be
   // The first variant is the one that is judged.
   const [first, ...others] = tlsVariants();
   const variants = [{ ...first, name: OWN }, ...others];
+  if (OWN_VERSIONS.includes(RELEASED)) variants.push({ name: RELEASED });
   return [
     ...(await Array.fromAsync(variants, async (variant) => await startWithAccounts(pool, variant, authority))),
     withToken(docker, await dockerToken(authority)),
