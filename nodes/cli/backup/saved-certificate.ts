@@ -1,6 +1,9 @@
 /** Compares the peer certificate and the CAs of a saved directory with what a snapshot knows of them. */
 import { X509Certificate } from "node:crypto";
+import { SIGNING_KEY_NAME, SIGNING_KEYS } from "../../../shared/auth/account.ts";
 import { MEMBER_KEYS } from "../../../shared/auth/enrollment.ts";
+import { exclusionsOf } from "../../../shared/auth/key-exclusions.ts";
+import { isKeyRevoked, keyNameOf, keyTimesOf, newestKeyMsOf } from "../../../shared/auth/key-revocation.ts";
 import { describeCertificate, type NodeCertificate } from "../../../shared/cluster/node-certificate.ts";
 import { readPemFile } from "../../platform/files/secret-file.ts";
 import { hostsOf } from "../../platform/tls/ca.ts";
@@ -42,22 +45,19 @@ export async function checkSavedCertificate(
   return { ...saved, isCaReplaced: isCaReplaced({ leaf, cas }, used), addedHosts };
 }
 
-/** Applies the rule of `cluster/certificates/member-keys.ts` to the snapshot's records. */
 async function checkKey(
-  { node, keyFingerprint, issuedMs }: NodeCertificate,
+  key: NodeCertificate,
   { images, source }: OpenSnapshot,
 ): Promise<Pick<SavedCertificate, "newestKeyMs" | "isRevoked">> {
-  const sinceMs = new Map<string, number>();
+  const records = await Array.fromAsync(images.reader.documents(MEMBER_KEYS));
+  const { versions } = await images.reader.document(SIGNING_KEYS, SIGNING_KEY_NAME);
+  let times = keyTimesOf(key.node, records, exclusionsOf(versions.map(({ value }) => value)));
   // The key that was in use may have no record yet.
-  if (source.peerTls !== undefined && source.node === node) {
+  if (source.peerTls !== undefined && source.node === key.node) {
     const used = describeCertificate(new X509Certificate(source.peerTls.certificate));
-    sinceMs.set(`${node} ${used.keyFingerprint}`, used.issuedMs);
+    times = { [keyNameOf(used)]: used.issuedMs, ...times };
   }
-  for await (const { name, value } of images.reader.documents(MEMBER_KEYS)) {
-    if (value !== undefined && name.startsWith(`${node} `)) sinceMs.set(name, value.sinceMs);
-  }
-  const newestKeyMs = Math.max(0, ...sinceMs.values());
-  return { newestKeyMs, isRevoked: (sinceMs.get(`${node} ${keyFingerprint}`) ?? issuedMs) < newestKeyMs };
+  return { newestKeyMs: newestKeyMsOf(times), isRevoked: isKeyRevoked(key, times) };
 }
 
 /** A directory that was saved in the middle of a replacement trusts both CAs, and would bring the old one back. */

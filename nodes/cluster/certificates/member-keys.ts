@@ -7,13 +7,18 @@
  * and a replacement at every member that has not yet received the new pin.
  */
 import { MEMBER_KEYS } from "../../../shared/auth/enrollment.ts";
-import type { NodeCertificate } from "../../../shared/cluster/node-certificate.ts";
+import {
+  isKeyRevoked,
+  type KeyTimes,
+  keyNameOf,
+  keyTimesOf,
+  type MemberKey,
+  newestKeyMsOf,
+} from "../../../shared/auth/key-revocation.ts";
 import type { DocumentView } from "../../storage/documents/document-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import type { SigningKeys } from "../accounts/signing-keys.ts";
-
-type MemberKey = Pick<NodeCertificate, "node" | "keyFingerprint" | "issuedMs">;
 
 export class MemberKeys {
   readonly #metadata: Metadata;
@@ -26,20 +31,17 @@ export class MemberKeys {
     this.#signingKeys = signingKeys;
   }
 
-  /** Returns when each key of `node` was certified. The copies in the signing key may arrive before the records. */
-  recordsOf(node: MemberKey["node"]): Readonly<Record<string, number>> {
-    const copies = Object.entries(this.#signingKeys.exclusions().memberKeys);
-    const records = this.#records.all().flatMap(({ name, value }) => (value ? [[name, value.sinceMs] as const] : []));
-    return Object.fromEntries([...copies, ...records].filter(([name]) => name.startsWith(`${node} `)));
+  recordsOf(node: MemberKey["node"]): KeyTimes {
+    return keyTimesOf(node, this.#records.all(), this.#signingKeys.exclusions());
   }
 
   /** Returns when the newest recorded key of `node` was certified; 0 if it has none. */
   newestMs(node: MemberKey["node"]): number {
-    return Math.max(0, ...Object.values(this.recordsOf(node)));
+    return newestKeyMsOf(this.recordsOf(node));
   }
 
   isRevoked(key: MemberKey): boolean {
-    return (this.recordsOf(key.node)[nameOf(key)] ?? key.issuedMs) < this.newestMs(key.node);
+    return isKeyRevoked(key, this.recordsOf(key.node));
   }
 
   onChange(listener: () => void): void {
@@ -48,11 +50,11 @@ export class MemberKeys {
   }
 
   async put(transaction: Transaction, key: MemberKey): Promise<void> {
-    await transaction.putDocument(MEMBER_KEYS, nameOf(key), { sinceMs: key.issuedMs });
+    await transaction.putDocument(MEMBER_KEYS, keyNameOf(key), { sinceMs: key.issuedMs });
   }
 
   async recordIfNew(key: MemberKey): Promise<void> {
-    if (this.#records.get(nameOf(key)) !== undefined) return;
+    if (this.#records.get(keyNameOf(key)) !== undefined) return;
     await this.#metadata.transact(this.#metadata.self.node, async (transaction) => await this.put(transaction, key));
   }
 }
@@ -60,8 +62,4 @@ export class MemberKeys {
 /** Part of the peer protocol: a replaced node recognises its revocation by this text. */
 export function revocationMessage(node: string): string {
   return `${node} was replaced by a machine with a newer key`;
-}
-
-function nameOf({ node, keyFingerprint }: MemberKey): string {
-  return `${node} ${keyFingerprint}`;
 }

@@ -2,13 +2,14 @@ import { X509Certificate } from "node:crypto";
 import { appendFile, chmod, cp, rm, stat, writeFile } from "node:fs/promises";
 import { expect, test, vi } from "vitest";
 import { BackupDirectory } from "../../../nodes/cli/backup/backup-directory.ts";
+import { checkSavedCertificate } from "../../../nodes/cli/backup/saved-certificate.ts";
 import { MEMBER_KEYS } from "../../../shared/auth/enrollment.ts";
 import { describeCertificate } from "../../../shared/cluster/node-certificate.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { DAY_MS } from "../../../shared/units.ts";
 import { eventually } from "../../support/eventually.ts";
 import { requestWith } from "../../support/fixtures/certificates.ts";
-import { DONE, newMachine, refusal } from "./setup-machine.ts";
+import { DONE, firstNode, newMachine, refusal } from "./setup-machine.ts";
 
 async function daysAgo<Result>(days: number, action: () => Promise<Result>): Promise<Result> {
   using _ = vi.spyOn(Date, "now").mockReturnValue(Date.now() - days * DAY_MS);
@@ -167,4 +168,26 @@ test("a key counts as replaced even if the snapshot has no record of its success
   await stop();
 
   expect(await eu.restoreWith("first")).toMatchObject({ ...DONE, err: expect.stringContaining("has a new key") });
+});
+
+test("a key counts as replaced if only the snapshot's signing key says so", async () => {
+  const [eu, old, replacement] = [await firstNode(), await newMachine(), await newMachine()];
+  expect(await old.join(await eu.invite())).toMatchObject(DONE);
+  expect(await replacement.join(await eu.invite("--replace"))).toMatchObject(DONE);
+  const backups = new BackupDirectory(eu.at("../backups"));
+  expect(await eu.run(`backup ${backups.root}`)).toMatchObject(DONE);
+  const [name = ""] = await backups.names();
+  const snapshot = await backups.open(name);
+  // As at a member that has received the signing key before the records.
+  vi.spyOn(snapshot.images.reader, "documents").mockImplementation(async function* () {
+    yield* [];
+  });
+  const check = async ({ at }: typeof old) =>
+    await checkSavedCertificate(
+      { certFile: at("state/node.crt"), keyFile: at("node.key"), caFile: at("ca.crt") },
+      snapshot,
+    );
+
+  expect(await check(old)).toHaveProperty("isRevoked", true);
+  expect(await check(replacement)).toHaveProperty("isRevoked", false);
 });
