@@ -153,3 +153,40 @@ describe("a new machine with the saved directory", needs("linux", "root", "mount
     await expect(spare.shell(`${init} --node other`)).rejects.toThrow("not overwritten");
   });
 });
+
+describe("meridian service", needs("linux", "root", "mounts"), () => {
+  const unit = "/etc/systemd/system/meridian.service";
+
+  test("update gives an older unit root's Node and the start settings, and keeps its edits", async () => {
+    await using stack = new AsyncDisposableStack();
+    const { eu } = await startMachines(stack);
+    await expect(eu.shell("meridian service update")).rejects.toThrow("not installed");
+    await eu.shell(`mkdir -p ${unit}.d own; echo '# edited' > ${unit}
+      touch own/node; mount --bind /usr/local/bin/node own/node`);
+
+    await eu.shell("umask 077; PATH=$PWD/own:$PATH meridian service update");
+
+    const settings = await eu.shell(`cat ${unit}.d/launch.conf`);
+    expect.soft(settings).toContain("\nType=notify\nNotifyAccess=all\n");
+    expect.soft(settings).toContain("\nRestartPreventExitStatus=203\n");
+    expect.soft(settings).toContain("\nEnvironment=MERIDIAN_NO_DOWNLOAD=1 PATH=/usr/local/lib/meridian/bin:");
+    expect.soft(await eu.shell("tail -1 /run/systemctl.log")).toBe("daemon-reload\n");
+    expect(await eu.shell(`cat ${unit}`)).toBe("# edited\n");
+    const asNobody = "setpriv --reuid nobody --regid $(id -g nobody) --clear-groups env";
+    expect(await eu.shell(`${asNobody} /usr/local/lib/meridian/bin/node --version`)).toBe(`${process.version}\n`);
+  });
+
+  test("the node reports its start, and remove disables the unit and leaves only keys and data", async () => {
+    await using stack = new AsyncDisposableStack();
+    const { eu } = await startMachines(stack);
+    await eu.shell("meridian init --region eu --host 127.0.0.1 --systemd");
+    await expect.poll(async () => await eu.shell("cat /var/cache/meridian/notified")).toBe("--ready\n");
+
+    await eu.shell("meridian service remove");
+
+    expect.soft(await eu.shell("tail -2 /run/systemctl.log")).toBe("disable --now meridian\ndaemon-reload\n");
+    expect.soft(await eu.shell("find /etc/systemd /usr/local/lib -name 'meridian*'")).toBe("");
+    expect(await eu.shell("ls /etc/meridian")).toContain("ca.key");
+    expect(await eu.shell("ls /var/lib/meridian")).not.toBe("");
+  });
+});

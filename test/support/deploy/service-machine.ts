@@ -11,7 +11,9 @@ const ENVIRONMENT = "export PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin; u
 
 const PROGRAMS = {
   sudo: 'exec "$@"',
-  systemctl: `case $1 in enable) [ ! -e /run/refuse-start ]; echo > /run/start ;; esac`,
+  systemctl: `echo "$*" >> /run/systemctl.log
+    case $1 in enable) [ ! -e /run/refuse-start ]; echo > /run/start ;; esac`,
+  "systemd-notify": 'echo "$*" > "$NOTIFY_SOCKET"',
   service: `read -r line < /run/start
     setting() { sed -n "s/^$1=//p" /etc/systemd/system/meridian.service /etc/systemd/system/meridian.service.d/* | tail -1; }
     user=$(setting User)
@@ -22,7 +24,8 @@ const PROGRAMS = {
     cd /var/lib/meridian
     umask $(setting UMask)
     exec setpriv --reuid $user --regid $user --clear-groups --inh-caps $caps --ambient-caps $caps --pdeathsig KILL \\
-      env -i PATH=/usr/local/bin:/usr/bin:/bin XDG_CACHE_HOME=/var/cache $(setting ExecStart)`,
+      env -i PATH=/usr/local/bin:/usr/bin:/bin XDG_CACHE_HOME=/var/cache NOTIFY_SOCKET=/var/cache/meridian/notified \\
+      $(setting ExecStart)`,
 };
 
 export type ServiceMachine = Pick<PrivateMachine, "pid" | "shell">;
