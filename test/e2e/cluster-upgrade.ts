@@ -3,15 +3,23 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { cp, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { text } from "node:stream/consumers";
 import { expect, onTestFinished } from "vitest";
-import { LabAccess } from "../../nodes/cli/lab/lab-access.ts";
 import { VERSION } from "../../shared/version.ts";
 import { type } from "../support/clients/cli-session.ts";
 import { PROJECT } from "../support/deploy/programs.ts";
 import { unpackRelease } from "../support/deploy/release.ts";
 import { eventually } from "../support/eventually.ts";
-import { reservedPort } from "../support/reserved-port.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
+import {
+  type Cluster,
+  type ClusterSetup,
+  configFileOf,
+  type NodeConfig,
+  newNode,
+  PATIENCE_MS,
+  writeConfig,
+} from "./cluster-setup.ts";
 
 export type Release = {
   readonly commit: string;
@@ -38,7 +46,6 @@ export const POLICY = {
 };
 /** Images that no peer can restore. A small layer is kept in the database, a large one as a file. */
 const EU_ONLY = { "eu-only/app:small": "sample:secret", "eu-only/app:large": "sample:secret:256KiB" };
-const PATIENCE_MS = 120_000;
 
 function digestIn(output: string): string {
   const digest = /@(sha256:[0-9a-f]{64})$/.exec(output)?.[1];
@@ -46,18 +53,19 @@ function digestIn(output: string): string {
   return digest;
 }
 
-export async function expectUpgradeFrom(release: Release): Promise<void> {
+export async function expectUpgradeFrom(release: Release, setUp: (cluster: Cluster) => ClusterSetup): Promise<void> {
   const { commit, caches, syncs, reports, allowsDowngrade, tooOld } = release;
   // A checkout keeps the version of the last release until the next, which would hide a node that was not upgraded.
   const version = release.version === VERSION ? `${VERSION}+${commit}` : release.version;
   const { path: root, remove } = await temporaryFolder();
-  const access = new LabAccess(root);
-  const [eu, us, ap] = [await newRegion("eu"), await newRegion("us"), await newRegion("ap")];
+  const [eu, us, ap] = [await newNode(root, "eu"), await newNode(root, "us"), await newNode(root, "ap")];
   const regions = [eu, us, ap];
+  /** Invited before the upgrade, and joins after it. */
+  const invited = await newNode(root, "sa");
   /** A lone node without accounts. */
-  const upstream = await newNode("upstream");
+  const upstream = await newLoneNode("upstream");
   /** Another such node, which receives the export. */
-  const target = await newNode("target");
+  const target = await newLoneNode("target");
   /** The first is upgraded before its hub, and the second after it. */
   const edges = syncs ? [await newEdge("shop"), await newEdge("ship")] : [];
   const policy = {
@@ -66,8 +74,6 @@ export async function expectUpgradeFrom(release: Release): Promise<void> {
     ...(syncs && { exports: [{ match: "team/**", to: `http://${target.listen.registry}/mirror` }] }),
   };
   const processes = new Map<NodeConfig, ChildProcess>();
-  type NodeConfig = typeof upstream;
-  type Region = typeof eu;
   /** The digest of each image, by name. */
   type Images = Map<string, string>;
   const pushed: Images = new Map();
@@ -77,42 +83,42 @@ export async function expectUpgradeFrom(release: Release): Promise<void> {
   /** What the release has cached in each region. Nobody pulls it again while the upstream runs. */
   const cachedByRelease = new Map<string, Images>();
   /** A copy of each data folder as the release left it, with the images that it had served. */
-  const copies = new Map<Region, Images>();
+  const copies = new Map<NodeConfig, Images>();
 
   onTestFinished(async () => {
     await Promise.all([...processes.keys()].map(stop));
     await remove();
   });
 
-  async function newNode(region: string) {
-    const address = async () => `127.0.0.1:${await reservedPort()}`;
-    const listen = { registry: await address(), peer: await address(), ops: await address() };
-    return { node: `${region}-1`, region, data: join(root, region), listen };
+  const released = await unpackRelease(commit, join(root, "release"), version);
+  const setup = setUp({ root, released, members: [eu, us, ap], start });
+
+  async function newLoneNode(name: string, settings?: object): Promise<NodeConfig> {
+    const node = await newNode(root, name);
+    await writeConfig(node, settings);
+    return node;
   }
 
-  async function newRegion(region: string) {
-    return { ...(await newNode(region)), ...(await access.secure(`${region}-1`)) };
-  }
-
-  async function newEdge(name: string) {
+  async function newEdge(name: string): Promise<NodeConfig> {
     const follow = { url: `https://${eu.listen.registry}`, match: "team/**" };
     // The robot's login.
-    return { ...(await newNode(name)), follow, upstreamAuthFile: join(root, "ci/config.json") };
+    return await newLoneNode(name, { follow, upstreamAuthFile: join(root, "ci/config.json") });
   }
 
   function isMember({ node }: NodeConfig): boolean {
-    return regions.some((region) => region.node === node);
+    return [...regions, invited].some((region) => region.node === node);
   }
 
-  async function start(region: NodeConfig, program: string): Promise<void> {
-    const file = `${region.data}.json`;
-    const others = isMember(region) ? regions.filter(({ node }) => node !== region.node) : [];
-    await writeFile(file, JSON.stringify({ ...region, join: others.map(({ listen }) => listen.peer) }));
-    const words = ["serve", "--config", file, "--stop-with-input"];
-    const env = { ...process.env, NODE_EXTRA_CA_CERTS: access.caFile };
-    processes.set(region, spawn(program, words, { env, stdio: ["pipe", "ignore", "ignore"] }));
-    const isReady = async () => (await fetch(`http://${region.listen.ops}/readyz`).catch(() => undefined))?.ok === true;
-    await eventually(isReady, PATIENCE_MS);
+  async function start(node: NodeConfig, program: string, variables: NodeJS.ProcessEnv = {}): Promise<void> {
+    const words = ["serve", "--config", configFileOf(node), "--stop-with-input"];
+    const env = { ...process.env, NODE_EXTRA_CA_CERTS: setup.caFile, ...variables };
+    const child = spawn(program, words, { env, stdio: ["pipe", "ignore", "pipe"] });
+    processes.set(node, child);
+    const errors = text(child.stderr);
+    await eventually(async () => {
+      if (child.exitCode !== null) throw new Error(`${node.node} did not start: ${await errors}`);
+      return (await fetch(`http://${node.listen.ops}/readyz`).catch(() => undefined))?.ok === true;
+    }, PATIENCE_MS);
   }
 
   async function stop(region: NodeConfig): Promise<void> {
@@ -125,7 +131,7 @@ export async function expectUpgradeFrom(release: Release): Promise<void> {
     const { listen } = node;
     const environment = {
       MERIDIAN_SERVER: `${isMember(node) ? "https" : "http"}://${listen.registry}`,
-      MERIDIAN_CA_FILE: access.caFile,
+      MERIDIAN_CA_FILE: setup.caFile,
       DOCKER_CONFIG: join(root, who),
     };
     const { exitCode, out, err } = await type(line.replace("HOST", listen.registry).split(" "), { environment, input });
@@ -138,15 +144,15 @@ export async function expectUpgradeFrom(release: Release): Promise<void> {
     return await meridian("admin", eu, `policy apply ${root}/policy.yaml`);
   }
 
-  async function startReleasedCluster(released: string): Promise<void> {
-    await Promise.all(regions.map(async (region) => await start(region, released)));
+  async function startReleasedCluster(): Promise<void> {
+    await setup.startMembers();
     if (caches) await start(upstream, CURRENT);
     if (syncs) await start(target, CURRENT);
 
     const logIn = async (who: string, password: string) => {
       for (const region of regions) await meridian(who, region, `login HOST -u ${who} --password-stdin`, password);
     };
-    await logIn("admin", await readFile(access.passwordFile, "utf8"));
+    await logIn("admin", await readFile(setup.passwordFile, "utf8"));
     await meridian("admin", eu, "user add reader --password-stdin", "a long password");
     const token = await meridian("admin", eu, "robot add ci");
     await meridian("admin", eu, "access grant reader pull team/**");
@@ -170,14 +176,14 @@ export async function expectUpgradeFrom(release: Release): Promise<void> {
   }
 
   /** Publishes a new image at the upstream, and pulls it through the cache at each of `serving` in turn. */
-  async function pullThrough(serving: readonly Region[], images: Images, tag: string): Promise<void> {
+  async function pullThrough(serving: readonly NodeConfig[], images: Images, tag: string): Promise<void> {
     if (!caches) return;
     const digest = digestIn(await meridian("stranger", upstream, `push sample:${tag}:256KiB HOST/base/os:${tag}`));
     images.set(`hub/base/os:${tag}`, digest);
     for (const region of serving) expect(await pull(region, `hub/base/os:${tag}`)).toBe(digest);
   }
 
-  async function expectToServe(region: Region, images: Images, grants: string): Promise<void> {
+  async function expectToServe(region: NodeConfig, images: Images, grants: string): Promise<void> {
     // A rebuild from the journal would hide that the old store was not understood.
     expect(await readdir(region.data)).not.toContainEqual(expect.stringContaining("meta.damaged"));
     for (const [image, digest] of images) expect(await pull(region, image)).toBe(digest);
@@ -192,7 +198,7 @@ export async function expectUpgradeFrom(release: Release): Promise<void> {
   }
 
   /** Pushes to each of `serving` and pulls from all of them, also through the cache, again and again until `work` is done. */
-  async function underLoad(serving: readonly Region[], work = async () => {}): Promise<void> {
+  async function underLoad(serving: readonly NodeConfig[], work = async () => {}): Promise<void> {
     const done = new AbortController();
     const load = async (): Promise<void> => {
       do {
@@ -208,7 +214,7 @@ export async function expectUpgradeFrom(release: Release): Promise<void> {
     await Promise.all([load(), work().finally(() => done.abort())]);
   }
 
-  async function upgrade(region: Region): Promise<void> {
+  async function upgrade(region: NodeConfig): Promise<void> {
     const others = regions.filter((other) => other !== region);
     for (const [image, digest] of pushed) expect(await pull(region, image)).toBe(digest);
     const copy = { ...region, data: `${region.data}-copy` };
@@ -249,7 +255,11 @@ export async function expectUpgradeFrom(release: Release): Promise<void> {
     await start(node, program);
   }
 
-  async function expectCalledTooOld({ node }: Region, others: readonly Region[], protocol: number): Promise<void> {
+  async function expectCalledTooOld(
+    { node }: NodeConfig,
+    others: readonly NodeConfig[],
+    protocol: number,
+  ): Promise<void> {
     for (const other of others) {
       const status = async () => await meridian("admin", other, "status").catch(String);
       await expect
@@ -262,21 +272,21 @@ export async function expectUpgradeFrom(release: Release): Promise<void> {
   }
 
   /** The version of each member or edge by its name, as `region` lists them. */
-  async function versions(region: Region, list: "members" | "edges"): Promise<Record<string, string>> {
+  async function versions(region: NodeConfig, list: "members" | "edges"): Promise<Record<string, string>> {
     const listed: Record<typeof list, { node: string; version: string }[]> = JSON.parse(
       await meridian("admin", region, `${list} --format json`),
     );
     return Object.fromEntries(listed[list].map((one) => [one.node, one.version]));
   }
 
-  async function expectUpgraded(upgraded: readonly Region[]): Promise<void> {
+  async function expectUpgraded(upgraded: readonly NodeConfig[]): Promise<void> {
     const expected = Object.fromEntries(regions.map((one) => [one.node, upgraded.includes(one) ? VERSION : version]));
     for (const region of regions) await expect.poll(async () => await versions(region, "members")).toEqual(expected);
   }
 
   const withNewKey = { ...policy, ...tooOld?.newKey };
-  const released = await unpackRelease(commit, join(root, "release"), version);
-  await startReleasedCluster(released);
+  await startReleasedCluster();
+  const redeem = await setup.invite?.(invited);
   await underLoad(regions);
   for (const region of regions) {
     await pullThrough([region], cachedByRelease.getOrInsert(region.node, new Map()), region.region);
@@ -319,7 +329,7 @@ export async function expectUpgradeFrom(release: Release): Promise<void> {
     await expect(meridian("ci", region, "push sample:other HOST/team/app:v0")).rejects.toThrow("immutable");
   }
   expect(await meridian("admin", ap, "verify --deep")).toMatch(/eu-1 .* equal.*\nus-1 .* equal/);
-  const history = async (region: Region) => await meridian("admin", region, "history HOST/team/app:stable");
+  const history = async (region: NodeConfig) => await meridian("admin", region, "history HOST/team/app:stable");
   expect([await history(us), await history(ap)]).toEqual([await history(eu), await history(eu)]);
   await expectEdgesToFollow();
   const edgeVersions = edges.map(({ node }, index) => [node, index === 0 ? VERSION : version] as const);
@@ -337,8 +347,14 @@ export async function expectUpgradeFrom(release: Release): Promise<void> {
   else await expectCalledTooOld(ap, [eu, us], tooOld.protocol);
   if (allowsDowngrade) await expectToServe(ap, pushed, grants);
 
+  if (redeem !== undefined) {
+    await redeem(CURRENT);
+    await meridian("reader", invited, "login HOST -u reader --password-stdin", "a long password");
+    expect(await pull(invited, "team/app:v0")).toBe(pushed.get("team/app:v0"));
+  }
+
   // In a cluster, peers would repair what an upgrade lost. So each edge and copy is upgraded with no peer running.
-  await Promise.all(regions.map(stop));
+  await Promise.all([...regions, invited].map(stop));
   for (const edge of edges) {
     await restart(edge, CURRENT);
     expect(await readdir(edge.data)).not.toContainEqual(expect.stringContaining("meta.damaged"));
@@ -346,7 +362,7 @@ export async function expectUpgradeFrom(release: Release): Promise<void> {
     await stop(edge);
   }
   for (const [copy, images] of copies) {
-    await start(copy, CURRENT);
+    await start(copy, CURRENT, { MERIDIAN_DATA: copy.data });
     await expectToServe(copy, images, grants);
     await stop(copy);
   }

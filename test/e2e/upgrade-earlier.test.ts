@@ -4,6 +4,7 @@ import { RELEASE_0_3 } from "../support/deploy/release.ts";
 import { reservedPort } from "../support/reserved-port.ts";
 import { effort, IS_SOAK } from "../support/runner/effort.ts";
 import { needs } from "../support/runner/requirements.ts";
+import { withWrittenFiles } from "./cluster-setup.ts";
 import { expectUpgradeFrom, POLICY, type Release } from "./cluster-upgrade.ts";
 
 const RECENT: Release = {
@@ -46,6 +47,6 @@ test.for(effort([RECENT], [...EARLIER, RECENT]))(
   "a cluster of release $version is upgraded node by node under pushes and pulls, and loses nothing",
   { ...needs("history"), timeout: 900_000 },
   async (release) => {
-    await expectUpgradeFrom(release);
+    await expectUpgradeFrom(release, withWrittenFiles);
   },
 );
