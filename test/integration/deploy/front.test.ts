@@ -5,9 +5,13 @@ import { once } from "node:events";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { LinkDirection } from "../../../cluster-sim/lab/link-direction.ts";
+import { LinkProxy } from "../../../cluster-sim/lab/link-proxy.ts";
 import { type Typed, type } from "../../support/clients/cli-session.ts";
+import { TestAuthority } from "../../support/fixtures/certificates.ts";
 import { reservedPort } from "../../support/reserved-port.ts";
 import { needs } from "../../support/runner/requirements.ts";
+import { startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { type ScriptedServer, startScriptedServer } from "../../support/servers/scripted-server.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
@@ -82,6 +86,7 @@ test.for<[line: string, error: string, registries?: Record<string, string>]>([
   ["gdnsd --clients eu=10.0.0.0/8,us=10.0.0.0/8", "given twice"],
   ["gdnsd --clients 10.0.0.0/8", "REGION=SUBNET"],
   ["gdnsd --cert /front.pem", "neither --cert"],
+  ["nginx --check-port 9000", "no --check-port"],
   ["nginx --zone ns.example.test", "only gdnsd"],
   ['nginx --cert /a";b', "absolute path"],
   ["haproxy --shared https://10.0.0.1", "is an address"],
@@ -206,6 +211,32 @@ describe("haproxy", needs("haproxy"), () => {
     release();
 
     expect(await slow).toMatch(/^eu-/);
+  });
+
+  test("with --check-port, keeps a node whose TLS handshakes take seconds", async () => {
+    const [folder, port] = [await scratchFolder(), await reservedPort()];
+    const { tls, peers } = await (await TestAuthority.create(folder, ["localhost"])).configure("eu-1");
+    await using eu = await startConfiguredNode({ data: join(folder, "data"), tls });
+    const [upstream, downstream] = [
+      new LinkDirection({ latency: { latencyMs: 2_500, jitterMs: 0 } }),
+      new LinkDirection({}),
+    ];
+    const slow = await LinkProxy.listen({ target: { host: "127.0.0.1", port: eu.client.port }, upstream, downstream });
+    onTestFinished(async () => await slow.close());
+    const flags = `--listen 127.0.0.1:${port} --registry-ca ${peers.tls.caFile} --shared http://localhost:${port}`;
+    const { out } = await configFront(`haproxy ${flags} --check-port ${eu.ops.split(":")[1]}`, {
+      "eu-1": `https://${slow.address}`,
+    });
+    const showBackend = "option httplog\n  http-response set-header Backend %b";
+    await writeFile(join(folder, "conf"), out.replace("option httplog", showBackend));
+    startProgram("haproxy", ["-f", join(folder, "conf")]);
+    const ask = async () => await fetch(`http://127.0.0.1:${port}/v2/`);
+
+    await expect.poll(async () => (await ask()).status).toBe(200);
+
+    // The first request has taken longer than the checks that would have marked the node as down.
+    const { status, headers } = await ask();
+    expect({ status, backend: headers.get("backend") }).toEqual({ status: 200, backend: "meridian-eu" });
   });
 
   test("uses a node of a release whose registry port has no /healthz/region", async () => {

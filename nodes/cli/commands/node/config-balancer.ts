@@ -83,7 +83,11 @@ export function defineBalancer(config: Command, session: Session): void {
     )
     .option("--addresses", "for nginx: write the nodes' addresses, so that it starts without DNS")
     .option("--clients <subnets>", "for gdnsd: REGION=SUBNET, with commas between them", parseClients)
-    .option("--check-port <port>", `for gdnsd: a port without TLS (default: the registry's, or ${OPS_PORT})`, parsePort)
+    .option(
+      "--check-port <port>",
+      `for HAProxy and gdnsd: a port without TLS for health checks (default: the registry's; ${OPS_PORT} for gdnsd with TLS)`,
+      parsePort,
+    )
     .option("--zone <servers>", "for gdnsd: print the zone instead, with these name servers", parseNameServers)
     .addHelpText(
       "after",
@@ -160,8 +164,11 @@ function checkOptionsFor(program: BalancerProgram, options: BalancerOptions): vo
   if (program === "gdnsd" && (cert ?? registryCa) !== undefined) {
     throw usageError("gdnsd takes neither --cert nor --registry-ca", "its clients connect to the nodes themselves");
   }
-  if (program !== "gdnsd" && (clients ?? checkPort ?? zone) !== undefined) {
-    throw usageError("only gdnsd takes --clients, --check-port and --zone", "a proxy serves the clients of --region");
+  if (program === "nginx" && checkPort !== undefined) {
+    throw usageError("nginx takes no --check-port", "it has no health checks; HAProxy and gdnsd do");
+  }
+  if (program !== "gdnsd" && (clients ?? zone) !== undefined) {
+    throw usageError("only gdnsd takes --clients and --zone", "a proxy serves the clients of --region");
   }
 }
 
@@ -194,7 +201,7 @@ async function proxyFile(
   options: BalancerOptions,
   session: Session,
 ): Promise<GeneratedFile> {
-  const { listen = String(portOf(shared)), cert = CERT_PATH } = options;
+  const { listen = String(portOf(shared)), cert = CERT_PATH, checkPort } = options;
   const caPath = options.registryCa ?? (await defaultRegistryCa(chain, session)) ?? SYSTEM_CA_PATH;
   const all = nodesFrom(region);
   const proxyOf = (nodes: readonly NodeAddress[]): Proxy => {
@@ -202,7 +209,14 @@ async function proxyFile(
     return { shared, nodes, listen, certPath: cert, caPath, list };
   };
   if (program === "haproxy") {
-    return { ...haproxy({ ...proxyOf(all), inDns: await findNodesInDns(all, session) }), nodes: all };
+    if (checkPort === undefined && all.some(({ url }) => isTls(url))) {
+      note(
+        session,
+        options.quiet,
+        `add --check-port ${OPS_PORT}, or HAProxy drops a busy node's requests in a rollout`,
+      );
+    }
+    return { ...haproxy({ ...proxyOf(all), checkPort, inDns: await findNodesInDns(all, session) }), nodes: all };
   }
   expectUniformTls(all);
   if (options.addresses !== true) {

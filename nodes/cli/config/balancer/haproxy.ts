@@ -31,8 +31,12 @@ const RESOLVERS = [
   "",
 ];
 
-/** `inDns` has the nodes whose names are looked up again while HAProxy runs. */
-type Haproxy = Proxy & { readonly inDns: ReadonlySet<string> };
+type Haproxy = Proxy & {
+  /** The nodes whose names are looked up again while HAProxy runs. */
+  readonly inDns: ReadonlySet<string>;
+  /** A port without TLS for the checks. In a rollout, a check with TLS times out behind the clients' handshakes. */
+  readonly checkPort: number | undefined;
+};
 
 type Backend = {
   readonly name: string;
@@ -41,7 +45,7 @@ type Backend = {
 };
 
 export function haproxy(proxy: Haproxy): BalancerFile {
-  const { shared, nodes, listen, certPath } = proxy;
+  const { shared, nodes, listen, certPath, checkPort } = proxy;
   const regions = byRegion(nodes).map(([region, own]): Backend => ({ name: `meridian-${region}`, own, backups: [] }));
   // HAProxy retries a refused connection only within a backend, so the second region is a backup in the first.
   const backends = regions.flatMap((backend, rank) => {
@@ -54,7 +58,8 @@ export function haproxy(proxy: Haproxy): BalancerFile {
     "  mode http",
     "  log global",
     "  timeout http-request 30s",
-    "  timeout connect 2s",
+    // This includes the TLS handshake, which may queue for seconds at a busy node.
+    `  timeout connect ${checkPort === undefined ? "2s" : "20s"}`,
     `  timeout client ${IDLE_TIMEOUT}`,
     `  timeout server ${IDLE_TIMEOUT}`,
     "  timeout check 2s",
@@ -81,7 +86,8 @@ export function haproxy(proxy: Haproxy): BalancerFile {
     "  default-server check inter 2s fall 10 rise 1 on-marked-down shutdown-sessions",
     ...nodes.map((node) => serverLine(node, proxy)),
   ];
-  const movesWithinSeconds = FAILOVER_SECONDS[nodes.every(({ url }) => isTls(url)) ? "tls" : "plain"];
+  const hasTlsChecks = checkPort === undefined && nodes.every(({ url }) => isTls(url));
+  const movesWithinSeconds = FAILOVER_SECONDS[hasTlsChecks ? "tls" : "plain"];
   return { path: "/etc/haproxy/meridian.cfg", lines, movesWithinSeconds };
 }
 
@@ -111,10 +117,12 @@ function checkLines(path: string, { shared, list }: Proxy): readonly string[] {
   return ["  option httpchk", `  http-check send meth GET uri ${path} ver HTTP/1.1 ${headers}`];
 }
 
-function serverLine({ node, url }: NodeAddress, { shared, caPath, inDns }: Haproxy): string {
+function serverLine({ node, url }: NodeAddress, { shared, caPath, inDns, checkPort }: Haproxy): string {
   // By default HAProxy prefers IPv6 even without a route, and gives two ports of one host different addresses.
   const dns = inDns.has(node) ? " resolvers meridian resolve-prefer ipv4 resolve-opts allow-dup-ip" : "";
-  const server = `  server ${node} ${hostPortOf(url)}${dns}`;
+  // `port` also turns TLS off for the checks.
+  const check = checkPort === undefined ? "" : ` port ${checkPort}`;
+  const server = `  server ${node} ${hostPortOf(url)}${dns}${check}`;
   if (!isTls(url)) return server;
   const name = expectHostName(shared);
   return `${server} ssl verify required ca-file "${caPath}" verifyhost ${name} sni str(${name}) check-sni ${name}`;
