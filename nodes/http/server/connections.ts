@@ -62,7 +62,7 @@ export class Connections {
     if (sources.isPeer(socket)) return this.#track(socket);
     scheduler.onConnection();
     const isProxy = sources.isProxy(socket.remoteAddress);
-    const moved = this.#clients.hasRoomFor(socket, isProxy) ? threads?.handOver(socket) : undefined;
+    const moved = this.#clients.hasRoomFor(socket, isProxy) ? threads?.handOver(socket, this.#clients.open) : undefined;
     moved?.once("secure", () => this.#server.emit("secureConnection", moved));
     const connection = moved ?? socket;
     this.#track(connection);

@@ -46,7 +46,7 @@ import { OPS_ROUTES } from "../site/health.ts";
 import { collectOpenApi } from "../site/open-api.ts";
 import type { SsoSettings } from "../sso/settings.ts";
 import { manageTls } from "../tls/manage-tls.ts";
-import { defaultTlsThreads, type TlsThreads } from "../tls/tls-threads.ts";
+import type { TlsThreads } from "../tls/tls-threads.ts";
 import { Connections, LISTEN_BACKLOG, listenOnSecondAddress, servePeer } from "./connections.ts";
 import { rejectConnectMethod, rejectMalformed } from "./malformed-request.ts";
 import { Pipelining } from "./pipelining.ts";
@@ -256,7 +256,7 @@ async function open(
   const limits = limitsOf(listener, deps);
   const connections = new Connections(app.server, { listener, limits, sources, scheduler, threads, timers, telemetry });
 
-  await threads?.start(deps.tlsThreads ?? defaultTlsThreads());
+  await threads?.start(deps.tlsThreads);
   try {
     // For `localhost` fastify would open a second server, for IPv6; the configuration asks for one.
     await app.listen({ host: host === "localhost" ? "127.0.0.1" : host, port, backlog: LISTEN_BACKLOG });

@@ -21,10 +21,11 @@ const DEFAULT_THREADS_MAX = 8;
 /** With more new connections waiting at a thread, requests pause for their handshakes. */
 const BACKLOG_MAX = 64;
 const RESTART_DELAY_MS = 1_000;
-
-export function defaultTlsThreads(cores = availableParallelism()): number {
-  return cores < 2 ? 0 : Math.min(cores, DEFAULT_THREADS_MAX);
-}
+/**
+ * On few cores, passing plaintext between threads costs small requests a fifth of their rate. So by default the threads
+ * take only the connections beyond this number, as in a rollout, whose handshakes would time out on one thread.
+ */
+const FEW_CORES = { coresMax: 3, mainThreadConnections: 100 };
 
 type TlsThreadsDeps = {
   readonly handshakeTimeoutMs: number;
@@ -47,6 +48,7 @@ export class TlsThreads {
   readonly #workers = new Set<Worker>();
   readonly #ready = new Set<Thread>();
   readonly inbox = new Inbox(() => this.#ready.values().some(({ backlog }) => backlog > BACKLOG_MAX));
+  #mainThreadConnections = 0;
   #lastId = 0;
   #isStopped = false;
 
@@ -54,15 +56,21 @@ export class TlsThreads {
     this.#deps = deps;
   }
 
-  /** Resolves when each thread is ready or has failed. */
-  async start(count: number): Promise<void> {
+  /** Resolves when each thread is ready or has failed. Without `configured`, their number follows the cores. */
+  async start(configured: number | undefined): Promise<void> {
+    const cores = availableParallelism();
+    const count = configured ?? (cores < 2 ? 0 : Math.min(cores, DEFAULT_THREADS_MAX));
+    if (configured === undefined && cores <= FEW_CORES.coresMax) {
+      this.#mainThreadConnections = FEW_CORES.mainThreadConnections;
+    }
     this.#updateGauge();
     await Promise.all(Array.from({ length: count }, async () => await this.#startThread()));
   }
 
   /** Moves a socket that was just accepted to the thread with the fewest. Returns `undefined` if it stays here. */
-  handOver(accepted: Socket): ThreadSocket | undefined {
+  handOver(accepted: Socket, openConnections: number): ThreadSocket | undefined {
     this.inbox.onConnection();
+    if (openConnections < this.#mainThreadConnections) return undefined;
     const [thread] = [...this.#ready].toSorted((one, other) => one.sockets.size - other.sockets.size);
     if (thread === undefined) return undefined;
     this.#lastId += 1;

@@ -1,14 +1,16 @@
 /** Layers on a real disk, whose files the TLS threads read themselves, and what happens when a thread is lost. */
 import { once } from "node:events";
 import { glob, open, readdir, readlink, realpath, utimes } from "node:fs/promises";
+import { syncBuiltinESMExports } from "node:module";
 import { connect, Socket } from "node:net";
+import os from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { text } from "node:stream/consumers";
 import { connect as connectTls } from "node:tls";
 import { isDeepStrictEqual } from "node:util";
 import type { Worker } from "node:worker_threads";
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import type { LogFields } from "../../../nodes/ports/telemetry.ts";
 import { HASHED_FIRST_BYTES_MAX } from "../../../shared/limits.ts";
@@ -117,6 +119,36 @@ test("a thread that dies costs only its connections, and is replaced", needs("li
   for (const { finish } of later) expect(digestOf(await finish())).toBe(LAYER.digest);
   expect(node.errors).toEqual(["a TLS thread failed, and is restarted"]);
 });
+
+test.for([
+  { cores: 2, firstOnMainThread: true },
+  { cores: 4, firstOnMainThread: false },
+])(
+  "by default on $cores cores, the first connections stay on the main thread: $firstOnMainThread",
+  needs("linux"),
+  async ({ cores, firstOnMainThread }) => {
+    const parallelism = vi.spyOn(os, "availableParallelism").mockReturnValue(cores);
+    syncBuiltinESMExports();
+    const folder = await temporaryFolder();
+    onTestFinished(async () => {
+      parallelism.mockRestore();
+      syncBuiltinESMExports();
+      await folder.remove();
+    });
+    const { tls } = await configureTls(folder.path, cores);
+    const workers = watchTlsThreads();
+    const node = await startNode(cores, { tls: { certFile: tls?.certFile, keyFile: tls?.keyFile } });
+    await pushLayer(node);
+    const first = await startDownload(node);
+    for (let count = 1; count < 100; count += 1) node.stack.use(await RawConnection.open(node.port));
+    const later = await startDownload(node);
+
+    await Promise.all(workers.map(async (worker) => await worker.terminate()));
+
+    const survived = { first: (await first.finish()).length === SIZE, later: (await later.finish()).length === SIZE };
+    expect(survived).toEqual({ first: firstOnMainThread, later: false });
+  },
+);
 
 test("clients are served while the only thread is dead", async () => {
   const workers = watchTlsThreads();
