@@ -328,7 +328,9 @@ export async function expectUpgradeFrom(release: Release, setUp: (cluster: Clust
     await expectToServe(region, all, grants);
     await expect(meridian("ci", region, "push sample:other HOST/team/app:v0")).rejects.toThrow("immutable");
   }
-  expect(await meridian("admin", ap, "verify --deep")).toMatch(/eu-1 .* equal.*\nus-1 .* equal/);
+  // `verify` lists peers in the order in which the node learned their addresses.
+  const [, ...compared] = (await meridian("admin", ap, "verify --deep")).split("\n");
+  expect(compared.map((row) => row.replaceAll(/ +/g, " ")).toSorted()).toEqual(["eu-1 eu equal 0", "us-1 us equal 0"]);
   const history = async (region: NodeConfig) => await meridian("admin", region, "history HOST/team/app:stable");
   expect([await history(us), await history(ap)]).toEqual([await history(eu), await history(eu)]);
   await expectEdgesToFollow();
