@@ -279,6 +279,7 @@ describe("the ns parameter of a mirror's client", () => {
 describe("what a node reports about its requests", () => {
   test("is one log line and one sample each, by route and never by a value that the client chose, without query and secrets (zot CVE-2025-48374)", async () => {
     await using node = await listen();
+    const lines = () => node.telemetry.logs.filter(({ event }) => event === "request");
 
     await ask(node.port, "GET", "/v2/team/app/tags/list?last=secret", [
       "User-Agent: crane/1",
@@ -287,11 +288,13 @@ describe("what a node reports about its requests", () => {
       "Cookie: session=c2VjcmV0",
       "X-Registry-Auth: c2VjcmV0",
     ]);
+    // A client may have its answer before a TLS thread has reported it as sent, which writes the line.
+    await expect.poll(lines).toHaveLength(1);
     await ask(node.port, "GET", "/nowhere/secret/../x");
+    await expect.poll(lines).toHaveLength(2);
     await ask(node.opsPort, "GET", "/livez");
 
-    const lines = node.telemetry.logs.filter(({ event }) => event === "request");
-    expect(lines.map(({ level, fields }) => ({ level, fields }))).toEqual([
+    expect(lines().map(({ level, fields }) => ({ level, fields }))).toEqual([
       {
         level: "info",
         fields: {
