@@ -8,6 +8,7 @@ import { connect } from "node:tls";
 import { describe, expect, test } from "vitest";
 import { signToken, verifyToken } from "../../../nodes/http/auth/bearer-token.ts";
 import { signSession } from "../../../nodes/http/auth/session-password.ts";
+import { unlessMissing } from "../../../nodes/platform/system/system-error.ts";
 import { issueNodeCertificate } from "../../../nodes/platform/tls/ca.ts";
 import { RENEWAL_ALPN } from "../../../nodes/rpc/tls/peer-tls.ts";
 import type { SigningKey } from "../../../shared/auth/account.ts";
@@ -96,7 +97,9 @@ async function typeSection(members: readonly Machine[], firstPassword: string): 
 async function signingKeysOn({ directory }: Machine): Promise<readonly SigningKey[]> {
   const keys = new Map<string, SigningKey>();
   for (const entry of await readdir(join(directory, "data"), { recursive: true, withFileTypes: true })) {
-    const content = entry.isFile() ? await readFile(join(entry.parentPath, entry.name), "latin1") : "";
+    if (!entry.isFile()) continue;
+    // The node is running, and renames files, such as those of its disk reserve.
+    const content = (await unlessMissing(readFile(join(entry.parentPath, entry.name), "latin1"))) ?? "";
     for (const [, id = "", secret = ""] of content.matchAll(/"id":"([\w-]{12})","secret":"([\w-]{43})"/g)) {
       keys.set(id, { id, secret });
     }
