@@ -7,11 +7,12 @@
  * no later for that, and the median host in half the time.
  */
 import { SlotQueue } from "./slot-queue.ts";
+import { threadCpuMs } from "./thread-cpu.ts";
 
 /** Several, so that the disk reads while the thread encrypts. */
 const FILE_SLOTS = 4;
 /** Longest pause for new connections, so that a steady stream of them does not stop the transfers. */
-const PAUSE_MS_MAX = 50;
+const PAUSE_CPU_MS_MAX = 50;
 const SAMPLE_MS = 250;
 
 export type Direction = "download" | "upload";
@@ -50,15 +51,15 @@ export class BulkScheduler {
   #schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
-    const deadlineMs = performance.now() + PAUSE_MS_MAX;
-    setImmediate(() => this.#dispatchBy(deadlineMs));
+    const deadlineCpuMs = threadCpuMs() + PAUSE_CPU_MS_MAX;
+    setImmediate(() => this.#dispatchBy(deadlineCpuMs));
   }
 
-  #dispatchBy(deadlineMs: number): void {
-    const shouldPause = this.#hasNewConnection && performance.now() < deadlineMs;
+  #dispatchBy(deadlineCpuMs: number): void {
+    const shouldPause = this.#hasNewConnection && threadCpuMs() < deadlineCpuMs;
     this.#hasNewConnection = false;
     if (shouldPause) {
-      setImmediate(() => this.#dispatchBy(deadlineMs));
+      setImmediate(() => this.#dispatchBy(deadlineCpuMs));
       return;
     }
     this.#isScheduled = false;

@@ -6,6 +6,7 @@
  * backpressure, because a host that gets its manifest opens more connections.
  */
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+import { threadCpuMs } from "../bulk/thread-cpu.ts";
 
 const SLICE_MS = 2;
 /** Longest pause between slices, so that a steady stream of connections does not stop the requests. */
@@ -57,8 +58,11 @@ export class Inbox {
 
   async #pause(): Promise<void> {
     const endMs = performance.now() + PAUSE_MS_MAX;
-    while (performance.now() < endMs && (this.#acceptStreak > 0 || this.#areThreadsBehind())) {
-      await (this.#acceptStreak > 0 ? nextTurn() : sleep(THREADS_POLL_MS));
+    const endCpuMs = threadCpuMs() + PAUSE_MS_MAX;
+    for (;;) {
+      if (this.#acceptStreak > 0 && threadCpuMs() < endCpuMs) await nextTurn();
+      else if (this.#areThreadsBehind() && performance.now() < endMs) await sleep(THREADS_POLL_MS);
+      else break;
     }
     this.#sliceEndMs = undefined;
     if (this.#tasks.length > 0) this.#runTasks();

@@ -3,6 +3,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { BulkScheduler } from "../../../../nodes/http/bulk/bulk-scheduler.ts";
 import { Pacer } from "../../../../nodes/http/bulk/pacer.ts";
 import { SMALL_BLOB_BYTES_MAX } from "../../../../shared/limits.ts";
+import { fakeThreadCpu } from "../../../support/fake-thread-cpu.ts";
 
 /** Time passes only when the test says so, while the event loop runs as usual. */
 function schedulerWithStoppedClock() {
@@ -17,7 +18,7 @@ function schedulerWithStoppedClock() {
       await nextTurn();
     }
   };
-  return { scheduler, waited, download, connect };
+  return { scheduler, waited, download, connect, useCpu: fakeThreadCpu() };
 }
 
 test("downloads pause until an iteration brings no new connection", async () => {
@@ -30,12 +31,23 @@ test("downloads pause until an iteration brings no new connection", async () => 
   expect(scheduler.waitingDownloads).toBe(0);
 });
 
-test("an endless stream of new connections does not stop the downloads", async () => {
+test("time in which the thread gets no CPU does not end the pause", async () => {
   const { scheduler, download, connect } = schedulerWithStoppedClock();
   download();
 
   await connect(2);
   vi.advanceTimersByTime(100);
+  await connect(2);
+
+  expect(scheduler.waitingDownloads).toBe(1);
+});
+
+test("an endless stream of new connections does not stop the downloads", async () => {
+  const { scheduler, download, connect, useCpu } = schedulerWithStoppedClock();
+  download();
+
+  await connect(2);
+  useCpu(100);
   await connect(2);
 
   expect(scheduler.waitingDownloads).toBe(0);

@@ -1,6 +1,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { Inbox } from "../../../../nodes/http/tls/inbox.ts";
+import { fakeThreadCpu } from "../../../support/fake-thread-cpu.ts";
 
 /** An inbox with three requests that each use up a slice. No other time passes unless the test says so. */
 function busyInbox(threads: { areBehind: boolean }) {
@@ -17,7 +18,8 @@ function busyInbox(threads: { areBehind: boolean }) {
   return { inbox, served };
 }
 
-test("requests pause while connections arrive, but not for ever", async () => {
+test("requests pause while connections arrive, up to a limit of CPU time", async () => {
+  const useCpu = fakeThreadCpu();
   const { inbox, served } = busyInbox({ areBehind: false });
   const connect = async (count: number) => {
     for (let done = 0; done < count; done += 1) {
@@ -27,8 +29,10 @@ test("requests pause while connections arrive, but not for ever", async () => {
   };
 
   await connect(10);
-  expect(served).toEqual([1]);
   vi.advanceTimersByTime(100);
+  await connect(10);
+  expect(served).toEqual([1]);
+  useCpu(100);
   await connect(10);
   expect(served).toEqual([1, 2]);
   await expect.poll(() => served).toEqual([1, 2, 3]);
