@@ -24,7 +24,9 @@ const SHIPPED = effort(["region-lost-write-concern.yaml", "one-link-cut.yaml"], 
 test.each(SHIPPED)("the drill %s passes", async (name) => {
   const { exitCode, result } = await run(await readFile(join(DRILLS, name), "utf8"));
 
-  expect(result.steps.filter(({ isMet }) => !isMet)).toEqual([]);
+  const unmet = result.steps.filter(({ isMet }) => !isMet);
+  const failed = result.requests.filter(({ error }) => error !== undefined);
+  expect(unmet, `the first failed requests: ${JSON.stringify(failed.slice(0, 10))}`).toEqual([]);
   expect(exitCode).toBe(0);
 });
 

@@ -80,6 +80,21 @@ describe("while the link to the only holder is cut", () => {
     expect(cluster.wanBytes("eu", "ap") + cluster.wanBytes("us", "ap")).toBe(LAYER.length);
   });
 
+  test("with round trips of 1 s, a pull that is running at the cut ends within a client's 30 s", async () => {
+    const cluster = await SimCluster.start(THREE, { wan: { latencyMs: 500 } });
+    const [eu, ap, layer] = [cluster.at("eu-1"), cluster.at("ap-1"), bytesOf(400_000)];
+    await cluster.apply({ replication: [LAZY] });
+    await push(eu, "app:v1", Buffer.from("config"), layer);
+    await cluster.world.runFor(5_000);
+    const pulling = ap.pulling(REPO, layer);
+    await cluster.world.runFor(1_250);
+
+    cluster.network.cut(eu.name, ap.name);
+
+    expect(await cluster.world.run(pulling)).toBeLessThan(30_000);
+    expect(cluster.wanBytes("us", "ap")).toBeGreaterThan(0);
+  });
+
   test.for([
     { from: "eu", to: "us" },
     { from: "us", to: "ap" },
