@@ -1,6 +1,6 @@
 /**
  * Real clients under one name, with TLS and accounts, behind the generated HAProxy, gdnsd and nginx, while their
- * nearest region fails. All three serve the same name at once: each client has its own /etc/hosts and resolver.
+ * nearest region fails. All serve the same name at once: each client has its own /etc/hosts and resolver.
  */
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -16,8 +16,8 @@ const NAME = `${HOST}:5000`;
 const PASSWORD = "a-long-admin-password";
 const NODES = { eu: "127.0.1.1", us: "127.0.2.1" };
 /** Where each listens. Their connections, like those of the clients, come from 127.0.0.1. */
-const FRONTS = { haproxy: "127.0.0.10", nginx: "127.0.0.11", gdnsd: "127.0.0.53" };
-const CHECKING = ["haproxy", "gdnsd"] as const;
+const FRONTS = { haproxy: "127.0.0.10", nginx: "127.0.0.11", "haproxy-ops": "127.0.0.12", gdnsd: "127.0.0.53" };
+const CHECKING = ["haproxy", "haproxy-ops", "gdnsd"] as const;
 const ALL = [...CHECKING, "nginx"] as const;
 
 type Region = keyof typeof NODES;
@@ -65,9 +65,10 @@ async function statusOf(region: Region, path: string): Promise<string> {
 }
 
 async function startFront(front: Front, options: string, command: string): Promise<void> {
+  const program = front === "haproxy-ops" ? "haproxy" : front;
   const listen = `${FRONTS[front]}:${front === "gdnsd" ? 53 : 5000}`;
   const file: { movesWithinSeconds: number; content: string } = JSON.parse(
-    await meridian(`config front ${front} --listen ${listen} ${options} --format json`),
+    await meridian(`config front ${program} --listen ${listen} ${options} --format json`),
   );
   statedMs.set(front, file.movesWithinSeconds * 1000);
   // Its sockets and state would otherwise be in the machine's own folders.
@@ -126,7 +127,7 @@ async function untilAllLeadTo(region: Region): Promise<void> {
   for (const front of ALL) await eventually(async () => (await regionBehind(front)) === region);
 }
 
-describe("one name", needs("mounts", "curl", "containerd", "skopeo", ...ALL), () => {
+describe("one name", needs("mounts", "curl", "containerd", "skopeo", "haproxy", "gdnsd", "nginx"), () => {
   beforeAll(async () => {
     const { path, remove } = await temporaryFolder();
     cleanup.defer(remove);
@@ -156,6 +157,7 @@ describe("one name", needs("mounts", "curl", "containerd", "skopeo", ...ALL), ()
     );
     await write(`gdnsd/zones/${HOST}`, await meridian("config front gdnsd --zone ns.example.test"));
     await startFront("haproxy", proxy, "haproxy -f haproxy.conf");
+    await startFront("haproxy-ops", `${proxy} --check-port 9000`, "haproxy -f haproxy-ops.conf");
     await startFront("nginx", proxy, `nginx -p ${path} -c nginx.main`);
     await startFront("gdnsd", "--region us --clients eu=127.0.0.0/24", "gdnsd -c gdnsd start");
     await write(
