@@ -9,7 +9,7 @@ import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
-import { unlessAborted } from "../../cluster/runtime/deadline.ts";
+import { detach, unlessAborted } from "../../cluster/runtime/deadline.ts";
 import type { FetchBlob } from "../../cluster/transfer/fetch-blob.ts";
 import { recordVerification } from "../../cluster/transfer/upstream/sent-marks.ts";
 import { commitCopy } from "../../cluster/transfer/verified-copy.ts";
@@ -101,7 +101,7 @@ export class DeltaCopies {
       while (!(await this.#isStoredOrArriving(digest)));
     };
     // The plain download reports a store that cannot be read.
-    watch().then(end, end);
+    detach(watch().finally(end));
     return { signal: ended.signal, [Symbol.dispose]: end };
   }
 
