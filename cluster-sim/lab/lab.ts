@@ -12,7 +12,7 @@ import { invariant } from "../../shared/invariant.ts";
 import { anyPorts, defaultPorts, type LabPorts } from "./free-ports.ts";
 import { Front, type FrontStatus } from "./front/front.ts";
 import type { Toxics } from "./link-direction.ts";
-import { isMeshedWithin, untilCaughtUp } from "./mesh.ts";
+import { isMeshedWithin } from "./mesh.ts";
 import { type LabAddress, type LineStatus, Network, type RoundTrips, WAN } from "./network.ts";
 import { NodeProcess } from "./node-process.ts";
 import { LAB_NODES_MAX, nodesCalled, pairsCalled, parseTopology, regionsOf } from "./topology.ts";
@@ -115,8 +115,8 @@ export async function startLab(options: LabOptions = {}): Promise<Lab> {
     const problems = await Promise.all(nodes.map(async (node) => await node.restart()));
     if (problems.every((problem) => problem === undefined)) await isMeshedWithin(nodes, MESHED_WITHIN_MS);
     if (hasFront) {
-      await untilCaughtUp(nodes, CAUGHT_UP_WITHIN_MS);
-      await lab.openFront();
+      const front = await lab.openFront();
+      await front.untilGreen(CAUGHT_UP_WITHIN_MS);
     }
     return lab;
   } catch (cause) {
@@ -296,9 +296,10 @@ export class Lab {
   }
 
   /** Gives the clients of each region their address, unless they have one. */
-  async openFront(): Promise<void> {
+  async openFront(): Promise<Front> {
     this.#opening ??= Front.open({ nodes: this.nodes, roundTrips: this.#roundTrips, ports: this.ports.fronts });
     this.#front = await this.#opening;
+    return this.#front;
   }
 
   /** Returns none before `openFront`. */

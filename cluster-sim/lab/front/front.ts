@@ -20,6 +20,7 @@ const LOOPBACK = "127.0.0.1";
 /** From the end of one check to the start of the next, as HAProxy counts it; half of it while a node is in doubt. */
 const CHECK_INTERVAL_MS = 1_000;
 const CONNECT_TIMEOUT_MS = 1_000;
+const POLL_MS = 50;
 const CONNECTIONS_MAX = 4_000;
 /** Nodes that fail their check come last, but are still tried: a red node may serve what the client wants. */
 const PREFERENCE: readonly Health[] = ["green", "red", "silent"];
@@ -84,6 +85,12 @@ export class Front {
       const health = first[0]?.checks.health ?? "silent";
       return { region, address: addressOf(server), leadsTo: first.map(({ name }) => name), health };
     });
+  }
+
+  /** Waits, at most `withinMs`, until it counts every node as green, which is later than the nodes say so. */
+  async untilGreen(withinMs: number): Promise<void> {
+    const limit = AbortSignal.timeout(withinMs);
+    while (!limit.aborted && this.#backends.some(({ checks }) => checks.health !== "green")) await sleep(POLL_MS);
   }
 
   /** Ends every connection and frees the ports. */

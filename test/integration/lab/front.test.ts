@@ -59,6 +59,19 @@ test("clients take turns at the nodes of their region, go to the nearest other w
   await expect.poll(leadsTo).toEqual(["eu-2 green", "ap-1 green", "eu-2 green"]);
 });
 
+test("waiting for green lasts until a node that failed its checks has its clients again, or the time is over", async () => {
+  const { front, nodes, leadsTo } = await startFront();
+  const [, , ap] = nodes;
+  ap.check = "red";
+  await expect.poll(leadsTo).not.toContain("ap-1 green");
+  await front.untilGreen(1);
+
+  ap.check = "green";
+  await front.untilGreen(30_000);
+
+  expect(leadsTo()).toEqual(["eu-1 eu-2 green", "ap-1 green", "us-1 green"]);
+});
+
 test("clients are served by their own region when every check is red", async () => {
   const { nodes, call, leadsTo } = await startFront();
 
