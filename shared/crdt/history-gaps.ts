@@ -18,8 +18,10 @@ import {
 export type HistoryGaps = {
   /** Ops that the node's version vector includes, although their tag moves may be missing or inexact. */
   readonly skipped: VersionVector;
-  /** No move after this Unix time is missing. */
+  /** No move after this Unix time is missing, unless its writer's clock was ahead. */
   readonly untilMs: number;
+  /** Ops that existed when the last op was skipped. A missing move may follow any of them, whatever its timestamp. */
+  readonly preceding: VersionVector;
   /** An older release's `untilMs`. Earlier moves may be missing everywhere, so this stays when `skipped` empties. */
   readonly inheritedMs: number;
   /** Incremented whenever `skipped` grows. A history copy that began in an earlier round does not close the gaps. */
@@ -31,6 +33,7 @@ export type HistoryGaps = {
 export const NO_GAPS: HistoryGaps = {
   skipped: new VersionVector(),
   untilMs: 0,
+  preceding: new VersionVector(),
   inheritedMs: 0,
   round: 0,
   copiedFrom: [],
@@ -46,12 +49,22 @@ export function withSkipped(gaps: HistoryGaps, added: VersionVector, untilMs: nu
   return { ...gaps, skipped, untilMs: Math.max(gaps.untilMs, untilMs), round: gaps.round + 1, copiedFrom: [] };
 }
 
+/** Adds to `preceding` all ops up to the last of each entry. */
+export function withPreceding(gaps: HistoryGaps, entries: readonly VectorEntry[]): HistoryGaps {
+  const preceding = gaps.preceding.clone();
+  for (const { origin, upto, beyond } of entries) preceding.advance(origin, beyond.at(-1)?.to ?? upto);
+  return { ...gaps, preceding };
+}
+
 /** Returns the gaps that remain after copying the histories of a peer that has every local op and the gaps `theirs`. */
 export function gapsLeft(own: HistoryGaps, theirs: HistoryGaps): HistoryGaps {
   const skipped = intersect(own.skipped, theirs.skipped);
   const untilMs = Math.min(own.untilMs, theirs.untilMs);
   const inheritedMs = Math.min(untilMs, Math.max(own.inheritedMs, theirs.inheritedMs));
-  return { ...own, skipped, untilMs: skipped.entries().length === 0 ? inheritedMs : untilMs, inheritedMs };
+  if (skipped.entries().length === 0) {
+    return { ...own, skipped, untilMs: inheritedMs, preceding: new VersionVector(), inheritedMs };
+  }
+  return { ...own, skipped, untilMs, preceding: intersect(own.preceding, theirs.preceding), inheritedMs };
 }
 
 /** Whether a node with the ops `applied` and the gaps `own` has a tag move that may be missing under `theirs`. */
@@ -69,10 +82,12 @@ export function rangesOf({ upto, beyond }: VectorEntry): readonly SeqRange[] {
   return upto === 0 ? beyond : [{ from: 1, to: upto }, ...beyond];
 }
 
-export function encodeHistoryGaps({ skipped, untilMs, inheritedMs, round, copiedFrom }: HistoryGaps): Uint8Array {
+/** `preceding` comes last: earlier releases do not write it, and ignore it. */
+export function encodeHistoryGaps(gaps: HistoryGaps): Uint8Array {
+  const { skipped, untilMs, inheritedMs, round, copiedFrom, preceding } = gaps;
   const writer = new ByteWriter().writeBytes(encodeVersionVector(skipped));
   writer.writeVarint(untilMs).writeVarint(inheritedMs).writeVarint(round);
-  return writer.writeString(copiedFrom.join(" ")).finish();
+  return writer.writeString(copiedFrom.join(" ")).writeBytes(encodeVersionVector(preceding)).finish();
 }
 
 /** @throws {MalformedBytesError} */
@@ -82,5 +97,6 @@ export function decodeHistoryGaps(bytes: Uint8Array): HistoryGaps {
   const numbers = { untilMs: reader.readVarint(), inheritedMs: reader.readVarint(), round: reader.readVarint() };
   const copiedFrom: readonly string[] = reader.readString().match(/[^ ]+/g) ?? [];
   if (!copiedFrom.every(isOrigin)) throw new MalformedBytesError("histories were copied from no origin");
-  return { skipped, ...numbers, copiedFrom };
+  const preceding = reader.isAtEnd ? new VersionVector() : decodeVersionVector(reader.readBytes());
+  return { skipped, ...numbers, copiedFrom, preceding };
 }

@@ -10,6 +10,7 @@ import {
   type HistoryGaps,
   NO_GAPS,
   rangesOf,
+  withPreceding,
   withSkipped,
 } from "../../../shared/crdt/history-gaps.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
@@ -59,9 +60,10 @@ export async function recordGapsAtStart(rows: Overlay, { store, origin, wallMs }
   const isUpToDate = stored?.untilMs === sinceMs;
   if (isUpToDate && !isDamaged) return;
 
-  const gaps = stored ?? NO_GAPS;
+  const origins = await readOrigins(rows);
+  const gaps = withPreceding(stored ?? NO_GAPS, isDamaged ? origins : []);
   // Ops that are still in the op log were applied one by one, so only earlier ones may have been skipped.
-  const skipped = (await readOrigins(rows)).map((held) =>
+  const skipped = origins.map((held) =>
     isDamaged ? held : { origin: held.origin, upto: held.origin === origin ? 0 : held.logFrom - 1, beyond: [] },
   );
   const inheritedMs = isUpToDate ? gaps.inheritedMs : sinceMs;
@@ -69,20 +71,28 @@ export async function recordGapsAtStart(rows: Overlay, { store, origin, wallMs }
   putGaps(rows, { ...withSkipped(gaps, VersionVector.from(skipped.map(coalesceRanges)), 0), inheritedMs, untilMs });
 }
 
-/** Records ops that a catch-up skipped. Call before its final entries, `claims`, join the version vector. */
-export async function recordSkippedOps(rows: Overlay, claims: readonly VectorEntry[]): Promise<void> {
+/**
+ * Records ops that a catch-up skipped. Call before its final entries, `claims`, join the version vector. `atSource` has
+ * all those entries, also of the origins that are not claimed.
+ */
+export async function recordSkippedOps(
+  rows: Overlay,
+  claims: readonly VectorEntry[],
+  atSource: VersionVector,
+): Promise<void> {
   const skipped: VectorEntry[] = [];
   for (const claim of claims) {
     const held = { origin: claim.origin, ...(await readOrigin(rows, claim.origin)) };
     skipped.push(coalesceRanges(entryWithout(claim, rangesOf(held))));
   }
-  await recordMissing(rows, VersionVector.from(skipped));
+  await recordMissing(rows, VersionVector.from(skipped), atSource);
 }
 
 /** Call after merging whole registers that this node had lost or could not apply: their earlier moves are missing. */
 export async function recordRepairs(rows: Overlay, changes: readonly Change[]): Promise<void> {
   const heads = changes.flatMap(({ key, register }) => (key.kind === "tag" ? [...register.context] : []));
-  await recordMissing(rows, VersionVector.upto(heads));
+  const seen = VersionVector.upto(heads);
+  await recordMissing(rows, seen, seen);
 }
 
 /**
@@ -101,10 +111,15 @@ export async function recordSiblings(rows: Overlay, changes: readonly Change[]):
   if (inexact.entries().length > 0) putGaps(rows, withSkipped(await readGaps(rows), inexact, 0));
 }
 
-/** Records a gap that ends now: the hybrid clock has passed the writes that replaced the missing ops. */
-async function recordMissing(rows: Overlay, missing: VersionVector): Promise<void> {
+/**
+ * Records a gap that ends now. The hybrid clock has passed the writes that the missing ops had seen, except those
+ * whose timestamps are too far ahead to be adopted. Those are among the ops held here or `atPeer`.
+ */
+async function recordMissing(rows: Overlay, missing: VersionVector, atPeer: VersionVector): Promise<void> {
   const clock = missing.entries().length === 0 ? undefined : await rows.get(keys.CLOCK);
-  if (clock !== undefined) putGaps(rows, withSkipped(await readGaps(rows), missing, wallMsOf(decodeHlc(clock))));
+  if (clock === undefined) return;
+  const gaps = withPreceding(await readGaps(rows), [...(await readOrigins(rows)), ...atPeer.entries()]);
+  putGaps(rows, withSkipped(gaps, missing, wallMsOf(decodeHlc(clock))));
 }
 
 /** Coalesces the ranges into one: a catch-up session leaves a range for each superseded op, far too many to store. */

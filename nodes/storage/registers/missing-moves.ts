@@ -26,7 +26,7 @@ export function gapsAmong(moves: readonly MoveRow[], context: Context, coverage:
     const isGap = seen.entries().some(([origin, to]) => {
       const known = older.filter(({ dot }) => dot.origin === origin && dot.seq <= to).map(({ dot }) => dot.seq);
       const from = Math.max(replaced?.seen?.get(origin) ?? 0, ...known) + 1;
-      return from <= to && mayMiss(coverage, origin, { from, to }, replaced === undefined ? 0 : wallMsOf(replaced.at));
+      return from <= to && mayMiss(coverage, origin, { from, to }, replaced);
     });
     if (!isGap && !move.followsExpired) continue;
     const end = replaced === undefined ? moves.length - 1 : moves.indexOf(replaced);
@@ -35,9 +35,10 @@ export function gapsAmong(moves: readonly MoveRow[], context: Context, coverage:
   return gaps;
 }
 
-/** Reports whether this node may have missed an op in `range`, given that none of them is older than `sinceMs`. */
-function mayMiss({ held, gaps }: Coverage, origin: Origin, range: SeqRange, sinceMs: number): boolean {
+/** Reports whether this node may have missed an op in `range`, written after the move `since`. */
+function mayMiss({ held, gaps }: Coverage, origin: Origin, range: SeqRange, since: MoveRow | undefined): boolean {
   if (!held.coversEntry({ origin, upto: 0, beyond: [range] })) return true;
-  if (sinceMs > gaps.untilMs) return false;
+  // The timestamp alone does not show that a move came after the gap: its writer's clock may have been ahead.
+  if (since !== undefined && wallMsOf(since.at) > gaps.untilMs && !gaps.preceding.includes(since.dot)) return false;
   return rangesOf(gaps.skipped.entry(origin)).some(({ from, to }) => from <= range.to && to >= range.from);
 }

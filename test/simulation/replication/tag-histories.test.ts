@@ -298,6 +298,64 @@ describe("with peers of protocol 3", () => {
   });
 });
 
+describe("with moves from a clock that is far ahead", () => {
+  const AHEAD_MS = 55_000;
+
+  /** Restarts the node as after damage, so under a new origin, and without the move `lostIndex` if there is one. */
+  async function damage(client: Client, lostIndex?: number): Promise<void> {
+    await client.member.stop();
+    const moves = client.member.kv.image().filter(({ name }) => name.startsWith(keys.MOVES.all.from));
+    await client.editRows((rows) => {
+      rows.put(keys.SUSPECTED_LOSS, Buffer.from("the journal is damaged"));
+      for (const [index, { name }] of moves.entries()) if (index === lostIndex) rows.delete(name);
+    });
+    await client.member.start();
+  }
+
+  /** `us-1` misses the second of three moves, whose only copy is then lost. The wrong times have passed at the end. */
+  async function startWithGap(origins: string) {
+    const started = await start();
+    const { pass, without, eu, us } = started;
+    eu.member.clock.shift(AHEAD_MS);
+    await eu.release([one]);
+    if (origins === "two origins") {
+      await pass(1_000);
+      await damage(eu);
+      await pass(5_000);
+    }
+    await without(us, async () => {
+      await eu.release([two, three]);
+      await damage(eu, 1);
+      await pass();
+    });
+    await pass(AHEAD_MS);
+    return started;
+  }
+
+  test.each(["one origin", "two origins"])(
+    "a gap among moves of %s shows, and no rollback crosses it",
+    async (origins) => {
+      const { us } = await startWithGap(origins);
+
+      expect(await us.moves()).toMatchObject([
+        { to: three.digest, followsGap: true },
+        { to: one.digest, followsGap: false },
+      ]);
+      await expect(us.rollBack()).rejects.toMatchObject(REFUSED);
+    },
+  );
+
+  test("a rollback works across the moves since the gap", async () => {
+    const { pass, eu, us } = await startWithGap("one origin");
+    await us.release([one], "later");
+    await pass(1_000);
+    await eu.release([two], "later");
+    await pass(1_000);
+
+    expect(await us.rollBack(undefined, "later")).toBe(one.digest);
+  });
+});
+
 describe("when every node that saw the pushes has been replaced", () => {
   /** Each node leaves as soon as it may. */
   async function replaced(pushes: (eu: Client) => Promise<void>) {

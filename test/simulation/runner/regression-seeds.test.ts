@@ -68,6 +68,7 @@ const ONCE_FAILED: readonly {
   { seed: 88_020, ticks: 60, what: "a node is cut off while it dials the old and new addresses of moved nodes" },
   { seed: 88_102, ticks: 60, what: "a node is stopped for long just as it has stored its departure" },
   { seed: 88_131, ticks: 60, what: "closing the sample of a self-test fails" },
+  { seed: 362_434_254, ticks: 60, what: "the lost moves of a tag follow one from a clock that is ahead" },
 ];
 
 test.for(ONCE_FAILED)(

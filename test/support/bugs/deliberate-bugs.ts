@@ -462,7 +462,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "forget that a catch-up has skipped the moves of tags",
     breaks: "I2 strong eventual consistency",
     file: "nodes/storage/replication/merge-remote.ts",
-    correct: "await recordSkippedOps(this.#deps.rows, claims);",
+    correct: "await recordSkippedOps(this.#deps.rows, claims, held);",
     wrong: "",
     scenario: "sessions",
   },
