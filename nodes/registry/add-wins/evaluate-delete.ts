@@ -20,6 +20,9 @@
  *             tag first      other nodes  the deleter cannot decide, and the tag has overridden another of its deletes
  *
  * Proven cases apply immediately, presumed ones only after all concurrent writes have arrived. This file only reads.
+ *
+ * A node does not adopt a timestamp that is far ahead of its clock, so a delete can have seen a tag with a later one.
+ * The tagger then overrides the delete once, and the deleter repeats it. The repeated delete stands.
  */
 import type { NodeIdentity, Origin } from "../../../shared/cluster/identity.ts";
 import {
@@ -38,6 +41,7 @@ import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import {
   isDelete,
+  latestTimestamp,
   type OwnDelete,
   ownDelete,
   type PendingDelete,
@@ -129,8 +133,14 @@ function isProvenConcurrent({ self, register, own, arrived }: Facts, tombstone: 
     (link) => link.value.kind === "manifest" && link.dot.origin === dot.origin && link.dot.seq < dot.seq,
   );
   if (hasMissedPush && need.role === "root") return true;
-  if (tombstone.hlc < hlc) return dot.origin === self.origin && hlc <= arrived;
+  if (tombstone.hlc < hlc) return dot.origin === self.origin && hlc <= arrived && !isRepeatedAfter(register, need);
   return own?.hlc === tombstone.hlc ? !deleteSawTag(own, need) : hasMissedPush;
+}
+
+/** Whether the delete was repeated by a node that had seen a later write of the tag's origin, and so the tag. */
+function isRepeatedAfter({ versions, context }: Register, { version: { dot } }: TagDependency): boolean {
+  const isRepeated = versions.every((one) => isDelete(one) && one.author.actor === REPAIR_ACTOR);
+  return isRepeated && (context.get(dot.origin) ?? 0) > dot.seq;
 }
 
 async function isPresumedConcurrent(facts: Facts, tombstone: Version, need: TagDependency): Promise<boolean> {
@@ -140,6 +150,7 @@ async function isPresumedConcurrent(facts: Facts, tombstone: Version, need: TagD
     // Only the deleter knows that the delete is recent: a newly joined node receives old deletes late too.
     const { author, dot } = need.version;
     if (own?.hlc !== tombstone.hlc || author.node === self.node || judging.has(dot.origin)) return false;
+    if (deleteSawTag(own, need)) return false;
     return need.role !== "attachment" || (await deletesOverriddenBy(reader, need)).length > 0;
   }
   if (own?.hlc === tombstone.hlc || judging.has(tombstone.dot.origin)) return false;
@@ -188,7 +199,7 @@ async function isWronglyUndone(facts: Facts): Promise<boolean> {
   return true;
 }
 
-/** Reports whether the repository has the part only because of repairs, and not because of a client's push. */
+/** Reports whether the repository has the part only because of repairs that a delete can undo, and not of a push. */
 async function isLinkedByRepairOnly({ reader, key, register, settled }: Facts): Promise<boolean> {
   const winner = winnerOf(register);
   const links = winner?.value.kind === "removed" ? [] : register.versions.filter((one) => !isDelete(one));
@@ -198,6 +209,9 @@ async function isLinkedByRepairOnly({ reader, key, register, settled }: Facts): 
       const { versions } = await reader.register({ kind: "manifest", repo: key.repo, digest });
       links.push(...versions.filter((one) => isLater(one, winner)));
     }
+    // A link from a clock that is far ahead would be later than the repeated delete too, which would never end.
+    const latest = await latestTimestamp(reader.view);
+    if (links.some(({ hlc }) => hlc > latest)) return false;
   }
   return links.length > 0 && links.every(({ author, dot }) => author.actor === REPAIR_ACTOR && settled.includes(dot));
 }

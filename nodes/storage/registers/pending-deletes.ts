@@ -78,6 +78,12 @@ export async function ownDelete(view: View, key: PartKey): Promise<OwnDelete | u
   return { hlc, hadParent: reader.readVarint() > 0, seen: decodeVersionVector(reader.readBytes()) };
 }
 
+/** Returns the hybrid clock: this node's next write gets a later timestamp. */
+export async function latestTimestamp(view: View): Promise<Hlc> {
+  const row = await view.get(keys.CLOCK);
+  return row === undefined ? hlcOf(0n) : decodeHlc(row);
+}
+
 export async function pendingDelete(view: View, key: PartKey): Promise<PendingDelete | undefined> {
   const row = await view.get(keys.PENDING_DELETES.row(key));
   return row === undefined ? undefined : decodePending(row);

@@ -69,6 +69,7 @@ const ONCE_FAILED: readonly {
   { seed: 88_102, ticks: 60, what: "a node is stopped for long just as it has stored its departure" },
   { seed: 88_131, ticks: 60, what: "closing the sample of a self-test fails" },
   { seed: 362_434_254, ticks: 60, what: "the lost moves of a tag follow one from a clock that is ahead" },
+  { seed: 362_434_255, ticks: 60, what: "a repair from a clock that is ahead brings back a deleted layer" },
 ];
 
 test.for(ONCE_FAILED)(
