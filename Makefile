@@ -1,14 +1,14 @@
 # `make` alone lists the tasks. Needs make, npm and any Node from 20 on; everything else is
-# brought into this directory: Node 26 into .node/ when PATH has none, packages into node_modules/ from the lock file.
+# brought into this directory: the pinned Node into .node/, packages into node_modules/ from the lock file.
 
-NODE_MAJOR_MIN := 26
-NODE_VERSION := 26.10.0
+# The launcher pins it. `make test NODE_VERSION=27.0.0` tries another, until the next make without it.
+NODE_VERSION := $(shell sed -n 's/^NODE_VERSION=//p' nodes/cli/meridian)
 IMAGE ?= meridian:dev
 NODE_IMAGE ?= meridian-node:26
 TEST_COUNTS := .cache/test-counts.json
 
-NODE_MAJOR := $(shell node --version 2>/dev/null | sed -n 's/^v\([0-9][0-9]*\)\..*/\1/p')
-ifeq ($(shell [ "$(or $(NODE_MAJOR),0)" -ge $(NODE_MAJOR_MIN) ] && echo yes),yes)
+# Only that very version on PATH saves the download. An existing .node/ is kept current, because the launcher prefers it.
+ifeq ($(shell [ -d .node ] || node --version 2>/dev/null),v$(NODE_VERSION))
 OWN_NODE :=
 else
 OWN_NODE := .node/installed-$(NODE_VERSION)
@@ -34,7 +34,7 @@ VITEST := $(BIN)/vitest run --config test/vitest.config.ts
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## / && $$1 != "help" { printf "  make %-11s %s\n", $$1, $$2 }' Makefile
 
-setup: $(INSTALLED) ## bring Node 26 and the packages of the lock file into this directory
+setup: $(INSTALLED) ## bring the pinned Node and the packages of the lock file into this directory
 
 run: console bundle ## run one node on loopback with its data in ./data
 	@nodes/cli/meridian serve

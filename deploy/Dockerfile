@@ -4,7 +4,7 @@
 #
 # `make image` builds the stage `prebuilt` instead, which needs no network. Its base has no shell, so commands are in
 # exec form.
-ARG NODE_IMAGE=node:26.10.0-slim
+ARG NODE_IMAGE=node:26.15.1-slim
 
 FROM ${NODE_IMAGE} AS runtime
 LABEL org.opencontainers.image.title="Meridian" \

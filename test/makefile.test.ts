@@ -1,7 +1,8 @@
 /** make must run the Node that it has brought, whichever make and npm the machine has. */
-import { copyFile, mkdir, realpath, writeFile } from "node:fs/promises";
+import { copyFile, cp, mkdir, realpath, writeFile } from "node:fs/promises";
 import { delimiter, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
+import { NODE_VERSION } from "../shared/version.ts";
 import { PROJECT, run } from "./support/deploy/programs.ts";
 import { temporaryFolder } from "./support/temporary-folder.ts";
 import { readText } from "./support/tidy/source-file.ts";
@@ -33,5 +34,27 @@ test("make setup works with an npm that is tied to an older Node, as under asdf"
   const env = { ...offline, MAKEFLAGS: "", PATH: `${path}${delimiter}${process.env["PATH"]}` };
 
   await expect(run("npm", ["ci"], { cwd, env })).rejects.toThrow("EBADENGINE");
-  expect((await run("make", ["setup"], { cwd, env })).stdout).toContain("added 1 package");
+  const { stdout } = await run("make", ["setup", `NODE_VERSION=${process.versions.node}`], { cwd, env });
+  expect(stdout).toContain("added 1 package");
+});
+
+test.for([
+  { onPath: "20.20.2", hasOwn: false, brings: true },
+  { onPath: "26.10.0", hasOwn: false, brings: true },
+  { onPath: "99.0.0", hasOwn: false, brings: true },
+  { onPath: NODE_VERSION, hasOwn: false, brings: false },
+  { onPath: NODE_VERSION, hasOwn: true, brings: true },
+])("with Node $onPath on PATH (a stale .node/: $hasOwn), make brings the pinned one: $brings", async (machine) => {
+  const { path: cwd, remove } = await temporaryFolder();
+  onTestFinished(remove);
+  for (const file of ["Makefile", ".npmrc", "package.json", "package-lock.json", "nodes/cli/meridian"]) {
+    await cp(join(PROJECT, file), join(cwd, file));
+  }
+  if (machine.hasOwn) await mkdir(join(cwd, ".node"));
+  await writeFile(join(cwd, "node"), `#!/bin/sh\necho v${machine.onPath}\n`, { mode: 0o755 });
+  const env = { MAKEFLAGS: "", PATH: `${cwd}${delimiter}${process.env["PATH"]}` };
+
+  const { stdout } = await run("make", ["--dry-run", "setup"], { cwd, env });
+
+  expect(stdout.includes(`node@${NODE_VERSION} `)).toBe(machine.brings);
 });

@@ -14,7 +14,6 @@ import { PEER_CONNECTIONS_MAX } from "../../shared/limits.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import { VERSION } from "../../shared/version.ts";
 import { isReady } from "../cluster/health/health-checks.ts";
-import { canStopParser } from "../http/request/probe-parser.ts";
 import { type HttpDeps, startHttp } from "../http/server/server.ts";
 import { createNode, type Node, type RunConfig } from "../node.ts";
 import { type DataDirectory, openDataDirectory } from "../platform/data-directory/data-directory.ts";
@@ -51,6 +50,7 @@ import { expectKnownCluster, readSeeds, updateJoinFile } from "./join-file.ts";
 import { loadJwksFiles } from "./jwks-files.ts";
 import { openUpstreams, openWebhooks } from "./open-outbound.ts";
 import { expectUsableAccounts, NO_PEERS } from "./rescue.ts";
+import { warnAboutRuntime } from "./runtime-warnings.ts";
 import { StartError } from "./start-error.ts";
 import { stopServing } from "./stop-serving.ts";
 
@@ -256,10 +256,7 @@ async function openListeners(
   const { telemetry } = world;
   const { enrollment } = operations;
   if (enrollment !== undefined) certificates.peer?.enforce(enrollment.memberKeys);
-  if (!(await canStopParser())) {
-    const hint = "run Meridian on Node 26, or behind a proxy that buffers requests";
-    telemetry.log("warn", "this version of Node weakens the limits on floods of requests and chunks", { hint });
-  }
+  await warnAboutRuntime(telemetry, process.versions.node);
   const outbound = new HttpClient(process.env);
   const http = await explainListenFailure(
     [listen.registry, listen.ops, listen.mirror ?? []].flat().map(formatHostPort).join(" or "),

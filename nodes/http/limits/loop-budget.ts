@@ -26,10 +26,10 @@ export class LoopBudget {
     while (this.#clock.monotonicMs() - this.#current().beganMs > ITERATION_MS_MAX) await nextTurn();
   }
 
-  /** Counts a tiny chunk (`coalescing-request.ts`); false if over the limit. Unlike a body, it cannot be deferred. */
-  admitTinyChunk(): boolean {
+  /** Counts tiny chunks (`coalescing-request.ts`); false if over the limit. Unlike a body, they cannot be deferred. */
+  admitTinyChunks(count: number): boolean {
     const iteration = this.#current();
-    iteration.tinyChunks += 1;
+    iteration.tinyChunks += count;
     return iteration.tinyChunks <= ITERATION_CHUNKS_MAX;
   }
 

@@ -110,7 +110,7 @@ export class RequestPipeline {
     const { raw } = request;
     const exchange = new Exchange(request, reply, this.#deps.sources.of(raw));
     request.setDecorator(EXCHANGE, exchange);
-    if (raw instanceof CoalescingRequest) raw.onTinyChunk = this.responder.onTinyChunk;
+    if (raw instanceof CoalescingRequest) raw.onTinyChunks = this.responder.onTinyChunks;
     const fail = (error: unknown): void => next(asError(error));
     const proceed = (): void => {
       try {

@@ -90,8 +90,8 @@ export class Responder {
     await Promise.all(this.#lateWork);
   }
 
-  readonly onTinyChunk = (socket: Socket): void => {
-    if (!this.#loopBudget.admitTinyChunk()) this.disconnect(socket, "chunks");
+  readonly onTinyChunks = (socket: Socket, count: number): void => {
+    if (!socket.destroyed && !this.#loopBudget.admitTinyChunks(count)) this.disconnect(socket, "chunks");
   };
 
   disconnect(socket: Socket, reason: "pipeline" | "chunks" | "memory"): void {

@@ -6,8 +6,7 @@ import { glob, mkdir, readdir, readFile, rename, stat, symlink, utimes, writeFil
 import { delimiter, dirname, join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { digestOf } from "../../../shared/oci/digest.ts";
-import { VERSION } from "../../../shared/version.ts";
-import { CHART } from "../../support/deploy/chart.ts";
+import { NODE_VERSION, VERSION } from "../../../shared/version.ts";
 import { expectConsoleAt } from "../../support/deploy/console-check.ts";
 import { expectInitAndPull } from "../../support/deploy/init-and-pull.ts";
 import { PROJECT, run } from "../../support/deploy/programs.ts";
@@ -16,7 +15,6 @@ import { IS_SOAK } from "../../support/runner/effort.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
 const read = async (file: string): Promise<string> => await readFile(join(PROJECT, file), "utf8");
-const NODE_VERSION = /^NODE_VERSION := (.*)/m.exec(await read("Makefile"))?.[1];
 const PATH = process.env["PATH"] ?? "";
 
 const { path: root, remove } = await temporaryFolder();
@@ -52,12 +50,6 @@ async function expectLabAndConsole(
 
 test("a clone runs init and serves a pull", async () => {
   await expectInitAndPull(join(root, "clone"), join(PROJECT, "nodes/cli/meridian"));
-});
-
-test("make, the launcher, the image and the chart name the same versions", async () => {
-  expect(await read("nodes/cli/meridian")).toContain(`NODE_VERSION=${NODE_VERSION}\n`);
-  expect(await read("deploy/Dockerfile")).toContain(`NODE_IMAGE=node:${NODE_VERSION}-slim`);
-  expect(await read(`${CHART}/Chart.yaml`)).toContain(`appVersion: ${VERSION}\n`);
 });
 
 test("the package has no script that would break a global installation from git", async () => {
@@ -174,6 +166,19 @@ describe("the packed file, where npm installs it,", async () => {
     expect(await run(edited.launcher, ["version"])).toEqual({ stdout: `${version}\n`, stderr: "" });
     await expectToServe(edited);
   });
+});
+
+test("a Node inside the package wins over the one on PATH, unless it is too old", async () => {
+  const { folder, launcher } = await unpack("own node");
+  const ownNode = join(folder, ".node/bin/node");
+  await mkdir(dirname(ownNode), { recursive: true });
+  const outputWith = async (version: string): Promise<string> => {
+    const script = `#!/bin/sh\nif [ "$1" = --version ]; then echo v${version}; else echo own; fi\n`;
+    await writeFile(ownNode, script, { mode: 0o755 });
+    return (await run(launcher, ["version"])).stdout;
+  };
+
+  expect([await outputWith(NODE_VERSION), await outputWith("25.9.0")]).toEqual(["own\n", `${VERSION}\n`]);
 });
 
 describe("the packed file on a Node that is too old", async () => {

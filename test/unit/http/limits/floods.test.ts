@@ -3,7 +3,6 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { ITERATION_CHUNKS_MAX, ITERATION_MS_MAX, LoopBudget } from "../../../../nodes/http/limits/loop-budget.ts";
-import { canStopParser } from "../../../../nodes/http/request/probe-parser.ts";
 import { PIPELINED_REQUESTS_MAX, PIPELINED_TOTAL_MAX } from "../../../../nodes/http/server/pipelining.ts";
 import { OPS_CONNECTIONS_MAX } from "../../../../shared/limits.ts";
 import { RawConnection, requestHead } from "../../../support/clients/raw-http.ts";
@@ -41,20 +40,14 @@ function uploadIn(chunks: number, chunk: string): string {
   return `${head}${`${chunk.length.toString(16)}\r\n${chunk}\r\n`.repeat(chunks)}0\r\n\r\n`;
 }
 
-test("the check at the start passes on this Node, and notices a parser that goes on", async () => {
-  expect(await canStopParser()).toBe(true);
-  expect(await canStopParser((socket) => void socket.destroy())).toBe(false);
-});
-
 describe("pipelined requests", () => {
-  test("beyond the limit are not even parsed, and the parser serves the next client", async () => {
+  test("beyond the limit end the connection, and the next client is served", async () => {
     await using node = await listen();
-    const parsed = countParsed();
 
     using flood = await sent(node.port, WELCOME.repeat(10 * PIPELINED_REQUESTS_MAX));
     await flood.rest().catch(() => undefined);
 
-    expect(parsed()).toBe(PIPELINED_REQUESTS_MAX + 1);
+    expect(rejected(node, "pipeline")).toBe(1);
     using next = await sent(node.port, uploadIn(1, "whole"));
     expect((await next.reply()).status).toBe(201);
   });
@@ -96,9 +89,8 @@ test("a flood of one-byte chunks is cut off or spread over turns, while an uploa
   for (const connection of crowd) await connection.reply();
 
   // The node runs in this process, so it finds all of this in one turn.
-  await Promise.allSettled(
-    crowd.map(async (connection) => await connection.write(uploadIn(ITERATION_CHUNKS_MAX / 16, "x"))),
-  );
+  const flood = uploadIn(ITERATION_CHUNKS_MAX, "x");
+  await Promise.allSettled(crowd.map(async (connection) => await connection.write(flood)));
   const statuses = await Promise.all(
     crowd.map(async (connection) => ((await connection.isAtEnd()) ? "cut" : (await connection.reply()).status)),
   );
@@ -109,6 +101,18 @@ test("a flood of one-byte chunks is cut off or spread over turns, while an uploa
   using honest = await sent(node.port, uploadIn(2 * ITERATION_CHUNKS_MAX, "x".repeat(40)));
 
   expect((await honest.reply()).status).toBe(201);
+});
+
+test("a crowd whose uploads have chunks of a few hundred bytes is not taken for a flood", async () => {
+  await using node = await listen();
+  using stack = new DisposableStack();
+  const crowd: RawConnection[] = [];
+  for (let count = 0; count < CROWD; count += 1) crowd.push(stack.use(await RawConnection.open(node.port)));
+  const upload = uploadIn(ITERATION_CHUNKS_MAX / 16, "x".repeat(200));
+
+  await Promise.all(crowd.map(async (connection) => await connection.write(upload)));
+
+  for (const connection of crowd) expect((await connection.reply()).status).toBe(201);
 });
 
 test("work that does not fit into a turn of the event loop goes on in the next, in order", async () => {

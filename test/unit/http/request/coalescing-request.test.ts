@@ -56,3 +56,31 @@ describe("a body that comes byte by byte", () => {
     expect(answers).toContain(false);
   });
 });
+
+describe("chunks that Node has joined", () => {
+  /** Returns the reported number of tiny chunks. Each read has `wireBytes`, and arrives in pushes of these lengths. */
+  function reportedAfter(reads: number, wireBytes: number, pushes: readonly number[]): number {
+    let [bytesRead, reported] = [0, 0];
+    const request = new CoalescingRequest(Object.defineProperty(new Socket(), "bytesRead", { get: () => bytesRead }));
+    request.onTinyChunks = (_socket, count) => (reported += count);
+    for (let count = 0; count < reads; count += 1) {
+      bytesRead += wireBytes;
+      for (const length of pushes) request.push(new Uint8Array(length));
+    }
+    return reported;
+  }
+
+  test("are counted by their framing, in every read but the first and the latest", () => {
+    // Of 10,000 chunks, one is the push itself, and the payload has earned 79.
+    expect([2, 3, 4].map((reads) => reportedAfter(reads, 70_000, [10_000]))).toEqual([0, 9_920, 19_840]);
+  });
+
+  test("are not reported if they have 128 bytes, but if they have a few less", () => {
+    expect(reportedAfter(3, 500 * (128 + 6), [500 * 128])).toBe(0);
+    expect(reportedAfter(3, 500 * (120 + 6), [500 * 120])).toBe(30);
+  });
+
+  test("are not suspected in a read that arrives in several large pushes", () => {
+    expect(reportedAfter(5, 4 * (16_384 + 8), [16_384, 16_384, 16_384, 16_384])).toBe(0);
+  });
+});
