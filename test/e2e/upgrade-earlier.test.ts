@@ -1,15 +1,17 @@
-/** Upgrades from the release before the last, and in a soak from every earlier one. */
+/** Upgrades from the two releases before the last, and in a soak from every earlier one. */
 import { test } from "vitest";
-import { RELEASE_0_3 } from "../support/deploy/release.ts";
+import { RELEASE_0_3, RELEASE_0_4 } from "../support/deploy/release.ts";
 import { reservedPort } from "../support/reserved-port.ts";
 import { effort, IS_SOAK } from "../support/runner/effort.ts";
 import { needs } from "../support/runner/requirements.ts";
 import { withWrittenFiles } from "./cluster-setup.ts";
 import { expectUpgradeFrom, POLICY, type Release } from "./cluster-upgrade.ts";
 
-const RECENT: Release = {
+// The cache doubles the pushes and pulls.
+const RECENT: Release = { ...RELEASE_0_4, caches: IS_SOAK, syncs: true, reports: true, allowsDowngrade: true };
+/** The latest release that cannot read every policy. */
+const TOO_OLD: Release = {
   ...RELEASE_0_3,
-  // The cache doubles the pushes and pulls.
   caches: IS_SOAK,
   syncs: true,
   reports: false,
@@ -43,7 +45,7 @@ const EARLIER: readonly Release[] = [
   },
 ];
 
-test.for(effort([RECENT], [...EARLIER, RECENT]))(
+test.for(effort([TOO_OLD, RECENT], [...EARLIER, TOO_OLD, RECENT]))(
   "a cluster of release $version is upgraded node by node under pushes and pulls, and loses nothing",
   { ...needs("history"), timeout: 900_000 },
   async (release) => {

@@ -44,6 +44,8 @@ async function blobDownloads(ops: string): Promise<readonly string[]> {
 test.for([
   { edge: "released", hub: "current", timeoutMs: PATIENCE_MS, waited: { exitCode: 0 } },
   { edge: "current", hub: "released", timeoutMs: PATIENCE_MS, waited: { exitCode: 0 } },
+  { edge: "0.4.0", hub: "current", timeoutMs: PATIENCE_MS, waited: { exitCode: 0 } },
+  { edge: "current", hub: "0.4.0", timeoutMs: PATIENCE_MS, waited: { exitCode: 0 } },
   // These pairs have no reports, which must not pass for a finished rollout.
   {
     edge: "0.3.0",
@@ -86,6 +88,7 @@ test.for([
 test.for([
   { edge: "released", hub: "released" },
   { edge: "released", hub: "current" },
+  { edge: "0.4.0", hub: "current" },
   { edge: "0.3.0", hub: "0.3.0" },
   { edge: "0.3.0", hub: "current" },
 ] as const)(
@@ -117,8 +120,8 @@ test.for([
 );
 
 test.for([
-  { edge: "current", hub: "released", options: { deltas: true }, results: { none: 1 } },
-  { edge: "released", hub: "current", options: {}, results: {} },
+  { edge: "current", hub: "0.4.0", options: { deltas: true }, results: { none: 1 } },
+  { edge: "0.4.0", hub: "current", options: {}, results: {} },
 ] as const)("a $edge edge gets no delta from a $hub hub, but the whole layer", OPTIONS, async (pair) => {
   const { edge, admin, expectToFollow, expectToServeOffline } = await startPair(root.path, pair, pair.options);
   await pushSimilar(admin, "v1");
@@ -131,8 +134,23 @@ test.for([
   await expectToServeOffline("v2", manifest, blobs);
 });
 
+test.for([
+  { edge: "current", hub: "released" },
+  { edge: "released", hub: "current" },
+] as const)("a $edge edge rebuilds a layer from the delta of a $hub hub", OPTIONS, async (pair) => {
+  const { edge, admin, expectToFollow, expectToServeOffline } = await startPair(root.path, pair, { deltas: true });
+  await pushSimilar(admin, "v1");
+  await expectToFollow();
+
+  const { manifest, blobs } = await pushSimilar(admin, "v2");
+  await expectToFollow();
+
+  expect(await deltaResults(edge.ops)).toEqual({ rebuilt: 1 });
+  await expectToServeOffline("v2", manifest, blobs);
+});
+
 test("a running edge gets a delta once its hub is upgraded, from a base that the release stored", OPTIONS, async () => {
-  const site = await startPair(root.path, { edge: "current", hub: "released" }, { deltas: true });
+  const site = await startPair(root.path, { edge: "current", hub: "0.4.0" }, { deltas: true });
   const { hub, edge, admin, expectToFollow } = site;
   for (const tag of ["v1", "v2"]) {
     await pushSimilar(admin, tag);

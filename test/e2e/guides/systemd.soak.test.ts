@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { debianImage } from "../../support/deploy/debian-image.ts";
 import { PrivateMachine } from "../../support/deploy/private-machine.ts";
 import { PROJECT, run } from "../../support/deploy/programs.ts";
-import { LAST_RELEASE, unpackRelease } from "../../support/deploy/release.ts";
+import { RELEASE_0_4, unpackRelease } from "../../support/deploy/release.ts";
 import { bootContainer, type SystemdContainer } from "../../support/deploy/systemd-container.ts";
 import { eventually } from "../../support/eventually.ts";
 import { needs } from "../../support/runner/requirements.ts";
@@ -42,7 +42,7 @@ async function prepareSite(stack: AsyncDisposableStack): Promise<(release: Relea
   const { path, remove } = await temporaryFolder();
   stack.defer(remove);
   const sources = { old: join(path, "old"), new: PROJECT };
-  await unpackRelease(LAST_RELEASE.commit, sources.old);
+  await unpackRelease(RELEASE_0_4.commit, sources.old);
   // A released package has a console. Which one does not matter here.
   await cp(join(PROJECT, "nodes/console/dist"), join(sources.old, "nodes/console/dist"), { recursive: true });
   for (const [release, cwd] of Object.entries(sources)) {

@@ -4,7 +4,9 @@ import { mkdir, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { PROJECT, run } from "./programs.ts";
 
-export const LAST_RELEASE = { commit: "a2939892", version: "0.4.0" } as const;
+export const LAST_RELEASE = { commit: "e2267764", version: "0.5.0" } as const;
+/** The last one without deltas, and whose systemd service downloads Node. */
+export const RELEASE_0_4 = { commit: "a2939892", version: "0.4.0" } as const;
 /** The last one without traffic counts, reports of edges and pulls in pieces. */
 export const RELEASE_0_3 = { commit: "911bdef9", version: "0.3.0" } as const;
 
