@@ -38,6 +38,7 @@ import { type StoredTeamRobot, TEAM_ROBOTS, type TeamRobot, teamRobotIn } from "
 import { ADMISSIONS, type Admitted, admittedOps } from "../../../shared/auth/trust-domain.ts";
 import type { NodeConfig } from "../../../shared/config/sections.ts";
 import type { ClusterDocument, DocumentVersion } from "../../../shared/crdt/document.ts";
+import type { Dot } from "../../../shared/crdt/version-vector.ts";
 import { DocumentView } from "../../storage/documents/document-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -83,8 +84,6 @@ export type AccountSnapshot = {
   readonly keys: readonly SigningKey[];
 };
 
-export type AccountChange = Pick<DocumentVersion<unknown>, "dot" | "hlc">;
-
 /** The contents of the files that the `auth` section of the configuration names. */
 export type AuthFiles = {
   readonly adminPassword: string | undefined;
@@ -117,7 +116,6 @@ export class AccountDirectory {
   readonly #issuerKeys = new Map<string, readonly IssuerKey[]>();
   #files: AuthFiles = { adminPassword: undefined, htpasswd: [] };
   #snapshot: AccountSnapshot | undefined;
-  #lastOwnChange: AccountChange | undefined;
 
   private constructor(deps: Deps, views: Views) {
     this.#deps = deps;
@@ -126,9 +124,6 @@ export class AccountDirectory {
       this.#snapshot = undefined;
     };
     for (const view of Object.values(views)) view.onChange(invalidate);
-    for (const view of Object.values(views).filter((one) => one !== views.people)) {
-      view.onChange((names) => this.#trackOwnChanges([...names].flatMap((name) => changesIn(view.get(name)))));
-    }
     deps.membership.onChanged(invalidate);
     deps.enforcement.onDomainChanged(invalidate);
   }
@@ -165,9 +160,13 @@ export class AccountDirectory {
     return sizeProblem(this.#ownProviders());
   }
 
-  /** This node's latest write to keys, accounts or permissions since it started, excluding SSO logins. */
-  get lastOwnChange(): AccountChange | undefined {
-    return this.#lastOwnChange;
+  /** Reports the ops, of any node, that change keys, accounts or permissions. SSO logins are left out. */
+  onChange(listener: (dot: Dot) => void): void {
+    for (const view of Object.values(this.#views).filter((one) => one !== this.#views.people)) {
+      view.onChange((names) => {
+        for (const name of names) for (const { dot } of view.get(name)?.versions ?? []) listener(dot);
+      });
+    }
   }
 
   get current(): AccountSnapshot {
@@ -248,13 +247,6 @@ export class AccountDirectory {
     return this.#views.admissions
       .all()
       .flatMap(({ value }) => (value?.by === this.#deps.enforcement.domain ? value : []));
-  }
-
-  #trackOwnChanges(changes: readonly AccountChange[]): void {
-    for (const { dot, hlc } of changes.filter((one) => one.dot.origin === this.#deps.metadata.self.origin)) {
-      const last = this.#lastOwnChange?.dot;
-      if (last?.origin !== dot.origin || last.seq < dot.seq) this.#lastOwnChange = { dot, hlc };
-    }
   }
 
   /** Ignores versions written by an admitted node before it joined, if this cluster has its own version. */
@@ -399,10 +391,6 @@ export class AccountDirectory {
         node === metadata.self.node ? this.#ownProviders() : (this.#views.providers.get(node)?.value ?? []),
       );
   }
-}
-
-function changesIn(document: ClusterDocument<unknown> | undefined): readonly AccountChange[] {
-  return document?.versions ?? [];
 }
 
 /** The first credential allows no login. It holds the groups, and keeps the person's name known between logins. */

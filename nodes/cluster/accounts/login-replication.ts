@@ -1,18 +1,20 @@
 /**
- * Delays a new token until other nodes would accept it, so that a login survives the failure of the node that answered.
- * A token depends on replicated records: the signing key, the account, and for single sign-on the login itself. The
- * node waits until the live members have applied its writes of those records. On timeout the token is issued anyway,
- * because a partitioned node must still log people in. Only a recent write is waited for, and only once, so the
- * usual token costs no call to a peer.
+ * Delays a new token until other nodes would accept it. A token depends on replicated records: the signing key, the
+ * account, and for single sign-on the login itself. The node waits until all live members have applied its own writes
+ * of those records, so that a login survives its failure. It waits until its neighbours have applied those of other
+ * nodes, because a load balancer sends the token to any of them. On timeout the token is issued anyway, because a
+ * partitioned node must still log people in. Only a recent write is waited for, and only once, so the usual token
+ * costs no call to a peer.
  */
-import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { Dot } from "../../../shared/crdt/version-vector.ts";
 import type { Ports } from "../../ports/ports.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { hasReceived } from "../membership/has-received.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
-import type { AccountChange, AccountDirectory, AccountSnapshot } from "./account-directory.ts";
+import type { AccountDirectory, AccountSnapshot } from "./account-directory.ts";
 import type { AuditLog } from "./audit-log.ts";
 
 /** The worker of `../accounts.ts` publishes this node's htpasswd users and OIDC rules once a second. */
@@ -22,19 +24,27 @@ const PUBLICATION_POLL_MS = 50;
 const RECENT_MS = 5_000;
 
 type Deps = Pick<Ports, "clock" | "timers"> & {
+  readonly metadata: Pick<Metadata, "self">;
   readonly directory: Pick<PeerDirectory, "peer" | "peers">;
   readonly membership: Pick<Membership, "members">;
-  readonly accounts: Pick<AccountDirectory, "current" | "unpublishedProviders" | "lastOwnChange">;
+  readonly accounts: Pick<AccountDirectory, "current" | "unpublishedProviders" | "onChange">;
   readonly auditLog: Pick<AuditLog, "isWritable">;
 };
 
+/** `appliedMs` is monotonic, and this node's own: a write from before a partition is new when that heals. */
+type Change = { readonly dot: Dot; readonly appliedMs: number; delivery?: Promise<void> };
+
 export class LoginReplication {
   readonly #deps: Deps;
+  readonly #latestChanges = new Map<Origin, Change>();
   #publication: { readonly of: AccountSnapshot; readonly ended: Promise<void> } | undefined;
-  #delivery: { readonly of: AccountChange; readonly ended: Promise<void> } | undefined;
 
   constructor(deps: Deps) {
     this.#deps = deps;
+    deps.accounts.onChange((dot) => {
+      if (dot.seq <= (this.#latestChanges.get(dot.origin)?.dot.seq ?? 0)) return;
+      this.#latestChanges.set(dot.origin, { dot, appliedMs: deps.clock.monotonicMs() });
+    });
   }
 
   /**
@@ -51,10 +61,8 @@ export class LoginReplication {
     if (this.#publication?.of !== snapshot) this.#publication = { of: snapshot, ended: this.#awaitPublication() };
     await this.#publication.ended;
 
-    const change = accounts.lastOwnChange;
-    if (change === undefined || clock.wallMs() - wallMsOf(change.hlc) > RECENT_MS) return;
-    if (this.#delivery?.of !== change) this.#delivery = { of: change, ended: this.#awaitPeers([change.dot]) };
-    await this.#delivery.ended;
+    const recent = this.#latestChanges.values().filter(({ appliedMs }) => clock.monotonicMs() - appliedMs <= RECENT_MS);
+    await Promise.all(recent.map(async (change) => await (change.delivery ??= this.#awaitPeers([change.dot]))));
   }
 
   /** A node accepts the users of its own files a moment before it has published them to its peers. */
@@ -68,9 +76,12 @@ export class LoginReplication {
 
   /** Polls unreachable members too, because a member may count as unreachable after a short delay. */
   async #awaitPeers(dots: readonly Dot[]): Promise<void> {
-    const { directory, membership, timers } = this.#deps;
+    const { directory, membership, metadata, timers } = this.#deps;
     const dead = new Set(membership.members().flatMap(({ node, status }) => (status === "dead" ? [node] : [])));
-    const liveMembers = otherMembers(directory, membership).filter(({ node }) => !dead.has(node));
-    await Promise.all(liveMembers.map(async ({ node }) => await hasReceived(timers, directory.peer(node), dots)));
+    const isOwn = dots.some(({ origin }) => origin === metadata.self.origin);
+    const awaited = otherMembers(directory, membership).filter(
+      ({ node, region }) => !dead.has(node) && (isOwn || region === metadata.self.region),
+    );
+    await Promise.all(awaited.map(async ({ node }) => await hasReceived(timers, directory.peer(node), dots)));
   }
 }

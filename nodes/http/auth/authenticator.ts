@@ -104,6 +104,8 @@ export class Authenticator {
     if (principal instanceof Principal) return principal;
     // A bad token is usually the client's fault. A self-test checks that this node still accepts valid ones.
     this.#deps.outcomes.requestSelfTest("accept-token");
+    // After a rotation the client asks any neighbour for a new token, once, and must not get one of the old key.
+    await this.#deps.accounts.loginReplication.wait();
     throw new UnauthorizedError("the token is invalid, expired or revoked", "invalid_token");
   }
 
