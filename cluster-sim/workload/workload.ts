@@ -100,6 +100,7 @@ const FAIR: Readonly<Record<RequestKind, readonly RegistryErrorCode[]>> = {
 const PASSING = ["this node accepts no writes for now", "a manifest that names this blob was pushed at a node whose"];
 /** The same for a restored node that finds one of its lost ops at a peer. */
 const OWN_PAST = "a peer holds change";
+const UNANSWERED = "no answer from ";
 
 export type WorkloadDeps = {
   readonly world: World;
@@ -194,7 +195,11 @@ export class Workload {
         const isFenced = cause.code === "UNAVAILABLE" && target.host.isCopied;
         const isBarred = cause.code === "DENIED" && this.#deps.policyRules.mayDeny(target.host, target.repo);
         // How long a node may hold its writes is judged elsewhere: see `checkers/honesty.ts`.
-        const isFair = FAIR[kind].includes(cause.code) || this.#isPassing(target.host, cause) || isFenced || isBarred;
+        // A silent member turns a refusal for something unknown into one that can be retried.
+        const isUndecided =
+          cause.message.startsWith(UNANSWERED) && FAIR[kind].some((code) => code.endsWith("_UNKNOWN"));
+        const isFair =
+          FAIR[kind].includes(cause.code) || isUndecided || this.#isPassing(target.host, cause) || isFenced || isBarred;
         findings.expect(isFair, "I21 availability", () => `${what}: ${cause.code} ${cause.message}`);
         return cause.code;
       }

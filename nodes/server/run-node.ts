@@ -295,6 +295,7 @@ async function openListeners(
       connections: others.peer,
       isEvicted: node.isEvicted,
       serveForwarded: http.serveForwarded,
+      takesForwarded: http.isListening,
       reissue: enrollment?.renewal.reissue.bind(enrollment.renewal),
     }),
   );

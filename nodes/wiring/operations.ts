@@ -291,7 +291,7 @@ function imageWrites(parts: Parts) {
     deleteRepository: refuseDeletes ? refuseDelete : bind(deleteRepository, { ...core, auditLog }),
     deleteManifest: deleteOrRefuse,
     deleteAsSeen: new ConditionalDelete({ ...core, deleteManifest: deleteOrRefuse, reader: metadata.reader }),
-    deleteBlob: refuseDeletes ? refuseDelete : bind(deleteBlob, { signatures, policy, metadata, askPeers, auditLog }),
+    deleteBlob: refuseDeletes ? refuseDelete : bind(deleteBlob, { ...writeDeps, signatures, auditLog }),
   };
 }
 

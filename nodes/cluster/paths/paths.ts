@@ -11,7 +11,7 @@ import type { ReachedPeer } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { askPeer, type PeerCall } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
-import { formerMembers, otherMembers } from "../membership/other-members.ts";
+import { formerMembers, type OtherMember, otherMembers } from "../membership/other-members.ts";
 import type { Peer, PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { PeerGauge } from "../membership/peer-gauge.ts";
 import { Notifier } from "../runtime/notifier.ts";
@@ -25,6 +25,8 @@ const CALL_TIMEOUT_MS = 2_000;
 const TIMED_OUT_TTL_MS = 30_000;
 /** How long a member without a path may only be pausing: 10 s, and the time to notice its return. */
 const PAUSE_MS_MAX = 13_000;
+/** How long such a member may only be restarting. Its status does not tell: it can be `dead` within ten seconds. */
+const RESTART_MS_MAX = 60_000;
 
 export type PathsDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly directory: Pick<PeerDirectory, "reachable" | "peers" | "onChanged" | "abortHungDownloads" | "probeCalls">;
@@ -93,6 +95,19 @@ export class Paths {
     const nowMs = this.#deps.clock.monotonicMs();
     const reached = new Set(usable.map(({ nodeInfo }) => nodeInfo.node));
     return this.#lostAtMs.entries().some(([node, lostAtMs]) => nowMs - lostAtMs < PAUSE_MS_MAX && !reached.has(node));
+  }
+
+  /** Whether `node` lost a path so recently that it may be restarting. */
+  mayBeRestarting(node: NodeId): boolean {
+    const nowMs = this.#deps.clock.monotonicMs();
+    return nowMs - (this.#lostAtMs.get(node) ?? nowMs) < RESTART_MS_MAX;
+  }
+
+  /** Returns the members to which no path leads, except those that have been gone for too long to wait for them. */
+  absentMembers(): readonly OtherMember[] {
+    const reached = new Set(this.reachable().map(({ nodeInfo }) => nodeInfo.node));
+    const members = otherMembers(this.#deps.directory, this.#deps.membership);
+    return members.filter(({ node }) => !reached.has(node) && this.mayBeRestarting(node));
   }
 
   /** Reports that a call got no answer although the peer counts as reachable, so that detours are found early. */

@@ -1,4 +1,5 @@
 import { backoffMs } from "../../../shared/backoff.ts";
+import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { MANIFEST_BYTES_MAX, MANIFEST_PIECE_BYTES } from "../../../shared/limits.ts";
 import { type Digest, hasDigest } from "../../../shared/oci/digest.ts";
@@ -57,14 +58,19 @@ export class FetchContent {
     });
   }
 
-  /** Reads a manifest from the nearest peer that has it, without storing it. */
-  async readAnywhere(digest: Digest, signal: AbortSignal): Promise<Uint8Array | undefined> {
+  /** Reads a manifest from the nearest peer that has it, without storing it. `onSilent` gets each that fails to answer. */
+  async readAnywhere(
+    digest: Digest,
+    signal: AbortSignal,
+    onSilent: (node: string) => void,
+  ): Promise<Uint8Array | undefined> {
     for (const member of this.#deps.directory.reachable()) {
       try {
         const bytes = await this.#read(member, digest, signal);
         if (bytes !== undefined && hasDigest(bytes, digest)) return bytes;
       } catch (cause) {
         if (cause instanceof InvariantError || signal.aborted) throw cause;
+        if (!(cause instanceof PeerError && cause.kind === "refused")) onSilent(member.nodeInfo.node);
       }
     }
     return undefined;

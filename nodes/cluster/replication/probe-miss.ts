@@ -12,6 +12,7 @@ import type { PeerCall } from "../membership/ask-members.ts";
 import { askPeer } from "../membership/ask-members.ts";
 import { nearPeers } from "../membership/near-peers.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
+import type { SilentMember } from "../membership/unanswered.ts";
 import { tryCommitReceived } from "./commit-received.ts";
 
 export type ProbeMissDeps = Pick<Ports, "timers" | "telemetry"> & {
@@ -20,6 +21,8 @@ export type ProbeMissDeps = Pick<Ports, "timers" | "telemetry"> & {
 };
 
 type Result = "found" | "unknown" | "unreachable";
+/** `unanswered` lists the peers that were asked in vain, if none had it. */
+type Probe = { readonly isFound: boolean; readonly unanswered: readonly SilentMember[] };
 
 /**
  * Asks the nearest peers for a missing tag or manifest before a client gets a 404, in one round trip: a client that
@@ -29,40 +32,46 @@ type Result = "found" | "unknown" | "unreachable";
  */
 export class ProbeMiss {
   readonly #deps: ProbeMissDeps;
-  readonly #inFlight = new Map<string, Promise<boolean>>();
+  readonly #inFlight = new Map<string, Promise<Probe>>();
 
   constructor(deps: ProbeMissDeps) {
     this.#deps = deps;
   }
 
   /** Fetches and stores a peer's tag or manifest, if any. @throws {RegistryError} `UNAVAILABLE` if writes fail. */
-  async manifest(repo: RepositoryName, reference: Reference): Promise<boolean> {
+  async manifest(repo: RepositoryName, reference: Reference): Promise<Probe> {
     const name = reference.kind === "tag" ? reference.tag : reference.digest;
     const key = `${reference.kind} ${repo} ${name}`;
-    if ((await this.#inFlight.get(key)) === true) return true;
+    const earlier = await this.#inFlight.get(key);
+    if (earlier?.isFound === true) return earlier;
     return await singleFlight(this.#inFlight, key, () => this.#queryPeers(repo, reference));
   }
 
-  async #queryPeers(repo: RepositoryName, reference: Reference): Promise<boolean> {
+  async #queryPeers(repo: RepositoryName, reference: Reference): Promise<Probe> {
     const { directory, metadata, telemetry } = this.#deps;
     const peers = nearPeers(directory.reachable(), metadata.self.region);
-    const result = await this.#firstAnswer(peers, repo, reference);
+    const { result, unanswered } = await this.#firstAnswer(peers, repo, reference);
     telemetry.count("meridian_miss_probes_total", { kind: "manifest", result });
-    return result === "found";
+    return { isFound: result === "found", unanswered };
   }
 
   /** Returns as soon as one peer has found it, without waiting for the others. */
-  async #firstAnswer(peers: readonly ReachablePeer[], repo: RepositoryName, reference: Reference): Promise<Result> {
+  async #firstAnswer(
+    peers: readonly ReachablePeer[],
+    repo: RepositoryName,
+    reference: Reference,
+  ): Promise<Pick<Probe, "unanswered"> & { readonly result: Result }> {
     const decided = new AbortController();
     const options = { timeoutMs: MISS_PROBE_TIMEOUT_MS, signal: decided.signal };
     const found = Promise.withResolvers<true>();
     const refusals: RegistryError[] = [];
+    const unanswered: SilentMember[] = [];
     let result: Result = "unreachable";
     const lookUp: PeerCall<readonly Uint8Array[]> = async (link, deadline) =>
       await link.lookup(repo, reference, deadline);
     const askOne = async (peer: ReachablePeer): Promise<void> => {
       const { answer } = await askPeer(this.#deps, peer, options, lookUp);
-      if (answer === undefined) return;
+      if (answer === undefined) return void unanswered.push(peer.nodeInfo);
       try {
         if (await this.#merge(peer, repo, reference, answer)) found.resolve(true);
         else result = "unknown";
@@ -73,12 +82,13 @@ export class ProbeMiss {
       }
     };
     try {
-      if ((await Promise.race([found.promise, Promise.all(peers.map(askOne))])) === true) return "found";
+      const isFound = (await Promise.race([found.promise, Promise.all(peers.map(askOne))])) === true;
+      if (isFound) return { result: "found", unanswered: [] };
     } finally {
       decided.abort(new Error("another peer has answered"));
     }
     if (refusals[0] !== undefined) throw refusals[0];
-    return result;
+    return { result, unanswered };
   }
 
   /** Merges a peer's answer. Returns whether the reference then resolves locally. */

@@ -12,7 +12,8 @@ import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { PartialBlobs } from "../../storage/blobs/partial-blobs.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { PeerDirectory } from "../membership/peer-directory.ts";
+import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
+import { type SilentMember, UnansweredError } from "../membership/unanswered.ts";
 import type { Paths } from "../paths/paths.ts";
 import { unlessAborted } from "../runtime/deadline.ts";
 import type { TrafficCounter } from "../traffic/traffic-counter.ts";
@@ -120,7 +121,8 @@ export class FetchBlob {
    * Resolves as soon as one holder is known; the bytes follow while they are read. They are stored if space allows.
    *
    * @throws {RegistryError} `BLOB_UNKNOWN` when no node that can be reached knows that `repo` has the blob;
-   * `UNAVAILABLE`, with the likely holders, when `repo` has it but no node that can be reached holds the bytes.
+   * `UNAVAILABLE`, with the likely holders, when no node that can be reached holds the bytes, and either `repo` has it
+   * or a neighbour has not answered.
    */
   async open(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<FetchedBlob> {
     const blob = await this.openUncounted(repo, digest, signal);
@@ -388,12 +390,21 @@ export class FetchBlob {
   }
 
   /** A blob that was uploaded on another node, and that no manifest names yet, is known only there. */
+  /**
+   * A silent neighbour may have taken the upload, and makes this throw `UNAVAILABLE`. It is not waited for, because
+   * clients that try a mirror first ask for many blobs that nobody has. Other regions do not count, so that a
+   * partition changes no 404.
+   */
   async #isLinkedAtPeer(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<boolean> {
-    const { paths, timers } = this.#deps;
-    const query = { repo, digests: [digest], peers: paths.reachable(), needsLink: true };
+    const { metadata, paths, timers } = this.#deps;
+    const silent: SilentMember[] = [...paths.absentMembers()];
+    const onUnanswered = ({ nodeInfo }: ReachablePeer): void => void silent.push(nodeInfo);
+    const query = { repo, digests: [digest], peers: paths.reachable(), needsLink: true, onUnanswered };
     const { found } = await findHolders(query, timers, AbortSignal.any([signal, this.#stopping.signal]));
     signal.throwIfAborted();
     this.#throwIfStopping();
+    const neighbours = silent.filter(({ region }) => region === metadata.self.region);
+    if (!found.has(digest) && neighbours.length > 0) throw new UnansweredError(digest, neighbours);
     return found.has(digest);
   }
 

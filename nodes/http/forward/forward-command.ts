@@ -32,6 +32,8 @@ const REPLY_HEADERS: readonly string[] = [
 const ERROR_BODY_BYTES_MAX = 256 * 1024;
 /** Long, because a GC run may send no output for a long time. A client disconnect or node failure aborts earlier. */
 const IDLE_TIMEOUT_MS = 60 * 60_000;
+/** One slow handshake must not abort a long command. */
+const NODE_LOSS_MS = 5_000;
 
 /**
  * @returns the response of the node named in `Meridian-Node`; `undefined` if the header is absent or names this node.
@@ -79,7 +81,7 @@ export async function forwardCommand(call: Call, target: Destination, deps: Hand
   const options = { headerNames: REQUEST_HEADERS, idleMs: IDLE_TIMEOUT_MS, body };
   const response = await abortOnNodeLoss(
     call,
-    node,
+    { node, forMs: NODE_LOSS_MS },
     deps,
     async (request) => await forwarder.send(request, target, options),
   ).catch(throwBadGateway);

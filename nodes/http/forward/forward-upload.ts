@@ -2,10 +2,13 @@ import { Readable } from "node:stream";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { BODY_IDLE_MS_MAX, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { MEMBER_WAIT_MS, retryUnanswered, UnansweredError } from "../../cluster/membership/unanswered.ts";
 import { detach } from "../../cluster/runtime/deadline.ts";
+import type { UploadOwner } from "../../registry/blobs/locate-upload.ts";
 import type { Call, HandlerDeps } from "../request/call.ts";
 import { withOwnRealm } from "../request/challenge.ts";
-import type { Destination } from "../request/forwarder.ts";
+import { ConnectError, type Destination } from "../request/forwarder.ts";
 import { bytesReply, type Reply } from "../response/reply.ts";
 import { abortOnNodeLoss } from "./abort-on-node-loss.ts";
 import { pickHeaders, readBody } from "./read-response.ts";
@@ -29,8 +32,25 @@ const PROBE_PERIOD_MS = 3_000;
 /** How much longer the request may wait after each answered probe. */
 const EXTENSION_MS = 3 * PROBE_PERIOD_MS;
 
-/** Forwards a request to the node with the upload session. @throws {RegistryError} `UNAVAILABLE` if unreachable. */
-export async function forwardUpload(call: Call, owner: Destination, deps: HandlerDeps): Promise<Reply> {
+/**
+ * Forwards a request to the node with the upload session, and waits for that node if it is restarting. Only a request
+ * that was never sent is repeated: its body is still unread, and it cannot have ended the session.
+ * @throws {RegistryError} `BLOB_UPLOAD_UNKNOWN`; `UNAVAILABLE` if the node stays unreachable, or breaks off.
+ */
+export async function forwardUpload(
+  call: Call,
+  { repo, id }: { readonly repo: RepositoryName; readonly id: string },
+  deps: HandlerDeps,
+): Promise<Reply> {
+  const attempt = async (): Promise<Reply> => {
+    const owner = deps.operations.locateUpload.ownerOf(id);
+    deps.operations.residency.expectAllowed(repo);
+    return await forwardOnce(call, owner, deps);
+  };
+  return await retryUnanswered(deps.timers, attempt, call.signal);
+}
+
+async function forwardOnce(call: Call, owner: UploadOwner, deps: HandlerDeps): Promise<Reply> {
   const body = call.body.isUnread ? Readable.from(call.body.paced(call.body.chunks()), { objectMode: false }) : null;
   const headerNames = REQUEST_HEADERS.filter((name) => body !== null || name !== "content-length");
   // The commit of earlier chunks may take any time, so only the deadline ends it.
@@ -38,7 +58,7 @@ export async function forwardUpload(call: Call, owner: Destination, deps: Handle
   const answered = new AbortController();
   if (call.method === "PUT" || call.method === "PATCH") detach(deferToOwner(call, owner, deps, answered.signal));
   try {
-    return await abortOnNodeLoss(call, owner.node, deps, async (request) => {
+    return await abortOnNodeLoss(call, { node: owner.node, forMs: MEMBER_WAIT_MS }, deps, async (request) => {
       // The owner may respond before it has read the full body. That response is used, and the rest is not sent.
       const response = await deps.forwarder.send(request, owner, { headerNames, idleMs, body });
       const bytes = await readBody(response, REPLY_BYTES_MAX);
@@ -47,6 +67,7 @@ export async function forwardUpload(call: Call, owner: Destination, deps: Handle
   } catch (cause) {
     call.signal.throwIfAborted();
     if (cause instanceof RegistryError || cause instanceof InvariantError) throw cause;
+    if (cause instanceof ConnectError) throw new UnansweredError("this upload", [owner], cause);
     throw new RegistryError(
       "UNAVAILABLE",
       { holders: [{ node: owner.node }] },

@@ -106,11 +106,9 @@ async function withSession(
   const repo = parseRepositoryName(pathParam(call, "name"));
   const id = pathParam(call, "id");
   if (call.actor !== ANONYMOUS && !isUploadOf(id, call.actor)) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
-  const location = deps.operations.locateUpload.run(id);
-  if (location.kind === "elsewhere") {
+  if (!deps.operations.locateUpload.isHere(id)) {
     if (call.source.forwardedBy !== undefined) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
-    deps.operations.residency.expectAllowed(repo);
-    return withOllamaLocation(await forwardUpload(call, location, deps), call, deps);
+    return withOllamaLocation(await forwardUpload(call, { repo, id }, deps), call, deps);
   }
 
   try {

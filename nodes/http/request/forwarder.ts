@@ -15,6 +15,7 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { isLoopbackHost } from "../../../shared/host-port.ts";
 import { KEEP_ALIVE_MS } from "../../../shared/limits.ts";
 import { LINK_LOCAL_SUBNETS } from "../../../shared/link-local.ts";
+import { asError } from "../../../shared/oci/errors.ts";
 import { FORWARDED_BY, type RequestSource } from "./request-source.ts";
 
 const CONNECT_TIMEOUT_MS = 3_000;
@@ -43,6 +44,11 @@ export type ForwardOptions = {
   readonly idleMs: number;
   readonly body?: Readable | null;
 };
+
+/** No connection was made, so nothing of the request was sent, and its body has not been read. */
+export class ConnectError extends Error {
+  override readonly name = "ConnectError";
+}
 
 export class Forwarder {
   readonly #self: NodeId;
@@ -94,16 +100,27 @@ export class Forwarder {
   async #poolOf(to: Destination): Promise<Pool> {
     // Loaded lazily: many nodes never forward a request.
     const undici = await import("undici");
-    const [origin, connect] =
-      this.#tls === undefined
-        ? [to.registry, { blockList: this.#blockList, timeout: CONNECT_TIMEOUT_MS }]
-        : [`https://${to.peer}`, connectorOf(this.#tls, to)];
-    return this.#pools.getOrInsertComputed(
-      `${to.node} ${origin}`,
+    const origin = this.#tls === undefined ? to.registry : `https://${to.peer}`;
+    return this.#pools.getOrInsertComputed(`${to.node} ${origin}`, () => {
+      const connector =
+        this.#tls === undefined
+          ? undici.buildConnector({ blockList: this.#blockList, timeout: CONNECT_TIMEOUT_MS, allowH2: false })
+          : connectorOf(this.#tls, to);
+      const connect = withConnectError(connector, `${to.node} at ${origin}`);
       // A node behind a proxy offers ten minutes, in which a firewall between regions may forget an idle connection.
-      () => new undici.Pool(origin, { connect, allowH2: false, keepAliveMaxTimeout: KEEP_ALIVE_MS }),
-    );
+      return new undici.Pool(origin, { connect, allowH2: false, keepAliveMaxTimeout: KEEP_ALIVE_MS });
+    });
   }
+}
+
+function withConnectError(connector: buildConnector.connector, target: string): buildConnector.connector {
+  return (options, onConnected) =>
+    connector(options, (cause, socket) => {
+      if (cause === null) onConnected(null, socket);
+      // A blocked address is no failure that a later attempt could get around.
+      else if ("code" in cause && cause.code === "ERR_IP_BLOCKED") onConnected(cause, null);
+      else onConnected(new ConnectError(`cannot connect to ${target}`, { cause }), null);
+    });
 }
 
 function connectorOf(tls: MutualTls, { node, peer }: Destination): buildConnector.connector {
@@ -113,7 +130,7 @@ function connectorOf(tls: MutualTls, { node, peer }: Destination): buildConnecto
       () => onConnected(null, socket),
       (cause: unknown) => {
         socket.destroy();
-        onConnected(new Error(`cannot connect to ${node} at ${peer}`, { cause }), null);
+        onConnected(asError(cause), null);
       },
     );
   };

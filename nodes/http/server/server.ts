@@ -98,6 +98,8 @@ export type Http = {
   readonly opsAddress: HostPort;
   /** Takes a verified connection of the peer listener, on which another node forwards requests. */
   readonly serveForwarded: (socket: TLSSocket) => void;
+  /** False once `stop` has closed the listener, although requests may still be in flight. */
+  readonly isListening: () => boolean;
   readonly health: () => Health;
   /** Starts draining: health checks fail, and each response closes its connection. Requests are still served. */
   readonly announceStop: () => void;
@@ -198,6 +200,7 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     registryAddress,
     opsAddress: ops.address,
     serveForwarded,
+    isListening: () => registry.app.server.listening,
     health,
     announceStop,
     noticeLeftMs,

@@ -4,6 +4,8 @@ import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { AuditLog } from "../../cluster/accounts/audit-log.ts";
+import { retryUnanswered, UnansweredError } from "../../cluster/membership/unanswered.ts";
+import type { Timers } from "../../ports/timers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { AskPeers } from "../consistency/ask-peers.ts";
 import { expectDeletable } from "../policy/immutable-tags.ts";
@@ -22,6 +24,7 @@ export type DeleteBlobDeps = {
   readonly signatures: Pick<SignatureGuard, "prepare">;
   readonly policy: Pick<PolicyView, "current">;
   readonly askPeers: Pick<AskPeers, "everybody">;
+  readonly timers: Timers;
 };
 
 /**
@@ -29,22 +32,28 @@ export type DeleteBlobDeps = {
  * it. Manifests that name it do not prevent the removal, unless they belong to an immutable tag.
  * Source: distribution-spec, "Deleting Blobs".
  * Durable when it resolves.
- * @throws {RegistryError} `BLOB_UNKNOWN`; `UNAVAILABLE` while a push has a later timestamp, and would undo the delete.
+ * @throws {RegistryError} `BLOB_UNKNOWN`; `UNAVAILABLE` while a silent member may have it, or a push has a later
+ *   timestamp and would undo the delete.
  */
 export async function deleteBlob(
   deps: DeleteBlobDeps,
   { repo, digest, actor }: DeleteBlobRequest,
   signal: AbortSignal,
 ): Promise<CausalToken | undefined> {
-  const { metadata, askPeers } = deps;
-  const linkState = await linkStateOf(metadata.reader, repo, digest);
-  const needsPeerLookup = linkState === "unknown";
-  const remote = needsPeerLookup ? (await askPeers.everybody(repo, [digest], signal)).get(digest) : undefined;
+  const { metadata, askPeers, timers } = deps;
+  const askWhetherLinked = async (timeoutMs?: number): Promise<boolean> => {
+    if ((await linkStateOf(metadata.reader, repo, digest)) !== "unknown") return false;
+    const { found, unanswered } = await askPeers.everybody(repo, [digest], signal, timeoutMs);
+    if (found.get(digest)?.isLinked === true) return true;
+    if (unanswered.length > 0) throw new UnansweredError(digest, unanswered);
+    return false;
+  };
+  const isLinkedAtPeer = await retryUnanswered(timers, askWhetherLinked, signal);
   const expectSignaturesKept = await deps.signatures.prepare(repo, [{ kind: "digest", digest }]);
 
   const { token } = await metadata.transact(actor, async (transaction) => {
     const linkStateNow = await linkStateOf(transaction, repo, digest);
-    const isLinked = linkStateNow === "linked" || (linkStateNow === "unknown" && remote?.isLinked === true);
+    const isLinked = linkStateNow === "linked" || (linkStateNow === "unknown" && isLinkedAtPeer);
     if (!isLinked) throw new RegistryError("BLOB_UNKNOWN", { digest });
     await expectDeletable(transaction, deps.policy.current(), repo, digest);
     await expectSignaturesKept(transaction);

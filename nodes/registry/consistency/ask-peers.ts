@@ -14,7 +14,9 @@ import { type HaveQuery, queryBlobs } from "../../cluster/membership/ask-have.ts
 import type { Membership } from "../../cluster/membership/membership.ts";
 import { nearPeers } from "../../cluster/membership/near-peers.ts";
 import { formerMembers } from "../../cluster/membership/other-members.ts";
-import type { PeerDirectory, ReachablePeer } from "../../cluster/membership/peer-directory.ts";
+import type { ReachablePeer } from "../../cluster/membership/peer-directory.ts";
+import type { SilentMember } from "../../cluster/membership/unanswered.ts";
+import type { Paths } from "../../cluster/paths/paths.ts";
 import { withTimeout } from "../../cluster/runtime/deadline.ts";
 import type { BlobFound } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
@@ -32,9 +34,15 @@ export type RemoteBlob = {
   readonly isPinned: (revokedAtMs?: number) => boolean;
 };
 
+export type BlobSearch = {
+  readonly found: ReadonlyMap<Digest, RemoteBlob>;
+  /** The members that may hold what was not found: their call failed, or they are briefly unreachable. */
+  readonly unanswered: readonly SilentMember[];
+};
+
 export type AskPeersDeps = {
   readonly self: { readonly region: Region };
-  readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly directory: Pick<Paths, "reachable" | "absentMembers">;
   readonly membership: Pick<Membership, "members">;
   readonly reader: Pick<MetadataReader, "blobAuthors">;
   readonly pins: Pick<Pins, "remoteMs" | "nowMs">;
@@ -79,50 +87,52 @@ export class AskPeers {
     repo: RepositoryName | undefined,
     digests: readonly Digest[],
     signal: AbortSignal,
-  ): Promise<ReadonlyMap<Digest, RemoteBlob>> {
-    return await this.#queryAndPin(this.#allPeers(), repo, digests, signal);
+    timeoutMs = MISS_PROBE_TIMEOUT_MS,
+  ): Promise<BlobSearch> {
+    return await this.#queryAll({ repo, digests, timeoutMs, pinMs: this.#deps.pins.remoteMs }, signal);
   }
 
   /** Queries all peers without pinning, for a result on which no write relies. */
-  async withoutPins(
-    repo: RepositoryName,
-    digests: readonly Digest[],
-    signal: AbortSignal,
-  ): Promise<ReadonlyMap<Digest, RemoteBlob>> {
-    const peers = this.#allPeers();
-    return mergeResponses(peers, await this.#queryPeers(peers, { repo, digests }, signal), () => false);
+  async withoutPins(repo: RepositoryName, digests: readonly Digest[], signal: AbortSignal): Promise<BlobSearch> {
+    return await this.#queryAll({ repo, digests }, signal);
+  }
+
+  async #queryAll(query: HaveQuery, signal: AbortSignal): Promise<BlobSearch> {
+    if (query.digests.length === 0) return { found: new Map(), unanswered: [] };
+    // Listed before the calls, or a member that returns during them would count as asked.
+    const absent = this.#deps.directory.absentMembers();
+    const { found, unanswered } = await this.#query(this.#allPeers(), query, signal);
+    return { found, unanswered: [...unanswered, ...absent] };
   }
 
   async #queryAndPin(
     peers: readonly ReachablePeer[],
-    repo: RepositoryName | undefined,
+    repo: RepositoryName,
     digests: readonly Digest[],
     signal: AbortSignal,
   ): Promise<ReadonlyMap<Digest, RemoteBlob>> {
     if (digests.length === 0 || peers.length === 0) return new Map();
-
-    const { pins } = this.#deps;
-    const queriedMs = pins.nowMs();
-    const query = { repo, digests, pinMs: pins.remoteMs };
-    const answers = await this.#queryPeers(peers, query, signal);
-    return mergeResponses(
-      peers,
-      answers,
-      (revokedAtMs = -1) => revokedAtMs < queriedMs && pins.nowMs() < queriedMs + pins.remoteMs,
-    );
+    return (await this.#query(peers, { repo, digests, pinMs: this.#deps.pins.remoteMs }, signal)).found;
   }
 
-  async #queryPeers(
+  async #query(
     peers: readonly ReachablePeer[],
-    query: HaveQuery,
+    { timeoutMs = MISS_PROBE_TIMEOUT_MS, ...query }: HaveQuery,
     signal: AbortSignal,
-  ): Promise<readonly (readonly BlobFound[])[]> {
-    const { timers } = this.#deps;
+  ): Promise<BlobSearch> {
+    const { pins, timers } = this.#deps;
+    const queriedMs = pins.nowMs();
+    const isPinned = (revokedAtMs = -1): boolean =>
+      query.pinMs !== undefined && revokedAtMs < queriedMs && pins.nowMs() < queriedMs + query.pinMs;
     const askAll = async (deadline: AbortSignal) =>
-      await Promise.all(peers.map(async (peer) => (await queryBlobs(timers, peer, query, deadline)).found));
+      await Promise.all(peers.map(async (peer) => await queryBlobs(timers, peer, query, deadline)));
     // All peer calls share one deadline, because a client is waiting.
-    const timeoutMs = Math.max(MISS_PROBE_TIMEOUT_MS, ...peers.map(({ timeoutMsMin }) => timeoutMsMin));
-    return await withTimeout(timers, timeoutMs, askAll, signal);
+    const sharedTimeoutMs = Math.max(timeoutMs, ...peers.map(({ timeoutMsMin }) => timeoutMsMin));
+    const answers = await withTimeout(timers, sharedTimeoutMs, askAll, signal);
+    return {
+      found: mergeResponses(peers, answers, isPinned),
+      unanswered: peers.filter((_, index) => answers[index]?.failure !== undefined).map(({ nodeInfo }) => nodeInfo),
+    };
   }
 
   /** Selects the nearest peers and, for a single blob, the nodes where manifests that reference it were pushed. */
@@ -150,12 +160,12 @@ export class AskPeers {
 
 function mergeResponses(
   peers: readonly ReachablePeer[],
-  answers: readonly (readonly BlobFound[])[],
+  answers: readonly { readonly found: readonly BlobFound[] }[],
   isPinned: RemoteBlob["isPinned"],
 ): ReadonlyMap<Digest, RemoteBlob> {
   const found = new Map<Digest, RemoteBlob>();
   for (const [index, peer] of peers.entries()) {
-    for (const { digest, size, isLinked } of answers[index] ?? []) {
+    for (const { digest, size, isLinked } of answers[index]?.found ?? []) {
       const known = found.get(digest);
       if (known === undefined) found.set(digest, { size, region: peer.nodeInfo.region, isLinked, isPinned });
       else if (isLinked && !known.isLinked) found.set(digest, { ...known, isLinked });

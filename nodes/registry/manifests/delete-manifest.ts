@@ -4,6 +4,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { AuditLog } from "../../cluster/accounts/audit-log.ts";
+import { UnansweredError } from "../../cluster/membership/unanswered.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import { deleteCacheMarks } from "../../storage/images/cache-marks.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -38,7 +39,8 @@ export type DeleteManifestDeps = {
  * still points to it does not prevent that, because clients that clean up delete in any order.
  * Source: distribution-spec, "Deleting tags", "Deleting Manifests".
  * Durable when it resolves.
- * @throws {RegistryError} `MANIFEST_UNKNOWN`; `DENIED` (412) when the precondition fails, (403) for an immutable tag.
+ * @throws {RegistryError} `MANIFEST_UNKNOWN`, or `UNAVAILABLE` if a peer that was asked for it has not answered;
+ *   `DENIED` (412) when the precondition fails, (403) for an immutable tag.
  */
 export async function deleteManifest(
   deps: DeleteManifestDeps,
@@ -46,11 +48,14 @@ export async function deleteManifest(
 ): Promise<CausalToken | undefined> {
   const { metadata, policy, probeMiss, auditLog } = deps;
   const { repo, reference } = request;
-  if ((await currentDigest(metadata.reader, request)) === undefined) await probeMiss.manifest(repo, reference);
+  const isHere = (await currentDigest(metadata.reader, request)) !== undefined;
+  const unanswered = isHere ? [] : (await probeMiss.manifest(repo, reference)).unanswered;
   const expectSignaturesKept = await deps.signatures.prepare(repo, [reference]);
 
   const { token } = await metadata.transact(request.actor, async (transaction) => {
     const digest = await currentDigest(transaction, request);
+    // A client takes a 404 to mean that the image is gone.
+    if (digest === undefined && unanswered.length > 0) throw new UnansweredError("this manifest", unanswered);
     if (digest === undefined) throw new RegistryError("MANIFEST_UNKNOWN");
     if (request.precondition !== undefined) await expectPrecondition(transaction, request, request.precondition);
     if (request.guard !== undefined) await request.guard(transaction);

@@ -1,13 +1,14 @@
 /** Checks that a repository has a manifest's parts: `blobs`, `children`, and other index entries (`others`). */
 
 import { ERRORS_LISTED_MAX } from "../../../shared/limits.ts";
-import type { Descriptor, SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
+import { type Descriptor, isSupported, type SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError, type SubError } from "../../../shared/oci/errors.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
 import { isIndexMediaType } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { linkStateOf } from "../blobs/blob-link-state.ts";
 import type { RemoteBlob } from "../consistency/ask-peers.ts";
@@ -47,19 +48,43 @@ export async function expectParts(
   return absent;
 }
 
+/** Returns a part for whose lack the push would be refused. With `includesOptional`, also one that it would newly omit. */
+export async function firstMissingPart(
+  reader: MetadataReader,
+  pushed: IncomingManifest,
+  atPeers: RemoteBlobs,
+  { allowSparse, includesOptional }: { readonly allowSparse: boolean; readonly includesOptional: boolean },
+): Promise<Digest | undefined> {
+  const { repo, manifest } = pushed;
+  const absent = await reader.absentParts(repo, pushed.digest);
+  for await (const { digest } of missingParts(reader, pushed, atPeers)) {
+    const isOptional = allowSparse && !(await reader.linksBlob(repo, digest));
+    if (!absent.includes(digest) && (includesOptional || !isOptional)) return digest;
+  }
+  if (!includesOptional || (await reader.manifestLink(repo, pushed.digest)) !== undefined) return undefined;
+  for (const digest of blobsWithoutUrl(manifest)) {
+    if (!(await hasBlob(reader, repo, digest, { isKnown: false, atPeers }))) return digest;
+  }
+  return undefined;
+}
+
+/** Lists the optional blobs that have no URL. Pulls can only get them from here, so the client has probably sent them. */
+export function blobsWithoutUrl({ external }: Manifest): readonly Digest[] {
+  return external.filter(isSupported).flatMap(({ digest, urls }) => (urls.length === 0 ? digest : []));
+}
+
 async function* missingParts(
-  transaction: Transaction,
+  reader: MetadataReader,
   { repo, digest, manifest }: IncomingManifest,
   atPeers: RemoteBlobs,
 ): AsyncGenerator<SupportedDescriptor, void> {
-  const hasManifest = async (one: Digest): Promise<boolean> =>
-    (await transaction.manifestLink(repo, one)) !== undefined;
+  const hasManifest = async (one: Digest): Promise<boolean> => (await reader.manifestLink(repo, one)) !== undefined;
   // An existing manifest is pushed again to tag it. It was validated before, so its blobs need not be reachable.
   const lookup = { isKnown: await hasManifest(digest), atPeers };
-  for (const part of manifest.blobs) if (!(await hasBlob(transaction, repo, part.digest, lookup))) yield part;
+  for (const part of manifest.blobs) if (!(await hasBlob(reader, repo, part.digest, lookup))) yield part;
   for (const part of manifest.children) if (!(await hasManifest(part.digest))) yield part;
   for (const part of manifest.others) {
-    if (!(await hasManifest(part.digest)) && !(await hasBlob(transaction, repo, part.digest, lookup))) yield part;
+    if (!(await hasManifest(part.digest)) && !(await hasBlob(reader, repo, part.digest, lookup))) yield part;
   }
 }
 
@@ -107,20 +132,20 @@ function refusalFor({ digest, mediaType, size }: Descriptor): SubError {
  * With `isKnown` (the manifest already exists), the bytes need not be reachable. `atPeers` is what peers reported.
  */
 export async function hasBlob(
-  transaction: Transaction,
+  reader: MetadataReader,
   repo: RepositoryName,
   digest: Digest,
   { isKnown, atPeers }: { readonly isKnown: boolean; readonly atPeers: RemoteBlobs },
 ): Promise<boolean> {
-  const linkState = await linkStateOf(transaction, repo, digest);
+  const linkState = await linkStateOf(reader, repo, digest);
   const reported = atPeers.get(digest);
-  const pinned = reported?.isPinned(await purgeNoticedAt(transaction.view, digest)) === true ? reported : undefined;
+  const pinned = reported?.isPinned(await purgeNoticedAt(reader.view, digest)) === true ? reported : undefined;
   switch (linkState) {
     case "removed":
     case "unverified":
       return false;
     case "linked":
-      return isKnown || pinned !== undefined || (await transaction.blobSize(digest)) !== undefined;
+      return isKnown || pinned !== undefined || (await reader.blobSize(digest)) !== undefined;
     case "unknown":
       return pinned?.isLinked === true;
   }

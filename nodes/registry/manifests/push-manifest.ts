@@ -1,6 +1,6 @@
 /**
  * Pushes a manifest. All its parts (including `others`, index entries that are not typed as manifests) must exist here
- * or on a reachable peer, so that an acknowledged image can be pulled. Peers are queried once beforehand, because a
+ * or on a reachable peer, so that an acknowledged image can be pulled. Peers are queried beforehand, because a
  * transaction must not wait for the network. Local parts are checked inside the write transaction, so that no delete
  * can intervene. `allowSparse` lifts the rule for parts that the repository does not have.
  */
@@ -8,7 +8,6 @@
 import { hlcOf, wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { repeatedMove } from "../../../shared/crdt/register.ts";
 import { ABSENT_PARTS_MAX, linkValue } from "../../../shared/crdt/sparse.ts";
-import { INDEX_CHILDREN_BYTES_MAX } from "../../../shared/limits.ts";
 import { isSupported } from "../../../shared/oci/descriptor.ts";
 import { algorithmOf, type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -33,14 +32,13 @@ import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import { findWrongSize } from "../../storage/images/wrong-size.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { linkStateOf } from "../blobs/blob-link-state.ts";
-import type { AskPeers } from "../consistency/ask-peers.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import type { Quotas } from "../policy/quotas.ts";
 import type { SignatureGuard } from "../policy/signature-guard.ts";
 import { expectPushable } from "../policy/upstream-prefixes.ts";
+import { type LocatePartsDeps, locateParts } from "./locate-parts.ts";
 import { expectParts, hasBlob, type IncomingManifest, type RemoteBlobs, sparseChildren } from "./manifest-parts.ts";
 import { expectPrecondition, type Precondition } from "./precondition.ts";
 
@@ -75,7 +73,7 @@ export type QueuedPush = (
   commit: (request: PushManifestRequest) => Promise<CommittedManifest>,
 ) => Promise<CommittedManifest>;
 
-export type PushManifestDeps = {
+export type PushManifestDeps = LocatePartsDeps & {
   readonly metadata: Metadata;
   readonly blobs: Pick<Blobs, "confirm" | "expectSpaceForManifest">;
   readonly signatures: Pick<SignatureGuard, "prepare">;
@@ -83,14 +81,10 @@ export type PushManifestDeps = {
   readonly quotas: Pick<Quotas, "reserve">;
   readonly placement: Pick<Placement, "awaitWriteConcern">;
   readonly residency: Pick<Residency, "expectAllowed">;
-  readonly askPeers: Pick<AskPeers, "near" | "everybody">;
   readonly probeMiss: Pick<ProbeMiss, "manifest">;
   readonly members: MemberSources;
-  readonly allowSparse: boolean;
 };
 
-/** Maximum number of an index's children fetched from peers concurrently. */
-const PROBE_CONCURRENCY = 8;
 const CHILD_FRESH_MS = 60_000;
 
 export class PushManifest {
@@ -118,7 +112,8 @@ export class PushManifest {
    * The first half of `run`: durable on this node when it resolves, whatever the write concern.
    * @throws {RegistryError} `MANIFEST_INVALID`; `DIGEST_INVALID` when the bytes are not what the reference says;
    *   `MANIFEST_BLOB_UNKNOWN` for each part that no node stores; `UNAVAILABLE` when a known child's bytes are
-   *   unreachable; `DENIED` (412) when the precondition fails, and (403) for an immutable tag or a full quota.
+   *   unreachable, or a silent member may have a part; `DENIED` (412) when the precondition fails, and (403) for an
+   *   immutable tag or a full quota.
    */
   async commit(request: PushManifestRequest, signal: AbortSignal): Promise<CommittedManifest> {
     const { repo, reference, bytes, actor } = request;
@@ -127,7 +122,7 @@ export class PushManifest {
     const manifest = parseManifest(bytes, request.contentType);
     const digest = digestFor(reference, bytes);
 
-    const atPeers = await this.#locateMissingParts(repo, manifest, signal);
+    const atPeers = await locateParts(this.#deps, { repo, digest, manifest }, signal);
     const tags = reference.kind === "tag" ? [reference.tag, ...request.tags] : request.tags;
     await this.fetchImmutableTags(repo, tags);
     const moves = tags.map((tag) => ({ kind: "tag", tag, to: manifest }) as const);
@@ -197,43 +192,6 @@ export class PushManifest {
       }
     }
   }
-
-  /**
-   * Asks the nearby peers once for everything that is not here, and the others only before the push would be refused.
-   * Manifests that a peer has are fetched, because an index is served only with its children.
-   */
-  async #locateMissingParts(repo: RepositoryName, manifest: Manifest, signal: AbortSignal): Promise<RemoteBlobs> {
-    const { metadata, askPeers, probeMiss } = this.#deps;
-    await expectChildrenWithinLimit(metadata.reader, { repo, manifest });
-    // `confirm` drops blobs whose files are lost, so the push is refused while the client can still upload them.
-    const named = [...manifest.blobs, ...manifest.others, ...manifest.external.filter(isSupported)];
-    await this.#deps.blobs.confirm(named.map(({ digest }) => digest));
-    const missing: Digest[] = [];
-    for (const { digest } of manifest.blobs) {
-      if (!(await metadata.reader.holdsBlob(repo, digest))) missing.push(digest);
-    }
-    for (const { digest } of [...manifest.children, ...manifest.others]) {
-      if (!(await metadata.reader.holdsPart(repo, digest))) missing.push(digest);
-    }
-    const external: Digest[] = [];
-    for (const { digest } of manifest.external.filter(isSupported)) {
-      if (!(await metadata.reader.holdsBlob(repo, digest))) external.push(digest);
-    }
-    if (missing.length + external.length === 0) return new Map();
-
-    const near = await askPeers.near(repo, [...missing, ...external], signal);
-    const stillMissing = missing.filter((digest) => near.get(digest)?.isLinked !== true);
-    const atPeers = new Map([...near, ...(await askPeers.everybody(repo, stillMissing, signal))]);
-
-    const manifests = new Set<Digest>([...manifest.children, ...manifest.others].map(({ digest }) => digest));
-    const wanted = [...atPeers.keys()].filter((digest) => manifests.has(digest));
-    for (let at = 0; at < wanted.length; at += PROBE_CONCURRENCY) {
-      const probes = wanted.slice(at, at + PROBE_CONCURRENCY);
-      await Promise.all(probes.map(async (digest) => await probeMiss.manifest(repo, { kind: "digest", digest })));
-    }
-    if (wanted.length > 0) await expectChildrenWithinLimit(metadata.reader, { repo, manifest });
-    return atPeers;
-  }
 }
 
 /** A push by tag uses sha256. A push by digest is verified with that digest's algorithm. */
@@ -242,20 +200,6 @@ function digestFor(reference: Reference, bytes: Uint8Array): Digest {
   const actual = digestOf(bytes, algorithmOf(reference.digest));
   if (actual === reference.digest) return actual;
   throw new RegistryError("DIGEST_INVALID", { claimed: reference.digest, actual });
-}
-
-/** Limits the total size of an index's children, by stored sizes. @throws {RegistryError} `MANIFEST_INVALID` */
-async function expectChildrenWithinLimit(
-  reader: MetadataReader,
-  { repo, manifest }: Omit<IncomingManifest, "digest">,
-): Promise<void> {
-  let bytes = 0;
-  for (const { digest } of [...manifest.children, ...manifest.others]) {
-    bytes += (await reader.manifestLink(repo, digest))?.size ?? 0;
-  }
-  if (bytes <= INDEX_CHILDREN_BYTES_MAX) return;
-  const message = "manifest invalid: the manifests that this index names are too large together";
-  throw new RegistryError("MANIFEST_INVALID", { bytes, bytesMax: INDEX_CHILDREN_BYTES_MAX }, { message });
 }
 
 /**

@@ -49,6 +49,8 @@ export class DeletedContent {
   readonly #linksOfPeers = new Map<Digest, LastLink>();
   /** Peers to skip: they have failed once, or do not support the call. */
   readonly #failedPeers = new Set<string>();
+  /** Members that have left a question unanswered. They may answer the next one, which proves nothing about the first. */
+  readonly #silent = new Set<string>();
   #unreachable: Promise<readonly string[]> | undefined;
 
   constructor(deps: DeletedContentDeps, repo: RepositoryName, signal: AbortSignal) {
@@ -109,7 +111,8 @@ export class DeletedContent {
     const { reader, repo, signal } = this;
     signal.throwIfAborted();
     const row = await reader.contentRow(digest);
-    const bytes = row?.bytes ?? (await this.#deps.fetchContent.readAnywhere(digest, signal));
+    const onSilent = (node: string): void => void this.#silent.add(node);
+    const bytes = row?.bytes ?? (await this.#deps.fetchContent.readAnywhere(digest, signal, onSilent));
     if (bytes === undefined) return undefined;
     const link = (await lastLink(reader, { repo, digest })) ?? this.#linksOfPeers.get(digest);
     const manifest = readManifest(bytes, link?.mediaType ?? row?.mediaType ?? mediaTypeByShape(bytes) ?? "");
@@ -131,16 +134,21 @@ export class DeletedContent {
     const held = new Map<Digest, RemoteBlob>();
     for (let at = 0; at < digests.length; at += NAMES_PER_REQUEST) {
       const batch = digests.slice(at, at + NAMES_PER_REQUEST);
-      const found = await askPeers[mode === "pin" ? "everybody" : "withoutPins"](this.repo, batch, this.signal);
+      const { found, unanswered } = await askPeers[mode === "pin" ? "everybody" : "withoutPins"](
+        this.repo,
+        batch,
+        this.signal,
+      );
       for (const [digest, remoteBlob] of found) held.set(digest, remoteBlob);
+      for (const { node } of unanswered) this.#silent.add(node);
     }
     return held;
   }
 
-  /** Names the members that do not answer. Content that was not found may still exist on one of them. */
+  /** Names the members that do not answer, or did not earlier. Content that was not found may still exist on one of them. */
   async unreachable(): Promise<readonly string[]> {
     this.#unreachable ??= this.#findUnreachable();
-    return await this.#unreachable;
+    return [...new Set(await this.#unreachable).union(this.#silent)];
   }
 
   async #findUnreachable(): Promise<readonly string[]> {
@@ -164,6 +172,7 @@ export class DeletedContent {
       if (failure === undefined) return [answer];
       if (this.signal.aborted) throw failure.error;
       this.#failedPeers.add(peer.nodeInfo.node);
+      if (failure.reason === "late" || failure.reason === "unreachable") this.#silent.add(peer.nodeInfo.node);
       return [];
     });
     return (await Promise.all(answers)).flat();

@@ -4,7 +4,7 @@
  */
 import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
+import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
@@ -48,7 +48,8 @@ export async function undelete(
 async function imageOf(deleted: DeletedImages, tag: Tag): Promise<{ digest: Digest; tag?: FormerTag }> {
   const { reader, repo } = deleted.content;
   const former = deleted.lastRemovalOf(tag);
-  const current = targetOf(winnerOf(await reader.register({ kind: "tag", repo, tag })));
+  const winner = winnerOf(await reader.register({ kind: "tag", repo, tag }));
+  const current = targetOf(winner);
   if (current !== undefined) {
     const graph = new RepositoryGraph(reader.view, repo);
     const isIntact =
@@ -57,8 +58,13 @@ async function imageOf(deleted: DeletedImages, tag: Tag): Promise<{ digest: Dige
       return { digest: current };
     }
   }
-  if (former === undefined) throw notFound(`no deleted image of ${repo} is known to have had the tag ${tag}`);
-  return { digest: former.digest, tag: former };
+  if (former !== undefined) return { digest: former.digest, tag: former };
+  // A node that joined after the delete knows only that the tag was removed.
+  const silent = winner === undefined ? [] : await deleted.content.unreachable();
+  if (silent.length > 0) {
+    throw retryableError(`no answer from ${silent.join(", ")}, which may know the image of ${tag}`);
+  }
+  throw notFound(`no deleted image of ${repo} is known to have had the tag ${tag}`);
 }
 
 function notFound(message: string): RegistryError {

@@ -25,6 +25,8 @@ export type PeerServerDeps = Omit<GrpcServerDeps, "proto" | "isAuthenticated" | 
   readonly grpc: Grpc;
   /** Handles authenticated connections on which peers forward client requests. */
   readonly serveForwarded?: (socket: TLSSocket) => void;
+  /** False once `serveForwarded` would drop the connection. */
+  readonly takesForwarded?: () => boolean;
   readonly reissue?: Reissue | undefined;
   /** Connection limit, by default `PEER_CONNECTIONS_MAX`. One IP address may use half, as nodes may share it. */
   readonly connections?: number;
@@ -47,6 +49,7 @@ export async function startPeerServer({
   grpc,
   connections = PEER_CONNECTIONS_MAX,
   serveForwarded = (socket) => void socket.destroy(),
+  takesForwarded,
   reissue,
   ...deps
 }: PeerServerDeps): Promise<PeerServer> {
@@ -60,7 +63,7 @@ export async function startPeerServer({
     else if (reissue === undefined) socket.destroy();
     else serveRenewal(socket, reissue).catch(() => socket.destroy());
   };
-  const tlsListener = grpc.tls?.createListener(route);
+  const tlsListener = grpc.tls?.createListener(route, takesForwarded);
   const listener = createServer({ noDelay: true }, (socket) => {
     if (callers.admit(socket) !== "serve") {
       deps.telemetry.count("meridian_peer_connections_refused_total", {});

@@ -98,15 +98,20 @@ export class PeerTls {
     return secured.setNoDelay();
   }
 
-  /** Returns a listener that calls `onSecure` only for callers with a certificate from the cluster's CA. */
-  createListener(onSecure: (socket: TLSSocket) => void): Server {
+  /**
+   * Returns a listener that calls `onSecure` only for callers with a certificate from the cluster's CA.
+   * Unless `takesForwarded`, the handshake for a forwarded request fails. Its sender then knows that it sent nothing,
+   * and can wait for this node's restart.
+   */
+  createListener(onSecure: (socket: TLSSocket) => void, takesForwarded = (): boolean => true): Server {
     let used = this.#credentials();
     const listener = createServer(
       {
         ...used.options,
         requestCert: true,
         rejectUnauthorized: true,
-        ALPNProtocols: ["h2", "http/1.1", RENEWAL_ALPN],
+        ALPNCallback: ({ protocols }) =>
+          ["h2", ...(takesForwarded() ? ["http/1.1"] : []), RENEWAL_ALPN].find((one) => protocols.includes(one)),
         handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
       },
       (socket) => {
@@ -142,7 +147,7 @@ export class PeerTls {
   }
 
   #reportFailure(address: string | undefined, problem: string): void {
-    if (NETWORK_ERROR.test(problem)) return;
+    if (NETWORK_ERROR.test(problem) || problem.endsWith("NO_APPLICATION_PROTOCOL")) return;
     this.#telemetry.count("meridian_peer_handshake_failures_total", {});
     const key = `${address} ${problem}`;
     if (this.#logged.has(key)) return;

@@ -4,6 +4,8 @@ import { Signer } from "../../support/security/signer.ts";
 import { SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { send, type TimedRequest } from "./timed-client.ts";
 import {
+  absentOwner,
+  absentUploader,
   bucket,
   busyLink,
   busySession,
@@ -46,6 +48,8 @@ test.each<Row<string>>([
   ["a version token", async () => await cutOffRead("min-version"), "Meridian-Min-Version"],
   ["fresh data", async () => await cutOffRead("max-staleness-ms"), "Meridian-Max-Staleness-Ms"],
   ["a forwarded upload", async () => await forwardedUpload(FOR_EVER_MS, false), LATE],
+  ["the node of an upload", async () => await absentOwner(1_000), "no answer from eu-1"],
+  ["the node that has a manifest's layer", absentUploader, "no answer from eu-1"],
   ["another request of the upload", busySession, LATE],
   [
     "the same, with a chunked body",

@@ -195,6 +195,22 @@ export async function forwardedUpload(commitMs: number, isAlive: boolean): Promi
   return { world, at: us, method: "PUT", path, hasArrived: () => owner.received.length > 0 };
 }
 
+/** The session's node has been down for `downMs`. */
+export async function absentOwner(downMs: number): Promise<TimedRequest> {
+  const { world, eu, us } = await twoRegions();
+  const { id } = await eu.run(async ({ uploads }) => await uploads.start(REPO, "test"));
+  await eu.crash();
+  await world.runFor(downMs);
+  return { world, at: us, method: "PATCH", path: `/v2/app/blobs/uploads/${id}`, body: LAYER };
+}
+
+export async function absentUploader(): Promise<TimedRequest> {
+  const { world, eu, us } = await twoRegions();
+  await eu.upload(REPO, LAYER);
+  await eu.crash();
+  return { world, at: us, method: "PUT", path: "/v2/app/manifests/v1", body: manifestOf([LAYER]) };
+}
+
 export async function busySession(): Promise<TimedRequest> {
   const { world, eu } = await twoRegions();
   const { uploads } = eu.node.operations;

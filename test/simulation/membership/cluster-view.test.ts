@@ -99,7 +99,7 @@ test("an upload at a member that has not answered since this node started is out
 
   const locateUpload = new LocateUpload({ ...cluster.node(0), self: cluster.name(0) });
 
-  expect(() => locateUpload.run(`${"0".repeat(32)}.n3`)).toThrow(expect.objectContaining({ code: "UNAVAILABLE" }));
+  expect(() => locateUpload.ownerOf(`${"0".repeat(32)}.n3`)).toThrow(expect.objectContaining({ code: "UNAVAILABLE" }));
   await cluster.stopAll();
 });
 

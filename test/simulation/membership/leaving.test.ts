@@ -471,10 +471,16 @@ test("no push rests on the blobs of an evicted node, even if that still answers"
   const cluster = await ReplicatingCluster.start({ nodes: 2 });
   const digest = await pushWhole(cluster, 1, "api");
   const node = cluster.node(0);
-  const askPeers = new AskPeers({ ...node, pins: node.blobs.pins, reader: node.metadata.reader });
+  const askPeers = new AskPeers({
+    ...node,
+    directory: node.paths,
+    pins: node.blobs.pins,
+    reader: node.metadata.reader,
+  });
   const isFound = async (): Promise<readonly boolean[]> => {
-    const answers = Promise.all([askPeers.near(REPO, [digest], NEVER), askPeers.everybody(REPO, [digest], NEVER)]);
-    return (await cluster.world.run(answers)).map((found) => found.has(digest));
+    const near = await cluster.world.run(askPeers.near(REPO, [digest], NEVER));
+    const { found } = await cluster.world.run(askPeers.everybody(REPO, [digest], NEVER));
+    return [near.has(digest), found.has(digest)];
   };
   expect(await isFound()).toEqual([true, true]);
 

@@ -126,7 +126,8 @@ describe("a committed blob without a manifest", () => {
   });
 
   describe("whose node has died", () => {
-    const UNKNOWN = { code: "MANIFEST_BLOB_UNKNOWN" };
+    // The dead node may have the blob for any repository, and may only be restarting.
+    const UNDECIDED = { code: "UNAVAILABLE", detail: { holders: [{ node: "eu-1" }] } };
 
     test.each(["uploaded", "uploaded again", "mounted"])(
       "can be named by a manifest at any node of the next region, if it was %s, and only in its repository",
@@ -144,7 +145,7 @@ describe("a committed blob without a manifest", () => {
         const stranger = next.find(({ name }) => !cluster.holders(LAYER).includes(name)) ?? eu;
 
         for (const member of next) {
-          await expect(member.putManifest("other", manifestOf([CONFIG, LAYER]))).rejects.toMatchObject(UNKNOWN);
+          await expect(member.putManifest("other", manifestOf([CONFIG, LAYER]))).rejects.toMatchObject(UNDECIDED);
           await expect(member.pull("other", LAYER)).rejects.toThrow();
         }
         await stranger.putManifest("app", manifestOf([CONFIG, LAYER]));
@@ -160,7 +161,9 @@ describe("a committed blob without a manifest", () => {
       await world.runFor(SETTLE_MS);
       await eu.crash();
 
-      await expect(us.putManifest("app", manifestOf([LAYER]))).rejects.toMatchObject(UNKNOWN);
+      await expect(us.putManifest("app", manifestOf([LAYER]))).rejects.toMatchObject(UNDECIDED);
+      await world.runFor(60_000);
+      await expect(us.putManifest("app", manifestOf([LAYER]))).rejects.toMatchObject({ code: "MANIFEST_BLOB_UNKNOWN" });
     });
   });
 

@@ -726,7 +726,7 @@ describe("before a 404", () => {
       Promise.all([probeMiss.manifest(REPO, tag), probeMiss.manifest(REPO, tag), probeMiss.manifest(REPO, tag)]),
     );
 
-    expect(found).toEqual([true, true, true]);
+    expect(found.map(({ isFound }) => isFound)).toEqual([true, true, true]);
     expect((await cluster.world.run(metadata.reader.tag(REPO, LATEST)))?.digest).toBe(image.digest);
     expect(telemetry.valueOf("meridian_miss_probes_total", { kind: "manifest", result: "found" })).toBe(1);
     await end(cluster);
@@ -740,7 +740,7 @@ describe("before a 404", () => {
 
     const found = await cluster.world.run(cluster.node(1).probeMiss.manifest(REPO, { kind: "tag", tag: LATEST }));
 
-    expect(found).toBe(false);
+    expect(found).toMatchObject({ isFound: false, unanswered: { length: 2 } });
     expect(cluster.world.nowMs - startedMs).toBeLessThanOrEqual(2_000);
     await end(cluster);
   });

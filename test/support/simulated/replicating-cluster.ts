@@ -238,6 +238,7 @@ async function startNode(
     events,
     replicate,
     probeMiss,
+    paths: parts.members.paths,
     verifyState,
     view,
     service: node.peerService,

@@ -322,18 +322,20 @@ describe("an upload session", () => {
     await inTwoRegions(async ({ eu, us, cut, settle }) => {
       const { id } = await started(eu.node.operations.uploads.start(parseRepositoryName("a"), "test"), settle);
 
-      expect(eu.node.operations.locateUpload.run(id)).toEqual({ kind: "here" });
-      expect(us.node.operations.locateUpload.run(id)).toEqual({
-        kind: "elsewhere",
+      expect([eu, us].map(({ node }) => node.operations.locateUpload.isHere(id))).toEqual([true, false]);
+      expect(us.node.operations.locateUpload.ownerOf(id)).toEqual({
         node: "eu-1",
+        region: "eu",
         registry: "http://eu-1.test:5000",
         peer: eu.node.self.advertise.peer,
       });
       cut();
       await settle();
-      expect(() => us.node.operations.locateUpload.run(id)).toThrow(expect.objectContaining({ code: "UNAVAILABLE" }));
+      expect(() => us.node.operations.locateUpload.ownerOf(id)).toThrow(
+        expect.objectContaining({ code: "UNAVAILABLE" }),
+      );
       for (const unknown of ["", "x", `${"0".repeat(32)}.ap-1`, `${"0".repeat(31)}.eu-1`]) {
-        expect(() => us.node.operations.locateUpload.run(unknown)).toThrow(
+        expect(() => us.node.operations.locateUpload.ownerOf(unknown)).toThrow(
           expect.objectContaining({ code: "BLOB_UPLOAD_UNKNOWN" }),
         );
       }

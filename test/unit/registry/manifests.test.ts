@@ -121,6 +121,8 @@ describe("a manifest", () => {
 
       expect(await us.push("v2", imageOf([layer]))).toBe(digest);
       expect(await us.pullTag("v2")).toBe(digest);
+      expect(await us.push("v3", imageOf([layer, layer]))).toMatchObject({ status: 503 });
+      await settle();
       expect(await us.push("v3", imageOf([layer, layer]))).toEqual(missing(digestOf(Buffer.from("{}")), layer));
     });
   });

@@ -11,7 +11,7 @@ import { HeadBlob } from "../../../nodes/registry/blobs/head-blob.ts";
 import { LocalBlobSizes } from "../../../nodes/registry/blobs/local-blob-sizes.ts";
 import { mountBlob } from "../../../nodes/registry/blobs/mount-blob.ts";
 import { PullBlob } from "../../../nodes/registry/blobs/pull-blob.ts";
-import { AskPeers } from "../../../nodes/registry/consistency/ask-peers.ts";
+import { AskPeers, type BlobSearch } from "../../../nodes/registry/consistency/ask-peers.ts";
 import { PushManifest } from "../../../nodes/registry/manifests/push-manifest.ts";
 import { Pins } from "../../../nodes/storage/blobs/pins.ts";
 import { AgeClock } from "../../../nodes/storage/expiry/age-clock.ts";
@@ -34,6 +34,7 @@ const placement = { awaitWriteConcern: async () => await Promise.resolve(undefin
 const quotas = { reserve: async () => undefined };
 const NEVER = new AbortController().signal;
 const digest = digestOf(Buffer.from("hello"));
+const timers = new SimTimers(new World());
 const actor = "test";
 const REQUEST = {
   repo: REPO,
@@ -43,6 +44,10 @@ const REQUEST = {
   precondition: { oneOf: undefined, noneOf: undefined },
   actor,
 };
+
+function fromAll(say: () => Promise<BlobSearch["found"]>): () => Promise<BlobSearch> {
+  return async () => ({ found: await say(), unanswered: [] });
+}
 
 async function openNode() {
   const name = { cluster: parseClusterId("test"), node: parseNodeId("eu-1"), region: parseRegion("eu") };
@@ -60,8 +65,8 @@ async function afterDelete() {
   const region = parseRegion("us");
   const say = async () =>
     await Promise.resolve(new Map([[digest, { size: 5, region, isLinked: true, isPinned: () => true }]]));
-  const askPeers = { near: say, everybody: say, nearBatched: async () => (await say()).get(digest) };
-  await deleteBlob({ signatures, policy, metadata, askPeers, auditLog }, { repo: REPO, digest, actor }, NEVER);
+  const askPeers = { near: say, everybody: fromAll(say), nearBatched: async () => (await say()).get(digest) };
+  await deleteBlob({ signatures, policy, metadata, askPeers, auditLog, timers }, { repo: REPO, digest, actor }, NEVER);
   return { metadata, reader: metadata.reader, askPeers, telemetry };
 }
 
@@ -72,7 +77,17 @@ const members = {
   directory: { peers: () => [] },
   membership: { members: () => [], membersByAddress: () => new Map() },
 };
-const PUSHING = { signatures, blobs: NO_FILES, policy, quotas, placement, residency, members, allowSparse: false };
+const PUSHING = {
+  signatures,
+  blobs: NO_FILES,
+  policy,
+  quotas,
+  placement,
+  residency,
+  members,
+  timers,
+  allowSparse: false,
+};
 
 test("a deleted blob stays deleted, whatever is claimed by a region that has not received the delete", async () => {
   const { metadata, reader, askPeers, telemetry } = await afterDelete();
@@ -98,7 +113,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
     rules: { check: never },
     fetchRange: { open: never, openRemoteCopy: never },
     outcomes: { failing: () => undefined },
-    timers: new SimTimers(new World()),
+    timers,
     fetchAhead: { afterBlob: () => undefined },
     policy,
     residency,
@@ -118,7 +133,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
   ).rejects.toThrow(unknown);
   await expect(pull.run(REPO, digest, NEVER)).rejects.toThrow(unknown);
   await expect(
-    deleteBlob({ signatures, policy, metadata, askPeers, auditLog }, { repo: REPO, digest, actor }, NEVER),
+    deleteBlob({ signatures, policy, metadata, askPeers, auditLog, timers }, { repo: REPO, digest, actor }, NEVER),
   ).rejects.toThrow(unknown);
   const other = parseRepositoryName("other/app");
   const mount = bind(mountBlob, {
@@ -137,7 +152,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
 
 test("a manifest cannot name a deleted blob before it is pushed again", async () => {
   const { metadata, askPeers } = await afterDelete();
-  const probeMiss = { manifest: async () => await Promise.resolve(false) };
+  const probeMiss = { manifest: async () => ({ isFound: false, unanswered: [] }) };
   const push = new PushManifest({
     ...PUSHING,
     metadata,
@@ -161,13 +176,13 @@ test("a child that only a peer has is fetched before its index is validated", as
   const region = parseRegion("us");
   const held = { size: child.length, region, isLinked: true, isPinned: () => true };
   const say = async () => await Promise.resolve(new Map([[childDigest, held]]));
-  const askPeers = { near: say, everybody: say };
+  const askPeers = { near: say, everybody: fromAll(say) };
   const probeMiss = {
     manifest: async () => {
       const value = { kind: "manifest", mediaType: OCI_IMAGE_MANIFEST, size: child.length } as const;
       const key = { kind: "manifest", repo: REPO, digest: childDigest } as const;
       await metadata.transact(actor, async (transaction) => await transaction.set(key, value, child));
-      return true;
+      return { isFound: true, unanswered: [] };
     },
   };
   const push = new PushManifest({
@@ -190,11 +205,11 @@ test("an index is refused while an index below it lacks a child, even if a peer 
   await metadata.transact(actor, async (transaction) => await transaction.set(key, value, inner));
   const held = { size: inner.length, region: parseRegion("us"), isLinked: true, isPinned: () => true };
   const say = async () => await Promise.resolve(new Map([[key.digest, held]]));
-  const probeMiss = { manifest: async () => await Promise.resolve(false) };
+  const probeMiss = { manifest: async () => ({ isFound: false, unanswered: [] }) };
   const push = new PushManifest({
     ...PUSHING,
     metadata,
-    askPeers: { near: say, everybody: say },
+    askPeers: { near: say, everybody: fromAll(say) },
     probeMiss,
   });
 
@@ -211,10 +226,11 @@ test("a delete of a blob is refused while a push from a clock that is ahead woul
   await sync(us, eu);
   const deleteAtEu = bind(deleteBlob, {
     auditLog,
+    timers,
     signatures,
     policy,
     metadata: eu,
-    askPeers: { everybody: async () => await Promise.resolve(new Map()) },
+    askPeers: { everybody: fromAll(async () => new Map()) },
   });
 
   await expect(deleteAtEu({ repo: REPO, digest, actor }, NEVER)).rejects.toMatchObject({ code: "UNAVAILABLE" });
@@ -227,13 +243,13 @@ test("a delete of a blob is refused while a push from a clock that is ahead woul
 test("a peer that becomes one of the nearest between two rounds of questions is asked in the second", async () => {
   const names = ["us-1", "ap-1", "sa-1"];
   const cluster = {
+    absentMembers: () => [],
     reachable: () => {
       names.unshift(...names.splice(-1));
       return names.map((name) => memberThatHolds(name, name === "ap-1" ? [digest] : []));
     },
   };
   const { metadata } = await openNode();
-  const timers = new SimTimers(new World());
   const ask = new AskPeers({
     pins: { remoteMs: 1, nowMs: () => 0 },
     self: metadata.self,
@@ -246,7 +262,7 @@ test("a peer that becomes one of the nearest between two rounds of questions is 
   const near = await ask.near(REPO, [digest], NEVER);
   const all = await ask.everybody(REPO, [digest], NEVER);
 
-  expect([near.has(digest), all.has(digest)]).toEqual([false, true]);
+  expect([near.has(digest), all.found.has(digest)]).toEqual([false, true]);
 });
 
 function memberThatHolds(name: string, held: readonly Digest[]): ReachablePeer {

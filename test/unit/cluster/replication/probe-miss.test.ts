@@ -48,7 +48,7 @@ test("a malformed answer of a peer to a lookup is refused, counted and logged", 
   const metadata = await openMetadata(new SimKv(), "eu");
   const deps = probing(world, metadata, async () => await Promise.resolve([Uint8Array.of(0, 9, 9)]));
 
-  const isFound = await world.run(new ProbeMiss(deps).manifest(REPO, TAG));
+  const { isFound } = await world.run(new ProbeMiss(deps).manifest(REPO, TAG));
 
   const { telemetry } = deps;
   expect(isFound).toBe(false);
@@ -71,7 +71,7 @@ test("concurrent callers that miss the same manifest share a lookup, but not one
   const probeMiss = new ProbeMiss(probing(world, metadata, lookup));
   const callerAt = async (atMs: number): Promise<boolean> => {
     await world.delay(atMs);
-    return await probeMiss.manifest(REPO, TAG);
+    return (await probeMiss.manifest(REPO, TAG)).isFound;
   };
 
   await world.run(Promise.all([0, 50, 60, 70, 300].map(callerAt)));
@@ -87,7 +87,7 @@ test("a node that cannot record what a peer has answers 503 instead of 404, unle
   await push(us, imageNamed("api"));
   const lookup: PeerCalls["lookup"] = async (repo, reference) => await us.lookup(repo, reference);
   const probeMiss = new ProbeMiss(probing(world, fenced, lookup));
-  const probe = async (): Promise<boolean> => await world.run(probeMiss.manifest(REPO, TAG));
+  const probe = async (): Promise<boolean> => (await world.run(probeMiss.manifest(REPO, TAG))).isFound;
 
   const holders = [{ node: "us-1", region: "us", reachable: true }];
   await expect(probe()).rejects.toMatchObject({ code: "UNAVAILABLE", detail: { holders } });
