@@ -11,6 +11,7 @@ import { DELTA_COUNTS } from "./edges/delta-faults.ts";
 import { FAULT_SHAPES } from "./faults/faults.ts";
 import { PROBES, type Probe } from "./model/probes.ts";
 import { PULLS_JUDGED } from "./pulls/pulls-run.ts";
+import { RACES_JUDGED, READS_JUDGED } from "./region/region-run.ts";
 import { parseRunOptions, type RunOptions, type RunSpec, USAGE, UsageError } from "./runner/command-line.ts";
 import { type RunOutcome, runStory } from "./runner/run.ts";
 import { shrink } from "./runner/shrink.ts";
@@ -113,6 +114,12 @@ function msOf(duration: number | undefined): string {
   return duration === undefined ? "-" : `${Math.round(duration)} ms`;
 }
 
+/** Returns the counts without which a sweep of the story's scenario has checked nothing. */
+function judgedIn({ settings }: Story): readonly string[] {
+  if (settings.pullPlan !== undefined) return [PULLS_JUDGED];
+  return settings.regionSteps === undefined ? [] : [READS_JUDGED, RACES_JUDGED];
+}
+
 async function main(): Promise<number> {
   const options = parseRunOptions(process.argv.slice(2));
   if (options.isHelp) {
@@ -124,11 +131,11 @@ async function main(): Promise<number> {
   const sums: Sums = { virtualMs: 0, ops: 0, agreed: [], requests: new Map(), probes: new Map() };
   let runsWithJobs = 0;
   let runsWithDeltas = 0;
-  let isOfPulls = false;
+  const mustJudge = new Set<string>();
   for await (const { spec, outcome } of runAll(options)) {
     if (outcome.story.settings.buildMs !== undefined) runsWithJobs += 1;
     if (outcome.story.settings.edgePlan?.deltaFaults !== undefined) runsWithDeltas += 1;
-    isOfPulls ||= outcome.story.settings.pullPlan !== undefined;
+    for (const name of judgedIn(outcome.story)) mustJudge.add(name);
     add(sums, outcome);
     if (outcome.findings.length > 0) {
       failed.push(spec.name);
@@ -144,11 +151,11 @@ async function main(): Promise<number> {
   summarise(sums, performance.now() - startedMs);
   const isVacuous = runsWithJobs > 1 && !sums.probes.has(RELEASE_EXAMINED);
   if (isVacuous) console.log("FAILED: no release job has succeeded during the faults, so none was examined");
-  const isUnjudged = isOfPulls && !sums.requests.has(PULLS_JUDGED);
-  if (isUnjudged) console.log("FAILED: no pull was judged");
+  const unjudged = [...mustJudge].filter((name) => !sums.requests.has(name));
+  for (const name of unjudged) console.log(`FAILED: no ${name}`);
   const unseen = runsWithDeltas < SEEDS_OF_DELTAS ? [] : DELTA_COUNTS.filter((name) => !sums.requests.has(name));
   for (const name of unseen) console.log(`FAILED: no ${name}`);
-  return failed.length > 0 || isVacuous || isUnjudged || unseen.length > 0 ? 1 : 0;
+  return failed.length > 0 || isVacuous || unjudged.length > 0 || unseen.length > 0 ? 1 : 0;
 }
 
 try {

@@ -137,6 +137,7 @@ one-name:
     - integration/cli/failing-pulls: a drain names the pulls
   A proxy needs no sticky sessions:
     - integration/accounts/login: an upload goes on through another node
+    - simulation/region/seeds: clients that change node at each request
   If every check fails:
     - e2e/one-name: the nearest region serves when every check
 pipelines:

@@ -19,7 +19,7 @@ import { ProgressReporter } from "./support/runner/progress-reporter.ts";
 import { REQUIREMENTS } from "./support/runner/requirements.ts";
 import { RequirementsReporter } from "./support/runner/requirements-reporter.ts";
 import { sampleNumber } from "./support/runner/sample-number.ts";
-import { isInSuite, isInSuiteOverTls, suiteOf } from "./support/runner/suites.ts";
+import { isInSuite, isInSuiteBalanced, isInSuiteOverTls, suiteOf } from "./support/runner/suites.ts";
 
 /** A phase with a lower order finishes before the next begins. */
 type Phase = { readonly order: number; readonly workers: number };
@@ -39,6 +39,8 @@ type Kind = {
   readonly timeoutMs: number;
   /** Runs files of other kinds again, over TLS with this many threads. */
   readonly tlsThreads?: number;
+  /** Runs the tests of the registry API again, through a load balancer in front of three nodes. */
+  readonly isBalanced?: true;
 };
 
 const KINDS: readonly Kind[] = [
@@ -49,6 +51,7 @@ const KINDS: readonly Kind[] = [
   { name: "contract", include: "test/contract/**/*.test.ts", phase: COMPUTING, timeoutMs: 60_000 },
   { name: "storage", include: "test/storage/**/*.test.ts", phase: COMPUTING, timeoutMs: 60_000 },
   { name: "registry-api", include: "test/registry-api/**/*.test.ts", phase: PROCESSES, timeoutMs: 60_000 },
+  { name: "balanced", include: "test/registry-api/*.test.ts", phase: PROCESSES, timeoutMs: 60_000, isBalanced: true },
   { name: "integration", include: "test/integration/**/*.test.ts", phase: PROCESSES, timeoutMs: 60_000 },
   { name: "tls-main", include: "test/**/*.test.ts", phase: PROCESSES, timeoutMs: 60_000, tlsThreads: 0 },
   { name: "tls-threads", include: "test/**/*.test.ts", phase: PROCESSES, timeoutMs: 60_000, tlsThreads: 2 },
@@ -83,6 +86,18 @@ const ENVIRONMENT = {
   TESTCONTAINERS_RYUK_DISABLED: process.env["TESTCONTAINERS_RYUK_DISABLED"] ?? "true",
 };
 
+type Variant = Pick<Kind, "tlsThreads" | "isBalanced">;
+
+function environmentOf({ tlsThreads, isBalanced }: Variant): Record<string, string> {
+  if (isBalanced === true) return { ...ENVIRONMENT, MERIDIAN_TEST_BALANCED: "1" };
+  return tlsThreads === undefined ? ENVIRONMENT : { ...ENVIRONMENT, MERIDIAN_TEST_TLS_THREADS: `${tlsThreads}` };
+}
+
+function isChosen(file: string, { tlsThreads, isBalanced }: Variant): boolean {
+  if (isBalanced === true) return isInSuiteBalanced(file, SUITE);
+  return tlsThreads === undefined ? isInSuite(file, SUITE) : isInSuiteOverTls(file, SUITE);
+}
+
 export default defineConfig({
   root: ROOT,
   test: {
@@ -90,14 +105,12 @@ export default defineConfig({
     sequence: { sequencer: LongestFirst },
     tags: Object.keys(REQUIREMENTS).map((name) => ({ name })),
     expect: { poll: { timeout: WAIT_MS_MAX } },
-    projects: CHOSEN.map(({ name, include, phase: { order, workers }, timeoutMs, tlsThreads }) => ({
+    projects: CHOSEN.map(({ name, include, phase: { order, workers }, timeoutMs, ...variant }) => ({
       extends: true,
       test: {
         name,
-        env: tlsThreads === undefined ? ENVIRONMENT : { ...ENVIRONMENT, MERIDIAN_TEST_TLS_THREADS: `${tlsThreads}` },
-        include: globSync(include, { cwd: ROOT }).filter((file) =>
-          tlsThreads === undefined ? isInSuite(file, SUITE) : isInSuiteOverTls(file, SUITE),
-        ),
+        env: environmentOf(variant),
+        include: globSync(include, { cwd: ROOT }).filter((file) => isChosen(file, variant)),
         exclude: IS_SOAK ? [] : ["**/*.soak.test.ts"],
         setupFiles: ["test/support/runner/property-seed.ts", "test/support/runner/cpu-time.ts"],
         pool: "forks",

@@ -23,6 +23,8 @@ export type Invariant =
   | "I22 liveness"
   | "I26 determinism"
   | "I27 pull availability"
+  | "I28 regional visibility"
+  | "I29 one winner"
   | "counters agree"
   | "staleness as told"
   | "reports are true"

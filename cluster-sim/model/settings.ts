@@ -12,6 +12,7 @@ import type { AccountStep } from "./account-step.ts";
 import type { AutoStep } from "./auto-plan.ts";
 import type { EdgePlan } from "./edge-plan.ts";
 import type { PullPlan } from "./pull-plan.ts";
+import { BALANCED_REGION, type RegionStep } from "./region-plan.ts";
 import type { UpstreamStep } from "./upstream-plan.ts";
 
 export const SCENARIOS = [
@@ -43,6 +44,7 @@ export const SCENARIOS = [
   "edges",
   "auto",
   "pulls",
+  "region",
   "sessions",
   "lite",
   "performance",
@@ -125,6 +127,8 @@ export type Settings = {
   readonly edgePlan?: EdgePlan;
   /** The same for a run of `pulls/`. */
   readonly pullPlan?: PullPlan;
+  /** The same for a run of `region/`. */
+  readonly regionSteps?: readonly RegionStep[];
   /** Whether the cluster counts as upgraded, so that without a policy blobs move only when they are pulled. */
   readonly isUpgraded?: boolean;
   /** Keys of every node's configuration. With `gc`, garbage must be gone at the end. */
@@ -157,12 +161,13 @@ export type Settings = {
 const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   swarm: ["cut", "cut", "slow", "weather", "stall", "reset", "crash", "exit", "stop", "clock", "lie"],
   calm: [],
-  // These five have their faults among their steps.
+  // These six have their faults among their steps.
   accounts: [],
   upstreams: [],
   edges: [],
   auto: [],
   pulls: [],
+  region: [],
   cuts: ["cut", "slow"],
   weather: ["weather", "stall", "reset", "cut"],
   disks: ["ailment", "ailment", "rot", "crash"],
@@ -306,6 +311,7 @@ export function drawSettings(prng: Prng, scenario: Scenario, safetyMs: number): 
   };
   if (scenario === "promotions") return { ...drawn, ...drawBuilds(prng.branch("builds"), safetyMs) };
   if (scenario === "pulls") return { ...drawn, ...drawRegions(prng.branch("regions"), count) };
+  if (scenario === "region") return { ...drawn, ...drawNeighbours(prng.branch("neighbours")) };
   if (scenario === "garbage") return { ...drawn, ...drawGarbage(prng.branch("garbage"), drawn) };
   if (scenario === "lifecycle") {
     const garbage = drawGarbage(prng.branch("garbage"), drawn);
@@ -334,6 +340,13 @@ function drawRegions(prng: Prng, nodes: number): Partial<Settings> {
   const regions: RegionName[] = ["us-east", "eu-west", "ap-south"];
   while (regions.length < nodes) regions.push(prng.pick<RegionName>([...regions, "sa-east"]));
   return { places: placesIn(regions), auditPeriodMs: ANTI_ENTROPY_PERIOD_MS };
+}
+
+/** Two to four nodes behind the load balancer, and up to two elsewhere. */
+function drawNeighbours(prng: Prng): Partial<Settings> {
+  const neighbours = Array.from({ length: prng.pick([2, 3, 3, 4]) }, () => BALANCED_REGION);
+  const others = prng.pick<readonly RegionName[]>([[], ["us-east"], ["us-east"], ["us-east", "ap-south"]]);
+  return { places: placesIn([...neighbours, ...others]), auditPeriodMs: ANTI_ENTROPY_PERIOD_MS };
 }
 
 /** Short periods, more deletes than pushes, and calm stretches in which all members can confirm them. */

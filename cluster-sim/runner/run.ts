@@ -48,6 +48,7 @@ import type { Place } from "../model/settings.ts";
 import { latencyMsBetween } from "../network/regions.ts";
 import { SimNetwork } from "../network/sim-network.ts";
 import { PullsRun } from "../pulls/pulls-run.ts";
+import { RegionRun } from "../region/region-run.ts";
 import type { RunOutcome, Telling } from "../report/outcome.ts";
 import type { Story } from "../stories/story.ts";
 import { Trace } from "../trace.ts";
@@ -89,6 +90,7 @@ function runOf(story: Story, telling: Telling): Pick<Run, "play" | "mistake"> {
   if (story.settings.autoSteps !== undefined) return new AutoRun(story, telling);
   if (story.settings.edgePlan !== undefined) return new EdgesRun(story, story.settings.edgePlan, telling);
   if (story.settings.pullPlan !== undefined) return new PullsRun(story, story.settings.pullPlan, telling);
+  if (story.settings.regionSteps !== undefined) return new RegionRun(story, story.settings.regionSteps, telling);
   return story.settings.upstreamSteps === undefined ? new Run(story, telling) : new UpstreamsRun(story, telling);
 }
 

@@ -93,6 +93,10 @@ class Shrinking {
       ...this.story,
       settings: { ...settings, autoSteps },
     }));
+    await this.#dropItems(settings.regionSteps ?? [], (regionSteps) => ({
+      ...this.story,
+      settings: { ...settings, regionSteps },
+    }));
     const { edgePlan, pullPlan } = settings;
     if (pullPlan !== undefined) {
       await this.#dropItems(pullPlan.steps, (steps) => ({

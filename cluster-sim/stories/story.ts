@@ -14,6 +14,7 @@ import { planAuto } from "../model/auto-plan.ts";
 import { planEdges } from "../model/edge-plan.ts";
 import { planOperators, planRetries } from "../model/policies.ts";
 import { planPulls } from "../model/pull-plan.ts";
+import { planRegion } from "../model/region-plan.ts";
 import { planBuilds, planJobs } from "../model/release-plan.ts";
 import { drawSettings, type Scenario, type Settings } from "../model/settings.ts";
 import { planUpstreams } from "../model/upstream-plan.ts";
@@ -51,6 +52,10 @@ export function drawStory({ seed, scenario, safetyMs }: Drawing): Story {
   if (scenario === "pulls") {
     const pullPlan = planPulls(prng.branch("pulls"), settings.places, safetyMs);
     return { seed, settings: { ...settings, pullPlan }, faults: [], work: [] };
+  }
+  if (scenario === "region") {
+    const regionSteps = planRegion(prng.branch("region"), settings.places, safetyMs);
+    return { seed, settings: { ...settings, regionSteps }, faults: [], work: [] };
   }
   if (scenario === "upstreams") {
     const upstreamSteps = planUpstreams(prng.branch("upstreams"), nodes, safetyMs);

@@ -25,6 +25,8 @@ import { forwardCall, reachedFor } from "./paths/relay.ts";
 import { canKeepData } from "./placement/keep-promises.ts";
 import type { Placement } from "./placement/placement.ts";
 import type { PullRecorder } from "./pulls/pull-recorder.ts";
+import { awaitWrites } from "./region/await-writes.ts";
+import type { ClaimTable } from "./region/claim-table.ts";
 import { historyCoverage } from "./replication/copy-histories.ts";
 import type { Replicate } from "./replication/replicate.ts";
 import type { ClusterView } from "./status/cluster-view.ts";
@@ -48,6 +50,7 @@ export type PeerServiceDeps = EarlyCopy & {
   readonly directory: PeerDirectory;
   readonly membership: Membership;
   readonly replicate: Replicate;
+  readonly claimTable: Pick<ClaimTable, "claim">;
   readonly departures: Pick<Departures, "answer">;
   readonly pushes: Pick<ActivePushes, "noteFound">;
   readonly placement: Pick<Placement, "keepPromises" | "holdImage">;
@@ -92,6 +95,8 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     replicate: (acks, signal) => replicate.publish(caller, acks, signal),
     pull: (have, signal) => replicate.servePull(have, signal),
     lookup: async (repo, reference) => await metadata.lookup(repo, reference),
+    awaitWrites: async (writes, signal) => await awaitWrites(metadata, writes, signal),
+    claimTags: (claim, signal) => deps.claimTable.claim(caller.node, claim, signal),
     lastValues: async (question) => await lastValues(metadata.reader, question),
     historyCoverage: async () => await historyCoverage(metadata),
     histories: async (question) => await readHistoriesPage(metadata.reader.view, question),

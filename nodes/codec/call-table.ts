@@ -96,6 +96,14 @@ import {
   repositoryPullsToMessage,
 } from "./pulls.ts";
 import {
+  claimFrameFromMessage,
+  claimFrameToMessage,
+  claimFromMessage,
+  claimToMessage,
+  writesFromMessage,
+  writesToMessage,
+} from "./region.ts";
+import {
   forwardAnswerFromMessage,
   forwardAnswerToMessage,
   forwardRequestFromMessage,
@@ -176,6 +184,14 @@ const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = 
   lookup: unary((proto: Proto) => proto.metadata.Lookup, "metadata", {
     request: [imageRequestToMessage, lookupArgsFromMessage],
     response: [(changes) => ({ changes: [...changes] }), ({ changes }) => changes.map(bytes)],
+  }),
+  awaitWrites: unary((proto: Proto) => proto.metadata.AwaitWrites, "metadata", {
+    request: [writesToMessage, (message, signal) => [writesFromMessage(message), signal]],
+    response: [() => ({}), () => undefined],
+  }),
+  claimTags: stream((proto: Proto) => proto.metadata.ClaimTags, {
+    request: [claimToMessage, (message, signal) => [claimFromMessage(message), signal]],
+    response: [claimFrameToMessage, claimFrameFromMessage],
   }),
   lastValues: unary((proto: Proto) => proto.metadata.LastValues, "metadata", {
     request: [lastValuesQueryToMessage, (message, signal) => [lastValuesQueryFromMessage(message), signal]],

@@ -33,6 +33,7 @@ import type { Reference, RepositoryName, Tag } from "../../shared/oci/reference.
 import type { HistoriesPage, HistoriesQuery, HistoryCoverage } from "./histories.ts";
 import type { LastValues, LastValuesQuery } from "./last-values.ts";
 import type { Offer, UploadNumber } from "./offers.ts";
+import type { Claim, ClaimFrame, Writes } from "./region.ts";
 import type { RelayedQuery, UpstreamResult } from "./upstream-questions.ts";
 
 /** `host:port` of a peer listener. */
@@ -459,6 +460,10 @@ export type PeerCalls = {
     signal: AbortSignal,
     lease?: Lease,
   ) => Promise<ImageState>;
+  /** Resolves when the callee serves the caller's writes. Since protocol 7. */
+  readonly awaitWrites: (writes: Writes, signal: AbortSignal) => Promise<void>;
+  /** Claims new immutable tags for as long as the stream is open. Since protocol 7. */
+  readonly claimTags: (claim: Claim, signal: AbortSignal) => AsyncIterable<ClaimFrame>;
   /** Returns when clients last pulled each of at most `DIGESTS_PER_CALL_MAX` names from the callee. Since protocol 3. */
   readonly lastPulls: (
     repo: RepositoryName,

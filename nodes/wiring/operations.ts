@@ -41,6 +41,7 @@ import { AwaitFreshness } from "../registry/consistency/await-freshness.ts";
 import { awaitReplication } from "../registry/consistency/await-replication.ts";
 import { awaitVersion } from "../registry/consistency/await-version.ts";
 import { findNodesAhead } from "../registry/consistency/nodes-ahead.ts";
+import { visibleInRegion } from "../registry/consistency/visible-in-region.ts";
 import { ServeDeltas } from "../registry/deltas/serve-deltas.ts";
 import { acceptEdgeReport } from "../registry/edges/accept-edge-report.ts";
 import { ManageEdges } from "../registry/edges/manage-edges.ts";
@@ -99,7 +100,9 @@ export function createOperations(parts: Parts) {
     residency.expectAllowed(repo);
   };
   const names = { expectAllowed: expectUploadable };
-  const uploads = allowedUploads(pushes.track(storage.uploads), { names, unnamed, quotas });
+  const sessions = allowedUploads(pushes.track(storage.uploads), { names, unnamed, quotas });
+  const uploads = { ...sessions, finish: visibleInRegion(parts.region, sessions.finish) };
+  const mountDeps = { ...storage, policy, residency, gate, pushes, quotas, askPeers, ...parts.earlyCopy };
   const rows = metadata.rowSource();
   const held = new LocalBlobSizes({ rows, lost: blobs.lost });
   const { demand } = parts;
@@ -133,7 +136,7 @@ export function createOperations(parts: Parts) {
     pullBlob,
     serveDeltas: new ServeDeltas({ reader, policy, residency, gate: pullGate, deltaCache: parts.deltaCache, isRescue }),
     pushBlob: bind(pushBlob, { uploads }),
-    mountBlob: bind(mountBlob, { ...storage, policy, residency, gate, pushes, quotas, askPeers, ...parts.earlyCopy }),
+    mountBlob: visibleInRegion(parts.region, bind(mountBlob, mountDeps)),
     uploads,
     /** Enforces `never` rules on requests that this node only forwards. Operations check the policy themselves. */
     residency,
@@ -221,6 +224,7 @@ function clusterOperations(parts: Parts) {
     hubUpstreams: parts.hubUpstreams,
     refusedPulls: new RefusedPulls({ ...members, lists: storage.lists, policy: parts.policy, drain: parts.drain }),
     newNode: parts.newNode,
+    neighbourCatchUp: parts.region.neighbourCatchUp,
     /** `undefined` without mutual TLS. */
     enrollment: parts.enrollment,
     changeMember,
@@ -276,11 +280,11 @@ function imageWrites(parts: Parts) {
   const { refuseDeletes, allowSparse } = parts.config;
   const { metadata } = parts.storage;
   const { auditLog } = parts.accounts;
-  const writeDeps = { ...core, quotas, placement, askPeers, residency: parts.transfers.residency };
+  const writeDeps = { ...core, ...parts.region, quotas, placement, askPeers, residency: parts.transfers.residency };
   const pushManifest = new PushManifest({ ...writeDeps, signatures, probeMiss, members, allowSparse });
   const deleteOrRefuse = refuseDeletes
     ? refuseDelete
-    : bind(deleteManifest, { signatures, policy, metadata, probeMiss, auditLog });
+    : visibleInRegion(parts.region, bind(deleteManifest, { signatures, policy, metadata, probeMiss, auditLog }));
   const undeleteDeps = { ...writeDeps, fetchContent, pushManifest, auditLog };
   return {
     pushManifest,
@@ -291,7 +295,9 @@ function imageWrites(parts: Parts) {
     deleteRepository: refuseDeletes ? refuseDelete : bind(deleteRepository, { ...core, auditLog }),
     deleteManifest: deleteOrRefuse,
     deleteAsSeen: new ConditionalDelete({ ...core, deleteManifest: deleteOrRefuse, reader: metadata.reader }),
-    deleteBlob: refuseDeletes ? refuseDelete : bind(deleteBlob, { ...writeDeps, signatures, auditLog }),
+    deleteBlob: refuseDeletes
+      ? refuseDelete
+      : visibleInRegion(parts.region, bind(deleteBlob, { ...writeDeps, signatures, auditLog })),
   };
 }
 

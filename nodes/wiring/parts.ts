@@ -53,6 +53,7 @@ import { Placement } from "../cluster/placement/placement.ts";
 import { openPolicyView } from "../cluster/policy/current-policy.ts";
 import { withProtocolFloor } from "../cluster/policy/guard-policy.ts";
 import { PullRecorder } from "../cluster/pulls/pull-recorder.ts";
+import { createRegion } from "../cluster/region/region.ts";
 import { CopyHistories } from "../cluster/replication/copy-histories.ts";
 import { FetchContent } from "../cluster/replication/fetch-content.ts";
 import { NewNode } from "../cluster/replication/new-node.ts";
@@ -262,6 +263,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openStorage>>, a
     probeMiss: new ProbeMiss({ ...runtime, metadata, directory }),
     drain: await Drain.open({ ...runtime, ...members, metadata }),
     startCatchUp: new StartCatchUp({ ...runtime, ...members, metadata, newNode }),
+    region: createRegion({ ...runtime, ...members, metadata, policy, newNode, isRescue }),
     pushes: new ActivePushes({ ...runtime, ...members, metadata, unnamed, config }),
   };
 }

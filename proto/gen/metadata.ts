@@ -7,7 +7,11 @@ import type { AuditAnswer as _meridian_v1_AuditAnswer, AuditAnswer__Output as _m
 import type { AuditLaneFrame as _meridian_v1_AuditLaneFrame, AuditLaneFrame__Output as _meridian_v1_AuditLaneFrame__Output } from './meridian/v1/AuditLaneFrame.ts';
 import type { AuditLaneRequest as _meridian_v1_AuditLaneRequest, AuditLaneRequest__Output as _meridian_v1_AuditLaneRequest__Output } from './meridian/v1/AuditLaneRequest.ts';
 import type { AuditRequest as _meridian_v1_AuditRequest, AuditRequest__Output as _meridian_v1_AuditRequest__Output } from './meridian/v1/AuditRequest.ts';
+import type { AwaitWritesAnswer as _meridian_v1_AwaitWritesAnswer, AwaitWritesAnswer__Output as _meridian_v1_AwaitWritesAnswer__Output } from './meridian/v1/AwaitWritesAnswer.ts';
+import type { AwaitWritesRequest as _meridian_v1_AwaitWritesRequest, AwaitWritesRequest__Output as _meridian_v1_AwaitWritesRequest__Output } from './meridian/v1/AwaitWritesRequest.ts';
 import type { Chain as _meridian_v1_Chain, Chain__Output as _meridian_v1_Chain__Output } from './meridian/v1/Chain.ts';
+import type { ClaimFrame as _meridian_v1_ClaimFrame, ClaimFrame__Output as _meridian_v1_ClaimFrame__Output } from './meridian/v1/ClaimFrame.ts';
+import type { ClaimRequest as _meridian_v1_ClaimRequest, ClaimRequest__Output as _meridian_v1_ClaimRequest__Output } from './meridian/v1/ClaimRequest.ts';
 import type { Credit as _meridian_v1_Credit, Credit__Output as _meridian_v1_Credit__Output } from './meridian/v1/Credit.ts';
 import type { DemandRequest as _meridian_v1_DemandRequest, DemandRequest__Output as _meridian_v1_DemandRequest__Output } from './meridian/v1/DemandRequest.ts';
 import type { DemandResponse as _meridian_v1_DemandResponse, DemandResponse__Output as _meridian_v1_DemandResponse__Output } from './meridian/v1/DemandResponse.ts';
@@ -59,7 +63,11 @@ export interface ProtoGrpcType {
       AuditLaneFrame: MessageTypeDefinition<_meridian_v1_AuditLaneFrame, _meridian_v1_AuditLaneFrame__Output>
       AuditLaneRequest: MessageTypeDefinition<_meridian_v1_AuditLaneRequest, _meridian_v1_AuditLaneRequest__Output>
       AuditRequest: MessageTypeDefinition<_meridian_v1_AuditRequest, _meridian_v1_AuditRequest__Output>
+      AwaitWritesAnswer: MessageTypeDefinition<_meridian_v1_AwaitWritesAnswer, _meridian_v1_AwaitWritesAnswer__Output>
+      AwaitWritesRequest: MessageTypeDefinition<_meridian_v1_AwaitWritesRequest, _meridian_v1_AwaitWritesRequest__Output>
       Chain: MessageTypeDefinition<_meridian_v1_Chain, _meridian_v1_Chain__Output>
+      ClaimFrame: MessageTypeDefinition<_meridian_v1_ClaimFrame, _meridian_v1_ClaimFrame__Output>
+      ClaimRequest: MessageTypeDefinition<_meridian_v1_ClaimRequest, _meridian_v1_ClaimRequest__Output>
       Credit: MessageTypeDefinition<_meridian_v1_Credit, _meridian_v1_Credit__Output>
       DemandRequest: MessageTypeDefinition<_meridian_v1_DemandRequest, _meridian_v1_DemandRequest__Output>
       DemandResponse: MessageTypeDefinition<_meridian_v1_DemandResponse, _meridian_v1_DemandResponse__Output>

@@ -7,6 +7,8 @@ import type { AuditAnswer as _meridian_v1_AuditAnswer, AuditAnswer__Output as _m
 import type { AuditLaneFrame as _meridian_v1_AuditLaneFrame, AuditLaneFrame__Output as _meridian_v1_AuditLaneFrame__Output } from './meridian/v1/AuditLaneFrame.ts';
 import type { AuditLaneRequest as _meridian_v1_AuditLaneRequest, AuditLaneRequest__Output as _meridian_v1_AuditLaneRequest__Output } from './meridian/v1/AuditLaneRequest.ts';
 import type { AuditRequest as _meridian_v1_AuditRequest, AuditRequest__Output as _meridian_v1_AuditRequest__Output } from './meridian/v1/AuditRequest.ts';
+import type { AwaitWritesAnswer as _meridian_v1_AwaitWritesAnswer, AwaitWritesAnswer__Output as _meridian_v1_AwaitWritesAnswer__Output } from './meridian/v1/AwaitWritesAnswer.ts';
+import type { AwaitWritesRequest as _meridian_v1_AwaitWritesRequest, AwaitWritesRequest__Output as _meridian_v1_AwaitWritesRequest__Output } from './meridian/v1/AwaitWritesRequest.ts';
 import type { BandwidthRequest as _meridian_v1_BandwidthRequest, BandwidthRequest__Output as _meridian_v1_BandwidthRequest__Output } from './meridian/v1/BandwidthRequest.ts';
 import type { BandwidthSlot as _meridian_v1_BandwidthSlot, BandwidthSlot__Output as _meridian_v1_BandwidthSlot__Output } from './meridian/v1/BandwidthSlot.ts';
 import type { BatchItem as _meridian_v1_BatchItem, BatchItem__Output as _meridian_v1_BatchItem__Output } from './meridian/v1/BatchItem.ts';
@@ -16,6 +18,8 @@ import type { BlobsClient as _meridian_v1_BlobsClient, BlobsDefinition as _merid
 import type { BrokenLink as _meridian_v1_BrokenLink, BrokenLink__Output as _meridian_v1_BrokenLink__Output } from './meridian/v1/BrokenLink.ts';
 import type { Chain as _meridian_v1_Chain, Chain__Output as _meridian_v1_Chain__Output } from './meridian/v1/Chain.ts';
 import type { Chunk as _meridian_v1_Chunk, Chunk__Output as _meridian_v1_Chunk__Output } from './meridian/v1/Chunk.ts';
+import type { ClaimFrame as _meridian_v1_ClaimFrame, ClaimFrame__Output as _meridian_v1_ClaimFrame__Output } from './meridian/v1/ClaimFrame.ts';
+import type { ClaimRequest as _meridian_v1_ClaimRequest, ClaimRequest__Output as _meridian_v1_ClaimRequest__Output } from './meridian/v1/ClaimRequest.ts';
 import type { CollectAnswer as _meridian_v1_CollectAnswer, CollectAnswer__Output as _meridian_v1_CollectAnswer__Output } from './meridian/v1/CollectAnswer.ts';
 import type { CollectRequest as _meridian_v1_CollectRequest, CollectRequest__Output as _meridian_v1_CollectRequest__Output } from './meridian/v1/CollectRequest.ts';
 import type { CompareAnswer as _meridian_v1_CompareAnswer, CompareAnswer__Output as _meridian_v1_CompareAnswer__Output } from './meridian/v1/CompareAnswer.ts';
@@ -119,6 +123,8 @@ export interface ProtoGrpcType {
       AuditLaneFrame: MessageTypeDefinition<_meridian_v1_AuditLaneFrame, _meridian_v1_AuditLaneFrame__Output>
       AuditLaneRequest: MessageTypeDefinition<_meridian_v1_AuditLaneRequest, _meridian_v1_AuditLaneRequest__Output>
       AuditRequest: MessageTypeDefinition<_meridian_v1_AuditRequest, _meridian_v1_AuditRequest__Output>
+      AwaitWritesAnswer: MessageTypeDefinition<_meridian_v1_AwaitWritesAnswer, _meridian_v1_AwaitWritesAnswer__Output>
+      AwaitWritesRequest: MessageTypeDefinition<_meridian_v1_AwaitWritesRequest, _meridian_v1_AwaitWritesRequest__Output>
       BandwidthRequest: MessageTypeDefinition<_meridian_v1_BandwidthRequest, _meridian_v1_BandwidthRequest__Output>
       BandwidthSlot: MessageTypeDefinition<_meridian_v1_BandwidthSlot, _meridian_v1_BandwidthSlot__Output>
       BatchItem: MessageTypeDefinition<_meridian_v1_BatchItem, _meridian_v1_BatchItem__Output>
@@ -128,6 +134,8 @@ export interface ProtoGrpcType {
       BrokenLink: MessageTypeDefinition<_meridian_v1_BrokenLink, _meridian_v1_BrokenLink__Output>
       Chain: MessageTypeDefinition<_meridian_v1_Chain, _meridian_v1_Chain__Output>
       Chunk: MessageTypeDefinition<_meridian_v1_Chunk, _meridian_v1_Chunk__Output>
+      ClaimFrame: MessageTypeDefinition<_meridian_v1_ClaimFrame, _meridian_v1_ClaimFrame__Output>
+      ClaimRequest: MessageTypeDefinition<_meridian_v1_ClaimRequest, _meridian_v1_ClaimRequest__Output>
       CollectAnswer: MessageTypeDefinition<_meridian_v1_CollectAnswer, _meridian_v1_CollectAnswer__Output>
       CollectRequest: MessageTypeDefinition<_meridian_v1_CollectRequest, _meridian_v1_CollectRequest__Output>
       CompareAnswer: MessageTypeDefinition<_meridian_v1_CompareAnswer, _meridian_v1_CompareAnswer__Output>

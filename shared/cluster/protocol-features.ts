@@ -83,6 +83,9 @@ export const FIRST_PROTOCOL_WITH = {
   keyExclusions: 6,
   /** Answers the action `usage` of `collect`. */
   usage: 6,
+
+  awaitWrites: 7,
+  claimTags: 7,
 } as const;
 
 invariant(Math.max(...Object.values(FIRST_PROTOCOL_WITH)) <= PROTOCOL_VERSION_MAX, "this node has every feature");

@@ -42,6 +42,14 @@ export const REPLICATION_METRICS = {
     ["source"],
   ),
   meridian_replication_streams: gauge("Open replication streams: publishing or subscribing.", ["direction"]),
+  meridian_neighbour_waits_total: counter(
+    "Writes, by what a node of the same region answered: confirmed; failed (no answer within a second); skipped (it is behind).",
+    ["peer", "result"],
+  ),
+  meridian_tag_claims_total: counter(
+    "Claims of new immutable tags: granted; exists (another write has won); unanswered (the write went on without a claim).",
+    ["result"],
+  ),
   meridian_conflicts_total: counter("Conflicts: times that a tag got one more concurrent value."),
   meridian_audits_total: counter(
     "Comparisons of all metadata with a peer: equal, different (most often because of replication lag) or failed.",

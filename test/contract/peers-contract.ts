@@ -169,6 +169,30 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
       expect(asked).toEqual([options, undefined, 5, 6, US.region, [US.node], "plan"]);
     });
 
+    test("carries writes to confirm, and claims with each kind of frame", async () => {
+      const writes = { head: { origin: EU_ORIGIN, seq: 2 ** 40 }, manifests: [{ repo: REPO, digest: LAYER }] };
+      const claim = { repo: REPO, tags: [{ tag: parseTag("v1"), digest: LAYER }] };
+      const frames = [
+        { kind: "waiting" },
+        { kind: "exists", changes: [Uint8Array.of(0, 255)] },
+        { kind: "granted" },
+      ] as const;
+      const asked: unknown[] = [];
+      const link = await linkTo({
+        awaitWrites: async (request) => void asked.push(request),
+        async *claimTags(request) {
+          asked.push(request);
+          yield* frames;
+        },
+      });
+
+      await pair.run(async () => {
+        await link.awaitWrites(writes, NEVER);
+        expect(await Array.fromAsync(link.claimTags(claim, NEVER))).toEqual(frames);
+      });
+      expect(asked).toEqual([writes, claim]);
+    });
+
     test("carries questions for an upstream, and each kind of answer", async () => {
       const [target, tag] = [{ repo: REPO, url: "https://upstream.test/hub" }, parseTag("v1")];
       const exchanges: readonly (readonly [UpstreamQuery, UpstreamResult])[] = [

@@ -3,7 +3,7 @@ import { describe, expect } from "vitest";
 import { field, RawConnection, requestHead } from "../support/clients/raw-http.ts";
 import { headersOf, refusalOf } from "../support/clients/registry-client.ts";
 import { digestOf, image, layer, noise } from "../support/fixtures/oci-fixtures.ts";
-import { test } from "./one-node.ts";
+import { test } from "./registry.ts";
 
 const ABSENT_DIGEST = digestOf("nobody pushed this");
 const BLOB = noise(2048, "the blob of every range");
@@ -11,7 +11,7 @@ const MIB = 1024 * 1024;
 
 describe("an existing blob", () => {
   test("comes with its digest, its length and its ETag, and as bytes that no browser runs (distribution-spec end-2)", async ({
-    client,
+    node: { client },
     repo,
   }) => {
     const digest = await client.pushBlob(repo, BLOB);

@@ -1,13 +1,12 @@
 import { expect, test as plainTest } from "vitest";
 import { headersOf, jsonOf, nextPageOf, refusalOf } from "../support/clients/registry-client.ts";
 import { EMPTY, image } from "../support/fixtures/oci-fixtures.ts";
-import { startTestNode } from "../support/test-node.ts";
-import { test } from "./one-node.ts";
+import { startRegistry, test } from "./registry.ts";
 
 plainTest("the catalog of an empty registry is an empty list", async () => {
-  await using node = await startTestNode();
+  await using registry = await startRegistry();
 
-  const reply = await node.client.get("/v2/_catalog");
+  const reply = await registry.client.get("/v2/_catalog");
 
   expect(reply.status).toBe(200);
   expect(reply.headers["content-type"]).toBe("application/json");
@@ -15,8 +14,8 @@ plainTest("the catalog of an empty registry is an empty list", async () => {
 });
 
 plainTest("the catalog lists repositories in byte order, in pages that link to the next", async () => {
-  await using node = await startTestNode();
-  const { client } = node;
+  await using registry = await startRegistry();
+  const { client } = registry;
   for (const repo of ["b/image", "a", "b", "b-2", "z.y"]) await client.pushManifest(repo, "v1", image({}), [EMPTY]);
 
   const whole = await client.get("/v2/_catalog");
@@ -34,8 +33,8 @@ plainTest("the catalog lists repositories in byte order, in pages that link to t
 });
 
 plainTest("a repository is in the catalog while it has a manifest, tagged or not", async () => {
-  await using node = await startTestNode();
-  const { client } = node;
+  await using registry = await startRegistry();
+  const { client } = registry;
   await client.pushBlob("only/blobs", EMPTY.bytes);
   await client.pushManifest("with/manifest", image({}).digest, image({}), [EMPTY]);
 

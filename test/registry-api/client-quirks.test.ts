@@ -4,7 +4,7 @@ import { field, RawConnection, requestHead } from "../support/clients/raw-http.t
 import { locationOf } from "../support/clients/registry-client.ts";
 import { EMPTY, image, noise } from "../support/fixtures/oci-fixtures.ts";
 import { TestNode } from "../support/test-node.ts";
-import { test } from "./one-node.ts";
+import { test } from "./registry.ts";
 
 test("podman gets each of 1,024 ranges, although their header exceeds 16 KiB", async ({ client, repo }) => {
   const bytes = noise(200_000, "chunked");
@@ -89,7 +89,7 @@ test.for([
   expect((await connection.reply()).status).toBe(status);
 });
 
-test("lists say how stale they may be, and warn when a member has not been heard", async ({ client, repo }) => {
+test("lists say how stale they may be, and warn when a member has not been heard", async ({ alone: client, repo }) => {
   const {
     registries: [registry = 0],
     peers: [peer = 0, silent = 0],

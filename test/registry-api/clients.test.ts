@@ -20,7 +20,7 @@ import {
   image,
   layer,
 } from "../support/fixtures/oci-fixtures.ts";
-import { test } from "./one-node.ts";
+import { test } from "./registry.ts";
 
 const LAYER = layer("a layer of every client", 5_000);
 const CONFIG = config("a config of every client");

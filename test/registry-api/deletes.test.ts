@@ -1,7 +1,7 @@
 import { describe, expect } from "vitest";
 import { jsonOf, refusalOf, tally } from "../support/clients/registry-client.ts";
 import { digestOf, EMPTY, image, index, layer, noise } from "../support/fixtures/oci-fixtures.ts";
-import { test } from "./one-node.ts";
+import { test } from "./registry.ts";
 
 const ABSENT_DIGEST = digestOf("nobody pushed this");
 const MANIFEST_UNKNOWN = { status: 404, codes: ["MANIFEST_UNKNOWN"] };
@@ -213,7 +213,7 @@ describe("deleting a blob", () => {
     expect((await client.getBlob(repo, long)).body).toEqual(bytes);
   });
 
-  test("succeeds for one of several concurrent requests", async ({ client, repo }) => {
+  test("succeeds for one of several concurrent requests to a node", async ({ node: { client }, repo }) => {
     const digest = await client.pushBlob(repo, noise(200, "deleted by many"));
 
     const replies = await Promise.all(

@@ -2,14 +2,14 @@
 import { describe, expect } from "vitest";
 import { RawConnection, requestHead } from "../support/clients/raw-http.ts";
 import { digestOf, noise } from "../support/fixtures/oci-fixtures.ts";
-import { test } from "./one-node.ts";
+import { test } from "./registry.ts";
 
 const MIB = 1024 * 1024;
 const LAYER = noise(16 * MIB, "a layer");
 const CLIENTS = 8;
 
 describe("a layer", () => {
-  test("is sent in order among pipelined requests", async ({ client, repo }) => {
+  test("is sent in order among pipelined requests", async ({ node: { client }, repo }) => {
     const path = `/v2/${repo}/blobs/${await client.pushBlob(repo, LAYER)}`;
     using connection = await RawConnection.open(client.port);
 
@@ -60,7 +60,8 @@ describe("a layer", () => {
     expect(received).toEqual(layers.map(({ digest }) => digest));
   });
 
-  test("is sent to the end when the node stops in the meantime", async ({ node, client, repo }) => {
+  test("is sent to the end when the node stops in the meantime", async ({ node, repo }) => {
+    const { client } = node;
     const path = `/v2/${repo}/blobs/${await client.pushBlob(repo, LAYER)}`;
     using connection = await RawConnection.open(client.port);
     await connection.write(requestHead("GET", path));

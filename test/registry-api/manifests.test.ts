@@ -32,7 +32,7 @@ import {
   layer,
   manifest,
 } from "../support/fixtures/oci-fixtures.ts";
-import { test } from "./one-node.ts";
+import { test } from "./registry.ts";
 
 const ABSENT_DIGEST = digestOf("nobody pushed this");
 
@@ -550,7 +550,7 @@ describe("a conditional push of a tag", () => {
     expect([created.status, again.status]).toEqual([201, 412]);
   });
 
-  test("has one winner among concurrent clients", async ({ client, repo }) => {
+  test("has one winner among concurrent clients of a node", async ({ node: { client }, repo }) => {
     await client.pushManifest(repo, "latest", first, [EMPTY]);
     const rivals = Array.from({ length: 8 }, (_, at) => image({ fields: { annotations: { rival: String(at) } } }));
 

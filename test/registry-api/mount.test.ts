@@ -1,7 +1,7 @@
 import { describe, expect } from "vitest";
 import { headersOf, locationOf } from "../support/clients/registry-client.ts";
 import { digestOf, image, layer, noise } from "../support/fixtures/oci-fixtures.ts";
-import { test } from "./one-node.ts";
+import { test } from "./registry.ts";
 
 const BYTES = noise(700, "a base layer");
 const ABSENT_DIGEST = digestOf("nobody pushed this");

@@ -3,7 +3,7 @@ import { field, RawConnection, requestHead } from "../support/clients/raw-http.t
 import { jsonOf, refusalOf } from "../support/clients/registry-client.ts";
 import { cpuMs } from "../support/cpu-time.ts";
 import { EMPTY, image } from "../support/fixtures/oci-fixtures.ts";
-import { test } from "./one-node.ts";
+import { test } from "./registry.ts";
 
 const TRIES_MAX = 200;
 /** Processor time of the client and the node, which share this thread. */

@@ -1,7 +1,7 @@
 import { describe, expect } from "vitest";
 
 import { errorsOf, headersOf, jsonOf, refusalOf } from "../support/clients/registry-client.ts";
-import { test } from "./one-node.ts";
+import { test } from "./registry.ts";
 
 const ABSENT_DIGEST = `sha256:${"0".repeat(64)}`;
 
@@ -78,7 +78,7 @@ describe("every response below /v2/", () => {
     });
   });
 
-  test("names the node and the region that sent it", async ({ client }) => {
+  test("names the node and the region that sent it", async ({ node: { client } }) => {
     const reply = await client.get("/v2/");
 
     expect(headersOf(reply, "meridian-node", "meridian-region")).toEqual({

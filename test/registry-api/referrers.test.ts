@@ -22,7 +22,7 @@ import {
   image,
   index,
 } from "../support/fixtures/oci-fixtures.ts";
-import { test } from "./one-node.ts";
+import { test } from "./registry.ts";
 
 const ZERO_DIGEST = `sha256:${"0".repeat(64)}`;
 const SUBJECT = image({ fields: { annotations: { role: "subject" } } });
@@ -251,7 +251,10 @@ describe("a filter on referrers", () => {
 });
 
 describe("a long list of referrers", () => {
-  test("is split into pages small enough for clients, and nothing is lost between them", async ({ client, repo }) => {
+  test("is split into pages small enough for clients, and nothing is lost between them", async ({
+    alone: client,
+    repo,
+  }) => {
     const note = "n".repeat(900_000);
     const referrers = Array.from({ length: 10 }, (_, at) => artifact(SUBJECT, SBOM, { note: `${note}${at}` }));
     await client.pushBlob(repo, EMPTY.bytes);
@@ -274,7 +277,7 @@ describe("a long list of referrers", () => {
   });
 
   test("is one page while it fits, because some clients read only the first (distribution-spec end-12a)", async ({
-    client,
+    alone: client,
     repo,
   }) => {
     const referrers = Array.from({ length: PAGE_ENTRIES_MAX + 1 }, (_, at) =>

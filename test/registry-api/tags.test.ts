@@ -3,7 +3,7 @@ import { describe, expect } from "vitest";
 import { PAGE_ENTRIES_MAX } from "../../shared/limits.ts";
 import { isRecord, jsonOf, nextPageOf, type RegistryClient, refusalOf } from "../support/clients/registry-client.ts";
 import { EMPTY, image } from "../support/fixtures/oci-fixtures.ts";
-import { test } from "./one-node.ts";
+import { test } from "./registry.ts";
 
 async function pushTags(client: RegistryClient, repo: string, tags: readonly string[]): Promise<void> {
   const pushed = image({});
@@ -30,7 +30,7 @@ async function pagesOf(client: RegistryClient, path: string): Promise<readonly u
 
 describe("a read of a tag", () => {
   test("reports how stale its answer may be, unlike a read by digest, which is never stale", async ({
-    client,
+    alone: client,
     repo,
   }) => {
     await pushTags(client, repo, ["v1"]);
@@ -139,7 +139,7 @@ describe("a page of tags", () => {
     },
   );
 
-  test("is limited to the largest allowed size, with a link to the next", async ({ client, repo }) => {
+  test("is limited to the largest allowed size, with a link to the next", async ({ alone: client, repo }) => {
     const tags = Array.from({ length: PAGE_ENTRIES_MAX + 1 }, (_, at) => `t${String(at).padStart(5, "0")}`);
     await pushTags(client, repo, tags);
 

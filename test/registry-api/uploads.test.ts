@@ -11,7 +11,7 @@ import {
   withParameter,
 } from "../support/clients/registry-client.ts";
 import { digestOf, noise } from "../support/fixtures/oci-fixtures.ts";
-import { test } from "./one-node.ts";
+import { test } from "./registry.ts";
 
 const CHUNKS = [noise(1024, "first"), noise(1024, "second"), noise(1019, "third")] as const;
 const WHOLE = Buffer.concat(CHUNKS);
@@ -263,7 +263,7 @@ describe("a blob in chunks", () => {
     async (method, { client, node, repo }) => {
       const [first, second] = [CHUNKS[0], noise(1_000_000, "cut off")];
       const whole = Buffer.concat([first, second]);
-      const location = locationOf(await client.sendChunk(await client.startUpload(repo), 0, first));
+      const location = locationOf(await client.sendChunk(await node.client.startUpload(repo), 0, first));
       const target = method === "PUT" ? withParameter(location, "digest", digestOf(whole)) : location;
       const storedBefore = await node.storedBytes();
 

@@ -21,13 +21,15 @@ import { RegistryClient } from "./clients/registry-client.ts";
 import { eventually } from "./eventually.ts";
 import { configureTls, registerTlsPort } from "./transport.ts";
 
-const HOST = "127.0.0.1";
+export const HOST = "127.0.0.1";
 
 type Ports = { readonly registry: number; readonly peer: number };
 
 type Place = {
   readonly cluster: string;
   readonly region: string;
+  /** By default, `REGION-1`. */
+  readonly node?: string;
   readonly ports: Ports;
   /** Peer listeners of all members, its own among them. */
   readonly join: readonly string[];
@@ -150,7 +152,7 @@ export class TestNode {
 }
 
 /** Reports whether the node has reached all `others`: only then can it ask them for what it lacks. */
-async function hasReached(node: TestNode, others: number): Promise<boolean> {
+export async function hasReached(node: TestNode, others: number): Promise<boolean> {
   const { body } = await node.client.get("/api/v1/cluster");
   const { members }: { readonly members: readonly { readonly self: boolean; readonly reachability: string }[] } =
     JSON.parse(body.toString());
@@ -185,6 +187,7 @@ export async function startTestCluster(
 async function configFor({
   cluster,
   region,
+  node = `${region}-1`,
   ports,
   join,
   advertised,
@@ -195,7 +198,7 @@ async function configFor({
   const data = await mkdtemp(path.join(tmpdir(), `meridian-${region}-`));
   const parsed = parseNodeConfig({
     cluster,
-    node: `${region}-1`,
+    node,
     region,
     data,
     ...(await configureTls(data)),
@@ -244,7 +247,7 @@ async function sizeOf(file: string): Promise<number> {
  * Returns two ports on which nobody listens. The node must know its own addresses before it listens, and keep them over
  * a restart, so they come from a range that the system does not use for outgoing connections.
  */
-async function freePorts(): Promise<Ports> {
+export async function freePorts(): Promise<Ports> {
   const { registries, peers } = await anyPorts(1);
   return { registry: registries[0] ?? 0, peer: peers[0] ?? 0 };
 }

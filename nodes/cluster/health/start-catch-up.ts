@@ -8,6 +8,8 @@
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import type { PeerLink } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -69,13 +71,22 @@ export class StartCatchUp {
     return behind.isSubsetOf(this.#synced);
   }
 
-  readonly #fetchVersionVector: FetchVector = async (link, deadline, node) => {
-    const { metadata, membership } = this.#deps;
-    if (this.#synced.has(node)) return metadata.versionVector();
-    // An older release sends the full report, with `lag` instead of `reachesCaller`.
-    const { held, lag, reachesCaller } = await link.report(deadline, "brief");
-    if (reachesCaller ?? lag.find(({ source }) => source === metadata.self.node)?.isReachable === true) return held;
-    membership.driver.introduceTo(node);
-    throw new PeerError("unreachable", "the member does not reach this node yet");
-  };
+  readonly #fetchVersionVector: FetchVector = async (link, deadline, node) =>
+    this.#synced.has(node)
+      ? this.#deps.metadata.versionVector()
+      : await vectorOnceReached(this.#deps, link, deadline, node);
+}
+
+/** Fetches a member's version vector. @throws {PeerError} `unreachable` while the member does not reach this node. */
+export async function vectorOnceReached(
+  { metadata, membership }: Pick<StartCatchUpDeps, "metadata" | "membership">,
+  link: PeerLink,
+  deadline: AbortSignal,
+  node: NodeId,
+): Promise<VersionVector> {
+  // An older release sends the full report, with `lag` instead of `reachesCaller`.
+  const { held, lag, reachesCaller } = await link.report(deadline, "brief");
+  if (reachesCaller ?? lag.find(({ source }) => source === metadata.self.node)?.isReachable === true) return held;
+  membership.driver.introduceTo(node);
+  throw new PeerError("unreachable", "the member does not reach this node yet");
 }

@@ -13,7 +13,7 @@ import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { unlessAborted, withTimeout } from "../runtime/deadline.ts";
-import { Notifier } from "../runtime/notifier.ts";
+import { untilCommitted } from "../runtime/until-committed.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import { canKeepData } from "./keep-promises.ts";
 import { markPlatform } from "./mark-platform.ts";
@@ -83,16 +83,9 @@ export class HoldImage {
   async #awaitManifest(request: HoldRequest, signal: AbortSignal): Promise<void> {
     const { metadata } = this.#deps;
     const dots = request.token === undefined ? [] : parseCausalToken(request.token);
-    const committed = new Notifier();
-    const stopListening = metadata.onCommitted(() => committed.notify());
-    try {
-      while (!isSeen(dots, metadata.versionVector()) || !(await this.#hasManifest(request))) {
-        await committed.next(signal);
-        signal.throwIfAborted();
-      }
-    } finally {
-      stopListening();
-    }
+    const hasArrived = async (): Promise<boolean> =>
+      isSeen(dots, metadata.versionVector()) && (await this.#hasManifest(request));
+    if (!(await untilCommitted(metadata, hasArrived, signal))) signal.throwIfAborted();
   }
 
   /** For a push (`isUrgent`), also requires all parts: its causal token does not cover children pushed earlier. */

@@ -18,6 +18,7 @@ export function guardStandalone(service: PeerService, newNode: NewNode): PeerSer
       replicate: (acks, signal) => afterCatchUp(() => calls.replicate(acks, signal), signal),
       pull: (have, signal) => afterCatchUp(() => calls.pull(have, signal), signal),
       auditLane: (lane, known, signal) => afterCatchUp(() => calls.auditLane(lane, known, signal), signal),
+      claimTags: (claim, signal) => afterCatchUp(() => calls.claimTags(claim, signal), signal),
       lookup: async (repo, reference, signal) => {
         await newNode.awaitSharing(caller.node, signal);
         return await calls.lookup(repo, reference, signal);

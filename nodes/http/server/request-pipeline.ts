@@ -3,8 +3,8 @@
  *
  *   onRequest    wait for earlier requests of the connection, validate, route, authenticate, authorize, try the cache
  *   parsing      read a JSON body; fastify validates it and the query against the route's schemas
- *   handler      drain an unused body first, so that a malformed request has no effect; on a new node, wait for the
- *                initial catch-up; forward the request if it targets another node or needs fresher data than this
+ *   handler      drain an unused body first, so that a malformed request has no effect; after a start, wait for the
+ *                catch-up; forward the request if it targets another node or needs fresher data than this
  *                node has; otherwise call the route's handler
  *
  * For a `/v2` request, every step that waits runs under its `RequestDeadline`.
@@ -253,8 +253,12 @@ export class RequestPipeline {
     let call: Call = { ...admitted, query: request.query, json: request.body };
     const discardsBody = route.readsBody !== true && call.body.isUnread;
     if (discardsBody) await call.body.skip();
-    const hasWaited = deps.operations.newNode.isNew && needsCatchUp(route);
-    if (hasWaited) await deps.operations.newNode.awaitCatchUp(call.signal);
+    const { newNode, neighbourCatchUp } = deps.operations;
+    const hasWaited = (newNode.isNew || !neighbourCatchUp.isDone) && needsCatchUp(route);
+    if (hasWaited) {
+      await newNode.awaitCatchUp(call.signal);
+      await neighbourCatchUp.wait(call.signal);
+    }
     if (route.image !== undefined) {
       const image = await resolveImage(route.image(call) ?? "", call, deps);
       authorize(call.caller, route.access, image.repo);

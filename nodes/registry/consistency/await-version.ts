@@ -3,7 +3,7 @@ import { isSeen, parseCausalToken } from "../../../shared/crdt/causal-token.ts";
 import { VERSION_RETRY_AFTER_SECONDS, VERSION_WAIT_MS_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { withTimeout } from "../../cluster/runtime/deadline.ts";
-import { Notifier } from "../../cluster/runtime/notifier.ts";
+import { untilCommitted } from "../../cluster/runtime/until-committed.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { isReadStale, type ReadTarget } from "./read-behind.ts";
@@ -34,21 +34,8 @@ export async function awaitVersion(
     !(await isReadStale(metadata, read, isRelevant));
   if (await isVisible()) return;
 
-  const notifier = new Notifier();
-  const stopListening = metadata.onCommitted(() => notifier.notify());
-  try {
-    const wait = async (deadline: AbortSignal): Promise<boolean> => {
-      while (!deadline.aborted) {
-        // The write may have arrived between the first check and registering the listener.
-        if (await isVisible()) return true;
-        await notifier.next(deadline);
-      }
-      return false;
-    };
-    if (await withTimeout(timers, versionWaitMsMax, wait, signal)) return;
-  } finally {
-    stopListening();
-  }
+  const wait = async (deadline: AbortSignal): Promise<boolean> => await untilCommitted(metadata, isVisible, deadline);
+  if (await withTimeout(timers, versionWaitMsMax, wait, signal)) return;
   throw new RegistryError("UNAVAILABLE", undefined, {
     message: "this node does not have the version in Meridian-Min-Version yet",
     retryAfterSeconds: VERSION_RETRY_AFTER_SECONDS,

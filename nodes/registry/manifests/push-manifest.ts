@@ -24,6 +24,8 @@ import {
 } from "../../cluster/membership/outdated-members.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
 import type { CommittedPush } from "../../cluster/placement/write-concern.ts";
+import type { ClaimTags } from "../../cluster/region/claim-tags.ts";
+import type { NeighbourAcks } from "../../cluster/region/neighbour-acks.ts";
 import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import type { RequestDeadline } from "../../cluster/runtime/request-deadline.ts";
 import { inheritScanResult } from "../../cluster/scanning/shared-results.ts";
@@ -82,6 +84,8 @@ export type PushManifestDeps = LocatePartsDeps & {
   readonly placement: Pick<Placement, "awaitWriteConcern">;
   readonly residency: Pick<Residency, "expectAllowed">;
   readonly probeMiss: Pick<ProbeMiss, "manifest">;
+  readonly claimTags: Pick<ClaimTags, "around">;
+  readonly neighbourAcks: Pick<NeighbourAcks, "wait">;
   readonly members: MemberSources;
 };
 
@@ -102,10 +106,14 @@ export class PushManifest {
     return await this.runQueued(async (commit) => await commit(request), signal);
   }
 
-  /** Like `run`, but releases the queue slot and the manifest's bytes before it waits for the write concern. */
+  /** Like `run`, but releases the queue slot and the manifest's bytes before it waits for other nodes. */
   async runQueued(push: QueuedPush, signal: AbortSignal, deadline?: RequestDeadline): Promise<PushedManifest> {
     const committed = await push(async (request) => await this.commit(request, signal));
-    return { ...committed, degraded: await this.#deps.placement.awaitWriteConcern(committed, signal, deadline) };
+    const { placement, neighbourAcks } = this.#deps;
+    const visible = neighbourAcks.wait([{ repo: committed.repo, digest: committed.digest }]);
+    const degraded = await placement.awaitWriteConcern(committed, signal, deadline);
+    await (deadline?.waitFor(visible) ?? visible);
+    return { ...committed, degraded };
   }
 
   /**
@@ -140,7 +148,9 @@ export class PushManifest {
       { kind: "manifest", repo, digest } as const,
       ...tags.map((tag) => ({ kind: "tag", repo, tag }) as const),
     ];
-    const { token, result: absent } = await this.#deps.metadata.transact(actor, push, written);
+    const claim = { repo, tags: tags.map((tag) => ({ tag, digest })) };
+    const transact = async () => await this.#deps.metadata.transact(actor, push, written);
+    const { token, result: absent } = await this.#deps.claimTags.around(claim, transact, signal);
     const wrongSize = await findWrongSize(this.#deps.metadata.reader, repo, manifest, atPeers);
     const warnings = wrongSize === undefined ? [] : [wrongSize];
     if (absent.length > 0) {

@@ -12,6 +12,7 @@ import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { AuditLog } from "../../cluster/accounts/audit-log.ts";
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
+import type { ClaimTags } from "../../cluster/region/claim-tags.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import { markRestored, restoreTag } from "../../storage/images/restore-marks.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -32,6 +33,7 @@ export type RestoreDeps = MemberSources & {
   readonly policy: Pick<PolicyView, "current">;
   readonly quotas: Pick<Quotas, "reserve">;
   readonly pushManifest: Pick<PushManifest, "write" | "fetchImmutableTags">;
+  readonly claimTags: Pick<ClaimTags, "around">;
   readonly placement: Pick<Placement, "awaitWriteConcern">;
 };
 
@@ -78,10 +80,9 @@ export async function restoreImage(
     reservations.use(await deps.quotas.reserve({ ...one, repo, size: one.bytes.length }));
   }
 
-  const { result, token } = await deps.metadata.transact(
-    wanted.actor,
-    async (transaction) => await write(deps, transaction, restore),
-  );
+  const transact = async () =>
+    await deps.metadata.transact(wanted.actor, async (transaction) => await write(deps, transaction, restore));
+  const { result, token } = await deps.claimTags.around({ repo, tags: [...restore.tags.values()] }, transact, signal);
   const warnings = new Set(restore.warnings);
   if (result.manifests.length > 0 && upstreamPrefixOf(deps.policy.current(), repo) !== undefined) {
     warnings.add("it now counts as pushed below an upstream's prefix; copy it to another name, then remove it");

@@ -38,7 +38,7 @@ import {
   noise,
 } from "../../support/fixtures/oci-fixtures.ts";
 import { startTestCluster } from "../../support/test-node.ts";
-import { test } from "../one-node.ts";
+import { test } from "../registry.ts";
 
 const HTML = "<script>alert(document.domain)</script>";
 /** Routes of the management API that take a body, all of it JSON. */

@@ -14,7 +14,7 @@ import { expect } from "vitest";
 import { field, RawConnection, type RawReply, requestHead } from "../../support/clients/raw-http.ts";
 import type { RegistryClient } from "../../support/clients/registry-client.ts";
 import { artifact, type Content, content, digestOf, EMPTY, image } from "../../support/fixtures/oci-fixtures.ts";
-import { test as base } from "../one-node.ts";
+import { test as base } from "../registry.ts";
 
 /** Generous: only what would hang for ever comes near it. */
 const ANSWERED_WITHIN_MS = 20_000;

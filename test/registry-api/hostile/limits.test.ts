@@ -22,7 +22,7 @@ import {
   layer,
   noise,
 } from "../../support/fixtures/oci-fixtures.ts";
-import { test } from "../one-node.ts";
+import { test } from "../registry.ts";
 
 /** Error documents are for people, so they must be short. */
 const ERROR_BYTES_MAX = 16 * 1024;

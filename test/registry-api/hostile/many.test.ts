@@ -3,7 +3,7 @@ import { expect } from "vitest";
 import { field, RawConnection, requestHead } from "../../support/clients/raw-http.ts";
 import { eventually } from "../../support/eventually.ts";
 import { startTestNode } from "../../support/test-node.ts";
-import { test as base } from "../one-node.ts";
+import { test as base } from "../registry.ts";
 
 const SHARE = 5;
 

@@ -9,7 +9,7 @@ import { eventually } from "../../support/eventually.ts";
 import { digestOf, index, noise } from "../../support/fixtures/oci-fixtures.ts";
 import { startTestNode, type TestNode } from "../../support/test-node.ts";
 import { connectTo, TLS_THREADS } from "../../support/transport.ts";
-import { test as base } from "../one-node.ts";
+import { test as base } from "../registry.ts";
 
 const CLIENTS = 100;
 /** Under TLS, it also bounds the handshakes of the clients that behave. */

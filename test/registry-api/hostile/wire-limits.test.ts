@@ -4,7 +4,7 @@ import { MANIFEST_BYTES_MAX, REQUEST_TARGET_LENGTH_MAX } from "../../../shared/l
 import { field, RawConnection, requestHead } from "../../support/clients/raw-http.ts";
 import { refusalOf } from "../../support/clients/registry-client.ts";
 import { digestOf, EMPTY, image, noise } from "../../support/fixtures/oci-fixtures.ts";
-import { test } from "../one-node.ts";
+import { test } from "../registry.ts";
 
 /** Forty readers that take nothing would cost three times as much if their answers were kept for them. */
 const READERS = 40;

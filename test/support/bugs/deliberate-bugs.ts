@@ -10,6 +10,7 @@ import { ACCOUNT_BUGS } from "./account-bugs.ts";
 import { EDGE_BUGS } from "./edge-bugs.ts";
 import { PLACEMENT_BUGS } from "./placement-bugs.ts";
 import { PULL_BUGS } from "./pull-bugs.ts";
+import { REGION_BUGS } from "./region-bugs.ts";
 import { RELEASE_BUGS } from "./release-bugs.ts";
 import type { SourceChange } from "./source-change.ts";
 import { UPSTREAM_BUGS } from "./upstream-bugs.ts";
@@ -763,5 +764,6 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   ...UPSTREAM_BUGS,
   ...EDGE_BUGS,
   ...PULL_BUGS,
+  ...REGION_BUGS,
   ...ACCOUNT_BUGS,
 ];

@@ -40,6 +40,7 @@ const BASIC = [
   "simulation/membership/{reachability,seed-discovery}",
   "simulation/placement/write-concern",
   "simulation/policy/{immutable-tags,quotas,retention}",
+  "simulation/region/{claims,neighbours}",
   "simulation/replication/staleness",
   "simulation/runner/first-seeds",
   "simulation/security/gate",
@@ -95,6 +96,7 @@ const SLOW = [
   "simulation/membership/{leaving,members,region-health}",
   "simulation/placement/{attachment-concern,auto,census,early-copy,head-first,leaving,spreading}",
   "simulation/policy/{first-catch-up,overruled-deletes,quota-totals,retention-pulls,wait-leases}",
+  "simulation/region/seeds",
   "simulation/replication/{anti-entropy,many-origins,replication-schedules,sealed-origins,spread,tag-histories}",
   "simulation/runner/{crash-sweep,process-faults,regression-seeds,seeds,shrink,stories,worker-pool}",
   "simulation/security/{scan-again,scanning,verdicts}",
@@ -116,7 +118,10 @@ const OVER_TLS = {
   ],
 };
 
-export const PATTERNS = [...BASIC, ...NOT_BASIC, ...SLOW, ...OVER_TLS.gate, ...OVER_TLS.slow];
+/** The tests of the registry API run again in the gate, through a load balancer. These start their own nodes. */
+const NOT_BALANCED = ["registry-api/{manifest-parts,three-nodes,uploads-over-time}"];
+
+export const PATTERNS = [...BASIC, ...NOT_BASIC, ...SLOW, ...OVER_TLS.gate, ...OVER_TLS.slow, ...NOT_BALANCED];
 
 export function matches(file: string, pattern: string): boolean {
   return matchesGlob(file, `test/${pattern}.test.ts`);
@@ -139,6 +144,10 @@ export function isInSuiteOverTls(file: string, suite: Suite): boolean {
   if (suite === "basic") return false;
   const patterns = suite === "gate" || suite === "slow" ? OVER_TLS[suite] : [...OVER_TLS.gate, ...OVER_TLS.slow];
   return patterns.some((pattern) => matches(file, pattern));
+}
+
+export function isInSuiteBalanced(file: string, suite: Suite): boolean {
+  return suite !== "basic" && suite !== "slow" && !NOT_BALANCED.some((pattern) => matches(file, pattern));
 }
 
 /** `make test` chooses among all tests when it is given files or any REQUIRE_ variable. */

@@ -14,10 +14,13 @@ export type RoundRobin = AsyncDisposable & {
   readonly disconnect: () => void;
 };
 
+/** The limits that tests meet must be those of the servers. */
+const OPTIONS = { maxHeaderSize: 1024 * 1024, keepAliveTimeout: 0 };
+
 /** `servers` are host:port. */
 export async function startRoundRobin(servers: readonly string[]): Promise<RoundRobin> {
   let turn = 0;
-  const balancer = createServer((asked, answer) => {
+  const balancer = createServer(OPTIONS, (asked, answer) => {
     const { method, url: path, headers } = asked;
     const passed = request(`http://${servers[turn % servers.length]}`, { method, path, headers, agent: false });
     turn += 1;

@@ -77,7 +77,12 @@ const members = {
   directory: { peers: () => [] },
   membership: { members: () => [], membersByAddress: () => new Map() },
 };
+const ALONE = {
+  claimTags: { around: async <Committed>(_: unknown, commit: () => Promise<Committed>) => await commit() },
+  neighbourAcks: { wait: async () => {} },
+};
 const PUSHING = {
+  ...ALONE,
   signatures,
   blobs: NO_FILES,
   policy,

@@ -6,6 +6,10 @@ import type { AuditAnswer as _meridian_v1_AuditAnswer, AuditAnswer__Output as _m
 import type { AuditLaneFrame as _meridian_v1_AuditLaneFrame, AuditLaneFrame__Output as _meridian_v1_AuditLaneFrame__Output } from '../../meridian/v1/AuditLaneFrame.ts';
 import type { AuditLaneRequest as _meridian_v1_AuditLaneRequest, AuditLaneRequest__Output as _meridian_v1_AuditLaneRequest__Output } from '../../meridian/v1/AuditLaneRequest.ts';
 import type { AuditRequest as _meridian_v1_AuditRequest, AuditRequest__Output as _meridian_v1_AuditRequest__Output } from '../../meridian/v1/AuditRequest.ts';
+import type { AwaitWritesAnswer as _meridian_v1_AwaitWritesAnswer, AwaitWritesAnswer__Output as _meridian_v1_AwaitWritesAnswer__Output } from '../../meridian/v1/AwaitWritesAnswer.ts';
+import type { AwaitWritesRequest as _meridian_v1_AwaitWritesRequest, AwaitWritesRequest__Output as _meridian_v1_AwaitWritesRequest__Output } from '../../meridian/v1/AwaitWritesRequest.ts';
+import type { ClaimFrame as _meridian_v1_ClaimFrame, ClaimFrame__Output as _meridian_v1_ClaimFrame__Output } from '../../meridian/v1/ClaimFrame.ts';
+import type { ClaimRequest as _meridian_v1_ClaimRequest, ClaimRequest__Output as _meridian_v1_ClaimRequest__Output } from '../../meridian/v1/ClaimRequest.ts';
 import type { DemandRequest as _meridian_v1_DemandRequest, DemandRequest__Output as _meridian_v1_DemandRequest__Output } from '../../meridian/v1/DemandRequest.ts';
 import type { DemandResponse as _meridian_v1_DemandResponse, DemandResponse__Output as _meridian_v1_DemandResponse__Output } from '../../meridian/v1/DemandResponse.ts';
 import type { EdgeRecordsAnswer as _meridian_v1_EdgeRecordsAnswer, EdgeRecordsAnswer__Output as _meridian_v1_EdgeRecordsAnswer__Output } from '../../meridian/v1/EdgeRecordsAnswer.ts';
@@ -44,6 +48,20 @@ export interface MetadataClient extends grpc.Client {
   AuditLane(argument: _meridian_v1_AuditLaneRequest, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_AuditLaneFrame__Output>;
   auditLane(argument: _meridian_v1_AuditLaneRequest, metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_AuditLaneFrame__Output>;
   auditLane(argument: _meridian_v1_AuditLaneRequest, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_AuditLaneFrame__Output>;
+  
+  AwaitWrites(argument: _meridian_v1_AwaitWritesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_AwaitWritesAnswer__Output>): grpc.ClientUnaryCall;
+  AwaitWrites(argument: _meridian_v1_AwaitWritesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_AwaitWritesAnswer__Output>): grpc.ClientUnaryCall;
+  AwaitWrites(argument: _meridian_v1_AwaitWritesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_AwaitWritesAnswer__Output>): grpc.ClientUnaryCall;
+  AwaitWrites(argument: _meridian_v1_AwaitWritesRequest, callback: grpc.requestCallback<_meridian_v1_AwaitWritesAnswer__Output>): grpc.ClientUnaryCall;
+  awaitWrites(argument: _meridian_v1_AwaitWritesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_AwaitWritesAnswer__Output>): grpc.ClientUnaryCall;
+  awaitWrites(argument: _meridian_v1_AwaitWritesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_AwaitWritesAnswer__Output>): grpc.ClientUnaryCall;
+  awaitWrites(argument: _meridian_v1_AwaitWritesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_AwaitWritesAnswer__Output>): grpc.ClientUnaryCall;
+  awaitWrites(argument: _meridian_v1_AwaitWritesRequest, callback: grpc.requestCallback<_meridian_v1_AwaitWritesAnswer__Output>): grpc.ClientUnaryCall;
+  
+  ClaimTags(argument: _meridian_v1_ClaimRequest, metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_ClaimFrame__Output>;
+  ClaimTags(argument: _meridian_v1_ClaimRequest, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_ClaimFrame__Output>;
+  claimTags(argument: _meridian_v1_ClaimRequest, metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_ClaimFrame__Output>;
+  claimTags(argument: _meridian_v1_ClaimRequest, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_ClaimFrame__Output>;
   
   Demand(argument: _meridian_v1_DemandRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_DemandResponse__Output>): grpc.ClientUnaryCall;
   Demand(argument: _meridian_v1_DemandRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_DemandResponse__Output>): grpc.ClientUnaryCall;
@@ -152,6 +170,10 @@ export interface MetadataHandlers extends grpc.UntypedServiceImplementation {
   
   AuditLane: grpc.handleServerStreamingCall<_meridian_v1_AuditLaneRequest__Output, _meridian_v1_AuditLaneFrame>;
   
+  AwaitWrites: grpc.handleUnaryCall<_meridian_v1_AwaitWritesRequest__Output, _meridian_v1_AwaitWritesAnswer>;
+  
+  ClaimTags: grpc.handleServerStreamingCall<_meridian_v1_ClaimRequest__Output, _meridian_v1_ClaimFrame>;
+  
   Demand: grpc.handleUnaryCall<_meridian_v1_DemandRequest__Output, _meridian_v1_DemandResponse>;
   
   DescribeImage: grpc.handleUnaryCall<_meridian_v1_ImageRequest__Output, _meridian_v1_ImageState>;
@@ -181,6 +203,8 @@ export interface MetadataHandlers extends grpc.UntypedServiceImplementation {
 export interface MetadataDefinition extends grpc.ServiceDefinition {
   Audit: MethodDefinition<_meridian_v1_AuditRequest, _meridian_v1_AuditAnswer, _meridian_v1_AuditRequest__Output, _meridian_v1_AuditAnswer__Output>
   AuditLane: MethodDefinition<_meridian_v1_AuditLaneRequest, _meridian_v1_AuditLaneFrame, _meridian_v1_AuditLaneRequest__Output, _meridian_v1_AuditLaneFrame__Output>
+  AwaitWrites: MethodDefinition<_meridian_v1_AwaitWritesRequest, _meridian_v1_AwaitWritesAnswer, _meridian_v1_AwaitWritesRequest__Output, _meridian_v1_AwaitWritesAnswer__Output>
+  ClaimTags: MethodDefinition<_meridian_v1_ClaimRequest, _meridian_v1_ClaimFrame, _meridian_v1_ClaimRequest__Output, _meridian_v1_ClaimFrame__Output>
   Demand: MethodDefinition<_meridian_v1_DemandRequest, _meridian_v1_DemandResponse, _meridian_v1_DemandRequest__Output, _meridian_v1_DemandResponse__Output>
   DescribeImage: MethodDefinition<_meridian_v1_ImageRequest, _meridian_v1_ImageState, _meridian_v1_ImageRequest__Output, _meridian_v1_ImageState__Output>
   EdgeRecords: MethodDefinition<_meridian_v1_EdgeRecordsRequest, _meridian_v1_EdgeRecordsAnswer, _meridian_v1_EdgeRecordsRequest__Output, _meridian_v1_EdgeRecordsAnswer__Output>

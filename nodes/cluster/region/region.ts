@@ -1,0 +1,25 @@
+import { ClaimTable } from "./claim-table.ts";
+import { ClaimTags } from "./claim-tags.ts";
+import { NeighbourAcks } from "./neighbour-acks.ts";
+import { NeighbourCatchUp } from "./neighbour-catch-up.ts";
+
+type Deps = ConstructorParameters<typeof NeighbourCatchUp>[0] &
+  Omit<ConstructorParameters<typeof ClaimTags>[0], "claimTable">;
+
+export type RegionParts = {
+  readonly claimTable: ClaimTable;
+  readonly claimTags: ClaimTags;
+  readonly neighbourAcks: NeighbourAcks;
+  readonly neighbourCatchUp: NeighbourCatchUp;
+};
+
+/** Builds the parts by which the nodes behind a load balancer act as one registry. */
+export function createRegion(deps: Deps): RegionParts {
+  const claimTable = new ClaimTable(deps);
+  return {
+    claimTable,
+    claimTags: new ClaimTags({ ...deps, claimTable }),
+    neighbourAcks: new NeighbourAcks(deps),
+    neighbourCatchUp: new NeighbourCatchUp(deps),
+  };
+}

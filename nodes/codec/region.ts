@@ -1,0 +1,47 @@
+/** Messages that confirm writes within a region, and that claim immutable tags. */
+import type { AwaitWritesRequest, AwaitWritesRequest__Output } from "../../proto/gen/meridian/v1/AwaitWritesRequest.ts";
+import type { ClaimFrame__Output, ClaimFrame as ClaimFrameMessage } from "../../proto/gen/meridian/v1/ClaimFrame.ts";
+import type { ClaimRequest, ClaimRequest__Output } from "../../proto/gen/meridian/v1/ClaimRequest.ts";
+import { isOrigin } from "../../shared/cluster/identity.ts";
+import { isTag } from "../../shared/oci/reference.ts";
+import type { Claim, ClaimFrame, Writes } from "../ports/region.ts";
+import { bytes, decodeDigest, integer, MalformedMessageError } from "./fields.ts";
+import { decodeRepository } from "./pulls.ts";
+
+export function writesToMessage({ head, manifests }: Writes): AwaitWritesRequest {
+  return { ...head, manifests: manifests.map(({ repo, digest }) => ({ repository: repo, digest })) };
+}
+
+export function writesFromMessage({ origin, seq, manifests }: AwaitWritesRequest__Output): Writes {
+  if (!isOrigin(origin)) throw new MalformedMessageError("a request names no origin");
+  return {
+    head: { origin, seq: integer(seq) },
+    manifests: manifests.map(({ repository, digest }) => ({
+      repo: decodeRepository(repository),
+      digest: decodeDigest(digest),
+    })),
+  };
+}
+
+export function claimToMessage({ repo, tags }: Claim): ClaimRequest {
+  return { repository: repo, tags: tags.map(({ tag, digest }) => ({ tag, digest })) };
+}
+
+export function claimFromMessage({ repository, tags }: ClaimRequest__Output): Claim {
+  return {
+    repo: decodeRepository(repository),
+    tags: tags.map(({ tag, digest }) => {
+      if (!isTag(tag)) throw new MalformedMessageError("a claim names no tag");
+      return { tag, digest: decodeDigest(digest) };
+    }),
+  };
+}
+
+export function claimFrameToMessage(frame: ClaimFrame): ClaimFrameMessage {
+  return frame.kind === "exists" ? { changes: [...frame.changes] } : { isGranted: frame.kind === "granted" };
+}
+
+export function claimFrameFromMessage({ isGranted, changes }: ClaimFrame__Output): ClaimFrame {
+  if (changes.length > 0) return { kind: "exists", changes: changes.map(bytes) };
+  return { kind: isGranted ? "granted" : "waiting" };
+}

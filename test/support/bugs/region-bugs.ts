@@ -1,0 +1,35 @@
+/** Deliberate bugs in how the nodes of a region act as one registry. See `deliberate-bugs.ts`. */
+const REGION = "nodes/cluster/region";
+const STALE_READ = { breaks: "I28 regional visibility", scenario: "region" } as const;
+const TWO_WINNERS = { breaks: "I29 one winner", scenario: "region" } as const;
+
+export const REGION_BUGS = [
+  {
+    name: "acknowledge a delete before the neighbours have it",
+    file: "nodes/registry/consistency/visible-in-region.ts",
+    correct: "if (token !== undefined) await neighbourAcks.wait();",
+    wrong: "",
+    ...STALE_READ,
+  },
+  {
+    name: "confirm a write before the bytes of its manifest have arrived",
+    file: `${REGION}/await-writes.ts`,
+    correct: "if (isLinked && (await reader.manifest(repo, digest)) === undefined) return false;",
+    wrong: "",
+    ...STALE_READ,
+  },
+  {
+    name: "serve after a restart without catching up with the neighbours",
+    file: `${REGION}/neighbour-catch-up.ts`,
+    correct: "if (!this.#isDone) await waitAtMost(",
+    wrong: "if (false) await waitAtMost(",
+    ...STALE_READ,
+  },
+  {
+    name: "release a claim before its tag has reached the owner",
+    file: `${REGION}/claim-table.ts`,
+    correct: "(await absentTags(metadata, claim)).length === 0",
+    wrong: "true",
+    ...TWO_WINNERS,
+  },
+] as const;
