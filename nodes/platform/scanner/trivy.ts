@@ -22,6 +22,7 @@ import {
 import type { ImageScan, SbomScan, ScannedImage, Scanner } from "../../ports/scanner.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { HttpClient } from "../outbound/http-client.ts";
+import { setCloseOnExec } from "../process/close-on-exec.ts";
 import { codeOf } from "../system/system-error.ts";
 import { scanLayers, type TrivyOutput } from "./scan-layers.ts";
 
@@ -176,6 +177,7 @@ export class Trivy implements Scanner {
   async #run(args: readonly string[], directory: string, signal: AbortSignal): Promise<TrivyOutput> {
     const { command = "trivy" } = this.#config;
     signal.throwIfAborted();
+    setCloseOnExec();
     const running = promisify(execFile)(command.includes("/") ? resolve(command) : command, args, {
       cwd: directory,
       env: { ...process.env, ...this.#environment(), TMPDIR: directory },

@@ -3,6 +3,7 @@ import { execFile } from "node:child_process";
 import { isJsonObject } from "../../../../shared/encoding/json.ts";
 import { tryParseJson } from "../../../../shared/encoding/try-parse-json.ts";
 import type { Environment } from "../../outbound/choose-proxy.ts";
+import { setCloseOnExec } from "../../process/close-on-exec.ts";
 import { codeOf } from "../../system/system-error.ts";
 import { RemoteError } from "../remote-error.ts";
 import type { Credentials } from "./credentials.ts";
@@ -42,6 +43,7 @@ export class CredentialHelper {
   async #run(action: string, input: string): Promise<string | undefined> {
     const { environment: env, signal } = this.#context;
     const { promise, resolve, reject } = Promise.withResolvers<string | undefined>();
+    setCloseOnExec();
     const child = execFile(this.program, [action], { env, signal, timeout: TIMEOUT_MS }, (error, stdout, stderr) => {
       if (error === null) resolve(stdout);
       else if (stdout.includes("credentials not found")) resolve(undefined);
