@@ -26,4 +26,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       # The checkout belongs to the runner's user.
       - run: git config --system safe.directory '*'
+      # The runner mounts its own Docker socket into every job container. .ci/run would use that daemon, whose published
+      # ports are on the runner's loopback and not on this container's. Without the socket, it starts a daemon here.
+      - run: umount /var/run/docker.sock && rm /var/run/docker.sock
       - run: .ci/run ${{ inputs.arguments }}
