@@ -5,6 +5,9 @@
 NODE_VERSION := $(shell sed -n 's/^NODE_VERSION=//p' nodes/cli/meridian)
 IMAGE ?= meridian:dev
 NODE_IMAGE ?= meridian-node:26
+DIST ?= dist
+ARCHS ?= amd64 arm64
+REVISION ?= 1
 TEST_COUNTS := .cache/test-counts.json
 
 # Only that very version on PATH saves the download. An existing .node/ is kept current, because the launcher prefers it.
@@ -26,9 +29,11 @@ CONSOLE_SOURCES := $(shell find nodes/console shared/api shared/status shared/fo
 KEYCLOAK_VERSION := 26.7.3
 KEYCLOAK := .cache/keycloak-$(KEYCLOAK_VERSION)
 SVELTE_CHECK := .cache/svelte-check
+# The table in that section is the one list of them.
+PRIVATE_INTERFACE_TESTS = $(sort $(shell sed -n '/ Private interfaces$$/,/ Vocabulary$$/p' docs/internals/architecture.md | grep -o 'test/[^`]*\.test\.ts'))
 VITEST := $(BIN)/vitest run --config test/vitest.config.ts
 
-.PHONY: help setup run demo test test-all test-rest test-gate test-slow test-times check unit sim e2e containers kubernetes keycloak bench fuzz torture soak docs proto image console bundle clean
+.PHONY: help setup run demo test test-all test-rest test-gate test-slow test-private test-times check unit sim e2e containers kubernetes keycloak bench fuzz torture soak docs proto dist image console bundle clean
 .PHONY: check-types check-console check-lint check-format check-dead check-tidy
 
 help: ## list the targets
@@ -56,6 +61,9 @@ test-gate: console bundle ## run the part of test-rest that .ci/run runs on ever
 
 test-slow: console bundle ## run the other part, which .ci/run --full adds; SHARD=1/4 runs a quarter of it
 	@MERIDIAN_SUITE=slow MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(if $(SHARD),--shard=$(SHARD)) $(FILES)
+
+test-private: console bundle ## run the tests of the private interfaces; NODE_VERSION=x.y.z runs them on another Node
+	@MERIDIAN_SUITE=all MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(PRIVATE_INTERFACE_TESTS)
 
 test-times: setup ## record how long the files of the last run took, so that the longest start first
 	@$(NODE) test/support/runner/record-times.ts
@@ -121,6 +129,9 @@ proto: setup ## generate the types of proto/gen from the .proto files
 		--longs=String --enums=String --defaults --oneofs --includeDirs=proto --outDir=proto/gen \
 		$(patsubst proto/%,%,$(wildcard proto/meridian/v1/*.proto proto/grpc/health/v1/*.proto))
 
+dist: console bundle ## build a .deb and a tarball with Node inside into dist/, for ARCHS="amd64 arm64"; REVISION=2 numbers a rebuild
+	@deploy/packages/build "$(DIST)" $(NODE_VERSION) $(REVISION) $(ARCHS)
+
 image: console bundle ## build the container image; IMAGE=NAME names it (meridian:dev)
 	@deploy/base-image "$$(command -v node)" $(NODE_IMAGE)
 	@deploy/image-context | docker build --build-arg NODE_IMAGE=$(NODE_IMAGE) --file deploy/Dockerfile --target prebuilt --tag $(IMAGE) -
@@ -131,7 +142,7 @@ bundle: setup ## bundle the sources for a faster start, if they have changed
 	@$(NODE) nodes/bundle/build.ts
 
 clean: ## remove what make brought and built; ./data stays
-	@rm -rf node_modules .node .cache coverage nodes/console/dist nodes/dist
+	@rm -rf node_modules .node .cache coverage dist nodes/console/dist nodes/dist
 
 check-types: setup
 	@$(BIN)/tsc -p .

@@ -73,6 +73,8 @@ deployment:
     - simulation/deadlines/deadlines: a download that waits for
   The service starts:
     - e2e/guides/systemd.soak: two machines are set up
+  Upgrading the .deb:
+    - e2e/guides/packages.soak: without Node installs the .deb
 drills:
   The lab's faults:
     - integration/lab/lab: refuses a node that does not exist

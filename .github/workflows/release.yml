@@ -28,7 +28,9 @@ jobs:
         with:
           environment-name: release
           create-args: kubernetes-helm=4.2.0 cosign=3.0.4
-      - run: .ci/package "$GITHUB_REF_NAME"
+      # Image names are in lower case.
+      - run: echo "RELEASED_IMAGE=ghcr.io/${GITHUB_REPOSITORY,,}" >> "$GITHUB_ENV"
+      - run: .ci/package "$GITHUB_REF_NAME" "$RELEASED_IMAGE"
       - uses: docker/setup-qemu-action@v3
       - uses: docker/setup-buildx-action@v3
       - uses: docker/login-action@v3
@@ -38,11 +40,15 @@ jobs:
           password: ${{ github.token }}
       - name: Push and sign the image
         run: |
-          image=ghcr.io/${GITHUB_REPOSITORY,,}
           docker buildx build --file deploy/Dockerfile --platform linux/amd64,linux/arm64 \
-            --tag "$image:${GITHUB_REF_NAME#v}" --metadata-file .cache/image.json --push .
-          cosign sign --yes "$image@$(jq -r '."containerimage.digest"' .cache/image.json)"
-      - name: Publish the package and the chart
+            --tag "$RELEASED_IMAGE:${GITHUB_REF_NAME#v}" --metadata-file .cache/image.json --push .
+          cosign sign --yes "$RELEASED_IMAGE@$(jq -r '."containerimage.digest"' .cache/image.json)"
+      # helm and cosign both read Docker's login.
+      - name: Push and sign the chart
+        run: |
+          helm push .cache/release/chart-meridian-*.tgz "oci://$RELEASED_IMAGE/charts" 2>&1 | tee .cache/chart.log
+          cosign sign --yes "$RELEASED_IMAGE/charts/meridian@$(sed -n 's/^Digest: //p' .cache/chart.log)"
+      - name: Attach the packages and the chart to a release
         run: gh release create "$GITHUB_REF_NAME" .cache/release/* --verify-tag --notes "See CHANGELOG.md."
         env:
           GH_TOKEN: ${{ github.token }}

@@ -17,7 +17,7 @@ externalUrl: ""
 ipFamilies: []
 
 image:
-  # Build it from deploy/Dockerfile, and keep it in a registry other than this one.
+  # A released chart names the released image. Otherwise build deploy/Dockerfile, and push it to another registry.
   repository: meridian
   # By default the chart's appVersion.
   tag: ""

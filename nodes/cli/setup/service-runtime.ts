@@ -1,9 +1,12 @@
 /**
  * Copies what the launcher has downloaded for root to where the service can read it. The service could not download it
  * again, because it has none of root's npm settings. The copies are outside the package, which an upgrade replaces.
+ * A Node that is part of the package is linked instead, so that the service follows an upgrade of the package.
  */
-import { copyFile, cp, open, realpath, rm } from "node:fs/promises";
+import { copyFile, cp, open, realpath, rm, symlink } from "node:fs/promises";
 import { dirname } from "node:path";
+import { fileURLToPath } from "node:url";
+import { packageFile } from "../../../shared/package-files.ts";
 import { getEnv, type Session } from "../terminal/session.ts";
 import { runProgram } from "./run-program.ts";
 import { commitFile, createDirectory } from "./setup-files.ts";
@@ -12,14 +15,17 @@ export const RUNTIME = "/usr/local/lib/meridian";
 /** The unit's ProtectHome and PrivateTmp hide these directories. */
 export const HIDDEN = /^\/(?:home|root|run\/user|tmp|var\/tmp)(?:\/|$)/;
 const NODE = `${RUNTIME}/bin/node`;
+const BUNDLED_NODE = fileURLToPath(packageFile(".node/bin/node"));
 const CONSOLE = `${RUNTIME}/console`;
 const SYSTEM_PATH = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 
 /** Returns the service's environment variables, as `NAME=VALUE`. */
 export async function installRuntime(environment: Session["environment"]): Promise<readonly string[]> {
   await createDirectory(dirname(NODE));
+  await rm(`${NODE}.new`, { force: true });
+  if (await isBundledNode()) await linkBundledNode();
   // The system's own Node is not copied, so that the service gets its security updates.
-  if (await isSystemNode()) await rm(NODE, { force: true });
+  else if (await isSystemNode()) await rm(NODE, { force: true });
   else await copyNode();
   const variables = ["MERIDIAN_NO_DOWNLOAD=1", `PATH=${[dirname(NODE), ...SYSTEM_PATH].join(":")}`];
 
@@ -31,6 +37,17 @@ export async function installRuntime(environment: Session["environment"]): Promi
     await runProgram("chmod -R a+rX", `make ${CONSOLE} readable`, CONSOLE);
   }
   return [...variables, `MERIDIAN_CONSOLE_DIR=${CONSOLE}`];
+}
+
+async function isBundledNode(): Promise<boolean> {
+  const node = await realpath(BUNDLED_NODE).catch(() => undefined);
+  return node === process.execPath && !HIDDEN.test(node);
+}
+
+/** The package's launcher needs no link, but a unit that was set up by hand may still start another installation. */
+async function linkBundledNode(): Promise<void> {
+  await symlink(BUNDLED_NODE, `${NODE}.new`);
+  await commitFile(NODE);
 }
 
 async function isSystemNode(): Promise<boolean> {

@@ -10,7 +10,9 @@ export function define(program: CliCommand, session: Session): void {
     .description("Update or remove this machine's systemd service. Needs root.")
     .examples([["meridian service update", "after installing a release"]]);
   withOutputOptions(service.command("update"))
-    .description("Give the service this release's Node and start settings, so that its next start needs no network.")
+    .description(
+      "Move the service to this installation, its Node and its start settings. The next start needs no network.",
+    )
     .examples([["meridian service update", "then systemctl restart meridian"]])
     .action(async ({ format }: OutputOptions) => {
       await expectInstalled();

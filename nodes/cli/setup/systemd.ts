@@ -1,6 +1,7 @@
 /**
  * Installs the packaged unit unchanged, with two drop-ins. The unit and `node.conf`, which has the node's paths and
- * ports, are written once, so that edits stay. `launch.conf` belongs to the release, and is rewritten.
+ * ports, are written once, so that edits stay; only the path of the launcher follows a new installation. `launch.conf`
+ * belongs to the release, and is rewritten.
  */
 import { existsSync, readFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
@@ -25,6 +26,8 @@ const PACKAGED_UNIT = packageFile("deploy/systemd/meridian.service");
 /** The settings of the packaged unit that the unit of an earlier release needs too. */
 const LAUNCH_SETTINGS = /^(?:Type|NotifyAccess|TimeoutStartSec|RestartPreventExitStatus)=.*/gm;
 const LAUNCHER = fileURLToPath(packageFile("nodes/cli/meridian"));
+/** The launcher of any installation, as `installService` writes it into the drop-in. */
+const INSTALLED_LAUNCHER = /(?<=^ExecStart=)\/\S+\/nodes\/cli\/meridian(?= )/m;
 const READY_MS_MAX = 120_000;
 const STATUS_HINT = "systemctl status meridian shows more";
 
@@ -43,9 +46,7 @@ export async function expectInstalled(): Promise<void> {
 
 /** Changes nothing. @throws {CliError} if the service could not be installed, or could not run. */
 export async function expectInstallable({ directory, data, configFile }: Layout): Promise<void> {
-  const unusable = [directory, configFile, data, LAUNCHER].find(
-    (path) => HIDDEN.test(path) || !/^[\w./@+-]+$/.test(path),
-  );
+  const unusable = [directory, configFile, data, LAUNCHER].find((path) => !isUsableByService(path));
   if (unusable !== undefined) {
     throw usageError(
       `the service cannot use ${unusable}: it needs a path without special characters, outside home and temporary directories`,
@@ -58,6 +59,10 @@ export async function expectInstallable({ directory, data, configFile }: Layout)
     const hint = `if that node is gone: systemctl disable --now meridian; rm -r ${UNIT}*`;
     throw new CliError({ exitCode: EXIT.conflict, what: "the service of another node is installed", where, hint });
   }
+}
+
+function isUsableByService(path: string): boolean {
+  return !HIDDEN.test(path) && /^[\w./@+-]+$/.test(path);
 }
 
 /** A relative path begins at the unit's WorkingDirectory. */
@@ -101,7 +106,16 @@ export async function updateService(environment: Session["environment"]): Promis
     `Environment=${variables.join(" ")}`,
   ];
   await replaceFile(`${UNIT}.d/launch.conf`, `${lines.join("\n")}\n`);
+  await useThisLauncher();
   await runProgram("systemctl daemon-reload", STATUS_HINT);
+}
+
+/** Moves the service from another installation to this one, as from npm's to the .deb's. */
+async function useThisLauncher(): Promise<void> {
+  if (!existsSync(DROP_IN) || !isUsableByService(LAUNCHER)) return;
+  const dropIn = readFileSync(DROP_IN, "utf8");
+  const moved = dropIn.replace(INSTALLED_LAUNCHER, LAUNCHER);
+  if (moved !== dropIn) await replaceFile(DROP_IN, moved);
 }
 
 export async function removeService(): Promise<void> {

@@ -162,7 +162,8 @@ describe("meridian service", needs("linux", "root", "mounts"), () => {
     const { eu } = await startMachines(stack);
     await expect(eu.shell("meridian service update")).rejects.toThrow("not installed");
     await eu.shell(`mkdir -p ${unit}.d own; echo '# edited' > ${unit}
-      touch own/node; mount --bind /usr/local/bin/node own/node`);
+      touch own/node; mount --bind /usr/local/bin/node own/node
+      if [ -d /usr/local/meridian/.node ]; then mount -t tmpfs none /usr/local/meridian/.node; fi`);
 
     await eu.shell("umask 077; PATH=$PWD/own:$PATH meridian service update");
 
@@ -174,6 +175,18 @@ describe("meridian service", needs("linux", "root", "mounts"), () => {
     expect(await eu.shell(`cat ${unit}`)).toBe("# edited\n");
     const asNobody = "setpriv --reuid nobody --regid $(id -g nobody) --clear-groups env";
     expect(await eu.shell(`${asNobody} /usr/local/lib/meridian/bin/node --version`)).toBe(`${process.version}\n`);
+  });
+
+  test("update moves the service from another installation to this one, but leaves a program of your own", async () => {
+    await using stack = new AsyncDisposableStack();
+    const { eu } = await startMachines(stack);
+    const dropIn = (program: string) => `[Service]\nExecStart=\nExecStart=${program} serve --config /a.yaml\nNice=5\n`;
+    const updated = async (program: string) =>
+      await eu.shell(`mkdir -p ${unit}.d; touch ${unit}; printf %s '${dropIn(program)}' > ${unit}.d/node.conf
+        meridian service update >&2; cat ${unit}.d/node.conf`);
+
+    expect(await updated("/opt/other/nodes/cli/meridian")).toBe(dropIn("/usr/local/meridian/nodes/cli/meridian"));
+    expect(await updated("/opt/wrappers/meridian")).toBe(dropIn("/opt/wrappers/meridian"));
   });
 
   test("the node reports its start, and remove disables the unit and leaves only keys and data", async () => {

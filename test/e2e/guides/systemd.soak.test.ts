@@ -1,5 +1,5 @@
-/** The life of a cluster under real systemd, typed from the guides, on machines with Node 20 and no internet. */
-import { cp, mkdir, readFile } from "node:fs/promises";
+/** The life of a cluster under real systemd, typed from the guides, installed by npm on machines with Node 20 and no internet. */
+import { cp, mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { debianImage } from "../../support/deploy/debian-image.ts";
@@ -7,6 +7,7 @@ import { PrivateMachine } from "../../support/deploy/private-machine.ts";
 import { PROJECT, run } from "../../support/deploy/programs.ts";
 import { RELEASE_0_4, unpackRelease } from "../../support/deploy/release.ts";
 import { bootContainer, type SystemdContainer } from "../../support/deploy/systemd-container.ts";
+import { blockOf, typeOn } from "../../support/deploy/typed-guides.ts";
 import { eventually } from "../../support/eventually.ts";
 import { needs } from "../../support/runner/requirements.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
@@ -17,25 +18,6 @@ const LISTENS = "echo > /dev/tcp/127.0.0.1/443";
 
 type Machines = Readonly<Record<"eu" | "us", SystemdContainer>>;
 type Release = "old" | "new";
-
-/** Returns the first block of commands in the page that contains `words`. */
-async function blockOf(page: string, words: string): Promise<string> {
-  const text = await readFile(join(PROJECT, "docs", page), "utf8");
-  const block = text.match(/(?<=```(?:ba)?sh\n)[^`]+/g)?.find((commands) => commands.includes(words));
-  if (block === undefined) throw new Error(`${page} has no command with ${words}`);
-  return block;
-}
-
-/** Types each command on the machine that the comment above it names, leaving out the third region. */
-async function typeOn(machines: Machines, block: string): Promise<string> {
-  let printed = "";
-  for (const [, name, lines = ""] of block.matchAll(/# on (\w+).*\n([^#]*)/g)) {
-    if ((name !== "eu" && name !== "us") || lines.includes("ap-1")) continue;
-    const token = /mjoin1_\S+/.exec(printed)?.[0] ?? "";
-    printed += await machines[name].shell(lines.replace("TOKEN", token));
-  }
-  return printed;
-}
 
 /** Packs both releases into /mnt/old and /mnt/new. Returns a function that boots two machines and installs one. */
 async function prepareSite(stack: AsyncDisposableStack): Promise<(release: Release) => Promise<Machines>> {
@@ -53,7 +35,7 @@ async function prepareSite(stack: AsyncDisposableStack): Promise<(release: Relea
   const layers = await debianImage(Object.values(sources));
   const host = stack.use(await PrivateMachine.start(path));
   await host.shell("ip link add switch up type bridge");
-  const install = await blockOf("deployment.md", "npm install");
+  const install = await blockOf("reference/deployment.md", "./meridian-*.tgz");
   return async (release) => {
     const eu = stack.use(await bootContainer(host, layers));
     const us = stack.use(await bootContainer(host, layers));

@@ -16,8 +16,13 @@ export async function debianImage(sources: readonly string[]): Promise<readonly 
   const manifests = await Promise.all(sources.map(downloadsOf));
   return [
     await cached(`npm-${hash("sha1", manifests.join())}`, async (root) => await installNpm(root, manifests)),
-    await cached("debian", bootstrap),
+    ...(await bareDebianImage()),
   ];
+}
+
+/** Returns the layers of a disk without Node and npm. */
+export async function bareDebianImage(): Promise<readonly string[]> {
+  return [await cached("debian", bootstrap)];
 }
 
 async function cached(name: string, build: (root: string) => Promise<void>): Promise<string> {

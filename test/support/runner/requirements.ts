@@ -27,6 +27,7 @@ export type RequirementName =
   | "chromium"
   | "containerd"
   | "distribution"
+  | "dpkg"
   | "helm"
   | "kubernetes"
   | "compose"
@@ -148,6 +149,11 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
     requiredBy: "REQUIRE_TOOLS",
     remedy: "apt-get install docker-registry",
     probe: () => probeProgram("docker-registry", ["--version"], "docker-registry does not run"),
+  },
+  dpkg: {
+    requiredBy: "REQUIRE_TOOLS",
+    remedy: "apt-get install dpkg",
+    probe: () => probeProgram("dpkg-deb", ["--version"], "dpkg-deb does not run"),
   },
   helm: {
     requiredBy: "REQUIRE_TOOLS",

@@ -76,7 +76,7 @@ const SLOW = [
   "integration/cli/{members,serve,shared-name,upstream}",
   "integration/cli/probe/{mistakes,regions}",
   "integration/cli/remote/vendors",
-  "integration/deploy/{front,front-names,installation}",
+  "integration/deploy/{front,front-names,installation,packages}",
   "integration/lab/{lab,lab-command,peer-connections,rollout-hosts}",
   "integration/node/{head-first-clients,node-recovery,public-health,repeated-push,rollout}",
   "integration/rpc/hostile-subscribers",
