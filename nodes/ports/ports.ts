@@ -34,6 +34,8 @@ export type Ports = {
   readonly onBlobStoreFailed?: ((listener: () => void) => void) | undefined;
   /** Returns why clients reject the registry's certificate at this time; `undefined` while they do not. */
   readonly certificateProblem?: (() => string | undefined) | undefined;
+  /** Returns why peers reject this node's certificate at this time; `undefined` while they do not. */
+  readonly peerCertificateProblem?: (() => string | undefined) | undefined;
   /** Set only under mutual TLS. */
   readonly pki?: Pki | undefined;
   readonly kv: Kv;

@@ -22,6 +22,8 @@ export type Certificates = {
   readonly joinTls?: HttpDeps["joinTls"];
   /** Returns why clients would reject the registry's certificate now; `undefined` while it is valid. */
   readonly invalidReason: () => string | undefined;
+  /** The same for peers, and the certificate of `peers.tls`. */
+  readonly peerInvalidReason: () => string | undefined;
   readonly list: () => readonly CertificateJson[];
   readonly close: () => void;
 };
@@ -69,8 +71,12 @@ export async function openCertificates(config: NodeConfig, telemetry: Telemetry)
     const problem = registry?.whyInvalid();
     return problem === undefined ? undefined : `its certificate ${problem}`;
   };
+  const peerInvalidReason = (): string | undefined => {
+    const problem = peer?.whyInvalid();
+    return problem === undefined ? undefined : `its peer certificate ${problem}, so members refuse new connections`;
+  };
   const list: Certificates["list"] = () => [...(registry?.list() ?? []), ...(peer?.list() ?? [])];
-  return { registry, list, ...mutual, invalidReason, close };
+  return { registry, list, ...mutual, invalidReason, peerInvalidReason, close };
 }
 
 export function httpTlsOf(

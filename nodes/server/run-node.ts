@@ -164,6 +164,7 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
     ...storePorts(store),
     certificates: certificates.list,
     certificateProblem: config.tls && certificates.invalidReason,
+    peerCertificateProblem: certificates.peerInvalidReason,
     pki: hasPeers(config) ? certificates.pki : undefined,
     kv: data.kv,
     sendWebhook: await openWebhooks(config, telemetry),

@@ -34,6 +34,7 @@ import { ScrubBlobs } from "../cluster/health/scrub-blobs.ts";
 import { createSelfTests } from "../cluster/health/self-tests.ts";
 import { StartCatchUp } from "../cluster/health/start-catch-up.ts";
 import { WatchClock } from "../cluster/health/watch-clock.ts";
+import { WatchDialability } from "../cluster/health/watch-dialability.ts";
 import { DISK_WATCH_MS, WatchDisk } from "../cluster/health/watch-disk.ts";
 import { WatchImpairments } from "../cluster/health/watch-impairments.ts";
 import { WatchIsolation } from "../cluster/health/watch-isolation.ts";
@@ -272,7 +273,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openStorage>>, a
 async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
   const { config, isRescue, ports, runtime, storage, members, core, ownInfo, access } = lower;
   const { rollbackCheck, replicate, watchDisk, watchClock, drain, startCatchUp, pushes, outcomes } = lower;
-  const { peers, certificateProblem, sendWebhook, upstreams } = ports;
+  const { peers, certificateProblem, peerCertificateProblem, sendWebhook, upstreams } = ports;
   await addExpiryWorkers({ ...runtime, ...storage, ...members, config });
   const feed = await ImageFeed.open({ ...runtime, ...storage });
   const accounts = await Accounts.open({ ...runtime, ...storage, ...members, ...access, config, peers, ownInfo });
@@ -287,6 +288,7 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
   const selfTests = createSelfTests({ ...core, ports, accounts, watchClock });
   const watchOutcomes = new WatchOutcomes({ ...core, outcomes, selfTests, watchClock });
   const healthSources = { watchDisk, watchOutcomes, replicate, startCatchUp, drain, certificateProblem };
+  const peerHealth = { peerCertificateProblem, dialability: new WatchDialability({ ...core, ownInfo }) };
   return {
     ...lower,
     feed,
@@ -302,7 +304,7 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     sync: new SyncRules(runtime),
     trafficStore,
     watchOutcomes,
-    impairments: new WatchImpairments({ ...core, ...healthSources, isReadOnly: config.readOnly }),
+    impairments: new WatchImpairments({ ...core, ...healthSources, ...peerHealth, isReadOnly: config.readOnly }),
     departures: new Departures({ ...core, config, peers, ownInfo, pushes }),
     retention: new Retention({ ...core, feed, pulls }),
     vulnerabilityIndex: await VulnerabilityIndex.open({ ...runtime, ...storage, feed }),

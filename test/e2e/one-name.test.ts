@@ -6,6 +6,8 @@ import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { issueNodeCertificate } from "../../nodes/platform/tls/ca.ts";
+import { saveCertificate } from "../../nodes/platform/tls/certificate-directory.ts";
 import { type Daemon, PrivateMachine } from "../support/deploy/private-machine.ts";
 import { eventually } from "../support/eventually.ts";
 import { needs } from "../support/runner/requirements.ts";
@@ -27,6 +29,7 @@ const cleanup = new AsyncDisposableStack();
 const statedMs = new Map<Front, number>();
 let machine: PrivateMachine;
 let eu: Daemon;
+let us: Daemon;
 let images = 0;
 
 async function write(name: string, text: string): Promise<void> {
@@ -39,7 +42,7 @@ async function meridian(line: string, region: Region = "us"): Promise<string> {
 }
 
 /** A node that `isCut` listens for peers, and calls them, at a port where the others are not. */
-async function startNode(region: Region, { isCut = false } = {}): Promise<Daemon> {
+async function startNode(region: Region, { isCut = false, peerFiles = {} } = {}): Promise<Daemon> {
   const [own, other, peerPort] = [NODES[region], NODES[region === "eu" ? "us" : "eu"], isCut ? 7001 : 7000];
   const tls = { certFile: `certs/${region}-1.crt`, keyFile: `certs/${region}-1.key` };
   const config = {
@@ -50,7 +53,7 @@ async function startNode(region: Region, { isCut = false } = {}): Promise<Daemon
     advertise: { shared: `https://${NAME}` },
     join: [`${other}:${peerPort}`],
     tls,
-    peers: { tls: { ...tls, caFile: "certs/ca.crt" } },
+    peers: { tls: { ...tls, ...peerFiles, caFile: "certs/ca.crt" } },
     auth: { adminPasswordFile: "admin-password" },
     trustedProxies: ["127.0.0.1"],
   };
@@ -58,6 +61,21 @@ async function startNode(region: Region, { isCut = false } = {}): Promise<Daemon
   const node = machine.daemon(region, `meridian serve --config ${region}.yaml`);
   await eventually(async () => (await statusOf(region, "livez")) === "200");
   return node;
+}
+
+/** Restarts both nodes with peer certificates that last `days`. Their certificates for clients stay valid. */
+async function restartWithPeerCertificates(days: number): Promise<void> {
+  const read = async (name: string) => await readFile(join(machine.folder, "certs", name), "utf8");
+  const ca = { cert: await read("ca.crt"), key: await read("ca.key") };
+  const start = async (region: Region): Promise<Daemon> => {
+    const node = `${region}-1`;
+    const certificate = await issueNodeCertificate(ca, { node, hosts: [], days });
+    return await startNode(region, {
+      peerFiles: await saveCertificate(join(machine.folder, "peers"), node, certificate),
+    });
+  };
+  await Promise.all([eu.kill(), us.kill()]);
+  [eu, us] = await Promise.all([start("eu"), start("us")]);
 }
 
 async function statusOf(region: Region, path: string): Promise<string> {
@@ -142,7 +160,7 @@ describe("one name", needs("mounts", "curl", "containerd", "skopeo", "haproxy", 
       meridian cert create-node us-1 --dir certs --host ${NODES.us} --host ${HOST}
       meridian cert create-node front --dir certs --host ${HOST}
       cat certs/front.crt certs/front.key > front.pem`);
-    [eu] = await Promise.all([startNode("eu"), startNode("us")]);
+    [eu, us] = await Promise.all([startNode("eu"), startNode("us")]);
     for (const region of ["eu", "us"] as const) {
       await eventually(async () => (await statusOf(region, "healthz/region")) === "200");
       await meridian(`login ${NODES[region]}:5000 -u admin --password-stdin < admin-password`);
@@ -229,6 +247,33 @@ describe("one name", needs("mounts", "curl", "containerd", "skopeo", "haproxy", 
 
     expect([...moved].toSorted()).toEqual(CHECKING.toSorted());
     await meridian("members undrain eu-1");
+  });
+
+  test("clients still pull when the peer certificates of all nodes have expired", async () => {
+    // Nodes without a valid certificate cannot fetch layers from each other.
+    await meridian(`wait ${NODES.us}:5000/earlier:v1 --regions all --level resident`);
+    await restartWithPeerCertificates(-0.5);
+    for (const region of ["eu", "us"] as const) {
+      await eventually(async () => (await statusOf(region, "healthz/serving")) === "200");
+      expect([await statusOf(region, "healthz/region"), await statusOf(region, "readyz")]).toEqual(["503", "200"]);
+    }
+    await untilAllLeadTo("eu");
+
+    for (const front of ALL) {
+      const [image, login] = [`${NAME}/earlier:v1`, `admin:${PASSWORD}`];
+      const digest = await behind(
+        front,
+        `ctr --address containerd.sock --namespace expired-${front} content fetch --user ${login} ${image} >/dev/null
+        skopeo copy -q --src-creds ${login} docker://${image} dir:expired-${front}
+        skopeo manifest-digest expired-${front}/manifest.json`,
+      );
+      expect(digest).toBe(await meridian(`digest ${NODES.eu}:5000/earlier:v1`, "eu"));
+    }
+
+    await restartWithPeerCertificates(1);
+    for (const region of ["eu", "us"] as const) {
+      await eventually(async () => (await statusOf(region, "healthz/region")) === "200");
+    }
   });
 
   test("the nearest region serves when every check is red", async () => {

@@ -36,7 +36,7 @@ export class CertificateHealth {
 
   checks(): readonly HealthCheck[] {
     const { clock, pki, certificateProblem } = this.#deps;
-    // With a valid certificate for clients, the node can still serve its region until its peer certificate is replaced.
+    // With a valid certificate for clients the node can still serve pulls, so only `trafficChecks` fails then.
     const isExpired = clock.wallMs() > pki.ownCertificate().expiryMs;
     const reason = this.#revocation ?? (isExpired ? certificateProblem?.() : undefined);
     return reason === undefined ? [] : [{ name: "certificate", isPassing: false, reason, isTrafficOnly: true }];

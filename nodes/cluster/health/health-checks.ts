@@ -88,12 +88,14 @@ export function healthChecks({
 
 type TrafficSources = {
   readonly newNode: Pick<NewNode, "waitingReason">;
-  readonly impairments: { readonly check: () => HealthCheck };
+  readonly impairments: { readonly check: () => HealthCheck; readonly peerCertificateProblem: string | undefined };
 };
 
 export function trafficChecks({ newNode, impairments }: TrafficSources): readonly HealthCheck[] {
   const reason = newNode.waitingReason();
-  return [{ name: "catch-up", isPassing: reason === undefined, reason }, impairments.check()];
+  const checks = [{ name: "catch-up", isPassing: reason === undefined, reason }, impairments.check()];
+  const problem = impairments.peerCertificateProblem;
+  return problem === undefined ? checks : [...checks, { name: "peer-certificate", isPassing: false, reason: problem }];
 }
 
 export function allowsReadiness({ isPassing, isTrafficOnly }: HealthCheck): boolean {

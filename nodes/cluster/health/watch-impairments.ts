@@ -13,7 +13,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { askReport } from "../membership/ask-report.ts";
 import type { Drain } from "../membership/drain.ts";
 import type { Membership } from "../membership/membership.ts";
-import { formerMembers } from "../membership/other-members.ts";
+import { formerMembers, otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { Replicate } from "../replication/replicate.ts";
 import { Notifier } from "../runtime/notifier.ts";
@@ -21,6 +21,7 @@ import { alignDelayMs } from "../runtime/schedule.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { HealthCheck } from "./health-checks.ts";
 import type { StartCatchUp } from "./start-catch-up.ts";
+import type { WatchDialability } from "./watch-dialability.ts";
 import type { WatchDisk } from "./watch-disk.ts";
 import type { WatchOutcomes } from "./watch-outcomes.ts";
 
@@ -33,7 +34,11 @@ const QUERIES_PER_ROUND = 3;
 /** After a start, this much replication lag behind a reachable member is an impairment. */
 const LAG_MS_MAX = 2_000;
 
-type WatchImpairmentsDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "certificateProblem"> & {
+type WatchImpairmentsDeps = Pick<
+  Ports,
+  "clock" | "timers" | "telemetry" | "certificateProblem" | "peerCertificateProblem"
+> & {
+  readonly dialability: Pick<WatchDialability, "problem" | "onProblem">;
   readonly watchOutcomes: Pick<WatchOutcomes, "impairment" | "isFailing" | "onFailing">;
   readonly metadata: Pick<Metadata, "quarantined">;
   readonly blobs: { readonly space: Pick<UploadSpace, "shortage" | "onShortage"> };
@@ -41,7 +46,7 @@ type WatchImpairmentsDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "cert
   readonly replicate: Pick<Replicate, "lag">;
   readonly startCatchUp: Pick<StartCatchUp, "check">;
   readonly policy: Pick<PolicyView, "current">;
-  readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly directory: Pick<PeerDirectory, "reachable" | "peers">;
   readonly membership: Pick<Membership, "members">;
   readonly drain: Pick<Drain, "isDrained">;
   readonly workers: Workers;
@@ -63,6 +68,7 @@ export class WatchImpairments {
     this.#deps = deps;
     for (const source of [deps.watchDisk, deps.blobs.space]) source.onShortage = () => this.#impairmentBegan.notify();
     deps.watchOutcomes.onFailing = () => this.#impairmentBegan.notify();
+    deps.dialability.onProblem = () => this.#impairmentBegan.notify();
     deps.workers.add({
       name: "watch-impairments",
       work: async (signal) => await this.#evaluate(signal),
@@ -74,10 +80,20 @@ export class WatchImpairments {
     return this.#deps.certificateProblem?.();
   }
 
+  /**
+   * Fails the check whatever the others do: a node that peers refuse cannot ask them. It does not count in a cluster of
+   * one, where no push has to leave the node.
+   */
+  get peerCertificateProblem(): string | undefined {
+    const { peerCertificateProblem, directory, membership } = this.#deps;
+    const problem = peerCertificateProblem?.();
+    return problem !== undefined && otherMembers(directory, membership).length > 0 ? problem : undefined;
+  }
+
   /** Whether this node is unfit as a failover target for other nodes' clients. */
   get isImpaired(): boolean {
-    const hasFault =
-      this.#impairment !== undefined || this.#failure !== undefined || this.#deps.watchOutcomes.isFailing;
+    const problem = this.#impairment ?? this.#failure?.reason ?? this.peerCertificateProblem;
+    const hasFault = problem !== undefined || this.#deps.watchOutcomes.isFailing;
     return hasFault || this.#isStopping || this.#deps.isReadOnly || this.#deps.policy.current().isUnknown;
   }
 
@@ -102,10 +118,10 @@ export class WatchImpairments {
   }
 
   async #evaluate(signal: AbortSignal): Promise<"idle"> {
-    const { watchOutcomes, watchDisk, blobs, clock, telemetry } = this.#deps;
+    const { watchOutcomes, watchDisk, blobs, dialability, clock, telemetry } = this.#deps;
     const behind = this.#lagReason();
     this.#impairment = this.certificateProblem ?? watchDisk.shortage ?? watchOutcomes.impairment;
-    this.#impairment ??= (await blobs.space.shortage()) ?? behind;
+    this.#impairment ??= (await blobs.space.shortage()) ?? dialability.problem ?? behind;
     if (this.#deps.isReadOnly) this.#impairment ??= "it has readOnly: true";
     const search = this.#impairment === undefined ? undefined : await this.#findHealthyPeer(signal);
     this.#healthyPeer = search?.healthyPeer;

@@ -98,6 +98,7 @@ export class PeerDirectory {
   #hasChanged = false;
   /** When a peer last refused this node because its name is taken. */
   #nameRejectedAtMs = Number.NEGATIVE_INFINITY;
+  #lastDialledMs = Number.NEGATIVE_INFINITY;
   readonly #roundTripGauge: PeerGauge;
   readonly #oneWayCallers: OneWayCallers;
   readonly #tooOld: TooOldPeers;
@@ -160,6 +161,11 @@ export class PeerDirectory {
   /** Returns the nodes that keep calling this one, but do not answer at their own address. */
   undialable(): readonly NodeId[] {
     return this.#oneWayCallers.list();
+  }
+
+  /** Monotonic time of the last handshake that another node has sent to this one. */
+  get lastDialledMs(): number {
+    return this.#lastDialledMs;
   }
 
   /** Returns the node that answers at `address`, if its protocol version is too old. */
@@ -233,7 +239,9 @@ export class PeerDirectory {
     const peer = this.peer(info.node);
     // A refusal proves that the peer can be dialled.
     const isDialable = peer?.reachability === "reachable" || this.#refusals.has(peer?.address ?? info.advertise.peer);
-    if (!isDialable && info.node !== this.#self.node) this.#oneWayCallers.recordInbound(info.node);
+    const isOther = info.node !== this.#self.node;
+    if (isOther && !isDialable) this.#oneWayCallers.recordInbound(info.node);
+    if (isOther && this.#deps.isShutOut?.(info.node) !== true) this.#lastDialledMs = this.#nowMs();
     this.#dispatch({ kind: "heard", info, nowMs: this.#nowMs() });
   }
 
