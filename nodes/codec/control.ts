@@ -92,6 +92,7 @@ export function reportToMessage(report: NodeReport): NodeReportMessage {
     undialable: [...(report.undialable ?? [])],
     brokenLinks: [...(report.brokenLinks ?? [])],
     unlisted: [...(report.unlisted ?? [])],
+    settingsFingerprints: report.settings ?? {},
     domainReportJson: report.domainReport === undefined ? "" : JSON.stringify(report.domainReport),
     writeRefusal: report.writeRefusal ?? "",
     failing: [...(report.failing ?? [])],
@@ -150,6 +151,7 @@ export function reportFromMessage(message: NodeReport__Output): NodeReport {
     ...(message.undialable.length === 0 ? {} : { undialable: message.undialable }),
     ...(message.brokenLinks.length === 0 ? {} : { brokenLinks: message.brokenLinks }),
     ...(message.unlisted.length === 0 ? {} : { unlisted: message.unlisted }),
+    ...(Object.keys(message.settingsFingerprints).length === 0 ? {} : { settings: message.settingsFingerprints }),
     ...(message.domainReportJson === "" ? {} : { domainReport: decodeDomainReport(message.domainReportJson) }),
   };
 }

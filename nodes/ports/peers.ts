@@ -25,6 +25,7 @@ import type { NodeId, NodeIdentity, Origin, Region } from "../../shared/cluster/
 import type { MemberUpdate } from "../../shared/cluster/member.ts";
 import type { PurgeAnswer, PurgeStep } from "../../shared/cluster/purge-step.ts";
 import type { TrafficPage, TrafficRequest } from "../../shared/cluster/traffic-counts.ts";
+import type { SettingsFingerprints } from "../../shared/config/region-settings.ts";
 import type { CausalToken } from "../../shared/crdt/causal-token.ts";
 import type { Hlc } from "../../shared/crdt/hlc.ts";
 import type { Dot, VersionVector } from "../../shared/crdt/version-vector.ts";
@@ -318,6 +319,8 @@ export type NodeReport = {
   readonly brokenLinks?: readonly BrokenLinkJson[];
   /** Members missing from the configuration of a load balancer that polls the node. Absent if none, or if brief. */
   readonly unlisted?: readonly MissingBackendJson[];
+  /** Never shown to clients. Absent in a brief report, and before protocol version 7. */
+  readonly settings?: SettingsFingerprints;
   /** Nodes that are waiting here for admission. Absent if there are none, and before protocol version 4. */
   readonly unadmitted?: readonly UnadmittedJson[];
   /** Describes this node's trust domain. Sent only to an untrusted node that inspects this node. */

@@ -5,6 +5,7 @@ import { bind } from "../../shared/bind.ts";
 import { DELTA_LAYER_BYTES_MIN } from "../../shared/cluster/delta-job.ts";
 import { CA_KEY_FEATURE, INVITED_FEATURE, READ_ONLY_FEATURE } from "../../shared/cluster/member.ts";
 import type { NodeConfig } from "../../shared/config/config.ts";
+import { fingerprintSettings } from "../../shared/config/region-settings.ts";
 import { hubRule } from "../../shared/config/sections/edge.ts";
 import { PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from "../../shared/limits.ts";
 import { VERSION } from "../../shared/version.ts";
@@ -367,6 +368,7 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
     ...core,
     certificates: lower.enrollment?.certificates ?? ports.certificates,
     isolation: lower.isolation,
+    settings: fingerprintSettings(config),
     ...reportSources,
     ownInfo,
     sync,

@@ -202,6 +202,13 @@ const ScrubSchema = Type.Object({
 });
 export type ScrubJson = Static<typeof ScrubSchema>;
 
+const SettingsDifferenceSchema = Type.Object({
+  node: text("The node that differs."),
+  from: listOf(Type.String(), "The largest group of nodes in its region that agree in these keys."),
+  keys: listOf(Type.String(), "The configuration keys, such as `storage.s3.bucket`."),
+});
+export type SettingsDifferenceJson = Static<typeof SettingsDifferenceSchema>;
+
 export const ClusterSchema = Type.Object({
   cluster: text("Name of the cluster."),
   node: text("The node that answers."),
@@ -222,6 +229,7 @@ export const ClusterSchema = Type.Object({
     "Edges that need attention. Only administrators see them.",
   ),
   unadmitted: optionalList(UnadmittedSchema, "Untrusted nodes, excluded until an administrator admits them."),
+  settingsDifferences: optionalList(SettingsDifferenceSchema, "Nodes that are configured unlike their region."),
   gc: Type.Optional(GcStateSchema),
   uploads: Type.Optional(UnfinishedUploadsSchema),
   scrub: Type.Optional(ScrubSchema),

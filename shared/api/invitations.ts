@@ -61,6 +61,16 @@ const RedeemSchema = Type.Object(
 );
 export type RedeemJson = Static<typeof RedeemSchema>;
 
+const NeighbourSchema = Type.Object({
+  node: Type.String({ description: "Its name." }),
+  settings: Type.Optional(
+    Type.Record(Type.String(), Type.String(), {
+      description: "Fingerprints by configuration key; empty for an earlier release, and absent if it did not answer.",
+    }),
+  ),
+});
+export type NeighbourJson = Static<typeof NeighbourSchema>;
+
 const RedeemedSchema = Type.Object({
   certificate: Type.String({ description: "PEM; valid for the node's name, its host and the shared host." }),
   ca: Type.String({ description: "For `peers.tls.caFile`." }),
@@ -68,6 +78,7 @@ const RedeemedSchema = Type.Object({
   cluster: Type.String({ description: "Name of the cluster." }),
   shared: Type.Optional(Type.String({ description: "For `advertise.shared`." })),
   join: Type.Array(Type.String(), { description: "Peer addresses of the other members, the issuer's first." }),
+  neighbours: Type.Optional(Type.Array(NeighbourSchema, { description: "The other members in the node's region." })),
 });
 export type RedeemedJson = Static<typeof RedeemedSchema>;
 

@@ -1,5 +1,5 @@
 /** Alerts about the members, from what each reports and from the links between them. */
-import type { ClusterJson, LagJson, MemberJson } from "../api/cluster.ts";
+import type { ClusterJson, LagJson, MemberJson, SettingsDifferenceJson } from "../api/cluster.ts";
 import { describeInability } from "../cluster/checked-operations.ts";
 import { FIRST_PROTOCOL_WITH } from "../cluster/protocol-features.ts";
 import { formatDuration, pluralize } from "../format.ts";
@@ -20,6 +20,7 @@ export function* memberAlerts(cluster: ClusterJson, lag: LagJson["entries"]): It
     yield* eventAlerts(member.self ? { ...member, ...cluster } : member, member.self ? "" : ` of ${member.node}`);
   }
   yield* undialableAlerts(members);
+  yield* (cluster.settingsDifferences ?? []).map(settingsAlert);
   for (const { node, reason } of unadmitted) {
     yield critical("unadmitted", `${node} is not admitted`, { node, cause: reason });
   }
@@ -36,6 +37,14 @@ export function* memberAlerts(cluster: ClusterJson, lag: LagJson["entries"]): It
 export function neverAnsweredAlert(address: string): Alert {
   const advice = "if there is no node there any more, remove it from `join` on the node you asked";
   return warning("never-answered", `${address} has never answered, so its region is not known`, { advice });
+}
+
+export function settingsAlert({ node, from, keys }: SettingsDifferenceJson): Alert {
+  return warning("settings-differ", `${node} differs from ${from.join(", ")} in ${keys.join(", ")}`, {
+    node,
+    advice:
+      "the nodes of a region need the same settings: compare their configurations, and restart the one you change",
+  });
 }
 
 function* linkAlerts(member: MemberJson, self: string, lag: LagJson["entries"]): Iterable<Alert> {

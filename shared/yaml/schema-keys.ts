@@ -1,5 +1,6 @@
 /** Navigates the mappings of a JSON Schema. */
 import { IsAdditionalProperties, IsPatternProperties, IsProperties, type XSchema } from "typebox/schema";
+import { isJsonObject } from "../encoding/json.ts";
 
 export type SchemaLeaf = { readonly path: readonly string[]; readonly schema: object };
 
@@ -16,4 +17,9 @@ export function schemaOfKey(schema: object, key: string): XSchema {
   const patterns = IsPatternProperties(schema) ? Object.entries(schema.patternProperties) : [];
   const matching = patterns.find(([pattern]) => new RegExp(pattern, "u").test(key));
   return matching?.[1] ?? (IsAdditionalProperties(schema) ? schema.additionalProperties : true);
+}
+
+/** Returns the value at the path of a leaf; `undefined` if it or a mapping above it is absent. */
+export function valueAt(root: unknown, path: readonly string[]): unknown {
+  return path.reduce((value, key) => (isJsonObject(value) ? value[key] : undefined), root);
 }

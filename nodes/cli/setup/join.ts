@@ -6,7 +6,7 @@ import { hash, randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { text as readText } from "node:stream/consumers";
-import { INVITATIONS_API, type JoinCheckedJson } from "../../../shared/api/invitations.ts";
+import { INVITATIONS_API, type JoinCheckedJson, type NeighbourJson } from "../../../shared/api/invitations.ts";
 import {
   caFingerprintOf,
   findToken,
@@ -14,10 +14,13 @@ import {
   type InvitationToken,
 } from "../../../shared/cluster/invitation-token.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
+import { fingerprintSettings, settingsDifferences } from "../../../shared/config/region-settings.ts";
 import { decodeText } from "../../../shared/encoding/text.ts";
 import { formatHostPort, type HostPort, parseHostPort } from "../../../shared/host-port.ts";
 import { CLOCK_OFFSET_REFUSED_MS } from "../../../shared/limits.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
+import { alertSentence } from "../../../shared/status/alert.ts";
+import { settingsAlert } from "../../../shared/status/member-alerts.ts";
 import { readPemFile } from "../../platform/files/secret-file.ts";
 import { createCsr, createKey } from "../../platform/tls/ca.ts";
 import { parseCertificates } from "../../platform/tls/chain.ts";
@@ -30,9 +33,17 @@ import type { Session } from "../terminal/session.ts";
 import { safeText } from "../terminal/table.ts";
 import { finishSetup } from "./finish-setup.ts";
 import { callIssuer } from "./issuer-client.ts";
-import { configText, expectFreePorts, listenersFor, listenOn, withClientTls } from "./node-config.ts";
+import {
+  configText,
+  expectFreePorts,
+  listenersFor,
+  listenOn,
+  type NodeSettings,
+  withClientTls,
+} from "./node-config.ts";
 import { publicCertificateFiles } from "./public-certificate.ts";
 import { ensureServiceUser } from "./service-user.ts";
+import { checkSettings, readSettings, type SettingsFile, withSettings } from "./settings-file.ts";
 import {
   commitFile,
   createDirectories,
@@ -53,18 +64,22 @@ const KEY_LABEL = "Invitation: ";
 export function define(program: CliCommand, session: Session): void {
   withSetupOptions(program.command("join"))
     .argument("<token...>", "from meridian members invite; - reads standard input")
+    .option("--settings <file>", "further keys for the node's configuration, such as its region's bucket and webhooks")
     .description(
-      "Set up a node that joins a cluster. A node that is already set up only gets a new key and certificate.",
+      "Set up a node that joins a cluster. A node that is already set up gets a new key and certificate, and keeps its data.",
     )
     .examples([
       ["meridian join TOKEN --systemd", "as root, on a server"],
+      ["meridian join TOKEN --systemd --settings eu.yaml", "with the settings of its region"],
       ["meridian join - --dir us --ports 5002,7002,9002 < token", "a second node on this machine"],
     ])
-    .action(async (words: readonly string[], options: SetupOptions) => {
+    .action(async (words: readonly string[], options: SetupOptions & { readonly settings?: string }) => {
       const token = await readToken(words.join(" "), session);
       const layout = layoutOf(options);
       if (layout.isService) await expectInstallable(layout);
-      await enroll(token, layout, session);
+      const settings = options.settings === undefined ? undefined : await readSettings(options.settings);
+      const neighbours = await enroll(token, layout, settings, session);
+      await warnOfDifferences(layout, neighbours, session);
       await finishSetup(layout, options, session);
     });
 }
@@ -77,43 +92,84 @@ async function readToken(tokenArgument: string, { input }: Session): Promise<Inv
   }
 }
 
-async function enroll(token: InvitationToken, layout: Layout, session: Session): Promise<void> {
+/** Writes the node's files. Returns the other members of its region. */
+async function enroll(
+  token: InvitationToken,
+  layout: Layout,
+  settings: SettingsFile | undefined,
+  session: Session,
+): Promise<readonly NeighbourJson[]> {
   const { configFile, caFile, caKeyFile, keyFile } = layout;
   const existing = await configOfSameNode(token, layout);
   const publicFiles = await publicCertificateFiles(layout, token.host);
   if (existing === undefined) expectAbsent([configFile, caFile, caKeyFile, ...publicFiles.map(({ path }) => path)]);
   const listen = existing?.listen ?? (await listenersFor(token.host, layout));
-  await expectFreePorts(listen);
+  const newText = (issued: Pick<NodeSettings, "cluster" | "sharedUrl" | "hasCaKey">): string =>
+    configText(layout, { ...token, ...issued, listen, auth: { required: true } });
+  const existingText = existing && (await existingConfigText(layout));
+  const check = async (sharedUrl?: string): Promise<NodeConfig | undefined> =>
+    settings &&
+    (await checkSettings(existingText ?? newText({ sharedUrl, hasCaKey: false }), settings, layout.isService));
+  await expectFreePorts((await check())?.listen ?? listen);
   const { key, csr, storedAt } = await prepareRequest(token, keyFile, existing !== undefined);
-  const { replace } = await checkWithIssuer(token, csr, listen.peer, session.signal);
+  const { replace, shared } = await checkWithIssuer(token, csr, listen.peer, session.signal);
+  // The settings may also conflict with the cluster's shared name, which only the issuer knows.
+  await check(shared);
   if (existing === undefined && !replace) await expectNoData(layout);
 
   const user = layout.isService ? await ensureServiceUser() : undefined;
   await createDirectories({ ...layout, data: existing?.data ?? layout.data }, user);
   if (storedAt === undefined) await stageFile({ path: keyFile, text: key }, user);
   const redeemed = await callIssuer(token, INVITATIONS_API.redeem, { token: formatToken(token), csr }, session.signal);
-  const { ca, caKey, cluster, shared: sharedUrl } = redeemed;
+  const { ca, caKey, cluster, shared: sharedUrl, neighbours = [] } = redeemed;
   await replaceFile(layout.certFile, redeemed.certificate);
   if (storedAt !== keyFile) await commitFile(keyFile);
   await replaceFile(layout.joinFile, redeemed.join.map((address) => `${address}\n`).join(""));
   const hasCaKey = caKey !== undefined;
   const files = hasCaKey && !existsSync(caKeyFile) ? [{ path: caKeyFile, text: caKey }] : [];
-  if (existing !== undefined) {
+  if (existing !== undefined && existingText !== undefined) {
     await createFiles(files, user);
-    if (layout.publicTls !== undefined) {
-      const text = withClientTls(decodeText(await readFile(configFile)), layout);
-      await replaceFiles([...publicFiles, { path: configFile, text }], user);
+    const changes = [layout.publicTls && "in tls, for --cert", settings && `in the keys of ${settings.path}`].filter(
+      Boolean,
+    );
+    if (changes.length > 0) {
+      await replaceFiles([...publicFiles, { path: configFile, text: withSettings(existingText, settings) }], user);
     }
-    const change = layout.publicTls === undefined ? "stays as it is" : "changes only in tls, for --cert";
+    const change = changes.length === 0 ? "stays as it is" : `changes only ${changes.join(", and ")}`;
     const missingKey =
       hasCaKey && existing.peers?.tls?.caKeyFile === undefined ? `; add peers.tls.caKeyFile: ${caKeyFile}` : "";
     warn(session, `${token.node} is already set up, so ${configFile} ${change}${missingKey}`);
-    return;
+    return neighbours;
   }
-  const text = configText(layout, { ...token, cluster, sharedUrl, listen, hasCaKey, auth: { required: true } });
+  const text = withSettings(newText({ cluster, sharedUrl, hasCaKey }), settings);
   await createFiles(
     [...files, ...publicFiles, { path: caFile, text: ca, mode: WORLD_READABLE }, { path: configFile, text }],
     user,
+  );
+  return neighbours;
+}
+
+async function existingConfigText(layout: Layout): Promise<string> {
+  const text = decodeText(await readFile(layout.configFile));
+  return layout.publicTls === undefined ? text : withClientTls(text, layout);
+}
+
+async function warnOfDifferences(
+  layout: Layout,
+  neighbours: readonly NeighbourJson[],
+  session: Session,
+): Promise<void> {
+  const { config } = await loadConfig(layout.configFile, {});
+  const own = { node: config.node, settings: fingerprintSettings(config) };
+  const advice = `add the region's settings to ${layout.configFile} and restart the node, or stop it and repeat the command with --settings FILE`;
+  for (const difference of settingsDifferences([...neighbours, own]).filter(({ node }) => node === own.node)) {
+    warn(session, safeText(alertSentence({ ...settingsAlert(difference), advice })));
+  }
+  const silent = neighbours.flatMap(({ node, settings }) => (settings === undefined ? node : []));
+  if (silent.length === 0) return;
+  warn(
+    session,
+    `${safeText(silent.join(", "))} did not answer, so settings were not compared; meridian status does that later`,
   );
 }
 

@@ -13,7 +13,7 @@ import type { Layout } from "./setup-options.ts";
 
 export type Listeners = Readonly<Record<keyof Layout["ports"], HostPort>>;
 
-type NodeSettings = {
+export type NodeSettings = {
   readonly node: string;
   readonly region: string;
   readonly host: string;

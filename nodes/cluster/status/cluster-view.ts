@@ -7,6 +7,7 @@ import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { ClusterMember, MemberLabels, MemberStatus } from "../../../shared/cluster/member.ts";
 import { CA_KEY_FEATURE, READ_ONLY_FEATURE } from "../../../shared/cluster/member.ts";
 import { FairQueue } from "../../../shared/collections/fair-queue.ts";
+import type { SettingsFingerprints } from "../../../shared/config/region-settings.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { WAIT_LEASE_MS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -51,6 +52,7 @@ const CALL_TIMEOUT_MS = 1_000;
 
 export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> & {
   readonly ownInfo: () => NodeInfo;
+  readonly settings: SettingsFingerprints;
   readonly metadata: Metadata;
   readonly blobs: Pick<Blobs, "confirm" | "pins">;
   readonly pulls: Pick<PullRecorder, "recordWait">;
@@ -157,6 +159,7 @@ export class ClusterView {
       ...(unlisted.length > 0 ? { unlisted } : {}),
       ...(brokenLinks.length > 0 ? { brokenLinks } : {}),
       ...(certificates.length > 0 ? { certificates } : {}),
+      settings: this.#deps.settings,
       stateHash: metadata.stateHash({ withDocuments }),
       lag: replicate.lag().map((from) => ({ ...from, ...links.get(from.source) })),
     };

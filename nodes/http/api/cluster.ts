@@ -8,6 +8,7 @@ import {
 import type { WorkerJson } from "../../../shared/api/workers.ts";
 import type { MemberLabels } from "../../../shared/cluster/member.ts";
 import { unhealthyEdgesOf } from "../../../shared/status/edges.ts";
+import { compareSettings } from "../../registry/cluster/compare-settings.ts";
 import type { MemberDescription } from "../../registry/cluster/describe-cluster.ts";
 import type { ScrubStatus } from "../../registry/cluster/describe-scrub.ts";
 import type { UnappliedSummary } from "../../registry/cluster/list-unapplied.ts";
@@ -45,7 +46,9 @@ export const CLUSTER_ROUTES: readonly Route[] = [
             name === caller.name || caller.isClusterAdmin() || operations.manageTeamRobots.manages(caller.name, name),
         );
       const unhealthyEdges = caller.isClusterAdmin() ? unhealthyEdgesOf(operations.knownEdges()) : [];
+      const settingsDifferences = compareSettings(members);
       const alarms = {
+        ...(settingsDifferences.length > 0 ? { settingsDifferences } : {}),
         ...(unhealthyEdges.length > 0 ? { unhealthyEdges } : {}),
         ...(refusedPulls.length > 0 ? { refusedPulls } : {}),
         ...(pushedBelowUpstreams.length > 0 ? { pushedBelowUpstreams } : {}),

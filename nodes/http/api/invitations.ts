@@ -1,5 +1,7 @@
 import { INVITATIONS_API } from "../../../shared/api/invitations.ts";
+import { parseToken } from "../../../shared/cluster/invitation-token.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import { settingsIn } from "../../registry/cluster/compare-settings.ts";
 import type { Invitations } from "../../registry/cluster/invitations.ts";
 import { forwardCommand } from "../forward/forward-command.ts";
 import type { Call, HandlerDeps, Route } from "../request/call.ts";
@@ -43,8 +45,17 @@ export const INVITATION_ROUTES: readonly Route[] = [
     access: "none",
     summary: "Exchange a token for a node's certificate",
     bodyBytesMax: ANONYMOUS_BODY_BYTES_MAX,
-    handle: async (call, deps) =>
-      await throttle(call, deps, async (invitations) => await invitations.redeem(call.json, call.signal)),
+    handle: async (call, deps) => {
+      const redeemed = await throttle(
+        call,
+        deps,
+        async (invitations) => await invitations.redeem(call.json, call.signal),
+      );
+      // The caller now has a member's certificate, so it may see the fingerprints.
+      const { node, region } = parseToken(call.json.token);
+      const inRegion = settingsIn(region, await deps.operations.describeCluster(call.signal));
+      return { ...redeemed, neighbours: inRegion.filter((member) => member.node !== node) };
+    },
   }),
 ];
 

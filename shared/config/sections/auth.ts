@@ -87,6 +87,7 @@ export const AUTH = section({
         sso: Type.Optional(SSO),
         admins: Type.Optional(
           Type.Array(checkedString(isAccountName, ACCOUNT_NAME_RULE), {
+            default: [],
             description: "Accounts that are cluster administrators at this node without a grant.",
           }),
         ),

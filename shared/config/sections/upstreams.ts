@@ -23,6 +23,7 @@ export const UPSTREAMS = section({
       Type.Array(
         checkedString((text) => HOST_NAME.test(text), "a host name in lower case, without scheme or port"),
         {
+          default: [],
           description: "Host names under which the registry's listener acts like listen.mirror.",
         },
       ),

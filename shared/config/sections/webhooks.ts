@@ -40,7 +40,9 @@ export type WebhookConfig = Static<typeof WebhookSchema>;
 
 export const WEBHOOKS = section({
   keys: {
-    webhooks: Type.Optional(Type.Array(WebhookSchema, { description: "Endpoints that get the events of this node." })),
+    webhooks: Type.Optional(
+      Type.Array(WebhookSchema, { default: [], description: "Endpoints that get the events of this node." }),
+    ),
   },
   read: ({ webhooks = [] }, report) => {
     for (const [index, { url }] of webhooks.entries()) {

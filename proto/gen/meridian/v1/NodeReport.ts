@@ -43,6 +43,7 @@ export interface NodeReport {
   'certificatesJson'?: (string);
   'unlisted'?: (_meridian_v1_UnlistedMember)[];
   'brokenLinks'?: (_meridian_v1_BrokenLink)[];
+  'settingsFingerprints'?: ({[key: string]: string});
 }
 
 export interface NodeReport__Output {
@@ -77,4 +78,5 @@ export interface NodeReport__Output {
   'certificatesJson': (string);
   'unlisted': (_meridian_v1_UnlistedMember__Output)[];
   'brokenLinks': (_meridian_v1_BrokenLink__Output)[];
+  'settingsFingerprints': ({[key: string]: string});
 }
