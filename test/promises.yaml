@@ -62,6 +62,9 @@ deployment:
   A node that loses its data:
     - integration/tls/setup: the first password works in every region
     - integration/tls/setup: invite --replace and join give a node a new key
+  A node whose peer certificate:
+    - integration/tls/expired-peer-certificate: a node whose peer certificate $fault
+    - simulation/health/dialability: a node that no member can dial fails
   During a rollout,:
     - e2e/rollout: during a cold rollout
     - unit/http/bulk/bulk-scheduler: downloads pause until

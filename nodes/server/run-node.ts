@@ -162,10 +162,7 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
     random: systemRandom,
     disk: data.disk,
     ...storePorts(store),
-    certificates: certificates.list,
-    certificateProblem: config.tls && certificates.invalidReason,
-    peerCertificateProblem: certificates.peerInvalidReason,
-    pki: hasPeers(config) ? certificates.pki : undefined,
+    ...certificatePorts(config, certificates),
     kv: data.kv,
     sendWebhook: await openWebhooks(config, telemetry),
     scanner: config.scanner && (await Trivy.open(config.scanner.trivy, config.data, telemetry)),
@@ -221,6 +218,15 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
 
 function storePorts({ blobStore, diskCache, onFailed }: OpenedBlobStore) {
   return { blobStore, diskCache, onBlobStoreFailed: onFailed };
+}
+
+function certificatePorts(config: RunConfig, { list, invalidReason, peerInvalidReason, pki }: Certificates) {
+  return {
+    certificates: list,
+    certificateProblem: config.tls && invalidReason,
+    peerCertificateProblem: peerInvalidReason,
+    pki: hasPeers(config) ? pki : undefined,
+  };
 }
 
 function hasPeers({ isRescue, follow }: RunConfig): boolean {

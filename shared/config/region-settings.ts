@@ -17,19 +17,19 @@ import { CONFIG_SCHEMA } from "./sections.ts";
 /** `test/unit/shared/config/region-settings.test.ts` lists all other keys, and says why they may differ. */
 export const REGION_KEYS: readonly string[] = [
   // The addresses and protocols with which clients are served.
-  ...["listen.mirror", "mirrorHosts", "advertise.shared", "tls.certFile", "trustedProxies"],
+  ["listen.mirror", "mirrorHosts", "advertise.shared", "tls.certFile", "trustedProxies"],
   // Where layers are stored, and for how long deleted content and its records stay.
-  ...["storage.driver", "storage.s3.bucket", "storage.s3.prefix", "storage.s3.endpoint", "storage.s3.redirect"],
-  ...["gc.enabled", "gc.grace", "gc.trash", "history.deletedTags", "history.auditLog"],
+  ["storage.driver", "storage.s3.bucket", "storage.s3.prefix", "storage.s3.endpoint", "storage.s3.redirect"],
+  ["gc.enabled", "gc.grace", "gc.trash", "history.deletedTags", "history.auditLog"],
   // Only the node that handles a request sends its events, or uses its credentials.
-  ...["webhooks", "upstreamAuthFile"],
+  ["webhooks", "upstreamAuthFile"],
   // Who may log in.
-  ...["auth.adminPasswordFile", "auth.admins", "auth.sso.issuer", "auth.sso.clientId", "auth.sso.clientSecretFile"],
-  ...["auth.sso.groupsClaim", "auth.sso.require", "auth.sso.scopes", "auth.sso.session", "auth.sso.consoleUrls"],
+  ["auth.adminPasswordFile", "auth.admins", "auth.sso.issuer", "auth.sso.clientId", "auth.sso.clientSecretFile"],
+  ["auth.sso.groupsClaim", "auth.sso.require", "auth.sso.scopes", "auth.sso.session", "auth.sso.consoleUrls"],
   // Which requests are refused.
-  ...["refuseDeletes", "readOnly", "allowSparse"],
-  ...["limits.uploadsPerClient", "limits.changesPerSecond", "limits.changesBurst"],
-];
+  ["refuseDeletes", "readOnly", "allowSparse"],
+  ["limits.uploadsPerClient", "limits.changesPerSecond", "limits.changesBurst"],
+].flat();
 
 /** Paths and listeners belong to a machine, so it matters only whether they are set. */
 const COMPARED_BY_PRESENCE = /File$|^mirror$/;

@@ -80,8 +80,7 @@ async function fileProblems(settings: JsonObject, isService: boolean): Promise<r
     if (sourceOf(path) !== undefined) continue;
     const report = (message: string): void => void problems.push({ path, message });
     if (!isAbsolute(file)) report("must be an absolute path");
-    else if (isService && HIDDEN.test(file))
-      report("is in a home or temporary directory, which the service cannot see");
+    else if (isService && HIDDEN.test(file)) report("is in a home or temporary directory, hidden from the service");
     else await readSecretFile(file).catch((cause: unknown) => report(`cannot be read: ${messageOf(cause)}`));
   }
   return problems;

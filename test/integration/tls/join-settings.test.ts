@@ -134,6 +134,6 @@ test("with --systemd, the settings must not name a file that the service cannot 
   await writeFile(file, "upstreamAuthFile: /home/alice/auth.json");
   const settings = await readSettings(file);
 
-  await expect(checkSettings("node: eu-2", settings, true)).rejects.toThrow("which the service cannot see");
+  await expect(checkSettings("node: eu-2", settings, true)).rejects.toThrow("hidden from the service");
   await expect(checkSettings("node: eu-2", settings, false)).rejects.toThrow("cannot be read");
 });

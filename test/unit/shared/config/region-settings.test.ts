@@ -9,24 +9,24 @@ const below = (section: string, keys: string): string[] => keys.split(" ").map((
 /** The keys in which the nodes of a region may differ, by the reason. */
 const NODE_KEYS = {
   "identifies the node, or how it finds the others": [
-    ...["node", "region", "cluster", "data", "join", "joinFile", "routes", "forceSolo", "labControlPort"],
-    ...below("listen", "registry peer ops"),
-    ...below("advertise", "registry peer"),
-    ...below("labels", "zone role capacity costClass"),
-    ...below("peers.tls", "caFile certFile keyFile caKeyFile renew"),
+    ["node", "region", "cluster", "data", "join", "joinFile", "routes", "forceSolo", "labControlPort"],
+    below("listen", "registry peer ops"),
+    below("advertise", "registry peer"),
+    below("labels", "zone role capacity costClass"),
+    below("peers.tls", "caFile certFile keyFile caKeyFile renew"),
   ],
   "tunes it for its machine, and changes no response": [
-    ...["tls.threads", "peers.maxConnections", "gc.interval", "upstreamBandwidth", "log.level", "shutdownGrace"],
-    ...below("storage", "cacheSize scrubPerSecond s3.diskCacheSize"),
+    ["tls.threads", "peers.maxConnections", "gc.interval", "upstreamBandwidth", "log.level", "shutdownGrace"],
+    below("storage", "cacheSize scrubPerSecond s3.diskCacheSize"),
   ],
   "is lowered to fit the machine's limit of open files": below("limits", "connections connectionsPerClient"),
   "only says how to reach a bucket that other keys identify": below("storage.s3", "region forcePathStyle"),
   "is set together with a compared key": ["tls.keyFile"],
   "only matters at the start": ["insecure", "auth.initialPasswordFile"],
   "takes effect in the whole cluster": [
-    ...below("auth", "required htpasswdFile oidc"),
-    ...below("scanner", "concurrency timeout refresh"),
-    ...below("scanner.trivy", "command dbRepository javaDbRepository cacheDir skipDbUpdate server"),
+    below("auth", "required htpasswdFile oidc"),
+    below("scanner", "concurrency timeout refresh"),
+    below("scanner.trivy", "command dbRepository javaDbRepository cacheDir skipDbUpdate server"),
   ],
   "belongs to an edge, which has no neighbours": below("follow", "url match tags newest platforms every deltas"),
 };
@@ -34,7 +34,7 @@ const NODE_KEYS = {
 test("every configuration key is either in REGION_KEYS, or listed here with the reason why it may differ", () => {
   const keys = leavesOf(CONFIG_SCHEMA).map(({ path }) => path.join("."));
 
-  expect([...REGION_KEYS, ...Object.values(NODE_KEYS).flat()].toSorted()).toEqual(keys.toSorted());
+  expect([...REGION_KEYS, ...Object.values(NODE_KEYS).flat(2)].toSorted()).toEqual(keys.toSorted());
 });
 
 function settingsOf(keys: object) {
