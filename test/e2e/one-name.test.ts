@@ -189,7 +189,7 @@ describe("one name", needs("mounts", "curl", "containerd", "skopeo", "haproxy", 
 
   afterEach(async ({ task }) => {
     if (task.result?.state !== "fail") return await untilAllLeadTo("eu");
-    for (const name of [...ALL, "eu"]) {
+    for (const name of [...ALL, "eu", "us"]) {
       console.error((await readFile(join(machine.folder, `${name}.log`), "utf8")).slice(-3000));
     }
   });
@@ -264,7 +264,7 @@ describe("one name", needs("mounts", "curl", "containerd", "skopeo", "haproxy", 
       const digest = await behind(
         front,
         `ctr --address containerd.sock --namespace expired-${front} content fetch --user ${login} ${image} >/dev/null
-        skopeo copy -q --src-creds ${login} docker://${image} dir:expired-${front}
+        skopeo copy -q --all --src-creds ${login} docker://${image} dir:expired-${front}
         skopeo manifest-digest expired-${front}/manifest.json`,
       );
       expect(digest).toBe(await meridian(`digest ${NODES.eu}:5000/earlier:v1`, "eu"));

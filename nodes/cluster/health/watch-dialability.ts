@@ -4,13 +4,15 @@
  *
  * Silence alone proves nothing: it also follows a partition or a pause of this process. So a node that gets no
  * handshakes asks the members that it reaches, and one must confirm that its dials keep failing. A node that gets
- * handshakes makes no calls.
+ * handshakes makes no calls, and sets no timer.
  */
 
 import type { NodeInfo } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { askReport } from "../membership/ask-report.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
+import { pause } from "../runtime/deadline.ts";
+import { Notifier } from "../runtime/notifier.ts";
 import type { Workers } from "../runtime/worker.ts";
 
 const PERIOD_MS = 3_000;
@@ -21,18 +23,32 @@ const SILENCE_MS_MIN = 5_000;
 
 type WatchDialabilityDeps = Pick<Ports, "clock" | "timers"> & {
   readonly ownInfo: () => NodeInfo;
-  readonly directory: Pick<PeerDirectory, "reachable" | "lastDialledMs">;
-  readonly workers: Pick<Workers, "every">;
+  readonly directory: Pick<PeerDirectory, "reachable" | "lastDialledMs" | "onAnswered">;
+  readonly workers: Pick<Workers, "add">;
 };
 
 export class WatchDialability {
   readonly #deps: WatchDialabilityDeps;
+  readonly #silenceNoticed = new Notifier();
   #problem: string | undefined;
   onProblem: (() => void) | undefined;
 
   constructor(deps: WatchDialabilityDeps) {
     this.#deps = deps;
-    deps.workers.every(PERIOD_MS, { name: "watch-dialability", work: async (signal) => await this.#evaluate(signal) });
+    deps.directory.onAnswered = () => {
+      if (this.#isSilent()) this.#silenceNoticed.notify();
+    };
+    deps.workers.add({
+      name: "watch-dialability",
+      work: async (signal) => {
+        await this.#evaluate(signal);
+        return "idle";
+      },
+      waitForWork: async (signal) => {
+        await pause(deps.timers, PERIOD_MS, signal);
+        if (this.#problem === undefined) await this.#silenceNoticed.next(signal);
+      },
+    });
   }
 
   /** `undefined` while a member can dial this node, or while it reaches none that could tell. */
@@ -40,10 +56,14 @@ export class WatchDialability {
     return this.#problem;
   }
 
+  #isSilent(): boolean {
+    const { clock, directory } = this.#deps;
+    return clock.monotonicMs() - directory.lastDialledMs >= SILENCE_MS_MIN;
+  }
+
   async #evaluate(signal: AbortSignal): Promise<void> {
-    const { ownInfo, directory, clock } = this.#deps;
-    const isSilent = clock.monotonicMs() - directory.lastDialledMs >= SILENCE_MS_MIN;
-    const asked = isSilent ? directory.reachable().slice(0, QUERIES_PER_ROUND) : [];
+    const { ownInfo, directory } = this.#deps;
+    const asked = this.#isSilent() ? directory.reachable().slice(0, QUERIES_PER_ROUND) : [];
     if (asked.length === 0) {
       this.#problem = undefined;
       return;

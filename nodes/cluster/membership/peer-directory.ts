@@ -104,6 +104,8 @@ export class PeerDirectory {
   readonly #tooOld: TooOldPeers;
   /** The last refusal message from each address, cleared by a successful handshake. */
   readonly #refusals = new Map<PeerAddress, string>();
+  /** Called whenever a peer has answered this node's handshake. */
+  onAnswered: (() => void) | undefined;
 
   constructor(deps: PeerDirectoryDeps) {
     this.#deps = deps;
@@ -371,6 +373,7 @@ export class PeerDirectory {
     const nowMs = this.#nowMs();
     this.#dispatch({ kind: "answered", address, handshakeNumber, info, roundTripMs: nowMs - startedMs, isLate, nowMs });
     this.#recordRoundTrip(address);
+    this.onAnswered?.();
   }
 
   /** Returns no `info` if the handshake fails, or this node does not accept the one that answers. */
