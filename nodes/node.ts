@@ -87,7 +87,12 @@ export function nodeOf(parts: Parts): Node {
             ...parts.watchOutcomes.checks(),
           ],
       catchUp: parts.startCatchUp.check(),
-      traffic: trafficChecks({ newNode, impairments }),
+      traffic: trafficChecks({
+        newNode,
+        impairments,
+        catchUp: parts.startCatchUp.check(),
+        hasNeighbours: parts.region.neighbourCatchUp.hadNeighbours,
+      }),
     }),
     peerService: guardedPeerService(parts),
     writes: metadata,

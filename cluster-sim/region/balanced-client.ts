@@ -101,9 +101,10 @@ export class BalancedClient {
   }
 }
 
+/** A load balancer may not notice a short restart, so a node that is catching up gets requests too. */
 function isGreen(node: Node): boolean {
   const { isStarted, checks, traffic } = node.health();
-  return isStarted && [...checks, ...traffic].every(({ isPassing }) => isPassing);
+  return isStarted && [...checks, ...traffic].every(({ name, isPassing }) => isPassing || name === "catch-up");
 }
 
 async function unless<Result>(code: RegistryErrorCode, read: Promise<Result>): Promise<Result | undefined> {

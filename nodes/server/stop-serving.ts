@@ -10,9 +10,6 @@ import type { Node } from "../node.ts";
 import type { OpenedBlobStore } from "../platform/data-directory/open-blob-store.ts";
 import type { PeerServer } from "../rpc/server/server.ts";
 
-/** The share of the grace period that load balancers get to detect the shutdown. */
-const DEREGISTRATION_SHARE = 1 / 4;
-const DEREGISTRATION_MS_MAX = 30_000;
 /** Minimum drain time for in-flight requests, even if a push has used up the grace period. */
 const DRAIN_MS_MIN = 1_000;
 /** Drain time for in-flight peer calls. It is short because peers fail over immediately. */
@@ -35,7 +32,7 @@ export async function stopServing({ node, http, peers, store }: Serving, graceMs
   const hasPeers = node.operations.clusterView
     .members()
     .some(({ isSelf, reachability }) => !isSelf && reachability === "reachable");
-  if (hasPeers) await sleep(http.noticeLeftMs(Math.min(DEREGISTRATION_MS_MAX, graceMs * DEREGISTRATION_SHARE)));
+  if (hasPeers) await sleep(node.operations.regionChecks.noticeLeftMs(graceMs));
   await node.finishPushes(remainingMs());
   await withinGrace(http.waitForRangedDownloads());
   const drainMs = Math.max(DRAIN_MS_MIN, remainingMs());

@@ -221,6 +221,7 @@ function clusterOperations(parts: Parts) {
     copies: parts.copies,
     drain: parts.drain,
     isolation: parts.isolation,
+    regionChecks: parts.region.regionChecks,
     hubUpstreams: parts.hubUpstreams,
     refusedPulls: new RefusedPulls({ ...members, lists: storage.lists, policy: parts.policy, drain: parts.drain }),
     newNode: parts.newNode,

@@ -306,7 +306,7 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     trafficStore,
     watchOutcomes,
     impairments: new WatchImpairments({ ...core, ...healthSources, ...peerHealth, isReadOnly: config.readOnly }),
-    departures: new Departures({ ...core, config, peers, ownInfo, pushes }),
+    departures: new Departures({ ...core, config, peers, ownInfo, pushes, regionChecks: lower.region.regionChecks }),
     retention: new Retention({ ...core, feed, pulls }),
     vulnerabilityIndex: await VulnerabilityIndex.open({ ...runtime, ...storage, feed }),
     scrubBlobs: new ScrubBlobs({ ...runtime, ...storage, ...config.storage }),

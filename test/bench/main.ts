@@ -60,6 +60,7 @@ import {
 } from "./harness/secure-contestants.ts";
 import { positive } from "./harness/variables.ts";
 import { judgePlacement } from "./placement.ts";
+import { judgeRegionPush } from "./region.ts";
 import { measureRollout } from "./rollout.ts";
 import { runOnS3 } from "./s3.ts";
 import { measureScale } from "./scale.ts";
@@ -127,6 +128,7 @@ const SOLO_CELLS = {
   "delta-memory": judgeDeltaMemory,
   "transfer-memory": judgeTransferMemory,
   "small-images": judgeSmallImages,
+  "region-push": judgeRegionPush,
   stalls: judgeStalls,
   "cluster-4": judgeFourNodes,
   "cluster-24": judgeTwentyFourNodes,

@@ -22,7 +22,7 @@ export type Health = {
   /** Whether startup recovery has finished. */
   readonly isStarted: boolean;
   readonly checks: readonly HealthCheck[];
-  /** This check affects only `/healthz/serving`. */
+  /** For `/healthz/serving`. */
   readonly catchUp: HealthCheck;
   /** These checks affect only `/healthz/region`. */
   readonly traffic: readonly HealthCheck[];
@@ -88,11 +88,19 @@ export function healthChecks({
 
 type TrafficSources = {
   readonly newNode: Pick<NewNode, "waitingReason">;
+  readonly catchUp: HealthCheck;
+  readonly hasNeighbours: boolean;
   readonly impairments: { readonly check: () => HealthCheck; readonly peerCertificateProblem: string | undefined };
 };
 
-export function trafficChecks({ newNode, impairments }: TrafficSources): readonly HealthCheck[] {
-  const reason = newNode.waitingReason();
+/** A restarted node leaves the clients to its neighbours until it has caught up. Without any, they would change region. */
+export function trafficChecks({
+  newNode,
+  catchUp,
+  hasNeighbours,
+  impairments,
+}: TrafficSources): readonly HealthCheck[] {
+  const reason = hasNeighbours ? catchUp.reason : newNode.waitingReason();
   const checks = [{ name: "catch-up", isPassing: reason === undefined, reason }, impairments.check()];
   const problem = impairments.peerCertificateProblem;
   return problem === undefined ? checks : [...checks, { name: "peer-certificate", isPassing: false, reason: problem }];

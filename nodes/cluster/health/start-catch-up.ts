@@ -7,16 +7,13 @@
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { PeerError } from "../../../shared/cluster/peer-error.ts";
-import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
-import type { PeerLink } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { NewNode } from "../replication/new-node.ts";
-import { type FetchVector, syncBarrier } from "../replication/sync-barrier.ts";
+import { type FetchVector, syncBarrier, vectorOnceReached } from "../replication/sync-barrier.ts";
 import { pause } from "../runtime/deadline.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import type { HealthCheck } from "./health-checks.ts";
@@ -75,18 +72,4 @@ export class StartCatchUp {
     this.#synced.has(node)
       ? this.#deps.metadata.versionVector()
       : await vectorOnceReached(this.#deps, link, deadline, node);
-}
-
-/** Fetches a member's version vector. @throws {PeerError} `unreachable` while the member does not reach this node. */
-export async function vectorOnceReached(
-  { metadata, membership }: Pick<StartCatchUpDeps, "metadata" | "membership">,
-  link: PeerLink,
-  deadline: AbortSignal,
-  node: NodeId,
-): Promise<VersionVector> {
-  // An older release sends the full report, with `lag` instead of `reachesCaller`.
-  const { held, lag, reachesCaller } = await link.report(deadline, "brief");
-  if (reachesCaller ?? lag.find(({ source }) => source === metadata.self.node)?.isReachable === true) return held;
-  membership.driver.introduceTo(node);
-  throw new PeerError("unreachable", "the member does not reach this node yet");
 }

@@ -12,7 +12,8 @@ import type { Ports } from "../../ports/ports.ts";
 import { askPeer, type CallFailure } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
 import { isReachable, type PeerDirectory } from "../membership/peer-directory.ts";
-import { withTimeout } from "../runtime/deadline.ts";
+import type { RegionChecks } from "../region/region-checks.ts";
+import { pause, withTimeout } from "../runtime/deadline.ts";
 import type { ActivePushes } from "./active-pushes.ts";
 import { LeaveCluster, type LeaveClusterDeps } from "./leave-cluster.ts";
 
@@ -22,7 +23,8 @@ const HANDSHAKE_TIMEOUT_MS = 5_000;
 
 type DeparturesDeps = LeaveClusterDeps &
   Pick<Ports, "peers"> & {
-    readonly config: Pick<NodeConfig, "routes">;
+    readonly config: Pick<NodeConfig, "routes" | "shutdownGrace">;
+    readonly regionChecks: Pick<RegionChecks, "noticeLeftMs">;
     readonly ownInfo: () => NodeInfo;
     readonly membership: Pick<Membership, "rejoin" | "gossipAbout">;
     readonly directory: Pick<PeerDirectory, "peer">;
@@ -74,11 +76,13 @@ export class Departures {
   }
 
   async #perform(action: DepartureRequest["action"], signal: AbortSignal): Promise<void> {
-    const { membership, pushes } = this.#deps;
+    const { membership, pushes, regionChecks, config, timers } = this.#deps;
     if (action === "rejoin") return await membership.rejoin();
     await this.#leaveCluster.expectPossible(LEAVE_TIMEOUT_MS, signal);
     this.#activeLeaves += 1;
     try {
+      // The health check fails from now on, and pushes keep coming until the load balancer has noticed.
+      await pause(timers, regionChecks.noticeLeftMs(config.shutdownGrace.ms), signal);
       await pushes.waitUntilFinished(signal);
       signal.throwIfAborted();
       await this.#leaveCluster.run(LEAVE_TIMEOUT_MS, signal);

@@ -71,7 +71,10 @@ export class NeighbourAcks {
     batch.manifests.push(...manifests);
     if (isIdle) workers.begin(async () => await this.#confirmAll(backlog));
     const isConfirmed = (await waitAtMost(timers, NEIGHBOUR_WAIT_MS, batch.confirmed.promise)) === true;
-    if (!isConfirmed) backlog.isBehind = true;
+    if (!isConfirmed) {
+      backlog.isBehind = true;
+      telemetry.log("info", "a neighbour has not confirmed a write, and may serve older tags", { peer: node });
+    }
     telemetry.count("meridian_neighbour_waits_total", { peer: node, result: isConfirmed ? "confirmed" : "failed" });
   }
 

@@ -7,11 +7,11 @@ import { type ClusterMember, isInCluster } from "../../../shared/cluster/member.
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { vectorOnceReached } from "../health/start-catch-up.ts";
 import { askPeer, type PeerCall } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { NewNode } from "../replication/new-node.ts";
+import { vectorOnceReached } from "../replication/sync-barrier.ts";
 import { pause, unlessAborted, waitAtMost, withTimeout } from "../runtime/deadline.ts";
 import { untilCommitted } from "../runtime/until-committed.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
@@ -30,13 +30,16 @@ type Deps = Pick<Ports, "clock" | "timers"> & {
 };
 
 export class NeighbourCatchUp {
+  /** Whether the region had other members when this process started. */
+  readonly hadNeighbours: boolean;
   readonly #deps: Deps;
   readonly #done = Promise.withResolvers<undefined>();
   #isDone: boolean;
 
   constructor(deps: Deps) {
     this.#deps = deps;
-    this.#isDone = deps.isRescue || (!deps.newNode.isWaiting && this.#neighbours().length === 0);
+    this.hadNeighbours = !deps.isRescue && this.#neighbours().length > 0;
+    this.#isDone = deps.isRescue || (!deps.newNode.isWaiting && !this.hadNeighbours);
     if (this.#isDone) return;
     deps.workers.add({
       name: "neighbour-catch-up",

@@ -2,6 +2,7 @@ import { ClaimTable } from "./claim-table.ts";
 import { ClaimTags } from "./claim-tags.ts";
 import { NeighbourAcks } from "./neighbour-acks.ts";
 import { NeighbourCatchUp } from "./neighbour-catch-up.ts";
+import { RegionChecks } from "./region-checks.ts";
 
 type Deps = ConstructorParameters<typeof NeighbourCatchUp>[0] &
   Omit<ConstructorParameters<typeof ClaimTags>[0], "claimTable">;
@@ -11,6 +12,7 @@ export type RegionParts = {
   readonly claimTags: ClaimTags;
   readonly neighbourAcks: NeighbourAcks;
   readonly neighbourCatchUp: NeighbourCatchUp;
+  readonly regionChecks: RegionChecks;
 };
 
 /** Builds the parts by which the nodes behind a load balancer act as one registry. */
@@ -21,5 +23,6 @@ export function createRegion(deps: Deps): RegionParts {
     claimTags: new ClaimTags({ ...deps, claimTable }),
     neighbourAcks: new NeighbourAcks(deps),
     neighbourCatchUp: new NeighbourCatchUp(deps),
+    regionChecks: new RegionChecks(deps.clock),
   };
 }

@@ -1,10 +1,12 @@
 /** Waits until this node and every other member have exchanged the changes that they have now. */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { PeerLink } from "../../ports/peers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { type AskMembersDeps, askMembers } from "../membership/ask-members.ts";
+import type { Membership } from "../membership/membership.ts";
 
 const POLL_MS = 100;
 
@@ -48,4 +50,21 @@ export async function readBarrier(
     held.merge(deps.metadata.versionVector());
     return held;
   });
+}
+
+/** Fetches a member's version vector. @throws {PeerError} `unreachable` while the member does not reach this node. */
+export async function vectorOnceReached(
+  {
+    metadata,
+    membership,
+  }: { readonly metadata: Pick<Metadata, "self">; readonly membership: Pick<Membership, "driver"> },
+  link: PeerLink,
+  deadline: AbortSignal,
+  node: NodeId,
+): Promise<VersionVector> {
+  // An older release sends the full report, with `lag` instead of `reachesCaller`.
+  const { held, lag, reachesCaller } = await link.report(deadline, "brief");
+  if (reachesCaller ?? lag.find(({ source }) => source === metadata.self.node)?.isReachable === true) return held;
+  membership.driver.introduceTo(node);
+  throw new PeerError("unreachable", "the member does not reach this node yet");
 }

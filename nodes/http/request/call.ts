@@ -18,7 +18,6 @@ import type { Principal } from "../auth/principal.ts";
 import type { Reply } from "../response/reply.ts";
 import type { SingleSignOn } from "../sso/single-sign-on.ts";
 import type { Forwarder } from "./forwarder.ts";
-import type { RegionChecks } from "./region-checks.ts";
 import type { RequestBody } from "./request-body.ts";
 import type { RequestSource } from "./request-source.ts";
 import type { Target } from "./target.ts";
@@ -62,7 +61,6 @@ export type HandlerDeps = {
   readonly joinThrottle: LoginThrottle;
   readonly forwarder: Forwarder;
   readonly health: () => Health;
-  readonly regionChecks: RegionChecks;
   readonly rangedDownloads: RunningReads;
   readonly registryAddress: () => HostPort;
   /** `advertise.registry`. */

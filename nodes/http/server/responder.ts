@@ -62,8 +62,8 @@ export class Responder {
 
   /** Whether responses close their connections: DNS or a load balancer can only move a client when it reconnects. */
   get isClosing(): boolean {
-    const { operations, regionChecks } = this.#deps.handlerDeps;
-    return this.#isClosing || operations.departures.isLeaving || regionChecks.isReportedUnhealthy;
+    const { departures, regionChecks } = this.#deps.handlerDeps.operations;
+    return this.#isClosing || departures.isLeaving || regionChecks.isReportedUnhealthy;
   }
 
   get isBusy(): boolean {

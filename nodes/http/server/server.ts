@@ -39,7 +39,6 @@ import { BulkScheduler, type OnWaited } from "../bulk/bulk-scheduler.ts";
 import type { HandlerDeps, Listener, RenderedMetrics } from "../request/call.ts";
 import { CoalescingRequest } from "../request/coalescing-request.ts";
 import { Forwarder, type MutualTls } from "../request/forwarder.ts";
-import { RegionChecks } from "../request/region-checks.ts";
 import { RequestSources } from "../request/request-source.ts";
 import { ROUTES } from "../routes.ts";
 import { OPS_ROUTES } from "../site/health.ts";
@@ -103,8 +102,6 @@ export type Http = {
   readonly health: () => Health;
   /** Starts draining: health checks fail, and each response closes its connection. Requests are still served. */
   readonly announceStop: () => void;
-  /** Time left of the `noticeMs` that a load balancer gets to see `/healthz/region` fail; 0 if none is polling. */
-  readonly noticeLeftMs: (noticeMs: number) => number;
   /** Resolves when the ranged blob downloads that are now in progress have ended. */
   readonly waitForRangedDownloads: () => Promise<void>;
   /** Takes no more connections, gives in-flight requests `graceMs`, then closes. A second call does nothing. */
@@ -149,7 +146,6 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     ...(await createAuthentication(deps)),
     health: () => (isStopping ? stoppingHealth(deps.health()) : deps.health()),
     joinThrottle: new LoginThrottle(deps.timers),
-    regionChecks: new RegionChecks(deps.clock),
     rangedDownloads: new RunningReads(deps.timers.after),
     registryAddress: () => registryAddress,
     renderMetrics: deps.renderMetrics,
@@ -194,8 +190,7 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     await stopping;
   };
   const serveForwarded = (socket: TLSSocket): void => servePeer(registry.app.server, registry.sources, socket);
-  const { health, regionChecks, rangedDownloads } = handlerDeps;
-  const noticeLeftMs = (noticeMs: number): number => regionChecks.noticeLeftMs(noticeMs);
+  const { health, rangedDownloads } = handlerDeps;
   return {
     registryAddress,
     opsAddress: ops.address,
@@ -203,7 +198,6 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     isListening: () => registry.app.server.listening,
     health,
     announceStop,
-    noticeLeftMs,
     waitForRangedDownloads: async () => await rangedDownloads.drain(),
     stop,
   };

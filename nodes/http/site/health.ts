@@ -79,7 +79,7 @@ function evaluateChecks(
 function regionHealth(call: Call, deps: HandlerDeps): Reply {
   const health = deps.health();
   const reply = checksReply(call, [...checksOf(health), ...health.traffic]);
-  deps.regionChecks.record(reply.status === 200);
+  deps.operations.regionChecks.record(reply.status === 200);
   return reply;
 }
 

@@ -134,6 +134,19 @@ describe("a restarted node", () => {
     expect(await region.run(region.clientOf("eu-3").resolve("latest"))).toBe(LARGE.digest);
   });
 
+  test("fails the load balancer's check until it has caught up, unless it is alone in its region", async () => {
+    const region = await Region.start(NODES);
+    const restarted = [region.cluster.at("eu-3"), region.cluster.at("us-1")];
+    const areGreen = () => restarted.map(({ node }) => node.health().traffic.every(({ isPassing }) => isPassing));
+    for (const member of restarted) await member.stop();
+
+    for (const member of restarted) await member.start();
+
+    expect(areGreen()).toEqual([false, true]);
+    await region.cluster.world.runFor(2_000);
+    expect(areGreen()).toEqual([true, true]);
+  });
+
   test("waits neither for a neighbour that is down nor for another region", async () => {
     const region = await Region.start(NODES);
     region.cluster.isolate(region.cluster.at("us-1"));

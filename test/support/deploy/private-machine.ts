@@ -5,7 +5,11 @@ import { closeSync, openSync } from "node:fs";
 import { join } from "node:path";
 import { run } from "./programs.ts";
 
-export type Daemon = { readonly signal: (name: NodeJS.Signals) => void; readonly kill: () => Promise<void> };
+export type Daemon = {
+  readonly signal: (name: NodeJS.Signals) => void;
+  readonly kill: () => Promise<void>;
+  readonly exited: Promise<unknown>;
+};
 
 export class PrivateMachine implements AsyncDisposable {
   /** The working directory and home of all its programs. */
@@ -47,6 +51,7 @@ export class PrivateMachine implements AsyncDisposable {
     const exited = once(child, "exit");
     const daemon: Daemon = {
       signal: (signal) => void child.kill(signal),
+      exited,
       kill: async () => {
         child.kill("SIGKILL");
         await exited;

@@ -4,6 +4,9 @@ import type { Clock } from "../../ports/clock.ts";
 const INTERVAL_MS_MAX = 35_000;
 /** Polling for less than this is assumed to be a script that waits for the node to start. */
 const POLLED_MS_MIN = 1_000;
+/** The share of the grace period that load balancers get to detect a shutdown or a leave. */
+const DEREGISTRATION_SHARE = 1 / 4;
+const DEREGISTRATION_MS_MAX = 30_000;
 
 /** Records responses to `/healthz/region`, so that the node knows whether load balancers and DNS route to it. */
 export class RegionChecks {
@@ -28,8 +31,9 @@ export class RegionChecks {
     return this.#failingSinceMs !== undefined && this.#clock.monotonicMs() - this.#lastMs <= INTERVAL_MS_MAX;
   }
 
-  /** Returns the rest of `noticeMs`, the time a load balancer needs to detect a failing check; 0 if none is polling. */
-  noticeLeftMs(noticeMs: number): number {
+  /** Returns the rest of the time that a load balancer gets to detect a failing check; 0 if none is polling. */
+  noticeLeftMs(graceMs: number): number {
+    const noticeMs = Math.min(DEREGISTRATION_MS_MAX, graceMs * DEREGISTRATION_SHARE);
     const passing = this.#recentPassing();
     if (passing === undefined || passing.lastMs - passing.firstMs < POLLED_MS_MIN) return 0;
     const nowMs = this.#clock.monotonicMs();

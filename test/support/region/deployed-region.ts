@@ -1,0 +1,134 @@
+/** A region as users deploy it: real processes that `init` and `join` have set up, behind the generated HAProxy. */
+import { readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { type Daemon, PrivateMachine } from "../deploy/private-machine.ts";
+import { eventually } from "../eventually.ts";
+import { temporaryFolder } from "../temporary-folder.ts";
+
+export const NAME = "registry.example.com";
+export const PATIENCE_MS = 180_000;
+
+const FRONT = "127.0.0.10";
+const FIRST = "eu-1";
+const PASSWORD_FILE = `${FIRST}/admin-password`;
+const ENVIRONMENT = { SSL_CERT_FILE: `${FIRST}/ca.crt`, MERIDIAN_CA_FILE: `${FIRST}/ca.crt` };
+const POLL_MS = 250;
+
+export class DeployedRegion implements AsyncDisposable {
+  readonly machine: PrivateMachine;
+  readonly #remove: () => Promise<void>;
+  /** Further keys of each node's configuration. */
+  readonly #settings: object;
+  /** The registry's port of each node. Its peer port and ops port are the next two. */
+  readonly #ports = new Map<string, number>();
+  readonly #processes = new Map<string, Daemon>();
+  #haproxy: Daemon | undefined;
+
+  private constructor(machine: PrivateMachine, remove: () => Promise<void>, settings: object) {
+    this.machine = machine;
+    this.#remove = remove;
+    this.#settings = { trustedProxies: ["127.0.0.1"], ...settings };
+  }
+
+  /** Starts no node yet. */
+  static async create(settings: object = {}): Promise<DeployedRegion> {
+    const { path, remove } = await temporaryFolder();
+    const region = new DeployedRegion(await PrivateMachine.start(path), remove, settings);
+    await region.write("hosts", `${FRONT} ${NAME}\n127.0.0.1 localhost\n`);
+    await region.shell("mount --bind hosts /etc/hosts; mount -t tmpfs none /var/lib");
+    return region;
+  }
+
+  async write(name: string, text: string): Promise<void> {
+    await writeFile(join(this.machine.folder, name), text);
+  }
+
+  async read(name: string): Promise<string> {
+    return await readFile(join(this.machine.folder, name), "utf8");
+  }
+
+  async shell(script: string, environment: NodeJS.ProcessEnv = {}): Promise<string> {
+    return await this.machine.shell(script, { ...ENVIRONMENT, ...environment });
+  }
+
+  /** Runs `meridian` as the administrator, at a node's own address. */
+  async admin(line: string, node = FIRST): Promise<string> {
+    const environment = { DOCKER_CONFIG: "admin", MERIDIAN_SERVER: `https://127.0.0.1:${this.#ports.get(node)}` };
+    return await this.shell(`meridian ${line}`, environment);
+  }
+
+  /** Sets up a node, of the region that its name begins with, and starts it. The first must be eu-1. */
+  async add(node: string, program = "meridian"): Promise<void> {
+    const port = 5000 + 10 * this.#ports.size;
+    const place = `--region ${node.slice(0, node.indexOf("-"))} --host 127.0.0.1`;
+    const files = `--dir ${node} --ports ${port},${port + 1},${port + 2}`;
+    this.#ports.set(node, port);
+    if (node === FIRST) {
+      await this.shell(`${program} init ${place} --shared ${NAME} ${files}`);
+    } else {
+      await this.admin(`members invite ${node} ${place} > ${node}.token`);
+      await this.shell(`${program} join - ${files} < ${node}.token`, { XDG_CONFIG_HOME: `${node}.home` });
+    }
+    const settings = Object.entries(this.#settings).map(([key, value]) => `${key}: ${JSON.stringify(value)}\n`);
+    await this.write(`${node}/config.yaml`, `${await this.read(`${node}/config.yaml`)}${settings.join("")}`);
+    await this.start(node, program);
+    await this.admin(`login 127.0.0.1:${port} -u admin --password-stdin < ${PASSWORD_FILE}`, node);
+  }
+
+  /** Resolves when the node passes the load balancer's health check. */
+  async start(node: string, program = "meridian"): Promise<void> {
+    this.#processes.set(node, this.machine.daemon(node, `${program} serve --config ${node}/config.yaml`));
+    await this.until(async () => (await this.opsPage(node, "healthz/region")) === "ok\n");
+  }
+
+  async stop(node: string, signal: "SIGTERM" | "SIGKILL" = "SIGTERM"): Promise<void> {
+    const process = this.#processes.get(node);
+    process?.signal(signal);
+    await process?.exited;
+  }
+
+  /** Returns an empty text if the node does not answer. */
+  async opsPage(node: string, path: string): Promise<string> {
+    return await this.shell(`curl -s -m 10 127.0.0.1:${(this.#ports.get(node) ?? 0) + 2}/${path} || true`);
+  }
+
+  /** Generates HAProxy's file, and starts it, or reloads it as its service does: the old process ends its requests. */
+  async loadHaproxy(): Promise<void> {
+    const { folder } = this.machine;
+    if (this.#haproxy === undefined) {
+      await this.shell(`meridian cert create-server proxy --dir ${FIRST} --host ${NAME}
+        cat ${FIRST}/proxy.crt ${FIRST}/proxy.key > front.pem`);
+    }
+    const options = `--listen ${FRONT}:443 --region eu --cert ${folder}/front.pem --registry-ca ${folder}/${FIRST}/ca.crt`;
+    await this.admin(`config front haproxy ${options} > haproxy.conf`);
+    if (this.#haproxy === undefined) this.#haproxy = this.machine.daemon("haproxy", "haproxy -W -f haproxy.conf");
+    else this.#haproxy.signal("SIGUSR2");
+  }
+
+  /** Resolves when the load balancer sends requests to exactly these nodes. */
+  async untilBalancedOver(nodes: readonly string[]): Promise<void> {
+    const requests = `curl -s -m 10 --cacert ${FIRST}/ca.crt -o /dev/null -w '%header{meridian-node}\\n' https://${NAME}/v2/`;
+    await this.until(async () => {
+      const answers = await this.shell(`for _ in $(seq 12); do ${requests} || true; done`);
+      return new Set(answers.trim().split("\n")).symmetricDifference(new Set(nodes)).size === 0;
+    });
+  }
+
+  /** Polls slowly enough to leave the processor to the nodes. */
+  async until(isMet: () => Promise<boolean>): Promise<void> {
+    await eventually(async () => (await isMet()) || (await sleep(POLL_MS, false)), PATIENCE_MS);
+  }
+
+  /** Returns the nodes' warnings and errors, for the report of a failed test. */
+  async problems(): Promise<string> {
+    const wanted = `'"level":"(warn|error)"|has not confirmed|Server .* is '`;
+    const lines = await this.shell(`grep -hE ${wanted} *.log | grep -v 'configuration warning' | cut -c -300`);
+    return lines.slice(-20_000);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.machine[Symbol.asyncDispose]();
+    await this.#remove();
+  }
+}
