@@ -7,14 +7,18 @@
 import process from "node:process";
 import { test as base } from "vitest";
 import type { RegistryClient } from "../support/clients/registry-client.ts";
-import { startTestNode, type TestNode } from "../support/test-node.ts";
+import { type Patience, startTestNode, type TestNode } from "../support/test-node.ts";
 import { startTestRegion } from "../support/test-region.ts";
 
 type Registry = AsyncDisposable & { readonly node: TestNode; readonly client: RegistryClient };
 
 export async function startRegistry(region = "eu"): Promise<Registry> {
   if (process.env["MERIDIAN_TEST_BALANCED"] === "1") return await startTestRegion(region);
-  const node = await startTestNode(region);
+  return await startSingleNode(region);
+}
+
+export async function startSingleNode(region: string, patience?: Patience): Promise<Registry> {
+  const node = await startTestNode(region, patience);
   return { node, client: node.client, [Symbol.asyncDispose]: async () => await node[Symbol.asyncDispose]() };
 }
 

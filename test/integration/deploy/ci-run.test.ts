@@ -8,7 +8,7 @@ import { needs } from "../../support/runner/requirements.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
 const SCRIPT = await readFile(join(PROJECT, ".ci/run"), "utf8");
-const REAL_PROGRAMS = "awk bash dirname mkdir mktemp rm sed sort timeout";
+const REAL_PROGRAMS = "awk bash dirname grep mkdir mktemp rm sed sort tail timeout tr";
 const LISTED_PROGRAMS =
   SCRIPT.match(/NEEDS=\([^)]*/g)
     ?.join(" ")
@@ -16,6 +16,15 @@ const LISTED_PROGRAMS =
 const UNPACKED_PROGRAMS = SCRIPT.match(/(?<=unpack_program )\S+/g) ?? [];
 const REQUIRED = "REQUIRE_DOCKER=1 REQUIRE_ROOT=1 REQUIRE_TOOLS=1";
 const GATE = ["--silent setup", "check TIDY=0", "test", `test-gate ${REQUIRED} SHARD=`];
+const OTHER_NODES = [
+  "test-all NODE_VERSION=26.10.0 FILES=limits/floods node/runtime",
+  `test-private NODE_VERSION=27.10.0 ${REQUIRED} SHARD=`,
+  "--silent setup",
+];
+const FULL = [...GATE, `test-slow ${REQUIRED} SHARD=`, ...OTHER_NODES];
+const NPM = `#!/bin/sh
+echo '["27.9.0", "27.10.0", "28.0.0-rc.1", "26.15.1"]'
+`;
 /** The target in `ODD_TARGET` reports `ODD_COUNTS` and ends with `ODD_STATUS`. */
 const MAKE = `#!/bin/sh
 echo "called: $*"
@@ -32,11 +41,12 @@ async function ciRun(words: readonly string[], variables: NodeJS.ProcessEnv = {}
   for (const folder of ["bin", ".ci"]) await mkdir(join(path, folder));
   await addProgram("nothing", "#!/bin/sh\n");
   for (const name of ["apt-get", "docker", ...LISTED_PROGRAMS, ...UNPACKED_PROGRAMS]) {
-    if (name !== "make") await symlink("../nothing", join(path, "bin", name));
+    if (name !== "make" && name !== "npm") await symlink("../nothing", join(path, "bin", name));
   }
   if (missing !== undefined) await rm(join(path, "bin", missing));
   await run("bash", ["-c", `ln -s $(type -P ${REAL_PROGRAMS}) bin/`], { cwd: path });
   await addProgram("bin/make", MAKE);
+  await addProgram("bin/npm", NPM);
   await addProgram(".ci/as-newcomer", '#!/bin/sh\nexec "$@"\n');
   await addProgram(".ci/run", SCRIPT);
 
@@ -58,14 +68,14 @@ describe(".ci/run", needs("linux"), () => {
     });
   });
 
-  test("--full runs the slow tests after the gate, and counts each stage", async () => {
+  test("--full runs the slow tests and those on other versions of Node after the gate, and counts each stage", async () => {
     const result = await ciRun(["--full"]);
 
     expect(result).toMatchObject({
       status: 0,
       stderr: "",
-      calls: [...GATE, `test-slow ${REQUIRED} SHARD=`],
-      lastLine: "15 passed, 0 failed, 0 skipped",
+      calls: FULL,
+      lastLine: "25 passed, 0 failed, 0 skipped",
     });
     expect(result.stdout).toMatch(/^ +\d+ s {2}make test-slow: passed 5, failed 0, skipped 0$/m);
   });
@@ -96,13 +106,11 @@ describe(".ci/run", needs("linux"), () => {
     { target: "test-gate", does: "skips a test", counts: { passed: 4, skipped: 1 }, exitCode: "0" },
     { target: "test-gate", does: "fails after its tests", counts: { passed: 5 }, exitCode: "1" },
     { target: "test-slow", does: "runs nothing", counts: {}, exitCode: "0" },
+    { target: "test-private", does: "counts a failure", counts: { passed: 4, failed: 1 }, exitCode: "1" },
   ])("runs every stage, and then fails, if $target $does", async ({ target, counts, exitCode }) => {
     const variables = { ODD_TARGET: target, ODD_COUNTS: JSON.stringify(counts), ODD_STATUS: exitCode };
 
-    expect(await ciRun(["--full"], variables)).toMatchObject({
-      status: 1,
-      calls: [...GATE, `test-slow ${REQUIRED} SHARD=`],
-    });
+    expect(await ciRun(["--full"], variables)).toMatchObject({ status: 1, calls: FULL });
   });
 
   test.for([

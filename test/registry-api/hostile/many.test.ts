@@ -2,15 +2,14 @@
 import { expect } from "vitest";
 import { field, RawConnection, requestHead } from "../../support/clients/raw-http.ts";
 import { eventually } from "../../support/eventually.ts";
-import { startTestNode } from "../../support/test-node.ts";
-import { test as base } from "../registry.ts";
+import { test as base, startSingleNode } from "../registry.ts";
 
 const SHARE = 5;
 
-const test = base.override("node", { scope: "file" }, async ({ region }, { onCleanup }) => {
-  const node = await startTestNode(region, { limits: { connections: 100, connectionsPerClient: SHARE } });
-  onCleanup(async () => await node[Symbol.asyncDispose]());
-  return node;
+const test = base.override("registry", { scope: "file" }, async ({ region }, { onCleanup }) => {
+  const registry = await startSingleNode(region, { limits: { connections: 100, connectionsPerClient: SHARE } });
+  onCleanup(async () => await registry[Symbol.asyncDispose]());
+  return registry;
 });
 
 test("a connection beyond a client's limit is refused with a reason and closed, and other clients are served (reliability D-01)", async ({

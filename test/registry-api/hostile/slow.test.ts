@@ -7,9 +7,9 @@ import { expect } from "vitest";
 import { requestHead } from "../../support/clients/raw-http.ts";
 import { eventually } from "../../support/eventually.ts";
 import { digestOf, index, noise } from "../../support/fixtures/oci-fixtures.ts";
-import { startTestNode, type TestNode } from "../../support/test-node.ts";
+import type { TestNode } from "../../support/test-node.ts";
 import { connectTo, TLS_THREADS } from "../../support/transport.ts";
-import { test as base } from "../registry.ts";
+import { test as base, startSingleNode } from "../registry.ts";
 
 const CLIENTS = 100;
 /** Under TLS, it also bounds the handshakes of the clients that behave. */
@@ -21,10 +21,10 @@ const DRIBBLE_MS = 100;
 /** More than the system buffers for a client that reads nothing. */
 const LARGE_BYTES = 16 * 1024 * 1024;
 
-const test = base.override("node", { scope: "file" }, async ({ region }, { onCleanup }) => {
-  const node = await startTestNode(region, PATIENCE);
-  onCleanup(async () => await node[Symbol.asyncDispose]());
-  return node;
+const test = base.override("registry", { scope: "file" }, async ({ region }, { onCleanup }) => {
+  const registry = await startSingleNode(region, PATIENCE);
+  onCleanup(async () => await registry[Symbol.asyncDispose]());
+  return registry;
 });
 
 type Slow = {
