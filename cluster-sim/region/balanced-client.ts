@@ -93,7 +93,7 @@ export class BalancedClient {
     this.#turn += 1;
     this.#lastNode = host.name;
     return await host.ask(async (node) => {
-      await node.operations.neighbourCatchUp.wait(signal);
+      await node.operations.neighbourCatchUp.wait();
       const result = await request(node);
       host.expectAlive(node);
       return result;

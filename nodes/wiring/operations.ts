@@ -142,7 +142,7 @@ export function createOperations(parts: Parts) {
     residency,
     /** Lets handlers resolve upstream prefixes. */
     policy,
-    locateUpload: new LocateUpload({ ...runtime, ...members, self: metadata.self.node }),
+    locateUpload: new LocateUpload({ ...runtime, ...members, self: metadata.self.node, region: metadata.self.region }),
 
     ...listings(parts),
     inspectImage: new InspectImage({ ...runtime, reader, pullBlob, gate }),

@@ -86,6 +86,8 @@ export const FIRST_PROTOCOL_WITH = {
 
   awaitWrites: 7,
   claimTags: 7,
+  /** Passes a forwarded request of an upload on to its owner, if the sender asks for that. */
+  uploadRelay: 7,
 } as const;
 
 invariant(Math.max(...Object.values(FIRST_PROTOCOL_WITH)) <= PROTOCOL_VERSION_MAX, "this node has every feature");

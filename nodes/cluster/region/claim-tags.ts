@@ -6,6 +6,7 @@
  * by its own transaction. If the holder fails instead, the rival wins. There is no election: nodes that reach different
  * members pick different owners, and a silent owner is bypassed, so under faults both writes can succeed and conflict.
  */
+import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { retryableError } from "../../../shared/oci/errors.ts";
@@ -22,14 +23,12 @@ import { owningPeer } from "../membership/owning-peer.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { commitReceived } from "../replication/commit-received.ts";
 import { unlessAborted, waitAtMost } from "../runtime/deadline.ts";
-import { IdleTimeout } from "../runtime/idle-timeout.ts";
 import type { Workers } from "../runtime/worker.ts";
 import { absentTags, type ClaimTable } from "./claim-table.ts";
+import { OwnerCalls } from "./owner-calls.ts";
 
-/** How long the owner may be silent, beyond its round trip. */
-export const OWNER_SILENCE_MS = 1_000;
 /** How long a claim is kept after its commit, if the op does not arrive at the owner. */
-export const DELIVERY_MS_MAX = 10_000;
+const DELIVERY_MS_MAX = 10_000;
 
 type Deps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Metadata;
@@ -43,8 +42,12 @@ type Deps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
 /** `exists`: the rival's tag has arrived here during the wait. `unanswered`: the owner was silent, or has failed. */
 type Result = "granted" | "exists" | "unanswered";
 
+type RemoteOwner = { readonly peer: ReachablePeer; readonly calls: OwnerCalls };
+
 type Attempt = {
   readonly claim: Claim;
+  /** `undefined` if this node is the owner. */
+  readonly owner: RemoteOwner | undefined;
   readonly result: PromiseWithResolvers<Result>;
   /** Ends the stream, which releases the claim. */
   readonly release: AbortController;
@@ -53,6 +56,7 @@ type Attempt = {
 export class ClaimTags {
   readonly #deps: Deps;
   readonly #ring: () => Ring;
+  readonly #callsByOwner = new Map<NodeId, OwnerCalls>();
 
   constructor(deps: Deps) {
     this.#deps = deps;
@@ -68,12 +72,31 @@ export class ClaimTags {
     commit: () => Promise<Committed>,
     signal: AbortSignal,
   ): Promise<Committed> {
-    const { metadata, policy, timers, telemetry, workers } = this.#deps;
+    const { metadata, policy, clock, telemetry } = this.#deps;
     const immutable = tags.filter(({ tag }) => firstMatch(policy.current().immutable, repo, tag) !== undefined);
     const claim = { repo, tags: await absentTags(metadata, { repo, tags: immutable }) };
     if (claim.tags.length === 0) return await commit();
+    const peer = this.#ownerOf(claim);
+    if (peer === undefined) return await this.#claimAndCommit(claim, undefined, commit, signal);
 
-    const attempt: Attempt = { claim, result: Promise.withResolvers(), release: new AbortController() };
+    const calls = this.#callsByOwner.getOrInsertComputed(peer.nodeInfo.node, () => new OwnerCalls(this.#deps));
+    const queuedMs = clock.monotonicMs();
+    return await calls.slots.add(async () => {
+      signal.throwIfAborted();
+      if (!calls.wasSilentSince(queuedMs)) return await this.#claimAndCommit(claim, { peer, calls }, commit, signal);
+      telemetry.count("meridian_tag_claims_total", { result: "unanswered" });
+      return await commit();
+    });
+  }
+
+  async #claimAndCommit<Committed>(
+    claim: Claim,
+    owner: RemoteOwner | undefined,
+    commit: () => Promise<Committed>,
+    signal: AbortSignal,
+  ): Promise<Committed> {
+    const { timers, telemetry, workers } = this.#deps;
+    const attempt: Attempt = { claim, owner, result: Promise.withResolvers(), release: new AbortController() };
     const streamEnd = this.#hold(attempt);
     workers.begin(async () => await streamEnd);
     try {
@@ -92,12 +115,15 @@ export class ClaimTags {
   /** Resolves when the stream has ended. Reports every outcome through `attempt.result`. */
   async #hold(attempt: Attempt): Promise<void> {
     const { metadata, claimTable, workers } = this.#deps;
-    const { claim, result, release } = attempt;
+    const { claim, owner, result, release } = attempt;
     const signal = AbortSignal.any([release.signal, workers.signal]);
-    const owner = this.#ownerOf(claim);
+    const call: PeerCall<void> = async (link, deadline) => await this.#read(link.claimTags(claim, deadline), attempt);
+    const watch = owner?.calls.watch(owner.peer, () => release.abort());
+    const stopWatch = (): void => watch?.cancel();
+    result.promise.then(stopWatch, stopWatch);
     try {
       if (owner === undefined) await this.#read(claimTable.claim(metadata.self.node, claim, signal), attempt);
-      else await askPeer(this.#deps, owner, { signal }, this.#callOf(owner, attempt));
+      else await askPeer(this.#deps, owner.peer, { signal }, call);
       result.resolve("unanswered");
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
@@ -106,34 +132,18 @@ export class ClaimTags {
     }
   }
 
-  #callOf(owner: ReachablePeer, attempt: Attempt): PeerCall<void> {
-    const silenceMs = Math.max(owner.roundTripMs + OWNER_SILENCE_MS, owner.timeoutMsMin);
-    return async (link, signal) => {
-      const silence = new IdleTimeout(this.#deps, silenceMs, () => attempt.release.abort());
-      try {
-        await this.#read(link.claimTags(attempt.claim, signal), attempt, { owner, silence });
-      } finally {
-        silence.cancel();
-      }
-    };
-  }
-
-  async #read(
-    frames: AsyncIterable<ClaimFrame>,
-    { claim, result }: Attempt,
-    remote?: { readonly owner: ReachablePeer; readonly silence: IdleTimeout },
-  ): Promise<void> {
+  async #read(frames: AsyncIterable<ClaimFrame>, { claim, owner, result }: Attempt): Promise<void> {
     for await (const frame of frames) {
-      remote?.silence.pause();
+      owner?.calls.noteHeard();
       if (frame.kind === "granted") {
         result.resolve("granted");
         continue;
       }
-      if (frame.kind === "exists" && remote !== undefined) await this.#merge(remote.owner, frame.changes);
+      if (frame.kind === "exists" && owner !== undefined) await this.#merge(owner.peer, frame.changes);
       // An owner that cannot apply the holder's op, as with a full disk, would keep this node waiting.
       if ((await absentTags(this.#deps.metadata, claim)).length === 0) return result.resolve("exists");
-      remote?.silence.reset();
     }
+    owner?.calls.noteHeard();
   }
 
   async #merge(owner: ReachablePeer, changes: readonly Uint8Array[]): Promise<void> {

@@ -12,7 +12,7 @@ import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { NewNode } from "../replication/new-node.ts";
 import { vectorOnceReached } from "../replication/sync-barrier.ts";
-import { pause, unlessAborted, waitAtMost, withTimeout } from "../runtime/deadline.ts";
+import { pause, waitAtMost, withTimeout } from "../runtime/deadline.ts";
 import { untilCommitted } from "../runtime/until-committed.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 
@@ -48,12 +48,13 @@ export class NeighbourCatchUp {
     });
   }
 
-  get isDone(): boolean {
-    return this.#isDone;
+  /** False at a new node until its first catch-up, which may take any time. */
+  get isRunning(): boolean {
+    return !this.#isDone && !this.#deps.newNode.isWaiting;
   }
 
-  async wait(signal: AbortSignal): Promise<void> {
-    if (!this.#isDone) await waitAtMost(this.#deps.timers, CATCH_UP_MS_MAX, unlessAborted(this.#done.promise, signal));
+  async wait(): Promise<void> {
+    if (!this.#isDone) await waitAtMost(this.#deps.timers, CATCH_UP_MS_MAX, this.#done.promise);
   }
 
   async #step(signal: AbortSignal): Promise<Progress> {

@@ -43,7 +43,7 @@ export async function forwardUpload(
   deps: HandlerDeps,
 ): Promise<Reply> {
   const attempt = async (): Promise<Reply> => {
-    const owner = deps.operations.locateUpload.ownerOf(id);
+    const owner = deps.operations.locateUpload.ownerOf(id, { mayRelay: call.source.forwardedBy === undefined });
     deps.operations.residency.expectAllowed(repo);
     return await forwardOnce(call, owner, deps);
   };

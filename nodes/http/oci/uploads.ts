@@ -15,6 +15,7 @@ import { forwardUpload } from "../forward/forward-upload.ts";
 import { type Call, type HandlerDeps, pathParam } from "../request/call.ts";
 import { expectNoEncoding } from "../request/content-encoding.ts";
 import { versionHeader } from "../request/meridian-headers.ts";
+import { RELAY } from "../request/request-source.ts";
 import { emptyReply, type Headers, type Reply, withHeaders } from "../response/reply.ts";
 import { replyToError } from "../response/reply-error.ts";
 import { blobLocation } from "./blobs.ts";
@@ -107,7 +108,8 @@ async function withSession(
   const id = pathParam(call, "id");
   if (call.actor !== ANONYMOUS && !isUploadOf(id, call.actor)) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
   if (!deps.operations.locateUpload.isHere(id)) {
-    if (call.source.forwardedBy !== undefined) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
+    const isMisrouted = call.source.forwardedBy !== undefined && call.headers[RELAY] === undefined;
+    if (isMisrouted) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
     return withOllamaLocation(await forwardUpload(call, { repo, id }, deps), call, deps);
   }
 

@@ -16,7 +16,7 @@ import { isLoopbackHost } from "../../../shared/host-port.ts";
 import { KEEP_ALIVE_MS } from "../../../shared/limits.ts";
 import { LINK_LOCAL_SUBNETS } from "../../../shared/link-local.ts";
 import { asError } from "../../../shared/oci/errors.ts";
-import { FORWARDED_BY, type RequestSource } from "./request-source.ts";
+import { FORWARDED_BY, RELAY, type RequestSource } from "./request-source.ts";
 
 const CONNECT_TIMEOUT_MS = 3_000;
 
@@ -27,7 +27,12 @@ export type MutualTls = {
 };
 
 /** A node, with the URL of its registry and host:port of its peer listener. */
-export type Destination = { readonly node: NodeId; readonly registry: string; readonly peer: string };
+export type Destination = {
+  readonly node: NodeId;
+  readonly registry: string;
+  readonly peer: string;
+  readonly isRelay?: true;
+};
 
 export type ClientRequest = {
   readonly method: string;
@@ -82,6 +87,7 @@ export class Forwarder {
         "x-forwarded-for": source.address,
         "x-forwarded-proto": source.isHttps ? "https" : "http",
         [FORWARDED_BY]: this.#self,
+        [RELAY]: to.isRelay && "1",
       },
     });
     if (response.headers["meridian-node"] !== undefined) return response;

@@ -6,8 +6,10 @@ import { parseSubnet } from "../../../shared/cluster/subnet.ts";
 import { parseHostPort } from "../../../shared/host-port.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 
-/** Names the node that forwarded a request. The receiver answers or refuses it, and never forwards it again. */
+/** Names the node that forwarded a request. The receiver answers or refuses it, and forwards it only if asked to. */
 export const FORWARDED_BY = "meridian-forwarded-by";
+/** Asks the receiver of a forwarded upload to pass it on. It does not pass this header on, so no request can loop. */
+export const RELAY = "meridian-relay";
 
 export type RequestSource = {
   /** IP address of the client; `undefined` for a broken connection. */

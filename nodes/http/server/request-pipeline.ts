@@ -1,10 +1,11 @@
 /**
  * The steps that every request takes, as fastify's lifecycle:
  *
- *   onRequest    wait for earlier requests of the connection, validate, route, authenticate, authorize, try the cache
+ *   onRequest    wait for earlier requests of the connection, validate, route; after a restart, wait for the
+ *                neighbours' writes; authenticate, authorize, try the cache
  *   parsing      read a JSON body; fastify validates it and the query against the route's schemas
- *   handler      drain an unused body first, so that a malformed request has no effect; after a start, wait for the
- *                catch-up; forward the request if it targets another node or needs fresher data than this
+ *   handler      drain an unused body first, so that a malformed request has no effect; on a new node, wait for the
+ *                initial catch-up; forward the request if it targets another node or needs fresher data than this
  *                node has; otherwise call the route's handler
  *
  * For a `/v2` request, every step that waits runs under its `RequestDeadline`.
@@ -42,6 +43,7 @@ import { parseTarget, type Target } from "../request/target.ts";
 import { validateHead } from "../request/validate-head.ts";
 import { type Reply, withHeaders } from "../response/reply.ts";
 import { HttpError, replyToError } from "../response/reply-error.ts";
+import { TOKEN_ROUTES } from "../site/token-routes.ts";
 import type { Inbox } from "../tls/inbox.ts";
 import { AccessLog } from "./access-log.ts";
 import { canonicalRequest, withRequestedName } from "./canonical-request.ts";
@@ -114,7 +116,13 @@ export class RequestPipeline {
     const fail = (error: unknown): void => next(asError(error));
     const proceed = (): void => {
       try {
-        this.#authenticate(request, this.#route(request, exchange), next);
+        const routed = this.#route(request, exchange);
+        const authenticate = (): void => this.#authenticate(request, routed, next);
+        const { neighbourCatchUp } = this.#deps.handlerDeps.operations;
+        // A restarted node may lack the caller's account, or the key of its token.
+        if (neighbourCatchUp.isRunning && checksCredentials(routed.route)) {
+          neighbourCatchUp.wait().then(authenticate).catch(fail);
+        } else authenticate();
       } catch (error) {
         fail(error);
       }
@@ -254,10 +262,10 @@ export class RequestPipeline {
     const discardsBody = route.readsBody !== true && call.body.isUnread;
     if (discardsBody) await call.body.skip();
     const { newNode, neighbourCatchUp } = deps.operations;
-    const hasWaited = (newNode.isNew || !neighbourCatchUp.isDone) && needsCatchUp(route);
+    const hasWaited = newNode.isNew && needsCatchUp(route);
     if (hasWaited) {
       await newNode.awaitCatchUp(call.signal);
-      await neighbourCatchUp.wait(call.signal);
+      await neighbourCatchUp.wait();
     }
     if (route.image !== undefined) {
       const image = await resolveImage(route.image(call) ?? "", call, deps);
@@ -274,6 +282,10 @@ export class RequestPipeline {
     const reply = forwarded ?? (await runHandler(route, call, deps));
     return withNamespace(withRequestedName(reply, exchangeOf(request).renaming), call.target);
   }
+}
+
+function checksCredentials(route: Route): boolean {
+  return route.access !== "none" || TOKEN_ROUTES.includes(route);
 }
 
 /** Whether the answer depends on the cluster's repositories or its policy. */

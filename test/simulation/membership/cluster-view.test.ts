@@ -97,7 +97,11 @@ test("an upload at a member that has not answered since this node started is out
   await cluster.stop(cluster.name(0));
   await cluster.start(cluster.name(0));
 
-  const locateUpload = new LocateUpload({ ...cluster.node(0), self: cluster.name(0) });
+  const locateUpload = new LocateUpload({
+    ...cluster.node(0),
+    self: cluster.name(0),
+    region: cluster.node(0).metadata.self.region,
+  });
 
   expect(() => locateUpload.ownerOf(`${"0".repeat(32)}.n3`)).toThrow(expect.objectContaining({ code: "UNAVAILABLE" }));
   await cluster.stopAll();

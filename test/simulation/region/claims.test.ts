@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { imageOf } from "../../../cluster-sim/model/images.ts";
-import { OWNER_SILENCE_MS } from "../../../nodes/cluster/region/claim-tags.ts";
+import { CLAIM_SLOTS, OWNER_SILENCE_MS } from "../../../nodes/cluster/region/owner-calls.ts";
 import { detach } from "../../../nodes/cluster/runtime/deadline.ts";
 import { ownersOf } from "../../../nodes/protocol/placement.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -90,6 +90,36 @@ describe("an immutable tag", () => {
 
     expect(await region.msOf(put(region, right, B, { tags: ["v2"] }))).toBeLessThan(3 * ROUND_TRIP_MS);
     expect(await region.run(Promise.all([slow, put(region, right, B)]))).toEqual([201, 403]);
+  });
+
+  test("has one winner among more rivals than a connection has room for", async () => {
+    const { region, left, right } = await start();
+    const { network, world } = region.cluster;
+    const calls = () => network.openBy(region.cluster.at(right).node.self).calls;
+    region.commitMs.set(left, 5 * OWNER_SILENCE_MS);
+    const slow = put(region, left, A);
+    await world.runFor(3 * ROUND_TRIP_MS);
+    const callsBefore = calls();
+
+    const rivals = Promise.all(Array.from({ length: 200 }, async () => await put(region, right, B)));
+    await world.runFor(2 * OWNER_SILENCE_MS);
+
+    expect(calls() - callsBefore).toBeLessThan(2 * CLAIM_SLOTS);
+    expect([await region.run(slow), new Set(await region.run(rivals))]).toEqual([201, new Set([403])]);
+  });
+
+  test("that is one of hundreds waits only once for a silent owner", async () => {
+    const { region, owner, left } = await start();
+    const { network, world } = region.cluster;
+    const [claimant, silent] = [region.cluster.at(left), region.cluster.at(owner)];
+    world.after(2 * ROUND_TRIP_MS + 10, () => network.cutOneWay(silent.name, claimant.name, ["metadata"]));
+
+    const pushes = Promise.all(
+      Array.from({ length: 200 }, async (_, at) => await put(region, left, A, { tags: [`v${at}`] })),
+    );
+
+    expect(await region.msOf(pushes)).toBeLessThan(2 * OWNER_SILENCE_MS);
+    expect(new Set(await pushes)).toEqual(new Set([201]));
   });
 
   test("is claimed together with the other tags of its push, in any order", async () => {
