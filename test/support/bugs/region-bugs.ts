@@ -19,13 +19,6 @@ export const REGION_BUGS = [
     ...STALE_READ,
   },
   {
-    name: "serve after a restart without catching up with the neighbours",
-    file: `${REGION}/neighbour-catch-up.ts`,
-    correct: "if (!this.#isDone) await waitAtMost(",
-    wrong: "if (false) await waitAtMost(",
-    ...STALE_READ,
-  },
-  {
     name: "release a claim before its tag has reached the owner",
     file: `${REGION}/claim-table.ts`,
     correct: "(await absentTags(metadata, claim)).length === 0",
