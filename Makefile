@@ -3,6 +3,7 @@
 
 # The launcher pins it. `make test NODE_VERSION=27.0.0` tries another, until the next make without it.
 NODE_VERSION := $(shell sed -n 's/^NODE_VERSION=//p' nodes/cli/meridian)
+NODE_MAJOR_MIN = $(shell sed -n 's/^NODE_MAJOR_MIN=//p' nodes/cli/meridian)
 IMAGE ?= meridian:dev
 NODE_IMAGE ?= meridian-node:26
 DIST ?= dist
@@ -22,6 +23,7 @@ endif
 NODE := env node
 # A version manager may tie `npm` to an older Node, where it refuses this package or leaves out native parts.
 NPM := $(NODE) "$$(npm exec --call 'echo "$$npm_execpath"')"
+NEW_NODE := .cache/new-node
 BIN := node_modules/.bin
 INSTALLED := node_modules/.installed
 CONSOLE := nodes/console/dist/index.html
@@ -172,13 +174,21 @@ $(SVELTE_CHECK)/installed: $(INSTALLED)
 	@touch $@
 
 # The npm package `node` fetches the binary of this platform in an install script; the allow-list beside it names it alone.
+# .node/ is replaced only by a Node that runs. Without one, make goes on with any Node from 26 on, and tries again next
+# time, so npm's pauses between attempts are short. A version that was asked for has no substitute.
 .node/installed-%:
 	@echo "bringing Node $* into .node/"
-	@rm -rf .node && mkdir -p .node
-	@printf '{"private":true,"allowScripts":{"node":true}}\n' > .node/package.json
-	@npm install --prefix .node --ignore-scripts=false --no-save --no-package-lock --no-audit --no-fund --loglevel=error node@$* >&2
-	@ln -s node_modules/node/bin .node/bin
-	@.node/bin/node --version > $@
+	@rm -rf $(NEW_NODE) && mkdir -p $(NEW_NODE)
+	@printf '{"private":true,"allowScripts":{"node":true}}\n' > $(NEW_NODE)/package.json
+	@ln -s node_modules/node/bin $(NEW_NODE)/bin
+	@if npm install --prefix $(NEW_NODE) --ignore-scripts=false --no-save --no-package-lock --no-audit --no-fund --loglevel=error \
+		--fetch-retry-mintimeout=1000 --fetch-retry-maxtimeout=2000 node@$* >&2 && $(NEW_NODE)/bin/node --version > $(NEW_NODE)/$(@F); \
+	then rm -rf .node && mv $(NEW_NODE) .node; exit; fi; \
+	rm -rf $(NEW_NODE); \
+	found=$$(node --version 2>/dev/null || echo v0); major=$${found%%.*}; \
+	if [ "$(origin NODE_VERSION)" = file ] && [ "$${major#v}" -ge $(NODE_MAJOR_MIN) ]; \
+	then echo "make: warning: could not install Node $*; going on with $$found" >&2; \
+	else echo "make: could not install Node $*; that needs npm and its registry" >&2; exit 1; fi
 
 # npm before 11 knows no allow-list for install scripts. No package here needs its script, so there none may run.
 $(INSTALLED): package.json package-lock.json .npmrc | $(OWN_NODE)

@@ -1,7 +1,7 @@
 /** make must run the Node that it has brought, whichever make and npm the machine has. */
-import { copyFile, cp, mkdir, realpath, writeFile } from "node:fs/promises";
+import { copyFile, cp, mkdir, readdir, realpath, writeFile } from "node:fs/promises";
 import { delimiter, join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
 import { NODE_VERSION } from "../shared/version.ts";
 import { PROJECT, run } from "./support/deploy/programs.ts";
 import { temporaryFolder } from "./support/temporary-folder.ts";
@@ -57,4 +57,68 @@ test.for([
   const { stdout } = await run("make", ["--dry-run", "setup"], { cwd, env });
 
   expect(stdout.includes(`node@${NODE_VERSION} `)).toBe(machine.brings);
+});
+
+describe("in a checkout that has its packages, make setup", () => {
+  const nodeOf = (version: string) => `#!/bin/sh\necho v${version}\n`;
+  const OFFLINE_NPM = "#!/bin/sh\necho npm error code EAI_AGAIN >&2; exit 1\n";
+  /** An npm that installs `program` as Node. Its third argument is the prefix. */
+  const npmWith = (program: string) => `#!/bin/sh
+    bin=$3/node_modules/node/bin; mkdir -p $bin; printf %s '${program}' > $bin/node; chmod +x $bin/node\n`;
+
+  async function checkoutWith({ onPath, own, npm }: { onPath: string; own?: string | undefined; npm: string }) {
+    const { path: cwd, remove } = await temporaryFolder();
+    onTestFinished(remove);
+    for (const file of ["Makefile", ".npmrc", "package.json", "package-lock.json", "nodes/cli/meridian"]) {
+      await cp(join(PROJECT, file), join(cwd, file));
+    }
+    await run("sh", ["-c", "mkdir .cache bin node_modules; touch node_modules/.installed"], { cwd });
+    await writeFile(join(cwd, "bin/node"), nodeOf(onPath), { mode: 0o755 });
+    await writeFile(join(cwd, "bin/npm"), npm, { mode: 0o755 });
+    if (own !== undefined) {
+      await mkdir(join(cwd, ".node/bin"), { recursive: true });
+      await writeFile(join(cwd, ".node/bin/node"), nodeOf(own), { mode: 0o755 });
+    }
+    const env = { MAKEFLAGS: "", PATH: `${join(cwd, "bin")}${delimiter}${process.env["PATH"]}` };
+    return {
+      setUp: async (...words: readonly string[]) => await run("make", ["setup", ...words], { cwd, env }),
+      ownNode: async () => (await run(join(cwd, ".node/bin/node"), [])).stdout,
+      files: async () => (await readdir(cwd, { recursive: true })).toSorted(),
+    };
+  }
+
+  test.for([
+    { name: "without network goes on with Node 26 from PATH", onPath: "26.10.0", npm: OFFLINE_NPM },
+    { name: "without network keeps the earlier .node/", onPath: "20.20.2", own: "26.10.0", npm: OFFLINE_NPM },
+    { name: "discards a Node that does not run", onPath: "20.20.2", own: "26.10.0", npm: npmWith("exit 127") },
+  ])("$name, and warns", async (machine) => {
+    const { setUp, files } = await checkoutWith(machine);
+    const before = await files();
+
+    const { stderr } = await setUp();
+
+    expect(stderr).toContain(`warning: could not install Node ${NODE_VERSION}; going on with v26.10.0`);
+    expect(await files()).toEqual(before);
+  });
+
+  test.for([
+    { name: "the only Node is too old", onPath: "25.9.0", words: [], version: NODE_VERSION },
+    { name: "another version was asked for", onPath: "26.10.0", words: ["NODE_VERSION=27.0.0"], version: "27.0.0" },
+  ])("fails without network if $name, and leaves nothing", async ({ onPath, words, version }) => {
+    const { setUp, files } = await checkoutWith({ onPath, npm: OFFLINE_NPM });
+    const before = await files();
+
+    await expect(setUp(...words)).rejects.toThrow(`make: could not install Node ${version}`);
+
+    expect(await files()).toEqual(before);
+  });
+
+  test.for([undefined, "26.10.0"])("brings the pinned Node once (the earlier one: %s)", async (own) => {
+    const { setUp, ownNode } = await checkoutWith({ onPath: "20.20.2", own, npm: npmWith(nodeOf(NODE_VERSION)) });
+
+    await setUp();
+
+    expect(await ownNode()).toBe(`v${NODE_VERSION}\n`);
+    expect((await setUp()).stdout).not.toContain("bringing");
+  });
 });
