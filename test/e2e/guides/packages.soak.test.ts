@@ -9,6 +9,7 @@ import { PROJECT, run } from "../../support/deploy/programs.ts";
 import { LAST_RELEASE, unpackRelease } from "../../support/deploy/release.ts";
 import { bootContainer, type SystemdContainer } from "../../support/deploy/systemd-container.ts";
 import { blockOf, typeOn } from "../../support/deploy/typed-guides.ts";
+import { eventually } from "../../support/eventually.ts";
 import { needs } from "../../support/runner/requirements.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
@@ -19,18 +20,31 @@ const OLDER_NODE = "26.10.0";
 const ARCH = process.arch === "x64" ? "amd64" : process.arch;
 const STATE = "systemctl is-active meridian || true";
 const KEYS = "sha256sum /etc/meridian/{ca.key,node.key,config.yaml}";
+const TARBALL = `meridian-${VERSION}-linux-${ARCH}.tar.gz`;
+const TARBALL_FILES = "find /opt/meridian -printf '%p %s\\n' | sort | sha256sum";
+/** A node that was set up by hand gives its machine's commands no defaults. */
+const CLIENT = "export MERIDIAN_CA_FILE=/etc/meridian/ca.crt";
+
+/** Returns the response of the ops port. */
+async function get({ shell }: SystemdContainer, path: string): Promise<string> {
+  return await shell(`exec 3<>/dev/tcp/127.0.0.1/9000; printf 'GET ${path} HTTP/1.0\\r\\n\\r\\n' >&3; cat <&3`);
+}
 
 /** Returns the version of Node on which the service runs, as the node reports it. */
-async function runningNode({ shell }: SystemdContainer): Promise<string | undefined> {
-  const metrics = await shell(
-    "exec 3<>/dev/tcp/127.0.0.1/9000; printf 'GET /metrics HTTP/1.0\\r\\n\\r\\n' >&3; cat <&3",
-  );
-  return /runtime="node ([\d.]+)"/.exec(metrics)?.[1];
+async function runningNode(eu: SystemdContainer): Promise<string | undefined> {
+  return /runtime="node ([\d.]+)"/.exec(await get(eu, "/metrics"))?.[1];
 }
 
 /** Returns the checksums of the image's files. */
 async function pull({ shell }: SystemdContainer): Promise<string> {
-  return await shell("rm -rf image; meridian pull eu.example.com/team/app:v1 oci:image >&2; sha256sum image/blobs/*/*");
+  return await shell(`${CLIENT}; rm -rf image
+    meridian pull eu.example.com/team/app:v1 oci:image >&2; sha256sum image/blobs/*/*`);
+}
+
+/** Returns the installation and the Node that the service runs, and the image that it serves. */
+async function serviceOf(eu: SystemdContainer): Promise<readonly (string | undefined)[]> {
+  const words = await eu.shell("tr '\\0' ' ' < /proc/$(systemctl show --value --property MainPID meridian)/cmdline");
+  return [/\S+(?=\/nodes\/bundle\/)/.exec(words)?.[0], await runningNode(eu), await pull(eu)];
 }
 
 async function initAndPush(eu: SystemdContainer): Promise<string> {
@@ -39,21 +53,51 @@ async function initAndPush(eu: SystemdContainer): Promise<string> {
   return await pull(eu);
 }
 
+/** Sets up the first of the manual's two nodes, as a cluster of its own. */
+async function setUpByHandAndPush(eu: SystemdContainer): Promise<string> {
+  const block = async (words: string) => await blockOf("reference/deployment.md", words);
+  await eu.shell(await block("create-ca --dir certs"));
+  await eu.shell(`cp certs/* .; grep -v ^join: > eu-1.yaml <<'END'\n${await block("# eu-1.yaml")}END`);
+  await eu.shell(await block("useradd"));
+  await eventually(async () => (await get(eu, "/healthz/region")).includes(" 200 "));
+  await eu.shell((await block("meridian login")).replace("--also us.example.com", ""));
+  await eu.shell(`${CLIENT}; meridian push sample:hello eu.example.com/team/app:v1`);
+  return await pull(eu);
+}
+
+/** Returns a block of the manual, with this build's names of the files. */
+async function commandsOf(page: string, words: string): Promise<string> {
+  const block = await blockOf(page, words);
+  return block.replaceAll("amd64", ARCH).replaceAll("_VERSION_", `_${VERSION}-?_`).replaceAll("VERSION", VERSION);
+}
+
 /** Types a block of the manual in a folder of `shared`. */
 async function type({ shell }: SystemdContainer, folder: string, page: string, words: string): Promise<string> {
-  const commands = (await blockOf(page, words)).replaceAll("amd64", ARCH).replaceAll("VERSION", "*");
-  return await shell(`cd /mnt/${folder}; ${commands}`);
+  return await shell(`cd /mnt/${folder}; ${await commandsOf(page, words)}`);
+}
+
+/** Packs the last release into `shared/released`, and returns the disk of a machine whose npm can install it. */
+async function packLastRelease(folder: string): Promise<readonly string[]> {
+  const [released, packed] = [join(folder, "released"), join(folder, "shared/released")];
+  await unpackRelease(LAST_RELEASE.commit, released);
+  // A released package has a console. Which one does not matter here.
+  await cp(join(PROJECT, "nodes/console/dist"), join(released, "nodes/console/dist"), { recursive: true });
+  await mkdir(packed);
+  await run("npm", ["pack", "--pack-destination", packed], { cwd: released });
+  return await debianImage([released]);
 }
 
 describe("a server", OPTIONS, () => {
   const site = new AsyncDisposableStack();
   let host: PrivateMachine;
+  let npmImage: readonly string[];
 
   beforeAll(async () => {
     const { path, remove } = await temporaryFolder();
     site.defer(remove);
     await run("deploy/packages/build", [join(path, "shared/first"), OLDER_NODE, "1", ARCH]);
     await run("deploy/packages/build", [join(path, "shared/second"), NODE_VERSION, "2", ARCH]);
+    npmImage = await packLastRelease(path);
     host = site.use(await PrivateMachine.start(path));
     await host.shell("ip link add switch up type bridge");
   }, TIMEOUT_MS);
@@ -78,6 +122,7 @@ describe("a server", OPTIONS, () => {
     await type(eu, "first", "deployment.md", "apt install");
     const image = await initAndPush(eu);
     const keys = await eu.shell(KEYS);
+    expect(await eu.shell("meridian status 2>&1 >/dev/null")).toBe("");
     expect(await runningNode(eu)).toBe(OLDER_NODE);
     expect(await eu.shell("journalctl --unit meridian")).toContain("this version of Node is outdated");
 
@@ -100,39 +145,66 @@ describe("a server", OPTIONS, () => {
     expect([await eu.shell(KEYS), await pull(eu)]).toEqual([keys, image]);
   });
 
-  test("without Node runs from the tarball, and follows an upgrade to its Node", async () => {
+  test("without Node runs from the tarball, survives a failed upgrade, and follows an upgrade to its Node", async () => {
     await using stack = new AsyncDisposableStack();
     const eu = await bootWithoutNode(stack);
     await type(eu, "first", "reference/deployment.md", "tar.gz");
     const image = await initAndPush(eu);
-    expect(await runningNode(eu)).toBe(OLDER_NODE);
+    const files = await eu.shell(TARBALL_FILES);
+    await eu.shell(`mkdir /mnt/downloads; cd /mnt/downloads; head -c 20M ../second/${TARBALL} > ${TARBALL}`);
 
-    await type(eu, "second", "reference/deployment.md", "tar.gz");
+    // A terminal goes on after a command that fails.
+    const pasted = `set +e; exec 2>&1; cd /mnt/downloads; ${await commandsOf("reference/deployment.md", "tar.gz")} true`;
+    expect(await eu.shell(pasted)).toContain("Unexpected EOF");
+    expect(await eu.shell(TARBALL_FILES)).toBe(files);
+    await eu.shell("systemctl restart meridian");
+    expect([await runningNode(eu), await pull(eu)]).toEqual([OLDER_NODE, image]);
+
+    await eu.shell(`cd /mnt/downloads; ln -sf ../second/${TARBALL} .
+      ln -s ../first/${TARBALL} meridian-0.0.1-linux-${ARCH}.tar.gz`);
+    await type(eu, "downloads", "reference/deployment.md", "tar.gz");
     await eu.shell("meridian service update; systemctl restart meridian");
-
     expect([await runningNode(eu), await pull(eu)]).toEqual([NODE_VERSION, image]);
+    expect(await eu.shell("ls /opt")).toBe("meridian\n");
   });
 
-  test("moves from the last release under npm to the .deb, and back", async () => {
-    await using stack = new AsyncDisposableStack();
-    const [released, packed] = [join(host.folder, "released"), join(host.folder, "shared/released")];
-    await unpackRelease(LAST_RELEASE.commit, released);
-    // A released package has a console. Which one does not matter here.
-    await cp(join(PROJECT, "nodes/console/dist"), join(released, "nodes/console/dist"), { recursive: true });
-    await mkdir(packed);
-    await run("npm", ["pack", "--pack-destination", packed], { cwd: released });
-    const eu = await boot(stack, await debianImage([released]));
-    await type(eu, "released", "reference/deployment.md", "./meridian-*.tgz");
-    const image = await initAndPush(eu);
-    expect(await runningNode(eu)).toBe(OLDER_NODE);
+  describe.for([
+    { setup: "by init", setUp: initAndPush },
+    { setup: "by hand", setUp: setUpByHandAndPush },
+  ])("that was set up $setup", ({ setUp }) => {
+    test.for(["/usr/local", "/usr"])(
+      "moves from the last release in npm's %s to the .deb, and back",
+      async (prefix) => {
+        await using stack = new AsyncDisposableStack();
+        const eu = await boot(stack, npmImage);
+        await eu.shell(`npm config set prefix ${prefix}`);
+        await type(eu, "released", "reference/deployment.md", "./meridian-*.tgz");
+        const image = await setUp(eu);
+        const underNpm = [`${prefix}/lib/node_modules/meridian`, OLDER_NODE, image];
+        expect(await serviceOf(eu)).toEqual(underNpm);
 
-    await type(eu, "second", "reference/deployment.md", "npm uninstall");
-    expect(await runningNode(eu)).toBe(NODE_VERSION);
-    expect(await eu.shell("systemctl restart meridian; meridian version")).toBe(`${VERSION}\n`);
-    expect(await pull(eu)).toBe(image);
+        await type(eu, "second", "reference/deployment.md", "npm uninstall");
+        expect(await eu.shell("dpkg --verify meridian; meridian version")).toBe(`${VERSION}\n`);
+        expect(await serviceOf(eu)).toEqual(["/usr/lib/meridian", NODE_VERSION, image]);
 
-    await type(eu, "released", "releases/from-0.5.0.md", "apt remove");
-    await eu.shell("apt-get purge --yes meridian");
-    expect([await runningNode(eu), await pull(eu)]).toEqual([OLDER_NODE, image]);
+        await type(eu, "released", "releases/from-0.5.0.md", "apt remove");
+        await type(eu, "released", "releases/from-0.5.0.md", "npm install");
+        await eu.shell("apt-get purge --yes meridian; systemctl restart meridian");
+        expect(await serviceOf(eu)).toEqual(underNpm);
+      },
+    );
+
+    test("goes back from the tarball to the last release", async () => {
+      await using stack = new AsyncDisposableStack();
+      const eu = await boot(stack, npmImage);
+      await type(eu, "second", "reference/deployment.md", "tar.gz");
+      const image = await setUp(eu);
+      expect(await serviceOf(eu)).toEqual(["/opt/meridian", NODE_VERSION, image]);
+
+      await type(eu, "released", "releases/from-0.5.0.md", "/opt/meridian");
+      await type(eu, "released", "releases/from-0.5.0.md", "npm install");
+
+      expect(await serviceOf(eu)).toEqual(["/usr/local/lib/node_modules/meridian", OLDER_NODE, image]);
+    });
   });
 });

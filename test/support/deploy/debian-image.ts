@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { PROJECT, run } from "./programs.ts";
 
 const CACHE = join(PROJECT, ".cache/debian-image");
-const DEBIAN_PACKAGES = "systemd,systemd-sysv,sudo,iproute2,libatomic1";
+const DEBIAN_PACKAGES = "systemd,systemd-sysv,sudo,iproute2,libatomic1,ca-certificates";
 
 /** Returns the layers of the disk, topmost first. `sources` are the folders of the packages that will be installed. */
 export async function debianImage(sources: readonly string[]): Promise<readonly string[]> {
@@ -22,7 +22,7 @@ export async function debianImage(sources: readonly string[]): Promise<readonly 
 
 /** Returns the layers of a disk without Node and npm. */
 export async function bareDebianImage(): Promise<readonly string[]> {
-  return [await cached("debian", bootstrap)];
+  return [await cached(`debian-${hash("sha1", DEBIAN_PACKAGES)}`, bootstrap)];
 }
 
 async function cached(name: string, build: (root: string) => Promise<void>): Promise<string> {
@@ -43,6 +43,9 @@ async function bootstrap(root: string): Promise<void> {
   // In a mount namespace, so that an interrupted run leaves nothing mounted.
   const options = ["--variant=minbase", `--include=${DEBIAN_PACKAGES}`];
   await run("unshare", ["--mount", "debootstrap", ...options, suite, root, mirror]);
+  // A minimal Debian has no root certificates. Their packages stay in apt's cache, from where a dependency installs them.
+  await run("chroot", [root, "dpkg", "--purge", "ca-certificates", "openssl"]);
+  await writeFile(join(root, "etc/apt/apt.conf.d/assume-yes"), 'APT::Get::Assume-Yes "true";\n');
 }
 
 /** Returns a package.json with the package's dependencies, and the Node that its launcher downloads. */

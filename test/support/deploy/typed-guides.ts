@@ -4,10 +4,10 @@ import { join } from "node:path";
 import { PROJECT } from "./programs.ts";
 import type { SystemdContainer } from "./systemd-container.ts";
 
-/** Returns the first block of commands in the page that contains `words`. */
+/** Returns the first block of commands or YAML in the page that contains `words`. */
 export async function blockOf(page: string, words: string): Promise<string> {
   const text = await readFile(join(PROJECT, "docs", page), "utf8");
-  const block = text.match(/(?<=```(?:ba)?sh\n)[^`]+/g)?.find((commands) => commands.includes(words));
+  const block = text.match(/(?<=```(?:sh|bash|yaml)\n)[^`]+/g)?.find((commands) => commands.includes(words));
   if (block === undefined) throw new Error(`${page} has no command with ${words}`);
   return block;
 }
