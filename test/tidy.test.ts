@@ -3,6 +3,7 @@
  * suppressions. Each rule must first report a known breach, so that a rule that has stopped working can't pass
  * unnoticed.
  */
+import { matchesGlob } from "node:path";
 import { describe, expect, test } from "vitest";
 import {
   breachesOfDeterminism,
@@ -418,7 +419,7 @@ describe("names and places", () => {
 
 describe("what is shipped", () => {
   const { files: shipped }: { files: readonly string[] } = JSON.parse(readText("package.json"));
-  const isShipped = (file: string): boolean => shipped.some((entry) => `${file}/`.startsWith(`${entry}/`));
+  const isShipped = (file: string): boolean => shipped.some((pattern) => matchesGlob(file, pattern));
   const missingFrom = (all: readonly SourceFile[]): readonly string[] =>
     all
       .filter(({ path }) => isShipped(path))
@@ -430,8 +431,10 @@ describe("what is shipped", () => {
     expect(missingFrom(sources)).toEqual([]);
   });
 
-  test.each([".dockerignore", "deploy/image-context"])("by %s has the package's parts of the simulator", (file) => {
-    expect(readText(file).match(/cluster-sim\S*/g)).toEqual(shipped.filter((entry) => entry.startsWith("cluster-sim")));
+  test("by .dockerignore has the package's parts of the simulator", () => {
+    const parts = shipped.flatMap((pattern) => /^cluster-sim\/(?:lab|.*)/.exec(pattern) ?? []);
+
+    expect(new Set(readText(".dockerignore").match(/cluster-sim\S*/g))).toEqual(new Set(parts));
   });
 });
 

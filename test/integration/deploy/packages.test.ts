@@ -5,6 +5,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { NODE_VERSION, VERSION } from "../../../shared/version.ts";
 import { expectInitAndPull } from "../../support/deploy/init-and-pull.ts";
 import { run } from "../../support/deploy/programs.ts";
+import { copyUsedCheckout, secretsIn } from "../../support/deploy/used-checkout.ts";
 import { needs } from "../../support/runner/requirements.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
@@ -24,7 +25,10 @@ describe("make dist", { ...needs("linux", "dpkg"), timeout: BUILD_MS_MAX }, asyn
   const target = join(root, "a target");
   // Under this umask, files that are merely copied would be closed to the service's user.
   const build = `umask 077; ${BUILD} "${target}" ${NODE_VERSION} 3 amd64 arm64`;
-  beforeAll(async () => await run("sh", ["-c", build]), BUILD_MS_MAX);
+  beforeAll(async () => {
+    await copyUsedCheckout(join(root, "checkout"));
+    await run("sh", ["-c", build], { cwd: join(root, "checkout") });
+  }, BUILD_MS_MAX);
   afterAll(remove);
 
   test.for(Object.entries(ELF_MACHINES))("builds a .deb for %s, with its Node and LevelDB", async ([arch, machine]) => {
@@ -44,6 +48,19 @@ describe("make dist", { ...needs("linux", "dpkg"), timeout: BUILD_MS_MAX }, asyn
     for (const binary of [".node/bin/node", `node_modules/classic-level/prebuilds/${level}`]) {
       expect(await elfMachineOf(join(folder, "usr/lib/meridian", binary))).toBe(machine);
     }
+  });
+
+  test("leaves out the secrets that lie in the checkout", async () => {
+    const deb = await run("dpkg-deb", ["--contents", join(target, `meridian_${VERSION}-3_amd64.deb`)]);
+    const tarball = await run("tar", ["-tzf", join(target, `meridian-${VERSION}-linux-amd64.tar.gz`)]);
+
+    expect([secretsIn(deb.stdout, "./usr/lib/meridian/"), secretsIn(tarball.stdout, "meridian/")]).toEqual([[], []]);
+  });
+
+  test("builds a .deb that depends on the root certificates", async () => {
+    const { stdout } = await run("dpkg-deb", ["--field", join(target, `meridian_${VERSION}-3_amd64.deb`), "Depends"]);
+
+    expect(stdout.trim().split(", ")).toContain("ca-certificates");
   });
 
   test("builds a tarball that runs init and serves a pull without Node or npm on PATH", async () => {

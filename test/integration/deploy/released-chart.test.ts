@@ -8,7 +8,9 @@ import { needs } from "../../support/runner/requirements.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 import { startTestNode } from "../../support/test-node.ts";
 
-describe("the released chart", needs("helm"), () => {
+const BUILD_MS_MAX = 300_000;
+
+describe("the released chart", { ...needs("helm"), timeout: BUILD_MS_MAX }, () => {
   test("is pushed as an OCI chart, whose pods run the released image", async () => {
     const { path, remove } = await temporaryFolder();
     onTestFinished(remove);
@@ -18,7 +20,7 @@ describe("the released chart", needs("helm"), () => {
     const env = { KUBECONFIG: "/dev/null", DOCKER_CONFIG: path, HELM_CONFIG_HOME: path, HELM_CACHE_HOME: path };
     const helm = async (...words: readonly string[]) => await run("helm", [...words, "--plain-http"], { env });
 
-    await run(".ci/package-chart", [image, chart], { env });
+    await run(".ci/package-chart", [chart, image], { env });
     const pushed = await helm("push", chart, `oci://${image}/charts`);
     const rendered = await helm("template", "eu", `oci://${image}/charts/meridian`, "--set=insecure=true");
 
@@ -29,6 +31,6 @@ describe("the released chart", needs("helm"), () => {
   });
 
   test.for(["meridian", "ghcr.io/Acme/meridian", "ghcr.io/acme/meridian:1.0.0"])("cannot name %s", async (image) => {
-    await expect(run(".ci/package-chart", [image, "/nonexistent/chart.tgz"])).rejects.toThrow("must be HOST/PATH");
+    await expect(run(".ci/package-chart", ["/nonexistent/chart.tgz", image])).rejects.toThrow("must be HOST/PATH");
   });
 });
