@@ -8,6 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { issueNodeCertificate } from "../../nodes/platform/tls/ca.ts";
 import { saveCertificate } from "../../nodes/platform/tls/certificate-directory.ts";
+import { nginxMainFile } from "../support/deploy/nginx.ts";
 import { type Daemon, PrivateMachine } from "../support/deploy/private-machine.ts";
 import { eventually } from "../support/eventually.ts";
 import { needs } from "../support/runner/requirements.ts";
@@ -21,6 +22,8 @@ const NODES = { eu: "127.0.1.1", us: "127.0.2.1" };
 const FRONTS = { haproxy: "127.0.0.10", nginx: "127.0.0.11", "haproxy-ops": "127.0.0.12", gdnsd: "127.0.0.53" };
 const CHECKING = ["haproxy", "haproxy-ops", "gdnsd"] as const;
 const ALL = [...CHECKING, "nginx"] as const;
+/** nginx tries a node again 30 s after it has failed. */
+const RETURN_MS_MAX = 60_000;
 
 type Region = keyof typeof NODES;
 type Front = keyof typeof FRONTS;
@@ -105,9 +108,11 @@ async function behind(front: Front, script: string): Promise<string> {
 }
 
 async function regionBehind(front: Front): Promise<string> {
+  // nginx notices a hung node only by a request that waits for it.
+  const timeoutSeconds = front === "nginx" ? 30 : 10;
   return await behind(
     front,
-    `curl -s -m 10 --cacert certs/ca.crt -o /dev/null -w '%header{meridian-region}' https://${NAME}/v2/ || true`,
+    `curl -s -m ${timeoutSeconds} --cacert certs/ca.crt -o /dev/null -w '%header{meridian-region}' https://${NAME}/v2/ || true`,
   );
 }
 
@@ -134,7 +139,7 @@ async function pushAndPull(front: Front): Promise<void> {
 async function expectMoved(fronts: readonly Front[]): Promise<void> {
   await Promise.all(
     fronts.map(async (front) => {
-      await sleep(statedMs.get(front));
+      if (front !== "nginx") await sleep(statedMs.get(front));
       expect({ front, region: await regionBehind(front) }).toEqual({ front, region: "us" });
     }),
   );
@@ -142,7 +147,7 @@ async function expectMoved(fronts: readonly Front[]): Promise<void> {
 }
 
 async function untilAllLeadTo(region: Region): Promise<void> {
-  for (const front of ALL) await eventually(async () => (await regionBehind(front)) === region);
+  for (const front of ALL) await eventually(async () => (await regionBehind(front)) === region, RETURN_MS_MAX);
 }
 
 describe("one name", needs("mounts", "curl", "containerd", "skopeo", "haproxy", "gdnsd", "nginx"), () => {
@@ -154,7 +159,7 @@ describe("one name", needs("mounts", "curl", "containerd", "skopeo", "haproxy", 
     await write("resolv.conf", `nameserver ${FRONTS.gdnsd}\n`);
     await machine.shell(`
       mkdir -p eu gdnsd/zones; mount -t tmpfs -o size=400m none eu; chmod 600 admin-password
-      mount -t tmpfs none /var/lib; mkdir /var/lib/nginx
+      mount -t tmpfs none /var/lib
       meridian cert create-ca --dir certs
       meridian cert create-node eu-1 --dir certs --host ${NODES.eu} --host ${HOST}
       meridian cert create-node us-1 --dir certs --host ${NODES.us} --host ${HOST}
@@ -169,14 +174,11 @@ describe("one name", needs("mounts", "curl", "containerd", "skopeo", "haproxy", 
     await meridian(`wait ${NODES.eu}:5000/earlier:v1 --regions all --level resident`);
 
     const proxy = `--region eu --cert ${path}/front.pem --registry-ca ${path}/certs/ca.crt`;
-    await write(
-      "nginx.main",
-      "daemon off; master_process off; pid nginx.pid; events {} http { access_log off; include nginx.conf; }",
-    );
+    await write("nginx.main", nginxMainFile("include nginx.conf;"));
     await write(`gdnsd/zones/${HOST}`, await meridian("config front gdnsd --zone ns.example.test"));
     await startFront("haproxy", proxy, "haproxy -f haproxy.conf");
     await startFront("haproxy-ops", `${proxy} --check-port 9000`, "haproxy -f haproxy-ops.conf");
-    await startFront("nginx", proxy, `nginx -p ${path} -c nginx.main`);
+    await startFront("nginx", proxy, `nginx -p ${path} -e stderr -c nginx.main`);
     await startFront("gdnsd", "--region us --clients eu=127.0.0.0/24", "gdnsd -c gdnsd start");
     await write(
       "containerd.toml",

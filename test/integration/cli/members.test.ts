@@ -110,7 +110,11 @@ describe("members leave", () => {
     expect(pushed.exitCode).toBe(0);
 
     const left = await members("leave", "ap-1", "--server", at("eu"));
-    expect(left).toEqual({ exitCode: 0, out: "ap-1 left\n", err: "ap-1 has left\n" });
+    expect(left).toEqual({
+      exitCode: 0,
+      out: "ap-1 left\n",
+      err: expect.stringMatching(/^if you use nginx, remove ap-1 from its file first: .*\nap-1 has left\n$/),
+    });
     await knownAs("eu", { "ap-1": "left" });
     await lab.node("ap").stop();
     const admitted = await members("admit", "ap-1", "--server", at("eu"));

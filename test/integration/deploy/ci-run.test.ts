@@ -16,12 +16,13 @@ const LISTED_PROGRAMS =
 const UNPACKED_PROGRAMS = SCRIPT.match(/(?<=unpack_program )\S+/g) ?? [];
 const REQUIRED = "REQUIRE_DOCKER=1 REQUIRE_ROOT=1 REQUIRE_TOOLS=1";
 const GATE = ["--silent setup", "check TIDY=0", "test", `test-gate ${REQUIRED} SHARD=`];
-const OTHER_NODES = [
+const OTHER_VERSIONS = [
+  "test-all FILES=deploy/front e2e/one-name proxied-rollout REQUIRE_ROOT=1 REQUIRE_TOOLS=1",
   "test-all NODE_VERSION=26.10.0 FILES=limits/floods node/runtime",
   `test-private NODE_VERSION=27.10.0 ${REQUIRED} SHARD=`,
   "--silent setup",
 ];
-const FULL = [...GATE, `test-slow ${REQUIRED} SHARD=`, ...OTHER_NODES];
+const FULL = [...GATE, `test-slow ${REQUIRED} SHARD=`, ...OTHER_VERSIONS];
 const NPM = `#!/bin/sh
 echo '["27.9.0", "27.10.0", "28.0.0-rc.1", "26.15.1"]'
 `;
@@ -48,6 +49,7 @@ async function ciRun(words: readonly string[], variables: NodeJS.ProcessEnv = {}
   await addProgram("bin/make", MAKE);
   await addProgram("bin/npm", NPM);
   await addProgram(".ci/as-newcomer", '#!/bin/sh\nexec "$@"\n');
+  await addProgram(".ci/current-proxies", "#!/bin/sh\n");
   await addProgram(".ci/run", SCRIPT);
 
   const env = { PATH: join(path, "bin"), HOME: path, ...variables };
@@ -68,14 +70,14 @@ describe(".ci/run", needs("linux"), () => {
     });
   });
 
-  test("--full runs the slow tests and those on other versions of Node after the gate, and counts each stage", async () => {
+  test("--full runs the slow tests and those with other versions of Node and the proxies after the gate, and counts each stage", async () => {
     const result = await ciRun(["--full"]);
 
     expect(result).toMatchObject({
       status: 0,
       stderr: "",
       calls: FULL,
-      lastLine: "25 passed, 0 failed, 0 skipped",
+      lastLine: "30 passed, 0 failed, 0 skipped",
     });
     expect(result.stdout).toMatch(/^ +\d+ s {2}make test-slow: passed 5, failed 0, skipped 0$/m);
   });

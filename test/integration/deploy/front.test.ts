@@ -3,12 +3,16 @@ import { spawn } from "node:child_process";
 import { Resolver } from "node:dns/promises";
 import { once } from "node:events";
 import { mkdir, writeFile } from "node:fs/promises";
+import { createConnection } from "node:net";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { connect } from "node:tls";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { LinkDirection } from "../../../cluster-sim/lab/link-direction.ts";
 import { LinkProxy } from "../../../cluster-sim/lab/link-proxy.ts";
 import { type Typed, type } from "../../support/clients/cli-session.ts";
-import { TestAuthority } from "../../support/fixtures/certificates.ts";
+import { nginxMainFile } from "../../support/deploy/nginx.ts";
+import { requestWith, TestAuthority } from "../../support/fixtures/certificates.ts";
 import { reservedPort } from "../../support/reserved-port.ts";
 import { needs } from "../../support/runner/requirements.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
@@ -19,6 +23,11 @@ const SHARED = "https://registry.example.test";
 const ROUND_TRIPS: Readonly<Record<string, number>> = { "ap eu": 200, "ap us": 150, "eu us": 80 };
 const NAMES = ["ap-1", "us-1", "us-2", "eu-1", "eu-2"];
 const THREE_REGIONS = Object.fromEntries(NAMES.map((node, index) => [node, `https://127.0.${index + 1}.1`]));
+
+/** The link delays the connection and the ClientHello, so a handshake takes twice as long. */
+const SLOW_LINK_MS = 3_000;
+
+type ProxyProgram = "haproxy" | "nginx";
 
 const regionOf = (node: string): string => node.slice(0, 2);
 
@@ -61,13 +70,23 @@ async function scratchFolder(): Promise<string> {
   return path;
 }
 
-function startProgram(program: string, words: readonly string[]): void {
-  const child = spawn(program, words, { stdio: "ignore" });
+/** Returns a function for what the program has logged so far. */
+function startProgram(program: string, words: readonly string[]): () => string {
+  const child = spawn(program, words, { stdio: ["ignore", "ignore", "pipe"] });
+  let log = "";
+  child.stderr.setEncoding("utf8").on("data", (text: string) => (log += text));
   const exited = once(child, "exit");
   onTestFinished(async () => {
     child.kill("SIGKILL");
     await exited;
   });
+  return () => log;
+}
+
+async function startWithFile(program: ProxyProgram, folder: string, file: string): Promise<() => string> {
+  await writeFile(join(folder, "conf"), program === "nginx" ? nginxMainFile(file) : file);
+  const words = program === "nginx" ? ["-p", folder, "-e", "stderr", "-c", "conf"] : ["-f", join(folder, "conf")];
+  return startProgram(program, words);
 }
 
 test.for([
@@ -114,7 +133,7 @@ test("a cluster without a shared name needs --shared", async () => {
 });
 
 /** Servers in place of nodes, which answer with their name, and hold `/slow` back until `release`. */
-async function startProxy(program: "haproxy" | "nginx") {
+async function startProxy(program: ProxyProgram) {
   const [red, hung, old] = [new Set<string>(), new Set<string>(), new Set<string>()];
   const slow = Promise.withResolvers<undefined>();
   const servers = new Map<string, ScriptedServer>();
@@ -123,6 +142,7 @@ async function startProxy(program: "haproxy" | "nginx") {
       status: red.has(node) && url.pathname === "/healthz/region" ? 503 : 200,
       headers: { "meridian-node": node },
       ...(old.has(node) && url.pathname === "/healthz/region" && { status: 404 }),
+      ...(url.pathname === "/unavailable" && { status: 503 }),
       ...(url.pathname === "/lost" && { isLost: true }),
       bytes: Buffer.from(node),
       ...(url.pathname === "/slow" && { after: slow.promise }),
@@ -136,10 +156,7 @@ async function startProxy(program: "haproxy" | "nginx") {
   const { out } = await configFront(`${program} --region eu --listen ${address}`, registries, {
     shared: `http://${address}`,
   });
-  const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((name) => `${name}_temp_path ${name};`);
-  const main = `daemon off; master_process off; pid pid; events {} http { access_log off; ${temporary.join(" ")}\n${out} }`;
-  await writeFile(join(folder, "conf"), program === "nginx" ? main : out);
-  startProgram(program, program === "nginx" ? ["-p", folder, "-c", "conf"] : ["-f", join(folder, "conf")]);
+  const log = await startWithFile(program, folder, out);
 
   const ask = async (path = "/", init: RequestInit = {}): Promise<string> => {
     const response = await fetch(`http://${address}${path}`, init).catch(() => undefined);
@@ -151,8 +168,49 @@ async function startProxy(program: "haproxy" | "nginx") {
   const kill = (...nodes: string[]) => {
     for (const node of nodes) servers.get(node)?.server.close().closeAllConnections();
   };
+  const revive = async (node: string) => {
+    const scripted = servers.get(node);
+    if (scripted === undefined) throw new Error(`no server stands for ${node}`);
+    await once(scripted.server.listen(Number(scripted.host.split(":")[1]), "127.0.0.1"), "listening");
+  };
+  const release = () => slow.resolve(undefined);
   await expect.poll(answering).toEqual(["eu-1", "eu-2"]);
-  return { address, red, hung, old, release: () => slow.resolve(undefined), ask, answering, received, kill };
+  return { address, red, hung, old, release, ask, answering, received, kill, revive, log };
+}
+
+/** A real node with TLS behind the proxy. Whatever the proxy sends to its registry port takes `latencyMs`. */
+async function startSlowNode(program: ProxyProgram, latencyMs: number, { hasCheckPort = false, globals = "" } = {}) {
+  await using stack = new AsyncDisposableStack();
+  const [folder, port] = [await scratchFolder(), await reservedPort()];
+  const authority = await TestAuthority.create(folder, ["localhost"]);
+  const { tls, peers } = await authority.configure("eu-1");
+  const eu = stack.use(await startConfiguredNode({ data: join(folder, "data"), tls }));
+  const upstream = new LinkDirection({ latency: { latencyMs, jitterMs: 0 } });
+  const target = { host: "127.0.0.1", port: eu.client.port };
+  const slow = await LinkProxy.listen({ target, upstream, downstream: new LinkDirection({}) });
+  stack.defer(async () => await slow.close());
+
+  const { cert, key, ca } = await authority.issue("proxy");
+  await writeFile(join(folder, "front.pem"), cert + key);
+  const flags = [
+    `--listen 127.0.0.1:${port} --shared https://localhost:${port}`,
+    `--cert ${join(folder, "front.pem")} --registry-ca ${peers.tls.caFile}`,
+    ...(hasCheckPort ? [`--check-port ${eu.ops.split(":")[1]}`] : []),
+  ];
+  const { out } = await configFront(`${program} ${flags.join(" ")} --format json`, {
+    "eu-1": `https://${slow.address}`,
+  });
+  const { content: file, movesWithinSeconds }: { content: string; movesWithinSeconds: number } = JSON.parse(out);
+  const log = await startWithFile(program, folder, globals + file);
+  await expect.poll(async () => await acceptsConnections(port)).toBe(true);
+  const ask = async () => (await requestWith({ ca }, `https://localhost:${port}/v2/`)).statusCode;
+  return Object.assign(stack.move(), { port, ca, file, movesWithinSeconds, log, ask });
+}
+
+async function acceptsConnections(port: number): Promise<boolean> {
+  const socket = createConnection(port, "127.0.0.1");
+  await once(socket, "connect").finally(() => socket.destroy());
+  return true;
 }
 
 for (const program of ["haproxy", "nginx"] as const) {
@@ -185,6 +243,25 @@ for (const program of ["haproxy", "nginx"] as const) {
       expect(await answering()).toEqual(["eu-1", "eu-2"]);
     });
 
+    test("passes on a 503, and does not repeat the request at another node", async () => {
+      const { address, received } = await startProxy(program);
+
+      const { status } = await fetch(`http://${address}/unavailable`);
+
+      expect([status, received("/unavailable").length]).toEqual([503, 1]);
+    });
+
+    test.for(program === "haproxy" ? [false, true] : [false])(
+      "keeps a node whose TLS handshakes take seconds; with a check port: %s",
+      async (hasCheckPort) => {
+        await using node = await startSlowNode(program, SLOW_LINK_MS, { hasCheckPort });
+
+        // The first request takes longer than the checks that would mark the node as down.
+        expect([await node.ask(), await node.ask()]).toEqual([200, 200]);
+        expect(node.log()).not.toMatch(/is DOWN|timed out/);
+      },
+    );
+
     test("uses all nodes of the next region when one has died, and then the farthest", async () => {
       const { answering, kill } = await startProxy(program);
 
@@ -213,30 +290,39 @@ describe("haproxy", needs("haproxy"), () => {
     expect(await slow).toMatch(/^eu-/);
   });
 
-  test("with --check-port, keeps a node whose TLS handshakes take seconds", async () => {
-    const [folder, port] = [await scratchFolder(), await reservedPort()];
-    const { tls, peers } = await (await TestAuthority.create(folder, ["localhost"])).configure("eu-1");
-    await using eu = await startConfiguredNode({ data: join(folder, "data"), tls });
-    const [upstream, downstream] = [
-      new LinkDirection({ latency: { latencyMs: 2_500, jitterMs: 0 } }),
-      new LinkDirection({}),
-    ];
-    const slow = await LinkProxy.listen({ target: { host: "127.0.0.1", port: eu.client.port }, upstream, downstream });
-    onTestFinished(async () => await slow.close());
-    const flags = `--listen 127.0.0.1:${port} --registry-ca ${peers.tls.caFile} --shared http://localhost:${port}`;
-    const { out } = await configFront(`haproxy ${flags} --check-port ${eu.ops.split(":")[1]}`, {
-      "eu-1": `https://${slow.address}`,
+  test("leaves a node that refuses connections within two checks, also without requests to it", async () => {
+    const { kill, log } = await startProxy("haproxy");
+
+    kill("eu-1");
+
+    await expect.poll(log).toMatch(/meridian-eu\/eu-1 is DOWN, reason: Layer4 connection problem/);
+  });
+
+  test("offers clients only HTTP/1.1, and names no section twice", async () => {
+    await using node = await startSlowNode("haproxy", 0);
+    const socket = connect({
+      port: node.port,
+      servername: "localhost",
+      ca: node.ca,
+      ALPNProtocols: ["h2", "http/1.1"],
     });
-    const showBackend = "option httplog\n  http-response set-header Backend %b";
-    await writeFile(join(folder, "conf"), out.replace("option httplog", showBackend));
-    startProgram("haproxy", ["-f", join(folder, "conf")]);
-    const ask = async () => await fetch(`http://127.0.0.1:${port}/v2/`);
+    onTestFinished(() => void socket.destroy());
+    await once(socket, "secureConnect");
 
-    await expect.poll(async () => (await ask()).status).toBe(200);
+    const sections = node.file.match(/(?<=^(?:defaults|frontend|backend|listen) ).*/gm) ?? [];
+    expect(socket.alpnProtocol).toBe("http/1.1");
+    expect([sections.length, new Set(sections).size]).toEqual([5, 5]);
+  });
 
-    // The first request has taken longer than the checks that would have marked the node as down.
-    const { status, headers } = await ask();
-    expect({ status, backend: headers.get("backend") }).toEqual({ status: 200, backend: "meridian-eu" });
+  test("keeps its nodes while it has as many connections as it may", async () => {
+    await using node = await startSlowNode("haproxy", 0, { globals: "global\n  maxconn 4\n" });
+    const idle = Array.from({ length: 8 }, () => createConnection(node.port, "127.0.0.1").on("error", () => undefined));
+
+    await sleep(node.movesWithinSeconds * 1000);
+
+    for (const socket of idle) socket.destroy();
+    expect(await node.ask()).toBe(200);
+    expect(node.log()).not.toContain("is DOWN");
   });
 
   test("uses a node of a release whose registry port has no /healthz/region", async () => {
@@ -257,6 +343,37 @@ describe("haproxy", needs("haproxy"), () => {
     hung.add("eu-1").add("eu-2");
 
     expect(await slow).toBe("failed");
+  });
+});
+
+describe("nginx", needs("nginx"), () => {
+  test("lets only one of many uploads wait for a node that hangs", async () => {
+    const { hung, ask, received } = await startProxy("nginx");
+    hung.add("eu-1");
+
+    const answers = await Array.fromAsync(NAMES, async () => await ask("/upload", { method: "PUT", body: "a layer" }));
+
+    expect(answers).toEqual(NAMES.map(() => "eu-2"));
+    expect(received("/livez").length).toBe(NAMES.length + 1);
+  });
+
+  test("reuses no connection, at which a hung node would go unnoticed", async () => {
+    const { ask, received } = await startProxy("nginx");
+
+    await ask("/upload", { method: "PUT", body: "a layer" });
+
+    const requests = [...received("/livez"), ...received("/upload")];
+    expect(requests.map(({ headers }) => headers.connection)).toEqual(["close", "close"]);
+  });
+
+  test("serves at once when a node is back after all have failed", async () => {
+    const { ask, kill, revive } = await startProxy("nginx");
+    kill(...NAMES);
+    expect(await ask()).toBe("failed");
+
+    await revive("eu-2");
+
+    expect([await ask(), await ask("/upload", { method: "PUT", body: "a layer" })]).toEqual(["eu-2", "eu-2"]);
   });
 });
 

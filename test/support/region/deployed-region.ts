@@ -1,15 +1,17 @@
-/** A region as users deploy it: real processes that `init` and `join` have set up, behind the generated HAProxy. */
+/** A region as users deploy it: real processes that `init` and `join` have set up, behind a generated proxy. */
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { nginxMainFile } from "../deploy/nginx.ts";
 import { type Daemon, PrivateMachine } from "../deploy/private-machine.ts";
 import { eventually } from "../eventually.ts";
 import { temporaryFolder } from "../temporary-folder.ts";
 
 export const NAME = "registry.example.com";
 export const PATIENCE_MS = 180_000;
+/** The address of the load balancer. */
+export const FRONT = "127.0.0.10";
 
-const FRONT = "127.0.0.10";
 const FIRST = "eu-1";
 const PASSWORD_FILE = `${FIRST}/admin-password`;
 const ENVIRONMENT = { SSL_CERT_FILE: `${FIRST}/ca.crt`, MERIDIAN_CA_FILE: `${FIRST}/ca.crt` };
@@ -52,9 +54,14 @@ export class DeployedRegion implements AsyncDisposable {
     return await this.machine.shell(script, { ...ENVIRONMENT, ...environment });
   }
 
+  /** Returns a node's own `host:port`. */
+  registryOf(node: string): string {
+    return `127.0.0.1:${this.#ports.get(node)}`;
+  }
+
   /** Runs `meridian` as the administrator, at a node's own address. */
   async admin(line: string, node = FIRST): Promise<string> {
-    const environment = { DOCKER_CONFIG: "admin", MERIDIAN_SERVER: `https://127.0.0.1:${this.#ports.get(node)}` };
+    const environment = { DOCKER_CONFIG: "admin", MERIDIAN_SERVER: `https://${this.registryOf(node)}` };
     return await this.shell(`meridian ${line}`, environment);
   }
 
@@ -95,15 +102,15 @@ export class DeployedRegion implements AsyncDisposable {
 
   /** Generates HAProxy's file, and starts it, or reloads it as its service does: the old process ends its requests. */
   async loadHaproxy(): Promise<void> {
-    const { folder } = this.machine;
-    if (this.#haproxy === undefined) {
-      await this.shell(`meridian cert create-server proxy --dir ${FIRST} --host ${NAME}
-        cat ${FIRST}/proxy.crt ${FIRST}/proxy.key > front.pem`);
-    }
-    const options = `--listen ${FRONT}:443 --region eu --cert ${folder}/front.pem --registry-ca ${folder}/${FIRST}/ca.crt`;
-    await this.admin(`config front haproxy ${options} > haproxy.conf`);
+    await this.#generate("haproxy");
     if (this.#haproxy === undefined) this.#haproxy = this.machine.daemon("haproxy", "haproxy -W -f haproxy.conf");
     else this.#haproxy.signal("SIGUSR2");
+  }
+
+  async startNginx(): Promise<void> {
+    await this.#generate("nginx");
+    await this.write("nginx.main", nginxMainFile("include nginx.conf;"));
+    this.machine.daemon("nginx", `nginx -p ${this.machine.folder} -e stderr -c nginx.main`);
   }
 
   /** Resolves when the load balancer sends requests to exactly these nodes. */
@@ -130,5 +137,13 @@ export class DeployedRegion implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     await this.machine[Symbol.asyncDispose]();
     await this.#remove();
+  }
+
+  async #generate(proxy: "haproxy" | "nginx"): Promise<void> {
+    const { folder } = this.machine;
+    await this.shell(`[ -e front.pem ] || meridian cert create-server proxy --dir ${FIRST} --host ${NAME}
+      cat ${FIRST}/proxy.crt ${FIRST}/proxy.key > front.pem`);
+    const options = `--listen ${FRONT}:443 --region eu --cert ${folder}/front.pem --registry-ca ${folder}/${FIRST}/ca.crt`;
+    await this.admin(`config front ${proxy} ${options} > ${proxy}.conf`);
   }
 }

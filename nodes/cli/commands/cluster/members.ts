@@ -45,7 +45,8 @@ export function define(program: CliCommand, session: Session): void {
       "List every node: its status in the cluster, and whether the queried node reaches it. `evict NODE` removes one " +
         "permanently and rotates the signing key, which ends all sessions and invitations. " +
         "`admit NODE` readmits it or merges the writes it accepted before joining, " +
-        "`leave NODE` lets one hand over its unreplicated data, and then leave until it is admitted again. " +
+        "`leave NODE` lets one hand over its unreplicated data, and then leave until it is admitted again; " +
+        "if you use nginx, remove the node from its file first. " +
         "`drain NODE` makes its /healthz/region and /healthz/serving fail while it keeps serving and replicating, until `undrain NODE`. " +
         "`invite NODE` prints the command with which a new machine joins.",
     )
@@ -129,6 +130,7 @@ function removalOf(action: string | undefined, node: string | undefined): NodeRe
 
 async function dryRun({ action, node }: NodeRemoval, options: InviteOptions, session: Session): Promise<void> {
   const client = await findServer(options, session);
+  if (action === "leave") noteNginx(node, options, session);
   const found = await findFailingPulls(client, { action, node }, session.signal);
   const removal = action === "evict" ? await previewRemoval(client, node, session.signal) : undefined;
   await printResult(session, options.format, { value: { node, ...found.json, removal }, text: "" });
@@ -140,6 +142,7 @@ async function dryRun({ action, node }: NodeRemoval, options: InviteOptions, ses
 async function change(action: MemberAction, node: string, options: InviteOptions, session: Session): Promise<void> {
   const client = await findServer(options, session);
   const removal = removalOf(action, node);
+  if (action === "leave") noteNginx(node, options, session);
   const checkPulls = async () => removal && (await tryFindFailingPulls(removal, client, session));
   // Finding the affected pulls reads every image. A drain may be urgent and is easy to undo, so it goes first.
   const before = action === "drain" ? undefined : await checkPulls();
@@ -158,6 +161,11 @@ async function change(action: MemberAction, node: string, options: InviteOptions
   }
   if (failing !== undefined) warnOfFailingPulls(failing, session);
   expectRotated(node, outcome.removal);
+}
+
+/** nginx reads no health check, and no node knows every nginx that lists the one that leaves. */
+function noteNginx(node: string, { quiet }: ServerOptions, session: Session): void {
+  note(session, quiet, `if you use nginx, remove ${node} from its file first: pushes fail at a node that has left`);
 }
 
 /** Only warns on an error, because this check must not block the membership change. */

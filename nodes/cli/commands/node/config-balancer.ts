@@ -209,12 +209,8 @@ async function proxyFile(
     return { shared, nodes, listen, certPath: cert, caPath, list };
   };
   if (program === "haproxy") {
-    if (checkPort === undefined && all.some(({ url }) => isTls(url))) {
-      note(
-        session,
-        options.quiet,
-        `add --check-port ${OPS_PORT}, or HAProxy drops a busy node's requests in a rollout`,
-      );
+    if (checkPort === undefined) {
+      note(session, options.quiet, `with --check-port ${OPS_PORT}, HAProxy leaves a hung node sooner`);
     }
     return { ...haproxy({ ...proxyOf(all), checkPort, inDns: await findNodesInDns(all, session) }), nodes: all };
   }

@@ -11,10 +11,13 @@ export const LIVE_PATH = "/livez";
 /** Idle timeout. It exceeds `meridian wait` and a write concern, during which a node sends nothing. */
 export const IDLE_TIMEOUT = "1h";
 
+/** Timeout of a proxy's connection to a node. It includes the TLS handshake, which may take seconds in a rollout. */
+export const CONNECT_SECONDS = 20;
+
 export type BalancerFile = {
   readonly path: string;
   readonly lines: readonly string[];
-  /** Seconds from a node's failure until no client is sent there. */
+  /** Seconds from a node's failure until no client is sent there. A hung node takes longest. */
   readonly movesWithinSeconds: number | undefined;
 };
 

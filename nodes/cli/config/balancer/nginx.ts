@@ -1,6 +1,8 @@
 /**
  * nginx has no active checks: it marks a node down when a connection to it fails. So it opens one for each request, and
- * a hung node fails the TLS handshake. Source: nginx's ngx_http_proxy_module and ngx_http_upstream_module.
+ * a hung node fails the TLS handshake. From 1.29.7 on, that takes `Connection: close`.
+ *
+ * Source: nginx's ngx_http_proxy_module, ngx_http_upstream_module and ngx_http_auth_request_module.
  */
 
 import { BACKEND_LIST_HEADER } from "../../../../shared/cluster/backend-list.ts";
@@ -9,14 +11,25 @@ import type { NodeAddress } from "../nearest-nodes.ts";
 import {
   type BalancerFile,
   byRegion,
+  CONNECT_SECONDS,
   expectHostName,
   hostPortOf,
   IDLE_TIMEOUT,
   isTls,
+  LIVE_PATH,
   type Proxy,
 } from "./balancer.ts";
 
-const CONNECT_SECONDS = 2;
+/** How long nginx avoids a node that failed. Then one request tries it again, and waits if it still hangs. */
+const AVOID_SECONDS = 30;
+
+/** An internal location, whose subrequest chooses the node for an upload. */
+const CHOOSE_PATH = "/.meridian-choose-node";
+
+const NOTES = [
+  "# nginx reads no health check. Remove a node's lines before `meridian members leave`, or pushes fail there.",
+  `# A busy node is kept, so a hung one holds a request for ${CONNECT_SECONDS} s, and the next one ${AVOID_SECONDS} s later.`,
+];
 
 /** nginx has only one tier of backups. With these weights, the nearest working one gets 99 % of the requests. */
 const BACKUP_WEIGHTS = [1_000_000, 10_000, 100];
@@ -30,23 +43,29 @@ export function expectUniformTls(nodes: readonly NodeAddress[]): void {
 
 export function nginx({ shared, nodes, listen, certPath, caPath, list }: Proxy): BalancerFile {
   const hasTlsNodes = nodes.every(({ url }) => isTls(url));
+  const scheme = hasTlsNodes ? "https" : "http";
   const ownTls = [`  ssl_certificate "${certPath}";`, `  ssl_certificate_key "${certPath}";`];
   const nodeTls = (): readonly string[] => [
-    "    proxy_ssl_verify on;",
-    "    proxy_ssl_verify_depth 4;",
-    `    proxy_ssl_trusted_certificate "${caPath}";`,
-    "    proxy_ssl_server_name on;",
-    `    proxy_ssl_name ${expectHostName(shared)};`,
-    "    proxy_ssl_protocols TLSv1.2 TLSv1.3;",
+    "  proxy_ssl_verify on;",
+    "  proxy_ssl_verify_depth 4;",
+    `  proxy_ssl_trusted_certificate "${caPath}";`,
+    "  proxy_ssl_server_name on;",
+    `  proxy_ssl_name ${expectHostName(shared)};`,
+    "  proxy_ssl_protocols TLSv1.2 TLSv1.3;",
   ];
   const lines = [
-    ...upstream("meridian", nodes, "fail_timeout=5s"),
-    "# A node may close the connection of an upload that it has refused. That must not count as its failure.",
-    ...upstream("meridian-uploads", nodes, "max_fails=0"),
-    "map $http_content_length$http_transfer_encoding $meridian_upstream {",
-    '  "" meridian;',
-    "  0 meridian;",
-    "  default meridian-uploads;",
+    ...NOTES,
+    ...upstream(nodes),
+    "",
+    "# A node may close the connection of an upload that it has refused. That must not count as its failure, so a",
+    "# request with a body bypasses the upstream, and goes to the node that has just answered a subrequest.",
+    "map $http_content_length$http_transfer_encoding $meridian_has_no_body {",
+    '  "" 1;',
+    "  0 1;",
+    "}",
+    "map $meridian_tried_nodes $meridian_upstream {",
+    '  "~(?<meridian_last_node>[^ ]+)$" $meridian_last_node;',
+    "  default meridian;",
     "}",
     "",
     "server {",
@@ -54,23 +73,38 @@ export function nginx({ shared, nodes, listen, certPath, caPath, list }: Proxy):
     `  server_name ${shared.hostname};`,
     ...(isTls(shared) ? ownTls : []),
     "  client_max_body_size 0;",
+    "  proxy_http_version 1.1;",
+    "  proxy_redirect off;",
+    "  proxy_request_buffering off;",
+    "  proxy_buffering off;",
+    "  proxy_buffer_size 16k;",
+    "  proxy_buffers 4 16k;",
+    `  proxy_connect_timeout ${CONNECT_SECONDS}s;`,
+    ...(hasTlsNodes ? nodeTls() : []),
     "",
     "  location / {",
-    `    proxy_pass ${hasTlsNodes ? "https" : "http"}://$meridian_upstream;`,
-    "    proxy_http_version 1.1;",
+    `    auth_request ${CHOOSE_PATH};`,
+    "    auth_request_set $meridian_tried_nodes $upstream_addr;",
+    `    proxy_pass ${scheme}://$meridian_upstream;`,
     "    proxy_set_header Host $http_host;",
+    "    proxy_set_header Connection close;",
     "    proxy_set_header X-Forwarded-For $remote_addr;",
     "    proxy_set_header X-Forwarded-Proto $scheme;",
     '    proxy_set_header X-Forwarded-Host "";',
     `    proxy_set_header ${BACKEND_LIST_HEADER} ${list};`,
-    "    proxy_redirect off;",
-    "    proxy_request_buffering off;",
-    "    proxy_buffering off;",
-    "    proxy_buffer_size 16k;",
-    "    proxy_buffers 4 16k;",
-    `    proxy_connect_timeout ${CONNECT_SECONDS}s;`,
     `    proxy_read_timeout ${IDLE_TIMEOUT};`,
-    ...(hasTlsNodes ? nodeTls() : []),
+    "  }",
+    "",
+    `  location = ${CHOOSE_PATH} {`,
+    "    internal;",
+    "    if ($meridian_has_no_body) { return 204; }",
+    `    proxy_pass ${scheme}://meridian${LIVE_PATH};`,
+    "    proxy_pass_request_headers off;",
+    "    proxy_pass_request_body off;",
+    '    proxy_set_header Content-Length "";',
+    "    proxy_set_header Host $http_host;",
+    "    proxy_set_header Connection close;",
+    `    proxy_read_timeout ${CONNECT_SECONDS}s;`,
     "  }",
     "}",
   ];
@@ -81,10 +115,19 @@ export function nginx({ shared, nodes, listen, certPath, caPath, list }: Proxy):
   };
 }
 
-function upstream(name: string, nodes: readonly NodeAddress[], onFailure: string): readonly string[] {
+function upstream(nodes: readonly NodeAddress[]): readonly string[] {
+  const server = ({ node, url }: NodeAddress, options: string): string =>
+    `  server ${hostPortOf(url)} ${options}; # ${node}`;
   const servers = byRegion(nodes).flatMap(([, regionNodes], rank) => {
     const role = rank === 0 ? "" : ` backup weight=${BACKUP_WEIGHTS[rank - 1] ?? 1}`;
-    return regionNodes.map(({ node, url }) => `  server ${hostPortOf(url)} ${onFailure}${role}; # ${node}`);
+    return regionNodes.map((node) => server(node, `fail_timeout=${AVOID_SECONDS}s${role}`));
   });
-  return [`upstream ${name} {`, `  zone ${name} 1m;`, ...servers, "}", ""];
+  return [
+    "upstream meridian {",
+    "  zone meridian 1m;",
+    ...servers,
+    "  # For when all nodes have failed recently, as in a rolling restart.",
+    ...nodes.map((node) => server(node, "max_fails=0 backup")),
+    "}",
+  ];
 }
