@@ -7,6 +7,7 @@
  */
 import { join } from "node:path";
 import process from "node:process";
+import { setTimeout as sleep } from "node:timers/promises";
 import { basicAuthorization } from "../../nodes/platform/registry-client/http/message.ts";
 import { TestAuthority } from "../support/fixtures/certificates.ts";
 import { buildHosts, runHosts } from "../support/rollout/hosts.ts";
@@ -14,7 +15,7 @@ import { REPOSITORY, ROBOT, startRolloutCluster } from "../support/rollout/rollo
 import { probe } from "../support/runner/requirements.ts";
 import { type BenchServer, DOCKER_REGISTRY, peersOf, type ServerPool } from "./harness/contestants.ts";
 import { type Address, Exchange } from "./harness/exchange.ts";
-import { cpuSeconds, mainThreadSeconds, peakMiB } from "./harness/processes.ts";
+import { cpuSeconds, mainThreadSeconds, peakMiB, residentMiB } from "./harness/processes.ts";
 import { nameProfiles } from "./harness/profiles.ts";
 import { SkippedCell } from "./harness/report.ts";
 import type { WanResult } from "./harness/results.ts";
@@ -27,6 +28,7 @@ const HOSTS = positive("HOSTS", 1_000);
 const LAYER_MIB = positive("LAYER_MIB", 8);
 const SPREAD_SECONDS = positive("SPREAD", 5);
 const ROUNDS = positive("ROUNDS", 3);
+const IDLE_SECONDS = process.env["IDLE"] === undefined ? 0 : positive("IDLE", 1);
 const LAYERS = 3;
 const WARMING_HOSTS = 20;
 const MEMORY_SAMPLE_MS = 100;
@@ -55,7 +57,13 @@ export async function measureRollout(pool: ServerPool, say: (line: string) => vo
       say(`round ${round + 1}, ${target.name}: ${lineOfRollout(sample)}`);
     }
   }
+  if (IDLE_SECONDS > 0) await reportIdleMemory(targets, say);
   return resultsOfRollouts(series, `${HOSTS} hosts × ${LAYERS * LAYER_MIB} MiB, begun within ${SPREAD_SECONDS} s`);
+}
+
+async function reportIdleMemory(targets: readonly Target[], say: (line: string) => void): Promise<void> {
+  await sleep(IDLE_SECONDS * 1000);
+  for (const { name, pid } of targets) say(`${IDLE_SECONDS} s later, ${name}: ${Math.round(await residentMiB(pid))} MiB`);
 }
 
 async function startTargets(pool: ServerPool, clusters: AsyncDisposableStack): Promise<readonly Target[]> {

@@ -8,6 +8,7 @@
 import { readv } from "node:fs";
 import type { Writable } from "node:stream";
 import { promisify } from "node:util";
+import { freeMemory } from "../../../shared/free-memory.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { asError } from "../../../shared/oci/errors.ts";
 import { unlessAborted } from "../../cluster/runtime/deadline.ts";
@@ -16,7 +17,8 @@ import { SLOT_BYTES, type SlotQueue } from "./slot-queue.ts";
 
 /** The longest write. A TLS socket keeps a buffer of the size of its longest write until it closes. */
 export const WRITE_BYTES_MAX = 64 * 1024;
-const SPARE_BUFFERS_MAX = (6 * SLOT_BYTES) / WRITE_BYTES_MAX;
+/** For all TLS threads together. */
+const SPARE_BUFFERS_MAX = (12 * SLOT_BYTES) / WRITE_BYTES_MAX;
 
 const readInto = promisify(readv);
 
@@ -35,9 +37,16 @@ type Written = { readonly bytes: number; readonly pending?: Promise<boolean> };
 export class FileCopier {
   readonly #queue: SlotQueue;
   readonly #spare: ArrayBuffer[] = [];
+  readonly #spareMax: number;
 
-  constructor(queue: SlotQueue) {
+  /** `threads` share the limit for spare buffers. No thread needs more than half of it. */
+  constructor(queue: SlotQueue, threads = 1) {
     this.#queue = queue;
+    this.#spareMax = SPARE_BUFFERS_MAX / Math.max(2, threads);
+  }
+
+  dropSpareBuffers(): void {
+    for (const memory of this.#spare.splice(0)) freeMemory(memory);
   }
 
   /** Nothing else may write to `socket` meanwhile. `closed` must abort when the socket closes. Never rejects. */
@@ -119,6 +128,7 @@ export class FileCopier {
   }
 
   #recycle({ buffer }: Buffer<ArrayBuffer>): void {
-    if (this.#spare.length < SPARE_BUFFERS_MAX) this.#spare.push(buffer);
+    if (this.#spare.length < this.#spareMax) this.#spare.push(buffer);
+    else freeMemory(buffer);
   }
 }

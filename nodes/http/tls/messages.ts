@@ -6,6 +6,9 @@ import type { Direction } from "../bulk/bulk-scheduler.ts";
 import type { CopyRequest } from "../bulk/file-copier.ts";
 import type { Credentials } from "./credentials.ts";
 
+/** `threads` is their number; they share the limits for buffers. */
+export type ThreadSettings = { readonly handshakeTimeout: number; readonly threads: number };
+
 export type ConnectionCommand = { readonly id: number } & (
   | { readonly kind: "write"; readonly bytes: Uint8Array }
   | { readonly kind: "copy"; readonly request: CopyRequest }

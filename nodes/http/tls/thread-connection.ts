@@ -1,5 +1,6 @@
 /** A client's connection on its TLS thread, after the handshake. Its counterpart is `thread-socket.ts`. */
 import type { TLSSocket } from "node:tls";
+import { freeMemory } from "../../../shared/free-memory.ts";
 import { unreachable } from "../../../shared/invariant.ts";
 import { type CopyRequest, type FileCopier, WRITE_BYTES_MAX } from "../bulk/file-copier.ts";
 import { type ConnectionCommand, joinForTransfer, type Outbox, type ThreadEvent } from "./messages.ts";
@@ -82,7 +83,10 @@ export class ThreadConnection {
 
   #forwardRecords(): void {
     if (this.#records.length === 0) return;
-    const bytes = joinForTransfer(this.#records.splice(0));
+    const records = this.#records.splice(0);
+    const bytes = joinForTransfer(records);
+    // Otherwise each thread piles up records until its own collection. A record that shares its memory stays.
+    for (const { buffer, length } of records) if (length === buffer.byteLength) freeMemory(buffer);
     this.#deps.outbox.add({ kind: "data", id: this.#deps.id, bytes }, bytes.buffer);
   }
 

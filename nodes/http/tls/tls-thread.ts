@@ -5,7 +5,8 @@ import { type MessagePort, parentPort, workerData } from "node:worker_threads";
 import { BulkScheduler } from "../bulk/bulk-scheduler.ts";
 import { FileCopier } from "../bulk/file-copier.ts";
 import { ServerCredentials } from "./credentials.ts";
-import { type Command, Outbox, type ThreadEvent } from "./messages.ts";
+import { collectWhenIdle } from "./idle-collection.ts";
+import { type Command, Outbox, type ThreadEvent, type ThreadSettings } from "./messages.ts";
 import { ThreadConnection } from "./thread-connection.ts";
 
 class TlsThread {
@@ -15,14 +16,16 @@ class TlsThread {
   readonly #scheduler = new BulkScheduler((direction, seconds) =>
     this.#outbox.add({ kind: "waited", direction, seconds }),
   );
-  readonly #copier = new FileCopier(this.#scheduler.files);
+  readonly #copier: FileCopier;
   readonly #accepted = new Map<number, Socket>();
   readonly #secured = new Map<number, ThreadConnection>();
   /** A TLS socket does not expose the TCP socket that it wraps, but has the same addresses. */
   readonly #idsByAddresses = new Map<string, number>();
 
-  constructor(port: MessagePort, handshakeTimeout: number) {
+  constructor(port: MessagePort, { handshakeTimeout, threads }: ThreadSettings) {
     this.#outbox = new Outbox(port);
+    this.#copier = new FileCopier(this.#scheduler.files, threads);
+    collectWhenIdle(() => this.#copier.dropSpareBuffers());
     const options = { handshakeTimeout, ALPNProtocols: ["http/1.1"] };
     this.#server = createServer(options, (socket) => this.#onSecure(socket));
     this.#credentials = new ServerCredentials(this.#server, handshakeTimeout);
@@ -75,7 +78,8 @@ function addressesOf({ remoteAddress, remotePort, localAddress, localPort }: Soc
 }
 
 if (parentPort !== null) {
-  const thread = new TlsThread(parentPort, Number(workerData));
+  const settings: ThreadSettings = workerData;
+  const thread = new TlsThread(parentPort, settings);
   parentPort.on("message", (commands: readonly Command[]) => {
     for (const command of commands) thread.handle(command);
   });

@@ -7,17 +7,17 @@
  */
 import type { Socket } from "node:net";
 import { availableParallelism } from "node:os";
+import process from "node:process";
 import { Worker } from "node:worker_threads";
 import { threadFile } from "../../../shared/package-files.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { OnWaited } from "../bulk/bulk-scheduler.ts";
 import type { Credentials } from "./credentials.ts";
 import { Inbox } from "./inbox.ts";
-import { type Command, type HandshakeFailure, Outbox, type ThreadEvent } from "./messages.ts";
+import { type Command, type HandshakeFailure, Outbox, type ThreadEvent, type ThreadSettings } from "./messages.ts";
+import { defaultThreadCount } from "./thread-count.ts";
 import { ThreadSocket } from "./thread-socket.ts";
 
-/** Each thread takes memory even when it is idle, and this many fill the network of most machines. */
-const DEFAULT_THREADS_MAX = 8;
 /** With more new connections waiting at a thread, requests pause for their handshakes. */
 const BACKLOG_MAX = 64;
 const RESTART_DELAY_MS = 1_000;
@@ -48,6 +48,7 @@ export class TlsThreads {
   readonly #workers = new Set<Worker>();
   readonly #ready = new Set<Thread>();
   readonly inbox = new Inbox(() => this.#ready.values().some(({ backlog }) => backlog > BACKLOG_MAX));
+  #count = 0;
   #mainThreadConnections = 0;
   #lastId = 0;
   #isStopped = false;
@@ -56,15 +57,15 @@ export class TlsThreads {
     this.#deps = deps;
   }
 
-  /** Resolves when each thread is ready or has failed. Without `configured`, their number follows the cores. */
+  /** Resolves when each thread is ready or has failed. Without `configured`, cores and memory set their number. */
   async start(configured: number | undefined): Promise<void> {
     const cores = availableParallelism();
-    const count = configured ?? (cores < 2 ? 0 : Math.min(cores, DEFAULT_THREADS_MAX));
+    this.#count = configured ?? defaultThreadCount(cores, process.constrainedMemory());
     if (configured === undefined && cores <= FEW_CORES.coresMax) {
       this.#mainThreadConnections = FEW_CORES.mainThreadConnections;
     }
     this.#updateGauge();
-    await Promise.all(Array.from({ length: count }, async () => await this.#startThread()));
+    await Promise.all(Array.from({ length: this.#count }, async () => await this.#startThread()));
   }
 
   /** Moves a socket that was just accepted to the thread with the fewest. Returns `undefined` if it stays here. */
@@ -106,7 +107,8 @@ export class TlsThreads {
     const { promise, resolve } = Promise.withResolvers<undefined>();
     let worker: Worker;
     try {
-      worker = new Worker(threadFile("tls-thread"), { workerData: this.#deps.handshakeTimeoutMs });
+      const workerData: ThreadSettings = { handshakeTimeout: this.#deps.handshakeTimeoutMs, threads: this.#count };
+      worker = new Worker(threadFile("tls-thread"), { workerData });
     } catch (cause) {
       return this.#replaceThread(cause);
     }

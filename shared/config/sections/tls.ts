@@ -20,7 +20,8 @@ export const TLS = section({
               minimum: 0,
               maximum: TLS_THREADS_MAX,
               description:
-                "Threads that encrypt clients' connections; with 0 the main thread does. By default one for each core, up to 8.",
+                "Threads that encrypt clients' connections; with 0 the main thread does. By default one for each core, up to 8, " +
+                "and fewer in a container with a memory limit below 768 MiB.",
             }),
           ),
         },
