@@ -136,10 +136,11 @@ async function pushAndPull(front: Front): Promise<void> {
 }
 
 /** Waits only as long as each front states, because that time is the promise. */
-async function expectMoved(fronts: readonly Front[]): Promise<void> {
+async function expectMoved(fronts: readonly Front[], { isHung = false } = {}): Promise<void> {
   await Promise.all(
     fronts.map(async (front) => {
-      if (front !== "nginx") await sleep(statedMs.get(front));
+      // Without a check port, HAProxy takes longer only for a hung node. nginx notices nothing without a request.
+      if (front !== "nginx") await sleep(statedMs.get(front === "haproxy" && !isHung ? "haproxy-ops" : front));
       expect({ front, region: await regionBehind(front) }).toEqual({ front, region: "us" });
     }),
   );
@@ -217,7 +218,7 @@ describe("one name", needs("mounts", "curl", "containerd", "skopeo", "haproxy", 
 
   test("they move when it hangs", async () => {
     eu.signal("SIGSTOP");
-    await expectMoved(ALL);
+    await expectMoved(ALL, { isHung: true });
     eu.signal("SIGCONT");
   });
 

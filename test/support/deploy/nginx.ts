@@ -1,10 +1,11 @@
+import { NGINX_EVENTS } from "../../../nodes/cli/config/balancer/nginx.ts";
+
 const TEMPORARY_FOLDERS = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
 
 /** Returns a main configuration for one nginx process that writes only below its prefix. */
 export function nginxMainFile(http: string): string {
   const temporary = TEMPORARY_FOLDERS.map((name) => `${name}_temp_path nginx-${name};`).join(" ");
   // The default group of some builds does not exist on Debian. Without root, nginx ignores `user`.
-  const main =
-    "user root; error_log stderr; daemon off; master_process off; pid nginx.pid; events { worker_connections 16000; }";
+  const main = `user root; error_log stderr; daemon off; master_process off; pid nginx.pid; ${NGINX_EVENTS}`;
   return `${main} http { access_log off; ${temporary}\n${http} }`;
 }

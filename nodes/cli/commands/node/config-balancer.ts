@@ -20,7 +20,7 @@ import {
 } from "../../config/balancer/balancer.ts";
 import { gdnsd, gdnsdZone } from "../../config/balancer/gdnsd.ts";
 import { haproxy } from "../../config/balancer/haproxy.ts";
-import { expectUniformTls, nginx } from "../../config/balancer/nginx.ts";
+import { expectUniformTls, NGINX_EVENTS, nginx } from "../../config/balancer/nginx.ts";
 import { findNodesInDns, keepResolvable, type ResolvedNode, withAddresses } from "../../config/balancer/node-names.ts";
 import { neverRuleWarnings } from "../../config/mirror-warnings.ts";
 import { inRegions, type NodeAddress, nearestFirst, nodeAddresses, parseRegions } from "../../config/nearest-nodes.ts";
@@ -215,6 +215,7 @@ async function proxyFile(
     return { ...haproxy({ ...proxyOf(all), checkPort, inDns: await findNodesInDns(all, session) }), nodes: all };
   }
   expectUniformTls(all);
+  note(session, options.quiet, `for rollouts, nginx.conf needs: ${NGINX_EVENTS}`);
   if (options.addresses !== true) {
     const nodes = await keepResolvable(all, session);
     return { ...nginx(proxyOf(nodes)), nodes };

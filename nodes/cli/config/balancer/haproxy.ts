@@ -175,7 +175,10 @@ function checkLines(path: string, proxy: Haproxy): readonly string[] {
     `  tcp-check connect addr ${relayAddress(proxy)}`,
     send([...head, `${RELAY_HEADER}: %[srv_name]`]),
   ];
-  return ["  option tcp-check", ...(needsRelay(proxy) ? relayed : direct), "  tcp-check expect string HTTP/"];
+  // HAProxy logs the comment when the node is marked down.
+  const hint = "the node hangs, or its certificate is not valid for this name and CA";
+  const answer = `  tcp-check expect comment "${hint}" string HTTP/`;
+  return ["  option tcp-check", ...(needsRelay(proxy) ? relayed : direct), answer];
 }
 
 function serverLine({ node, url }: NodeAddress, { shared, caPath, inDns, checkPort }: Haproxy): string {

@@ -26,7 +26,11 @@ const AVOID_SECONDS = 30;
 /** An internal location, whose subrequest chooses the node for an upload. */
 const CHOOSE_PATH = "/.meridian-choose-node";
 
+/** Without `multi_accept`, a worker accepts one connection for each pass over all its downloads. */
+export const NGINX_EVENTS = "events { multi_accept on; worker_connections 16000; }";
+
 const NOTES = [
+  `# Clients time out in a rollout unless nginx.conf has: ${NGINX_EVENTS}`,
   "# nginx reads no health check. Remove a node's lines before `meridian members leave`, or pushes fail there.",
   `# A busy node is kept, so a hung one holds a request for ${CONNECT_SECONDS} s, and the next one ${AVOID_SECONDS} s later.`,
 ];
