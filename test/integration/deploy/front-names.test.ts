@@ -2,6 +2,7 @@
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { nginxMainFile } from "../../support/deploy/nginx.ts";
 import { PrivateMachine } from "../../support/deploy/private-machine.ts";
 import { eventually } from "../../support/eventually.ts";
 import { needs } from "../../support/runner/requirements.ts";
@@ -61,9 +62,7 @@ describe("a node whose name does not resolve", needs("mounts", "curl", "haproxy"
   test.for(["nginx", "nginx --addresses"])("is left out by %s, which starts", async (words) => {
     const listen = words === "nginx" ? "127.0.0.11:5000" : "127.0.0.12:5000";
     const said = await generate(`${words} --listen ${listen}`, `${listen}.conf`);
-    const paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((name) => `${name}_temp_path ${name};`);
-    const http = `access_log off; ${paths.join(" ")} include ${listen}.conf;`;
-    await write(`${listen}.main`, `daemon off; master_process off; pid ${listen}.pid; events {} http { ${http} }`);
+    await write(`${listen}.main`, nginxMainFile(`include ${listen}.conf;`));
     const nginx = `nginx -e stderr -p ${machine.folder} -c ${listen}.main`;
 
     // With addresses it needs no name at all.
