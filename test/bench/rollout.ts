@@ -63,8 +63,9 @@ export async function measureRollout(pool: ServerPool, say: (line: string) => vo
 
 async function reportIdleMemory(targets: readonly Target[], say: (line: string) => void): Promise<void> {
   await sleep(IDLE_SECONDS * 1000);
-  for (const { name, pid } of targets)
+  for (const { name, pid } of targets) {
     say(`${IDLE_SECONDS} s later, ${name}: ${Math.round(await residentMiB(pid))} MiB`);
+  }
 }
 
 async function startTargets(pool: ServerPool, clusters: AsyncDisposableStack): Promise<readonly Target[]> {

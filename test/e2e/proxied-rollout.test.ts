@@ -35,7 +35,7 @@ async function bytesFromOtherRegion(region: DeployedRegion): Promise<number> {
 }
 
 for (const proxy of ["haproxy", "nginx"] as const) {
-  test(`behind ${proxy}, no host fails, and each layer enters the region once`, {
+  test(`no host fails, and each layer enters the region once, behind ${proxy}`, {
     ...needs("mounts", "curl", "go", "skopeo", proxy),
     timeout: 900_000,
   }, async () => {

@@ -78,8 +78,8 @@ function addressesOf({ remoteAddress, remotePort, localAddress, localPort }: Soc
 }
 
 if (parentPort !== null) {
-  const settings: ThreadSettings = workerData;
-  const thread = new TlsThread(parentPort, settings);
+  // oxlint-disable-next-line typescript/no-unsafe-argument -- `tls-threads.ts` passes `ThreadSettings`
+  const thread = new TlsThread(parentPort, workerData);
   parentPort.on("message", (commands: readonly Command[]) => {
     for (const command of commands) thread.handle(command);
   });

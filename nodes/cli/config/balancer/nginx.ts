@@ -35,6 +35,19 @@ const NOTES = [
   `# A busy node is kept, so a hung one holds a request for ${CONNECT_SECONDS} s, and the next one ${AVOID_SECONDS} s later.`,
 ];
 
+const UPLOAD_MAPS = [
+  "# A node may close the connection of an upload that it has refused. That must not count as its failure, so a",
+  "# request with a body bypasses the upstream, and goes to the node that has just answered a subrequest.",
+  "map $http_content_length$http_transfer_encoding $meridian_has_no_body {",
+  '  "" 1;',
+  "  0 1;",
+  "}",
+  "map $meridian_tried_nodes $meridian_upstream {",
+  '  "~(?<meridian_last_node>[^ ]+)$" $meridian_last_node;',
+  "  default meridian;",
+  "}",
+];
+
 /** nginx has only one tier of backups. With these weights, the nearest working one gets 99 % of the requests. */
 const BACKUP_WEIGHTS = [1_000_000, 10_000, 100];
 
@@ -61,16 +74,7 @@ export function nginx({ shared, nodes, listen, certPath, caPath, list }: Proxy):
     ...NOTES,
     ...upstream(nodes),
     "",
-    "# A node may close the connection of an upload that it has refused. That must not count as its failure, so a",
-    "# request with a body bypasses the upstream, and goes to the node that has just answered a subrequest.",
-    "map $http_content_length$http_transfer_encoding $meridian_has_no_body {",
-    '  "" 1;',
-    "  0 1;",
-    "}",
-    "map $meridian_tried_nodes $meridian_upstream {",
-    '  "~(?<meridian_last_node>[^ ]+)$" $meridian_last_node;',
-    "  default meridian;",
-    "}",
+    ...UPLOAD_MAPS,
     "",
     "server {",
     `  listen ${listen}${isTls(shared) ? " ssl" : ""};`,
@@ -99,6 +103,18 @@ export function nginx({ shared, nodes, listen, certPath, caPath, list }: Proxy):
     `    proxy_read_timeout ${IDLE_TIMEOUT};`,
     "  }",
     "",
+    ...chooseLocation(scheme),
+    "}",
+  ];
+  return {
+    path: "/etc/nginx/conf.d/meridian.conf",
+    lines,
+    movesWithinSeconds: hasTlsNodes ? CONNECT_SECONDS : undefined,
+  };
+}
+
+function chooseLocation(scheme: string): readonly string[] {
+  return [
     `  location = ${CHOOSE_PATH} {`,
     "    internal;",
     "    if ($meridian_has_no_body) { return 204; }",
@@ -110,13 +126,7 @@ export function nginx({ shared, nodes, listen, certPath, caPath, list }: Proxy):
     "    proxy_set_header Connection close;",
     `    proxy_read_timeout ${CONNECT_SECONDS}s;`,
     "  }",
-    "}",
   ];
-  return {
-    path: "/etc/nginx/conf.d/meridian.conf",
-    lines,
-    movesWithinSeconds: hasTlsNodes ? CONNECT_SECONDS : undefined,
-  };
 }
 
 function upstream(nodes: readonly NodeAddress[]): readonly string[] {
