@@ -11,6 +11,7 @@ import type { NodeInfo, Peers } from "./peers.ts";
 import type { Pki } from "./pki.ts";
 import type { Random } from "./random.ts";
 import type { Scanner } from "./scanner.ts";
+import type { SharedBucket } from "./shared-bucket.ts";
 import type { Telemetry } from "./telemetry.ts";
 import type { Timers } from "./timers.ts";
 import type { Upstreams } from "./upstreams.ts";
@@ -28,6 +29,8 @@ export type Ports = {
   readonly blobStore?: BlobStore;
   /** Set only with a remote `blobStore`. */
   readonly diskCache?: DiskCache | undefined;
+  /** The bucket of a remote `blobStore`. Its failures do not count in health checks. */
+  readonly sharedBucket?: SharedBucket | undefined;
   /** Lists the certificates in use; needed only with TLS. */
   readonly certificates?: (() => readonly CertificateJson[]) | undefined;
   /** Calls `listener` if background work of a remote `blobStore`, such as connecting, fails or has failed. */

@@ -216,8 +216,8 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
   };
 }
 
-function storePorts({ blobStore, diskCache, onFailed }: OpenedBlobStore) {
-  return { blobStore, diskCache, onBlobStoreFailed: onFailed };
+function storePorts({ blobStore, diskCache, sharedBucket, onFailed }: OpenedBlobStore) {
+  return { blobStore, diskCache, sharedBucket, onBlobStoreFailed: onFailed };
 }
 
 function certificatePorts(config: RunConfig, { list, invalidReason, peerInvalidReason, pki }: Certificates) {

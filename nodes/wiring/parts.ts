@@ -14,6 +14,7 @@ import { Accounts } from "../cluster/accounts.ts";
 import { UntrustedNodes } from "../cluster/admission/untrusted-nodes.ts";
 import { AntiEntropy } from "../cluster/anti-entropy/anti-entropy.ts";
 import { VerifyState } from "../cluster/anti-entropy/verify-state.ts";
+import { BucketNeighbours } from "../cluster/bucket/bucket-neighbours.ts";
 import { Copies } from "../cluster/census/copies.ts";
 import { CaKeyCheck } from "../cluster/certificates/ca-key-check.ts";
 import { CertificateHealth } from "../cluster/certificates/certificate-health.ts";
@@ -243,11 +244,13 @@ async function openReplication(lower: Awaited<ReturnType<typeof openStorage>>, a
   const replicate = new Replicate({ ...runtime, ...members, metadata, onContradicted, receivedRate });
   const audit = await AntiEntropy.open({ ...runtime, metadata, directory, periodMs: auditPeriodMs, laneRegistersMax });
   const newNode = await NewNode.open({ ...runtime, ...members, metadata, policy, config, isRescue });
+  const { sharedBucket } = ports;
+  const bucketNeighbours = await BucketNeighbours.open({ ...runtime, ...members, metadata, sharedBucket });
   return {
     ...lower,
     members,
     policy,
-    core: { ...runtime, ...storage, ...members, policy },
+    core: { ...runtime, ...storage, ...members, policy, bucketNeighbours },
     baseInfo,
     ownInfo,
     access: { enforcement, untrustedNodes },

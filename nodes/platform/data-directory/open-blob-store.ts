@@ -28,6 +28,7 @@ export type BlobStoreConfig = Pick<NodeConfig, "data" | "cluster" | "node" | "st
 export type OpenedBlobStore = {
   readonly blobStore: BlobStore;
   readonly diskCache?: DiskCache | undefined;
+  readonly sharedBucket?: Ports["sharedBucket"];
   readonly onFailed?: Ports["onBlobStoreFailed"];
   /** Fails all further S3 requests, so that shutdown does not wait for an unreachable bucket. */
   readonly disconnect?: () => void;
@@ -78,6 +79,7 @@ export async function openBlobStore(
   return {
     blobStore: migrating ?? bucket,
     diskCache,
+    sharedBucket: bucket.shared,
     onFailed: (listener) => {
       failure.listener = listener;
       if (failure.hasHappened) listener();

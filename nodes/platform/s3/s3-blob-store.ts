@@ -1,17 +1,11 @@
 /**
- * The blob store on an S3 bucket. Each node has a prefix of its own, laid out like a data directory:
- *
- *   blobs/sha256/ab/ab12…     committed blobs, named by digest
- *   quarantine/sha256-ab12…   blobs that failed digest verification
- *   meridian-store            a marker, written before the first blob
+ * The blob store on an S3 bucket. Each node has a prefix of its own: see `prefix-layout.ts`.
  *
  * A server that is still starting, or is not the one that has the blobs, answers 404 for everything. So a 404 counts
  * as a missing blob only while the marker is there, and as an outage otherwise.
  */
-import { GetObjectCommand } from "@aws-sdk/client-s3";
-import { getSignedUrl } from "@aws-sdk/s3-request-presigner";
 import type { S3Config } from "../../../shared/config/sections/s3.ts";
-import { algorithmOf, type Digest, digestOf, hexOf, isDigest } from "../../../shared/oci/digest.ts";
+import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import type { BlobStore, FirstRead, StoredBlob, StreamingPut } from "../../ports/blob-store.ts";
 import type { Staging } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
@@ -19,14 +13,13 @@ import { inMemory } from "../../storage/blobs/blob-cache.ts";
 import { relativeBlobPath } from "../blobs/blob-directories.ts";
 import { systemClock } from "../system/system-clock.ts";
 import { Bucket, ignoreNotFound, type ObjectName } from "./bucket.ts";
-import { Download, headOf, type ObjectHead } from "./download.ts";
+import { headOf, type ObjectHead } from "./download.ts";
 import { type MultipartUpload, ObjectWriter } from "./object-writer.ts";
+import { deleteObject, listObjects, openObject } from "./objects.ts";
 import type { ObjectSource } from "./part-checksums.ts";
-import { readObject } from "./read-object.ts";
+import { describePath, MARKER_PATH, quarantinePath } from "./prefix-layout.ts";
+import { S3SharedBucket } from "./s3-shared-bucket.ts";
 import { StreamingUpload } from "./streaming-upload.ts";
-
-const MARKER = "meridian-store";
-const PRESIGN_MINUTES_MAX = 20;
 
 export type S3BlobStoreOptions = {
   readonly config: S3Config;
@@ -43,6 +36,7 @@ export type S3BlobStoreOptions = {
 
 export class S3BlobStore implements BlobStore {
   readonly isRemote = true;
+  readonly shared: S3SharedBucket;
   readonly #options: S3BlobStoreOptions;
   readonly #bucket: Bucket;
   readonly #writer: ObjectWriter;
@@ -53,6 +47,8 @@ export class S3BlobStore implements BlobStore {
     this.#options = options;
     this.#bucket = new Bucket(options.config, options.telemetry);
     this.#writer = new ObjectWriter(this.#bucket);
+    const connect = async (): Promise<void> => await this.connect();
+    this.shared = new S3SharedBucket({ ...options, bucket: this.#bucket, writer: this.#writer, connect });
   }
 
   /** Checks or writes the marker object. Success is cached; a failure is retried by the next call. */
@@ -95,18 +91,7 @@ export class S3BlobStore implements BlobStore {
 
   readonly open = async (digest: Digest, first?: FirstRead): Promise<StoredBlob | undefined> => {
     const { redirect } = this.#options.config;
-    const object = this.#blob(digest);
-    const prefetches =
-      first !== undefined && first.span.start < first.span.end && !(redirect && first.mayRedirect === true);
-    const download = prefetches ? await Download.start(this.#bucket, object, first.span) : undefined;
-    if (download?.head === undefined) download?.close();
-    const head = download?.head ?? (await this.#find(digest));
-    if (head === undefined) return undefined;
-    return {
-      ...head,
-      ...readObject(this.#bucket, object, download),
-      ...(redirect ? { url: async () => await this.#presign(object) } : {}),
-    };
+    return await openObject(this.#bucket, this.#blob(digest), { first, redirect, head: () => this.#find(digest) });
   };
 
   readonly stat = async (digest: Digest): Promise<number | undefined> => (await this.#find(digest))?.size;
@@ -122,9 +107,10 @@ export class S3BlobStore implements BlobStore {
     await this.remove(digest);
   };
 
-  readonly release = async (digest: Digest): Promise<void> => await this.#delete(this.#quarantineObject(digest));
+  readonly release = async (digest: Digest): Promise<void> =>
+    await deleteObject(this.#bucket, this.#quarantineObject(digest));
 
-  readonly remove = async (digest: Digest): Promise<void> => await this.#delete(this.#blob(digest));
+  readonly remove = async (digest: Digest): Promise<void> => await deleteObject(this.#bucket, this.#blob(digest));
 
   /** Frees the parts of this node's unfinished multipart uploads, and returns the number of uploads. */
   async abortAbandoned(): Promise<number> {
@@ -137,22 +123,10 @@ export class S3BlobStore implements BlobStore {
 
   async *#list(): AsyncGenerator<Digest, void> {
     const { prefix, pageSize } = this.#options;
-    let token: string | undefined;
-    do {
-      const input = {
-        Bucket: this.#bucket.name,
-        Prefix: `${prefix}blobs/`,
-        MaxKeys: pageSize,
-        ContinuationToken: token,
-      };
-      const page = await this.#bucket.request("list", async (client) => await client.listObjectsV2(input));
-      for (const { Key = "" } of page.Contents ?? []) {
-        const [algorithm, , hex] = Key.split("/").slice(-3);
-        const digest = `${algorithm}:${hex}`;
-        if (isDigest(digest) && this.#blob(digest).Key === Key) yield digest;
-      }
-      token = page.IsTruncated === true ? page.NextContinuationToken : undefined;
-    } while (token !== undefined);
+    for await (const { key } of listObjects(this.#bucket, `${prefix}blobs/`, pageSize)) {
+      const { digest } = describePath(key.slice(prefix.length));
+      if (digest !== undefined) yield digest;
+    }
   }
 
   async #find(digest: Digest): Promise<ObjectHead | undefined> {
@@ -174,27 +148,14 @@ export class S3BlobStore implements BlobStore {
 
   async #mark(): Promise<void> {
     const text = Buffer.from("A Meridian node keeps its blobs here, and needs this object.\n");
-    await this.#writer.put(this.#object(MARKER), inMemory(text), digestOf(text));
+    await this.#writer.put(this.#object(MARKER_PATH), inMemory(text), digestOf(text));
     await this.#options.onMarked();
   }
 
   async #expectMarker(): Promise<void> {
-    const marker = this.#object(MARKER);
+    const marker = this.#object(MARKER_PATH);
     if ((await this.#head(marker)) !== undefined) return;
     throw this.#bucket.unavailable("the bucket lacks this node's marker", `no object ${marker.Key}`);
-  }
-
-  async #delete(object: ObjectName): Promise<void> {
-    await this.#bucket.request("delete", async (client) => await client.deleteObject(object).catch(ignoreNotFound));
-  }
-
-  async #presign(object: ObjectName): Promise<string> {
-    return await this.#bucket.request("presign", async (client) => {
-      // A presigned URL expires with the credentials that signed it, regardless of `expiresIn`.
-      const endMs = (await client.config.credentials()).expiration?.getTime() ?? Number.POSITIVE_INFINITY;
-      const minutes = Math.max(1, Math.min(PRESIGN_MINUTES_MAX, Math.floor((endMs - Date.now()) / 60_000)));
-      return await getSignedUrl(client, new GetObjectCommand(object), { expiresIn: minutes * 60 });
-    });
   }
 
   #blob(digest: Digest): ObjectName {
@@ -202,7 +163,7 @@ export class S3BlobStore implements BlobStore {
   }
 
   #quarantineObject(digest: Digest): ObjectName {
-    return this.#object(`quarantine/${algorithmOf(digest)}-${hexOf(digest)}`);
+    return this.#object(quarantinePath(digest));
   }
 
   #object(path: string): ObjectName {

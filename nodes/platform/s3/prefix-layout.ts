@@ -1,0 +1,30 @@
+/**
+ * The objects below a node's prefix, which is laid out like a data directory:
+ *
+ *   blobs/sha256/ab/ab12…     committed blobs, named by digest
+ *   quarantine/sha256-ab12…   blobs that failed digest verification
+ *   meridian-store            a marker, written before the first blob
+ *   meridian-nonce-12ab…      shows the node's neighbours that they have the same bucket
+ */
+import { algorithmOf, type Digest, hexOf, isDigest } from "../../../shared/oci/digest.ts";
+import type { PrefixObject } from "../../ports/shared-bucket.ts";
+import { relativeBlobPath } from "../blobs/blob-directories.ts";
+
+export const MARKER_PATH = "meridian-store";
+
+export function noncePath(nonce: string): string {
+  return `meridian-nonce-${nonce}`;
+}
+
+export function quarantinePath(digest: Digest): string {
+  return `quarantine/${algorithmOf(digest)}-${hexOf(digest)}`;
+}
+
+export function describePath(path: string): Pick<PrefixObject, "kind" | "digest"> {
+  if (path === MARKER_PATH || path.startsWith(noncePath(""))) return { kind: "marker", digest: undefined };
+  const [, algorithm, ...rest] = path.split(/[/-]/);
+  const digest = `${algorithm}:${rest.at(-1)}`;
+  if (isDigest(digest) && relativeBlobPath(digest) === path) return { kind: "blob", digest };
+  if (isDigest(digest) && quarantinePath(digest) === path) return { kind: "quarantined", digest };
+  return { kind: "other", digest: undefined };
+}

@@ -1,0 +1,93 @@
+/** Access to the prefixes of other nodes in this node's bucket. `s3-blob-store.ts` describes a prefix. */
+import { S3ServiceException } from "@aws-sdk/client-s3";
+import type { S3Config } from "../../../shared/config/sections/s3.ts";
+import { type Digest, digestOf, hexOf } from "../../../shared/oci/digest.ts";
+import type { FirstRead, StoredBlob } from "../../ports/blob-store.ts";
+import type { PrefixObject, SharedBucket } from "../../ports/shared-bucket.ts";
+import { inMemory } from "../../storage/blobs/blob-cache.ts";
+import { relativeBlobPath } from "../blobs/blob-directories.ts";
+import { type Bucket, ignoreNotFound, type ObjectName } from "./bucket.ts";
+import { headOf, type ObjectHead } from "./download.ts";
+import type { ObjectWriter } from "./object-writer.ts";
+import { deleteObject, listObjects, openObject } from "./objects.ts";
+import { describePath, noncePath } from "./prefix-layout.ts";
+
+type S3SharedBucketDeps = {
+  readonly config: S3Config;
+  readonly prefix: string;
+  readonly bucket: Bucket;
+  readonly writer: ObjectWriter;
+  /** Checks or writes this node's marker, which precedes every other write. */
+  readonly connect: () => Promise<void>;
+  readonly pageSize?: number | undefined;
+};
+
+export class S3SharedBucket implements SharedBucket {
+  readonly prefix: string;
+  readonly locationId: string;
+  readonly #deps: S3SharedBucketDeps;
+
+  constructor(deps: S3SharedBucketDeps) {
+    const { config, prefix } = deps;
+    this.#deps = deps;
+    this.prefix = prefix;
+    this.locationId = hexOf(digestOf(Buffer.from(JSON.stringify([config.endpoint, config.bucket, prefix]))));
+  }
+
+  readonly putNonce = async (nonce: string): Promise<void> => {
+    const text = Buffer.from("By this object, other Meridian nodes recognize that they use the same bucket.\n");
+    await this.#deps.connect();
+    await this.#deps.writer.put(this.#object(this.prefix, noncePath(nonce)), inMemory(text), digestOf(text));
+  };
+
+  readonly hasNonce = async (prefix: string, nonce: string): Promise<boolean> =>
+    (await this.#head(this.#object(prefix, noncePath(nonce)))) !== undefined;
+
+  readonly stat = async (prefix: string, digest: Digest): Promise<number | undefined> =>
+    (await this.#head(this.#object(prefix, relativeBlobPath(digest))))?.size;
+
+  readonly open = async (prefix: string, digest: Digest, first?: FirstRead): Promise<StoredBlob | undefined> => {
+    const { bucket, config } = this.#deps;
+    const object = this.#object(prefix, relativeBlobPath(digest));
+    return await openObject(bucket, object, { first, redirect: config.redirect, head: () => this.#head(object) });
+  };
+
+  readonly copyFrom = async (prefix: string, digest: Digest, size: number): Promise<void> => {
+    const path = relativeBlobPath(digest);
+    await this.#deps.connect();
+    await this.#deps.writer.copy(this.#object(prefix, path), this.#object(this.prefix, path), size);
+  };
+
+  readonly list = (prefix: string): AsyncIterable<PrefixObject> => this.#list(prefix);
+
+  readonly remove = async (prefix: string, path: string): Promise<void> =>
+    await deleteObject(this.#deps.bucket, this.#object(prefix, path));
+
+  readonly abortUploads = async (prefix: string): Promise<void> => {
+    await this.#deps.writer.abortAbandoned(prefix);
+  };
+
+  async *#list(prefix: string): AsyncGenerator<PrefixObject, void> {
+    for await (const { key, size } of listObjects(this.#deps.bucket, prefix, this.#deps.pageSize)) {
+      const path = key.slice(prefix.length);
+      yield { path, size, ...describePath(path) };
+    }
+  }
+
+  async #head(object: ObjectName): Promise<ObjectHead | undefined> {
+    const head = await this.#deps.bucket.request(
+      "head",
+      async (client) => await client.headObject(object).catch(ignoreUnreadable),
+    );
+    return head === undefined ? undefined : headOf(head);
+  }
+
+  #object(prefix: string, path: string): ObjectName {
+    return { Bucket: this.#deps.bucket.name, Key: prefix + path };
+  }
+}
+
+/** Credentials may be limited to their own node's prefix, which is no outage. */
+function ignoreUnreadable(cause: unknown): undefined {
+  if (!(cause instanceof S3ServiceException && cause.$metadata.httpStatusCode === 403)) ignoreNotFound(cause);
+}

@@ -1,0 +1,39 @@
+/**
+ * The bucket of a remote blob store, with the prefixes of other nodes in it. Each prefix has one writer, its node.
+ *
+ * Any call may throw `BlobStoreUnavailableError`. What the credentials may not read counts as absent.
+ */
+import type { Digest } from "../../shared/oci/digest.ts";
+import type { FirstRead, StoredBlob } from "./blob-store.ts";
+
+export type PrefixObject = {
+  /** The key without the prefix. */
+  readonly path: string;
+  readonly size: number;
+  /** `marker` is the marker or a nonce. `other` is anything that no node writes. */
+  readonly kind: "blob" | "quarantined" | "marker" | "other";
+  /** Set for `blob` and `quarantined`. */
+  readonly digest: Digest | undefined;
+};
+
+export type SharedBucket = {
+  /** This node's prefix, which ends in a slash. */
+  readonly prefix: string;
+  /** Differs for another server, bucket or prefix. It reveals none of them. */
+  readonly locationId: string;
+  /** Stores a nonce below this node's prefix, durably. */
+  readonly putNonce: (nonce: string) => Promise<void>;
+  readonly hasNonce: (prefix: string, nonce: string) => Promise<boolean>;
+  /** Returns the size of a blob below `prefix`. A server that is still starting finds none, so that proves nothing. */
+  readonly stat: (prefix: string, digest: Digest) => Promise<number | undefined>;
+  /** Opens a blob below `prefix`. Its bytes are not verified. */
+  readonly open: (prefix: string, digest: Digest, first?: FirstRead) => Promise<StoredBlob | undefined>;
+  /** Copies a blob to this node's prefix within the server, without verifying it. Throws if the server cannot. */
+  readonly copyFrom: (prefix: string, digest: Digest, size: number) => Promise<void>;
+  /** Lists all objects below `prefix`, in the order of their paths. Throws if the credentials forbid that. */
+  readonly list: (prefix: string) => AsyncIterable<PrefixObject>;
+  /** Deletes an object, if it exists. Only for the prefix of a former member, which has no writer. */
+  readonly remove: (prefix: string, path: string) => Promise<void>;
+  /** Frees the parts of unfinished uploads below `prefix`. Only for a former member, like `remove`. */
+  readonly abortUploads: (prefix: string) => Promise<void>;
+};
