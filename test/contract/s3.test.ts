@@ -15,6 +15,7 @@ import { type S3Fault, SLOW_DOWN, startFaultyS3 } from "../support/servers/fault
 import { S3Server } from "../support/servers/s3-server.ts";
 import { blobStoreContract, putBlob } from "./blob-store-contract.ts";
 import { contentOf } from "./disk-contract.ts";
+import { sharedBucketContract } from "./shared-bucket-contract.ts";
 
 const MIB = 2 ** 20;
 const SMALL = noise(MIB, "small");
@@ -78,6 +79,12 @@ describe("S3", needs("seaweedfs"), () => {
   blobStoreContract("files and a bucket", async () => {
     const made = open();
     return { ...made, store: new MigratingBlobStore(made.disk, made.store) };
+  });
+  sharedBucketContract("a bucket", () => {
+    const made = open();
+    const plant = async (path: string, Body: Uint8Array) =>
+      await server.client.putObject({ Bucket: server.config.bucket, Key: made.prefix + path, Body });
+    return { ...made, shared: made.store.shared, plant };
   });
 
   test("stores and quarantines a large blob without copying parts, and despite an error in a 200", async () => {

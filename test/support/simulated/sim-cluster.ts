@@ -39,7 +39,11 @@ type Settings = {
   readonly registry?: string;
   /** Replaces ports of the member. */
   readonly ports?: Partial<Ports>;
+  /** Like `ports`, but called for each process. */
+  readonly portsOf?: (member: Member, isDead: () => boolean) => Partial<Ports>;
 };
+
+export type ClusterSettings = Settings & { readonly wan?: Partial<LineQuality> };
 
 /** Returns a manifest with the first blob as its config, and the others as layers. */
 export function manifestOf(blobs: readonly Buffer[], note = ""): Buffer {
@@ -70,21 +74,22 @@ export class SimCluster {
     return new SimCluster(names);
   }
 
-  static async start(
-    names: readonly string[],
-    settings: Settings & { readonly wan?: Partial<LineQuality> } = {},
-  ): Promise<SimCluster> {
+  static async start(names: readonly string[], settings: ClusterSettings = {}): Promise<SimCluster> {
     const cluster = new SimCluster(names);
-    for (const member of cluster.members) {
-      for (const { name, region } of cluster.members) {
+    await cluster.startAll(settings);
+    return cluster;
+  }
+
+  async startAll(settings: ClusterSettings): Promise<void> {
+    for (const member of this.members) {
+      for (const { name, region } of this.members) {
         const quality =
           region === member.region ? { latencyMs: 0.5 } : { latencyMs: ROUND_TRIP_MS / 2, ...settings.wan };
-        cluster.network.set(member.name, name, quality);
+        this.network.set(member.name, name, quality);
       }
       await member.start(settings);
     }
-    await cluster.world.runFor(5_000);
-    return cluster;
+    await this.world.runFor(5_000);
   }
 
   /** Starts an edge of this cluster, whose link leads to the first node. `follow` has further keys of that section. */
@@ -220,6 +225,7 @@ export class Member {
           ...ports,
           askRegistry: network.registries.ask,
           ...settings.ports,
+          ...settings.portsOf?.(this, () => this.#crashes > crashes),
           scanner: settings.scanner,
           upstreams: upstreams.portOf(name, () => this.#crashes > crashes),
           exportTargets: settings.exportTargets ?? target.portOf(name, () => this.#crashes > crashes),

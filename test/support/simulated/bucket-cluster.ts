@@ -1,0 +1,39 @@
+/** Simulated nodes that keep their blobs in one bucket. The prefix of `eu-1` is `eu-1/`. */
+import { SimBucket } from "../../../cluster-sim/ports/sim-bucket.ts";
+import { SimDiskCache } from "../../../cluster-sim/ports/sim-disk-cache.ts";
+import { digestOf } from "../../../shared/oci/digest.ts";
+import { type ClusterSettings, type Member, SimCluster } from "./sim-cluster.ts";
+
+type BucketSettings = ClusterSettings & {
+  /** The nodes that keep their blobs on disk. */
+  readonly onDisk?: readonly string[];
+  /** False for nodes without a disk cache. */
+  readonly hasDiskCache?: boolean;
+  /** Sets faults before the nodes start. */
+  readonly prepare?: (bucket: SimBucket) => void;
+};
+
+export type BucketCluster = {
+  readonly cluster: SimCluster;
+  readonly bucket: SimBucket;
+  /** Returns the nodes below whose prefix the blob lies. */
+  readonly owners: (blob: Buffer) => readonly string[];
+};
+
+/** Resolves when the nodes have found each other's prefixes. A member that is started again keeps its prefix. */
+export async function startOnBucket(names: readonly string[], settings: BucketSettings = {}): Promise<BucketCluster> {
+  const { onDisk = [], hasDiskCache = true, prepare } = settings;
+  const directories = new WeakMap<Member, { isMarked: boolean }>();
+  const portsOf = (member: Member, isDead: () => boolean) => {
+    if (onDisk.includes(member.name)) return {};
+    const directory = directories.getOrInsert(member, { isMarked: false });
+    const diskCache = hasDiskCache ? new SimDiskCache() : undefined;
+    return { ...bucket.connect({ prefix: `${member.name}/`, directory, isDead }), diskCache };
+  };
+  const cluster = SimCluster.unstarted(names);
+  const bucket = new SimBucket(cluster.world);
+  prepare?.(bucket);
+  await cluster.startAll({ ...settings, portsOf });
+  const owners = (blob: Buffer) => bucket.prefixesWith(digestOf(blob)).map((prefix) => prefix.slice(0, -1));
+  return { cluster, bucket, owners };
+}
