@@ -29,21 +29,20 @@ export type HaveArgs = {
   readonly repo: RepositoryName | undefined;
   readonly digests: readonly Digest[];
   readonly pinMs: number | undefined;
+  readonly withSources?: boolean | undefined;
 };
 
-export function haveRequestToMessage(
-  repo: RepositoryName | undefined,
-  digests: readonly Digest[],
-  pinMs?: number,
-): HaveRequest {
+export function haveRequestToMessage({ repo, digests, pinMs, withSources }: HaveArgs): HaveRequest {
   return {
     ...(repo === undefined ? {} : { repository: repo }),
     digests: [...digests],
     ...(pinMs === undefined ? {} : { pinMs }),
+    ...(withSources === true ? { withSources } : {}),
   };
 }
 
-export function haveRequestFromMessage({ repository: repo, digests, pinMs }: HaveRequest__Output): HaveArgs {
+export function haveRequestFromMessage(message: HaveRequest__Output): HaveArgs {
+  const { repository: repo, digests, pinMs, withSources } = message;
   if (repo !== undefined && !isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
   if (digests.length > MANIFEST_DESCRIPTORS_MAX) {
     throw new MalformedMessageError(`a request names more than ${MANIFEST_DESCRIPTORS_MAX} digests`);
@@ -52,6 +51,7 @@ export function haveRequestFromMessage({ repository: repo, digests, pinMs }: Hav
     repo,
     digests: digests.map((text) => decodeDigest(text)),
     pinMs: pinMs === undefined ? undefined : milliseconds(pinMs),
+    ...(withSources ? { withSources } : {}),
   };
 }
 
@@ -126,7 +126,12 @@ export function batchRequestFromMessage({ blobs, isRelayed, isBackfill }: BatchR
 }
 
 export function holdRequestToMessage({ repo, manifest, token, blobs, isUrgent }: HoldRequest): HoldMessage {
-  return { blobs: haveRequestToMessage(repo, blobs), manifest, token: token ?? "", isUrgent };
+  return {
+    blobs: haveRequestToMessage({ repo, digests: blobs, pinMs: undefined }),
+    manifest,
+    token: token ?? "",
+    isUrgent,
+  };
 }
 
 export function holdRequestFromMessage({ blobs, manifest, token, isUrgent }: HoldRequest__Output): HoldRequest {

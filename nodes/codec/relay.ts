@@ -46,7 +46,7 @@ export function reachedFromMessage(message: ReachedPeer__Output): ReachedPeer {
 export function forwardRequestToMessage(node: NodeId, call: ForwardedCall): ForwardRequest {
   switch (call.kind) {
     case "have":
-      return { node, have: haveRequestToMessage(call.repo, call.digests, call.pinMs) };
+      return { node, have: haveRequestToMessage(call) };
     case "hold":
       return { node, hold: holdRequestToMessage(call.request) };
     case "describeImage":

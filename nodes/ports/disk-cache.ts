@@ -24,6 +24,9 @@ export type CacheSource = {
 export type DiskCache = {
   /** Bytes that the cache occupies. `trim` frees them as the disk fills. */
   readonly bytes: () => number;
+  /** Lists the blobs of which a file may exist, complete or not. */
+  readonly digests: () => readonly Digest[];
+  readonly has: (digest: Digest) => boolean;
   /** Opens a complete copy. */
   readonly open: (digest: Digest) => Promise<StoredBlob | undefined>;
   /**

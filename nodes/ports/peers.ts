@@ -225,7 +225,7 @@ export type ImageState = {
   readonly digest: Digest | undefined;
   /** For a tag: its writes that the node has seen. */
   readonly seen?: VersionVector;
-  /** Why the node's security gate refuses the image, if it does. */
+  /** Why the node's security gate refuses the image, or why a wait for `resident` has to go on. */
   readonly blocked?: string;
   /** Why the image cannot be pulled in any region, such as a wrong size. */
   readonly defect?: string;
@@ -406,6 +406,7 @@ export type ForwardedCall =
       readonly repo: RepositoryName | undefined;
       readonly digests: readonly Digest[];
       readonly pinMs: number | undefined;
+      readonly withSources?: boolean | undefined;
     }
   | { readonly kind: "hold"; readonly request: HoldRequest }
   | {
@@ -491,12 +492,17 @@ export type PeerCalls = {
    * the lane differ although both nodes hold the same ops. Registers that did not fit into `known` are returned too.
    */
   readonly auditLane: (lane: number, known: readonly bigint[], signal: AbortSignal) => AsyncIterable<LaneFrame>;
-  /** Returns which of `digests` are durable at the callee, those of manifests included, and pins them for `pinMs`. */
+  /**
+   * Returns which of `digests` are durable at the callee, those of manifests included, and pins them for `pinMs`.
+   * `withSources` is for a caller that only reads: it adds what the callee can read below an absent neighbour's prefix.
+   */
+  // oxlint-disable-next-line max-params -- the last two are optional, and most callers pass neither
   readonly have: (
     repo: RepositoryName | undefined,
     digests: readonly Digest[],
     signal: AbortSignal,
     pinMs?: number,
+    withSources?: boolean,
   ) => Promise<readonly BlobFound[]>;
   /**
    * Asks the callee to keep and pin these blobs, because the caller is about to drop its copies. The callee begins to

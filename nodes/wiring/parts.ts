@@ -191,7 +191,7 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
   const { writeGate, reader, lists } = metadata;
   const unnamed = await UnnamedBlobs.open({ metadata, clock });
   const runtime = { clock, timers, random, telemetry, workers };
-  const stores = { kv, store: new StoredView(kv), disk, blobs, uploads, unnamed };
+  const stores = { kv, store: new StoredView(kv), disk, diskCache, blobs, uploads, unnamed };
   const storage = { metadata, writeGate, reader, lists, ageClock, ...stores };
   return { config, isRescue, ports, tunables, runtime, storage, outcomes };
 }
@@ -227,7 +227,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openStorage>>, a
   if (config.peers?.tls?.renew === true) features.push(INVITED_FEATURE);
   const memberInfo = { ownInfo, labels, features };
   const membership = await Membership.open({ ...runtime, ...memberInfo, metadata, directory, routes, isAuthenticated });
-  const members = { directory, membership, paths: new Paths({ ...runtime, directory, membership }) };
+  const members = await openMembers(lower, directory, membership);
 
   discoverSeeds({ ...runtime, ...members, ownInfo, join, routes, peers });
   warnOfSharedRegistry({ ...runtime, directory, config });
@@ -244,13 +244,11 @@ async function openReplication(lower: Awaited<ReturnType<typeof openStorage>>, a
   const replicate = new Replicate({ ...runtime, ...members, metadata, onContradicted, receivedRate });
   const audit = await AntiEntropy.open({ ...runtime, metadata, directory, periodMs: auditPeriodMs, laneRegistersMax });
   const newNode = await NewNode.open({ ...runtime, ...members, metadata, policy, config, isRescue });
-  const { sharedBucket } = ports;
-  const bucketNeighbours = await BucketNeighbours.open({ ...runtime, ...members, metadata, sharedBucket });
   return {
     ...lower,
     members,
     policy,
-    core: { ...runtime, ...storage, ...members, policy, bucketNeighbours },
+    core: { ...runtime, ...storage, ...members, policy },
     baseInfo,
     ownInfo,
     access: { enforcement, untrustedNodes },
@@ -271,6 +269,16 @@ async function openReplication(lower: Awaited<ReturnType<typeof openStorage>>, a
     region: createRegion({ ...runtime, ...members, metadata, policy, newNode, isRescue }),
     pushes: new ActivePushes({ ...runtime, ...members, metadata, unnamed, config }),
   };
+}
+
+/** Builds what tells how each member can be reached: directly, on a detour, or through its prefix in the bucket. */
+async function openMembers(
+  { ports, runtime, storage }: Awaited<ReturnType<typeof openStorage>>,
+  directory: PeerDirectory,
+  membership: Membership,
+) {
+  const deps = { ...runtime, directory, membership, metadata: storage.metadata, sharedBucket: ports.sharedBucket };
+  return { directory, membership, paths: new Paths(deps), bucketNeighbours: await BucketNeighbours.open(deps) };
 }
 
 /** Builds accounts, blob transfers, placement and the other background work driven by replicated metadata. */

@@ -11,5 +11,5 @@ export const GC_METRICS = {
     "Bytes of open uploads and of blobs that wait for a manifest, by state: active or abandoned.",
     ["state"],
   ),
-  meridian_gc_freed_bytes_total: counter("Bytes removed, by reason: garbage, cache or never.", ["reason"]),
+  meridian_gc_freed_bytes_total: counter("Bytes removed, by reason: garbage, cache, never or duplicate.", ["reason"]),
 } as const satisfies MetricTable;

@@ -3,8 +3,8 @@
  *
  * The configuration cannot tell: one server has many addresses, and two servers may have buckets of the same name. So
  * each node stores a nonce below its prefix, and announces both in a replicated document. A node that finds the nonce
- * there has the same bucket, and may read it. Both outlive the node, so nothing else has to be remembered, and a node
- * that joins later also finds what a former member has left.
+ * there has the same bucket, and may read it. Both outlive the node, so one that joins later also finds what a former
+ * member has left.
  */
 import { isNodeId, type NodeId } from "../../../shared/cluster/identity.ts";
 import { singleFlight } from "../../../shared/collections/single-flight.ts";
@@ -15,6 +15,7 @@ import type { Ports } from "../../ports/ports.ts";
 import type { SharedBucket } from "../../ports/shared-bucket.ts";
 import { DocumentView } from "../../storage/documents/document-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { readState, saveState } from "../../storage/metadata/saved-state.ts";
 import type { Membership } from "../membership/membership.ts";
 import { formerMembers, otherMembers } from "../membership/other-members.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
@@ -48,11 +49,13 @@ export class BucketNeighbours {
   readonly bucket: SharedBucket | undefined;
   readonly #deps: BucketNeighboursDeps;
   readonly #announcements: DocumentView<PrefixAnnouncement>;
-  /** The nonces that are in this node's bucket. */
+  /** The nonces of other nodes that are in this node's bucket. Saved, or each restart would change the placement. */
   readonly #found = new Set<string>();
   /** The other nonces that were looked for, with the monotonic time. */
   readonly #missedAtMs = new Map<string, number>();
   readonly #checks = new Map<string, Promise<void>>();
+  /** The nonce that this process has stored. */
+  #ownNonce: string | undefined;
   readonly #listeners = new Set<() => void>();
 
   private constructor(deps: BucketNeighboursDeps, announcements: DocumentView<PrefixAnnouncement>) {
@@ -63,7 +66,17 @@ export class BucketNeighbours {
   }
 
   static async open(deps: BucketNeighboursDeps): Promise<BucketNeighbours> {
-    return new BucketNeighbours(deps, await DocumentView.open(deps.metadata, BUCKET_PREFIXES));
+    const { metadata, sharedBucket } = deps;
+    const neighbours = new BucketNeighbours(deps, await DocumentView.open(metadata, BUCKET_PREFIXES));
+    const saved = sharedBucket && (await readState(metadata, "bucket"));
+    const nonces = saved !== undefined && saved.locationId === sharedBucket?.locationId ? saved.nonces : [];
+    for (const nonce of nonces) neighbours.#found.add(nonce);
+    return neighbours;
+  }
+
+  /** Whether another node shares the bucket, or has ever done so. */
+  get isShared(): boolean {
+    return this.#found.size > 0;
   }
 
   /** Returns the present and former members that are known to share the bucket, sorted by name. */
@@ -140,11 +153,12 @@ export class BucketNeighbours {
 
   async #check(bucket: SharedBucket, { node, prefix, nonce }: Announced): Promise<void> {
     await singleFlight(this.#checks, nonce, async () => {
-      const { clock, telemetry } = this.#deps;
+      const { metadata, clock, telemetry } = this.#deps;
       if (!(await bucket.hasNonce(prefix, nonce))) return void this.#missedAtMs.set(nonce, clock.monotonicMs());
       this.#found.add(nonce);
       telemetry.log("info", "a neighbour keeps its blobs in the same bucket", { neighbour: node, prefix });
       for (const listener of this.#listeners) listener();
+      await saveState(metadata, "bucket", { locationId: bucket.locationId, nonces: [...this.#found] });
     });
   }
 
@@ -158,7 +172,7 @@ export class BucketNeighbours {
     const { prefix, locationId } = bucket;
     const known = this.#announcements.get(node)?.value;
     const isCurrent = known?.locationId === locationId && known.region === region;
-    if (isCurrent && this.#found.has(known.nonce)) return;
+    if (isCurrent && known.nonce === this.#ownNonce) return;
     const nonce = isCurrent ? known.nonce : Buffer.from(random.bytes(NONCE_BYTES)).toString("hex");
     // Stored once in each process, in case the bucket has lost it.
     await bucket.putNonce(nonce);
@@ -167,6 +181,6 @@ export class BucketNeighbours {
         await transaction.putDocument(BUCKET_PREFIXES, node, { region, prefix, nonce, locationId });
       });
     }
-    this.#found.add(nonce);
+    this.#ownNonce = nonce;
   }
 }

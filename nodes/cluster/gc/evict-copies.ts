@@ -34,7 +34,8 @@ export async function evictCopies(
   const { version } = placement.map;
   const replicas = new Map<Digest, readonly NodeId[]>();
   for (const copy of copies) {
-    if (!(await isProtected(deps, copy))) replicas.set(copy.digest, await sufficientReplicas(deps, copy.digest));
+    const nodes = (await isProtected(deps, copy)) ? [] : await sufficientReplicas(deps, copy.digest);
+    if (nodes.length > 0) replicas.set(copy.digest, copy.keeper === undefined ? nodes : [...nodes, copy.keeper.node]);
   }
 
   const pinMs = Math.min(pins.remoteMs, REPLICA_PIN_MS_MAX);
@@ -44,10 +45,11 @@ export async function evictCopies(
   const safe = copies.filter(({ digest }) => confirmed.has(digest));
   if (isDryRun) return safe;
 
-  const drop = async ({ digest, usedMs, reason }: SurplusCopy): Promise<boolean> =>
-    !(await placement.map.isWantedHere(digest)) &&
-    (await blobs.remove(digest, async (transaction) => {
-      if (await isProtected(deps, { digest, reason }, transaction.view)) return false;
+  const drop = async (copy: SurplusCopy): Promise<boolean> =>
+    !(await placement.map.isWantedHere(copy)) &&
+    (await blobs.remove(copy.digest, async (transaction) => {
+      const { digest, usedMs } = copy;
+      if (await isProtected(deps, copy, transaction.view)) return false;
       const isUnchanged = (await pins.lastUse(digest)) === usedMs && placement.map.version === version;
       if (!isUnchanged || pins.nowMs() >= pinnedUntilMs) return false;
       if (((await purgeNoticedAt(transaction.view, digest)) ?? -1) >= requestedAtMs) return false;
@@ -60,14 +62,16 @@ export async function evictCopies(
 }
 
 /** Whether a pin or lease protects the copy. Any puller can take a lease, so leases are ignored when space is low. */
-async function isProtected(
+export async function isProtected(
   { blobs: { pins }, config, disk }: GcDeps,
-  { digest, reason }: Pick<SurplusCopy, "digest" | "reason">,
+  { digest, reason, keeper }: Pick<SurplusCopy, "digest" | "reason" | "keeper">,
   view?: View,
 ): Promise<boolean> {
   if ((await pins.expiry(digest, "peer", view)) > pins.nowMs()) return true;
   const isLowOnSpace = config.storage.driver === "filesystem" && disk.reserve.freeBytes() < COPY_FREE_BYTES_MIN;
-  return reason === "cache" && !isLowOnSpace && (await pins.expiry(digest, "lease", view)) > pins.nowMs();
+  // A lease promises that the region keeps the blob, which the policy also does if it has a replica there.
+  const needsLease = reason !== "never" && keeper?.isReplica !== true;
+  return needsLease && !isLowOnSpace && (await pins.expiry(digest, "lease", view)) > pins.nowMs();
 }
 
 async function confirmAtReplicas(
@@ -76,9 +80,7 @@ async function confirmAtReplicas(
   pinMs: number | undefined,
   signal: AbortSignal,
 ): Promise<ReadonlySet<Digest>> {
-  const unconfirmed = new Map(
-    [...replicas].filter(([, nodes]) => nodes.length > 0).map(([digest, nodes]) => [digest, new Set(nodes)]),
-  );
+  const unconfirmed = new Map([...replicas].map(([digest, nodes]) => [digest, new Set(nodes)]));
   const confirmAt = async (peer: ReachablePeer, link: PeerLink, deadline: AbortSignal): Promise<void> => {
     const { node } = peer.nodeInfo;
     const isUnconfirmed = (digest: Digest): boolean => unconfirmed.get(digest)?.has(node) === true;

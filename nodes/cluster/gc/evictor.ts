@@ -1,7 +1,11 @@
-/** Evicts blobs: those under a `never` rule at once, *lazy* ones (cached by a pull) when the cache or disk fills. */
+/**
+ * Evicts blobs: those under a `never` rule at once, *lazy* ones (cached by a pull) when the cache or disk fills, and
+ * duplicates in a shared bucket with every pass, of which each collection cycle has one.
+ */
 
 import { totalSize } from "../../../shared/collections/total-size.ts";
 import { formatSize } from "../../../shared/format.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import { modeInRule } from "../../../shared/policy/sections/replication.ts";
 import { readState, saveState } from "../../storage/metadata/saved-state.ts";
 import type { TableScan } from "../../storage/rows/table-scan.ts";
@@ -9,6 +13,7 @@ import { COPY_FREE_BYTES_MIN } from "../placement/disk-budget.ts";
 import { pause } from "../runtime/deadline.ts";
 import { alignDelayMs } from "../runtime/schedule.ts";
 import { removalState } from "./barrier.ts";
+import { findDuplicates } from "./duplicates.ts";
 import { evictCopies } from "./evict-copies.ts";
 import { createTableScan, type PassDeps } from "./gc-deps.ts";
 import { findSurplus, type SurplusCopy, type SurplusWindow } from "./surplus.ts";
@@ -88,22 +93,29 @@ export class Evictor {
     await this.#deps.disk.reserve.measure();
     const version = this.#version();
     const { committedBytes } = blobs;
-    const evict = async (copies: readonly SurplusCopy[]): Promise<number> => {
+    // A dry run removes nothing, so it would find a duplicate again among the lazy copies.
+    const planned = new Set<Digest>();
+    const evict = async (batch: readonly SurplusCopy[]): Promise<number> => {
+      const copies = batch.filter(({ digest }) => !planned.has(digest));
       // Nothing is evicted while the policy is unreadable or has concurrent versions.
       const evicted =
         policy.whyUnsettled() === undefined ? await evictCopies(this.#deps, copies, isDryRun, workers.signal) : [];
       for (const copy of evicted) {
         onEvicted?.(copy);
-        if (!isDryRun) onFreed(copy.digest, copy.size, copy.reason);
+        if (isDryRun) planned.add(copy.digest);
+        else onFreed(copy.digest, copy.size, copy.reason);
       }
       return totalSize(evicted);
     };
 
-    let [forbiddenBytesLeft, bytesToFree, freed] = [0, 0, 0];
+    let [unwantedBytesLeft, bytesToFree, freed] = [0, 0, 0];
+    for await (const duplicates of findDuplicates(this.#deps, tableScan, BATCH_COPIES)) {
+      unwantedBytesLeft += totalSize(duplicates) - (await evict(duplicates));
+    }
     let excessBytes = -(config.storage.cacheBytes ?? Number.POSITIVE_INFINITY);
     for await (const { copies, cacheBytes } of this.#findSurplus(tableScan)) {
       const { never = [], cache = [] } = Object.groupBy(copies, ({ reason }) => reason);
-      forbiddenBytesLeft += totalSize(never) - (await evictInBatches(never, Number.POSITIVE_INFINITY, evict));
+      unwantedBytesLeft += totalSize(never) - (await evictInBatches(never, Number.POSITIVE_INFINITY, evict));
       if (cache.length === 0) continue;
       // Compute the target once, after the copies banned by `never` rules have freed their space.
       if (bytesToFree === 0) {
@@ -115,8 +127,9 @@ export class Evictor {
     }
     if (isDryRun) return;
 
+    await this.#dropBarredFromDiskCache();
     await this.#deps.disk.reserve.measure();
-    const left = forbiddenBytesLeft + Math.max(0, bytesToFree - freed);
+    const left = unwantedBytesLeft + Math.max(0, bytesToFree - freed);
     const why =
       policy.whyUnsettled() ?? "they are pinned for another node or a wait, or their keepers have not confirmed them";
     this.waitReason = left === 0 ? undefined : `${formatSize(left)} of unwanted copies stay: ${why}`;
@@ -128,6 +141,14 @@ export class Evictor {
       fullAtBytes: committedBytes + freed - excessBytes,
       retryAtMs: blobs.pins.nowMs() + this.#backoffMs,
     };
+  }
+
+  /** The cache also has layers of neighbours, which no eviction on this node removes. */
+  async #dropBarredFromDiskCache(): Promise<void> {
+    const { diskCache, transfers } = this.#deps;
+    for (const digest of diskCache?.digests() ?? []) {
+      if (await transfers.residency.isKnownToBeBarred(digest)) await diskCache?.remove(digest);
+    }
   }
 
   async *#findSurplus(tableScan: TableScan): AsyncGenerator<SurplusWindow> {

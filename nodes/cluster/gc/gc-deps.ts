@@ -9,6 +9,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { TableScan, type TableScanOptions } from "../../storage/rows/table-scan.ts";
 import { StoredView } from "../../storage/rows/view.ts";
 import type { Uploads } from "../../storage/uploads/uploads.ts";
+import type { BucketNeighbours } from "../bucket/bucket-neighbours.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
@@ -18,7 +19,7 @@ import type { Workers } from "../runtime/worker.ts";
 import type { Transfers } from "../transfer/transfers.ts";
 import type { UnnamedBlobs } from "../uploads/unnamed-blobs.ts";
 
-export type GcDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "telemetry"> & {
+export type GcDeps = Pick<Ports, "kv" | "disk" | "diskCache" | "clock" | "timers" | "telemetry"> & {
   readonly config: Pick<NodeConfig, "gc" | "storage">;
   readonly metadata: Metadata;
   readonly blobs: Blobs;
@@ -28,6 +29,7 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "telemetry
   readonly policy: PolicyView;
   readonly directory: PeerDirectory;
   readonly membership: Membership;
+  readonly bucketNeighbours: BucketNeighbours;
   readonly placement: Pick<Placement, "upgradeState" | "map" | "images">;
   /** `settle` returns a reason if a tag may still override a concurrent delete of its image (add-wins). */
   readonly addWins: { readonly settle: () => Promise<string | undefined> };
@@ -43,7 +45,7 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "clock" | "timers" | "telemetry
 export type PassDeps = GcDeps & {
   /** Cycles, evictions and purges must not overlap. */
   readonly passes: Mutex;
-  readonly onFreed: (digest: Digest, bytes: number, reason: "garbage" | "cache" | "never") => void;
+  readonly onFreed: (digest: Digest, bytes: number, reason: "garbage" | "cache" | "never" | "duplicate") => void;
 };
 
 /** Scans bypass the row cache, which is reserved for clients' reads. */

@@ -3,14 +3,17 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { hasEnoughIn, replicasOf } from "../../protocol/image-targets.ts";
 import { storedBlobs, uploadLinks } from "../../storage/gc/tables.ts";
+import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { TableScan } from "../../storage/rows/table-scan.ts";
 import type { GcDeps } from "./gc-deps.ts";
 
 export type SurplusCopy = {
   readonly digest: Digest;
   readonly size: number;
-  readonly reason: "cache" | "never";
+  readonly reason: "cache" | "never" | "duplicate";
   readonly usedMs: number;
+  /** For a duplicate: the neighbour whose copy stays in the bucket, and whether the policy requires that copy. */
+  readonly keeper?: { readonly node: NodeId; readonly isReplica: boolean };
 };
 
 /** The size of a *window*: the copies that one scan selects. At most twice as many are in memory. */
@@ -58,7 +61,7 @@ async function* surplusCopies(
 ): AsyncGenerator<SurplusCopy> {
   for await (const { digest, size } of storedBlobs(tableScan)) {
     const reason = (await residency.isBarred(digest, metadata.self.region)) ? "never" : "cache";
-    if (reason === "cache" && !(withCache && (await isLazyCopy({ metadata, placement }, digest)))) continue;
+    if (reason === "cache" && !(withCache && (await isLazyCopy({ metadata, placement }, { digest, size })))) continue;
     yield { digest, size, reason, usedMs: await blobs.pins.lastUse(digest) };
   }
 }
@@ -66,9 +69,11 @@ async function* surplusCopies(
 /** Whether a repository has the blob, but the policy does not require it on this node. */
 export async function isLazyCopy(
   { metadata, placement }: Pick<GcDeps, "metadata" | "placement">,
-  digest: Digest,
+  blob: SizedBlob,
 ): Promise<boolean> {
-  return (await metadata.reader.repositoryOfBlob(digest)) !== undefined && !(await placement.map.isWantedHere(digest));
+  return (
+    (await metadata.reader.repositoryOfBlob(blob.digest)) !== undefined && !(await placement.map.isWantedHere(blob))
+  );
 }
 
 /** Copies banned by a `never` rule first, then the least recently used. */

@@ -65,16 +65,16 @@ async function countStored(deps: GcDeps): Promise<StoredJson> {
 
   const kinds = { requiredBytes: 0, cacheBytes: 0, trashBytes: 0, uploadBytes: 0, otherBytes: 0 };
   const mayEvict = directory.peers().length > 0;
-  const kindOf = async (digest: Digest): Promise<keyof typeof kinds> => {
+  const kindOf = async (digest: Digest, size: number): Promise<keyof typeof kinds> => {
     if (needed.has(digest) || (await isReferenced(deps, digest))) {
-      return mayEvict && (await isLazyCopy(deps, digest)) ? "cacheBytes" : "requiredBytes";
+      return mayEvict && (await isLazyCopy(deps, { digest, size })) ? "cacheBytes" : "requiredBytes";
     }
     return unnamed.has(digest) ? "uploadBytes" : "trashBytes";
   };
   let [inlineBytes, blobStoreBytes] = [0, 0];
   for await (const { digest, size, isInline } of storedBlobs(tableScan)) {
     if (blobs.lost.has(digest)) continue;
-    kinds[await kindOf(digest)] += size;
+    kinds[await kindOf(digest, size)] += size;
     if (isInline) inlineBytes += size;
     else blobStoreBytes += size;
   }

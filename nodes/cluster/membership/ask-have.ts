@@ -12,6 +12,8 @@ export type HaveQuery = {
   readonly digests: readonly Digest[];
   readonly repo?: RepositoryName | undefined;
   readonly pinMs?: number | undefined;
+  /** See `PeerCalls.have`. Each blob that the peer lacks may cost it requests to its bucket. */
+  readonly withSources?: boolean;
   /** The timeout for each batch of digests. */
   readonly timeoutMs?: number;
 };
@@ -23,13 +25,14 @@ export type HaveQuery = {
 export async function queryBlobs(
   timers: Timers,
   peer: CallTarget,
-  { digests, repo, pinMs, timeoutMs = BATCH_TIMEOUT_MS }: HaveQuery,
+  { digests, repo, pinMs, withSources, timeoutMs = BATCH_TIMEOUT_MS }: HaveQuery,
   signal: AbortSignal,
 ): Promise<{ readonly found: readonly BlobFound[]; readonly failure?: CallFailure }> {
   const found: BlobFound[] = [];
   for (let offset = 0; offset < digests.length; offset += DIGESTS_PER_CALL_MAX) {
     const batch = digests.slice(offset, offset + DIGESTS_PER_CALL_MAX);
-    const ask: PeerCall<readonly BlobFound[]> = async (link, deadline) => await link.have(repo, batch, deadline, pinMs);
+    const ask: PeerCall<readonly BlobFound[]> = async (link, deadline) =>
+      await link.have(repo, batch, deadline, pinMs, withSources);
     const { answer, failure } = await askPeer({ timers }, peer, { timeoutMs, signal }, ask);
     if (failure !== undefined) return { found, failure };
     found.push(...answer);

@@ -38,8 +38,8 @@ function forwardingLink(relay: PeerLink, node: NodeId): PeerLink {
     ...relay,
     // Any other call must fail, or the relay would answer it in the member's name.
     ...Object.fromEntries(Object.keys(relay).map((name) => [name, unreachable])),
-    have: async (repo, digests, signal, pinMs) =>
-      (await forward({ kind: "have", repo, digests, pinMs }, signal)).found ?? unreachable(),
+    have: async (...[repo, digests, signal, pinMs, withSources]) =>
+      (await forward({ kind: "have", repo, digests, pinMs, withSources }, signal)).found ?? unreachable(),
     hold: async (request, signal) => (await forward({ kind: "hold", request }, signal)).isHeld ?? unreachable(),
     report: async (signal, detail) => (await forward({ kind: "report", detail }, signal)).report ?? unreachable(),
     describeImage: async (repo, reference, signal, lease) =>

@@ -16,6 +16,9 @@ import {
 } from "../../protocol/image-targets.ts";
 import type { Ring } from "../../protocol/placement.ts";
 import type { Images } from "../../storage/images/images.ts";
+import type { SizedBlob } from "../../storage/images/repository-graph.ts";
+import type { BucketNeighbours } from "../bucket/bucket-neighbours.ts";
+import { isInBucket } from "../bucket/small-blobs.ts";
 import { currentRing } from "../membership/current-ring.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { UpgradeState } from "../membership/upgrade-state.ts";
@@ -31,6 +34,7 @@ export type PlacementMapDeps = {
   readonly policy: PolicyView;
   readonly membership: Pick<Membership, "members" | "onChanged">;
   readonly upgradeState: Pick<UpgradeState, "current">;
+  readonly bucketNeighbours: Pick<BucketNeighbours, "isShared">;
   readonly images: Pick<Images, "containing">;
 };
 
@@ -64,12 +68,16 @@ export class PlacementMap {
 
   /** Changes whenever the targets of an unchanged image may change, or the policy has a conflict or is unreadable. */
   get version(): string {
-    return `${this.isEnforced} ${this.#deps.policy.whyUnsettled() ?? ""} ${this.#rulesFingerprint().hash} ${this.#ring.fingerprint}`;
+    return `${this.isEnforced} ${this.#deps.policy.whyUnsettled() ?? ""} ${this.#rulesFingerprint().hash} ${this.#nodesFingerprint}`;
   }
 
   /** Like `version`, but per rule, so that the feed can find the repositories that a change affects. */
   get fingerprint(): Fingerprint {
-    return { global: `${this.isEnforced} ${this.#ring.fingerprint}`, rules: this.#rulesFingerprint().rules };
+    return { global: `${this.isEnforced} ${this.#nodesFingerprint}`, rules: this.#rulesFingerprint().rules };
+  }
+
+  get #nodesFingerprint(): string {
+    return this.#deps.bucketNeighbours.isShared ? `${this.#ring.fingerprint} shared bucket` : this.#ring.fingerprint;
   }
 
   #rulesFingerprint(): SectionFingerprint {
@@ -102,10 +110,17 @@ export class PlacementMap {
     return replicasOf(this.#ring, targets, region, blob).includes(node);
   }
 
+  /** Whether this node is a replica of the blob, or keeps it because it is too small for the bucket that it shares. */
+  keeps(targets: BlobTargets, blob: SizedBlob): boolean {
+    const { self, bucketNeighbours } = this.#deps;
+    const isKeptByAll = bucketNeighbours.isShared && !isInBucket(blob) && targets.regions.includes(self.region);
+    return isKeptByAll || this.isReplica(targets, blob.digest);
+  }
+
   /** Whether any image assigns the blob to this node, even if placement is not enforced. */
-  async isWantedHere(blob: Digest): Promise<boolean> {
-    for await (const image of this.#deps.images.containing(blob)) {
-      if (this.isReplica(this.targetsOf(image), blob)) return true;
+  async isWantedHere(blob: SizedBlob): Promise<boolean> {
+    for await (const image of this.#deps.images.containing(blob.digest)) {
+      if (this.keeps(this.targetsOf(image), blob)) return true;
     }
     return false;
   }

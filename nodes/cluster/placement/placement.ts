@@ -8,6 +8,7 @@ import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Images } from "../../storage/images/images.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { BucketNeighbours } from "../bucket/bucket-neighbours.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
@@ -38,6 +39,7 @@ export type PlacementDeps = Pick<Ports, "disk" | "clock" | "timers" | "telemetry
   readonly blobs: Blobs;
   readonly policy: PolicyView;
   readonly directory: PeerDirectory;
+  readonly bucketNeighbours: BucketNeighbours;
   readonly paths: Paths;
   readonly membership: Membership;
   readonly fetchBlob: Pick<FetchBlob, "prefetch" | "promote" | "discard" | "partials">;

@@ -16,6 +16,7 @@ import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { blobsIn, type Image, type Images } from "../../storage/images/images.ts";
 import type { ManifestName, SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { BucketNeighbours } from "../bucket/bucket-neighbours.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
 import type { FeedPage, Subscriber } from "../images/subscriber.ts";
 import type { Subscription } from "../images/subscription.ts";
@@ -45,6 +46,7 @@ export type ReconcilerDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly policy: Pick<PolicyView, "onChange" | "current">;
   readonly membership: Pick<Membership, "onChanged" | "members">;
   readonly directory: Pick<PeerDirectory, "onChanged" | "reachable">;
+  readonly bucketNeighbours: Pick<BucketNeighbours, "isShared" | "onChanged">;
   readonly queue: CopyQueue;
   readonly budget: DiskBudget;
   readonly fetchBlob: Pick<FetchBlob, "prefetch" | "promote">;
@@ -87,6 +89,7 @@ export class Reconciler {
       policy.onChange(wake);
       membership.onChanged(wake);
       directory.onChanged(wake);
+      deps.bucketNeighbours.onChanged(wake);
     }
     queue.onAttempted(() => {
       if (queue.size === 0) this.#subscription.revisit(RECHECK_DELAY_MS);
@@ -95,9 +98,11 @@ export class Reconciler {
   }
 
   #fingerprint(): ReturnType<Subscriber["fingerprint"]> {
-    const { map, directory, membership, policy } = this.#deps;
+    const { map, directory, membership, policy, bucketNeighbours } = this.#deps;
     // Even a single node has to fetch the layers of the images that it caches.
     if (policy.current().upstreams.length > 0) return map.fingerprint;
+    // The prefixes of dead and former members remain a source.
+    if (map.isEnforced && bucketNeighbours.isShared) return map.fingerprint;
     const others = membership.members().filter(({ isSelf, status }) => !isSelf && isInCluster(status));
     if (!map.isEnforced || others.length + directory.reachable().length === 0) return "off";
     // While all other members are dead there is nobody to copy from, and their return restores the same ring.
@@ -152,7 +157,7 @@ export class Reconciler {
     const targets = map.targetsOf(image);
     const missing: MissingBlob[] = [];
     for (const { digest, size } of image.blobs) {
-      if ((image.cachedAtMs === undefined && stored.has(digest)) || !map.isReplica(targets, digest)) continue;
+      if ((image.cachedAtMs === undefined && stored.has(digest)) || !map.keeps(targets, { digest, size })) continue;
       const isUnverified = image.cachedAtMs !== undefined && (await this.#awaitsVerification(image.repo, digest));
       if (isUnverified) missing.push({ digest, size, key: `${image.repo} ${digest}` });
       else if (!stored.has(digest)) missing.push({ digest, size, key: digest });
@@ -179,7 +184,7 @@ export class Reconciler {
         (version === map.version &&
           (await metadata.reader.manifestLink(repo, digest)) !== undefined &&
           (await metadata.reader.linksBlob(repo, blob.digest))) ||
-        (map.isEnforced && (await map.isWantedHere(blob.digest)));
+        (map.isEnforced && (await map.isWantedHere(blob)));
       if (!order.isBackfill) fetchBlob.promote(blob.digest);
       queue.add({
         key,
@@ -205,9 +210,8 @@ export class Reconciler {
     }
     // A lost blob has its own repair job.
     if (blobs.lost.has(digest) || !canKeepData(metadata)) return false;
-    if (directory.reachable().length === 0 && upstreamOf(policy.current().upstreams, blob.repo) === undefined) {
-      return false;
-    }
+    const hasSource = directory.reachable().length > 0 || this.#deps.bucketNeighbours.isShared;
+    if (!hasSource && upstreamOf(policy.current().upstreams, blob.repo) === undefined) return false;
     const size = budget.deferredBytes(digest) ?? (await this.#sizeToAdmit(blob, signal));
     return await budget.admit({ digest, size }, async () => {
       await fetchBlob.prefetch(digest, signal, "background", { ...blob, size });

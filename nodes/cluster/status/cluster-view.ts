@@ -3,6 +3,7 @@
  * that does not answer within `CALL_TIMEOUT_MS` is shown without a report.
  */
 
+import { bind } from "../../../shared/bind.ts";
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { ClusterMember, MemberLabels, MemberStatus } from "../../../shared/cluster/member.ts";
 import { CA_KEY_FEATURE, READ_ONLY_FEATURE } from "../../../shared/cluster/member.ts";
@@ -19,6 +20,7 @@ import type { Ports } from "../../ports/ports.ts";
 import type { LinkState } from "../../protocol/reachability/reachability-io.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { type SmallBlobsDeps, spreadSmallBlobs } from "../bucket/small-blobs.ts";
 import type { Events } from "../events/events.ts";
 import type { LateEvents } from "../events/late-events.ts";
 import { writeRefusal } from "../health/health-checks.ts";
@@ -59,6 +61,7 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> &
   readonly directory: PeerDirectory;
   readonly paths: Pick<Paths, "reachable" | "brokenLinks">;
   readonly membership: Pick<Membership, "members" | "membersByAddress">;
+  readonly bucketNeighbours: SmallBlobsDeps["bucketNeighbours"];
   readonly replicate: Replicate;
   readonly pools: Pick<PeerPools, "throughputFrom">;
   readonly newNode: Pick<NewNode, "isWaiting" | "standaloneSinceMs" | "refusalReason">;
@@ -215,7 +218,8 @@ export class ClusterView {
       const stored = await blobs.confirm(digests);
       return lease === "blobs" ? await blobs.pins.lease(stored, WAIT_LEASE_MS) : stored;
     };
-    const deps = { reader: metadata.reader, blobs: { confirm }, timers };
+    const awaitingNeighbour = lease === "blobs" ? bind(spreadSmallBlobs, this.#deps) : undefined;
+    const deps = { reader: metadata.reader, blobs: { confirm }, awaitingNeighbour, timers };
     const state = await this.#describeQueue.run(repo, async () => await describeImage(deps, repo, reference));
     if (!state.isKnown || state.digest === undefined) return state;
     if (lease !== undefined) pulls.recordWait(repo, state.digest);

@@ -8,7 +8,7 @@ import type { ImageState } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { describeUnserved, type Part } from "../../storage/images/direct-parts.ts";
-import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
+import { type ManifestName, RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import { findWrongSize } from "../../storage/images/wrong-size.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 
@@ -20,6 +20,10 @@ const MANIFESTS_READ_MAX = 1 + MANIFEST_DESCRIPTORS_MAX;
 type Deps = {
   readonly reader: MetadataReader;
   readonly blobs: Pick<Blobs, "confirm">;
+  /** Returns those of the stored blobs that count only once a neighbour has them too. */
+  readonly awaitingNeighbour?:
+    | ((image: ManifestName, stored: readonly Part[]) => Promise<readonly Digest[]>)
+    | undefined;
   readonly timers: Timers;
 };
 
@@ -39,14 +43,17 @@ async function describeDigest(deps: Deps, repo: RepositoryName, digest: Digest):
   const blobs = all.filter(({ kind }) => kind === "blob").map((blob) => blob.digest);
   const unverified = isCached ? await deps.reader.unverifiedAmong(repo, blobs) : new Set<Digest>();
   const stored = await deps.blobs.confirm(blobs.filter((blob) => !unverified.has(blob)));
+  const storedParts = all.filter((part) => part.state === "linked" && stored.has(part.digest));
+  const awaiting = new Set(await deps.awaitingNeighbour?.({ repo, digest }, storedParts));
   const isHeld = (part: Part): boolean =>
-    part.state === "linked" && (part.kind === "manifest" || stored.has(part.digest));
+    part.state === "linked" && (part.kind === "manifest" || (stored.has(part.digest) && !awaiting.has(part.digest)));
   const held = all.filter(isHeld);
   const missing = all.filter((part) => !isHeld(part)).map(({ digest: part, size }) => ({ digest: part, size }));
   return {
     digest,
     isKnown: true,
     ...(defect === undefined ? {} : { defect }),
+    ...(awaiting.size === 0 ? {} : { blocked: "its small blobs have not reached a second node of the bucket yet" }),
     blobsTotal: all.length,
     blobsHeld: held.length,
     bytesTotal: totalSize(all),

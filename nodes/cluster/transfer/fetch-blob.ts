@@ -8,10 +8,13 @@ import { isHub, type UpstreamRepository } from "../../../shared/policy/sections/
 import type { Ports } from "../../ports/ports.ts";
 import type { StagingArea } from "../../ports/staging.ts";
 import type { Ring } from "../../protocol/placement.ts";
+import type { ReadPlan } from "../../storage/blobs/blob-reader.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { PartialBlobs } from "../../storage/blobs/partial-blobs.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { NeighbourBlobs } from "../bucket/neighbour-blobs.ts";
+import { isInBucket } from "../bucket/small-blobs.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { type SilentMember, UnansweredError } from "../membership/unanswered.ts";
 import type { Paths } from "../paths/paths.ts";
@@ -39,11 +42,15 @@ export type FetchBlobDeps = UpstreamRoutesDeps &
   RecordVerificationDeps &
   Pick<Ports, "clock" | "timers" | "telemetry"> & {
     readonly metadata: Pick<Metadata, "self" | "reader" | "writeGate">;
-    readonly blobs: Pick<Blobs, "open" | "stage" | "newStaging" | "resumeStaging" | "commit" | "handleDiskError">;
+    readonly blobs: Pick<
+      Blobs,
+      "open" | "stage" | "newStaging" | "resumeStaging" | "commit" | "handleDiskError" | "lost"
+    >;
     readonly directory: Pick<PeerDirectory, "reachable" | "peer" | "peers" | "onChanged">;
     readonly paths: Paths;
     readonly residency: Pick<Residency, "isBarred" | "expectNotBarred" | "isKnownToBeBarred">;
     readonly holderCache: Pick<HolderCache, "find">;
+    readonly neighbourBlobs: NeighbourBlobs;
     readonly pools: PeerPools;
     readonly ring: () => Ring;
     readonly followers?: GatewayOverrides;
@@ -74,12 +81,13 @@ type FetchRequest = {
   /** The bytes will be served for `repo`, so its upstream must verify them even if no manifest here names them. */
   readonly needsGrant?: boolean;
   readonly isBackfill?: boolean;
+  readonly plan?: ReadPlan | undefined;
 };
 
 /**
  * Fetches blobs from other nodes and upstreams, with one transfer for each digest, however many readers wait for it. A
  * blob that an upstream has not yet been verified to have gets a separate transfer from that upstream, whether or not
- * it is stored here.
+ * it is stored here. A blob that a neighbour has in this node's bucket needs no transfer: it is read or copied there.
  */
 export class FetchBlob {
   readonly #deps: FetchBlobDeps;
@@ -124,18 +132,23 @@ export class FetchBlob {
    * `UNAVAILABLE`, with the likely holders, when no node that can be reached holds the bytes, and either `repo` has it
    * or a neighbour has not answered.
    */
-  async open(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<FetchedBlob> {
-    const blob = await this.openUncounted(repo, digest, signal);
+  async open(repo: RepositoryName, digest: Digest, signal: AbortSignal, plan?: ReadPlan): Promise<FetchedBlob> {
+    const blob = await this.openUncounted(repo, digest, signal, plan);
     this.#deps.telemetry.count("meridian_blob_source_total", { source: blob.source });
     return blob;
   }
 
   /** Like `open`, for a request that `meridian_blob_source_total` has counted already. */
-  async openUncounted(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<FetchedBlob> {
+  async openUncounted(
+    repo: RepositoryName,
+    digest: Digest,
+    signal: AbortSignal,
+    plan?: ReadPlan,
+  ): Promise<FetchedBlob> {
     // Checked first, and by repository: a transfer for one repository must not give the blob to another.
     const isLinked = await this.#deps.metadata.reader.linksBlob(repo, digest);
     if (!isLinked && !(await this.#isLinkedAtPeer(repo, digest, signal))) throw blobUnknownError(digest);
-    return await this.#open({ repo, digest, priority: "client", needsGrant: isLinked, trigger: "read" }, signal);
+    return await this.#open({ repo, digest, priority: "client", needsGrant: isLinked, trigger: "read", plan }, signal);
   }
 
   /** Reads `span` from the blob's other holders, without this node's disk or bucket. Transfers the whole blob. */
@@ -246,9 +259,9 @@ export class FetchBlob {
     return this.#batches.has(digest) || this.#unfinished.values().some(({ wanted }) => wanted.digest === digest);
   }
 
-  /** Reports whether a transfer of the blob is running, or has left bytes to resume from. */
+  /** Reports whether a transfer of the blob is running, or has left bytes to resume from or in the disk cache. */
   hasPartOf(digest: Digest): boolean {
-    return this.partials.has(digest) || this.isTransferring(digest);
+    return this.partials.has(digest) || this.isTransferring(digest) || this.#deps.neighbourBlobs.hasPartOf(digest);
   }
 
   /** Ends the transfers of a purged or region-banned blob and their readers, and removes what has arrived. */
@@ -257,6 +270,7 @@ export class FetchBlob {
     const transfers = [...this.#unfinished].filter(({ wanted }) => wanted.digest === digest);
     for (const transfer of transfers) await transfer.stop(reason);
     await this.partials.discard(digest);
+    await this.#deps.neighbourBlobs.discard(digest);
   }
 
   /** Ends the transfers of a blob that no client reads. What has arrived stays, to be resumed. */
@@ -271,7 +285,7 @@ export class FetchBlob {
   async stop(): Promise<void> {
     this.#stopping.abort(shutdownError());
     const transfers = [...this.#unfinished].map(async (transfer) => await transfer.stop());
-    await Promise.all([...transfers, this.#batches.stop()]);
+    await Promise.all([...transfers, this.#batches.stop(), this.#deps.neighbourBlobs.settled()]);
     await this.partials.stop();
   }
 
@@ -298,6 +312,8 @@ export class FetchBlob {
       await stored.close();
       return true;
     }
+    const mayBeInBucket = this.#deps.neighbourBlobs.isPossible && isInBucket(demand) && !this.isFetching(digest);
+    if (mayBeInBucket && (await this.#copyInBucket(digest, signal))) return true;
     this.#throwIfStopping();
     signal.throwIfAborted();
     if (this.#transfers.has(digest) || this.partials.has(digest)) return false;
@@ -357,6 +373,8 @@ export class FetchBlob {
       const isOutdated = wasVerifying && !this.#transfers.has(keyOf(digest, verification));
       return await (isOutdated ? this.#open(demand, signal) : this.#join(demand, verification, signal));
     }
+    const inBucket = this.#deps.neighbourBlobs.isPossible ? await this.#openInBucket(demand, signal) : undefined;
+    if (inBucket !== undefined) return localBlob(inBucket);
     const waitsForBatch = priority === "background" && !isRelay;
     // Loop, because a batch may start to fetch the blob during the store lookup.
     do {
@@ -365,6 +383,21 @@ export class FetchBlob {
       if (stored !== undefined) return localBlob(stored);
     } while (this.#batches.has(digest));
     return await this.#join(demand, undefined, signal);
+  }
+
+  /** Opens a neighbour's object, if this node needs one. For a copy, it makes this node's own and opens nothing. */
+  async #openInBucket({ digest, purpose, plan }: FetchRequest, signal: AbortSignal): ReturnType<Blobs["open"]> {
+    const { metadata, blobs, neighbourBlobs } = this.#deps;
+    if (this.isFetching(digest)) return undefined;
+    if (!blobs.lost.has(digest) && (await metadata.reader.blobSize(digest)) !== undefined) return undefined;
+    if (purpose !== "copy") return await neighbourBlobs.open(digest, plan);
+    await this.#copyInBucket(digest, signal);
+    return undefined;
+  }
+
+  /** The copy outlives `signal`, because other callers may have joined it. */
+  async #copyInBucket(digest: Digest, signal: AbortSignal): Promise<boolean> {
+    return await unlessAborted(this.#deps.neighbourBlobs.copy(digest, this.#stopping.signal), signal);
   }
 
   async #join(

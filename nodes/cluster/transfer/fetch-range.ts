@@ -10,13 +10,14 @@ import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { ReadPlan } from "../../storage/blobs/blob-reader.ts";
 import { OutOfSpaceError } from "../../storage/writer/disk-full.ts";
 import { lastHopRegion } from "../paths/detour.ts";
 import { IdleTimeout } from "../runtime/idle-timeout.ts";
 import { countWanBytes } from "../runtime/wan-bytes.ts";
 import { blobPaths } from "./blob-paths.ts";
 import type { FetchBlob, FetchBlobDeps } from "./fetch-blob.ts";
-import type { FetchedBlob, FetchedFrom } from "./fetched-blob.ts";
+import { type FetchedBlob, type FetchedFrom, localBlob } from "./fetched-blob.ts";
 import { findHolders, type HolderFound, type HolderQuery } from "./find-holders.ts";
 import { findReadableCopy } from "./find-readable-copy.ts";
 import { isLarge, RangeDemand } from "./range/range-demand.ts";
@@ -27,7 +28,16 @@ const LARGE_READS_MAX = 8;
 
 export type FetchRangeDeps = Pick<
   FetchBlobDeps,
-  "metadata" | "blobs" | "directory" | "paths" | "residency" | "clock" | "timers" | "telemetry" | "traffic"
+  | "metadata"
+  | "blobs"
+  | "directory"
+  | "paths"
+  | "residency"
+  | "clock"
+  | "timers"
+  | "telemetry"
+  | "traffic"
+  | "neighbourBlobs"
 > & {
   readonly fetchBlob: Pick<
     FetchBlob,
@@ -48,9 +58,15 @@ export class FetchRange {
   }
 
   /** Like `FetchBlob.open`, for a caller that will read ranges. */
-  async open(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<FetchedBlob> {
-    const { metadata, fetchBlob, telemetry } = this.#deps;
+  async open(repo: RepositoryName, digest: Digest, signal: AbortSignal, plan?: ReadPlan): Promise<FetchedBlob> {
+    const { metadata, fetchBlob, neighbourBlobs, telemetry } = this.#deps;
     const access = await metadata.reader.accessTo(repo, digest);
+    const inBucket =
+      access === "granted" && neighbourBlobs.isPossible ? await neighbourBlobs.open(digest, plan) : undefined;
+    if (inBucket !== undefined) {
+      telemetry.count("meridian_blob_source_total", { source: "local" });
+      return localBlob(inBucket);
+    }
     const holder = access === "unverified" ? undefined : await this.#nearestHolder(repo, digest, signal);
     const isLinked = holder?.blob.isLinked === true || access === "granted";
     // A blob of one chunk arrives as fast as any part of it.

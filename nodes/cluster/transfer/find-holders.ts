@@ -62,6 +62,8 @@ export async function findHolders(query: HolderQuery, timers: Timers, signal: Ab
     const request = {
       repo,
       digests: [...asked],
+      // A blob that a search for many does not find gets a search of its own.
+      withSources: query.digests.length === 1,
       timeoutMs: onUnanswered === undefined ? timeoutMs : LATE_ANSWER_MS_MAX,
     };
     const answer = await queryBlobs(timers, member, request, signal);

@@ -5,6 +5,8 @@ import { DEFAULT_POLICY, type PolicyView } from "../../../shared/policy/policy.t
 import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { BucketNeighbours } from "../bucket/bucket-neighbours.ts";
+import { NeighbourBlobs } from "../bucket/neighbour-blobs.ts";
 import { currentRing } from "../membership/current-ring.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
@@ -27,7 +29,8 @@ import { CachedBlobs } from "./upstream/cached-blobs.ts";
 import { Downloads } from "./upstream/downloads.ts";
 import { Fetchers } from "./upstream/fetchers.ts";
 
-export type TransfersDeps = Pick<Ports, "disk" | "clock" | "timers" | "telemetry"> & {
+export type TransfersDeps = Pick<Ports, "disk" | "clock" | "timers" | "random" | "telemetry" | "diskCache"> & {
+  readonly bucketNeighbours: Pick<BucketNeighbours, "bucket" | "checked">;
   readonly metadata: Metadata;
   readonly blobs: Blobs;
   readonly directory: PeerDirectory;
@@ -44,6 +47,7 @@ export type Transfers = {
   /** The only component with a start/stop lifecycle. */
   readonly fetchBlob: FetchBlob;
   readonly fetchRange: FetchRange;
+  readonly neighbourBlobs: NeighbourBlobs;
   readonly serveBlobs: ServeBlobs;
   readonly serveBatch: Bound<typeof serveBatch>;
   readonly relayRead: Bound<typeof relayRead>;
@@ -72,12 +76,15 @@ export function createTransfers(deps: TransfersDeps): Transfers {
   const pools = new PeerPools({ ...deps, self: deps.metadata.self });
   const downloads = new Downloads({ ...deps, limiter });
   const traffic = new TrafficCounter(deps.clock);
-  const fetchBlob = new FetchBlob({ ...deps, ...upstream, pools, downloads, residency, followers, ring, traffic });
+  const neighbourBlobs = new NeighbourBlobs({ ...deps, ring });
+  const sources = { ...upstream, neighbourBlobs, pools, downloads };
+  const fetchBlob = new FetchBlob({ ...deps, ...sources, residency, followers, ring, traffic });
   const pacer = new Pacer({ ...deps, limiter });
-  const serveBlobs = new ServeBlobs({ ...deps, fetchBlob, residency, pacer });
+  const serveBlobs = new ServeBlobs({ ...deps, fetchBlob, neighbourBlobs, residency, pacer });
   return {
     fetchBlob,
-    fetchRange: new FetchRange({ ...deps, fetchBlob, residency, traffic }),
+    fetchRange: new FetchRange({ ...deps, fetchBlob, neighbourBlobs, residency, traffic }),
+    neighbourBlobs,
     serveBlobs,
     serveBatch: bind(serveBatch, { ...deps, fetchBlob, residency, pacer }),
     relayRead: bind(relayRead, { ...deps, self: deps.metadata.self, residency, pools, pacer, traffic }),

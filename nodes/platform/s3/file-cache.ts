@@ -52,6 +52,11 @@ export class FileCache implements DiskCache {
 
   readonly bytes = (): number => this.#copies.values().reduce((sum, copy) => sum + copy.writtenBytes, 0);
 
+  readonly digests = (): readonly Digest[] => [...this.#copies.values(), ...this.#evicted].map(({ digest }) => digest);
+
+  readonly has = (digest: Digest): boolean =>
+    this.#copies.has(digest) || this.#evicted.values().some((copy) => copy.digest === digest);
+
   readonly open = async (digest: Digest): Promise<StoredBlob | undefined> => {
     const copy = this.#copies.get(digest);
     if (copy?.isComplete !== true) return undefined;

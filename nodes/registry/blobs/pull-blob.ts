@@ -147,7 +147,7 @@ export class PullBlob {
       const shared = await this.#openLocal(digest, plan);
       if (shared !== undefined) return shared;
     }
-    return await (isPartial ? this.#deps.fetchRange : this.#deps.fetchBlob).open(repo, digest, signal);
+    return await (isPartial ? this.#deps.fetchRange : this.#deps.fetchBlob).open(repo, digest, signal, plan);
   }
 
   /** Whether the blob is stored locally and the caller may pull it from another repository. */

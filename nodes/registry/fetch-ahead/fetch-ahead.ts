@@ -13,6 +13,7 @@ import { messageOf } from "../../../shared/oci/errors.ts";
 import { type ImageManifest, readManifest } from "../../../shared/oci/manifest.ts";
 import { isImageConfigMediaType, isImageMediaType } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { isInBucket } from "../../cluster/bucket/small-blobs.ts";
 import { EVICTION_FREE_BYTES_MIN } from "../../cluster/gc/evictor.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { FetchedBlob } from "../../cluster/transfer/fetched-blob.ts";
@@ -36,7 +37,7 @@ const CONFIG_BYTES_MAX = 256 * 1024;
 const REPOSITORIES_MAX = 16;
 
 type FetchAheadDeps = Pick<Ports, "disk" | "clock" | "telemetry"> &
-  Pick<Transfers, "fetchBlob" | "holderCache" | "residency"> & {
+  Pick<Transfers, "fetchBlob" | "neighbourBlobs" | "holderCache" | "residency"> & {
     readonly metadata: Pick<Metadata, "reader" | "rowSource">;
     readonly gate: Pick<Gate, "check">;
     readonly workers: Pick<Workers, "signal" | "begin" | "isStarted">;
@@ -132,10 +133,11 @@ export class FetchAhead {
 
   /** Prefetches a blob, unless the policy would currently deny it to an ordinary client of the repository. */
   async #fetch(repo: RepositoryName, { digest, size }: SizedBlob, kind: "config" | "layer"): Promise<void> {
-    const { metadata, residency, gate, disk, fetchBlob, telemetry } = this.#deps;
+    const { metadata, residency, gate, disk, fetchBlob, neighbourBlobs, telemetry } = this.#deps;
     if (!residency.allows(repo) || (await metadata.reader.blobSize(digest)) !== undefined) return;
     if ((await gate.check("blob", repo, digest)) !== undefined) return;
     if (!(await metadata.reader.linksBlob(repo, digest))) return;
+    if (neighbourBlobs.isPossible && isInBucket({ size }) && (await neighbourBlobs.has(digest))) return;
     if (disk.reserve.freeBytes() - this.#inFlightBytes - size < EVICTION_FREE_BYTES_MIN) return;
 
     if (!fetchBlob.hasPartOf(digest)) telemetry.count("meridian_blob_fetches_ahead_total", { kind });

@@ -91,31 +91,55 @@ export class BlobIntegrity {
 
   /** Gives an orphaned blob its row if its bytes match the digest, and quarantines it if they do not. */
   async adopt(digest: Digest): Promise<void> {
-    const { store, metadata, lost, orphaned, verified, telemetry } = this.#state;
-    await this.#state.withLock(digest, async () => {
-      if (!orphaned.has(digest) || metadata.fenceReason() !== undefined) return;
-      if (this.#removal.isPending(digest)) return await this.#removal.finish(digest);
-      const blob = await this.openStored(digest);
-      if (blob === "unreadable") return;
-      const isKnownCorrupt = lost.has(digest) && this.#unquarantined.get(digest) === blob?.stamp;
-      const check = blob === undefined || isKnownCorrupt ? "gone" : await verified.check(digest, blob);
-      await blob?.close();
-      if (check === "unreadable") return;
-      await this.#state.withDiskErrors(async () => {
-        if (blob !== undefined && check === "corrupt") await this.#quarantine(digest, blob.stamp);
-        const size = check === "valid" ? await store.stat(digest) : undefined;
-        if (size === undefined) return;
-        await this.#state.write((transaction) => {
-          transaction.storeBlob(digest, size);
-          transaction.forgetLostBlob(digest);
-        });
-      });
-      orphaned.delete(digest);
-      if (check === "valid") await this.markRecovered(digest);
-      if (check === "corrupt") {
-        telemetry.log("warn", "an unlisted blob on disk does not match its digest", { digest, found: check });
+    await this.#state.withLock(digest, async () => await this.#adopt(digest));
+  }
+
+  /** Creates an orphaned blob by `copy`, unless there is one already, and adopts it. Returns its size if it is valid. */
+  async adoptCopy(digest: Digest, copy: () => Promise<void>): Promise<number | undefined> {
+    const { store, metadata, orphaned, lost } = this.#state;
+    return await this.#state.withLock(digest, async () => {
+      if (metadata.fenceReason() !== undefined || (await metadata.reader.blob(digest)) !== undefined) return;
+      if (this.#removal.isPending(digest)) await this.#removal.finish(digest);
+      try {
+        if ((await store.stat(digest)) === undefined) await copy();
+        orphaned.add(digest);
+        await this.#adopt(digest);
+      } catch (cause) {
+        // The object may exist, even if the copy seems to have failed. This queues another attempt to adopt it.
+        this.#state.addOrphaned(digest);
+        throw cause;
       }
+      const size = await metadata.reader.blobSize(digest);
+      // Unless the blob is lost here, nothing else would free the quarantined bytes.
+      if (size === undefined && !orphaned.has(digest) && !lost.has(digest)) await store.release(digest);
+      return size;
     });
+  }
+
+  async #adopt(digest: Digest): Promise<void> {
+    const { store, metadata, lost, orphaned, verified, telemetry } = this.#state;
+    if (!orphaned.has(digest) || metadata.fenceReason() !== undefined) return;
+    if (this.#removal.isPending(digest)) return await this.#removal.finish(digest);
+    const blob = await this.openStored(digest);
+    if (blob === "unreadable") return;
+    const isKnownCorrupt = lost.has(digest) && this.#unquarantined.get(digest) === blob?.stamp;
+    const check = blob === undefined || isKnownCorrupt ? "gone" : await verified.check(digest, blob);
+    await blob?.close();
+    if (check === "unreadable") return;
+    await this.#state.withDiskErrors(async () => {
+      if (blob !== undefined && check === "corrupt") await this.#quarantine(digest, blob.stamp);
+      const size = check === "valid" ? await store.stat(digest) : undefined;
+      if (size === undefined) return;
+      await this.#state.write((transaction) => {
+        transaction.storeBlob(digest, size);
+        transaction.forgetLostBlob(digest);
+      });
+    });
+    orphaned.delete(digest);
+    if (check === "valid") await this.markRecovered(digest);
+    if (check === "corrupt") {
+      telemetry.log("warn", "an unlisted blob on disk does not match its digest", { digest, found: check });
+    }
   }
 
   /** Stops trying to recover a lost blob that no repository links, and frees its quarantined bytes. */

@@ -254,6 +254,18 @@ export class Blobs {
     await this.#integrity.adopt(digest);
   }
 
+  /**
+   * Lets `copy` create the blob's object in the store, hashes that, and reports whether the blob is now stored. The
+   * bytes are unverified, so this never replaces an object.
+   */
+  async adoptCopy(digest: Digest, copy: () => Promise<void>): Promise<boolean> {
+    const size = await this.#integrity.adoptCopy(digest, copy);
+    if (size === undefined) return false;
+    this.committedBytes += size;
+    this.pins.touch(digest);
+    return true;
+  }
+
   /** Stops trying to recover a lost blob that no repository links. */
   async forgetLost(digest: Digest): Promise<void> {
     await this.#integrity.forgetLost(digest);

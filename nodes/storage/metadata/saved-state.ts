@@ -16,6 +16,8 @@ type States = {
   /** `version`: cache limit and placement at the last pass. `roomBytes`: headroom until the next pass is needed. */
   readonly eviction: { readonly version: string; readonly roomBytes: number };
   readonly audit: { readonly atMs: number; readonly stateHash: string; readonly sums: readonly string[] };
+  /** The nonces that were found in the bucket, while this node had `locationId`. */
+  readonly bucket: { readonly locationId: string; readonly nonces: readonly string[] };
   /** Uploaded blobs that no manifest references yet. */
   readonly unnamed: {
     readonly blobs: readonly (SizedBlob & { readonly repos: readonly RepositoryName[] })[];

@@ -121,9 +121,11 @@ function trackedStore(store: BlobStore, track: Track): BlobStore {
 /** `fill` is not tracked: it aborts when its client disconnects, and its reads of the store are tracked anyway. */
 function trackedCache(cache: DiskCache, track: Track): DiskCache {
   const readCall = callsOf("read-layer");
-  const { bytes, fill, distrust, remove } = cache;
+  const { bytes, digests, has, fill, distrust, remove } = cache;
   return {
     bytes,
+    digests,
+    has,
     fill,
     distrust,
     remove,

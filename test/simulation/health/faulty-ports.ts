@@ -165,6 +165,8 @@ function isIterable(items: unknown): items is AsyncIterable<unknown> {
 /** A disk cache that keeps nothing. */
 const NO_ROOM: DiskCache = {
   bytes: () => 0,
+  digests: () => [],
+  has: () => false,
   open: async () => undefined,
   fill: async (_, source) => await source.bypass({ start: 0, end: source.size }),
   distrust: () => undefined,

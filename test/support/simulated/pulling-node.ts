@@ -324,6 +324,8 @@ export class PullingNode {
     const runtime = { clock, timers, telemetry };
     const { fetchBlob: fetch, fetchRange } = createTransfers({
       ...alone,
+      random,
+      bucketNeighbours: { bucket: undefined, checked: async () => [] },
       paths: new Paths({ ...alone, ...runtime, directory, workers: new Workers(runtime) }),
       upstreamAccess: new UpstreamAccess({ ...alone, directory, metadata, clock, timers, telemetry, isRescue: false }),
       disk,

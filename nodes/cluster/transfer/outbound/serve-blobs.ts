@@ -1,6 +1,7 @@
 /** Serves peers' lookups and reads of blobs and manifests. */
 
 import type { Region } from "../../../../shared/cluster/identity.ts";
+import { forEachConcurrently } from "../../../../shared/collections/for-each-concurrently.ts";
 import { DIGESTS_PER_CALL_MAX, MANIFEST_PIECE_BYTES } from "../../../../shared/limits.ts";
 import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
@@ -13,6 +14,7 @@ import type { Blobs } from "../../../storage/blobs/blobs.ts";
 import { CorruptBlobError } from "../../../storage/blobs/watch-reads.ts";
 import { storedSizes } from "../../../storage/images/stored-sizes.ts";
 import type { Metadata } from "../../../storage/metadata/metadata.ts";
+import type { NeighbourBlobs } from "../../bucket/neighbour-blobs.ts";
 import type { FetchBlob } from "../fetch-blob.ts";
 import type { FetchedBlob } from "../fetched-blob.ts";
 import type { Residency } from "../residency.ts";
@@ -24,11 +26,13 @@ import type { Pacer } from "./pacer.ts";
  * acknowledgement, so a full chunk would arrive five round trips later. Source: RFC 6928, and RFC 5681, 4.1.
  */
 export const BLOB_FIRST_BYTES = 8 * 1024;
+const SOURCE_LOOKUP_CONCURRENCY = 16;
 
 export type ServeBlobsDeps = {
   readonly metadata: Pick<Metadata, "self" | "reader" | "rowSource">;
   readonly blobs: Pick<Blobs, "open" | "readableSize" | "lost">;
   readonly fetchBlob: Pick<FetchBlob, "relay">;
+  readonly neighbourBlobs: Pick<NeighbourBlobs, "isPossible" | "sizeAtAbsentOwner" | "open">;
   readonly residency: Residency;
   readonly policy: Pick<PolicyView, "current">;
   readonly pacer: Pacer;
@@ -69,6 +73,24 @@ export class ServeBlobs {
         (await reader.accessTo(repo, digest)) === "granted" || (await reader.manifestLink(repo, digest)) !== undefined;
       found.push({ digest, size, isLinked });
     }
+    return found;
+  }
+
+  /** Like `have`, for the blobs that this node can only read, below the prefix of a neighbour that is absent. */
+  async sources(
+    region: Region,
+    repo: RepositoryName | undefined,
+    digests: ReadonlySet<Digest>,
+  ): Promise<readonly BlobFound[]> {
+    const { metadata, neighbourBlobs, residency } = this.#deps;
+    if (!neighbourBlobs.isPossible) return [];
+    const found: BlobFound[] = [];
+    await forEachConcurrently(digests, SOURCE_LOOKUP_CONCURRENCY, async (digest) => {
+      const size = await neighbourBlobs.sizeAtAbsentOwner(digest);
+      if (size === undefined || (repo !== undefined && (await residency.isBarred(digest, region, repo)))) return;
+      const isLinked = repo !== undefined && (await metadata.reader.accessTo(repo, digest)) === "granted";
+      found.push({ digest, size, isLinked });
+    });
     return found;
   }
 
@@ -128,7 +150,11 @@ export class ServeBlobs {
     // An older node does not verify ranges, so hash the file first. `open` without `firstSpan` does that.
     if (length !== undefined && !checksRanges) return await this.#deps.blobs.open(digest);
     const firstSpan = (size: number): ByteSpan => ({ start: offset, end: Math.min(offset + (length ?? size), size) });
-    return await this.#deps.blobs.open(digest, { firstSpan, isHashedByReader: isPiece });
+    const { blobs, neighbourBlobs, metadata } = this.#deps;
+    const stored = await blobs.open(digest, { firstSpan, isHashedByReader: isPiece });
+    if (stored !== undefined || !neighbourBlobs.isPossible) return stored;
+    const isManifest = (await metadata.reader.contentRow(digest)) !== undefined;
+    return isManifest ? undefined : await neighbourBlobs.open(digest, { firstSpan });
   }
 
   /** A peer whose client waits for this node's download from an upstream may have no other route to it. */

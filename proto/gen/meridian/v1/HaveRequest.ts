@@ -5,6 +5,7 @@ export interface HaveRequest {
   'repository'?: (string);
   'digests'?: (string)[];
   'pinMs'?: (number | string);
+  'withSources'?: (boolean);
   '_repository'?: "repository";
   '_pinMs'?: "pinMs";
 }
@@ -13,6 +14,7 @@ export interface HaveRequest__Output {
   'repository'?: (string);
   'digests': (string)[];
   'pinMs'?: (number);
+  'withSources': (boolean);
   '_repository'?: "repository";
   '_pinMs'?: "pinMs";
 }

@@ -1,0 +1,230 @@
+/**
+ * Reads blobs below the prefixes of the neighbours that share this node's bucket, whether those nodes are up or not.
+ *
+ * Such an object is a source of bytes, and never a copy: its owner may remove it at any time, and no pin holds it. So a
+ * read stores nothing but a file in the disk cache. A failure is left to the owner, which alone may quarantine the
+ * object, and the caller goes on to the peers. Callers check permissions and data residency.
+ */
+import { LRUCache } from "lru-cache";
+import PQueue from "p-queue";
+import type { NodeId, NodeIdentity } from "../../../shared/cluster/identity.ts";
+import { singleFlight } from "../../../shared/collections/single-flight.ts";
+import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
+import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { StoredBlob } from "../../ports/blob-store.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { SharedBucket } from "../../ports/shared-bucket.ts";
+import type { Ring } from "../../protocol/placement.ts";
+import { type ReadPlan, wholeSpan } from "../../storage/blobs/blob-reader.ts";
+import type { Blobs } from "../../storage/blobs/blobs.ts";
+import { newCacheName } from "../../storage/blobs/staging-names.ts";
+import { verifyReads } from "../../storage/blobs/watch-reads.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { PeerDirectory } from "../membership/peer-directory.ts";
+import { waitAtMost } from "../runtime/deadline.ts";
+import { commitCopy } from "../transfer/verified-copy.ts";
+import type { BucketNeighbour, BucketNeighbours } from "./bucket-neighbours.ts";
+
+/** A bucket that is slower than this may be down, and a peer may have another. */
+const LOOKUP_TIMEOUT_MS = 3_000;
+const COPY_CONCURRENCY = 16;
+/** A corrupt object is not read again for this long, in which its owner may replace it. */
+const CORRUPT_TTL_MS = 10 * 60_000;
+const CORRUPT_OBJECTS_MAX = 1_000;
+
+export type NeighbourBlobsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "diskCache"> & {
+  readonly metadata: Pick<Metadata, "self" | "fenceReason">;
+  readonly blobs: Pick<Blobs, "adoptCopy" | "stage" | "commit" | "handleDiskError">;
+  readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly bucketNeighbours: Pick<BucketNeighbours, "bucket" | "checked">;
+  readonly ring: () => Ring;
+};
+
+/** A blob below a neighbour's prefix. */
+type NeighbourObject = BucketNeighbour & {
+  readonly bucket: SharedBucket;
+  readonly digest: Digest;
+  readonly size: number;
+};
+
+export class NeighbourBlobs {
+  readonly #deps: NeighbourBlobsDeps;
+  readonly #lookups = new Map<Digest, Promise<readonly NeighbourObject[]>>();
+  readonly #copies = new Map<Digest, Promise<boolean>>();
+  readonly #copyQueue = new PQueue({ concurrency: COPY_CONCURRENCY });
+  /** When each object was found corrupt, in monotonic time. */
+  readonly #corruptAtMs = new LRUCache<string, number>({ max: CORRUPT_OBJECTS_MAX });
+
+  constructor(deps: NeighbourBlobsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Whether this node has a bucket at all. */
+  get isPossible(): boolean {
+    return this.#deps.bucketNeighbours.bucket !== undefined;
+  }
+
+  async has(digest: Digest): Promise<boolean> {
+    return (await this.#find(digest)).length > 0;
+  }
+
+  /** Returns the size of a blob below the prefix of a former or unreachable member, which cannot serve it itself. */
+  async sizeAtAbsentOwner(digest: Digest): Promise<number | undefined> {
+    const reachable = this.#deps.directory.reachable().filter(({ isStalled }) => !isStalled);
+    const isAbsent = ({ node, isMember }: BucketNeighbour): boolean =>
+      !isMember || !reachable.some(({ nodeInfo }) => nodeInfo.node === node);
+    const [object] = await this.#withinTimeout(this.#lookUp(digest, isAbsent));
+    return object?.size;
+  }
+
+  /** Opens a neighbour's blob. As with this node's own objects, a read of all its bytes is verified. */
+  async open(digest: Digest, plan?: ReadPlan): Promise<StoredBlob | undefined> {
+    const cached = plan?.isPull === true ? await this.#deps.diskCache?.open(digest) : undefined;
+    if (cached !== undefined) return cached;
+    for (const object of await this.#find(digest)) {
+      const blob = await this.#openPlanned(object, plan).catch(ignoreOutage);
+      if (blob !== undefined) return blob;
+    }
+    return undefined;
+  }
+
+  /** Makes a neighbour's blob this node's own, durable and verified. Returns false if no neighbour has it intact. */
+  async copy(digest: Digest, signal: AbortSignal): Promise<boolean> {
+    const copyAny = async (): Promise<boolean> => {
+      signal.throwIfAborted();
+      for (const object of await this.#find(digest)) {
+        if ((await this.#copyInServer(object)) || (await this.#copyThroughDisk(object, signal))) return true;
+      }
+      return false;
+    };
+    return await singleFlight(this.#copies, digest, async () => await this.#copyQueue.add(copyAny));
+  }
+
+  /** Whether a blob is being copied, or is in the disk cache. */
+  hasPartOf(digest: Digest): boolean {
+    return this.#copies.has(digest) || this.#deps.diskCache?.has(digest) === true;
+  }
+
+  /** Removes a purged blob from the disk cache. */
+  async discard(digest: Digest): Promise<void> {
+    await this.#deps.diskCache?.remove(digest);
+  }
+
+  /** Resolves when no copy is running. */
+  async settled(): Promise<void> {
+    await Promise.allSettled(this.#copies.values());
+  }
+
+  async #find(digest: Digest): Promise<readonly NeighbourObject[]> {
+    return await this.#withinTimeout(singleFlight(this.#lookups, digest, () => this.#lookUp(digest, () => true)));
+  }
+
+  async #withinTimeout(lookup: Promise<readonly NeighbourObject[]>): Promise<readonly NeighbourObject[]> {
+    return (await waitAtMost(this.#deps.timers, LOOKUP_TIMEOUT_MS, lookup.catch(ignoreOutage))) ?? [];
+  }
+
+  /** Returns the objects in the ring's order, because later nodes are the first to evict theirs. */
+  async #lookUp(digest: Digest, isAsked: (one: BucketNeighbour) => boolean): Promise<readonly NeighbourObject[]> {
+    const { bucketNeighbours, metadata, ring, clock } = this.#deps;
+    const { bucket } = bucketNeighbours;
+    if (bucket === undefined) return [];
+    const isCorrupt = ({ prefix }: BucketNeighbour): boolean =>
+      clock.monotonicMs() < (this.#corruptAtMs.get(prefix + digest) ?? -CORRUPT_TTL_MS) + CORRUPT_TTL_MS;
+    const neighbours = (await bucketNeighbours.checked()).filter((one) => isAsked(one) && !isCorrupt(one));
+    const lookups = neighbours.map(async (neighbour) => {
+      const size = await bucket.stat(neighbour.prefix, digest).catch(ignoreOutage);
+      // An empty object could not fail a check of its bytes, and the empty blob is never in a bucket.
+      return size === undefined || size === 0 ? [] : [{ ...neighbour, bucket, digest, size }];
+    });
+    const objects = (await Promise.all(lookups)).flat();
+    return objects.length < 2 ? objects : inRingOrder(objects, ring(), metadata.self, digest);
+  }
+
+  async #openPlanned(object: NeighbourObject, plan: ReadPlan | undefined): Promise<StoredBlob | undefined> {
+    const { diskCache, metadata, random } = this.#deps;
+    const { digest, size } = object;
+    const span = plan?.firstSpan(size);
+    const isWholePull = plan?.isPull === true && span?.start === 0 && span.end === size;
+    if (diskCache === undefined || !isWholePull || metadata.fenceReason() !== undefined) {
+      return await this.#openVerified(object, span, plan?.isPull);
+    }
+    const source = {
+      size,
+      name: newCacheName(metadata.self, random),
+      download: async () => await openIfUnchanged(object, wholeSpan(size)),
+      bypass: async (rest: ByteSpan) => await this.#openVerified(object, rest),
+      onHashed: async (isValid: boolean) => this.#noteCheck(object, isValid),
+    };
+    return await diskCache.fill(digest, source, plan.signal);
+  }
+
+  async #openVerified(object: NeighbourObject, span?: ByteSpan, mayRedirect = false): Promise<StoredBlob | undefined> {
+    const blob = await openIfUnchanged(object, span, mayRedirect);
+    return blob && verifyReads(blob, object.digest, async (isValid) => this.#noteCheck(object, isValid));
+  }
+
+  #noteCheck({ node, prefix, digest }: NeighbourObject, isValid: boolean): void {
+    if (isValid) return;
+    const { clock, telemetry } = this.#deps;
+    this.#corruptAtMs.set(prefix + digest, clock.monotonicMs());
+    telemetry.log("error", "a neighbour's blob in the bucket is corrupt", { digest, neighbour: node });
+  }
+
+  async #copyInServer({ bucket, prefix, digest, size }: NeighbourObject): Promise<boolean> {
+    const copy = async (): Promise<void> => await bucket.copyFrom(prefix, digest, size);
+    return (await this.#deps.blobs.adoptCopy(digest, copy).catch(ignoreOutage)) === true;
+  }
+
+  /** For a server that cannot copy, and for replacing an object of this node, which only verified bytes may do. */
+  async #copyThroughDisk(object: NeighbourObject, signal: AbortSignal): Promise<boolean> {
+    const { blobs } = this.#deps;
+    const { digest, size } = object;
+    const staging = await blobs.stage(size);
+    let blob: StoredBlob | undefined;
+    try {
+      blob = await openIfUnchanged(object, wholeSpan(size));
+      if (blob === undefined) return false;
+      for await (const chunk of blob.read(wholeSpan(size))) {
+        signal.throwIfAborted();
+        await staging.append(chunk);
+      }
+      const isValid = await commitCopy(this.#deps, { staging, digest, senders: [] });
+      this.#noteCheck(object, isValid);
+      return isValid;
+    } catch (cause) {
+      if (cause instanceof BlobStoreUnavailableError) return false;
+      throw blobs.handleDiskError(cause);
+    } finally {
+      await blob?.close();
+      await staging.discard();
+    }
+  }
+}
+
+async function openIfUnchanged(
+  { bucket, prefix, digest, size }: NeighbourObject,
+  span: ByteSpan | undefined,
+  mayRedirect = false,
+): Promise<StoredBlob | undefined> {
+  const blob = await bucket.open(prefix, digest, span && { span, mayRedirect });
+  if (blob?.size === size) return blob;
+  await blob?.close();
+  return undefined;
+}
+
+/** Nodes that are not on the ring, because they are dead or former members, come last. */
+function inRingOrder(
+  objects: readonly NeighbourObject[],
+  ring: Ring,
+  { region }: NodeIdentity,
+  digest: Digest,
+): readonly NeighbourObject[] {
+  const order = ring.nodesFor(region, digest);
+  const rankOf = (node: NodeId): number => (order.includes(node) ? order.indexOf(node) : order.length);
+  return objects.toSorted((left, right) => rankOf(left.node) - rankOf(right.node));
+}
+
+function ignoreOutage(cause: unknown): undefined {
+  if (!(cause instanceof BlobStoreUnavailableError)) throw cause;
+}
