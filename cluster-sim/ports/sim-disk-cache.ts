@@ -12,6 +12,10 @@ export class SimDiskCache implements DiskCache {
 
   readonly bytes = (): number => totalSize(this.#copies.values());
 
+  readonly digests = (): readonly Digest[] => [...this.#copies.keys(), ...this.#fills.values()];
+
+  readonly has = (digest: Digest): boolean => this.digests().includes(digest);
+
   readonly open = async (digest: Digest): Promise<StoredBlob | undefined> => {
     const file = this.#copies.get(digest);
     if (file === undefined) return undefined;
