@@ -6,6 +6,7 @@
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { PeerLink } from "../../ports/peers.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
@@ -57,7 +58,9 @@ export async function evictCopies(
       return true;
     }));
   const dropped: SurplusCopy[] = [];
-  for (const copy of safe) if (await drop(copy)) dropped.push(copy);
+  await forEachConcurrently(safe, blobs.concurrency, async (copy) => {
+    if (await drop(copy)) dropped.push(copy);
+  });
   return dropped;
 }
 

@@ -41,6 +41,8 @@ export type HandOverBlobsDeps = Pick<Ports, "clock" | "timers"> & {
 type LocalBlob = { readonly digest: Digest; readonly size: number; readonly isManifest?: true };
 
 export class HandOverBlobs {
+  /** The monotonic time at which a node last promised to keep something. */
+  lastPromiseAtMs = Number.NEGATIVE_INFINITY;
   readonly #deps: HandOverBlobsDeps;
   /** The blobs and manifests not yet examined. */
   readonly #batches: AsyncGenerator<readonly LocalBlob[], void>;
@@ -177,8 +179,10 @@ export class HandOverBlobs {
     this.#noteFailure(replica, failure);
     const promised = digestsOf(answer ?? []);
     for (const digest of promised) this.drop(digest);
-    if (promised.length > 0) this.#promiseDeadlines.delete(node);
-    else this.#promiseDeadlines.getOrInsert(node, this.#deps.clock.monotonicMs() + REPLICA_TIMEOUT_MS);
+    const nowMs = this.#deps.clock.monotonicMs();
+    if (promised.length === 0) return void this.#promiseDeadlines.getOrInsert(node, nowMs + REPLICA_TIMEOUT_MS);
+    this.#promiseDeadlines.delete(node);
+    this.lastPromiseAtMs = nowMs;
   }
 
   /** Returns the nodes that are not being skipped, sorted by name. If all are skipped, all are retried. */

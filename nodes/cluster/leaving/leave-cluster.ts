@@ -1,7 +1,7 @@
 /**
  * Removes this node from the cluster permanently. The node blocks writes, waits until its ops are durable in every
  * reachable region and every blob has another holder, announces the leave, and keeps answering probes briefly. A
- * restart neither leaves the cluster nor undoes a leave. If the hand-over times out, the node resumes normal service,
+ * restart neither leaves the cluster nor undoes a leave. If the hand-over stalls, the node resumes normal service,
  * and the next attempt reuses the progress.
  */
 
@@ -70,7 +70,7 @@ export class LeaveCluster {
   /**
    * Leaves the cluster. When it resolves, the node may be switched off. A further call while the node leaves, or after,
    * gets the same outcome.
-   * @throws {RegistryError} `UNAVAILABLE` when some data has no other copy after `timeoutMs`, or no peer is reachable;
+   * @throws {RegistryError} `UNAVAILABLE` when the hand-over makes no progress for `timeoutMs`, or no peer is reachable;
    * `UNSUPPORTED` (409) when a rule of the policy needs this node, or it was admitted again meanwhile.
    */
   async run(timeoutMs: number, signal: AbortSignal): Promise<void> {
@@ -97,7 +97,7 @@ export class LeaveCluster {
     try {
       await this.#finishWrites(timeoutMs, signal);
       // Later ops need no hand-over: other nodes write them, and so hold them.
-      await this.#handOver(metadata.versionVector(), deadlineMs, signal);
+      await this.#handOver(metadata.versionVector(), { deadlineMs, timeoutMs }, signal);
       await membership.announceLeave();
     } catch (cause) {
       writeGate.lift("leaving");
@@ -130,8 +130,12 @@ export class LeaveCluster {
     await withTimeout(timers, timeoutMs, finish, signal);
   }
 
-  /** @throws {RegistryError} `UNAVAILABLE` when some data has no other copy at `deadlineMs`. */
-  async #handOver(requiredOps: VersionVector, deadlineMs: number, signal: AbortSignal): Promise<void> {
+  /** Each blob that is handed over moves the deadline to `timeoutMs` later. @throws {RegistryError} `UNAVAILABLE` */
+  async #handOver(
+    requiredOps: VersionVector,
+    { deadlineMs, timeoutMs }: { readonly deadlineMs: number; readonly timeoutMs: number },
+    signal: AbortSignal,
+  ): Promise<void> {
     const { metadata, blobs, clock, timers } = this.#deps;
     const directory = { reachable: () => this.#remainingPeers() };
     const handOver = new HandOverBlobs({
@@ -147,7 +151,8 @@ export class LeaveCluster {
       for (let why = await this.#findBlocker(requiredOps, handOver, signal); why !== undefined; ) {
         // After an abort, the calls failed because of the signal, so `why` says nothing about the peers.
         signal.throwIfAborted();
-        if (clock.monotonicMs() >= deadlineMs) throw retryLaterError(why);
+        if (clock.monotonicMs() >= Math.max(deadlineMs, handOver.lastPromiseAtMs + timeoutMs))
+          throw retryLaterError(why);
         await timers.sleep(POLL_PERIOD_MS, signal);
         why = await this.#findBlocker(requiredOps, handOver, signal);
       }

@@ -21,14 +21,13 @@ import type { ResidentEvents } from "./resident-events.ts";
 
 /** Long-poll timeout of the `hold` RPC. It is short, so that the caller soon notices a failed node. */
 export const HOLD_LONG_POLL_MS = 1_000;
-const FETCH_CONCURRENCY = 16;
 
 export type HoldImageDeps = {
   readonly metadata: Pick<
     Metadata,
     "self" | "reader" | "versionVector" | "onCommitted" | "fenceReason" | "writeGate" | "transact"
   >;
-  readonly blobs: Pick<Blobs, "confirm" | "lost">;
+  readonly blobs: Pick<Blobs, "confirm" | "lost" | "concurrency">;
   readonly policy: Pick<PolicyView, "current">;
   readonly fetchBlob: Pick<FetchBlob, "prefetch">;
   readonly residentEvents: Pick<ResidentEvents, "requestCheck">;
@@ -97,7 +96,7 @@ export class HoldImage {
   }
 
   async #fetchMissing({ repo, blobs, isUrgent }: HoldRequest, signal: AbortSignal): Promise<void> {
-    await forEachConcurrently(blobs, FETCH_CONCURRENCY, async (digest) => {
+    await forEachConcurrently(blobs, this.#deps.blobs.concurrency, async (digest) => {
       const isStored = async (): Promise<boolean> =>
         (await unlessAborted(this.#deps.blobs.confirm([digest], "pull"), signal)).has(digest);
       const isUnverified = (await this.#deps.metadata.reader.accessTo(repo, digest)) === "unverified";

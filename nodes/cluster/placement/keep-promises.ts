@@ -5,6 +5,7 @@
  */
 
 import { supports } from "../../../shared/cluster/protocol-features.ts";
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { HANDOVER_QUEUE_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -17,16 +18,19 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { Alarm } from "../runtime/alarm.ts";
+import { detach, waitAtMost } from "../runtime/deadline.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import type { CopyQueue } from "./copy-queue.ts";
 
 /** Idle time after which verification results are dropped. Until then, the next attempt to leave reuses them. */
 const VERIFIED_TTL_MS = 60 * 60 * 1000;
+/** Half of the time for which a leaving node waits for the answer. */
+const CHECK_MS_MAX = 1_000;
 
 export type KeepPromisesDeps = Pick<Ports, "clock" | "timers"> & {
   readonly metadata: Pick<Metadata, "self" | "reader" | "fenceReason" | "writeGate">;
-  readonly blobs: Pick<Blobs, "scrub" | "stamp" | "lost">;
+  readonly blobs: Pick<Blobs, "scrub" | "size" | "stamp" | "lost" | "concurrency">;
   readonly fetchBlob: Pick<FetchBlob, "prefetch" | "discard">;
   readonly policy: Pick<PolicyView, "current" | "onChange">;
   readonly queue: CopyQueue;
@@ -48,28 +52,42 @@ export class KeepPromises {
 
   /**
    * Returns those of `digests` that are durable and valid here, and queues the others for fetching and hashing.
+   * With a slow store it may return only some of them; the caller asks again for the rest.
    * @throws {RegistryError} `UNAVAILABLE` unless this node stays: two that leave together must not rely on each other.
    * `DENIED` when an older caller offers a blob that may be banned in this region, so that it tries another node.
    */
   async promise(caller: NodeInfo, digests: readonly Digest[]): Promise<readonly BlobFound[]> {
-    const valid = new Map<Digest, BlobFound>();
-    for (const digest of digests) {
-      const size = await this.#sizeIfValid(digest);
-      if (size !== undefined) valid.set(digest, { digest, size, isLinked: false });
-    }
-    const refused = await this.#digestsToReject(
-      caller,
-      digests.filter((digest) => !valid.has(digest)),
-    );
+    const { valid, unverified } = await this.#check(digests);
+    const refused = await this.#digestsToReject(caller, unverified);
     if (!canKeepData(this.#deps.metadata) || this.#deps.workers.signal.aborted) {
       throw new RegistryError("UNAVAILABLE", undefined, { message: "this node cannot promise to keep blobs" });
     }
 
-    for (const digest of digests) if (!valid.has(digest) && !refused.has(digest)) this.#enqueue(digest);
+    for (const digest of unverified) if (!refused.has(digest)) this.#enqueue(digest);
     this.#expiryAlarm.setTo(this.#deps.clock.monotonicMs() + VERIFIED_TTL_MS);
-    if (refused.size === 0 || valid.size > 0) return [...valid.values()];
+    if (refused.size === 0 || valid.length > 0) return valid;
     const message = "the replication policy may bar these unreferenced blobs from this region";
     throw new RegistryError("DENIED", undefined, { message });
+  }
+
+  /** Leaves out the digests that it has not checked in time, so that a slow store cannot make the whole call fail. */
+  async #check(digests: readonly Digest[]): Promise<{ valid: readonly BlobFound[]; unverified: readonly Digest[] }> {
+    const { blobs, timers } = this.#deps;
+    const sizes = new Map<Digest, number | undefined>();
+    let isLate = false;
+    const checking = forEachConcurrently(digests, blobs.concurrency, async (digest) => {
+      if (!isLate) sizes.set(digest, await this.#sizeIfValid(digest));
+    });
+    await waitAtMost(timers, CHECK_MS_MAX, checking);
+    isLate = true;
+    detach(checking);
+
+    const [valid, unverified]: [BlobFound[], Digest[]] = [[], []];
+    for (const [digest, size] of sizes) {
+      if (size === undefined) unverified.push(digest);
+      else valid.push({ digest, size, isLinked: false });
+    }
+    return { valid, unverified };
   }
 
   async #digestsToReject({ region, protocol }: NodeInfo, digests: readonly Digest[]): Promise<ReadonlySet<Digest>> {
@@ -131,6 +149,7 @@ export class KeepPromises {
   /** Reports whether the blob is here and valid, and remembers it if so. */
   async #verify(digest: Digest, signal: AbortSignal): Promise<boolean> {
     const { blobs } = this.#deps;
+    if ((await blobs.size(digest)) === undefined) return false;
     const stamp = await blobs.stamp(digest);
     const check = await blobs.scrub(digest, async () => await Promise.resolve(signal.throwIfAborted()));
     if (check === "valid") this.#verified.set(digest, stamp);

@@ -11,6 +11,7 @@
  * Bytes without a row are *orphaned*. They are hashed and adopted: mostly a crash has left them, but after a loss of
  * the metadata they may be the last copies of all images.
  */
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import {
   BlobStoreUnavailableError,
   DiskFullError,
@@ -81,12 +82,12 @@ export class BlobIntegrity {
 
   /** Durably marks as lost those blobs that are still missing. */
   async markMissingAsLost(missing: readonly Digest[], signal?: AbortSignal): Promise<void> {
-    const { unreadable } = this.#state;
-    for (const digest of missing) {
+    const { unreadable, concurrency } = this.#state;
+    await forEachConcurrently(missing, concurrency, async (digest) => {
       signal?.throwIfAborted();
       await this.markLost(digest, { stamp: undefined }, { found: "nothing" });
       if (unreadable.get(digest) === NO_RETRY) unreadable.set(digest, Number.NEGATIVE_INFINITY);
-    }
+    });
   }
 
   /** Gives an orphaned blob its row if its bytes match the digest, and quarantines it if they do not. */

@@ -38,11 +38,14 @@ export class BlobState {
   readonly unreadable = new Map<Digest, number>();
   /** Blobs that may be in the store without a metadata row. */
   readonly orphaned = new Set<Digest>();
+  /** How many calls a loop over blobs makes to the store at once. A bucket takes tens of milliseconds for each. */
+  readonly concurrency: number;
   onProblem: (digest: Digest) => void = () => undefined;
   readonly #locks = new Map<Digest, Mutex>();
 
   constructor(store: BlobStore, { metadata, clock, timers, telemetry, diskCache }: BlobStateDeps) {
     this.store = store;
+    this.concurrency = store.isRemote ? 64 : 16;
     this.diskCache = diskCache;
     this.metadata = metadata;
     this.telemetry = telemetry;

@@ -55,7 +55,6 @@ export type BlobsDeps = Pick<Ports, "disk" | "clock" | "random" | "telemetry"> &
 
 /** Backoff before an unreadable blob is retried for a peer: each retry may hash the whole blob while the peer waits. */
 const UNREADABLE_RETRY_MS = 10_000;
-const CONFIRM_CONCURRENCY = 16;
 
 export type CommitOptions = {
   /** The repository that gets the blob, if any. */
@@ -145,6 +144,11 @@ export class Blobs {
     });
   }
 
+  /** How many blobs to check or remove at once. */
+  get concurrency(): number {
+    return this.#state.concurrency;
+  }
+
   /** Size of the disk cache. It counts as free, because the cache is trimmed whenever `space` measures the disk. */
   get reclaimableBytes(): number {
     return this.#deps.diskCache?.bytes() ?? 0;
@@ -213,7 +217,7 @@ export class Blobs {
    */
   async confirm(digests: readonly Digest[], depth: ConfirmDepth = "size"): Promise<ReadonlySet<Digest>> {
     const confirmed = new Set<Digest>();
-    const confirming = forEachConcurrently(digests, Math.min(digests.length, CONFIRM_CONCURRENCY), async (digest) => {
+    const confirming = forEachConcurrently(digests, Math.min(digests.length, this.concurrency), async (digest) => {
       if (this.#state.isSuspect(digest) && (await this.readableSize(digest)) === undefined) return;
       if (await this.#reader.confirm(digest, depth)) confirmed.add(digest);
     });

@@ -36,7 +36,7 @@ const COLUMNS: readonly Column[] = [
   { title: "VERSION" },
 ];
 
-/** A leaving node spends up to a minute handing off its data, and older releases send no progress meanwhile. */
+/** Older releases spend up to a minute handing off their data, and send no progress meanwhile. */
 const LEAVE_TIMEOUT_MS = 90_000;
 
 export function define(program: CliCommand, session: Session): void {
