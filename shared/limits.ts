@@ -357,6 +357,10 @@ export const VERIFY_TIMEOUT_MS_MAX = 5 * 60 * 1000;
 /** How long nodes pin an image after `meridian wait`, for the deployment that follows. */
 export const WAIT_LEASE_MS = 15 * 60 * 1000;
 
+/** The smallest parts of an upload to a bucket: of a complete blob, and of one that still arrives (the least that S3 allows). */
+export const S3_PART_BYTES_MIN = 16 * MIB;
+export const S3_STREAMED_PART_BYTES_MIN = 5 * MIB;
+
 /** Digests that one request between nodes may name. */
 export const DIGESTS_PER_CALL_MAX = 1_000;
 export const HOLDERS_LISTED_MAX = 16;

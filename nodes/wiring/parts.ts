@@ -297,7 +297,7 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
   // Workers close in reverse order, so the pull records get the time and disk space of a shutdown first.
   const trafficStore = new TrafficStore({ ...core, traffic: transfers.traffic });
   const pulls = await PullRecorder.open({ ...runtime, ...storage, ...members, demand, rollbackCheck });
-  const selfTests = createSelfTests({ ...core, ports, accounts, watchClock });
+  const selfTests = createSelfTests({ ...core, ports, outcomes, accounts, watchClock });
   const watchOutcomes = new WatchOutcomes({ ...core, outcomes, selfTests, watchClock });
   const healthSources = { watchDisk, watchOutcomes, replicate, startCatchUp, drain, certificateProblem };
   const peerHealth = { peerCertificateProblem, dialability: new WatchDialability({ ...core, ownInfo }) };

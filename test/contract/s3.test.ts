@@ -1,11 +1,13 @@
 import { randomUUID } from "node:crypto";
-import { beforeAll, describe, expect, test } from "vitest";
+import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { SimDisk } from "../../cluster-sim/ports/sim-disk.ts";
 import { relativeBlobPath } from "../../nodes/platform/blobs/blob-directories.ts";
+import { Bucket } from "../../nodes/platform/s3/bucket.ts";
 import { MigratingBlobStore } from "../../nodes/platform/s3/migrating-blob-store.ts";
-import { partsOf } from "../../nodes/platform/s3/object-writer.ts";
+import { ObjectWriter, partsOf } from "../../nodes/platform/s3/object-writer.ts";
 import { S3BlobStore, type S3BlobStoreOptions } from "../../nodes/platform/s3/s3-blob-store.ts";
 import type { StoredBlob } from "../../nodes/ports/blob-store.ts";
+import { inMemory } from "../../nodes/storage/blobs/blob-cache.ts";
 import { BlobStoreUnavailableError } from "../../shared/disk-errors.ts";
 import { type Digest, digestOf } from "../../shared/oci/digest.ts";
 import { SILENT } from "../support/fixtures/metadata-fixture.ts";
@@ -23,6 +25,7 @@ const TWO_PARTS = noise(17 * MIB, "parts");
 const STREAMED = digestOf(TWO_PARTS);
 const DENIED = { status: 403, code: "AccessDenied" };
 const NO_UPLOAD = { status: 404, code: "NoSuchUpload" };
+const IDLE = { usualMs: 4_000, slowMs: 600_000 };
 const LATE_ERROR = { status: 200, code: "InternalError" };
 
 async function bytesOf(blob: StoredBlob | undefined, start: number, end: number): Promise<Buffer> {
@@ -202,6 +205,7 @@ describe("S3", needs("seaweedfs"), () => {
     ["400 RequestTimeout", SMALL, { put: [{ status: 400, code: "RequestTimeout" }] }],
     ["an error in the 200 of its completion", TWO_PARTS, { complete: [LATE_ERROR] }],
     ["a lost answer to its completion", TWO_PARTS, { complete: ["lose-answer", NO_UPLOAD] }],
+    ["a refusal to complete it twice", TWO_PARTS, { complete: ["lose-answer", { status: 400, code: "InvalidPart" }] }],
     ["a broken download", SMALL, { get: ["break-answer"] }],
   ])("returns the blob that was put despite %s", async (_, bytes, faults) => {
     const made = await openFaulty(faults);
@@ -209,6 +213,35 @@ describe("S3", needs("seaweedfs"), () => {
     const digest = await putBlob(made, bytes);
 
     expect([digestOf(await contentOf(made.store, digest)), made.unmet()]).toEqual([digest, []]);
+  });
+
+  test.each<[string, Uint8Array, string, S3Fault, number]>([
+    ["repeats a stalled PUT", SMALL, "put", "hang", 2],
+    ["repeats a stalled start of an upload", TWO_PARTS, "create", "hang", 2],
+    ["repeats a stalled part, and no other", TWO_PARTS, "part", "hang", 3],
+    ["repeats a stalled copy of a small object", SMALL, "copy", "hang", 2],
+    ["waits for a slow completion", TWO_PARTS, "complete", { delayMs: 2 * IDLE.usualMs }, 1],
+    ["waits for a slow copy of a large object", TWO_PARTS, "copy", { delayMs: 2 * IDLE.usualMs }, 1],
+  ])("a writer %s", async (...[, bytes, struck, fault, expectedCalls]) => {
+    let calls = 0;
+    const endpoint = await startFaultyS3(server.config.endpoint, ({ name }) => {
+      if (name !== struck) return undefined;
+      calls += 1;
+      return calls === 1 ? fault : undefined;
+    });
+    const bucket = new Bucket({ ...server.config, endpoint }, SILENT, IDLE);
+    onTestFinished(() => bucket.close());
+    const writer = new ObjectWriter(bucket);
+    const [source, target] = [
+      { Bucket: bucket.name, Key: randomUUID() },
+      { Bucket: bucket.name, Key: randomUUID() },
+    ];
+
+    await writer.put(source, inMemory(bytes), digestOf(bytes));
+    await writer.copy(source, target, bytes.length);
+
+    const copied = await (await server.client.getObject(target)).Body?.transformToByteArray();
+    expect([digestOf(copied ?? Buffer.of()), calls]).toEqual([digestOf(bytes), expectedCalls]);
   });
 
   test("does not take an older object for the result of an upload that the server dropped", async () => {

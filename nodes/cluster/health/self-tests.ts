@@ -2,30 +2,26 @@
 
 import { signJwt, TOKEN_LIFETIME_MS_MIN, type TokenContext, verifyJwt } from "../../../shared/auth/cluster-jwt.ts";
 import type { CheckedOperation } from "../../../shared/cluster/checked-operations.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { testReads } from "../../storage/kv/test-reads.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Track } from "../../storage/outcomes/track.ts";
-import { KV_COMMIT, type StoragePorts, trackedPorts } from "../../storage/outcomes/tracked-ports.ts";
+import { KV_COMMIT, trackedPorts } from "../../storage/outcomes/tracked-ports.ts";
 import type { Accounts } from "../accounts.ts";
+import { LargeWriteTest, type LargeWriteTestDeps } from "./large-write-test.ts";
 import { describeOffset, type WatchClock } from "./watch-clock.ts";
 
 /** Each test rejects if its operation fails. It passes every awaited call to `track`, which detects hangs. */
 export type SelfTests = Readonly<Record<CheckedOperation, (track: Track) => Promise<void>>>;
 
-type SelfTestDeps = {
-  /** The raw ports, without outcome tracking. */
-  readonly ports: StoragePorts;
+type SelfTestDeps = LargeWriteTestDeps & {
   readonly metadata: Pick<Metadata, "self" | "testCommit" | "testApply">;
   readonly accounts: Pick<Accounts, "directory">;
   readonly watchClock: Pick<WatchClock, "aheadMs">;
-  readonly clock: Clock;
-  readonly blobs: Pick<Blobs, "selfTests">;
 };
 
 export function createSelfTests(deps: SelfTestDeps): SelfTests {
   const { ports, metadata, blobs } = deps;
+  const largeWrites = new LargeWriteTest(deps);
   return {
     // These two tests wait in the writer's queue, so any commit counts as progress.
     "commit-metadata": async (track) => await track(KV_COMMIT, metadata.testCommit()),
@@ -34,7 +30,10 @@ export function createSelfTests(deps: SelfTestDeps): SelfTests {
       await track(KV_COMMIT, metadata.testCommit());
     },
     "read-metadata": async (track) => await testReads(trackedPorts(ports, track).kv),
-    "store-layer": async (track) => await blobs.selfTests.store(trackedPorts(ports, track)),
+    "store-layer": async (track) => {
+      await blobs.selfTests.store(trackedPorts(ports, track));
+      largeWrites.check();
+    },
     "read-layer": async (track) => await blobs.selfTests.read(trackedPorts(ports, track), track),
     "accept-token": async () => testTokenExchange(deps),
   };

@@ -2,7 +2,7 @@
 import { setMaxListeners } from "node:events";
 import { env } from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
-import { S3, S3ServiceException } from "@aws-sdk/client-s3";
+import { S3, type S3ClientConfig, S3ServiceException } from "@aws-sdk/client-s3";
 import { backoffMs } from "../../../shared/backoff.ts";
 import type { S3Config } from "../../../shared/config/sections/s3.ts";
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
@@ -13,27 +13,39 @@ import { type RetryBudget, shouldRetry } from "./retry-rules.ts";
 import { TunnelAgent } from "./tunnel-agent.ts";
 
 const CONNECT_TIMEOUT_MS = 3_000;
-const IDLE_TIMEOUT_MS = 20_000;
+/**
+ * A server may be silent for minutes while it joins the parts of an object, or copies a large one. TCP keep-alive
+ * still finds a dead connection sooner.
+ */
+const IDLE_TIMEOUTS: IdleTimeouts = { usualMs: 20_000, slowMs: 5 * 60_000 };
 const RETRY = { firstMs: 150, maxMs: 1_500 };
 const LOG_INTERVAL_MS = 10_000;
 
+export type IdleTimeouts = { readonly usualMs: number; readonly slowMs: number };
 export type ObjectName = { readonly Bucket: string; readonly Key: string };
 type Operation = "head" | "get" | "put" | "copy" | "delete" | "list" | "multipart" | "presign";
 
 export class Bucket {
   readonly name: string;
   readonly #client: S3;
+  /** The SDK has one idle timeout for all requests of a client. */
+  readonly #slowClient: S3;
   readonly #telemetry: Telemetry;
   readonly #closing = new AbortController();
   #lastLoggedMs = Number.NEGATIVE_INFINITY;
 
-  constructor({ bucket, endpoint, region, forcePathStyle }: S3Config, telemetry: Telemetry) {
+  constructor({ bucket, endpoint, region, forcePathStyle }: S3Config, telemetry: Telemetry, idle = IDLE_TIMEOUTS) {
     this.name = bucket;
     this.#telemetry = telemetry;
     setMaxListeners(0, this.#closing.signal);
     // Each pull holds a connection for as long as its client reads, so a limit would let slow clients block all others.
     const agent = { keepAlive: true, maxSockets: Number.POSITIVE_INFINITY };
-    this.#client = new S3({
+    const handler = {
+      connectionTimeout: CONNECT_TIMEOUT_MS,
+      httpAgent: new LargeReadAgent(agent),
+      httpsAgent: new TunnelAgent(agent, { environment: env, timeoutMs: CONNECT_TIMEOUT_MS, log: telemetry.log }),
+    };
+    const config: S3ClientConfig = {
       ...(endpoint === undefined ? {} : { endpoint, region: env["AWS_REGION"] ?? "us-east-1" }),
       ...(region === undefined ? {} : { region }),
       forcePathStyle,
@@ -45,13 +57,10 @@ export class Bucket {
       expectContinueHeader: false,
       // Without a logger, the SDK writes plain text between the JSON lines of the log.
       logger: { debug: ignore, info: ignore, warn: ignore, error: ignore },
-      requestHandler: {
-        connectionTimeout: CONNECT_TIMEOUT_MS,
-        socketTimeout: IDLE_TIMEOUT_MS,
-        httpAgent: new LargeReadAgent(agent),
-        httpsAgent: new TunnelAgent(agent, { environment: env, timeoutMs: CONNECT_TIMEOUT_MS, log: telemetry.log }),
-      },
-    });
+    };
+    this.#client = new S3({ ...config, requestHandler: { ...handler, socketTimeout: idle.usualMs } });
+    const { credentials } = this.#client.config;
+    this.#slowClient = new S3({ ...config, credentials, requestHandler: { ...handler, socketTimeout: idle.slowMs } });
   }
 
   /** Makes a request, and retries transient failures. @throws {BlobStoreUnavailableError} */
@@ -85,6 +94,11 @@ export class Bucket {
     throw new BlobStoreUnavailableError("the node is shutting down");
   }
 
+  /** Like `request`, for a write that the server may take minutes to answer. */
+  async slowRequest<Result>(operation: Operation, send: (client: S3) => Promise<Result>): Promise<Result> {
+    return await this.request(operation, async () => await send(this.#slowClient), "long");
+  }
+
   /** Returns the error for clients. Only the log gets `cause`, which may name internal addresses. */
   unavailable(reason: string, cause: unknown): BlobStoreUnavailableError {
     if (!this.#closing.signal.aborted && performance.now() - this.#lastLoggedMs >= LOG_INTERVAL_MS) {
@@ -102,6 +116,7 @@ export class Bucket {
   close(): void {
     this.#closing.abort();
     this.#client.destroy();
+    this.#slowClient.destroy();
   }
 }
 

@@ -8,13 +8,13 @@ import { randomUUID } from "node:crypto";
 import type { Readable } from "node:stream";
 import { type CompletedPart, type S3, S3ServiceException } from "@aws-sdk/client-s3";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import { S3_PART_BYTES_MIN } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { type Bucket, ignoreNotFound, type ObjectName } from "./bucket.ts";
 import { type ObjectSource, PartChecksums } from "./part-checksums.ts";
 import { RequestBody } from "./request-body.ts";
 
-const PART_BYTES_MIN = 16 * 1024 * 1024;
 export const PARTS_MAX = 10_000;
 const PARTS_IN_FLIGHT = 4;
 /** The limit of CopyObject. Only larger objects are copied in parts, which Google Cloud Storage cannot do. */
@@ -38,7 +38,7 @@ export type MultipartUpload = {
 };
 
 export function partsOf(size: number): readonly ByteSpan[] {
-  const partBytes = Math.max(PART_BYTES_MIN, Math.ceil(size / PARTS_MAX));
+  const partBytes = Math.max(S3_PART_BYTES_MIN, Math.ceil(size / PARTS_MAX));
   return Array.from({ length: Math.ceil(size / partBytes) }, (_, index) => ({
     start: index * partBytes,
     end: Math.min(size, (index + 1) * partBytes),
@@ -57,7 +57,7 @@ export class ObjectWriter {
   /** @throws {BlobStoreUnavailableError}, or what reading and checking `source` throws. */
   async put(object: ObjectName, source: ObjectSource, digest: Digest): Promise<void> {
     const checksums = new PartChecksums(source, digest);
-    if (source.size <= PART_BYTES_MIN) {
+    if (source.size <= S3_PART_BYTES_MIN) {
       const send: SendContent = async (client, content, options) =>
         await client.putObject({ ...object, ...content }, options);
       const span = { start: 0, end: source.size };
@@ -73,8 +73,9 @@ export class ObjectWriter {
   async copy(source: ObjectName, target: ObjectName, size: number): Promise<void> {
     const CopySource = `${source.Bucket}/${source.Key}`;
     if (size <= COPY_BYTES_MAX) {
-      await this.#bucket.request("copy", async (client) =>
-        expectETag((await client.copyObject({ ...target, CopySource })).CopyObjectResult),
+      await this.#requestCopy(
+        size,
+        async (client) => (await client.copyObject({ ...target, CopySource })).CopyObjectResult,
       );
       return;
     }
@@ -106,8 +107,9 @@ export class ObjectWriter {
       },
       copyPart: async (index, CopySource, { start, end }) => {
         const input = { ...upload, PartNumber: index + 1, CopySource, CopySourceRange: `bytes=${start}-${end - 1}` };
-        const { ETag } = await this.#bucket.request("copy", async (client) =>
-          expectETag((await client.uploadPartCopy(input)).CopyPartResult),
+        const { ETag } = await this.#requestCopy(
+          end - start,
+          async (client) => (await client.uploadPartCopy(input)).CopyPartResult,
         );
         parts[index] = { ETag, PartNumber: index + 1 };
       },
@@ -155,21 +157,33 @@ export class ObjectWriter {
 
   async #complete(upload: Upload, Parts: CompletedPart[], writeId: string): Promise<void> {
     const input = { ...upload, MultipartUpload: { Parts } };
-    const completed = await this.#bucket.request(
-      "multipart",
-      async (client) => await client.completeMultipartUpload(input).then(expectETag, ignoreNotFound),
-      "long",
-    );
-    if (completed !== undefined) return;
+    let failure: unknown;
+    try {
+      const completed = await this.#bucket.slowRequest(
+        "multipart",
+        async (client) => await client.completeMultipartUpload(input).then(expectETag, ignoreNotFound),
+      );
+      if (completed !== undefined) return;
+    } catch (cause) {
+      failure = cause;
+    }
 
-    // An attempt whose response was lost may have completed it. MinIO then no longer knows the upload.
+    // An attempt whose response was lost may have completed it. A server may then refuse the next: MinIO with a 404.
     const object = { Bucket: upload.Bucket, Key: upload.Key };
     const head = await this.#bucket.request(
       "head",
       async (client) => await client.headObject(object).catch(ignoreNotFound),
       "long",
     );
-    if (head?.Metadata?.[WRITE_ID] !== writeId) throw this.#bucket.unavailable("S3 has dropped an upload", upload.Key);
+    if (head?.Metadata?.[WRITE_ID] === writeId) return;
+    throw failure instanceof Error ? failure : this.#bucket.unavailable("S3 has dropped an upload", upload.Key);
+  }
+
+  /** A small copy keeps the usual timeout, so that one that stalls is soon repeated. */
+  async #requestCopy(bytes: number, send: (client: S3) => Promise<Written | undefined>): Promise<Written> {
+    const attempt = async (client: S3): Promise<Written> => expectETag(await send(client));
+    if (bytes > S3_PART_BYTES_MIN) return await this.#bucket.slowRequest("copy", attempt);
+    return await this.#bucket.request("copy", attempt, "long");
   }
 
   async #abort(upload: Upload): Promise<void> {

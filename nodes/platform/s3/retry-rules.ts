@@ -1,6 +1,7 @@
 /**
  * Decides which failed S3 requests to retry. A server that responds is alive and worth waiting for. One that does not
- * may be down, so the request fails fast and clients can try another node.
+ * may be down, so the request fails fast and clients can try another node. Only a write is repeated after a timeout: one
+ * stalled connection must not cost a client its upload, and the self-tests report a server that answers nothing.
  */
 import type { S3ServiceException } from "@aws-sdk/client-s3";
 import { codeOf } from "../system/system-error.ts";
@@ -15,7 +16,7 @@ const TRANSIENT = /^(?:SlowDown|RequestTimeout|BadDigest|IncompleteBody|Operatio
 /** A server that throttles may close the connection instead of reading the body. */
 const CLOSED: ReadonlySet<string | undefined> = new Set(["ECONNRESET", "EPIPE"]);
 
-/** `long` is for uploads, whose failure makes a client send the whole layer again. */
+/** `long` is for writes, whose failure makes a client or peer send the whole layer again. */
 export type RetryBudget = keyof typeof BUSY_MS_MAX;
 export type Failures = { readonly count: number; readonly sinceStartMs: number; readonly sinceFirstMs: number };
 
@@ -31,9 +32,9 @@ export function shouldRetry(cause: unknown, budget: RetryBudget, failures: Failu
   const kind = cause instanceof Error ? classifyError(cause) : "final";
   if (kind === "final") return false;
   const hasAttempts = failures.count < ATTEMPTS;
-  const isBeforeDeadline = failures.sinceStartMs < DEADLINE_MS;
-  if (kind === "unclear") return hasAttempts && isBeforeDeadline;
-  return (hasAttempts || failures.sinceFirstMs < BUSY_MS_MAX[budget]) && (isBeforeDeadline || budget === "long");
+  const hasTime = budget === "long" || failures.sinceStartMs < DEADLINE_MS;
+  if (kind === "unclear") return hasAttempts && hasTime;
+  return (hasAttempts || failures.sinceFirstMs < BUSY_MS_MAX[budget]) && hasTime;
 }
 
 function classifyError(error: SdkError): "busy" | "unclear" | "final" {

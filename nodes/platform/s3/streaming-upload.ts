@@ -7,6 +7,7 @@
  * do not affect its object until `complete`.
  */
 import { InvariantError } from "../../../shared/invariant.ts";
+import { S3_STREAMED_PART_BYTES_MIN } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -14,7 +15,6 @@ import type { Staging } from "../../ports/staging.ts";
 import { type MultipartUpload, PARTS_MAX } from "./object-writer.ts";
 import { type ObjectSource, PartChecksums } from "./part-checksums.ts";
 
-const PART_BYTES_MIN = 5 * 1024 * 1024;
 /** One part at first: on a slow link, each of two could outlast the idle timeout in its socket buffer. */
 const WINDOW_PARTS = { first: 1, max: 8 };
 /** A part that takes longer halves the window. Any other widens it by one. */
@@ -49,7 +49,7 @@ export class StreamingUpload {
   constructor(options: StreamingUploadOptions) {
     const { digest, staging, declaredBytes = 0 } = options;
     this.#options = options;
-    this.#partBytes = Math.max(PART_BYTES_MIN, Math.ceil(declaredBytes / PARTS_MAX));
+    this.#partBytes = Math.max(S3_STREAMED_PART_BYTES_MIN, Math.ceil(declaredBytes / PARTS_MAX));
     this.#source = {
       get size() {
         return staging.size();

@@ -1,10 +1,11 @@
 /**
  * Health self-tests for storing and reading layers. They use their own storage wrappers, so that their calls are
- * tracked separately from those of clients, and bypass the caches in memory. A *sample* is a few random bytes, stored
+ * tracked separately from those of clients, and bypass the caches in memory. A *sample* is made of random bytes, stored
  * without a row and removed at once. No client can have a blob of that digest. One that a crash leaves is adopted and
  * collected like any other orphaned blob.
  */
 import { InvariantError } from "../../../shared/invariant.ts";
+import { S3_PART_BYTES_MIN, S3_STREAMED_PART_BYTES_MIN } from "../../../shared/limits.ts";
 import { algorithmOf, type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { Random } from "../../ports/random.ts";
@@ -24,6 +25,8 @@ const FIRST_BYTE = { start: 0, end: 1 };
 type BlobPorts = Omit<TrackedPorts, "kv">;
 
 export class BlobSelfTests {
+  /** The size of the largest blob that a bucket has failed to store. Whoever tests that size resets it. */
+  failedPutBytes = 0;
   readonly #state: BlobState;
   readonly #random: Random;
   /** Blobs with a read still pending from an earlier test. Each such read blocks a thread. */
@@ -44,6 +47,16 @@ export class BlobSelfTests {
       const stamp = await ports.blobStore.stamp(digest);
       if (stamp === undefined) throw new Error("a blob that was just stored is not there");
     });
+  }
+
+  noteFailedPut(blobBytes: number): void {
+    this.failedPutBytes = Math.max(this.failedPutBytes, blobBytes);
+  }
+
+  /** Stores a sample that takes the same kind of requests to a bucket as a blob of `blobBytes`. */
+  async storeLike(ports: BlobPorts, blobBytes: number): Promise<void> {
+    const sampleBytes = blobBytes > S3_STREAMED_PART_BYTES_MIN ? S3_PART_BYTES_MIN + 1 : blobBytes;
+    await this.#withSample(ports, async () => undefined, Math.max(SAMPLE_BYTES, sampleBytes));
   }
 
   /** Succeeds as soon as one blob was read. Writes a sample only if the node has too few blobs to tell. */
@@ -87,13 +100,13 @@ export class BlobSelfTests {
     return [...found];
   }
 
-  async #withSample(ports: BlobPorts, use: (digest: Digest) => Promise<void>): Promise<void> {
+  async #withSample(ports: BlobPorts, use: (digest: Digest) => Promise<void>, size = SAMPLE_BYTES): Promise<void> {
     const fence = this.#state.metadata.fenceReason();
     if (fence !== undefined) throw fence;
-    const bytes = this.#random.bytes(SAMPLE_BYTES);
+    const bytes = Buffer.alloc(size, this.#random.bytes(SAMPLE_BYTES));
     const digest = digestOf(bytes);
     const storeAndUse = async (): Promise<void> => {
-      await this.#state.withDiskErrors(async () => await this.#put(ports, bytes));
+      await this.#state.withDiskErrors(async () => await this.#put(ports, bytes, digest));
       await use(digest);
     };
     const test = async (): Promise<void> => {
@@ -107,14 +120,13 @@ export class BlobSelfTests {
     await this.#state.withLock(digest, test, NO_ROW);
   }
 
-  async #put({ disk, blobStore }: BlobPorts, bytes: Uint8Array): Promise<void> {
+  async #put({ disk, blobStore }: BlobPorts, bytes: Uint8Array, digest: Digest): Promise<void> {
     const newName = (): string => newFetchName(this.#state.metadata.self, this.#random);
     const [first, second] = [newName(), newName()];
-    const digest = digestOf(bytes);
     let name = first;
     let staging: Staging | undefined = await disk.stage(name);
     try {
-      await staging.append(Buffer.concat([bytes, bytes]));
+      await staging.append(Buffer.concat([bytes, bytes.subarray(0, SAMPLE_BYTES)]));
       await staging.truncate(bytes.length);
       await staging.settle();
       const written = staging;

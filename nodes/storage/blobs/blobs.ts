@@ -407,6 +407,7 @@ export class Blobs {
       else await put.commit();
     } catch (cause) {
       telemetry.count("meridian_storage_errors_total", { operation: "commit-blob" });
+      if (cause instanceof BlobStoreUnavailableError) this.selfTests.noteFailedPut(staging.size());
       throw this.handleDiskError(cause);
     }
     telemetry.observe("meridian_disk_sync_duration_seconds", {}, (clock.monotonicMs() - startedMs) / 1000);

@@ -21,6 +21,8 @@ import type { UploadSpace } from "./upload-space.ts";
 const EMPTY = new Uint8Array();
 /** An fsync reports no progress, so it is taken to advance for as long as it would need at this rate. */
 const SYNC_BYTES_PER_MS_MIN = 5_000;
+/** A bucket's driver reads each part for its checksum, and to send it. Further reads are retries, and no progress. */
+const READS_PER_UPLOAD = 2;
 
 type IncomingDeps = {
   readonly clock: Clock;
@@ -37,6 +39,7 @@ export class IncomingBytes implements Staging {
   #inline: Uint8Array | undefined = EMPTY;
   #file: Staging | undefined;
   #hasEnded = false;
+  readonly #readsBySpan = new Map<string, number>();
   #advancingUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(name: StagingName, deps: IncomingDeps, inlineBytesMax: number) {
@@ -148,8 +151,11 @@ export class IncomingBytes implements Staging {
   }
 
   async *#readFile(span: ByteSpan): AsyncGenerator<Uint8Array, void> {
+    const name = `${span.start}-${span.end}`;
+    const reads = (this.#readsBySpan.get(name) ?? 0) + 1;
+    this.#readsBySpan.set(name, reads);
     for await (const chunk of (await this.#spillToFile()).read(span)) {
-      this.#noteAdvancing(PROGRESS_TTL_MS);
+      if (reads <= READS_PER_UPLOAD) this.#noteAdvancing(PROGRESS_TTL_MS);
       yield chunk;
     }
   }

@@ -413,6 +413,21 @@ describe("a node on S3", needs("seaweedfs"), () => {
     await expectImages(eu.client, ["kept"]);
   });
 
+  test("is red while its bucket refuses only multipart uploads", SLOW, async () => {
+    const endpoint = await startFaultyS3(server.config.endpoint, ({ name }) =>
+      name === "create" ? DENIED : undefined,
+    );
+    await using eu = await startConfiguredNode(setUp({ endpoint }).onS3);
+    await using _ = await startAp(eu);
+    await pushImage(eu.client, "small");
+
+    await expect(eu.client.pushBlob(REPO, noise(17 * MIB, "large"))).rejects.toThrow("503");
+
+    await expect
+      .poll(async () => await (await fetch(`http://${eu.ops}/healthz/region`)).text(), SLOW)
+      .toContain("S3 multipart failed (403 AccessDenied)), and ap-1 does better");
+  });
+
   test(
     "sends clients to a neighbour while its bucket refuses writes, and calls them back by itself",
     SLOW,

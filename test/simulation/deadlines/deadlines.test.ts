@@ -23,6 +23,7 @@ import {
   silentHolder,
   silentUpstream,
   slowVerification,
+  stallingBucket,
   upstreamLayer,
   upstreamSlot,
   writeConcern,
@@ -60,6 +61,7 @@ test.each<Row<string>>([
   ["a read from the disk", async () => await hungRead("eu-1"), LATE],
   ["a write to the disk", hungWrite, LATE],
   ["the bucket", async () => await bucket(FOR_EVER_MS), LATE],
+  ["a bucket at which every attempt stalls", stallingBucket, LATE],
 ])("an endless wait for %s ends in 503 by the deadline", async (_, arrange, cause) => {
   const response = await send(await arrange());
 

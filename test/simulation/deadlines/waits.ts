@@ -234,6 +234,21 @@ export async function writeConcern(concern: { timeout?: string; onTimeout?: "deg
   return { world, at: eu, method: "PUT", path: "/v2/app/manifests/v1", body: manifestOf([LAYER]) };
 }
 
+/** Reads as the S3 driver does: once for the checksum, and once for each attempt, which times out. */
+export async function stallingBucket(): Promise<TimedRequest> {
+  const cluster = SimCluster.unstarted(["eu-1"]);
+  const [{ world }, eu] = [cluster, cluster.at("eu-1")];
+  const put: BlobStore["put"] = async (_, staging) => {
+    for (const waitMs of [0, 23_000, 23_000, FOR_EVER_MS]) {
+      await Array.fromAsync(staging.read({ start: 0, end: staging.size() }));
+      await world.delay(waitMs);
+    }
+  };
+  await eu.start({ ports: { blobStore: Object.assign(new SimDisk(), { isRemote: true, put }) } });
+  await world.runFor(5_000);
+  return { ...UPLOAD, world, at: eu };
+}
+
 /** The bucket takes `partMs` for each 30 kB of an object, so even the node's self-tests stall. */
 export async function bucket(partMs: number): Promise<TimedRequest> {
   const cluster = SimCluster.unstarted(["eu-1"]);

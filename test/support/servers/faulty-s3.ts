@@ -2,6 +2,7 @@
 import { once } from "node:events";
 import { createServer, type IncomingHttpHeaders, type IncomingMessage, request, type ServerResponse } from "node:http";
 import { buffer } from "node:stream/consumers";
+import { setTimeout as sleep } from "node:timers/promises";
 import { onTestFinished } from "vitest";
 import { anyPorts } from "../../../cluster-sim/lab/free-ports.ts";
 
@@ -14,6 +15,7 @@ export type S3Call = {
 
 export type S3Fault =
   | { readonly status: number; readonly code: string }
+  | { readonly delayMs: number }
   | "flip-bit"
   | "hang"
   | "pretend"
@@ -29,11 +31,12 @@ export async function startFaultyS3(target: string, faultOf: (call: S3Call) => S
     const fault = faultOf({ name: nameOf(incoming), url, headers });
     if (fault === "hang") return;
     if (fault === "pretend") return void outgoing.end('<Result><ETag>"1"</ETag></Result>');
-    if (typeof fault === "object") {
+    if (typeof fault === "object" && "status" in fault) {
       outgoing.writeHead(fault.status).end(`<Error><Code>${fault.code}</Code></Error>\n`);
       return;
     }
     const body = await buffer(incoming);
+    if (typeof fault === "object") await sleep(fault.delayMs);
     if (fault === "flip-bit") body.writeUInt8(body.readUInt8(0) ^ 1, 0);
     const forwarded = request(`${target}${url}`, { method, headers }, (response) => {
       if (fault === "lose-answer") return void response.resume().on("end", () => outgoing.destroy());

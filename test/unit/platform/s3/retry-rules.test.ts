@@ -23,7 +23,7 @@ test.each([
   ["a closed connection", 1_000, 4, 16, noAnswer("TimeoutError", "EPIPE")],
   ["500", 60_000, 1, 3, answer(500, "InternalError")],
   ["a refused connection", 1, 3, 3, noAnswer("Error", "ECONNREFUSED")],
-  ["silence", 20_000, 1, 1, noAnswer("TimeoutError")],
+  ["silence", 20_000, 1, 3, noAnswer("TimeoutError")],
   ["a corrected clock", 1, 3, 3, answer(403, "RequestTimeTooSkewed", { clockSkewCorrected: true })],
   ["stale credentials", 1, 3, 3, answer(400, "ExpiredToken", { credentialsInvalidated: true })],
   ["a missing right", 1, 1, 1, answer(403, "AccessDenied")],
