@@ -16,6 +16,8 @@ type BucketSettings = ClusterSettings & {
 export type BucketCluster = {
   readonly cluster: SimCluster;
   readonly bucket: SimBucket;
+  /** The disk cache of each node's last process. */
+  readonly caches: ReadonlyMap<string, SimDiskCache | undefined>;
   /** Returns the nodes below whose prefix the blob lies. */
   readonly owners: (blob: Buffer) => readonly string[];
 };
@@ -24,10 +26,12 @@ export type BucketCluster = {
 export async function startOnBucket(names: readonly string[], settings: BucketSettings = {}): Promise<BucketCluster> {
   const { onDisk = [], hasDiskCache = true, prepare } = settings;
   const directories = new WeakMap<Member, { isMarked: boolean }>();
+  const caches = new Map<string, SimDiskCache | undefined>();
   const portsOf = (member: Member, isDead: () => boolean) => {
     if (onDisk.includes(member.name)) return {};
     const directory = directories.getOrInsert(member, { isMarked: false });
     const diskCache = hasDiskCache ? new SimDiskCache() : undefined;
+    caches.set(member.name, diskCache);
     return { ...bucket.connect({ prefix: `${member.name}/`, directory, isDead }), diskCache };
   };
   const cluster = SimCluster.unstarted(names);
@@ -35,5 +39,5 @@ export async function startOnBucket(names: readonly string[], settings: BucketSe
   prepare?.(bucket);
   await cluster.startAll({ ...settings, portsOf });
   const owners = (blob: Buffer) => bucket.prefixesWith(digestOf(blob)).map((prefix) => prefix.slice(0, -1));
-  return { cluster, bucket, owners };
+  return { cluster, bucket, caches, owners };
 }
