@@ -7,6 +7,7 @@ import PQueue from "p-queue";
 import type { Ports } from "../../ports/ports.ts";
 import type { Timer } from "../../ports/timers.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
+import { IdleTimeout } from "../runtime/idle-timeout.ts";
 
 /** How long the owner may be silent, beyond its round trip. */
 export const OWNER_SILENCE_MS = 1_000;
@@ -17,6 +18,7 @@ export class OwnerCalls {
   /** A claim has its slot until its commit. */
   readonly slots = new PQueue({ concurrency: CLAIM_SLOTS });
   readonly #deps: Pick<Ports, "clock" | "timers">;
+  readonly #timeouts = new Set<IdleTimeout>();
   #heardMs = Number.NEGATIVE_INFINITY;
   #silentMs = Number.NEGATIVE_INFINITY;
 
@@ -26,6 +28,7 @@ export class OwnerCalls {
 
   noteHeard(): void {
     this.#heardMs = this.#deps.clock.monotonicMs();
+    for (const timeout of this.#timeouts) timeout.reset();
   }
 
   /** Lets the claims that were queued behind a silent one go on too, instead of each waiting its own second. */
@@ -35,18 +38,16 @@ export class OwnerCalls {
 
   /** Calls `onSilent` when nothing has been heard of the owner for too long, from now on. */
   watch({ roundTripMs, timeoutMsMin }: ReachablePeer, onSilent: () => void): Timer {
-    const { clock, timers } = this.#deps;
     const silenceMs = Math.ceil(Math.max(roundTripMs + OWNER_SILENCE_MS, timeoutMsMin));
-    const check = (): void => {
-      const leftMs = this.#heardMs + silenceMs - clock.monotonicMs();
-      if (leftMs > 0) {
-        timer = timers.after(Math.ceil(leftMs), check);
-        return;
-      }
-      this.#silentMs = clock.monotonicMs();
+    const timeout = new IdleTimeout(this.#deps, silenceMs, () => {
+      this.#silentMs = this.#deps.clock.monotonicMs();
       onSilent();
+    });
+    this.#timeouts.add(timeout);
+    const cancel = (): void => {
+      timeout.cancel();
+      this.#timeouts.delete(timeout);
     };
-    let timer = timers.after(silenceMs, check);
-    return { cancel: () => timer.cancel() };
+    return { cancel };
   }
 }

@@ -34,7 +34,11 @@ function heldBytes(): number {
 /** The inspector also shrinks the young generation, and needs no flag of Node. It opens no port for this. */
 async function collectGarbage(): Promise<void> {
   if (!process.features.inspector) return;
-  const session = new (process.getBuiltinModule("node:inspector/promises").Session)();
+  const session = new (process.getBuiltinModule("node:inspector").Session)();
   session.connect();
-  await session.post("HeapProfiler.collectGarbage").finally(() => session.disconnect());
+  // An error is ignored: without this method, the thread only keeps its garbage.
+  await new Promise((resolve) => {
+    session.post("HeapProfiler.collectGarbage", resolve);
+  });
+  session.disconnect();
 }

@@ -7,6 +7,7 @@ import { createCa, issueNodeCertificate } from "../../../../nodes/platform/tls/c
 import type { TlsMaterial } from "../../../../nodes/ports/tls.ts";
 import { type TypedIn, type } from "../../../support/clients/cli-session.ts";
 import { expectStatus, isRecord, jsonOf } from "../../../support/clients/registry-client.ts";
+import { nginxMainFile } from "../../../support/deploy/nginx.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { reservedPort } from "../../../support/reserved-port.ts";
 import { needs } from "../../../support/runner/requirements.ts";
@@ -204,13 +205,11 @@ describe("the probe names the mistake of a proxy that", () => {
   test("is nginx with distribution's recipe, or with its default limit on bodies", needs("nginx"), async () => {
     const [recipe, limited] = [await reservedPort(), await reservedPort()];
     const pass = `proxy_pass http://${node.registry}; proxy_set_header Host $http_host; proxy_set_header X-Forwarded-Proto $scheme;`;
-    const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((kind) => `${kind}_temp_path ${kind};`);
     await writeFile(
       join(folder, "nginx.conf"),
-      `daemon off; master_process off; pid nginx.pid; events {}
-      http { access_log off; root empty; ${temporary.join(" ")}
+      nginxMainFile(`root empty;
         server { listen 127.0.0.1:${recipe}; client_max_body_size 0; location /v2/ { ${pass} } }
-        server { listen 127.0.0.1:${limited}; location / { ${pass} } } }`,
+        server { listen 127.0.0.1:${limited}; location / { ${pass} } }`),
     );
     const nginx = spawn("nginx", ["-p", folder, "-c", "nginx.conf", "-e", "nginx.log"], { stdio: "ignore" });
     const ended = once(nginx, "exit");
