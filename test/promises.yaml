@@ -145,6 +145,7 @@ one-name:
     - simulation/region/seeds: clients that change node at each request
   A proxy keeps a node that is only busy:
     - integration/deploy/front: keeps a node whose TLS handshakes take seconds
+    - integration/deploy/front: keeps a node that drops new connections for seconds
     - e2e/proxied-rollout: no host fails, and each layer enters the region once
   If every check fails:
     - e2e/one-name: the nearest region serves when every check

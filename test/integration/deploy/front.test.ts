@@ -27,6 +27,11 @@ const THREE_REGIONS = Object.fromEntries(NAMES.map((node, index) => [node, `http
 /** The link delays the connection and the ClientHello, so a handshake takes twice as long. */
 const SLOW_LINK_MS = 3_000;
 
+/** While this process is stopped, Linux drops all connections to it after the second. */
+const NODE_WITH_SHORT_BACKLOG = `
+  const server = require("node:http").createServer((_, response) => response.setHeader("meridian-node", "eu-1").end());
+  server.listen({ host: "127.0.0.1", port: 0, backlog: 1 }, () => process.stdout.write(String(server.address().port)));`;
+
 type ProxyProgram = "haproxy" | "nginx";
 
 const regionOf = (node: string): string => node.slice(0, 2);
@@ -295,7 +300,56 @@ describe("haproxy", needs("haproxy"), () => {
 
     kill("eu-1");
 
-    await expect.poll(log).toMatch(/meridian-eu\/eu-1 is DOWN, reason: Layer4 connection problem/);
+    await expect.poll(log).toMatch(/meridian-eu\/eu-1 is DOWN, .* check duration: \d{1,3}ms/);
+  });
+
+  test("keeps a node that drops new connections for seconds, as a full network link does", async () => {
+    const node = spawn(process.execPath, ["-e", NODE_WITH_SHORT_BACKLOG]);
+    onTestFinished(() => void node.kill("SIGKILL"));
+    const port = Number(String(await once(node.stdout, "data")));
+    const address = `127.0.0.1:${await reservedPort()}`;
+    const registries = { "eu-1": `http://127.0.0.1:${port}` };
+    const { out } = await configFront(`haproxy --listen ${address}`, registries, { shared: `http://${address}` });
+    const log = await startWithFile("haproxy", await scratchFolder(), out);
+    await expect.poll(async () => (await fetch(`http://${address}`)).status).toBe(200);
+    // HAProxy drops a node at the first failure until it has passed a check.
+    await sleep(3_000);
+
+    node.kill("SIGSTOP");
+    const queued = Array.from({ length: 4 }, () => createConnection(port, "127.0.0.1").on("error", () => undefined));
+    await sleep(6_000);
+    for (const socket of queued) socket.destroy();
+    node.kill("SIGCONT");
+
+    expect((await fetch(`http://${address}`)).status).toBe(200);
+    expect(log()).not.toContain("is DOWN");
+  });
+
+  test("lets the old process finish its requests after a reload with -sf", async () => {
+    await using node = await startSlowNode("haproxy", 0);
+    const [folder, port] = [await scratchFolder(), await reservedPort()];
+    const path = join(folder, "conf");
+    // By default HAProxy listens on all addresses, which include the relay's.
+    await writeFile(
+      path,
+      node.file.replace(`127.0.0.1:${node.port}`, `:${port}`).replaceAll(`:${node.port}`, `:${port}`),
+    );
+    const old = spawn("haproxy", ["-f", path], { stdio: "ignore" });
+    onTestFinished(() => void old.kill("SIGKILL"));
+    const exited = once(old, "exit");
+    await expect.poll(async () => await acceptsConnections(port)).toBe(true);
+    const client = connect({ port, servername: "localhost", ca: node.ca });
+    await once(client, "secureConnect");
+    client.write("GET /v2/ HTTP/1.1\r\nHost: localhost\r\n");
+
+    const log = startProgram("haproxy", ["-f", path, "-sf", String(old.pid)]);
+    await sleep(4_000);
+    client.write("Connection: close\r\n\r\n");
+
+    expect((await client.toArray()).join("")).toMatch(/^HTTP\/1.1 200/);
+    expect(await exited).toEqual([0, null]);
+    expect((await requestWith({ ca: node.ca }, `https://localhost:${port}/v2/`)).statusCode).toBe(200);
+    expect(log()).not.toContain("is DOWN");
   });
 
   test("offers clients only HTTP/1.1, and names no section twice", async () => {
@@ -357,6 +411,25 @@ describe("nginx", needs("nginx"), () => {
     expect(received("/livez").length).toBe(NAMES.length + 1);
   });
 
+  test("lets only one request wait for a region whose three nodes hang", { timeout: 150_000 }, async () => {
+    const registries: Record<string, string> = {};
+    for (const node of ["eu-1", "eu-2", "eu-3", "us-1"]) {
+      const never = Promise.withResolvers().promise;
+      const { server, host } = await startScriptedServer(() => (node === "us-1" ? { status: 200 } : { after: never }));
+      onTestFinished(() => server.close().closeAllConnections());
+      registries[node] = `http://${host}`;
+    }
+    const port = await reservedPort();
+    const shared = `http://127.0.0.1:${port}`;
+    const { out } = await configFront(`nginx --region eu --listen 127.0.0.1:${port}`, registries, { shared });
+    const log = await startWithFile("nginx", await scratchFolder(), out);
+    await expect.poll(async () => await acceptsConnections(port)).toBe(true);
+    const upload = async () => (await fetch(shared, { method: "PUT", body: "a layer" })).status;
+
+    expect([await upload(), await upload()]).toEqual([200, 200]);
+    expect(log().match(/upstream timed out/g)).toHaveLength(3);
+  });
+
   test("reuses no connection, at which a hung node would go unnoticed", async () => {
     const { ask, received } = await startProxy("nginx");
 
@@ -364,6 +437,18 @@ describe("nginx", needs("nginx"), () => {
 
     const requests = [...received("/livez"), ...received("/upload")];
     expect(requests.map(({ headers }) => headers.connection)).toEqual(["close", "close"]);
+  });
+
+  test("answers 502 when no node works, also to an upload", async () => {
+    const { address, kill } = await startProxy("nginx");
+    kill(...NAMES);
+
+    const answers = [
+      await fetch(`http://${address}`),
+      await fetch(`http://${address}`, { method: "PUT", body: "a layer" }),
+    ];
+
+    expect(answers.map(({ status }) => status)).toEqual([502, 502]);
   });
 
   test("serves at once when a node is back after all have failed", async () => {

@@ -20,19 +20,22 @@ import {
   type Proxy,
 } from "./balancer.ts";
 
-/** How long nginx avoids a node that failed. Then one request tries it again, and waits if it still hangs. */
-const AVOID_SECONDS = 30;
+/** How long requests pass without a wait, before one tries a failed node again, and waits if it still hangs. */
+const AVOID_SECONDS_MIN = 30;
 
 /** An internal location, whose subrequest chooses the node for an upload. */
 const CHOOSE_PATH = "/.meridian-choose-node";
 
-/** Without `multi_accept`, a worker accepts one connection for each pass over all its downloads. */
+/**
+ * Without `multi_accept`, a worker accepts one connection for each pass over all its downloads. No directive of `http`
+ * replaces it: a small `sendfile_max_chunk` shortens a pass, but that still takes longer with each download.
+ */
 export const NGINX_EVENTS = "events { multi_accept on; worker_connections 16000; }";
 
 const NOTES = [
   `# Clients time out in a rollout unless nginx.conf has: ${NGINX_EVENTS}`,
   "# nginx reads no health check. Remove a node's lines before `meridian members leave`, or pushes fail there.",
-  `# A busy node is kept, so a hung one holds a request for ${CONNECT_SECONDS} s, and the next one ${AVOID_SECONDS} s later.`,
+  `# A busy node is kept, so a hung one holds a request for ${CONNECT_SECONDS} s, and another after each fail_timeout.`,
 ];
 
 const UPLOAD_MAPS = [
@@ -101,7 +104,10 @@ export function nginx({ shared, nodes, listen, certPath, caPath, list }: Proxy):
     '    proxy_set_header X-Forwarded-Host "";',
     `    proxy_set_header ${BACKEND_LIST_HEADER} ${list};`,
     `    proxy_read_timeout ${IDLE_TIMEOUT};`,
+    "    # nginx answers 500 if the subrequest has found no node.",
+    "    error_page 500 = @meridian_no_node;",
     "  }",
+    "  location @meridian_no_node { return 502; }",
     "",
     ...chooseLocation(scheme),
     "}",
@@ -133,8 +139,10 @@ function upstream(nodes: readonly NodeAddress[]): readonly string[] {
   const server = ({ node, url }: NodeAddress, options: string): string =>
     `  server ${hostPortOf(url)} ${options}; # ${node}`;
   const servers = byRegion(nodes).flatMap(([, regionNodes], rank) => {
+    // A request waits at each node of a dead region in turn. The first must still be avoided after the last has failed.
+    const avoidSeconds = AVOID_SECONDS_MIN + (regionNodes.length - 1) * CONNECT_SECONDS;
     const role = rank === 0 ? "" : ` backup weight=${BACKUP_WEIGHTS[rank - 1] ?? 1}`;
-    return regionNodes.map((node) => server(node, `fail_timeout=${AVOID_SECONDS}s${role}`));
+    return regionNodes.map((node) => server(node, `fail_timeout=${avoidSeconds}s${role}`));
   });
   return [
     "upstream meridian {",
