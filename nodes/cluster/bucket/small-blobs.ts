@@ -3,7 +3,7 @@ import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { ManifestName, SizedBlob } from "../../storage/images/repository-graph.ts";
-import { askPeer } from "../membership/ask-members.ts";
+import { askPeer, type PeerCall } from "../membership/ask-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { BucketNeighbours } from "./bucket-neighbours.ts";
 
@@ -33,13 +33,15 @@ export async function spreadSmallBlobs(
   if (blobs.length === 0) return [];
   const members = new Set(bucketNeighbours.all().flatMap(({ node, isMember }) => (isMember ? node : [])));
   const request = { repo, manifest, token: undefined, blobs, isUrgent: false };
-  const calls = directory
-    .reachable()
-    .filter(({ nodeInfo }) => members.has(nodeInfo.node))
-    .map(
-      async (peer) =>
-        await askPeer({ timers }, peer, { timeoutMs: HOLD_TIMEOUT_MS }, (link, signal) => link.hold(request, signal)),
-    );
-  const results = await Promise.all(calls);
-  return results.length === 0 || results.some(({ answer }) => answer === true) ? [] : blobs;
+  const peers = directory.reachable().filter(({ nodeInfo }) => members.has(nodeInfo.node));
+  if (peers.length === 0) return [];
+
+  // One confirmation is enough, so a hung neighbour delays nothing.
+  const confirmed = Promise.withResolvers<true>();
+  const hold: PeerCall<boolean> = async (link, signal) => await link.hold(request, signal);
+  const calls = peers.map(async (peer) => {
+    const { answer } = await askPeer({ timers }, peer, { timeoutMs: HOLD_TIMEOUT_MS }, hold);
+    if (answer === true) confirmed.resolve(true);
+  });
+  return (await Promise.race([confirmed.promise, Promise.all(calls)])) === true ? [] : blobs;
 }

@@ -1,9 +1,10 @@
 /** A region of three nodes on one bucket, with one object for each layer. */
 
+import type { World } from "../../../cluster-sim/world.ts";
 import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
-import { digestOf } from "../../../shared/oci/digest.ts";
+import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { startOnBucket } from "../../support/simulated/bucket-cluster.ts";
+import { type BucketCluster, startOnBucket } from "../../support/simulated/bucket-cluster.ts";
 import type { Member } from "../../support/simulated/sim-cluster.ts";
 import { SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import { blob, SETTLE_MS } from "../placement/placing.ts";
@@ -20,20 +21,26 @@ type Options = Parameters<typeof startOnBucket>[1] & {
 };
 
 /** `owner` is the layer's first node on the ring of eu, and `second` and `third` follow. */
-export async function startRegion({ others = [], rule, ...settings }: Options = {}) {
+type Region = BucketCluster &
+  Readonly<Record<"owner" | "second" | "third", Member>> & {
+    readonly world: World;
+    readonly pushAt: (member: Member) => Promise<Digest>;
+  };
+
+export async function startRegion({ others = [], rule, ...settings }: Options = {}): Promise<Region> {
   const tunables = { blobInlineBytesMax: BLOB_INLINE_BYTES_MAX };
   const started = await startOnBucket([...EU, ...others], { onDisk: others, tunables, ...settings });
   const { cluster } = started;
   await cluster.apply({ replication: [{ ...ONE_COPY, ...rule }] });
   const { node } = cluster.at("eu-1");
   const order = node.operations.placement.map.ring.nodesFor(node.self.region, digestOf(LAYER));
-  const [owner, second, third] = [0, 1, 2].map((index) => cluster.at(order[index] ?? "")) as [Member, Member, Member];
+  const at = (index: number) => cluster.at(order[index] ?? "");
   const pushAt = async (member: Member) => {
     const digest = await member.push(APP, CONFIG, LAYER);
     await cluster.world.runFor(SETTLE_MS);
     return digest;
   };
-  return { ...started, world: cluster.world, owner, second, third, pushAt };
+  return { ...started, world: cluster.world, owner: at(0), second: at(1), third: at(2), pushAt };
 }
 
 /** Pulls the layer as the HTTP API does, which may use the disk cache. */

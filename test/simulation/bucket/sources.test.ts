@@ -33,9 +33,10 @@ describe("a neighbour's prefix", () => {
   });
 
   test("is read once for repeated pulls", async () => {
-    const { bucket, owner, second, pushAt } = await startRegion();
+    const { bucket, caches, owner, second, pushAt } = await startRegion();
     await pushAt(owner);
     await pullLayer(second);
+    expect(caches.get(second.name)?.digests()).toEqual([DIGEST]);
     bucket.requests.length = 0;
 
     await pullLayer(second);
@@ -239,6 +240,7 @@ describe("the disk cache gives up a neighbour's layer", () => {
     const { cluster, world, caches, owner, second, pushAt } = await startRegion({ others: ["us-1"] });
     await pushAt(owner);
     await pullLayer(second);
+    expect(caches.get(second.name)?.digests()).toEqual([DIGEST]);
 
     await cluster.apply({ replication: [{ ...ONE_COPY, regions: { eu: "never" } }] });
     await world.runFor(10_000);
