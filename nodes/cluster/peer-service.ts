@@ -42,7 +42,7 @@ export type PeerServiceDeps = EarlyCopy & {
   readonly upstreamAccess: Pick<UpstreamAccess, "relayForPeer">;
   readonly blobs: Blobs;
   readonly addWins: GcDeps["addWins"];
-  readonly gc: Pick<Collector, "perform" | "purgeStep">;
+  readonly gc: Pick<Collector, "perform" | "purgeStep" | "reclaim">;
   readonly edgeExchange: Pick<EdgeExchange, "answer">;
   readonly trafficStore: Pick<TrafficStore, "traffic">;
   readonly pulls: Pick<PullRecorder, "lastPulls" | "repositoryPulls">;
@@ -137,6 +137,7 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     settle: async (members) => await answerBarrier(deps, members),
     collect: async (action) => await deps.gc.perform(action),
     purge: async (step, signal) => await deps.gc.purgeStep(step, signal),
+    reclaim: (request, signal) => deps.gc.reclaim(request, signal),
     hold: async (request, signal) => await placement.holdImage.run(request, signal),
     checkStore: async (request, signal) => await deps.blobs.checkPage(request, signal),
     readBlob: (digest, offset, signal, options) => {

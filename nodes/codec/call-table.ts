@@ -43,6 +43,8 @@ import {
   purgeAnswerToMessage,
   purgeStepFromMessage,
   purgeStepToMessage,
+  reclaimRequestFromMessage,
+  reclaimResultFromMessage,
   settleRequestFromMessage,
 } from "./gc.ts";
 import {
@@ -286,6 +288,10 @@ const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = 
   purge: unary((proto: Proto) => proto.blobs.Purge, "metadata", {
     request: [purgeStepToMessage, (message, signal) => [purgeStepFromMessage(message), signal]],
     response: [purgeAnswerToMessage, purgeAnswerFromMessage],
+  }),
+  reclaim: stream((proto: Proto) => proto.blobs.Reclaim, {
+    request: [(request) => request, (message, signal) => [reclaimRequestFromMessage(message), signal]],
+    response: [(result) => ({ resultJson: JSON.stringify(result) }), reclaimResultFromMessage],
   }),
   offer: unary((proto: Proto) => proto.blobs.OfferUploads, "metadata", {
     request: [offersToMessage, (message, signal) => [offersFromMessage(message), signal]],

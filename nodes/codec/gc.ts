@@ -3,11 +3,15 @@ import type { CollectAnswer__Output } from "../../proto/gen/meridian/v1/CollectA
 import type { CollectRequest__Output } from "../../proto/gen/meridian/v1/CollectRequest.ts";
 import type { PurgeAnswer as AnswerMessage, PurgeAnswer__Output } from "../../proto/gen/meridian/v1/PurgeAnswer.ts";
 import type { PurgeRequest, PurgeRequest__Output } from "../../proto/gen/meridian/v1/PurgeRequest.ts";
+import type { ReclaimAnswer__Output } from "../../proto/gen/meridian/v1/ReclaimAnswer.ts";
+import type { ReclaimRequest__Output } from "../../proto/gen/meridian/v1/ReclaimRequest.ts";
 import type { SettleRequest__Output } from "../../proto/gen/meridian/v1/SettleRequest.ts";
 import { GC_ACTIONS, type GcAction, type GcReport, isGcReport } from "../../shared/api/gc.ts";
+import { isReclaimResult, type ReclaimResult } from "../../shared/api/reclaim.ts";
 import { isNodeId, type NodeId } from "../../shared/cluster/identity.ts";
 import { DIGEST_STEPS, type PurgeAnswer, type PurgeStep } from "../../shared/cluster/purge-step.ts";
 import { isRepositoryName } from "../../shared/oci/reference.ts";
+import type { ReclaimRequest } from "../ports/peers.ts";
 import { decodeDigest, decodeJson, integer, MalformedMessageError, required } from "./fields.ts";
 
 export function settleRequestFromMessage({ members }: SettleRequest__Output): readonly NodeId[] {
@@ -24,6 +28,15 @@ export function collectRequestFromMessage({ action }: CollectRequest__Output): G
 
 export function collectAnswerFromMessage({ reportJson }: CollectAnswer__Output): GcReport {
   return decodeJson(reportJson, isGcReport, "a report");
+}
+
+export function reclaimRequestFromMessage({ node, isDryRun, deletesUnknown }: ReclaimRequest__Output): ReclaimRequest {
+  if (isNodeId(node)) return { node, isDryRun, deletesUnknown };
+  throw new MalformedMessageError("a request names no node");
+}
+
+export function reclaimResultFromMessage({ resultJson }: ReclaimAnswer__Output): ReclaimResult {
+  return decodeJson(resultJson, isReclaimResult, "a result");
 }
 
 export function purgeStepToMessage(step: PurgeStep): PurgeRequest {

@@ -17,6 +17,7 @@ import type {
 import type { EdgeRecordsPage, EdgeRecordsRequest } from "../../shared/api/edge-records.ts";
 import type { LateEventsJson, WebhookStatusJson } from "../../shared/api/events.ts";
 import type { GcAction, GcReport } from "../../shared/api/gc.ts";
+import type { ReclaimResult } from "../../shared/api/reclaim.ts";
 import type { SyncReport } from "../../shared/api/sync.ts";
 import type { UpstreamReport } from "../../shared/api/upstreams.ts";
 import type { DomainReport } from "../../shared/auth/trust-domain.ts";
@@ -425,6 +426,8 @@ export type ForwardedAnswer = {
   readonly report?: NodeReport;
 };
 
+export type ReclaimRequest = { readonly node: NodeId; readonly isDryRun: boolean; readonly deletesUnknown: boolean };
+
 /**
  * Calls throw a `PeerError` (shared/cluster/peer-error.ts) when the peer cannot be reached, answers with an error, or `signal`
  * aborts.
@@ -521,6 +524,8 @@ export type PeerCalls = {
   readonly readUpload: (upload: UploadNumber, signal: AbortSignal, via?: PooledRead) => AsyncIterable<Uint8Array>;
   readonly collect: (action: GcAction, signal: AbortSignal) => Promise<GcReport>;
   readonly purge: (step: PurgeStep, signal: AbortSignal) => Promise<PurgeAnswer>;
+  /** Yields the result so far after each page; nothing unless the callee shares the node's bucket. Since protocol 7. */
+  readonly reclaim: (request: ReclaimRequest, signal: AbortSignal) => AsyncIterable<ReclaimResult>;
   /**
    * Makes the callee fetch the missing parts of the request. Resolves with true once all of it is durable there, and
    * with false after about a second while the transfers continue. Refused when the callee may not or cannot store it.

@@ -49,6 +49,7 @@ import { waitForEdges } from "../registry/edges/wait-for-edges.ts";
 import { planFollow } from "../registry/follow/plan-follow.ts";
 import { CollectEverywhere } from "../registry/gc/collect-everywhere.ts";
 import { purge } from "../registry/gc/purge.ts";
+import { reclaim } from "../registry/gc/reclaim.ts";
 import { ListConflicts } from "../registry/lists/list-conflicts.ts";
 import { ListDigests } from "../registry/lists/list-digests.ts";
 import { listHistory } from "../registry/lists/list-history.ts";
@@ -207,6 +208,7 @@ function clusterOperations(parts: Parts) {
     unfinished: parts.unfinished,
     collectEverywhere: new CollectEverywhere({ ...runtime, ...members, gc }),
     purge: config.refuseDeletes ? refuseDelete : bind(purge, { ...core, accounts, gc }),
+    reclaim: config.refuseDeletes ? refuseDelete : bind(reclaim, { ...core, accounts, gc }),
     describeScrub: bind(describeScrub, { ...storage, scrubBlobs: parts.scrubBlobs }),
     describeFreshness: bind(describeFreshness, { clusterView, startCatchUp, ...unapplied }),
     releaseOrigin: new ReleaseOrigin(storage),

@@ -15,6 +15,7 @@ import { UntrustedNodes } from "../cluster/admission/untrusted-nodes.ts";
 import { AntiEntropy } from "../cluster/anti-entropy/anti-entropy.ts";
 import { VerifyState } from "../cluster/anti-entropy/verify-state.ts";
 import { BucketNeighbours } from "../cluster/bucket/bucket-neighbours.ts";
+import { PrefixLocks } from "../cluster/bucket/prefix-locks.ts";
 import { Copies } from "../cluster/census/copies.ts";
 import { CaKeyCheck } from "../cluster/certificates/ca-key-check.ts";
 import { CertificateHealth } from "../cluster/certificates/certificate-health.ts";
@@ -390,7 +391,7 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   });
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal, "brief");
   const censusSources = { feed, images: feed.images, map: placement.map, reports, clusterView };
-  const blobUsers = { unfinished, placement, addWins, retention, transfers };
+  const blobUsers = { prefixLocks: await PrefixLocks.open(core), unfinished, placement, addWins, retention, transfers };
   const gc: Collector = new Collector({ ...core, ...blobUsers, config, feed, evictionWindow });
   const cacheDeps = { ...core, ...transfers, quotas, signatures, upstreamAccess, probeMiss };
   const hubUpstreams = await HubUpstreams.open(cacheDeps, policy.current().upstreams);

@@ -24,6 +24,8 @@ import type { PurgeItem as _meridian_v1_PurgeItem, PurgeItem__Output as _meridia
 import type { PurgeRequest as _meridian_v1_PurgeRequest, PurgeRequest__Output as _meridian_v1_PurgeRequest__Output } from './meridian/v1/PurgeRequest.ts';
 import type { ReadRequest as _meridian_v1_ReadRequest, ReadRequest__Output as _meridian_v1_ReadRequest__Output } from './meridian/v1/ReadRequest.ts';
 import type { ReadUploadRequest as _meridian_v1_ReadUploadRequest, ReadUploadRequest__Output as _meridian_v1_ReadUploadRequest__Output } from './meridian/v1/ReadUploadRequest.ts';
+import type { ReclaimAnswer as _meridian_v1_ReclaimAnswer, ReclaimAnswer__Output as _meridian_v1_ReclaimAnswer__Output } from './meridian/v1/ReclaimAnswer.ts';
+import type { ReclaimRequest as _meridian_v1_ReclaimRequest, ReclaimRequest__Output as _meridian_v1_ReclaimRequest__Output } from './meridian/v1/ReclaimRequest.ts';
 import type { SettleAnswer as _meridian_v1_SettleAnswer, SettleAnswer__Output as _meridian_v1_SettleAnswer__Output } from './meridian/v1/SettleAnswer.ts';
 import type { SettleRequest as _meridian_v1_SettleRequest, SettleRequest__Output as _meridian_v1_SettleRequest__Output } from './meridian/v1/SettleRequest.ts';
 import type { StoreCheckPage as _meridian_v1_StoreCheckPage, StoreCheckPage__Output as _meridian_v1_StoreCheckPage__Output } from './meridian/v1/StoreCheckPage.ts';
@@ -64,6 +66,8 @@ export interface ProtoGrpcType {
       PurgeRequest: MessageTypeDefinition<_meridian_v1_PurgeRequest, _meridian_v1_PurgeRequest__Output>
       ReadRequest: MessageTypeDefinition<_meridian_v1_ReadRequest, _meridian_v1_ReadRequest__Output>
       ReadUploadRequest: MessageTypeDefinition<_meridian_v1_ReadUploadRequest, _meridian_v1_ReadUploadRequest__Output>
+      ReclaimAnswer: MessageTypeDefinition<_meridian_v1_ReclaimAnswer, _meridian_v1_ReclaimAnswer__Output>
+      ReclaimRequest: MessageTypeDefinition<_meridian_v1_ReclaimRequest, _meridian_v1_ReclaimRequest__Output>
       SettleAnswer: MessageTypeDefinition<_meridian_v1_SettleAnswer, _meridian_v1_SettleAnswer__Output>
       SettleRequest: MessageTypeDefinition<_meridian_v1_SettleRequest, _meridian_v1_SettleRequest__Output>
       StoreCheckPage: MessageTypeDefinition<_meridian_v1_StoreCheckPage, _meridian_v1_StoreCheckPage__Output>

@@ -85,6 +85,8 @@ import type { ReachesAnswer as _meridian_v1_ReachesAnswer, ReachesAnswer__Output
 import type { ReachesRequest as _meridian_v1_ReachesRequest, ReachesRequest__Output as _meridian_v1_ReachesRequest__Output } from './meridian/v1/ReachesRequest.ts';
 import type { ReadRequest as _meridian_v1_ReadRequest, ReadRequest__Output as _meridian_v1_ReadRequest__Output } from './meridian/v1/ReadRequest.ts';
 import type { ReadUploadRequest as _meridian_v1_ReadUploadRequest, ReadUploadRequest__Output as _meridian_v1_ReadUploadRequest__Output } from './meridian/v1/ReadUploadRequest.ts';
+import type { ReclaimAnswer as _meridian_v1_ReclaimAnswer, ReclaimAnswer__Output as _meridian_v1_ReclaimAnswer__Output } from './meridian/v1/ReclaimAnswer.ts';
+import type { ReclaimRequest as _meridian_v1_ReclaimRequest, ReclaimRequest__Output as _meridian_v1_ReclaimRequest__Output } from './meridian/v1/ReclaimRequest.ts';
 import type { RelayClient as _meridian_v1_RelayClient, RelayDefinition as _meridian_v1_RelayDefinition } from './meridian/v1/Relay.ts';
 import type { ReportRequest as _meridian_v1_ReportRequest, ReportRequest__Output as _meridian_v1_ReportRequest__Output } from './meridian/v1/ReportRequest.ts';
 import type { RepositoryPullsAnswer as _meridian_v1_RepositoryPullsAnswer, RepositoryPullsAnswer__Output as _meridian_v1_RepositoryPullsAnswer__Output } from './meridian/v1/RepositoryPullsAnswer.ts';
@@ -201,6 +203,8 @@ export interface ProtoGrpcType {
       ReachesRequest: MessageTypeDefinition<_meridian_v1_ReachesRequest, _meridian_v1_ReachesRequest__Output>
       ReadRequest: MessageTypeDefinition<_meridian_v1_ReadRequest, _meridian_v1_ReadRequest__Output>
       ReadUploadRequest: MessageTypeDefinition<_meridian_v1_ReadUploadRequest, _meridian_v1_ReadUploadRequest__Output>
+      ReclaimAnswer: MessageTypeDefinition<_meridian_v1_ReclaimAnswer, _meridian_v1_ReclaimAnswer__Output>
+      ReclaimRequest: MessageTypeDefinition<_meridian_v1_ReclaimRequest, _meridian_v1_ReclaimRequest__Output>
       Relay: SubtypeConstructor<typeof grpc.Client, _meridian_v1_RelayClient> & { service: _meridian_v1_RelayDefinition }
       ReportRequest: MessageTypeDefinition<_meridian_v1_ReportRequest, _meridian_v1_ReportRequest__Output>
       RepositoryPullsAnswer: MessageTypeDefinition<_meridian_v1_RepositoryPullsAnswer, _meridian_v1_RepositoryPullsAnswer__Output>

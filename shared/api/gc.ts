@@ -4,6 +4,7 @@ import { type Static, Type } from "typebox";
 import { Check } from "typebox/schema";
 import { count, listOf, optionalText, text } from "./fields.ts";
 import { PurgeRequestSchema, PurgeResultSchema } from "./purge.ts";
+import { ReclaimRequestSchema, ReclaimResultSchema } from "./reclaim.ts";
 import { NodeUsageSchema } from "./usage.ts";
 
 /** The actions that one node can perform. `retain` runs retention, and `run` a collection cycle. */
@@ -104,4 +105,5 @@ export const GC_API = {
   run: { method: "POST", path: "/gc/run", response: GcClusterSchema },
   why: { method: "GET", path: "/gc/why", query: GcWhyQuerySchema, response: GcWhySchema },
   purge: { method: "POST", path: "/gc/purge", body: PurgeRequestSchema, response: PurgeResultSchema },
+  reclaim: { method: "POST", path: "/gc/reclaim", body: ReclaimRequestSchema, response: ReclaimResultSchema },
 } as const;

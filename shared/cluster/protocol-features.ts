@@ -86,6 +86,8 @@ export const FIRST_PROTOCOL_WITH = {
 
   awaitWrites: 7,
   claimTags: 7,
+  /** Also obeys the locks on the prefixes of former members. */
+  reclaim: 7,
   /** Passes a forwarded request of an upload on to its owner, if the sender asks for that. */
   uploadRelay: 7,
 } as const;

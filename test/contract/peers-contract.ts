@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { NodeInfo, PeerCalls, PeerLink, PeerService, SubscriberFrame } from "../../nodes/ports/peers.ts";
 import type { UpstreamQuery, UpstreamResult } from "../../nodes/ports/upstream-questions.ts";
+import { emptyReclaimResult } from "../../shared/api/reclaim.ts";
 import { parseClusterId, parseNodeId, parseOrigin } from "../../shared/cluster/identity.ts";
 import { digestOfMembers } from "../../shared/cluster/member-updates.ts";
 import { OriginInUseError, type PeerError } from "../../shared/cluster/peer-error.ts";
@@ -300,6 +301,23 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         for (const step of steps) expect(await link.purge(step, NEVER)).toEqual(answer);
       });
       expect(asked).toEqual(steps);
+    });
+
+    test("carries a reclaim and its results", async () => {
+      const asked: unknown[] = [];
+      const last = { ...emptyReclaimResult(), deleted: { count: 1, bytes: 2 ** 40 }, problems: ["no answer"] };
+      const link = await linkTo({
+        async *reclaim(request) {
+          asked.push(request);
+          yield* [emptyReclaimResult(), last];
+        },
+      });
+      const request = { node: parseNodeId("eu-2"), isDryRun: false, deletesUnknown: true };
+
+      await pair.run(async () => {
+        expect(await Array.fromAsync(link.reclaim(request, NEVER))).toEqual([emptyReclaimResult(), last]);
+      });
+      expect(asked).toEqual([request]);
     });
 
     test("delivers offers of each kind, and the bytes of an upload", async () => {

@@ -13,11 +13,13 @@ import {
 } from "../../../shared/api/gc.ts";
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import type { OnScanProgress } from "../../../shared/api/progress.ts";
+import type { ReclaimResult } from "../../../shared/api/reclaim.ts";
 import type { PurgeAnswer, PurgeStep } from "../../../shared/cluster/purge-step.ts";
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
+import type { ReclaimRequest } from "../../ports/peers.ts";
 import { stageEndMs } from "../../protocol/garbage.ts";
 import { readMark } from "../../storage/blobs/garbage-mark.ts";
 import { eachLiveManifest, findReferences } from "../../storage/gc/references.ts";
@@ -29,6 +31,7 @@ import { type CycleOutcome, runCycle } from "./cycle.ts";
 import { Evictor } from "./evictor.ts";
 import { createTableScan, type GcDeps, type PassDeps } from "./gc-deps.ts";
 import { PurgeSteps } from "./purge-steps.ts";
+import { reclaimPrefix } from "./reclaim-prefix.ts";
 import { UsageCounter } from "./usage-counter.ts";
 
 /** The timeout for a peer call that scans the node's tables. */
@@ -99,6 +102,10 @@ export class Collector {
 
   async purgeStep(step: PurgeStep, signal: AbortSignal): Promise<PurgeAnswer> {
     return await this.#purgeSteps.run(step, AbortSignal.any([signal, this.#deps.workers.signal]));
+  }
+
+  reclaim(request: ReclaimRequest, signal: AbortSignal): AsyncIterable<ReclaimResult> {
+    return reclaimPrefix(this.#deps, request, AbortSignal.any([signal, this.#deps.workers.signal]));
   }
 
   /** Removes blobs of abandoned uploads from this node, unless collection is off or blocked. */

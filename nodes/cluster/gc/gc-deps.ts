@@ -10,6 +10,7 @@ import { TableScan, type TableScanOptions } from "../../storage/rows/table-scan.
 import { StoredView } from "../../storage/rows/view.ts";
 import type { Uploads } from "../../storage/uploads/uploads.ts";
 import type { BucketNeighbours } from "../bucket/bucket-neighbours.ts";
+import type { PrefixLocks } from "../bucket/prefix-locks.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
@@ -29,8 +30,9 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "diskCache" | "clock" | "timers
   readonly policy: PolicyView;
   readonly directory: PeerDirectory;
   readonly membership: Membership;
+  readonly placement: Pick<Placement, "upgradeState" | "map" | "images" | "keepPromises">;
   readonly bucketNeighbours: BucketNeighbours;
-  readonly placement: Pick<Placement, "upgradeState" | "map" | "images">;
+  readonly prefixLocks: PrefixLocks;
   /** `settle` returns a reason if a tag may still override a concurrent delete of its image (add-wins). */
   readonly addWins: { readonly settle: () => Promise<string | undefined> };
   readonly retention: Pick<Retention, "run">;

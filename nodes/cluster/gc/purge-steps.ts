@@ -12,18 +12,15 @@ import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { listImage } from "../../storage/gc/list-image.ts";
 import { listTrash } from "../../storage/gc/list-trash.ts";
-import { writePurgeNotices } from "../../storage/gc/purge-notice.ts";
 import { PurgeSweep } from "../../storage/gc/purge-sweep.ts";
 import { referencedBy } from "../../storage/gc/references.ts";
 import { storedManifests } from "../../storage/gc/tables.ts";
 import { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { StoredView } from "../../storage/rows/view.ts";
-import { askMembers } from "../membership/ask-members.ts";
-import { otherMembers } from "../membership/other-members.ts";
 import { collectionState, passBarrier } from "./barrier.ts";
 import { createTableScan, type PassDeps } from "./gc-deps.ts";
-
-const NOTICE_TIMEOUT_MS = 10_000;
+import { purgeLeftovers } from "./purge-leftovers.ts";
+import { recordNotice, revokePins } from "./revoke-pins.ts";
 
 export class PurgeSteps {
   readonly #deps: PassDeps;
@@ -52,7 +49,7 @@ export class PurgeSteps {
       const onRemoved = (digest: Digest, bytes: number): void => onFreed(digest, bytes, "garbage");
       const sweep = new PurgeSweep({ ...this.#deps, tableScan, onRemoved }, digests);
       await sweep.mark();
-      if ((await this.#revokePins(digests, signal)) !== undefined) return;
+      if ((await revokePins(this.#deps, digests, signal)) !== undefined) return;
       const unreferenced = new Set(digests);
       for await (const [, content] of storedManifests(tableScan)) {
         for (const part of referencedBy(content, true)) if (unreferenced.delete(part)) unnamed.forget(part);
@@ -72,7 +69,8 @@ export class PurgeSteps {
         return await this.#removeUploadSessions();
       case "notice":
         // Without the mutex: each node sends notices from within its own pass, so waiting here would deadlock.
-        return await this.#recordNotice(step.digests);
+        await recordNotice(this.#deps, step.digests);
+        return { items: [] };
       case "remove-blobs":
       case "remove-manifests":
         return await passes.run(async () => await this.#remove(step.kind === "remove-blobs", step.digests, signal));
@@ -107,14 +105,6 @@ export class PurgeSteps {
     return { items: ended.map(({ id, size }) => ({ digest: digestOf(Buffer.from(id)), bytes: size, keptBy: [] })) };
   }
 
-  async #recordNotice(digests: readonly Digest[]): Promise<PurgeAnswer> {
-    const { metadata, blobs } = this.#deps;
-    await metadata.transact(metadata.self.node, async (transaction) =>
-      writePurgeNotices(transaction, blobs.pins, digests),
-    );
-    return { items: [] };
-  }
-
   async #remove(areBlobs: boolean, digests: readonly Digest[], signal: AbortSignal): Promise<PurgeAnswer> {
     const { metadata, transfers, onFreed } = this.#deps;
     const items: PurgeItem[] = [];
@@ -125,31 +115,14 @@ export class PurgeSteps {
     const sweep = new PurgeSweep({ ...this.#deps, tableScan: createTableScan(this.#deps, signal), onRemoved }, digests);
 
     await sweep.mark();
-    const problem = await this.#revokePins(digests, signal);
+    const problem = await revokePins(this.#deps, digests, signal);
     if (problem !== undefined) return { items, problem };
     await (areBlobs ? sweep.removeBlobs() : sweep.removeManifests());
     for (const digest of digests.filter((one) => transfers.fetchBlob.hasPartOf(one))) {
       if ((await metadata.reader.repositoryOfBlob(digest)) === undefined) await transfers.fetchBlob.discard(digest);
     }
-    return { items };
-  }
-
-  /** Sends notices and passes the barrier. Returns an error message if a member may still rely on a pin. */
-  async #revokePins(digests: readonly Digest[], signal: AbortSignal): Promise<string | undefined> {
-    const { directory, membership } = this.#deps;
-    await this.#recordNotice(digests);
-    const { answers } = await askMembers(
-      this.#deps,
-      { timeoutMs: NOTICE_TIMEOUT_MS, signal },
-      async (link, deadline) => await link.purge({ kind: "notice", digests }, deadline),
-    );
-    const { state, reason = state } = await passBarrier(this.#deps, signal);
-    if (state !== "on") return reason;
-
-    // Listed again, because a node may have joined since the notices were sent.
-    const unconfirmed = new Set(otherMembers(directory, membership).map(({ node }) => node));
-    for (const [node, { problem }] of answers) if (problem === undefined) unconfirmed.delete(node);
-    return unconfirmed.size === 0 ? undefined : `no confirmation from ${[...unconfirmed].join(", ")}`;
+    const left = areBlobs ? await purgeLeftovers(this.#deps, new Set(digests), onRemoved, signal) : undefined;
+    return left === undefined ? { items } : { items, problem: left };
   }
 
   async #hasBlob(digest: Digest): Promise<boolean> {

@@ -46,7 +46,7 @@ type HealthSources = {
 };
 
 /** Write blocks ("holds") caused by peers' reports. Readiness ignores them, or a node could stall another's rollout. */
-const PEER_CAUSED_BLOCKS: ReadonlySet<HoldName> = new Set(["name", "clock", "membership", "peers"]);
+const PEER_CAUSED_BLOCKS: ReadonlySet<HoldName> = new Set(["name", "clock", "membership", "peers", "reclaim"]);
 
 /** Two conditions only warn: no free space for uploads (pulls still work), and having evicted all other members. */
 export function healthChecks({

@@ -22,6 +22,8 @@ type MembershipDeps = SwimDriverDeps & { readonly labels: MemberLabels; readonly
 
 export class Membership {
   readonly driver: SwimDriver;
+  /** Throws if the node must not be admitted now. `PrefixLocks` sets it. */
+  expectAdmissible: (node: NodeId) => void = () => undefined;
   readonly #deps: MembershipDeps;
   readonly #swim: Swim;
   readonly #listeners = new Set<() => void>();
@@ -126,6 +128,7 @@ export class Membership {
 
   /** Evicts a member, or admits it again. The decision is stored durably before it is gossiped. */
   async setEvicted(node: NodeId, shouldEvict: boolean): Promise<void> {
+    if (!shouldEvict) this.expectAdmissible(node);
     if (!(await storeEviction(this.#deps.metadata, this.#swim, node, shouldEvict))) return;
     this.driver.dispatch({ kind: "decided", node, isEvicted: shouldEvict, nowMs: this.#deps.clock.monotonicMs() });
   }

@@ -38,6 +38,8 @@ export type KeepPromisesDeps = Pick<Ports, "clock" | "timers"> & {
   readonly telemetry: Pick<Telemetry, "log">;
 };
 
+type Caller = Pick<NodeInfo, "region" | "protocol">;
+
 export class KeepPromises {
   readonly #deps: KeepPromisesDeps;
   /** File stamps of verified blobs, to detect later changes. Not capped, or a large hand-over would never finish. */
@@ -56,7 +58,7 @@ export class KeepPromises {
    * @throws {RegistryError} `UNAVAILABLE` unless this node stays: two that leave together must not rely on each other.
    * `DENIED` when an older caller offers a blob that may be banned in this region, so that it tries another node.
    */
-  async promise(caller: NodeInfo, digests: readonly Digest[]): Promise<readonly BlobFound[]> {
+  async promise(caller: Caller, digests: readonly Digest[]): Promise<readonly BlobFound[]> {
     const { valid, unverified } = await this.#check(digests);
     const refused = await this.#digestsToReject(caller, unverified);
     if (!canKeepData(this.#deps.metadata) || this.#deps.workers.signal.aborted) {
@@ -90,7 +92,7 @@ export class KeepPromises {
     return { valid, unverified };
   }
 
-  async #digestsToReject({ region, protocol }: NodeInfo, digests: readonly Digest[]): Promise<ReadonlySet<Digest>> {
+  async #digestsToReject({ region, protocol }: Caller, digests: readonly Digest[]): Promise<ReadonlySet<Digest>> {
     const refused = new Set<Digest>();
     if (supports({ protocol }, "handOverRules") || region === this.#deps.metadata.self.region) return refused;
     for (const digest of digests) if (await this.#mayBeBanned(digest)) refused.add(digest);
@@ -157,7 +159,8 @@ export class KeepPromises {
   }
 }
 
-/** Reports whether others may rely on this node to keep anything: it is neither fenced nor leaving. */
+/** Reports whether others may rely on this node to keep anything: it is not fenced, leaving, or being reclaimed. */
 export function canKeepData(metadata: Pick<Metadata, "fenceReason" | "writeGate">): boolean {
-  return metadata.fenceReason() === undefined && metadata.writeGate.reason("leaving") === undefined;
+  const { writeGate } = metadata;
+  return (metadata.fenceReason() ?? writeGate.reason("leaving") ?? writeGate.reason("reclaim")) === undefined;
 }

@@ -36,6 +36,14 @@ export const GC_ROUTES: readonly Route[] = [
     handle: async ({ json, actor, signal }, { operations }) =>
       await operations.purge({ target: purgeTargetOf(json), actor }, signal),
   }),
+  longApiRoute(GC_API.reclaim, {
+    access: "manage",
+    summary: "Delete the objects that a former member has left in a shared bucket",
+    handle: async ({ json, actor, signal }, { operations }, onProgress) => {
+      const { node, dryRun: isDryRun = false, deleteUnknown: deletesUnknown = false } = json;
+      return await operations.reclaim({ node, isDryRun, deletesUnknown, actor }, signal, onProgress);
+    },
+  }),
 ];
 
 function purgeTargetOf({ image, trash = false }: PurgeRequestJson): PurgeTarget {

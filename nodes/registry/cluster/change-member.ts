@@ -9,7 +9,7 @@ import { type Departures, supportsDeparture } from "../../cluster/leaving/depart
 import type { Membership } from "../../cluster/membership/membership.ts";
 
 export type ChangeMemberDeps = {
-  readonly membership: Pick<Membership, "setEvicted" | "members" | "gossipAbout">;
+  readonly membership: Pick<Membership, "setEvicted" | "members" | "gossipAbout" | "expectAdmissible">;
   readonly accounts: Pick<Accounts, "auditLog" | "admission">;
   readonly departures: Pick<Departures, "run">;
 };
@@ -42,6 +42,7 @@ export class ChangeMember {
     const { membership, departures } = this.#deps;
     const { auditLog, admission } = this.#deps.accounts;
     const isKnown = (): boolean => membership.members().some((one) => one.node === node);
+    if (action === "admit") membership.expectAdmissible(node);
     const untrusted = action === "admit" ? await admission.find(node, signal) : undefined;
     if (untrusted !== undefined) {
       await admission.admit(untrusted, actor, signal);

@@ -388,6 +388,8 @@ export class Blobs {
     const name = async (transaction: Transaction): Promise<void> => {
       // If the node began to leave the cluster while the file was being synced, its hand-over would miss this blob.
       if (repo !== undefined) this.#deps.metadata.writeGate.expectNoHold("leaving");
+      // Another node may be about to delete the object.
+      if (repo !== undefined) this.#deps.metadata.writeGate.expectNoHold("reclaim");
       transaction.storeBlob(digest, size, inline);
       if (this.lost.has(digest)) transaction.forgetLostBlob(digest);
       if (repo !== undefined) await transaction.linkBlob(repo, digest);

@@ -9,7 +9,7 @@ import type { RegisterKey } from "../../../shared/crdt/register.ts";
 import { retryableError } from "../../../shared/oci/errors.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 
-export const HOLD_NAMES = ["identity", "name", "clock", "disk", "leaving", "membership", "peers"] as const;
+export const HOLD_NAMES = ["identity", "name", "clock", "disk", "leaving", "membership", "peers", "reclaim"] as const;
 export type HoldName = (typeof HOLD_NAMES)[number];
 
 /** Undoes a transaction that needs an op while writes are deferred. `Metadata.transact` waits and runs it again. */

@@ -9,6 +9,7 @@ import { createCountLine } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 import { clusterText, type GcCommand, whyText } from "./gc-text.ts";
 import { definePurge } from "./purge.ts";
+import { defineReclaim } from "./reclaim.ts";
 
 /** Long, because a purge, or an older server, sends nothing until every node has finished. */
 const CYCLE_TIMEOUT_MS = 3_600_000;
@@ -44,6 +45,7 @@ export function define(program: CliCommand, session: Session): void {
     .examples([["meridian gc status", "what is garbage, and what blocks collection"]]);
   for (const subcommand of SUBCOMMANDS) defineAction(gc, subcommand, session);
   definePurge(gc, CYCLE_TIMEOUT_MS, session);
+  defineReclaim(gc, CYCLE_TIMEOUT_MS, session);
 
   withNodeOptions(httpCommand(gc, "why"))
     .description("Explain what keeps a blob or manifest on one node, or when it becomes collectable.")

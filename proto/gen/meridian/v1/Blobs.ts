@@ -20,6 +20,8 @@ import type { PurgeAnswer as _meridian_v1_PurgeAnswer, PurgeAnswer__Output as _m
 import type { PurgeRequest as _meridian_v1_PurgeRequest, PurgeRequest__Output as _meridian_v1_PurgeRequest__Output } from '../../meridian/v1/PurgeRequest.ts';
 import type { ReadRequest as _meridian_v1_ReadRequest, ReadRequest__Output as _meridian_v1_ReadRequest__Output } from '../../meridian/v1/ReadRequest.ts';
 import type { ReadUploadRequest as _meridian_v1_ReadUploadRequest, ReadUploadRequest__Output as _meridian_v1_ReadUploadRequest__Output } from '../../meridian/v1/ReadUploadRequest.ts';
+import type { ReclaimAnswer as _meridian_v1_ReclaimAnswer, ReclaimAnswer__Output as _meridian_v1_ReclaimAnswer__Output } from '../../meridian/v1/ReclaimAnswer.ts';
+import type { ReclaimRequest as _meridian_v1_ReclaimRequest, ReclaimRequest__Output as _meridian_v1_ReclaimRequest__Output } from '../../meridian/v1/ReclaimRequest.ts';
 import type { SettleAnswer as _meridian_v1_SettleAnswer, SettleAnswer__Output as _meridian_v1_SettleAnswer__Output } from '../../meridian/v1/SettleAnswer.ts';
 import type { SettleRequest as _meridian_v1_SettleRequest, SettleRequest__Output as _meridian_v1_SettleRequest__Output } from '../../meridian/v1/SettleRequest.ts';
 import type { StoreCheckPage as _meridian_v1_StoreCheckPage, StoreCheckPage__Output as _meridian_v1_StoreCheckPage__Output } from '../../meridian/v1/StoreCheckPage.ts';
@@ -124,6 +126,11 @@ export interface BlobsClient extends grpc.Client {
   readUpload(argument: _meridian_v1_ReadUploadRequest, metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_Chunk__Output>;
   readUpload(argument: _meridian_v1_ReadUploadRequest, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_Chunk__Output>;
   
+  Reclaim(argument: _meridian_v1_ReclaimRequest, metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_ReclaimAnswer__Output>;
+  Reclaim(argument: _meridian_v1_ReclaimRequest, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_ReclaimAnswer__Output>;
+  reclaim(argument: _meridian_v1_ReclaimRequest, metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_ReclaimAnswer__Output>;
+  reclaim(argument: _meridian_v1_ReclaimRequest, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_ReclaimAnswer__Output>;
+  
   ReserveBandwidth(argument: _meridian_v1_BandwidthRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_BandwidthSlot__Output>): grpc.ClientUnaryCall;
   ReserveBandwidth(argument: _meridian_v1_BandwidthRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_BandwidthSlot__Output>): grpc.ClientUnaryCall;
   ReserveBandwidth(argument: _meridian_v1_BandwidthRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_BandwidthSlot__Output>): grpc.ClientUnaryCall;
@@ -169,6 +176,8 @@ export interface BlobsHandlers extends grpc.UntypedServiceImplementation {
   
   ReadUpload: grpc.handleServerStreamingCall<_meridian_v1_ReadUploadRequest__Output, _meridian_v1_Chunk>;
   
+  Reclaim: grpc.handleServerStreamingCall<_meridian_v1_ReclaimRequest__Output, _meridian_v1_ReclaimAnswer>;
+  
   ReserveBandwidth: grpc.handleUnaryCall<_meridian_v1_BandwidthRequest__Output, _meridian_v1_BandwidthSlot>;
   
   Settle: grpc.handleUnaryCall<_meridian_v1_SettleRequest__Output, _meridian_v1_SettleAnswer>;
@@ -188,6 +197,7 @@ export interface BlobsDefinition extends grpc.ServiceDefinition {
   Read: MethodDefinition<_meridian_v1_ReadRequest, _meridian_v1_Chunk, _meridian_v1_ReadRequest__Output, _meridian_v1_Chunk__Output>
   ReadBatch: MethodDefinition<_meridian_v1_BatchRequest, _meridian_v1_Chunk, _meridian_v1_BatchRequest__Output, _meridian_v1_Chunk__Output>
   ReadUpload: MethodDefinition<_meridian_v1_ReadUploadRequest, _meridian_v1_Chunk, _meridian_v1_ReadUploadRequest__Output, _meridian_v1_Chunk__Output>
+  Reclaim: MethodDefinition<_meridian_v1_ReclaimRequest, _meridian_v1_ReclaimAnswer, _meridian_v1_ReclaimRequest__Output, _meridian_v1_ReclaimAnswer__Output>
   ReserveBandwidth: MethodDefinition<_meridian_v1_BandwidthRequest, _meridian_v1_BandwidthSlot, _meridian_v1_BandwidthRequest__Output, _meridian_v1_BandwidthSlot__Output>
   Settle: MethodDefinition<_meridian_v1_SettleRequest, _meridian_v1_SettleAnswer, _meridian_v1_SettleRequest__Output, _meridian_v1_SettleAnswer__Output>
 }

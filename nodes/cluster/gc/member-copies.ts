@@ -1,0 +1,111 @@
+/** Has members verify, and if necessary fetch, their own copies of the blobs that a former member has left. */
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { BlobFound } from "../../ports/peers.ts";
+import { StoredView } from "../../storage/rows/view.ts";
+import { DELETE_WINDOW_MS, LEASE_MS } from "../bucket/prefix-locks.ts";
+import { HandOverPolicy } from "../leaving/hand-over-policy.ts";
+import { askPeer, type PeerCall } from "../membership/ask-members.ts";
+import { otherMembers } from "../membership/other-members.ts";
+import { type Holders, Inventory } from "../placement/inventory.ts";
+import type { Replica } from "../placement/placement-map.ts";
+import type { GcDeps } from "./gc-deps.ts";
+import { pinVerified } from "./pin-for-peer.ts";
+
+const POLL_MS = 200;
+/** A member that confirms no blob for this long is passed over. It goes on fetching, so a repeat finds less to do. */
+const STALL_MS = 60_000;
+
+export class MemberCopies {
+  readonly #deps: GcDeps;
+  readonly #signal: AbortSignal;
+
+  constructor(deps: GcDeps, signal: AbortSignal) {
+    this.#deps = deps;
+    this.#signal = signal;
+  }
+
+  async holdersOf(digests: readonly Digest[]): Promise<Holders> {
+    const { metadata, placement } = this.#deps;
+    const inventory = new Inventory({ ...this.#deps, self: metadata.self, images: placement.images });
+    const holders = await inventory.holdersOf(digests, this.#signal);
+    if (inventory.unreachable.length > 0) throw new Error(`${inventory.unreachable.join(", ")} did not answer`);
+    return holders;
+  }
+
+  /** Returns the member that has verified each blob. Omits the blobs for which none has. */
+  async secure(digests: readonly Digest[], holders: Holders): Promise<ReadonlyMap<Digest, NodeId>> {
+    const rules = new HandOverPolicy({ ...this.#deps, store: new StoredView(this.#deps.kv) });
+    // The first lookup of a deleted blob only notes that its repositories have to be found.
+    for (const digest of digests) await rules.allowedAmong([], digest);
+    await rules.findFormerRepos(this.#signal);
+    const candidates = new Map<Digest, NodeId[]>();
+    for (const digest of digests) candidates.set(digest, await this.#candidates(digest, holders(digest), rules));
+
+    const keepers = new Map<Digest, NodeId>();
+    for (;;) {
+      const pending = digests.filter((digest) => !keepers.has(digest));
+      const assigned = Map.groupBy(pending, (digest) => candidates.get(digest)?.shift());
+      const polls = [...assigned].flatMap(([node, wanted]) =>
+        node === undefined ? [] : [this.#poll(node, wanted, keepers)],
+      );
+      if (polls.length === 0) return keepers;
+      await Promise.all(polls);
+    }
+  }
+
+  /** Returns the blobs that their keepers have pinned for as long as the prefix is locked. */
+  async pin(keepers: ReadonlyMap<Digest, NodeId>): Promise<ReadonlySet<Digest>> {
+    const pins = [...new Set(keepers.values())].map(async (node) => {
+      const digests = [...keepers.keys()].filter((digest) => keepers.get(digest) === node);
+      return (await this.#keep(node, digests, LEASE_MS)) ?? [];
+    });
+    return new Set((await Promise.all(pins)).flat().map(({ digest }) => digest));
+  }
+
+  /** Prefers a holder, then a replica in this region, whose copy stays within the bucket. */
+  async #candidates(digest: Digest, holders: readonly Replica[], rules: HandOverPolicy): Promise<NodeId[]> {
+    const { metadata, placement, directory, membership } = this.#deps;
+    const { self } = metadata;
+    const replicas = await placement.map.replicasOf(digest);
+    const members = [self, ...otherMembers(directory, membership)];
+    const regions = (await rules.allowedAmong([...new Set(members.map(({ region }) => region))], digest)) ?? [];
+    const near = replicas.filter(({ region }) => region === self.region);
+    const allowed = [...near, self, ...replicas, ...members].filter(({ region }) => regions.includes(region));
+    const ordered = [...holders, ...allowed].map(({ node }) => node);
+    // A blob that several members fail to get is damaged, and each further attempt would only take time.
+    return [...new Set(ordered)].slice(0, 3);
+  }
+
+  async #poll(node: NodeId, digests: readonly Digest[], keepers: Map<Digest, NodeId>): Promise<void> {
+    const { clock, timers } = this.#deps;
+    let pending = digests;
+    let deadlineMs = clock.monotonicMs() + STALL_MS;
+    while (clock.monotonicMs() < deadlineMs) {
+      const kept = await this.#keep(node, pending, undefined);
+      for (const { digest } of kept ?? []) keepers.set(digest, node);
+      pending = pending.filter((digest) => !keepers.has(digest));
+      if (kept === undefined || pending.length === 0) return;
+      if (kept.length > 0) deadlineMs = clock.monotonicMs() + STALL_MS;
+      await timers.sleep(POLL_MS, this.#signal);
+    }
+  }
+
+  /** Returns `undefined` if the member refuses, or does not answer. */
+  async #keep(node: NodeId, digests: readonly Digest[], pinMs?: number): Promise<readonly BlobFound[] | undefined> {
+    const { metadata, membership, placement, directory } = this.#deps;
+    const self = membership.members().find(({ isSelf }) => isSelf);
+    if (node !== metadata.self.node || self === undefined) {
+      const peer = directory.reachable().find(({ nodeInfo }) => nodeInfo.node === node);
+      const keep: PeerCall<readonly BlobFound[]> = async (link, deadline) => await link.keep(digests, deadline, pinMs);
+      return (await askPeer(this.#deps, peer, { timeoutMs: DELETE_WINDOW_MS, signal: this.#signal }, keep)).answer;
+    }
+    try {
+      return await pinVerified(this.#deps, await placement.keepPromises.promise(self, digests), pinMs);
+    } catch (cause) {
+      if (cause instanceof RegistryError) return undefined;
+      throw cause;
+    }
+  }
+}
