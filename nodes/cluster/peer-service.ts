@@ -126,12 +126,10 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
       }
       return await pinFound(deps, found, pinMs);
     },
-    keep: async (digests, _, pinMs) =>
-      await pinVerified(
-        deps,
-        await placement.keepPromises.promise(caller, digests.slice(0, DIGESTS_PER_CALL_MAX)),
-        pinMs,
-      ),
+    keep: async (digests, _, pinMs) => {
+      const kept = await placement.keepPromises.promise(caller, digests.slice(0, DIGESTS_PER_CALL_MAX));
+      return await pinVerified(deps, kept, pinMs);
+    },
     offer: async (offers) => await Promise.resolve(deps.acceptOffers.run(caller, offers)),
     readUpload: (upload, signal) => deps.offerUploads.read(caller, upload, signal),
     settle: async (members) => await answerBarrier(deps, members),

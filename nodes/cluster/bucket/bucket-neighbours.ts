@@ -56,6 +56,8 @@ export class BucketNeighbours {
   readonly #checks = new Map<string, Promise<void>>();
   /** The nonce that this process has stored. */
   #ownNonce: string | undefined;
+  /** Kept while the announcement is refused, or each attempt would leave an object. */
+  #newNonce: string | undefined;
   readonly #listeners = new Set<() => void>();
 
   private constructor(deps: BucketNeighboursDeps, announcements: DocumentView<PrefixAnnouncement>) {
@@ -173,7 +175,8 @@ export class BucketNeighbours {
     const known = this.#announcements.get(node)?.value;
     const isCurrent = known?.locationId === locationId && known.region === region;
     if (isCurrent && known.nonce === this.#ownNonce) return;
-    const nonce = isCurrent ? known.nonce : Buffer.from(random.bytes(NONCE_BYTES)).toString("hex");
+    this.#newNonce ??= Buffer.from(random.bytes(NONCE_BYTES)).toString("hex");
+    const nonce = isCurrent ? known.nonce : this.#newNonce;
     // Stored once in each process, in case the bucket has lost it.
     await bucket.putNonce(nonce);
     if (!isCurrent) {

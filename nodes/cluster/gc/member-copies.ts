@@ -57,11 +57,16 @@ export class MemberCopies {
 
   /** Returns the blobs that their keepers have pinned for as long as the prefix is locked. */
   async pin(keepers: ReadonlyMap<Digest, NodeId>): Promise<ReadonlySet<Digest>> {
-    const pins = [...new Set(keepers.values())].map(async (node) => {
-      const digests = [...keepers.keys()].filter((digest) => keepers.get(digest) === node);
-      return (await this.#keep(node, digests, LEASE_MS)) ?? [];
-    });
-    return new Set((await Promise.all(pins)).flat().map(({ digest }) => digest));
+    const pinned = new Set<Digest>();
+    const pinAt = async (node: NodeId): Promise<void> => {
+      const pending = [...keepers.keys()].filter((digest) => keepers.get(digest) === node && !pinned.has(digest));
+      const kept = (await this.#keep(node, pending, LEASE_MS)) ?? [];
+      for (const { digest } of kept) pinned.add(digest);
+      // A member on a slow store confirms only some in each call.
+      if (kept.length > 0 && kept.length < pending.length) await pinAt(node);
+    };
+    await Promise.all([...new Set(keepers.values())].map(pinAt));
+    return pinned;
   }
 
   /** Prefers a holder, then a replica in this region, whose copy stays within the bucket. */

@@ -83,8 +83,7 @@ class ReclaimRun {
     const spared = deletesUnknown ? 0 : unknown.count;
     if (spared > 0) problems.push(`unknown objects stay: ${spared}`);
     const left = found.count - deleted.count - spared;
-    if (left > 0)
-      problems.push(`objects of which no member has a verified copy stay: ${left}, such as ${this.#uncopied}`);
+    if (left > 0) problems.push(`objects without a verified copy on a member stay: ${left}, such as ${this.#uncopied}`);
     if (spared > 0) return;
     await this.#deleteLocked(async () => {
       await this.#passBarrier();

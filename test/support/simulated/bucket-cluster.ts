@@ -9,6 +9,8 @@ type BucketSettings = ClusterSettings & {
   readonly onDisk?: readonly string[];
   /** False for nodes without a disk cache. */
   readonly hasDiskCache?: boolean;
+  /** Precedes each prefix. A reclaim needs the cluster's name there, as on S3. */
+  readonly root?: string;
   /** Sets faults before the nodes start. */
   readonly prepare?: (bucket: SimBucket) => void;
 };
@@ -24,7 +26,7 @@ export type BucketCluster = {
 
 /** Resolves when the nodes have found each other's prefixes. A member that is started again keeps its prefix. */
 export async function startOnBucket(names: readonly string[], settings: BucketSettings = {}): Promise<BucketCluster> {
-  const { onDisk = [], hasDiskCache = true, prepare } = settings;
+  const { onDisk = [], hasDiskCache = true, root = "", prepare } = settings;
   const directories = new WeakMap<Member, { isMarked: boolean }>();
   const caches = new Map<string, SimDiskCache | undefined>();
   const portsOf = (member: Member, isDead: () => boolean) => {
@@ -32,12 +34,12 @@ export async function startOnBucket(names: readonly string[], settings: BucketSe
     const directory = directories.getOrInsert(member, { isMarked: false });
     const diskCache = hasDiskCache ? new SimDiskCache() : undefined;
     caches.set(member.name, diskCache);
-    return { ...bucket.connect({ prefix: `${member.name}/`, directory, isDead }), diskCache };
+    return { ...bucket.connect({ prefix: `${root}${member.name}/`, directory, isDead }), diskCache };
   };
   const cluster = SimCluster.unstarted(names);
   const bucket = new SimBucket(cluster.world);
   prepare?.(bucket);
   await cluster.startAll({ ...settings, portsOf });
-  const owners = (blob: Buffer) => bucket.prefixesWith(digestOf(blob)).map((prefix) => prefix.slice(0, -1));
+  const owners = (blob: Buffer) => bucket.prefixesWith(digestOf(blob)).map((prefix) => prefix.slice(root.length, -1));
   return { cluster, bucket, caches, owners };
 }
