@@ -115,13 +115,20 @@ export function hasEnoughIn(ring: Ring, targets: ImageTargets, region: Region, h
 
 /**
  * Compares the copies of an image with its targets. `holders` has, for each blob, the nodes that hold it. A copy counts
- * on any node, whether or not the ring chose it.
+ * on any node, whether or not the ring chose it. `isInBucket` says that those without a holder can all be read in a bucket.
  */
-export function countCopies(ring: Ring, targets: ImageTargets, holders: readonly (readonly Holder[])[]): CopyCount {
+export function countCopies(
+  ring: Ring,
+  targets: ImageTargets,
+  holders: readonly (readonly Holder[])[],
+  isInBucket = false,
+): CopyCount {
   const regions = targets.allowed.filter((region) =>
     holders.every((nodes) => nodes.some((one) => one.region === region)),
   );
-  if (holders.some(({ length }) => length === 0)) return { state: "unavailable", regions };
+  if (holders.some(({ length }) => length === 0)) {
+    return { state: isInBucket ? "under-replicated" : "unavailable", regions };
+  }
 
   const complete = regions.filter((region) => holders.every((nodes) => hasEnoughIn(ring, targets, region, nodes)));
   const isEnough = complete.length >= targets.minRegions && targets.eager.every((region) => complete.includes(region));

@@ -231,6 +231,7 @@ function clusterOperations(parts: Parts) {
     /** `undefined` without mutual TLS. */
     enrollment: parts.enrollment,
     changeMember,
+    bucketNeighbours: members.bucketNeighbours,
     evictMember: new EvictMember({
       ...parts.core,
       config: parts.config,

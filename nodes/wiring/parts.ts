@@ -359,7 +359,7 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   const { newNode, replicate, watchDisk, fetchContent, probeMiss, pushes, upstreamAccess } = lower;
   const { feed, transfers, placement, impairments, watchOutcomes, retention, events, sync, pulls } = lower;
   const { metadata, blobs, uploads, unnamed } = storage;
-  const { fetchBlob, residency, pools } = transfers;
+  const { fetchBlob, residency, pools, serveBlobs } = transfers;
   const { windowScans, evictionWindow, followThreshold } = tunables;
 
   const removeAbandoned: Collector["removeAbandoned"] = async (...args) => await gc.removeAbandoned(...args);
@@ -385,12 +385,13 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
     ownInfo,
     sync,
     pools,
+    serveBlobs,
     lateEvents,
     pulls,
     watchOutcomes,
   });
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal, "brief");
-  const censusSources = { feed, images: feed.images, map: placement.map, reports, clusterView };
+  const censusSources = { feed, images: feed.images, map: placement.map, reports, clusterView, serveBlobs };
   const blobUsers = { prefixLocks: await PrefixLocks.open(core), unfinished, placement, addWins, retention, transfers };
   const gc: Collector = new Collector({ ...core, ...blobUsers, config, feed, evictionWindow });
   const cacheDeps = { ...core, ...transfers, quotas, signatures, upstreamAccess, probeMiss };

@@ -48,7 +48,7 @@ export const RefusedPullsSchema = Type.Object({
 export type RefusedPullsJson = Static<typeof RefusedPullsSchema>;
 
 export const LastCopiesSchema = Type.Object({
-  count: count("Images with a blob that only these nodes hold."),
+  count: count("Images with a blob that only these nodes hold, and no other can read in a bucket."),
   images: listOf(Type.String(), "The first few of them."),
   unreachable: UNREACHABLE,
   refusedPulls: optionalList(RefusedPullsSchema, "Pulls that the policy would deny on failover from these nodes."),

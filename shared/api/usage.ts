@@ -1,6 +1,6 @@
 /** What the nodes store, and the largest repositories. */
 import { type Static, Type } from "typebox";
-import { count, flag, listOf, optionalText, text } from "./fields.ts";
+import { count, flag, listOf, optionalList, optionalText, text } from "./fields.ts";
 
 const StoredSchema = Type.Object({
   at: text("When the count began."),
@@ -15,9 +15,17 @@ const StoredSchema = Type.Object({
 });
 export type StoredJson = Static<typeof StoredSchema>;
 
+const LeftoversSchema = Type.Object({
+  node: text("A former member."),
+  objects: count("The layers below its prefix."),
+  bytes: count("Their size, which no member's total includes."),
+});
+export type LeftoversJson = Static<typeof LeftoversSchema>;
+
 export const NodeUsageSchema = Type.Object({
   stored: Type.Optional(StoredSchema),
-  note: optionalText("Why `stored` is missing, or is from an earlier count."),
+  leftovers: optionalList(LeftoversSchema, "What former members have left in this node's bucket; see `gc reclaim`."),
+  note: optionalText("Why `stored` or `leftovers` is missing, or is from an earlier count."),
 });
 export type NodeUsageJson = Static<typeof NodeUsageSchema>;
 

@@ -81,6 +81,11 @@ export class BucketNeighbours {
     return this.#found.size > 0;
   }
 
+  /** Whether the node, of any region, has announced a prefix in a bucket. */
+  hasPrefix(node: NodeId): boolean {
+    return this.#announcements.get(node) !== undefined;
+  }
+
   /** Returns the present and former members that are known to share the bucket, sorted by name. */
   all(): readonly BucketNeighbour[] {
     if (this.#found.size === 0) return [];

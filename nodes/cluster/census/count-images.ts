@@ -9,6 +9,7 @@ import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { defectOf, formatManifestName, type Image } from "../../storage/images/images.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { type FindReadersDeps, findReaders } from "../bucket/find-readers.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
 import type { FeedPage } from "../images/subscriber.ts";
 import type { Subscription } from "../images/subscription.ts";
@@ -24,15 +25,16 @@ const RESTART_GRACE_MS = 10_000;
 /** For this long after a manifest is cached, a layer that no node holds is assumed to be downloading. */
 const DOWNLOAD_GRACE_MS = 15 * 60_000;
 
-export type CountDeps = InventoryDeps & {
-  readonly metadata: Pick<Metadata, "changeLog" | "counts">;
-  readonly policy: PolicyView;
-  readonly map: PlacementMap;
-  readonly reports: (signal: AbortSignal) => Promise<Reports>;
-  readonly feed: ImageFeed;
-  readonly workers: Workers;
-  readonly clock: Clock;
-};
+export type CountDeps = InventoryDeps &
+  FindReadersDeps & {
+    readonly metadata: Pick<Metadata, "changeLog" | "counts">;
+    readonly policy: PolicyView;
+    readonly map: PlacementMap;
+    readonly reports: (signal: AbortSignal) => Promise<Reports>;
+    readonly feed: ImageFeed;
+    readonly workers: Workers;
+    readonly clock: Clock;
+  };
 
 export type CensusResult = {
   readonly tally: CensusTally;
@@ -52,6 +54,8 @@ export class CountImages {
   readonly #baseline: CensusBaseline;
   /** A hash of the placement rules and the hash ring. It stays fixed during a count. */
   #fingerprint: Fingerprint | "off" = "off";
+  /** The members' reports at the start of the count. */
+  #reports: Reports = [];
   #evaluators: { readonly sweep?: Evaluator; readonly pending?: Evaluator } = {};
   /** The last tally, keyed by all its inputs. */
   #cached: { readonly inputs: string; readonly tally: CensusTally } | undefined;
@@ -97,6 +101,7 @@ export class CountImages {
       [this.#cached, this.#isInvalidated] = [undefined, false];
     }
 
+    this.#reports = reports;
     const unresponsive = reports.filter(({ report }) => report === undefined).map(({ node }) => node);
     const inventory = new Inventory(this.#deps, unresponsive);
     // An older node reports no change counters. Its uptime replaces them, so that the cache never hits.
@@ -170,7 +175,13 @@ export class CountImages {
   #createEvaluator(inventory: Inventory, tally: CensusTally): Evaluator {
     const { images, policy, map, workers, clock } = this.#deps;
     const { ring, isEnforced } = map;
-    const survey = new Survey({ policy: policy.current(), ring, inventory, images });
+    const survey = new Survey({
+      policy: policy.current(),
+      ring,
+      inventory,
+      images,
+      findInBucket: async (blobs) => await findReaders(this.#deps, this.#reports, blobs, workers.signal),
+    });
     return async (page) => {
       const unhealthy: Image[] = [];
       for await (const finding of survey.run([page], workers.signal)) {

@@ -1,5 +1,6 @@
 /** Compares each image's actual placement with the policy. The census and `policy plan` aggregate the findings. */
 import { BloomFilter } from "../../../shared/collections/bloom-filter.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { type CopyCount, countCopies, type ImageTargets, replicasOf, targetsOf } from "../../protocol/image-targets.ts";
@@ -32,6 +33,8 @@ export type SurveyScope = {
   readonly ring: Ring;
   readonly inventory: Inventory;
   readonly images: Images;
+  /** Returns those of the blobs without a holder that a bucket still has. */
+  readonly findInBucket?: (blobs: readonly Digest[]) => Promise<ReadonlyMap<Digest, unknown>>;
 };
 
 export class Survey {
@@ -46,18 +49,22 @@ export class Survey {
     pages: AsyncIterable<readonly Image[]> | Iterable<readonly Image[]>,
     signal: AbortSignal,
   ): AsyncGenerator<ImageFinding, void> {
-    const { policy, ring, inventory, images } = this.#scope;
+    const { policy, ring, inventory, images, findInBucket } = this.#scope;
     for await (const page of pages) {
       const holders = await inventory.holdersOf(blobsIn(page), signal);
+      const inBucket = await findInBucket?.(blobsIn(page).filter((blob) => holders(blob).length === 0));
+      const isLost = ({ digest }: SizedBlob): boolean => holders(digest).length === 0 && inBucket?.has(digest) !== true;
       for (const image of page) {
         const targets = targetsOf(policy, ring, image);
         const perBlob = image.blobs.map(({ digest }) => holders(digest));
         // A part that is deleted, not yet replicated or unverified at its upstream counts as having no holder.
-        if (defectOf(image) !== undefined || (await images.unverifiedBlobs(image)).size > 0) perBlob.push([]);
+        const isDefective = defectOf(image) !== undefined || (await images.unverifiedBlobs(image)).size > 0;
+        if (isDefective) perBlob.push([]);
+        const count = countCopies(ring, targets, perBlob, !isDefective && !image.blobs.some(isLost));
         const isInNeverRegion = perBlob.flat().some(({ region }) => bansRegion(policy, image.repo, region));
         const forbidden = isInNeverRegion ? await this.#forbidden(image, holders) : [];
         const missing = this.#missing(image, targets, holders);
-        yield { ...countCopies(ring, targets, perBlob), image, targets, holders, missing, forbidden, isInNeverRegion };
+        yield { ...count, image, targets, holders, missing, forbidden, isInNeverRegion };
       }
     }
   }

@@ -2,7 +2,8 @@
  * Counts what this node stores, with the mark phase of garbage collection. It counts on request, because the last cycle
  * may be an hour old, and a node whose collection is off has none. It writes nothing, so it works on a full disk.
  */
-import type { NodeUsageJson, StoredJson } from "../../../shared/api/usage.ts";
+import type { LeftoversJson, NodeUsageJson, StoredJson } from "../../../shared/api/usage.ts";
+import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
@@ -42,7 +43,7 @@ export class UsageCounter {
     const { clock } = this.#deps;
     const startedMs = clock.monotonicMs();
     try {
-      this.#last = { stored: await countStored(this.#deps) };
+      this.#last = { stored: await countStored(this.#deps), ...(await countLeftovers(this.#deps)) };
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
       // Any account may read the note, and the cause may name a repository.
@@ -89,6 +90,26 @@ async function countStored(deps: GcDeps): Promise<StoredJson> {
     ...(config.storage.driver === "s3" ? { bucketBytes: blobStoreBytes } : {}),
     freeBytes: await disk.freeBytes(),
   };
+}
+
+/** A bucket that cannot be listed must not hide the node's own figures. */
+async function countLeftovers({ bucketNeighbours }: GcDeps): Promise<NodeUsageJson> {
+  const leftovers: LeftoversJson[] = [];
+  try {
+    for (const { node, prefix } of (await bucketNeighbours.checked()).filter(({ isMember }) => !isMember)) {
+      const left = { node, objects: 0, bytes: 0 };
+      for await (const { digest, size } of bucketNeighbours.bucket?.list(prefix) ?? []) {
+        if (digest === undefined) continue;
+        left.objects += 1;
+        left.bytes += size;
+      }
+      if (left.objects > 0) leftovers.push(left);
+    }
+  } catch (cause) {
+    if (!(cause instanceof BlobStoreUnavailableError)) throw cause;
+    return { note: "it cannot list what former members have left in its bucket" };
+  }
+  return leftovers.length === 0 ? {} : { leftovers };
 }
 
 /** Finds a manifest that was pushed after the mark phase, so that its blobs do not count as trash. */

@@ -20,6 +20,7 @@ import type { Ports } from "../../ports/ports.ts";
 import type { LinkState } from "../../protocol/reachability/reachability-io.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { type FindReadersDeps, findReaders } from "../bucket/find-readers.ts";
 import { type SmallBlobsDeps, spreadSmallBlobs } from "../bucket/small-blobs.ts";
 import type { Events } from "../events/events.ts";
 import type { LateEvents } from "../events/late-events.ts";
@@ -41,16 +42,18 @@ import type { Placement } from "../placement/placement.ts";
 import type { PullRecorder } from "../pulls/pull-recorder.ts";
 import type { NewNode } from "../replication/new-node.ts";
 import type { Replicate } from "../replication/replicate.ts";
+import { withTimeout } from "../runtime/deadline.ts";
 import type { SyncWork } from "../sync/sync-work.ts";
 import type { PeerPools } from "../transfer/pool/peer-pools.ts";
 import type { UpstreamCounters } from "../upstreams/upstream-counters.ts";
 import { describeImage } from "./describe-image.ts";
 import { type PlacedReplication, withPlacement } from "./image-placement.ts";
-import { type NodeAnswer, replicationOf } from "./image-replication.ts";
+import { type NodeAnswer, partsWithoutHolder, replicationOf } from "./image-replication.ts";
 import { LoadBalancerLists } from "./load-balancer-lists.ts";
 import { leaseIn, type WaitOutcome, type WaitRequest, waitForImage } from "./wait-for-image.ts";
 
 const CALL_TIMEOUT_MS = 1_000;
+const BUCKET_TIMEOUT_MS = 3_000;
 
 export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> & {
   readonly ownInfo: () => NodeInfo;
@@ -62,6 +65,7 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> &
   readonly paths: Pick<Paths, "reachable" | "brokenLinks">;
   readonly membership: Pick<Membership, "members" | "membersByAddress">;
   readonly bucketNeighbours: SmallBlobsDeps["bucketNeighbours"];
+  readonly serveBlobs: FindReadersDeps["serveBlobs"];
   readonly replicate: Replicate;
   readonly pools: Pick<PeerPools, "throughputFrom">;
   readonly newNode: Pick<NewNode, "isWaiting" | "standaloneSinceMs" | "refusalReason">;
@@ -179,6 +183,7 @@ export class ClusterView {
     const sync = this.#deps.sync.reports();
     const undialable = directory.undialable();
     const failing = watchOutcomes.report();
+    const bucketNeighbours = this.#deps.bucketNeighbours.all().map(({ node }) => node);
     return {
       nodeInfo: ownInfo(),
       held: metadata.versionVector(),
@@ -207,6 +212,7 @@ export class ClusterView {
       ...(upstreams.length > 0 ? { upstreams } : {}),
       ...(sync.length > 0 ? { sync } : {}),
       ...(undialable.length > 0 ? { undialable } : {}),
+      ...(bucketNeighbours.length > 0 ? { bucketNeighbours } : {}),
       ...(failing.length > 0 ? { failing } : {}),
     };
   }
@@ -302,7 +308,7 @@ export class ClusterView {
   }
 
   async #replication(image: ImageQuery, signal: AbortSignal | undefined): Promise<PlacedReplication> {
-    const answers = await this.#queryMembers(image, signal);
+    const answers = await this.#withBucketReads(await this.#queryMembers(image, signal), signal);
     const isAllowedIn = (region: Region): boolean => !bansRegion(this.#deps.policy.current(), image.repo, region);
     return await withPlacement(
       this.#deps,
@@ -310,6 +316,19 @@ export class ClusterView {
       { ...replicationOf(answers, isAllowedIn), unheard: this.unidentifiedAddresses() },
       answers,
     );
+  }
+
+  async #withBucketReads(answers: readonly NodeAnswer[], signal?: AbortSignal): Promise<readonly NodeAnswer[]> {
+    if (answers.every(({ report }) => report?.bucketNeighbours === undefined)) return answers;
+    const { metadata, paths, timers } = this.#deps;
+    const deps = { ...this.#deps, self: metadata.self, directory: paths };
+    const parts = partsWithoutHolder(answers);
+    const find = async (deadline: AbortSignal) => await findReaders(deps, answers, parts, deadline);
+    const readers = await withTimeout(timers, BUCKET_TIMEOUT_MS, find, signal);
+    return answers.map((one) => ({
+      ...one,
+      inBucket: parts.filter((part) => readers.get(part)?.includes(one.node) === true),
+    }));
   }
 
   /** Returns the addresses at which no node has ever answered. They may belong to unknown members. */

@@ -10,7 +10,13 @@ import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { type CopyCount, countCopies } from "../../protocol/image-targets.ts";
 import type { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { Placement } from "../placement/placement.ts";
-import { holdersAmong, type ImageReplication, type NodeAnswer, type RegionReplication } from "./image-replication.ts";
+import {
+  holdersAmong,
+  type ImageReplication,
+  type NodeAnswer,
+  type RegionReplication,
+  reads,
+} from "./image-replication.ts";
 
 export type PlacedRegion = RegionReplication & {
   /** `auto` requires the same copies as `lazy`, and is reported as that. */
@@ -63,7 +69,13 @@ export async function withPlacement(
   const holders = ownBlobs.map((blob) => holdersAmong(answers, digest, blob.digest));
   // A part that is deleted or has not replicated yet counts as having no holder.
   if (unserved.length > 0) holders.push([]);
-  return { ...state, regions, copies: { ...countCopies(map.ring, targets, holders), minRegions: targets.minRegions } };
+  const unheld = ownBlobs.filter((_, index) => holders[index]?.length === 0);
+  const isInBucket = unserved.length === 0 && unheld.every((blob) => answers.some((one) => reads(one, blob.digest)));
+  return {
+    ...state,
+    regions,
+    copies: { ...countCopies(map.ring, targets, holders, isInBucket), minRegions: targets.minRegions },
+  };
 }
 
 /** Lowers the level of regions that know fewer platforms of a cached index, and so would appear complete. */

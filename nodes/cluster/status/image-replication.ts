@@ -39,6 +39,8 @@ export type NodeAnswer = {
   /** `undefined` when the node did not answer. */
   readonly report: NodeReport | undefined;
   readonly image: ImageState | undefined;
+  /** Parts that no node holds, but that this one can read below the prefix of an absent neighbour. */
+  readonly inBucket?: readonly Digest[];
 };
 
 type AnswerWithImage = NodeAnswer & { readonly image: ImageState };
@@ -140,7 +142,7 @@ function whyNotPullable(
   if (!isListComplete && holders.every(({ image }) => partsMissingAt(image) > 0)) {
     return `${missing.parts} of ${parts} parts are missing, and no node that ${at.node} can reach has them all`;
   }
-  const lost = missing.listed.filter((part) => !holders.some(({ image }) => holds(image, part)));
+  const lost = missing.listed.filter((part) => !holders.some((one) => holds(one.image, part) || reads(one, part)));
   if (lost.length > 0) return `${lost.length} of ${parts} parts are on no node that ${at.node} can reach`;
   if (at.report?.refusesBlobs !== true || at.report.streamsBlobs === true) return undefined;
   return `${missing.parts} of ${parts} parts are missing, and ${at.node} fetches none: it is fenced, or its disk is full`;
@@ -189,6 +191,15 @@ function missingFromAll(nodes: readonly AnswerWithImage[]): Missing {
     bytes: image.bytesTotal - image.bytesHeld - totalSize(held),
     listed: image.missing.filter((part) => !held.includes(part)).map(({ digest }) => digest),
   };
+}
+
+export function partsWithoutHolder(answers: readonly NodeAnswer[]): readonly Digest[] {
+  const digest = resolveDigest(answers.flatMap(({ image }) => image ?? []));
+  return missingFromAll(withMostParts(answers.filter((answer) => knowsImage(answer, digest)))).listed;
+}
+
+export function reads({ inBucket }: NodeAnswer, part: Digest): boolean {
+  return inBucket?.includes(part) === true;
 }
 
 export function holdersAmong(answers: readonly NodeAnswer[], image: Digest, part: Digest): readonly NodeAnswer[] {

@@ -1,7 +1,12 @@
 <script lang="ts">
   import { USAGE_API } from "../../../shared/api/usage.ts";
   import { spacedSize } from "../../../shared/format.ts";
-  import { STORED_COLUMNS, STORED_LEGEND, untaggedShare } from "../../../shared/status/usage-text.ts";
+  import {
+    describeLeftovers,
+    STORED_COLUMNS,
+    STORED_LEGEND,
+    untaggedShare,
+  } from "../../../shared/status/usage-text.ts";
   import { call } from "../api/http.ts";
   import { Query } from "../state/query.svelte.ts";
   import Card from "../ui/card.svelte";
@@ -17,6 +22,9 @@
     <Card title="Usage">
       {#each nodes.filter(({ note }) => note) as { node, note } (node)}
         <p class="note warn">{node}: {note}.</p>
+      {/each}
+      {#each describeLeftovers(nodes) as line (line)}
+        <p class="note warn">{line}.</p>
       {/each}
       <table class="responsive">
         <thead>

@@ -24,9 +24,11 @@ const CHANGE_ROUTE = longApiRoute(CLUSTER_API.changeMember, {
       if (confirmed) await operations.awaitReplication(signal);
       return { node, status: member.status, drained, confirmed };
     }
-    if (action !== "evict") return { node, status: await operations.changeMember.run(node, action, signal, actor) };
+    const left = action !== "admit" && operations.bucketNeighbours.hasPrefix(node) ? { objectsRemain: true } : {};
+    if (action !== "evict")
+      return { node, status: await operations.changeMember.run(node, action, signal, actor), ...left };
     const removal = await operations.evictMember.run({ node, actor, keepKey: json.keepKey === true }, signal);
-    const evicted = { node, status: "evicted" as const, removal };
+    const evicted = { node, status: "evicted" as const, removal, ...left };
     return removal.caKey ? { ...evicted, caKey: true } : evicted;
   },
 });

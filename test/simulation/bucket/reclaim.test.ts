@@ -284,7 +284,7 @@ describe("a node that returns", () => {
 
 describe("a purge", () => {
   async function purge(member: Member, digest: Digest | "trash") {
-    const target = digest === "trash" ? digest : { repo: parseRepositoryName("app"), digest };
+    const target = digest === "trash" ? "trash" : { repo: parseRepositoryName("app"), digest };
     return await member.run(async (operations) => await operations.purge({ target, actor: "admin" }, SIGNAL));
   }
 

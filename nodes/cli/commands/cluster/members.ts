@@ -153,6 +153,9 @@ async function change(action: MemberAction, node: string, options: InviteOptions
   const state = outcome.drained === undefined ? outcome.status : `${action}ed`;
   if (outcome.confirmed === false) warn(session, `${node} has not confirmed this; it takes effect when it is reached`);
   else note(session, options.quiet, state === "left" ? `${node} has left` : `${node} is ${state} now`);
+  if (outcome.objectsRemain === true) {
+    note(session, options.quiet, `its objects remain in the bucket until you run: meridian gc reclaim ${node}`);
+  }
 
   const failing = action === "drain" ? await checkPulls() : before;
   await printResult(session, options.format, { value: { ...outcome, ...failing?.json }, text: `${node} ${state}\n` });

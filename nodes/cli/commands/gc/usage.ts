@@ -1,6 +1,11 @@
 import { USAGE_API, type UsageJson } from "../../../../shared/api/usage.ts";
 import { formatAge, formatSize } from "../../../../shared/format.ts";
-import { STORED_COLUMNS, STORED_LEGEND, untaggedShare } from "../../../../shared/status/usage-text.ts";
+import {
+  describeLeftovers,
+  STORED_COLUMNS,
+  STORED_LEGEND,
+  untaggedShare,
+} from "../../../../shared/status/usage-text.ts";
 import type { CliCommand, ServerOptions } from "../../options.ts";
 import { printCall } from "../../remote/find-server.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -39,6 +44,7 @@ function nodesText({ nodes }: UsageJson): string {
     }
     if (note !== undefined) notes.push(`! ${node}: ${note}`);
   }
+  notes.push(...describeLeftovers(nodes).map((line) => `! ${line}`));
   return `${formatTable(NODE_COLUMNS, rows)}\n${formatLines(notes)}`;
 }
 

@@ -1,0 +1,49 @@
+/** Finds out whether a blob that no reachable node holds is still in a bucket, so that its images are not called lost. */
+import type { NodeId } from "../../../shared/cluster/identity.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { NodeReport } from "../../ports/peers.ts";
+import type { Timers } from "../../ports/timers.ts";
+import { queryBlobs } from "../membership/ask-have.ts";
+import type { PeerDirectory } from "../membership/peer-directory.ts";
+import type { Replica } from "../placement/placement-map.ts";
+import type { ServeBlobs } from "../transfer/outbound/serve-blobs.ts";
+
+/** Each digest costs the callee a request to its bucket. */
+const BATCH_DIGESTS = 100;
+
+export type FindReadersDeps = {
+  readonly self: Replica;
+  readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly serveBlobs: Pick<ServeBlobs, "sources">;
+  readonly timers: Timers;
+};
+
+type Reports = readonly { readonly node: NodeId; readonly report: NodeReport | undefined }[];
+
+/**
+ * Returns, for each of the blobs that lies below the prefix of a former or unreachable member, the nodes that can read
+ * it there. Only nodes that share a bucket are asked.
+ */
+export async function findReaders(
+  { self, directory, serveBlobs, timers }: FindReadersDeps,
+  reports: Reports,
+  digests: readonly Digest[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<Digest, readonly NodeId[]>> {
+  const readers = new Map<Digest, NodeId[]>();
+  const ask = async (node: NodeId): Promise<void> => {
+    const peer = directory.reachable().find(({ nodeInfo }) => nodeInfo.node === node);
+    for (let offset = 0; offset < digests.length && !signal.aborted; offset += BATCH_DIGESTS) {
+      const batch = digests.slice(offset, offset + BATCH_DIGESTS);
+      const { found, failure } =
+        node === self.node
+          ? { found: await serveBlobs.sources(self.region, undefined, new Set(batch)), failure: undefined }
+          : await queryBlobs(timers, peer, { digests: batch, withSources: true }, signal);
+      if (failure !== undefined) return;
+      for (const { digest } of found) readers.getOrInsert(digest, []).push(node);
+    }
+  };
+  const sharing = reports.filter(({ report }) => report?.bucketNeighbours !== undefined);
+  await Promise.all(sharing.map(async ({ node }) => await ask(node)));
+  return readers;
+}
