@@ -501,7 +501,7 @@ export type PeerCalls = {
    * Returns which of `digests` are durable at the callee, those of manifests included, and pins them for `pinMs`.
    * `withSources` is for a caller that only reads: it adds what the callee can read below an absent neighbour's prefix.
    */
-  // oxlint-disable-next-line max-params -- the last two are optional, and most callers pass neither
+  // oxlint-disable-next-line eslint/max-params -- the last two are optional, and most callers pass neither
   readonly have: (
     repo: RepositoryName | undefined,
     digests: readonly Digest[],

@@ -8,10 +8,10 @@
  * The lock is a lease, so that a crash blocks nobody for long. Others count it from when they first see it, and the
  * holder stops deleting much earlier. No wall clock is involved.
  */
-import { Type } from "typebox";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
-import { type ClusterDocument, defineCollection } from "../../../shared/crdt/document.ts";
+import type { ClusterDocument } from "../../../shared/crdt/document.ts";
+import { PREFIX_LOCKS } from "../../../shared/crdt/prefix-locks.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { PrefixObject } from "../../ports/shared-bucket.ts";
@@ -31,9 +31,6 @@ const DELETE_CONCURRENCY = 32;
 const POLL_MS = 1_000;
 
 type Lock = { readonly node: string; readonly isHeld: boolean };
-
-/** Keyed by the former member and the holder, so that no holder releases another's lock. */
-const PREFIX_LOCKS = defineCollection("prefix-locks", Type.Object({ node: Type.String(), isHeld: Type.Boolean() }));
 
 type PrefixLocksDeps = Pick<Ports, "clock" | "timers"> &
   MemberSources & {

@@ -1,9 +1,9 @@
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { blobsIn } from "../../storage/images/images.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
-import { type FindReadersDeps, findReaders } from "../bucket/find-readers.ts";
 import { isInBucket } from "../bucket/small-blobs.ts";
 import { Inventory, type InventoryDeps } from "../placement/inventory.ts";
+import { type FindReadersDeps, findReaders } from "../transfer/find-readers.ts";
 import type { CountDeps } from "./count-images.ts";
 import { IMAGES_LISTED_MAX, nameOf } from "./tally.ts";
 

@@ -706,7 +706,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "count a layer as resident because a manifest names it",
     breaks: "reports are true",
     file: "nodes/cluster/status/describe-image.ts",
-    correct: "stored.has(part.digest)",
+    correct: "stored.has(part.digest) && !awaiting.has(part.digest)",
     wrong: "true",
     scenario: "releases",
   },

@@ -40,6 +40,7 @@ const BASIC = [
   "simulation/membership/{reachability,seed-discovery}",
   "simulation/placement/write-concern",
   "simulation/policy/{immutable-tags,quotas,retention}",
+  "simulation/bucket/sources",
   "simulation/region/{claims,neighbours}",
   "simulation/replication/staleness",
   "simulation/runner/first-seeds",

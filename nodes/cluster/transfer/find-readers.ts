@@ -6,7 +6,7 @@ import type { Timers } from "../../ports/timers.ts";
 import { queryBlobs } from "../membership/ask-have.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { Replica } from "../placement/placement-map.ts";
-import type { ServeBlobs } from "../transfer/outbound/serve-blobs.ts";
+import type { ServeBlobs } from "./outbound/serve-blobs.ts";
 
 /** Each digest costs the callee a request to its bucket. */
 const BATCH_DIGESTS = 100;

@@ -21,10 +21,10 @@ import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { newCacheName } from "../../storage/blobs/staging-names.ts";
 import { verifyReads } from "../../storage/blobs/watch-reads.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { BucketNeighbour, BucketNeighbours } from "../bucket/bucket-neighbours.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { waitAtMost } from "../runtime/deadline.ts";
-import { commitCopy } from "../transfer/verified-copy.ts";
-import type { BucketNeighbour, BucketNeighbours } from "./bucket-neighbours.ts";
+import { commitCopy } from "./verified-copy.ts";
 
 /** A bucket that is slower than this may be down, and a peer may have another. */
 const LOOKUP_TIMEOUT_MS = 3_000;
