@@ -170,6 +170,7 @@ describe("S3", needs("seaweedfs"), () => {
     ["a refusal to begin", { create: [DENIED] }],
     ["a refused part", { part: [DENIED] }],
     ["a completion that leaves no object", { complete: ["pretend"] }],
+    ["a stalled HEAD after its completion", { head: ["hang"] }],
   ])("a streaming put stores the blob despite %s", async (_, faults) => {
     const made = await openFaulty(faults);
     using put = await stream(made);

@@ -6,7 +6,7 @@
  */
 import { randomUUID } from "node:crypto";
 import type { Readable } from "node:stream";
-import { type CompletedPart, type S3, S3ServiceException } from "@aws-sdk/client-s3";
+import { type CompletedPart, type HeadObjectOutput, type S3, S3ServiceException } from "@aws-sdk/client-s3";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { S3_PART_BYTES_MIN } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
@@ -125,6 +125,15 @@ export class ObjectWriter {
     };
   }
 
+  /** Looks up an object that was just written, with the retries of a write. */
+  async head(object: ObjectName): Promise<HeadObjectOutput | undefined> {
+    return await this.#bucket.request(
+      "head",
+      async (client) => await client.headObject(object).catch(ignoreNotFound),
+      "long",
+    );
+  }
+
   /** Aborts the multipart uploads below `prefix` that a crash or an outage has left, and returns their number. */
   async abortAbandoned(prefix: string): Promise<number> {
     const { name } = this.#bucket;
@@ -169,12 +178,7 @@ export class ObjectWriter {
     }
 
     // An attempt whose response was lost may have completed it. A server may then refuse the next: MinIO with a 404.
-    const object = { Bucket: upload.Bucket, Key: upload.Key };
-    const head = await this.#bucket.request(
-      "head",
-      async (client) => await client.headObject(object).catch(ignoreNotFound),
-      "long",
-    );
+    const head = await this.head({ Bucket: upload.Bucket, Key: upload.Key });
     if (head?.Metadata?.[WRITE_ID] === writeId) return;
     throw failure instanceof Error ? failure : this.#bucket.unavailable("S3 has dropped an upload", upload.Key);
   }

@@ -76,8 +76,8 @@ export class S3BlobStore implements BlobStore {
       commit: async () => {
         // A delete since the upload began, as by garbage collection, may take precedence although the completion
         // succeeds: "Concurrent multipart upload operations" in the S3 user guide.
-        const isStored = (await upload.complete()) && (await this.stat(digest)) === staging.size();
-        if (!isStored) await this.put(digest, staging);
+        const head = (await upload.complete()) ? await this.#writer.head(this.#blob(digest)) : undefined;
+        if (head?.ContentLength !== staging.size()) await this.put(digest, staging);
       },
       [Symbol.dispose]: () => void upload.close(),
     };
