@@ -74,6 +74,12 @@ deployment:
     - simulation/deadlines/deadlines: an endless wait for %s ends in 503
     - simulation/deadlines/deadlines: an endless wait for %s ends in a success
     - simulation/deadlines/deadlines: a download that waits for
+  On S3, one stalled write:
+    - contract/s3: a writer %s
+    - integration/storage/s3: is red while its bucket refuses only multipart uploads
+    - simulation/health/large-writes: a node stays red while its bucket refuses large writes
+  A node with 10,000 layers:
+    - simulation/blobs/slow-bucket: a node with $count layers leaves
   The service starts:
     - e2e/guides/systemd.soak: two machines are set up
   Upgrading the .deb:
