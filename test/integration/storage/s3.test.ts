@@ -425,7 +425,7 @@ describe("a node on S3", needs("seaweedfs"), () => {
 
     await expect
       .poll(async () => await (await fetch(`http://${eu.ops}/healthz/region`)).text(), SLOW)
-      .toContain("S3 multipart failed (403 AccessDenied)), and ap-1 does better");
+      .toContain("S3 multipart failed (403 AccessDenied), and ap-1 does better");
   });
 
   test(
