@@ -1,18 +1,17 @@
 /** Finds out whether a blob that no reachable node holds is still in a bucket, so that its images are not called lost. */
-import type { NodeId } from "../../../shared/cluster/identity.ts";
+import type { NodeId, NodeIdentity } from "../../../shared/cluster/identity.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { NodeReport } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { queryBlobs } from "../membership/ask-have.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
-import type { Replica } from "../placement/placement-map.ts";
 import type { ServeBlobs } from "./outbound/serve-blobs.ts";
 
 /** Each digest costs the callee a request to its bucket. */
 const BATCH_DIGESTS = 100;
 
 export type FindReadersDeps = {
-  readonly self: Replica;
+  readonly self: Pick<NodeIdentity, "node" | "region">;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly serveBlobs: Pick<ServeBlobs, "sources">;
   readonly timers: Timers;
