@@ -151,8 +151,8 @@ export class LeaveCluster {
       for (let why = await this.#findBlocker(requiredOps, handOver, signal); why !== undefined; ) {
         // After an abort, the calls failed because of the signal, so `why` says nothing about the peers.
         signal.throwIfAborted();
-        if (clock.monotonicMs() >= Math.max(deadlineMs, handOver.lastPromiseAtMs + timeoutMs))
-          throw retryLaterError(why);
+        const giveUpAtMs = Math.max(deadlineMs, handOver.lastPromiseAtMs + timeoutMs);
+        if (clock.monotonicMs() >= giveUpAtMs) throw retryLaterError(why);
         await timers.sleep(POLL_PERIOD_MS, signal);
         why = await this.#findBlocker(requiredOps, handOver, signal);
       }

@@ -59,7 +59,7 @@ test.each([
   { count: 600, requestMs: 400, heir: "has none" },
 ])(
   "a node with $count layers leaves at the first attempt, at $requestMs ms a request, if the other node $heir",
-  { timeout: 600_000 },
+  { timeout: effort(600_000, 1_800_000) },
   async ({ count, requestMs, heir }) => {
     const { cluster, world, latency, objectsOf } = await onBuckets(["eu-1", "us-1"]);
     const [eu, us, layers] = [cluster.at("eu-1"), cluster.at("us-1"), layersOf(count)];

@@ -1,5 +1,6 @@
 /** eu-1's bucket takes the few bytes of a self-test, but not every layer. */
 import { expect, test } from "vitest";
+import { detach } from "../../../nodes/cluster/runtime/deadline.ts";
 import type { Staging } from "../../../nodes/ports/staging.ts";
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import { layerOf, push, red, twoNodes } from "./two-nodes.ts";
@@ -65,7 +66,7 @@ test("a bucket that hangs during a large write turns the node red within 10 s of
   expect(bucket.largeWrites).toBe(1);
 
   bucket.isHung = true;
-  void push(eu, LAYER);
+  detach(push(eu, LAYER));
   await world.runFor(10_000);
 
   expect(red(eu)).toEqual(["impairment"]);
