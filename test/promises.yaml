@@ -45,6 +45,9 @@ clean-up:
     - simulation/gc/collection: a node that was offline
   A clock that jumps:
     - simulation/gc/clock-jumps: a clock that jumps a year ahead
+  "`gc reclaim` deletes":
+    - simulation/bucket/reclaim: first has a member copy a layer
+    - simulation/bucket/reclaim: keeps a needed layer
   "`usage` lists only":
     - integration/cli/usage: an account sees the nodes
 deployment:

@@ -5,6 +5,7 @@ import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { relativeBlobPath } from "../../../nodes/platform/blobs/blob-directories.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
+import { type } from "../../support/clients/cli-session.ts";
 import { noise } from "../../support/fixtures/oci-fixtures.ts";
 import { needs } from "../../support/runner/requirements.ts";
 import { type ConfiguredNode, startConfiguredNode } from "../../support/servers/configured-node.ts";
@@ -84,6 +85,32 @@ describe("a node that shares its bucket", needs("seaweedfs"), () => {
     await server.client.putObject({ Bucket: server.config.bucket, Key: keyAt("eu-1"), Body: LAYER.toReversed() });
 
     await expect(pull().then(async (response) => await response.bytes())).rejects.toThrow("terminated");
+  });
+
+  test("tells what an evicted neighbour has left, and reclaims it; unknown objects only with --yes", async () => {
+    const { owner, other, keyAt, layerKeys, pull } = await pushed(server);
+    const meridian = async (line: string) => await type([...line.split(" "), "--server", other.registry]);
+    const stray = keyAt("eu-1").replace(/blobs\/.*/, relativeBlobPath(digestOf(Buffer.from("stray"))));
+    await server.client.putObject({ Bucket: server.config.bucket, Key: stray, Body: "stray" });
+    expect((await meridian("gc reclaim eu-1")).exitCode).toBe(5);
+    await owner.stop();
+
+    expect((await meridian("members evict eu-1")).err).toContain("meridian gc reclaim eu-1");
+    await expect.poll(async () => (await meridian("usage")).out, POLL).toContain("the former member eu-1 has left 2");
+    expect(await meridian("gc reclaim eu-1")).toMatchObject({
+      exitCode: 6,
+      err: expect.stringContaining("never replicated"),
+    });
+    expect(await meridian("gc reclaim eu-1 --yes")).toMatchObject({
+      exitCode: 0,
+      out: expect.stringMatching(/deleted +1 /),
+    });
+
+    expect([await layerKeys(), digestOf(await (await pull()).bytes())]).toEqual([[keyAt("eu-2")], DIGEST]);
+    expect(await server.keys(stray.replace(/blobs\/.*/, ""))).toEqual([
+      expect.stringContaining("meridian-nonce-"),
+      expect.stringContaining("meridian-store"),
+    ]);
   });
 
   test("serves the layer of a stopped neighbour, and then has the server copy it", async () => {
