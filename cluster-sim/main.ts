@@ -7,6 +7,8 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import process from "node:process";
+import { PULLS_WITHOUT_OWNER } from "./bucket/bucket-run.ts";
+import { LOSSES_JUDGED } from "./bucket/ledger.ts";
 import { DELTA_COUNTS } from "./edges/delta-faults.ts";
 import { FAULT_SHAPES } from "./faults/faults.ts";
 import { PROBES, type Probe } from "./model/probes.ts";
@@ -117,6 +119,7 @@ function msOf(duration: number | undefined): string {
 /** Returns the counts without which a sweep of the story's scenario has checked nothing. */
 function judgedIn({ settings }: Story): readonly string[] {
   if (settings.pullPlan !== undefined) return [PULLS_JUDGED];
+  if (settings.bucketPlan !== undefined) return [LOSSES_JUDGED, PULLS_WITHOUT_OWNER];
   return settings.regionSteps === undefined ? [] : [READS_JUDGED, RACES_JUDGED];
 }
 

@@ -20,8 +20,10 @@ import { blobInRow, blobRowOf, digestInRow, inlineRowOf, opsInRow, type Self, se
 import type { Probes } from "../model/probes.ts";
 import type { Place, Settings } from "../model/settings.ts";
 import type { SimNetwork } from "../network/sim-network.ts";
+import { prefixOf, type SimBucket } from "../ports/sim-bucket.ts";
 import { SimClock } from "../ports/sim-clock.ts";
 import { type Corruption, type DiskImage, SimDisk } from "../ports/sim-disk.ts";
+import { SimDiskCache } from "../ports/sim-disk-cache.ts";
 import type { SimTarget } from "../ports/sim-export-targets.ts";
 import { SimTelemetry, type TelemetryWatch } from "../ports/sim-telemetry.ts";
 import { SimTimers } from "../ports/sim-timers.ts";
@@ -42,10 +44,15 @@ export class ProcessGoneError extends Error {
   override readonly name = "ProcessGoneError";
 }
 
+/** Unless the bucket `isShared`, the node knows only its own prefix. */
+type BucketAccess = { readonly bucket: SimBucket; readonly isShared: boolean; readonly hasDiskCache: boolean };
+
 export type HostDeps = {
   readonly world: World;
   readonly upstreams?: SimUpstreams;
   readonly target?: SimTarget;
+  /** Returns `undefined` for a node that keeps its blobs on disk. */
+  readonly bucketOf?: (node: NodeId) => BucketAccess | undefined;
   readonly network: Pick<SimNetwork, "peers" | "registries" | "listen" | "kill" | "silence" | "openBy">;
   readonly note: (subject: string, event: string) => void;
   readonly probes: Probes;
@@ -92,7 +99,7 @@ export type Started = {
 };
 
 /** Everything that a machine keeps, as of one moment. */
-export type HostImage = { readonly store: StoreImage; readonly disk: DiskImage };
+export type HostImage = { readonly store: StoreImage; readonly disk: DiskImage; readonly isMarked?: boolean };
 
 const EMPTY: HostImage = { store: EMPTY_STORE, disk: new Map() };
 
@@ -125,6 +132,8 @@ export class NodeHost {
   /** Blobs that have rotted, and that the store has not named as durable since. */
   readonly #corrupt = new Set<Digest>();
   readonly #disk: SimDisk;
+  /** What the data directory records of the bucket. */
+  readonly #directory = { isMarked: false };
   #address: string;
   readonly #storedOps = new StoredOps();
   readonly #asked = new Set<Promise<unknown>>();
@@ -261,7 +270,7 @@ export class NodeHost {
       disk: this.#disk.ofProcess(),
       peers: network.peers,
       askRegistry: network.registries.ask,
-      ...this.#otherRegistries(life),
+      ...this.#remotePorts(life),
       telemetry: life.telemetry,
     };
     const { build } = this;
@@ -318,10 +327,23 @@ export class NodeHost {
     });
   }
 
-  #otherRegistries(life: Life) {
+  #remotePorts(life: Life) {
     const { upstreams, target } = this.#deps;
     const isDead = (): boolean => life.isDead;
-    return { upstreams: upstreams?.portOf(this.name, isDead), exportTargets: target?.portOf(this.name, isDead) };
+    return {
+      upstreams: upstreams?.portOf(this.name, isDead),
+      exportTargets: target?.portOf(this.name, isDead),
+      ...this.#bucketPorts(isDead),
+    };
+  }
+
+  #bucketPorts(isDead: () => boolean) {
+    const access = this.#deps.bucketOf?.(this.name);
+    if (access === undefined) return {};
+    const client = { prefix: prefixOf(this.name), directory: this.#directory, isDead };
+    const { blobStore, sharedBucket } = access.bucket.connect(client);
+    const diskCache = access.hasDiskCache ? new SimDiskCache() : undefined;
+    return { blobStore, diskCache, sharedBucket: access.isShared ? sharedBucket : undefined };
   }
 
   #advertised(): Advertised {
@@ -430,6 +452,12 @@ export class NodeHost {
     this.#isGone = true;
   }
 
+  /** Brings a machine that was gone back under its name, with a backup or with an empty disk. */
+  rebuild(image: HostImage | undefined): void {
+    this.putBack(image);
+    this.#isGone = false;
+  }
+
   get address(): string {
     return this.#address;
   }
@@ -447,7 +475,7 @@ export class NodeHost {
 
   /** What a backup made now would hold. */
   image(): HostImage {
-    return { store: this.#store.image(), disk: this.#disk.image() };
+    return { store: this.#store.image(), disk: this.#disk.image(), isMarked: this.#directory.isMarked };
   }
 
   /** Replaces everything on the machine by a backup, or by nothing. Only allowed while no process runs. */
@@ -455,6 +483,7 @@ export class NodeHost {
     invariant(this.#life === undefined, "a disk is replaced only while no process runs");
     this.#store.restore(image.store);
     this.#disk.restore(image.disk);
+    this.#directory.isMarked = image.isMarked === true;
     this.#storedOps.reset(image.store.rows);
     this.#self = image.store.rows.map(({ key, value }) => selfInRow(key, value)).find((self) => self !== undefined);
   }
@@ -614,10 +643,12 @@ export class NodeHost {
     if (isMore) this.#deps.onHeld(this);
   }
 
-  /** Digest of the bytes that the machine has under a blob's name, in a row or in a file. */
+  /** Digest of the bytes that the machine has under a blob's name, in a row, a file or an object. */
   #digestKept(blob: Digest): Digest | undefined {
     const row = this.#store.peek(inlineRowOf(blob));
-    return row === undefined ? this.#disk.digestKept(blob) : digestInRow(blob, row);
+    if (row !== undefined) return digestInRow(blob, row);
+    const bucket = this.#deps.bucketOf?.(this.name)?.bucket;
+    return bucket === undefined ? this.#disk.digestKept(blob) : bucket.digestKept(prefixOf(this.name), blob);
   }
 }
 

@@ -47,6 +47,9 @@ export type Invariant =
   | "edges converge"
   | "no exported tag goes back"
   | "exports converge"
+  | "a prefix has one writer"
+  | "a source is no copy"
+  | "the bucket settles"
   | "as the story says"
   | "no mistake of ours";
 

@@ -66,7 +66,7 @@ function drawRival(prng: Prng, sites: readonly Site[]): Rival {
   };
 }
 
-function drawFault(prng: Prng, sites: readonly Site[]): RegionFault {
+export function drawFault(prng: Prng, sites: readonly Site[]): RegionFault {
   const site = prng.pick(sites);
   const other = prng.pick(sites.filter((one) => one !== site));
   return { kind: prng.pick(FAULTS), node: site.name, other: other.name, forMs: prng.pick([300, 1_500, 6_000]) };

@@ -10,6 +10,7 @@ import { REGION_NAMES, type RegionName } from "../network/regions.ts";
 import type { Prng } from "../prng.ts";
 import type { AccountStep } from "./account-step.ts";
 import type { AutoStep } from "./auto-plan.ts";
+import { BUCKET_REGION, type BucketPlan } from "./bucket-plan.ts";
 import type { EdgePlan } from "./edge-plan.ts";
 import type { PullPlan } from "./pull-plan.ts";
 import { BALANCED_REGION, type RegionStep } from "./region-plan.ts";
@@ -45,6 +46,7 @@ export const SCENARIOS = [
   "auto",
   "pulls",
   "region",
+  "bucket",
   "sessions",
   "lite",
   "performance",
@@ -129,6 +131,8 @@ export type Settings = {
   readonly pullPlan?: PullPlan;
   /** The same for a run of `region/`. */
   readonly regionSteps?: readonly RegionStep[];
+  /** The whole run of the scenario `bucket`. */
+  readonly bucketPlan?: BucketPlan;
   /** Whether the cluster counts as upgraded, so that without a policy blobs move only when they are pulled. */
   readonly isUpgraded?: boolean;
   /** Keys of every node's configuration. With `gc`, garbage must be gone at the end. */
@@ -161,13 +165,14 @@ export type Settings = {
 const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   swarm: ["cut", "cut", "slow", "weather", "stall", "reset", "crash", "exit", "stop", "clock", "lie"],
   calm: [],
-  // These six have their faults among their steps.
+  // These seven have their faults among their steps.
   accounts: [],
   upstreams: [],
   edges: [],
   auto: [],
   pulls: [],
   region: [],
+  bucket: [],
   cuts: ["cut", "slow"],
   weather: ["weather", "stall", "reset", "cut"],
   disks: ["ailment", "ailment", "rot", "crash"],
@@ -312,6 +317,7 @@ export function drawSettings(prng: Prng, scenario: Scenario, safetyMs: number): 
   if (scenario === "promotions") return { ...drawn, ...drawBuilds(prng.branch("builds"), safetyMs) };
   if (scenario === "pulls") return { ...drawn, ...drawRegions(prng.branch("regions"), count) };
   if (scenario === "region") return { ...drawn, ...drawNeighbours(prng.branch("neighbours")) };
+  if (scenario === "bucket") return { ...drawn, ...drawBucketRegion(prng.branch("bucket")) };
   if (scenario === "garbage") return { ...drawn, ...drawGarbage(prng.branch("garbage"), drawn) };
   if (scenario === "lifecycle") {
     const garbage = drawGarbage(prng.branch("garbage"), drawn);
@@ -347,6 +353,21 @@ function drawNeighbours(prng: Prng): Partial<Settings> {
   const neighbours = Array.from({ length: prng.pick([2, 3, 3, 4]) }, () => BALANCED_REGION);
   const others = prng.pick<readonly RegionName[]>([[], ["us-east"], ["us-east"], ["us-east", "ap-south"]]);
   return { places: placesIn([...neighbours, ...others]), auditPeriodMs: ANTI_ENTROPY_PERIOD_MS };
+}
+
+/** Three or four nodes in the bucket's region, often one elsewhere, and short periods of collection. */
+function drawBucketRegion(prng: Prng): Partial<Settings> {
+  const neighbours = Array.from({ length: prng.pick([3, 3, 4]) }, () => BUCKET_REGION);
+  const gc = { enabled: true, grace: prng.pick(["2s", "5s"]), trash: prng.pick(["0s", "3s"]), interval: "4s" };
+  return {
+    places: placesIn(prng.chance(0.5) ? [...neighbours, "us-east"] : neighbours),
+    config: { gc, storage: prng.pick([{}, {}, {}, { cacheSize: 0 }]) },
+    blobInlineBytesMax: BLOB_INLINE_BYTES_MAX,
+    // The checkers read the store of a node that is down.
+    isJournaled: false,
+    isUpgraded: false,
+    auditPeriodMs: ANTI_ENTROPY_PERIOD_MS,
+  };
 }
 
 /** Short periods, more deletes than pushes, and calm stretches in which all members can confirm them. */

@@ -39,6 +39,11 @@ export type BucketClient = {
 const MARKER_PATH = "meridian-store";
 const NONCE_PATH = "meridian-nonce-";
 
+/** Returns the prefix of a node of the default cluster. */
+export function prefixOf(node: string): string {
+  return `meridian/${node}/`;
+}
+
 export function blobPathOf(digest: Digest): string {
   return `blobs/${algorithmOf(digest)}/${hexOf(digest).slice(0, 2)}/${hexOf(digest)}`;
 }
@@ -47,7 +52,7 @@ function quarantinePathOf(digest: Digest): string {
   return `quarantine/${algorithmOf(digest)}-${hexOf(digest)}`;
 }
 
-function describePath(path: string): Pick<PrefixObject, "kind" | "digest"> {
+export function describePath(path: string): Pick<PrefixObject, "kind" | "digest"> {
   if (path === MARKER_PATH || path.startsWith(NONCE_PATH)) return { kind: "marker", digest: undefined };
   const words = path.split(/[/-]/);
   const digest = `${words[1]}:${words.at(-1)}`;

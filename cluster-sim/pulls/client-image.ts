@@ -40,24 +40,33 @@ export class ClientImage {
     }
   }
 
-  /** Reads all blobs at once, or a short range of each. Returns whether the bytes were right. */
-  async pull({ operations }: Node, isPartial: boolean, signal: AbortSignal): Promise<boolean> {
-    const reads = [...this.blobs].map(async ([digest, bytes]) => {
-      const start = isPartial ? Math.floor(bytes.length / 2) : 0;
-      const end = isPartial ? start + Math.floor(bytes.length / 50) : bytes.length;
-      const plan = { isPull: true, signal, firstSpan: () => ({ start, end }) };
-      const blob = await operations.pullBlob.run(this.repo, digest, signal, { plan, isPartial });
-      try {
-        let at = start;
-        for await (const chunk of blob.read({ start, end }, signal)) {
-          if (!bytes.subarray(at, at + chunk.length).equals(chunk)) return false;
-          at += chunk.length;
-        }
-        return at === end;
-      } finally {
-        await blob.close();
-      }
-    });
-    return (await Promise.all(reads)).every(Boolean);
+  async pull(node: Node, isPartial: boolean, signal: AbortSignal): Promise<boolean> {
+    return await readsRight(node, this, isPartial, signal);
   }
+}
+
+/** Reads all blobs at once, or a short range of each. Returns whether the bytes were right. */
+export async function readsRight(
+  { operations }: Node,
+  { repo, blobs }: Pick<ClientImage, "repo" | "blobs">,
+  isPartial: boolean,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const reads = [...blobs].map(async ([digest, bytes]) => {
+    const start = isPartial ? Math.floor(bytes.length / 2) : 0;
+    const end = isPartial ? start + Math.floor(bytes.length / 50) : bytes.length;
+    const plan = { isPull: true, signal, firstSpan: () => ({ start, end }) };
+    const blob = await operations.pullBlob.run(repo, digest, signal, { plan, isPartial });
+    try {
+      let at = start;
+      for await (const chunk of blob.read({ start, end }, signal)) {
+        if (!bytes.subarray(at, at + chunk.length).equals(chunk)) return false;
+        at += chunk.length;
+      }
+      return at === end;
+    } finally {
+      await blob.close();
+    }
+  });
+  return (await Promise.all(reads)).every(Boolean);
 }

@@ -7,7 +7,7 @@ import type { RegionFault } from "../model/region-plan.ts";
 import type { StepRun } from "../steps/step-run.ts";
 
 /** The time that nodes get to notice that a fault has ended, and to catch up. */
-const RECOVERY_MS = 10_000;
+export const RECOVERY_MS = 10_000;
 const SLOW_SYNC_MS = 3_000;
 
 type Entry = RegionFault & { endedMs: number };
@@ -23,10 +23,13 @@ export class FaultLog {
   async cause(fault: RegionFault, host: NodeHost): Promise<void> {
     const entry = { ...fault, endedMs: Number.POSITIVE_INFINITY };
     this.#entries.push(entry);
-    const end = await this.#begin(fault, host);
-    await this.#deps.world.delay(fault.forMs);
-    await end();
-    entry.endedMs = this.#deps.world.nowMs;
+    try {
+      const end = await this.#begin(fault, host);
+      await this.#deps.world.delay(fault.forMs);
+      await end();
+    } finally {
+      entry.endedMs = this.#deps.world.nowMs;
+    }
   }
 
   /** Returns the faults among `nodes` that may have affected them at some time from `sinceMs` until now. */

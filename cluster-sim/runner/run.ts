@@ -18,6 +18,7 @@ import type { Digest } from "../../shared/oci/digest.ts";
 import { DEFAULT_POLICY, type Policy } from "../../shared/policy/policy.ts";
 import { AccountsRun } from "../accounts/accounts-run.ts";
 import { AutoRun } from "../auto/auto-run.ts";
+import { BucketRun } from "../bucket/bucket-run.ts";
 import { AuditSilence } from "../checkers/audit-silence.ts";
 import { clocksMisjudged } from "../checkers/clocks.ts";
 import { Convergence } from "../checkers/convergence.ts";
@@ -90,6 +91,7 @@ function runOf(story: Story, telling: Telling): Pick<Run, "play" | "mistake"> {
   if (story.settings.autoSteps !== undefined) return new AutoRun(story, telling);
   if (story.settings.edgePlan !== undefined) return new EdgesRun(story, story.settings.edgePlan, telling);
   if (story.settings.pullPlan !== undefined) return new PullsRun(story, story.settings.pullPlan, telling);
+  if (story.settings.bucketPlan !== undefined) return new BucketRun(story, story.settings.bucketPlan, telling);
   if (story.settings.regionSteps !== undefined) return new RegionRun(story, story.settings.regionSteps, telling);
   return story.settings.upstreamSteps === undefined ? new Run(story, telling) : new UpstreamsRun(story, telling);
 }

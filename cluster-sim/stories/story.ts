@@ -11,6 +11,7 @@
 import { type Fault, planFaults } from "../faults/faults.ts";
 import { planAccounts } from "../model/account-plan.ts";
 import { planAuto } from "../model/auto-plan.ts";
+import { planBucket } from "../model/bucket-plan.ts";
 import { planEdges } from "../model/edge-plan.ts";
 import { planOperators, planRetries } from "../model/policies.ts";
 import { planPulls } from "../model/pull-plan.ts";
@@ -56,6 +57,10 @@ export function drawStory({ seed, scenario, safetyMs }: Drawing): Story {
   if (scenario === "region") {
     const regionSteps = planRegion(prng.branch("region"), settings.places, safetyMs);
     return { seed, settings: { ...settings, regionSteps }, faults: [], work: [] };
+  }
+  if (scenario === "bucket") {
+    const bucketPlan = planBucket(prng.branch("bucket"), settings.places, safetyMs);
+    return { seed, settings: { ...settings, bucketPlan }, faults: [], work: [] };
   }
   if (scenario === "upstreams") {
     const upstreamSteps = planUpstreams(prng.branch("upstreams"), nodes, safetyMs);

@@ -1,0 +1,133 @@
+/** Draws the scenario `bucket`: a region on one bucket, its clients, its faults, and what happens to its members. */
+import type { NodeId } from "../../shared/cluster/identity.ts";
+import type { RegionName } from "../network/regions.ts";
+import type { Prng } from "../prng.ts";
+import { drawFault, type RegionFault } from "./region-plan.ts";
+
+/** The region whose nodes share the bucket. */
+export const BUCKET_REGION: RegionName = "eu-west";
+
+/** Few enough that deleted layers are pushed again. */
+const CONTENTS = 10;
+const REQUEST_EVERY_MS_MAX = 2_600;
+const BETWEEN_FAULTS_MS_MAX = 35_000;
+const REQUESTS = ["push", "push", "push", "pull", "pull", "pull", "delete", "wait", "ask for copies"] as const;
+const LOSSES = ["destroy", "destroy", "destroy", "wipe", "restore", "restore", "evict", "leave"] as const;
+
+type Site = { readonly name: NodeId; readonly region: RegionName };
+
+/** `private`: the node is on the bucket, but neither announces its prefix nor reads another, like one of release 0.5. */
+export type Storage = "shared" | "private" | "disk";
+
+export type BucketRule = { readonly copies: number; readonly mode: "eager" | "lazy"; readonly minRegions: number };
+
+/** `number` is the content of a push, and otherwise selects an image. */
+export type ClientRequest = {
+  readonly kind: (typeof REQUESTS)[number];
+  readonly node: NodeId;
+  readonly number: number;
+};
+
+export type BucketFault = { readonly kind: "bucket down" | "bucket starting" | "bucket flaky"; readonly forMs: number };
+
+/** What happens to one member, from the fault to its end. Only one is under way at a time. */
+export type Episode = {
+  readonly kind: (typeof LOSSES)[number];
+  readonly node: NodeId;
+  /** The time between two actions of the operator. */
+  readonly pauseMs: number;
+  /** Whether an object of a destroyed node is corrupt. */
+  readonly hasCorruption: boolean;
+  /** When the operator reclaims the former member's objects, relative to its return. */
+  readonly reclaim: "before" | "meanwhile" | "not";
+  /** The data directory with which a destroyed or departed node returns. */
+  readonly returnsWith: "nothing" | "a backup" | "never";
+};
+
+export type BucketStep = { readonly atMs: number } & (
+  | ClientRequest
+  | RegionFault
+  | BucketFault
+  | Episode
+  | { readonly kind: "backup"; readonly node: NodeId }
+  | { readonly kind: "policy"; readonly node: NodeId; readonly rule: BucketRule }
+);
+
+export type BucketPlan = {
+  readonly storage: Readonly<Record<string, Storage>>;
+  readonly hasDiskCache: boolean;
+  readonly latencyMs: number;
+  readonly refusesCopies: boolean;
+  /** In force at the beginning, and again at the end. */
+  readonly rule: BucketRule;
+  readonly steps: readonly BucketStep[];
+};
+
+export function planBucket(prng: Prng, sites: readonly Site[], safetyMs: number): BucketPlan {
+  const odd = prng.chance(0.3) ? prng.pick(sites) : undefined;
+  const storageOf = (site: Site): Storage =>
+    site === odd || site.region !== BUCKET_REGION ? prng.pick(["private", "disk"]) : "shared";
+  const steps = [
+    ...planRequests(prng.branch("requests"), sites, safetyMs),
+    ...planFaults(prng.branch("faults"), sites, safetyMs),
+    ...planOperator(prng.branch("operator"), sites, safetyMs),
+  ];
+  return {
+    storage: Object.fromEntries(sites.map((site) => [site.name, storageOf(site)])),
+    hasDiskCache: prng.chance(0.7),
+    latencyMs: prng.pick([2, 30, 120]),
+    refusesCopies: prng.chance(0.25),
+    rule: drawRule(prng, sites),
+    steps: steps.toSorted((left, right) => left.atMs - right.atMs),
+  };
+}
+
+function drawRule(prng: Prng, sites: readonly Site[]): BucketRule {
+  const regions = new Set(sites.map(({ region }) => region)).size;
+  return { copies: prng.pick([1, 1, 2]), mode: prng.pick(["eager", "lazy"]), minRegions: prng.pick([1, 1, regions]) };
+}
+
+function planRequests(prng: Prng, sites: readonly Site[], safetyMs: number): readonly BucketStep[] {
+  const steps: BucketStep[] = [];
+  for (let atMs = 0; atMs < safetyMs; atMs += prng.integer(0, REQUEST_EVERY_MS_MAX)) {
+    const kind = steps.length < 3 ? "push" : prng.pick(REQUESTS);
+    steps.push({ kind, atMs, node: prng.pick(sites).name, number: prng.integer(0, CONTENTS - 1) });
+  }
+  return steps;
+}
+
+function planFaults(prng: Prng, sites: readonly Site[], safetyMs: number): readonly BucketStep[] {
+  const steps: BucketStep[] = [];
+  const betweenMsMax = prng.pick([BETWEEN_FAULTS_MS_MAX, BETWEEN_FAULTS_MS_MAX, 5_000]);
+  for (let atMs = prng.integer(0, betweenMsMax); atMs < safetyMs; atMs += prng.integer(500, betweenMsMax)) {
+    const ofNode = drawFault(prng, sites);
+    const kind = prng.pick(["bucket down", "bucket starting", "bucket flaky"] as const);
+    steps.push(prng.chance(0.3) ? { kind, forMs: ofNode.forMs, atMs } : { ...ofNode, atMs });
+    atMs += ofNode.forMs;
+  }
+  return steps;
+}
+
+function planOperator(prng: Prng, sites: readonly Site[], safetyMs: number): readonly BucketStep[] {
+  const steps: BucketStep[] = [];
+  const inRegion = sites.filter(({ region }) => region === BUCKET_REGION);
+  for (let atMs = prng.integer(2_000, 12_000); atMs < safetyMs; atMs += prng.integer(12_000, 30_000)) {
+    const node = prng.pick(inRegion).name;
+    steps.push(
+      { kind: "backup", node, atMs: Math.max(0, atMs - prng.integer(0, 20_000)) },
+      {
+        kind: prng.pick(LOSSES),
+        atMs,
+        node,
+        pauseMs: prng.pick([0, 700, 4_000]),
+        hasCorruption: prng.chance(0.3),
+        reclaim: prng.pick(["before", "before", "meanwhile", "not"]),
+        returnsWith: prng.pick(["nothing", "a backup", "never"]),
+      },
+    );
+  }
+  for (let atMs = prng.integer(0, 2 * safetyMs); atMs < safetyMs; atMs += prng.integer(1_000, safetyMs)) {
+    steps.push({ kind: "policy", atMs, node: prng.pick(sites).name, rule: drawRule(prng, sites) });
+  }
+  return steps;
+}
