@@ -15,10 +15,10 @@ export async function purgeLeftovers(
   signal: AbortSignal,
 ): Promise<string | undefined> {
   const { bucketNeighbours, prefixLocks } = deps;
-  let owner = "a former member";
+  let place = "the prefix of a former member";
   try {
     for (const neighbour of (await bucketNeighbours.checked(true)).filter(({ isMember }) => !isMember)) {
-      owner = `the former member ${neighbour.node}`;
+      place = `${neighbour.prefix}, of the former member ${neighbour.node}`;
       const copies: PrefixObject[] = [];
       for await (const object of bucketNeighbours.bucket?.list(neighbour.prefix) ?? []) {
         if (object.digest !== undefined && digests.has(object.digest)) copies.push(object);
@@ -38,6 +38,6 @@ export async function purgeLeftovers(
     return undefined;
   } catch (cause) {
     if (cause instanceof InvariantError) throw cause;
-    return `${owner} may have left a copy in the bucket, which the nodes must be able to list and delete: ${messageOf(cause)}`;
+    return `a copy may be left in the bucket below ${place}, where this node must be able to list and delete: ${messageOf(cause)}`;
   }
 }

@@ -25,8 +25,9 @@ const CHANGE_ROUTE = longApiRoute(CLUSTER_API.changeMember, {
       return { node, status: member.status, drained, confirmed };
     }
     const left = action !== "admit" && operations.bucketNeighbours.hasPrefix(node) ? { objectsRemain: true } : {};
-    if (action !== "evict")
+    if (action !== "evict") {
       return { node, status: await operations.changeMember.run(node, action, signal, actor), ...left };
+    }
     const removal = await operations.evictMember.run({ node, actor, keepKey: json.keepKey === true }, signal);
     const evicted = { node, status: "evicted" as const, removal, ...left };
     return removal.caKey ? { ...evicted, caKey: true } : evicted;

@@ -19,9 +19,9 @@ const LAYER = Buffer.from(noise(2 * 2 ** 20, "shared"));
 const DIGEST = digestOf(LAYER);
 const POLL = { timeout: 60_000 };
 
-async function send(node: ConfiguredNode, request: string, body: Uint8Array | string, type: string): Promise<void> {
+async function send(node: ConfiguredNode, request: string, body: Uint8Array | string, kind: string): Promise<void> {
   const [method = "", path] = request.split(" ");
-  const options = { method, body: Buffer.from(body), headers: { "content-type": type } };
+  const options = { method, body: Buffer.from(body), headers: { "content-type": kind } };
   const response = await fetch(`http://${node.registry}${path}`, options);
   expect([response.ok, await response.text()]).toEqual([true, expect.any(String)]);
 }

@@ -68,8 +68,9 @@ describe.each(["eu-1", "us-1"])("asked at %s, an image that only the bucket has"
 
 test("a small blob that no neighbour has yet is a last copy, because it is not in the bucket", async () => {
   const { cluster, eu, gone, world } = await startScene({ tunables: { blobInlineBytesMax: 16 * 1024 } });
-  for (const member of cluster.members.filter((one) => one !== gone))
+  for (const member of cluster.members.filter((one) => one !== gone)) {
     member.storageFaults.takenBytes = 2 ** 40 - 2 ** 27;
+  }
   await world.runFor(15_000);
 
   await gone.push("small", blob("config"));
