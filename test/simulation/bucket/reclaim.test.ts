@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { blobPathOf } from "../../../cluster-sim/ports/sim-bucket.ts";
+import { type BucketRequest, blobPathOf } from "../../../cluster-sim/ports/sim-bucket.ts";
 import { DELETE_WINDOW_MS, LEASE_MS } from "../../../nodes/cluster/bucket/prefix-locks.ts";
 import { emptyReclaimResult } from "../../../shared/api/reclaim.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
@@ -45,9 +45,9 @@ function kindsLeft({ bucket }: Scene): readonly string[] {
 
 /** Resolves when a reclaim has locked the prefix, and has sent its first delete. */
 async function untilDeleting({ bucket, world }: Scene): Promise<void> {
-  while (!bucket.requests.some(({ operation, key }) => operation === "delete" && key.startsWith(PREFIX))) {
-    await world.runFor(1);
-  }
+  const isByNeighbour = ({ client, operation, key }: BucketRequest): boolean =>
+    operation === "delete" && key.startsWith(PREFIX) && client !== PREFIX;
+  while (!bucket.requests.some(isByNeighbour)) await world.runFor(1);
 }
 
 function plantMany(scene: Scene, count: number): void {
