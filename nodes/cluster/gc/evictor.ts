@@ -145,7 +145,8 @@ export class Evictor {
 
   /** The cache also has layers of neighbours, which no eviction on this node removes. */
   async #dropBarredFromDiskCache(): Promise<void> {
-    const { diskCache, transfers } = this.#deps;
+    const { diskCache, transfers, policy } = this.#deps;
+    if (policy.current().neverRules.length === 0) return;
     for (const digest of diskCache?.digests() ?? []) {
       if (await transfers.residency.isKnownToBeBarred(digest)) await diskCache?.remove(digest);
     }
