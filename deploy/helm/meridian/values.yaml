@@ -63,7 +63,8 @@ peers:
   # Connections over which a node may read blobs from each peer, or an edge from its hub: 1 to 64. 16 by default.
   maxConnections: null
   # Where other regions reach each node: a name such as "{node}.registry.example.com", or a list with a name or
-  # address for each node. By default the pod's DNS name, which works within one Kubernetes cluster.
+  # address for each node. Either may end in :PORT, in place of 7000. By default the pod's DNS name, which works within
+  # one Kubernetes cluster.
   hosts: ""
   # A Service for each node, created if `hosts` is set. In annotations, {node} and {host} are replaced.
   service:

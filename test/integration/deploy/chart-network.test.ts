@@ -99,4 +99,37 @@ describe("the chart's network", needs("helm"), () => {
     expect(Object.values(configOf(rendered).listen).map(({ host }) => host)).toEqual(["::", "::", "::"]);
     expect(ofKind(rendered, "Service")).toMatchObject([balanced, balanced, { spec }]);
   });
+
+  test.each([
+    ["{node}.example.com:443", "LoadBalancer", "eu-1.example.com:443", 443],
+    [["192.0.2.1:30001", "192.0.2.1:30002"], "ClusterIP", "192.0.2.1:30002", 7000],
+    [["[2001:db8::1]:443", "[2001:db8::2]:443"], "LoadBalancer", "[2001:db8::2]:443", 443],
+  ])("takes a port in peers.hosts: %s", async (hosts, type, peer, port) => {
+    const rendered = await render({ replicas: 2, peers: { ...SECURE_VALUES.peers, hosts, service: { type } } });
+
+    const registry = "https://eu-meridian-1.eu-meridian-headless.default.svc:5000";
+    expect(configOf(rendered, 1).advertise).toMatchObject({ peer, registry });
+    const service = Type.Object({
+      metadata: Type.Object({ name: Type.Literal("eu-meridian-1") }),
+      spec: Type.Unknown(),
+    });
+    expect(objectsIn(rendered, service)).toMatchObject([{ spec: { ports: [{ name: "peer", port }] } }]);
+  });
+
+  test.each([
+    [["a:7000", "a"], "gives eu-1 no host of its own"],
+    [["a:1", "a:65536"], "not between 1 and 65535"],
+    [["a:1", "a:"], "not match pattern"],
+  ])("refuses the hosts %s", async (hosts, message) => {
+    await expect(render({ replicas: 2, peers: { ...SECURE_VALUES.peers, hosts } })).rejects.toThrow(message);
+  });
+
+  test.each([
+    [{ ingress }, "https://eu.example.com"],
+    [{ externalUrl: "https://shop.example.com" }, "https://shop.example.com"],
+  ])("lets an edge advertise its external URL without peer certificates", async (values, url) => {
+    const rendered = await render({ ...values, peers: {}, follow: { url: "https://hub.example.com" } });
+
+    expect(configOf(rendered).advertise.registry).toBe(url);
+  });
 });

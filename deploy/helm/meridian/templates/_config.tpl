@@ -12,14 +12,18 @@ data: /data
 insecure: {{ $values.insecure }}
 {{- /* [::] takes IPv4 too, but fails on a kernel without IPv6. */}}
 {{- $any := has "IPv6" ($values.ipFamilies | default list) | ternary "[::]" "0.0.0.0" }}
-listen: { registry: "{{ $any }}:5000", peer: "{{ $any }}:7000", ops: "{{ $any }}:9000"{{ if ($values.upstreams).mirrorPort }}, mirror: "{{ $any }}:5001"{{ end }} }
-{{- $ownUrl := printf "%s://%s:5000" (include "meridian.scheme" .root) .node.host }}
+{{- /* An edge has no peers. With accounts, a node whose peer port is open without TLS never becomes ready. */}}
+{{- $isPeerless := and (include "meridian.isEdge" .root) (not (include "meridian.hasPeerTls" .root)) }}
+listen: { registry: "{{ $any }}:5000", peer: "{{ if $isPeerless }}127.0.0.1{{ else }}{{ $any }}{{ end }}:7000", ops: "{{ $any }}:9000"{{ if ($values.upstreams).mirrorPort }}, mirror: "{{ $any }}:5001"{{ end }} }
+{{- $ownUrl := printf "%s://%s:5000" (include "meridian.scheme" .root) .node.registryHost }}
 advertise:
   registry: {{ include "meridian.regionUrl" .root | default $ownUrl | quote }}
   {{- with $values.sharedUrl }}
   shared: {{ quote . }}
   {{- end }}
-  peer: "{{ .node.host }}:7000"
+  {{- if not $isPeerless }}
+  peer: "{{ .node.host }}:{{ .node.port }}"
+  {{- end }}
 {{- $join := $values.peers.join }}
 {{- range .siblings }}
   {{- $join = append $join (print .localHost ":7000") }}

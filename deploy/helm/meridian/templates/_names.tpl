@@ -25,7 +25,10 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- printf "%s-%d.%s-headless.%s.svc" $name .index $name .root.Release.Namespace -}}
 {{- end -}}
 
-{{/* The nodes of the release. Other regions reach one at `host`, its own region at `localHost`. */}}
+{{/*
+The nodes of the release. Other regions reach one at `host` and `port`, its own region at `localHost`. `entry` is its
+entry in peers.hosts. One with a port leads to the peer port alone, so `registryHost` is then the local one.
+*/}}
 {{- define "meridian.nodes" -}}
 {{- $name := include "meridian.name" . -}}
 {{- $hosts := .Values.peers.hosts -}}
@@ -33,19 +36,25 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- range $index := until (int .Values.replicas) }}
   {{- $node := printf "%s-%d" $.Values.region $index }}
   {{- $localHost := include "meridian.localHost" (dict "root" $ "index" $index) }}
-  {{- $host := "" }}
+  {{- $entry := "" }}
   {{- if not $hosts }}
-    {{- $host = $localHost }}
+    {{- $entry = $localHost }}
   {{- else if kindIs "string" $hosts }}
-    {{- $host = replace "{node}" $node $hosts }}
+    {{- $entry = replace "{node}" $node $hosts }}
   {{- else if lt $index (len $hosts) }}
-    {{- $host = index $hosts $index }}
+    {{- $entry = index $hosts $index }}
   {{- end }}
-  {{- if or (not $host) (has $host $taken) }}
+  {{- if or (not $entry) (has (trimSuffix ":7000" $entry) $taken) }}
     {{- fail (printf "peers.hosts gives %s no host of its own: use {node} in it, or list a host for each replica" $node) }}
   {{- end }}
-  {{- $taken = append $taken $host }}
-- {{ dict "name" $node "pod" (printf "%s-%d" $name $index) "host" $host "localHost" $localHost | toJson }}
+  {{- $taken = append $taken (trimSuffix ":7000" $entry) }}
+  {{- $port := regexFind ":[0-9]+$" $entry | trimPrefix ":" }}
+  {{- if and $port (or (lt (atoi $port) 1) (gt (atoi $port) 65535)) }}
+    {{- fail (printf "peers.hosts gives %s the port %s, which is not between 1 and 65535" $node $port) }}
+  {{- end }}
+  {{- $host := regexReplaceAll ":[0-9]+$" $entry "" }}
+  {{- $addresses := dict "entry" $entry "host" $host "port" ($port | default "7000") "localHost" $localHost "registryHost" (empty $port | ternary $host $localHost) }}
+- {{ merge (dict "name" $node "pod" (printf "%s-%d" $name $index)) $addresses | toJson }}
 {{- end }}
 {{- end -}}
 

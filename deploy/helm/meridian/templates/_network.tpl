@@ -14,9 +14,19 @@
 {{- end }}
 {{- end -}}
 
+{{/* Not empty if the release is an edge. */}}
+{{- define "meridian.isEdge" -}}
+{{- if or (.Values.follow).url (.Values.config).follow }}true{{ end -}}
+{{- end -}}
+
+{{/* Not empty if the nodes have peer certificates. */}}
+{{- define "meridian.hasPeerTls" -}}
+{{- if or .Values.peers.tlsSecret .Values.peers.tlsSecrets ((.Values.config).peers).tls }}true{{ end -}}
+{{- end -}}
+
 {{/* The URL that all nodes of the region advertise; empty if each advertises its own. */}}
 {{- define "meridian.regionUrl" -}}
-{{- if or .Values.peers.tlsSecret .Values.peers.tlsSecrets ((.Values.config).peers).tls }}
+{{- if or (include "meridian.hasPeerTls" .) (include "meridian.isEdge" .) }}
   {{- include "meridian.externalUrl" . }}
 {{- else if .Values.externalUrl }}
   {{- fail "externalUrl needs peers.tlsSecrets: without it, nodes forward uploads to the URL that each advertises" }}

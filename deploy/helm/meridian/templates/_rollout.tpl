@@ -42,7 +42,7 @@ changed ones, so this compares with what is installed. `helm template` sees noth
 {{- define "meridian.hosts" -}}
 {{- $hosts := dict -}}
 {{- range include "meridian.nodes" . | fromYamlArray }}
-  {{- $_ := set $hosts .name .host }}
+  {{- $_ := set $hosts .name .entry }}
 {{- end }}
 {{- toJson $hosts -}}
 {{- end -}}

@@ -21,9 +21,10 @@ spec:
   selector:
     statefulset.kubernetes.io/pod-name: {{ .pod }}
   ports:
-    - { name: peer, port: 7000, targetPort: peer }
+    {{- /* A ClusterIP Service is the backend of a route that the operator has made. */}}
+    - { name: peer, port: {{ eq $service.type "LoadBalancer" | ternary .port "7000" }}, targetPort: peer }
     {{- /* If a proxy terminates TLS, this port would take passwords in the clear. */}}
-    {{- if or $.Values.tls.secret $.Values.insecure }}
+    {{- if and (eq .registryHost .host) (or $.Values.tls.secret $.Values.insecure) }}
     - { name: registry, port: 5000, targetPort: registry }
     {{- end }}
 {{- end }}

@@ -1,0 +1,69 @@
+/** Starts a node from each set of the chart's values that the manual shows, with the Secrets that its pod would get. */
+import { readFileSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { describe, expect, test } from "vitest";
+import { parse, parseAllDocuments } from "yaml";
+import { CHART, ConfigMap, objectsIn, renderChart } from "../../support/deploy/chart.ts";
+import { PrivateMachine } from "../../support/deploy/private-machine.ts";
+import { needs } from "../../support/runner/requirements.ts";
+import { temporaryFolder } from "../../support/temporary-folder.ts";
+
+type Values = { region?: string; trustedProxies?: string[]; peers?: object };
+
+const PAGES = ["docs/kubernetes.md", "docs/reference/kubernetes.md"];
+const VALUE_KEYS = new Set(Object.keys(parse(readFileSync(join(CHART, "values.yaml"), "utf8"))));
+const SHOWN = PAGES.flatMap((page) =>
+  [...readFileSync(page, "utf8").matchAll(/^```yaml\n(.*?)^```/gms)].flatMap(([, text = ""]) => {
+    const values: Values = parseAllDocuments(text)[0]?.toJS();
+    const keys = Object.keys(values);
+    return keys.every((key) => VALUE_KEYS.has(key)) ? [{ name: `${page}: ${keys.join(", ")}`, values }] : [];
+  }),
+);
+const GUIDE = SHOWN[0]?.values;
+
+/** A fragment is added to the guide's first region. The node is alone, because it would wait for those in `join`. */
+function completed(values: Values): Values {
+  const base = values.region === undefined ? GUIDE : {};
+  const behindProxy = values.trustedProxies === undefined ? {} : { tls: {}, service: {} };
+  const peers = { ...base?.peers, ...values.peers, join: [] };
+  return { ...base, ...behindProxy, ...values, ...{ peers, replicas: 1 } };
+}
+
+const secrets = (node: string) => `mkdir -p admin tls upstreams peers/${node}
+  meridian cert create-ca; meridian cert create-node ${node}; meridian cert create-server registry --host 127.0.0.1
+  cp certs/ca.crt peers/${node}; cp certs/${node}.crt peers/${node}/tls.crt; cp certs/${node}.key peers/${node}/tls.key
+  cp certs/registry.crt tls/tls.crt; cp certs/registry.key tls/tls.key
+  echo a-password-for-the-test > admin/password; echo '{"auths":{}}' > upstreams/.dockerconfigjson`;
+
+describe("the values in the manual", needs("helm", "mounts", "curl"), () => {
+  test("include two regions, an edge and fragments", () => {
+    const regions = SHOWN.map(({ values }) => values.region);
+
+    expect(new Set(regions)).toEqual(new Set(["eu", "us", "shop-1", undefined]));
+  });
+
+  test.each(SHOWN)("give a node that is ready and accepts a login: $name", { timeout: 180_000 }, async (shown) => {
+    await using cleanup = new AsyncDisposableStack();
+    const { path } = cleanup.adopt(await temporaryFolder(), async ({ remove }) => await remove());
+    const machine = cleanup.use(await PrivateMachine.start(path));
+    const { region = "", ...values } = completed(shown.values);
+    const [text = ""] = Object.values(objectsIn(await renderChart(region, values), ConfigMap)[0]?.data ?? {});
+    const local = text.replaceAll("/etc/meridian", path).replace("data: /data", `data: ${path}/data`);
+    await writeFile(join(path, "node.yaml"), local);
+    await machine.shell(secrets(`${region}-0`));
+    const statusOf = async (request: string) =>
+      await machine.shell(`curl -s -o /dev/null -w '%{http_code}' --cacert certs/ca.crt ${request} || true`);
+
+    machine.daemon("node", "meridian serve --config node.yaml");
+
+    await expect
+      .poll(() => statusOf("127.0.0.1:9000/healthz/serving"), { timeout: 120_000, interval: 500 })
+      .toBe("200");
+    const registry = `${values.trustedProxies === undefined ? "https" : "http"}://127.0.0.1:5000/v2/`;
+    expect([await statusOf(registry), await statusOf(`-u admin:a-password-for-the-test ${registry}`)]).toEqual([
+      "401",
+      "200",
+    ]);
+  });
+});
