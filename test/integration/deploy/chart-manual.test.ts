@@ -9,15 +9,15 @@ import { PrivateMachine } from "../../support/deploy/private-machine.ts";
 import { needs } from "../../support/runner/requirements.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
-type Values = { region?: string; trustedProxies?: string[]; peers?: object };
+type Values = { region?: string; replicas?: number; trustedProxies?: string[]; peers?: object };
 
 const PAGES = ["docs/kubernetes.md", "docs/reference/kubernetes.md"];
-const VALUE_KEYS = new Set(Object.keys(parse(readFileSync(join(CHART, "values.yaml"), "utf8"))));
+const DEFAULTS: Values = parse(readFileSync(join(CHART, "values.yaml"), "utf8"));
 const SHOWN = PAGES.flatMap((page) =>
   [...readFileSync(page, "utf8").matchAll(/^```yaml\n(.*?)^```/gms)].flatMap(([, text = ""]) => {
     const values: Values = parseAllDocuments(text)[0]?.toJS();
     const keys = Object.keys(values);
-    return keys.every((key) => VALUE_KEYS.has(key)) ? [{ name: `${page}: ${keys.join(", ")}`, values }] : [];
+    return keys.every((key) => key in DEFAULTS) ? [{ name: `${page}: ${keys.join(", ")}`, values }] : [];
   }),
 );
 const GUIDE = SHOWN[0]?.values;
@@ -27,7 +27,7 @@ function completed(values: Values): Values {
   const base = values.region === undefined ? GUIDE : {};
   const behindProxy = values.trustedProxies === undefined ? {} : { tls: {}, service: {} };
   const peers = { ...base?.peers, ...values.peers, join: [] };
-  return { ...base, ...behindProxy, ...values, ...{ peers, replicas: 1 } };
+  return { ...base, ...behindProxy, ...values, peers, replicas: 1 };
 }
 
 const secrets = (node: string) => `mkdir -p admin tls upstreams peers/${node}
