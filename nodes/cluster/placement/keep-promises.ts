@@ -18,7 +18,8 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { Alarm } from "../runtime/alarm.ts";
-import { detach, waitAtMost } from "../runtime/deadline.ts";
+import { detach } from "../runtime/deadline.ts";
+import { Notifier } from "../runtime/notifier.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import type { CopyQueue } from "./copy-queue.ts";
@@ -74,13 +75,16 @@ export class KeepPromises {
 
   /** Leaves out the digests that it has not checked in time, so that a slow store cannot make the whole call fail. */
   async #check(digests: readonly Digest[]): Promise<{ valid: readonly BlobFound[]; unverified: readonly Digest[] }> {
-    const { blobs, timers } = this.#deps;
+    const { blobs, timers, workers } = this.#deps;
     const sizes = new Map<Digest, number | undefined>();
     let isLate = false;
     const checking = forEachConcurrently(digests, blobs.concurrency, async (digest) => {
       if (!isLate) sizes.set(digest, await this.#sizeIfValid(digest));
     });
-    await waitAtMost(timers, CHECK_MS_MAX, checking);
+    const ended = new Notifier();
+    await Promise.race([checking, ended.nextWithin(timers, CHECK_MS_MAX, workers.signal)]).finally(() =>
+      ended.notify(),
+    );
     isLate = true;
     detach(checking);
 

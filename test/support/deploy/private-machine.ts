@@ -41,10 +41,10 @@ export class PrivateMachine implements AsyncDisposable {
   }
 
   /** Starts a program whose output goes to `NAME.log`. */
-  daemon(name: string, command: string): Daemon {
+  daemon(name: string, command: string, env: NodeJS.ProcessEnv = {}): Daemon {
     const log = openSync(join(this.folder, `${name}.log`), "a");
     const child = spawn("nsenter", this.#entering(`exec setpriv --pdeathsig KILL ${command}`), {
-      env: { ...process.env, ...this.#environment() },
+      env: { ...process.env, ...this.#environment(), ...env },
       stdio: ["ignore", log, log],
     });
     closeSync(log);

@@ -5,7 +5,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { nginxMainFile } from "../deploy/nginx.ts";
 import { type Daemon, PrivateMachine } from "../deploy/private-machine.ts";
 import { eventually } from "../eventually.ts";
+import { S3_ENVIRONMENT } from "../servers/s3-server.ts";
 import { temporaryFolder } from "../temporary-folder.ts";
+import { ON_BUCKET, startBucket } from "./region-bucket.ts";
 
 export const NAME = "registry.example.com";
 export const PATIENCE_MS = 180_000;
@@ -26,6 +28,7 @@ export class DeployedRegion implements AsyncDisposable {
   readonly #ports = new Map<string, number>();
   readonly #processes = new Map<string, Daemon>();
   #haproxy: Daemon | undefined;
+  #hasBucket = false;
 
   private constructor(machine: PrivateMachine, remove: () => Promise<void>, settings: object) {
     this.machine = machine;
@@ -40,6 +43,12 @@ export class DeployedRegion implements AsyncDisposable {
     await region.write("hosts", `${FRONT} ${NAME}\n127.0.0.1 localhost\n`);
     await region.shell("mount --bind hosts /etc/hosts; mount -t tmpfs none /var/lib");
     return region;
+  }
+
+  /** The nodes of eu that are added from now on keep their blobs in one bucket. */
+  async addBucket(): Promise<void> {
+    await startBucket(this.machine);
+    this.#hasBucket = true;
   }
 
   async write(name: string, text: string): Promise<void> {
@@ -77,7 +86,10 @@ export class DeployedRegion implements AsyncDisposable {
       await this.admin(`members invite ${node} ${place} > ${node}.token`);
       await this.shell(`${program} join - ${files} < ${node}.token`, { XDG_CONFIG_HOME: `${node}.home` });
     }
-    const settings = Object.entries(this.#settings).map(([key, value]) => `${key}: ${JSON.stringify(value)}\n`);
+    const storage = this.#hasBucket && node.startsWith("eu-") ? { storage: ON_BUCKET } : {};
+    const settings = Object.entries({ ...this.#settings, ...storage }).map(
+      ([key, value]) => `${key}: ${JSON.stringify(value)}\n`,
+    );
     await this.write(`${node}/config.yaml`, `${await this.read(`${node}/config.yaml`)}${settings.join("")}`);
     await this.start(node, program);
     await this.admin(`login 127.0.0.1:${port} -u admin --password-stdin < ${PASSWORD_FILE}`, node);
@@ -85,7 +97,8 @@ export class DeployedRegion implements AsyncDisposable {
 
   /** Resolves when the node passes the load balancer's health check. */
   async start(node: string, program = "meridian"): Promise<void> {
-    this.#processes.set(node, this.machine.daemon(node, `${program} serve --config ${node}/config.yaml`));
+    const command = `${program} serve --config ${node}/config.yaml`;
+    this.#processes.set(node, this.machine.daemon(node, command, S3_ENVIRONMENT));
     await this.until(async () => (await this.opsPage(node, "healthz/region")) === "ok\n");
   }
 

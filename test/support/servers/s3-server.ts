@@ -26,6 +26,20 @@ export const S3_ENVIRONMENT = {
   AWS_EC2_METADATA_DISABLED: "true",
 };
 
+const credentials = [{ accessKey: S3_CREDENTIALS.accessKeyId, secretKey: S3_CREDENTIALS.secretAccessKey }];
+/** The content of `s3.json`. */
+export const S3_IDENTITIES = JSON.stringify({ identities: [{ name: "test", credentials, actions: ["Admin"] }] });
+
+/** For a `weed` whose working directory has `s3.json`. The first of the eight `ports` is that of S3. */
+export function weedArguments(ports: readonly number[]): readonly string[] {
+  const flags = [
+    ...PORT_FLAGS.map((flag, index) => `${flag}=${ports[index]}`),
+    "-dir=. -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -master.peers=none -volume.max=100".split(" "),
+    "-master.volumeSizeLimitMB=1024 -s3 -s3.config=s3.json -s3.port.iceberg=0".split(" "),
+  ];
+  return ["server", ...flags.flat()];
+}
+
 type Folder = Awaited<ReturnType<typeof temporaryFolder>>;
 
 export class S3Server {
@@ -48,9 +62,7 @@ export class S3Server {
   static async start(): Promise<S3Server> {
     Object.assign(process.env, S3_ENVIRONMENT);
     const folder = await temporaryFolder();
-    const credentials = [{ accessKey: S3_CREDENTIALS.accessKeyId, secretKey: S3_CREDENTIALS.secretAccessKey }];
-    const identities = [{ name: "test", credentials, actions: ["Admin"] }];
-    await writeFile(join(folder.path, "s3.json"), JSON.stringify({ identities }));
+    await writeFile(join(folder.path, "s3.json"), S3_IDENTITIES);
     const server = new S3Server(folder, (await anyPorts(PORT_FLAGS.length)).registries);
     await using unlessReady = new AsyncDisposableStack();
     await unlessReady.use(server).restart();
@@ -63,12 +75,7 @@ export class S3Server {
   /** Starts the process on the same data and ports, and waits until it answers. */
   async restart(): Promise<void> {
     await this.kill();
-    const flags = [
-      ...PORT_FLAGS.map((flag, index) => `${flag}=${this.#ports[index]}`),
-      "-dir=. -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -master.peers=none -volume.max=100".split(" "),
-      "-master.volumeSizeLimitMB=1024 -s3 -s3.config=s3.json -s3.port.iceberg=0".split(" "),
-    ];
-    this.#child = spawn("weed", ["server", ...flags.flat()], { cwd: this.#folder.path, stdio: "ignore" });
+    this.#child = spawn("weed", weedArguments(this.#ports), { cwd: this.#folder.path, stdio: "ignore" });
     const health = `${this.config.endpoint}/healthz`;
     await eventually(async () => (await fetch(health).catch(() => undefined))?.ok === true, READY_MS_MAX);
   }

@@ -1,0 +1,20 @@
+import { expect, test } from "vitest";
+import { digestOf } from "../../../shared/oci/digest.ts";
+import { SIGNAL } from "../../support/simulated/sim-cluster.ts";
+import { LAYER, startRegion } from "./region.ts";
+
+test("a node that stops while it checks a layer for a peer on a slow bucket refuses at once, and leaves no timer", async () => {
+  const { bucket, world, owner, second, pushAt } = await startRegion();
+  await pushAt(owner);
+  const keep = async () => await owner.node.peerService(second.node.self).keep([digestOf(LAYER)], SIGNAL);
+  await world.run(keep());
+  await world.runFor(1_000);
+  bucket.faults.latencyMs = 900;
+  const answer = keep().catch(String);
+  await world.runFor(1);
+
+  await owner.stop();
+
+  expect(owner.timersPending).toBe(0);
+  expect(await world.run(answer)).toContain("cannot promise");
+});
