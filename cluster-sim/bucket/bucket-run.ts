@@ -2,6 +2,7 @@
 import type { Node } from "../../nodes/node.ts";
 import { InvariantError, unreachable } from "../../shared/invariant.ts";
 import { WAIT_LEASE_MS } from "../../shared/limits.ts";
+import type { Digest } from "../../shared/oci/digest.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import { admitAgain } from "../faults/member-faults.ts";
 import type { NodeHost } from "../host/node-host.ts";
@@ -163,7 +164,13 @@ export class BucketRun {
     try {
       const pulling = host.ask(async (node) => await image.pull(node, isPartial, client.signal));
       const isRight = await Promise.race([pulling, late.promise]);
-      findings.expect(isRight, "I12 blob integrity", () => `${host.name} sent wrong bytes of ${image.repo}`);
+      // Only a whole blob can be checked against its digest.
+      const isUnverified = isPartial && this.#ledger.corrupted.has(image.ownLayer);
+      findings.expect(
+        isRight || isUnverified,
+        "I12 blob integrity",
+        () => `${host.name} sent wrong bytes of ${image.repo}`,
+      );
       return undefined;
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
@@ -174,15 +181,16 @@ export class BucketRun {
     }
   }
 
-  /** Asks as a peer does that counts copies. */
+  /** Asks for one layer at a time, since the answer to a longer list is only informational. */
   async #expectOwnCopies(host: NodeHost): Promise<void> {
-    const layers = [...new Set(this.#ledger.owed.values().flatMap((image) => image.layers))];
-    const before = new Set(layers.filter((layer) => host.holdsBlob(layer)));
-    const found = await host.ask(async (node) => await node.peerService(node.self).have(undefined, layers, signal));
-    for (const { digest } of this.#ledger.former.has(host.name) ? [] : found) {
-      const finding = (): string => `${host.name} says that it has ${digest}`;
-      this.#run.findings.expect(before.has(digest) || host.holdsBlob(digest), "a source is no copy", finding);
-    }
+    const layers = new Set(this.#ledger.owed.values().flatMap((image) => image.layers));
+    const ask = async (layer: Digest): Promise<void> => {
+      const hadIt = host.holdsBlob(layer);
+      const found = await host.ask(async (node) => await node.peerService(node.self).have(undefined, [layer], signal));
+      const isTrue = found.length === 0 || hadIt || host.holdsBlob(layer) || this.#ledger.former.has(host.name);
+      this.#run.findings.expect(isTrue, "a source is no copy", () => `${host.name} says that it has ${layer}`);
+    };
+    await Promise.all(layers.values().map(ask));
   }
 
   async #heal(): Promise<void> {

@@ -67,9 +67,13 @@ export class Ledger {
     this.resident.delete(image);
   }
 
-  /** Corrupts an object of a machine that is about to be lost. */
+  /** Corrupts an object of a machine that is about to be lost. Prefers one that the others will have to copy. */
   corruptLayerOf({ name }: NodeHost): void {
-    const digest = this.all.findLast(({ ownLayer }) => this.#deps.bucket.corrupt(prefixOf(name), ownLayer))?.ownLayer;
+    const { bucket } = this.#deps;
+    const layers = [...this.owed].map(({ ownLayer }) => ownLayer);
+    const digest = layers
+      .toSorted((left, right) => bucket.prefixesWith(left).length - bucket.prefixesWith(right).length)
+      .find((layer) => bucket.corrupt(prefixOf(name), layer));
     if (digest === undefined) return;
     this.corrupted.add(digest);
     for (const image of this.owed) if (image.ownLayer === digest) this.forget(image);

@@ -80,9 +80,9 @@ export class Operator {
     await Promise.all([this.#admit(host), reclaiming]);
   }
 
-  async #destroy(host: NodeHost, { kind, hasCorruption }: Episode): Promise<void> {
+  async #destroy(host: NodeHost, { hasCorruption }: Episode): Promise<void> {
     const { ledger, onDestroyed } = this.#deps;
-    if (hasCorruption && kind === "destroy") ledger.corruptLayerOf(host);
+    if (hasCorruption) ledger.corruptLayerOf(host);
     await ledger.noteLoss(host, () => host.die());
     await onDestroyed();
   }

@@ -217,7 +217,7 @@ describe("one copy in a shared bucket", { ...needs(...PROGRAMS, "seaweedfs"), ti
   });
 
   test("keeps every image when the destroyed node is evicted and its objects are reclaimed", async () => {
-    await region.admin("members evict eu-2 --keep-key --yes");
+    await region.admin("members evict eu-2 --keep-key");
     await region.admin("gc reclaim eu-2 --yes");
 
     expect((await listLayers(region.machine)).filter(({ node }) => node === "eu-2")).toEqual([]);

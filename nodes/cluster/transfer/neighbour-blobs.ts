@@ -35,7 +35,7 @@ const CORRUPT_OBJECTS_MAX = 1_000;
 
 export type NeighbourBlobsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "diskCache"> & {
   readonly metadata: Pick<Metadata, "self" | "fenceReason">;
-  readonly blobs: Pick<Blobs, "adoptCopy" | "stage" | "commit" | "handleDiskError">;
+  readonly blobs: Pick<Blobs, "adoptCopy" | "stage" | "commit" | "handleDiskError" | "lost">;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly bucketNeighbours: Pick<BucketNeighbours, "bucket" | "checked">;
   readonly ring: () => Ring;
@@ -51,6 +51,7 @@ type NeighbourObject = BucketNeighbour & {
 export class NeighbourBlobs {
   readonly #deps: NeighbourBlobsDeps;
   readonly #lookups = new Map<Digest, Promise<readonly NeighbourObject[]>>();
+  readonly #waits = new Set<Promise<unknown>>();
   readonly #copies = new Map<Digest, Promise<boolean>>();
   readonly #copyQueue = new PQueue({ concurrency: COPY_CONCURRENCY });
   /** When each object was found corrupt, in monotonic time. */
@@ -111,9 +112,9 @@ export class NeighbourBlobs {
     await this.#deps.diskCache?.remove(digest);
   }
 
-  /** Resolves when no copy is running. */
+  /** Resolves when no copy is running, and nobody waits for a lookup. */
   async settled(): Promise<void> {
-    await Promise.allSettled(this.#copies.values());
+    await Promise.allSettled([...this.#copies.values(), ...this.#waits]);
   }
 
   async #find(digest: Digest): Promise<readonly NeighbourObject[]> {
@@ -121,7 +122,9 @@ export class NeighbourBlobs {
   }
 
   async #withinTimeout(lookup: Promise<readonly NeighbourObject[]>): Promise<readonly NeighbourObject[]> {
-    return (await waitAtMost(this.#deps.timers, LOOKUP_TIMEOUT_MS, lookup.catch(ignoreOutage))) ?? [];
+    const waiting = waitAtMost(this.#deps.timers, LOOKUP_TIMEOUT_MS, lookup.catch(ignoreOutage));
+    this.#waits.add(waiting);
+    return (await waiting.finally(() => this.#waits.delete(waiting))) ?? [];
   }
 
   /** Returns the objects in the ring's order, because later nodes are the first to evict theirs. */
@@ -131,7 +134,11 @@ export class NeighbourBlobs {
     if (bucket === undefined) return [];
     const isCorrupt = ({ prefix }: BucketNeighbour): boolean =>
       clock.monotonicMs() < (this.#corruptAtMs.get(prefix + digest) ?? -CORRUPT_TTL_MS) + CORRUPT_TTL_MS;
-    const neighbours = (await bucketNeighbours.checked()).filter((one) => isAsked(one) && !isCorrupt(one));
+    const others = await bucketNeighbours.checked();
+    // After a restore, or on an empty disk, this node has objects without rows until it next lists its prefix.
+    const hasUnlisted = others.length > 0 && !this.#deps.blobs.lost.has(digest);
+    const own = hasUnlisted ? [{ node: metadata.self.node, prefix: bucket.prefix, isMember: true }] : [];
+    const neighbours = [...others, ...own].filter((one) => isAsked(one) && !isCorrupt(one));
     const lookups = neighbours.map(async (neighbour) => {
       const size = await bucket.stat(neighbour.prefix, digest).catch(ignoreOutage);
       // An empty object could not fail a check of its bytes, and the empty blob is never in a bucket.

@@ -1,7 +1,22 @@
 import { expect, test } from "vitest";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { SIGNAL } from "../../support/simulated/sim-cluster.ts";
-import { LAYER, startRegion } from "./region.ts";
+import { APP, LAYER, startRegion } from "./region.ts";
+
+test("a node that stops while it looks for a source in a slow bucket leaves no timer", async () => {
+  const { bucket, world, owner, second, third, pushAt } = await startRegion();
+  await pushAt(owner);
+  await owner.stop();
+  await world.runFor(1_000);
+  bucket.faults.latencyMs = 900;
+  const answer = second.node.peerService(third.node.self).have(APP, [digestOf(LAYER)], SIGNAL, undefined, true);
+  await world.runFor(1);
+
+  await second.stop();
+
+  expect(second.timersPending).toBe(0);
+  await world.run(answer);
+});
 
 test("a node that stops while it checks a layer for a peer on a slow bucket refuses at once, and leaves no timer", async () => {
   const { bucket, world, owner, second, pushAt } = await startRegion();

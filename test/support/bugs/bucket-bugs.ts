@@ -8,6 +8,7 @@ export const BUCKET_BUGS = [
     file: "nodes/cluster/transfer/neighbour-blobs.ts",
     correct: "isAsked(one) && !isCorrupt(one)",
     wrong: "this.#deps.directory.reachable().some(({ nodeInfo }) => nodeInfo.node === one.node) && !isCorrupt(one)",
+    seed: 6,
     scenario,
   },
   {
@@ -16,21 +17,16 @@ export const BUCKET_BUGS = [
     file: "nodes/storage/blobs/blob-integrity.ts",
     correct: '"gone" : await verified.check(digest, blob)',
     wrong: '"gone" : "valid"',
+    seed: 168,
     scenario,
   },
   {
-    name: "reclaim an object of which no member has a copy",
-    breaks: "I13 blob liveness",
-    file: "nodes/cluster/gc/reclaim-prefix.ts",
-    correct: "unheld.filter(({ digest }) => !needed.has(digest))",
-    wrong: "unheld",
-    also: [
-      {
-        file: "nodes/cluster/gc/reclaim-prefix.ts",
-        correct: "unknown.filter(({ digest }) => !needed.has(digest))",
-        wrong: "unknown",
-      },
-    ],
+    name: "report a neighbour's object as a copy",
+    breaks: "a source is no copy",
+    file: "nodes/cluster/peer-service.ts",
+    correct: "withSources === true && pinMs === undefined",
+    wrong: "pinMs === undefined",
+    seed: 6,
     scenario,
   },
 ] as const;
