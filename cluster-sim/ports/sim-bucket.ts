@@ -195,6 +195,14 @@ export class SimBucket {
       async *list(prefix) {
         yield* await list(prefix);
       },
+      find: async (prefix, digest) => {
+        const found: PrefixObject[] = [];
+        for (const path of [blobPathOf(digest), quarantinePathOf(digest)]) {
+          const blob = await this.#open(client, prefix + path);
+          if (blob !== undefined) found.push({ path, size: blob.size, ...describePath(path) });
+        }
+        return found;
+      },
       remove: async (prefix, path) => await this.#delete(client, prefix + path),
       abortUploads: async (prefix) =>
         await this.#request(client, "abort", prefix, () => this.#expectAllowed(client, prefix)),

@@ -499,7 +499,7 @@ export type PeerCalls = {
   readonly auditLane: (lane: number, known: readonly bigint[], signal: AbortSignal) => AsyncIterable<LaneFrame>;
   /**
    * Returns which of `digests` are durable at the callee, those of manifests included, and pins them for `pinMs`.
-   * `withSources` is for a caller that only reads: it adds what the callee can read below an absent neighbour's prefix.
+   * `withSources` is for a caller that only reads: it adds what the callee can read below a neighbour's prefix.
    */
   // oxlint-disable-next-line eslint/max-params -- the last two are optional, and most callers pass neither
   readonly have: (

@@ -32,6 +32,8 @@ export type SharedBucket = {
   readonly copyFrom: (prefix: string, digest: Digest, size: number) => Promise<void>;
   /** Lists all objects below `prefix`, in the order of their paths. Throws if the credentials forbid that. */
   readonly list: (prefix: string) => AsyncIterable<PrefixObject>;
+  /** Returns the blob and its quarantined copy below `prefix`, as `list` would. Needs only the permission to read. */
+  readonly find: (prefix: string, digest: Digest) => Promise<readonly PrefixObject[]>;
   /** Deletes an object, if it exists. Only for the prefix of a former member, which has no writer. */
   readonly remove: (prefix: string, path: string) => Promise<void>;
   /** Frees the parts of unfinished uploads below `prefix`. Only for a former member, like `remove`. */

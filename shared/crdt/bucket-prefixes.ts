@@ -9,6 +9,8 @@ const Announcement = Type.Object({
   nonce: Type.String({ pattern: "^[0-9a-f]{32}$" }),
   /** Tells the node that it has been moved with its objects, so that the nonce is now in two places. */
   locationId: Type.String(),
+  /** The node now keeps its blobs on disk, so its objects are like those of a former member. */
+  isAbandoned: Type.Optional(Type.Boolean()),
 });
 
 export type PrefixAnnouncement = Static<typeof Announcement>;

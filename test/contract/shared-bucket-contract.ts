@@ -100,6 +100,7 @@ export function sharedBucketContract(name: string, open: () => NodeOnBucket): vo
         { path: "meridian-store", kind: "marker", digest: undefined, size: anySize },
         { path: `quarantine/sha256-${hexOf(DIGEST)}`, kind: "quarantined", digest: DIGEST, size },
       ]);
+      expect(await reader.shared.find(prefix, DIGEST)).toEqual([objects[0], objects[4]]);
     });
 
     test("removes an object of another prefix, which may be repeated, and keeps its own", async () => {

@@ -15,11 +15,12 @@ import type { Ports } from "../../ports/ports.ts";
 import type { SharedBucket } from "../../ports/shared-bucket.ts";
 import { DocumentView } from "../../storage/documents/document-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { readState, saveState } from "../../storage/metadata/saved-state.ts";
+import { readState, saveState, writeIfPossible } from "../../storage/metadata/saved-state.ts";
 import type { Membership } from "../membership/membership.ts";
 import { formerMembers, otherMembers } from "../membership/other-members.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
+import { pause } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Workers } from "../runtime/worker.ts";
 
@@ -31,7 +32,8 @@ const RECHECK_MS = 30_000;
 export type BucketNeighbour = {
   readonly node: NodeId;
   readonly prefix: string;
-  /** False for a node that has left or was evicted. */
+  readonly nonce: string;
+  /** False for a node that has left, was evicted, or has abandoned the prefix. */
   readonly isMember: boolean;
 };
 
@@ -64,7 +66,8 @@ export class BucketNeighbours {
     this.bucket = deps.sharedBucket;
     this.#deps = deps;
     this.#announcements = announcements;
-    if (this.bucket !== undefined) this.#addWorker(this.bucket);
+    if (this.bucket === undefined) this.#watchOwnAnnouncement();
+    else this.#addWorker(this.bucket);
   }
 
   static async open(deps: BucketNeighboursDeps): Promise<BucketNeighbours> {
@@ -86,6 +89,11 @@ export class BucketNeighbours {
     return this.#announcements.get(node) !== undefined;
   }
 
+  /** Whether the node, of any region, has announced that it no longer uses its prefix. */
+  hasAbandonedPrefix(node: NodeId): boolean {
+    return this.#announcements.get(node)?.value?.isAbandoned === true;
+  }
+
   /** Returns the present and former members that are known to share the bucket, sorted by name. */
   all(): readonly BucketNeighbour[] {
     if (this.#found.size === 0) return [];
@@ -95,7 +103,9 @@ export class BucketNeighbours {
     // A node that this one has not heard of yet counts as a member, because its prefix may be in use.
     return this.#announcedInRegion()
       .filter(({ nonce }) => this.#found.has(nonce))
-      .map(({ node, prefix }) => ({ node, prefix, isMember: members.has(node) || !former.has(node) }));
+      .map(({ node, prefix, nonce, isAbandoned = false }) => {
+        return { node, prefix, nonce, isMember: !isAbandoned && (members.has(node) || !former.has(node)) };
+      });
   }
 
   /**
@@ -115,6 +125,28 @@ export class BucketNeighbours {
   /** Calls `listener` when another node turns out to share the bucket. */
   onChanged(listener: () => void): void {
     this.#listeners.add(listener);
+  }
+
+  /** A node on disk may have used a bucket, or have the name of one that did. */
+  #watchOwnAnnouncement(): void {
+    const { metadata, workers, timers } = this.#deps;
+    const { node } = metadata.self;
+    let isWorking = false;
+    const work = async (): Promise<"idle" | "done"> => {
+      const value = this.#announcements.get(node)?.value;
+      if (value === undefined || value.isAbandoned === true) return "done";
+      await writeIfPossible(metadata, async (transaction) => {
+        await transaction.putDocument(BUCKET_PREFIXES, node, { ...value, isAbandoned: true });
+      });
+      return "idle";
+    };
+    const check = (): void => {
+      if (isWorking || !this.hasPrefix(node) || this.hasAbandonedPrefix(node)) return;
+      isWorking = true;
+      workers.add({ name: "bucket-neighbours", work, waitForWork: (signal) => pause(timers, RETRY_MS, signal) });
+    };
+    this.#announcements.onChange(check);
+    check();
   }
 
   #addWorker(bucket: SharedBucket): void {
@@ -178,7 +210,7 @@ export class BucketNeighbours {
 
     const { prefix, locationId } = bucket;
     const known = this.#announcements.get(node)?.value;
-    const isCurrent = known?.locationId === locationId && known.region === region;
+    const isCurrent = known?.locationId === locationId && known.region === region && known.isAbandoned !== true;
     if (isCurrent && known.nonce === this.#ownNonce) return;
     this.#newNonce ??= Buffer.from(random.bytes(NONCE_BYTES)).toString("hex");
     const nonce = isCurrent ? known.nonce : this.#newNonce;

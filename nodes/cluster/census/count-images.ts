@@ -175,12 +175,13 @@ export class CountImages {
   #createEvaluator(inventory: Inventory, tally: CensusTally): Evaluator {
     const { images, policy, map, workers, clock } = this.#deps;
     const { ring, isEnforced } = map;
+    const readersDeps = { ...this.#deps, onUndecided: inventory.markUndecided };
     const survey = new Survey({
       policy: policy.current(),
       ring,
       inventory,
       images,
-      findInBucket: async (blobs) => await findReaders(this.#deps, this.#reports, blobs, workers.signal),
+      findInBucket: async (blobs) => await findReaders(readersDeps, this.#reports, blobs, workers.signal),
     });
     return async (page) => {
       const unhealthy: Image[] = [];

@@ -1,7 +1,6 @@
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { blobsIn } from "../../storage/images/images.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
-import { isInBucket } from "../bucket/small-blobs.ts";
 import { Inventory, type InventoryDeps } from "../placement/inventory.ts";
 import { type FindReadersDeps, findReaders } from "../transfer/find-readers.ts";
 import type { CountDeps } from "./count-images.ts";
@@ -27,7 +26,6 @@ export async function findLastCopies(
 ): Promise<LastCopies> {
   const inventory = new Inventory(deps);
   const remaining = (await deps.reports(signal)).filter(({ node }) => !nodes.includes(node));
-  const sharing = new Set(remaining.flatMap(({ report }) => report?.bucketNeighbours ?? []));
   const images: string[] = [];
   let count = 0;
   for await (const page of deps.images.all({ isFromRegisters: true })) {
@@ -36,11 +34,10 @@ export async function findLastCopies(
     const isAnyDown = inventory.unreachable.some((node) => nodes.includes(node));
     const isLast = (blob: SizedBlob): boolean => {
       const all = holders(blob.digest);
-      if (isInBucket(blob) && all.some(({ node }) => sharing.has(node))) return false;
       return (all.length > 0 || isAnyDown) && all.every(({ node }) => nodes.includes(node));
     };
     const last = new Set(page.flatMap(({ blobs }) => blobs.filter(isLast).map(({ digest }) => digest)));
-    const readers = await findReaders(deps, remaining, [...last], signal);
+    const readers = await findReaders({ ...deps, onUndecided: inventory.markUndecided }, remaining, [...last], signal);
     const atRisk = page.filter(
       ({ blobs, cachedAtMs }) =>
         !(skipsCached && cachedAtMs !== undefined) &&

@@ -22,7 +22,7 @@ export async function* findDuplicates(
 ): AsyncGenerator<readonly SurplusCopy[]> {
   const { metadata, placement, bucketNeighbours } = deps;
   const { self } = metadata;
-  const neighbours = new Set(bucketNeighbours.all().map(({ node }) => node));
+  const neighbours = new Set(bucketNeighbours.all().flatMap(({ node, isMember }) => (isMember ? node : [])));
   if (neighbours.size === 0) return;
 
   const others = deps.directory.reachable().flatMap(({ nodeInfo: { node } }) => (neighbours.has(node) ? [] : node));

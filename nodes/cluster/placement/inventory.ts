@@ -25,6 +25,7 @@ export class Inventory {
   readonly #deps: InventoryDeps;
   readonly #otherMembers: readonly NodeId[];
   readonly #peers: Map<NodeId, ReachablePeer>;
+  readonly #undecided = new Set<NodeId>();
 
   /** The nodes in `skipped` are treated as unreachable. */
   constructor(deps: InventoryDeps, skipped: readonly NodeId[] = []) {
@@ -36,8 +37,12 @@ export class Inventory {
 
   /** Members whose copies are not counted. */
   get unreachable(): readonly NodeId[] {
-    return this.#otherMembers.filter((node) => !this.#peers.has(node)).toSorted();
+    const silent = this.#otherMembers.filter((node) => !this.#peers.has(node));
+    return [...new Set([...silent, ...this.#undecided])].toSorted();
   }
+
+  /** Counts a node as unreachable because its bucket has not answered. */
+  readonly markUndecided = (node: NodeId): void => void this.#undecided.add(node);
 
   async holdersOf(digests: readonly Digest[], signal: AbortSignal): Promise<Holders> {
     const { self, images, blobs } = this.#deps;

@@ -63,7 +63,7 @@ export async function findHolders(query: HolderQuery, timers: Timers, signal: Ab
       repo,
       digests: [...asked],
       // A blob that a search for many does not find gets a search of its own.
-      withSources: query.digests.length === 1,
+      withSources: query.digests.length === 1 && !needsLink,
       timeoutMs: onUnanswered === undefined ? timeoutMs : LATE_ANSWER_MS_MAX,
     };
     const answer = await queryBlobs(timers, member, request, signal);

@@ -22,7 +22,6 @@ import { newCacheName } from "../../storage/blobs/staging-names.ts";
 import { verifyReads } from "../../storage/blobs/watch-reads.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { BucketNeighbour, BucketNeighbours } from "../bucket/bucket-neighbours.ts";
-import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { waitAtMost } from "../runtime/deadline.ts";
 import { commitCopy } from "./verified-copy.ts";
 
@@ -36,13 +35,12 @@ const CORRUPT_OBJECTS_MAX = 1_000;
 export type NeighbourBlobsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "diskCache"> & {
   readonly metadata: Pick<Metadata, "self" | "fenceReason">;
   readonly blobs: Pick<Blobs, "adoptCopy" | "stage" | "commit" | "handleDiskError" | "lost">;
-  readonly directory: Pick<PeerDirectory, "reachable">;
   readonly bucketNeighbours: Pick<BucketNeighbours, "bucket" | "checked">;
   readonly ring: () => Ring;
 };
 
 /** A blob below a neighbour's prefix. */
-type NeighbourObject = BucketNeighbour & {
+type NeighbourObject = Pick<BucketNeighbour, "node" | "prefix"> & {
   readonly bucket: SharedBucket;
   readonly digest: Digest;
   readonly size: number;
@@ -66,17 +64,9 @@ export class NeighbourBlobs {
     return this.#deps.bucketNeighbours.bucket !== undefined;
   }
 
-  async has(digest: Digest): Promise<boolean> {
-    return (await this.#find(digest)).length > 0;
-  }
-
-  /** Returns the size of a blob below the prefix of a former or unreachable member, which cannot serve it itself. */
-  async sizeAtAbsentOwner(digest: Digest): Promise<number | undefined> {
-    const reachable = this.#deps.directory.reachable().filter(({ isStalled }) => !isStalled);
-    const isAbsent = ({ node, isMember }: BucketNeighbour): boolean =>
-      !isMember || !reachable.some(({ nodeInfo }) => nodeInfo.node === node);
-    const [object] = await this.#withinTimeout(this.#lookUp(digest, isAbsent));
-    return object?.size;
+  /** @throws {BlobStoreUnavailableError} if the bucket leaves it open whether a neighbour has the blob. */
+  async sizeOf(digest: Digest): Promise<number | undefined> {
+    return (await this.#findOrThrow(digest))[0]?.size;
   }
 
   /** Opens a neighbour's blob. As with this node's own objects, a read of all its bytes is verified. */
@@ -118,33 +108,38 @@ export class NeighbourBlobs {
   }
 
   async #find(digest: Digest): Promise<readonly NeighbourObject[]> {
-    return await this.#withinTimeout(singleFlight(this.#lookups, digest, () => this.#lookUp(digest, () => true)));
+    return (await this.#findOrThrow(digest).catch(ignoreOutage)) ?? [];
   }
 
-  async #withinTimeout(lookup: Promise<readonly NeighbourObject[]>): Promise<readonly NeighbourObject[]> {
-    const waiting = waitAtMost(this.#deps.timers, LOOKUP_TIMEOUT_MS, lookup.catch(ignoreOutage));
+  async #findOrThrow(digest: Digest): Promise<readonly NeighbourObject[]> {
+    const lookup = singleFlight(this.#lookups, digest, async () => await this.#lookUp(digest));
+    const waiting = waitAtMost(this.#deps.timers, LOOKUP_TIMEOUT_MS, lookup);
     this.#waits.add(waiting);
-    return (await waiting.finally(() => this.#waits.delete(waiting))) ?? [];
+    const objects = await waiting.finally(() => this.#waits.delete(waiting));
+    if (objects === undefined) throw new BlobStoreUnavailableError("a lookup below a neighbour's prefix timed out");
+    return objects;
   }
 
   /** Returns the objects in the ring's order, because later nodes are the first to evict theirs. */
-  async #lookUp(digest: Digest, isAsked: (one: BucketNeighbour) => boolean): Promise<readonly NeighbourObject[]> {
+  async #lookUp(digest: Digest): Promise<readonly NeighbourObject[]> {
     const { bucketNeighbours, metadata, ring, clock } = this.#deps;
     const { bucket } = bucketNeighbours;
     if (bucket === undefined) return [];
-    const isCorrupt = ({ prefix }: BucketNeighbour): boolean =>
+    const isCorrupt = ({ prefix }: Pick<BucketNeighbour, "prefix">): boolean =>
       clock.monotonicMs() < (this.#corruptAtMs.get(prefix + digest) ?? -CORRUPT_TTL_MS) + CORRUPT_TTL_MS;
     const others = await bucketNeighbours.checked();
     // After a restore, or on an empty disk, this node has objects without rows until it next lists its prefix.
     const hasUnlisted = others.length > 0 && !this.#deps.blobs.lost.has(digest);
-    const own = hasUnlisted ? [{ node: metadata.self.node, prefix: bucket.prefix, isMember: true }] : [];
-    const neighbours = [...others, ...own].filter((one) => isAsked(one) && !isCorrupt(one));
+    const own = hasUnlisted ? [{ node: metadata.self.node, prefix: bucket.prefix }] : [];
+    const neighbours = [...others, ...own].filter((one) => !isCorrupt(one));
     const lookups = neighbours.map(async (neighbour) => {
-      const size = await bucket.stat(neighbour.prefix, digest).catch(ignoreOutage);
+      const size = await bucket.stat(neighbour.prefix, digest);
       // An empty object could not fail a check of its bytes, and the empty blob is never in a bucket.
       return size === undefined || size === 0 ? [] : [{ ...neighbour, bucket, digest, size }];
     });
-    const objects = (await Promise.all(lookups)).flat();
+    const objects = (await Promise.all(lookups.map(async (lookup) => (await lookup.catch(ignoreOutage)) ?? []))).flat();
+    // A failed request matters only if no other has found the blob.
+    if (objects.length === 0) await Promise.all(lookups);
     return objects.length < 2 ? objects : inRingOrder(objects, ring(), metadata.self, digest);
   }
 

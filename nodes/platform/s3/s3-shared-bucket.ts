@@ -10,7 +10,7 @@ import { type Bucket, ignoreNotFound, type ObjectName } from "./bucket.ts";
 import { headOf, type ObjectHead } from "./download.ts";
 import type { ObjectWriter } from "./object-writer.ts";
 import { deleteObject, listObjects, openObject } from "./objects.ts";
-import { describePath, noncePath } from "./prefix-layout.ts";
+import { describePath, noncePath, quarantinePath } from "./prefix-layout.ts";
 
 type S3SharedBucketDeps = {
   readonly config: S3Config;
@@ -59,6 +59,15 @@ export class S3SharedBucket implements SharedBucket {
   };
 
   readonly list = (prefix: string): AsyncIterable<PrefixObject> => this.#list(prefix);
+
+  readonly find = async (prefix: string, digest: Digest): Promise<readonly PrefixObject[]> => {
+    const found: PrefixObject[] = [];
+    for (const path of [relativeBlobPath(digest), quarantinePath(digest)]) {
+      const head = await this.#head(this.#object(prefix, path));
+      if (head !== undefined) found.push({ path, size: head.size, ...describePath(path) });
+    }
+    return found;
+  };
 
   readonly remove = async (prefix: string, path: string): Promise<void> =>
     await deleteObject(this.#deps.bucket, this.#object(prefix, path));

@@ -137,7 +137,9 @@ export class FetchAhead {
     if (!residency.allows(repo) || (await metadata.reader.blobSize(digest)) !== undefined) return;
     if ((await gate.check("blob", repo, digest)) !== undefined) return;
     if (!(await metadata.reader.linksBlob(repo, digest))) return;
-    if (neighbourBlobs.isPossible && isInBucket({ size }) && (await neighbourBlobs.has(digest))) return;
+    if (neighbourBlobs.isPossible && isInBucket({ size }) && (await neighbourBlobs.sizeOf(digest)) !== undefined) {
+      return;
+    }
     if (disk.reserve.freeBytes() - this.#inFlightBytes - size < EVICTION_FREE_BYTES_MIN) return;
 
     if (!fetchBlob.hasPartOf(digest)) telemetry.count("meridian_blob_fetches_ahead_total", { kind });

@@ -4,6 +4,7 @@ import { emptyReclaimResult, type ReclaimResult } from "../../../shared/api/recl
 import { isInCluster } from "../../../shared/cluster/member.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
+import type { BucketNeighbours } from "../../cluster/bucket/bucket-neighbours.ts";
 import type { Collector } from "../../cluster/gc/collector.ts";
 import { type AskMembersDeps, askPeer } from "../../cluster/membership/ask-members.ts";
 import { otherMembers } from "../../cluster/membership/other-members.ts";
@@ -11,7 +12,11 @@ import { expectNoOutdatedMembers, type MemberSources } from "../../cluster/membe
 import type { ReclaimRequest } from "../../ports/peers.ts";
 
 type ReclaimDeps = AskMembersDeps &
-  MemberSources & { readonly accounts: Pick<Accounts, "auditLog">; readonly gc: Pick<Collector, "reclaim"> };
+  MemberSources & {
+    readonly bucketNeighbours: Pick<BucketNeighbours, "hasAbandonedPrefix">;
+    readonly accounts: Pick<Accounts, "auditLog">;
+    readonly gc: Pick<Collector, "reclaim">;
+  };
 
 /**
  * Whatever stops the work is reported in the result.
@@ -28,7 +33,7 @@ export async function reclaim(
   if (node === undefined || status === undefined) {
     throw new RegistryError("NAME_UNKNOWN", { node: name }, { message: "no present or former member has this name" });
   }
-  if (isInCluster(status)) {
+  if (isInCluster(status) && !deps.bucketNeighbours.hasAbandonedPrefix(node)) {
     const hint = "run meridian members leave or meridian members evict first";
     throw new RegistryError("DENIED", { node, hint }, { status: 409, message: `${node} is a member` });
   }
@@ -43,7 +48,11 @@ export async function reclaim(
   await audit(result?.problems.length === 0 ? "complete" : "incomplete");
   if (result !== undefined) return result;
   const hint = "if it used S3, delete its prefix with the bucket's own tools once meridian verify passes";
-  throw new RegistryError("NAME_UNKNOWN", { node, hint }, { message: `no member shares a bucket with ${node}` });
+  throw new RegistryError(
+    "NAME_UNKNOWN",
+    { node, hint },
+    { message: `no member knows a prefix of ${node} in its bucket` },
+  );
 }
 
 async function runAtNeighbour(

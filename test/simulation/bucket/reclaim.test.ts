@@ -183,7 +183,7 @@ describe("a reclaim deletes nothing", () => {
     await change(scene.eu, scene.us, "evict");
     await scene.world.runFor(1_000);
 
-    await expect(reclaim(scene.eu, { node: "us-1" })).rejects.toThrow("no member shares a bucket with us-1");
+    await expect(reclaim(scene.eu, { node: "us-1" })).rejects.toThrow("no member knows a prefix of us-1");
   });
 
   test("below a prefix that does not end in the cluster's and the node's name", async () => {
@@ -298,6 +298,28 @@ describe("a purge", () => {
     expect((await purge(scene.us, kind === "trash" ? kind : scene.image)).problems).toEqual([]);
 
     expect([scene.owners(scene.layer), scene.owners(scene.other).includes("eu-3")]).toEqual([[], true]);
+  });
+
+  test("needs no permission to list a former member's prefix", async () => {
+    const scene = await deletedAndEvicted();
+    scene.bucket.faults.strike = ({ operation, key }) =>
+      operation === "list" && key === PREFIX ? "refused" : undefined;
+
+    expect([(await purge(scene.us, scene.image)).complete, scene.owners(scene.layer)]).toEqual([true, []]);
+  });
+
+  test("reaches the old prefix of a member that now uses its disk, and so does a reclaim", async () => {
+    const scene = await startScene();
+    const { eu, gone, world } = scene;
+    await gone.push("app", scene.other);
+    await gone.stop();
+    await gone.start({ ...gone.settings, portsOf: () => ({}) });
+    await world.runFor(30_000);
+    await eu.deleteManifest("app", scene.image);
+
+    expect([(await purge(scene.us, scene.image)).complete, scene.owners(scene.layer)]).toEqual([true, []]);
+    expect([(await reclaim(eu)).problems, scene.owners(scene.other).includes("eu-3")]).toEqual([[], false]);
+    await scene.us.pull("app", scene.other);
   });
 
   test.each(["refusesDeletes", "isOwnPrefixOnly"] as const)("is incomplete with a bucket that %s", async (fault) => {

@@ -51,6 +51,29 @@ describe.each(["eu-1", "us-1"])("asked at %s, an image that only the bucket has"
     });
   });
 
+  test("is not called lost by a count that the bucket has not answered", async () => {
+    const scene = await withoutRepairs();
+    await crashAndEvict(scene);
+    scene.bucket.faults.strike = ({ key }) =>
+      key.startsWith(PREFIX) || key.includes("/blobs/") ? "refused" : undefined;
+
+    expect((await censusAt(scene.cluster.at(name))).unreachable).toEqual(["eu-1", "eu-2"]);
+  });
+
+  test("is a last copy while its holder alone can read it", async () => {
+    const scene = await withoutRepairs();
+    scene.bucket.faults.isOwnPrefixOnly = true;
+
+    expect(await lastCopies(scene.cluster.at(name), scene.gone)).toBe(1);
+  });
+
+  test("can be pulled while its holder is up, but has lost its access to the bucket", async () => {
+    const { cluster, bucket, layer } = await startScene();
+    bucket.faults.strike = ({ client }) => (client === PREFIX ? "refused" : undefined);
+
+    await expect(cluster.at(name).pull("app", layer)).resolves.toBeLessThan(5_000);
+  });
+
   test("loses no last copy with its holder, up or down, unless no reader or no object remains", async () => {
     const scene = await withoutRepairs();
     const { cluster, gone, eu } = scene;

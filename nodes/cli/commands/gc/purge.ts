@@ -38,7 +38,7 @@ export function definePurge(gc: CliCommand, timeoutMs: number, session: Session)
         exitCode: EXIT.partial,
         what: `the purge is not complete: ${safeText(result.problems.join("; "))}`,
         where: client.host,
-        hint: `run it again when meridian gc status shows every node as on${later}`,
+        hint: `mend that and run it again; meridian gc status shows why collection waits${later}`,
       });
     });
 }

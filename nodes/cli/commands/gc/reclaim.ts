@@ -48,7 +48,7 @@ export function defineReclaim(gc: CliCommand, timeoutMs: number, session: Sessio
         exitCode: EXIT.partial,
         what: `the reclaim is not complete: ${safeText(result.problems.join("; "))}`,
         where: client.host,
-        hint: `run it again${isConfirmed ? "" : " with --yes"} when meridian gc status shows every node as on`,
+        hint: `mend that and run it again${isConfirmed ? "" : " with --yes"}; meridian gc why DIGEST names the images of a layer`,
       });
     });
 }

@@ -26,13 +26,15 @@ import type { Pacer } from "./pacer.ts";
  * acknowledgement, so a full chunk would arrive five round trips later. Source: RFC 6928, and RFC 5681, 4.1.
  */
 export const BLOB_FIRST_BYTES = 8 * 1024;
+/** A transfer begins with the first answer, which should be the owner's: it needs fewer requests to the bucket. */
+const SOURCE_DELAY_MS = 100;
 const SOURCE_LOOKUP_CONCURRENCY = 16;
 
 export type ServeBlobsDeps = {
   readonly metadata: Pick<Metadata, "self" | "reader" | "rowSource">;
   readonly blobs: Pick<Blobs, "open" | "readableSize" | "lost">;
   readonly fetchBlob: Pick<FetchBlob, "relay">;
-  readonly neighbourBlobs: Pick<NeighbourBlobs, "isPossible" | "sizeAtAbsentOwner" | "open">;
+  readonly neighbourBlobs: Pick<NeighbourBlobs, "isPossible" | "sizeOf" | "open">;
   readonly residency: Residency;
   readonly policy: Pick<PolicyView, "current">;
   readonly pacer: Pacer;
@@ -76,21 +78,25 @@ export class ServeBlobs {
     return found;
   }
 
-  /** Like `have`, for the blobs that this node can only read, below the prefix of a neighbour that is absent. */
+  /**
+   * Like `have`, for the blobs that this node can only read, below a neighbour's prefix. That neighbour may be up and
+   * still unable to serve them, as with expired credentials or on a new disk.
+   */
   async sources(
     region: Region,
     repo: RepositoryName | undefined,
     digests: ReadonlySet<Digest>,
   ): Promise<readonly BlobFound[]> {
-    const { metadata, neighbourBlobs, residency } = this.#deps;
+    const { metadata, neighbourBlobs, residency, timers } = this.#deps;
     if (!neighbourBlobs.isPossible) return [];
     const found: BlobFound[] = [];
     await forEachConcurrently(digests, SOURCE_LOOKUP_CONCURRENCY, async (digest) => {
-      const size = await neighbourBlobs.sizeAtAbsentOwner(digest);
+      const size = await neighbourBlobs.sizeOf(digest);
       if (size === undefined || (repo !== undefined && (await residency.isBarred(digest, region, repo)))) return;
       const isLinked = repo !== undefined && (await metadata.reader.accessTo(repo, digest)) === "granted";
       found.push({ digest, size, isLinked });
     });
+    if (found.length > 0) await timers.sleep(SOURCE_DELAY_MS);
     return found;
   }
 
