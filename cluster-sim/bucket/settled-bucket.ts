@@ -19,11 +19,10 @@ export function differencesFromPolicy(deps: LedgerDeps, ledger: Ledger): readonl
   const needed = new Set<Digest>(ledger.owed.values().flatMap(({ layers }) => layers));
   const inRegion = ledger.members().filter(({ region }) => region === BUCKET_REGION);
   const sharing = inRegion.filter((host) => ledger.shares(host));
+  const deleted = new Set(ledger.all.flatMap(({ layers }) => layers)).difference(needed);
   const differences = ledger.members().flatMap(({ name }) => {
-    const garbage = bucket
-      .objects(prefixOf(name))
-      .filter(({ kind, digest }) => kind === "blob" && digest !== undefined && !needed.has(digest));
-    return garbage.map(({ path }) => `${name} keeps ${path}, which nothing needs`);
+    const garbage = [...deleted].filter((layer) => bucket.digestKept(prefixOf(name), layer) !== undefined);
+    return garbage.map((layer) => `${name} keeps ${layer}, which nothing needs`);
   });
   for (const { name } of unreclaimed(deps, ledger)) differences.push(`objects of ${name} are not reclaimed`);
   const copiesMin = rule.mode === "eager" ? Math.min(rule.copies, inRegion.length) : 0;

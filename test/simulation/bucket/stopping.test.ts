@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { SIGNAL } from "../../support/simulated/sim-cluster.ts";
-import { APP, LAYER, startRegion } from "./region.ts";
+import { LAYER, startRegion } from "./region.ts";
 
 test("a node that stops while it looks for a source in a slow bucket leaves no timer", async () => {
   const { bucket, world, owner, second, third, pushAt } = await startRegion();
@@ -9,7 +9,7 @@ test("a node that stops while it looks for a source in a slow bucket leaves no t
   await owner.stop();
   await world.runFor(1_000);
   bucket.faults.latencyMs = 900;
-  const answer = second.node.peerService(third.node.self).have(APP, [digestOf(LAYER)], SIGNAL, undefined, true);
+  const answer = second.node.peerService(third.node.self).have(undefined, [digestOf(LAYER)], SIGNAL, undefined, true);
   await world.runFor(1);
 
   await second.stop();
