@@ -1,6 +1,5 @@
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { blobsIn } from "../../storage/images/images.ts";
-import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import { Inventory, type InventoryDeps } from "../placement/inventory.ts";
 import { type FindReadersDeps, findReaders } from "../transfer/find-readers.ts";
 import type { CountDeps } from "./count-images.ts";
@@ -25,23 +24,26 @@ export async function findLastCopies(
   skipsCached: boolean,
 ): Promise<LastCopies> {
   const inventory = new Inventory(deps);
-  const remaining = (await deps.reports(signal)).filter(({ node }) => !nodes.includes(node));
+  const reports = await deps.reports(signal);
+  const readersDeps = { ...deps, onUndecided: inventory.markUndecided };
+  const isGoing = (node: NodeId): boolean => nodes.includes(node);
   const images: string[] = [];
   let count = 0;
   for await (const page of deps.images.all({ isFromRegisters: true })) {
     const holders = await inventory.holdersOf(blobsIn(page), signal);
     // A blob that no node reports may be on one of `nodes` that does not answer.
-    const isAnyDown = inventory.unreachable.some((node) => nodes.includes(node));
-    const isLast = (blob: SizedBlob): boolean => {
-      const all = holders(blob.digest);
-      return (all.length > 0 || isAnyDown) && all.every(({ node }) => nodes.includes(node));
-    };
-    const last = new Set(page.flatMap(({ blobs }) => blobs.filter(isLast).map(({ digest }) => digest)));
-    const readers = await findReaders({ ...deps, onUndecided: inventory.markUndecided }, remaining, [...last], signal);
+    const isAnyDown = inventory.unreachable.some(isGoing);
+    const unkept = blobsIn(page).filter((digest) => holders(digest).every(({ node }) => isGoing(node)));
+    const readers = await findReaders(readersDeps, reports, unkept, signal);
+    const last = new Set(
+      unkept.filter((digest) => {
+        const serving = [...holders(digest).map(({ node }) => node), ...(readers.get(digest) ?? [])];
+        return (serving.length > 0 || isAnyDown) && serving.every(isGoing);
+      }),
+    );
     const atRisk = page.filter(
       ({ blobs, cachedAtMs }) =>
-        !(skipsCached && cachedAtMs !== undefined) &&
-        blobs.some(({ digest }) => last.has(digest) && !readers.has(digest)),
+        !(skipsCached && cachedAtMs !== undefined) && blobs.some(({ digest }) => last.has(digest)),
     );
     count += atRisk.length;
     images.push(...atRisk.slice(0, IMAGES_LISTED_MAX - images.length).map(nameOf));

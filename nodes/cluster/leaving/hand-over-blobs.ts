@@ -36,6 +36,8 @@ export type HandOverBlobsDeps = Pick<Ports, "clock" | "timers"> & {
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly membership: Pick<Membership, "members">;
   readonly rules: HandOverPolicy;
+  /** Lists further blobs that only this node can read. */
+  readonly listInBucket: () => AsyncIterable<LocalBlob>;
 };
 
 type LocalBlob = { readonly digest: Digest; readonly size: number; readonly isManifest?: true };
@@ -214,11 +216,12 @@ function digestsOf(all: readonly { readonly digest: Digest }[]): readonly Digest
   return all.map(({ digest }) => digest);
 }
 
-async function* listLocalBlobs({ reader, blobs }: HandOverBlobsDeps): AsyncGenerator<LocalBlob, void> {
+async function* listLocalBlobs({ reader, blobs, listInBucket }: HandOverBlobsDeps): AsyncGenerator<LocalBlob, void> {
   await blobs.reconcile();
   // List orphaned files (no metadata row, size unknown) first, because they may be indexed during the scan.
   yield* [...blobs.orphaned].map((digest) => ({ digest, size: 0 }));
   yield* reader.blobs();
+  yield* listInBucket();
   for await (const manifest of reader.largeManifests(MANIFEST_INLINE_BYTES_MAX)) {
     yield { ...manifest, isManifest: true };
   }

@@ -15,8 +15,10 @@ import type { NodeReport } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { Ring } from "../../protocol/placement.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
+import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { QuarantinedOrigin } from "../../storage/replication/quarantine.ts";
+import type { BucketNeighbours } from "../bucket/bucket-neighbours.ts";
 import { askReport } from "../membership/ask-report.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
@@ -38,6 +40,7 @@ export type LeaveClusterDeps = Pick<HandOverPolicyDeps, "policy" | "store"> &
   Pick<Ports, "clock" | "timers"> & {
     readonly metadata: Metadata;
     readonly blobs: Pick<Blobs, "reconcile" | "orphaned" | "readableSize">;
+    readonly bucketNeighbours: Pick<BucketNeighbours, "bucket" | "checked">;
     readonly directory: Pick<PeerDirectory, "reachable" | "peers">;
     readonly membership: Pick<Membership, "members" | "announceLeave" | "hasLeft">;
   };
@@ -143,6 +146,7 @@ export class LeaveCluster {
       blobs,
       membership: this.#deps.membership,
       rules: new HandOverPolicy(this.#deps),
+      listInBucket: () => this.#listInBucket(signal),
       directory,
       clock,
       timers,
@@ -158,6 +162,23 @@ export class LeaveCluster {
       }
     } finally {
       await handOver.close();
+    }
+  }
+
+  /** The last node on a bucket also hands over the layers that images need below the prefixes of absent neighbours. */
+  async *#listInBucket(signal: AbortSignal): AsyncGenerator<SizedBlob, void> {
+    const { metadata, bucketNeighbours } = this.#deps;
+    const neighbours = await bucketNeighbours.checked();
+    const members = new Set(neighbours.flatMap(({ node, isMember }) => (isMember ? node : [])));
+    for (const peer of this.#remainingPeers().filter(({ nodeInfo }) => members.has(nodeInfo.node))) {
+      const report = await askReport(this.#deps, peer, { timeoutMs: CALL_TIMEOUT_MS, signal }, "brief");
+      if (report?.isLeaving === false) return;
+    }
+    for (const { prefix } of neighbours) {
+      for await (const { kind, digest, size } of bucketNeighbours.bucket?.list(prefix) ?? []) {
+        if (kind !== "blob" || digest === undefined) continue;
+        if ((await metadata.reader.repositoryOfBlob(digest)) !== undefined) yield { digest, size };
+      }
     }
   }
 

@@ -285,7 +285,7 @@ export class FetchBlob {
   async stop(): Promise<void> {
     this.#stopping.abort(shutdownError());
     const transfers = [...this.#unfinished].map(async (transfer) => await transfer.stop());
-    await Promise.all([...transfers, this.#batches.stop(), this.#deps.neighbourBlobs.settled()]);
+    await Promise.all([...transfers, this.#batches.stop(), this.#deps.neighbourBlobs.stop()]);
     await this.partials.stop();
   }
 

@@ -54,6 +54,7 @@ export class NeighbourBlobs {
   readonly #copyQueue = new PQueue({ concurrency: COPY_CONCURRENCY });
   /** When each object was found corrupt, in monotonic time. */
   readonly #corruptAtMs = new LRUCache<string, number>({ max: CORRUPT_OBJECTS_MAX });
+  #isStopped = false;
 
   constructor(deps: NeighbourBlobsDeps) {
     this.#deps = deps;
@@ -103,7 +104,8 @@ export class NeighbourBlobs {
   }
 
   /** Resolves when no copy is running, and nobody waits for a lookup. */
-  async settled(): Promise<void> {
+  async stop(): Promise<void> {
+    this.#isStopped = true;
     await Promise.allSettled([...this.#copies.values(), ...this.#waits]);
   }
 
@@ -116,6 +118,7 @@ export class NeighbourBlobs {
     const waiting = waitAtMost(this.#deps.timers, LOOKUP_TIMEOUT_MS, lookup);
     this.#waits.add(waiting);
     const objects = await waiting.finally(() => this.#waits.delete(waiting));
+    if (this.#isStopped) throw new BlobStoreUnavailableError("the node is shutting down");
     if (objects === undefined) throw new BlobStoreUnavailableError("a lookup below a neighbour's prefix timed out");
     return objects;
   }

@@ -9,13 +9,14 @@ test("a node that stops while it looks for a source in a slow bucket leaves no t
   await owner.stop();
   await world.runFor(1_000);
   bucket.faults.latencyMs = 900;
-  const answer = second.node.peerService(third.node.self).have(undefined, [digestOf(LAYER)], SIGNAL, undefined, true);
+  const peer = second.node.peerService(third.node.self);
+  const answer = peer.have(undefined, [digestOf(LAYER)], SIGNAL, undefined, true).catch(String);
   await world.runFor(1);
 
   await second.stop();
 
   expect(second.timersPending).toBe(0);
-  await world.run(answer);
+  expect(await world.run(answer)).toContain("shutting down");
 });
 
 test("a node that stops while it checks a layer for a peer on a slow bucket refuses at once, and leaves no timer", async () => {

@@ -3,7 +3,7 @@ import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { type Member, SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import { blob, censusAt } from "../placement/placing.ts";
-import { crashAndEvict, LAYER_BYTES, PREFIX, reclaim, type Scene, startScene } from "./former-member.ts";
+import { change, crashAndEvict, LAYER_BYTES, PREFIX, reclaim, type Scene, startScene } from "./former-member.ts";
 
 /** The bucket refuses new objects, so no repair gives the layer a holder. */
 async function withoutRepairs(): Promise<Scene> {
@@ -99,6 +99,19 @@ test("a small blob that no neighbour has yet is a last copy, because it is not i
   await gone.push("small", blob("config"));
 
   expect(await lastCopies(eu, gone)).toBe(1);
+});
+
+test("the last node on the bucket is warned of, and hands over what a former member has left", async () => {
+  const scene = await withoutRepairs();
+  const { cluster, eu, us, layer } = scene;
+  await crashAndEvict(scene);
+  expect(await lastCopies(us, eu)).toBe(0);
+  await change(cluster.at("eu-2"), cluster.at("eu-2"), "leave");
+  expect([await lastCopies(us, eu), cluster.holders(layer)]).toEqual([1, []]);
+
+  await change(eu, eu, "leave");
+
+  expect(cluster.holders(layer)).toEqual(["us-1"]);
 });
 
 test("usage shows what a former member has left, until that is reclaimed", async () => {

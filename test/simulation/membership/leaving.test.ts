@@ -26,6 +26,7 @@ function leaveOf(cluster: ReplicatingCluster, index: number, blobs = cluster.nod
     blobs,
     policy,
     store: new StoredView(kv),
+    bucketNeighbours: { bucket: undefined, checked: async () => [] },
     directory,
     membership,
     clock,

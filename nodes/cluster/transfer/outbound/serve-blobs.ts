@@ -14,6 +14,7 @@ import type { Blobs } from "../../../storage/blobs/blobs.ts";
 import { CorruptBlobError } from "../../../storage/blobs/watch-reads.ts";
 import { storedSizes } from "../../../storage/images/stored-sizes.ts";
 import type { Metadata } from "../../../storage/metadata/metadata.ts";
+import { pause } from "../../runtime/deadline.ts";
 import type { FetchBlob } from "../fetch-blob.ts";
 import type { FetchedBlob } from "../fetched-blob.ts";
 import type { NeighbourBlobs } from "../neighbour-blobs.ts";
@@ -86,6 +87,7 @@ export class ServeBlobs {
     region: Region,
     repo: RepositoryName | undefined,
     digests: ReadonlySet<Digest>,
+    signal: AbortSignal,
   ): Promise<readonly BlobFound[]> {
     const { metadata, neighbourBlobs, residency, timers } = this.#deps;
     if (!neighbourBlobs.isPossible) return [];
@@ -96,7 +98,7 @@ export class ServeBlobs {
       const isLinked = repo !== undefined && (await metadata.reader.accessTo(repo, digest)) === "granted";
       found.push({ digest, size, isLinked });
     });
-    if (found.length > 0) await timers.sleep(SOURCE_DELAY_MS);
+    if (found.length > 0) await pause(timers, SOURCE_DELAY_MS, signal);
     return found;
   }
 
