@@ -31,6 +31,8 @@ export type Pki = {
   readonly requestRenewal: (issuer: NodeId, address: string, signal: AbortSignal) => Promise<string>;
   /** Validates this node's new certificate, replaces the file atomically, and loads it. */
   readonly install: (certificate: string) => Promise<void>;
+  /** Replaces the node's key and certificate, unless the CA's key has signed a certificate that is still valid. */
+  readonly issueOwnIfNeeded: (node: string) => Promise<void>;
   /** Returns why a TCP connection to `address` does not yield `nonce`; `undefined` if it does. Sends nothing. */
   readonly dialBack: (address: HostPort, nonce: string) => Promise<string | undefined>;
 };

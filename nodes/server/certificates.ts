@@ -5,8 +5,10 @@ import { messageOf } from "../../shared/oci/errors.ts";
 import type { MutualTls } from "../http/request/forwarder.ts";
 import type { HttpDeps } from "../http/server/server.ts";
 import { CertificateFiles } from "../platform/tls/certificate-files.ts";
+import { isSignedBy } from "../platform/tls/chain.ts";
 import type { TlsFiles } from "../platform/tls/check-material.ts";
-import { joinTlsOf, openPki } from "../platform/tls/file-pki.ts";
+import { joinTlsOf, openPki, readCa } from "../platform/tls/file-pki.ts";
+import { issueIfNeeded } from "../platform/tls/self-issue.ts";
 import { sharedNameWarning } from "../platform/tls/shared-name.ts";
 import type { Pki } from "../ports/pki.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
@@ -35,7 +37,9 @@ export async function openCertificates(config: NodeConfig, telemetry: Telemetry)
   let peer: CertificateFiles | undefined;
   let mutual: Pick<Certificates, "peer" | "pki" | "joinTls"> = {};
   const depsOf = (files: TlsFiles) => {
-    const isRenewed = peers?.tls?.renew === true && resolve(files.certFile) === resolve(peers.tls.certFile);
+    const own = peers?.tls;
+    const isRenewed =
+      (own?.renew === true || own?.selfIssue === true) && resolve(files.certFile) === resolve(own.certFile);
     return { files, isRenewed, telemetry };
   };
   const close = (): void => {
@@ -45,8 +49,13 @@ export async function openCertificates(config: NodeConfig, telemetry: Telemetry)
   try {
     if (tls !== undefined) registry = await CertificateFiles.open({ ...depsOf(tls), listener: "registry" });
     if (peers?.tls !== undefined) {
+      if (peers.tls.selfIssue === true) await issueIfNeeded(node, peers.tls, await readCa(peers.tls));
       peer = await CertificateFiles.open({ ...depsOf(peers.tls), listener: "peer", node });
       const peerTls = new PeerTls(peer, telemetry);
+      if (peers.tls.selfIssue === true) {
+        closeOnDroppedCa(peer, peerTls);
+        warnIfClientsTrustCa(registry, peer, telemetry);
+      }
       const pki = { ...(await openPki(peers.tls, peer)), requestRenewal: renewalClient(peerTls) };
       mutual = { peer: peerTls, pki, joinTls: peers.tls.caKeyFile === undefined ? undefined : joinTlsOf(peer) };
     }
@@ -77,6 +86,17 @@ export async function openCertificates(config: NodeConfig, telemetry: Telemetry)
   };
   const list: Certificates["list"] = () => [...(registry?.list() ?? []), ...(peer?.list() ?? [])];
   return { registry, list, ...mutual, invalidReason, peerInvalidReason, close };
+}
+
+/** Whoever has stolen a CA's key would otherwise keep a connection after that CA is dropped. */
+function closeOnDroppedCa(source: TlsSource, peerTls: PeerTls): void {
+  source.onChange(({ ca = "" }) => peerTls.closeConnections(({ pem }) => !isSignedBy(pem, ca)));
+}
+
+function warnIfClientsTrustCa(registry: TlsSource | undefined, peer: TlsSource, telemetry: Telemetry): void {
+  if (registry === undefined || !isSignedBy(registry.current().cert, peer.current().ca ?? "")) return;
+  const warning = "clients trust the CA of peers.tls, so any node can impersonate any server to them; replace that CA";
+  telemetry.log("warn", "configuration warning", { warning });
 }
 
 export function httpTlsOf(

@@ -3,10 +3,16 @@
 import { MEMBER_KEYS } from "../../shared/auth/enrollment.ts";
 import { bind } from "../../shared/bind.ts";
 import { DELTA_LAYER_BYTES_MIN } from "../../shared/cluster/delta-job.ts";
-import { CA_KEY_FEATURE, INVITED_FEATURE, READ_ONLY_FEATURE } from "../../shared/cluster/member.ts";
+import {
+  CA_KEY_FEATURE,
+  INVITED_FEATURE,
+  NO_INVITATIONS_FEATURE,
+  READ_ONLY_FEATURE,
+} from "../../shared/cluster/member.ts";
 import type { NodeConfig } from "../../shared/config/config.ts";
 import { fingerprintSettings } from "../../shared/config/region-settings.ts";
 import { hubRule } from "../../shared/config/sections/edge.ts";
+import { refusesInvitations } from "../../shared/config/sections/tls.ts";
 import { PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from "../../shared/limits.ts";
 import { VERSION } from "../../shared/version.ts";
 import { Enforcement } from "../cluster/accounts/enforcement.ts";
@@ -223,9 +229,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openStorage>>, a
   });
   policy.onChange(() => directory.updateHandshake(ownInfo()));
   const upgraded = await openUpgradeState(metadata, tunables.isUpgraded);
-  const features = config.readOnly ? [...upgraded, READ_ONLY_FEATURE] : [...upgraded];
-  if (config.peers?.tls?.caKeyFile !== undefined) features.push(CA_KEY_FEATURE);
-  if (config.peers?.tls?.renew === true) features.push(INVITED_FEATURE);
+  const features = [...upgraded, ...configuredFeatures(config)];
   const memberInfo = { ownInfo, labels, features };
   const membership = await Membership.open({ ...runtime, ...memberInfo, metadata, directory, routes, isAuthenticated });
   const members = await openMembers(lower, directory, membership);
@@ -438,4 +442,11 @@ async function openEdges(lower: Awaited<ReturnType<typeof openRegistry>>) {
     edgeReporter:
       hub && upstreams && new EdgeReporter({ ...core, hub, upstreams, follow, pulls, watchDisk, deltaCopies }),
   };
+}
+
+function* configuredFeatures({ readOnly, peers }: NodeConfig): Iterable<string> {
+  if (readOnly) yield READ_ONLY_FEATURE;
+  if (peers?.tls?.caKeyFile !== undefined) yield CA_KEY_FEATURE;
+  if (peers?.tls?.renew === true) yield INVITED_FEATURE;
+  if (refusesInvitations(peers?.tls)) yield NO_INVITATIONS_FEATURE;
 }

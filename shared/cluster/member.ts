@@ -133,6 +133,9 @@ export const READ_ONLY_FEATURE = "read-only";
 /** The feature that a member with a usable `peers.tls.caKeyFile` advertises. */
 export const CA_KEY_FEATURE = "ca-key";
 
+/** The feature of a member that issues no invitations, even if it has the CA's key. */
+export const NO_INVITATIONS_FEATURE = "no-invitations";
+
 /**
  * The feature that a member with `peers.tls.renew` advertises, as all do that `init` or `join` has set up. Such a member
  * evicts itself when it leaves, so that its certificate cannot bring it back on an empty disk. It is listed as `left`.

@@ -27,6 +27,10 @@ image:
 # Allows a release without accounts or TLS. Without accounts, whoever reaches it can push and delete.
 insecure: false
 
+# The Secret that `meridian cert create-secret` prints, the same in all regions. It turns on accounts, and pods make their
+# own peer certificates from it. It replaces peers.tlsSecrets, and auth.adminPasswordSecret unless that is set.
+clusterSecret: ""
+
 auth:
   # Secret with the key `password`: the first password of `admin`.
   adminPasswordSecret: ""

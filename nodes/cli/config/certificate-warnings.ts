@@ -11,7 +11,9 @@ import { sharedNameWarning } from "../../platform/tls/shared-name.ts";
 export async function certificateWarnings(config: NodeConfig): Promise<readonly string[]> {
   const warnings = new Set<string>();
   const certificates: OwnedCertificate[] = [];
-  const configured: readonly (TlsFiles | undefined)[] = [config.tls, config.peers?.tls];
+  // A node with `selfIssue` creates its certificate when it starts.
+  const peerFiles = config.peers?.tls?.selfIssue === true ? undefined : config.peers?.tls;
+  const configured: readonly (TlsFiles | undefined)[] = [config.tls, peerFiles];
   for (const files of configured.filter((one) => one !== undefined)) {
     const { certFile, caFile } = files;
     try {

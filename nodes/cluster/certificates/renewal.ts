@@ -3,6 +3,10 @@
  * CA's key. A renewal keeps the private key, so it replaces one file and no crash can leave a mismatched pair.
  *
  * The issuer adds its own `advertise.shared`, never the caller's, which could otherwise obtain any name.
+ *
+ * A node with `peers.tls.selfIssue` asks nobody, so its key is never recorded and revokes no other. A second node that
+ * is given the same name by mistake thus cannot lock out the first. Revocation would protect nothing there: whoever has
+ * such a node's files can certify a newer key.
  */
 import type { CertificateJson } from "../../../shared/api/cluster.ts";
 import { CA_KEY_FEATURE, type ClusterMember, isInCluster } from "../../../shared/cluster/member.ts";
@@ -43,11 +47,12 @@ export class Renewal {
 
   constructor(deps: RenewalDeps) {
     this.#deps = deps;
-    if (deps.config.peers?.tls?.renew !== true) return;
+    const { renew = false, selfIssue = false } = deps.config.peers?.tls ?? {};
+    if (!renew && !selfIssue) return;
     const retryMs = Math.ceil(lifetimeMsOf(deps.pki.ownCertificate()) / RETRIES_PER_LIFETIME_MIN);
     deps.workers.every(POLL_MS, {
       name: RENEWAL_WORKER,
-      work: async (signal) => await this.#renewIfDue(signal),
+      work: async (signal) => await (selfIssue ? this.#selfIssueIfDue() : this.#renewIfDue(signal)),
       retry: { firstMs: POLL_MS, maxMs: Math.max(POLL_MS, Math.min(RETRY_MS_MAX, retryMs)) },
     });
   }
@@ -80,14 +85,19 @@ export class Renewal {
     return await pki.reissue(node, certificate, sharedHostOf(this.#deps.config));
   }
 
+  async #selfIssueIfDue(): Promise<void> {
+    const { pki, clock, config } = this.#deps;
+    await pki.issueOwnIfNeeded(config.node);
+    const own = pki.ownCertificate();
+    if (isDue(own, clock.wallMs())) await pki.install(await pki.reissue(config.node, own, undefined));
+  }
+
   async #renewIfDue(signal: AbortSignal): Promise<void> {
     const { pki, clock, memberKeys, accounts } = this.#deps;
     const own = pki.ownCertificate();
     // Recorded early, so that the others know the key's age even if this node later renews during a partition.
     if (accounts.auditLog.isWritable) await memberKeys.recordIfNew(own);
-    const ageMs = clock.wallMs() - own.issuedMs;
-    // A certificate that is not valid yet was signed while the issuer's clock was ahead.
-    if (ageMs >= lifetimeMsOf(own) / 3 || ageMs < -BACKDATE_MS) return await this.#renew(own, undefined, signal);
+    if (isDue(own, clock.wallMs())) return await this.#renew(own, undefined, signal);
     const missingHost = this.#missingSharedHost(own);
     if (missingHost !== undefined) await this.#renew(own, missingHost, signal);
   }
@@ -123,6 +133,12 @@ export class Renewal {
     }
     throw new Error(problems.join("; "));
   }
+}
+
+function isDue(certificate: NodeCertificate, nowMs: number): boolean {
+  const ageMs = nowMs - certificate.issuedMs;
+  // A certificate that is not valid yet was signed while the issuer's clock was ahead.
+  return ageMs >= lifetimeMsOf(certificate) / 3 || ageMs < -BACKDATE_MS;
 }
 
 function sharedHostOf({ advertise }: NodeConfig): string | undefined {

@@ -1,5 +1,6 @@
 import { INVITATIONS_API } from "../../../shared/api/invitations.ts";
 import { parseToken } from "../../../shared/cluster/invitation-token.ts";
+import { NO_INVITATIONS_FEATURE } from "../../../shared/cluster/member.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { settingsIn } from "../../registry/cluster/compare-settings.ts";
 import type { Invitations } from "../../registry/cluster/invitations.ts";
@@ -12,6 +13,7 @@ const ANONYMOUS_BODY_BYTES_MAX = 16 * 1024;
 /** Stands for refused tokens in the audit log's sum of failed logins. No account can have this name. */
 const JOINER = "(invitation)";
 const CA_KEY_HINT = "set peers.tls.caKeyFile at a member, and restart it";
+const INVITE_HINT = "give the new node the cluster's Secret, or set peers.tls.invite at a member";
 
 export const INVITATION_ROUTES: readonly Route[] = [
   rawApiRoute(INVITATIONS_API.invite, {
@@ -19,7 +21,12 @@ export const INVITATION_ROUTES: readonly Route[] = [
     summary: "Create the token with which a node joins",
     handle: async (call, deps) => {
       const { invitations, renewal } = await enrollmentOf(deps);
-      const all = renewal.issuers().map(({ node }) => node);
+      const holders = renewal.issuers();
+      const all = holders.filter(({ features }) => !features.includes(NO_INVITATIONS_FEATURE)).map(({ node }) => node);
+      if (holders.length > 0 && all.length === 0) {
+        const message = "the members with the CA's key issue no invitations";
+        throw new RegistryError("UNSUPPORTED", { hint: INVITE_HINT }, { status: 409, message });
+      }
       const issuers = all.filter((node) => node !== call.json.node || call.json.replace !== true);
       if (issuers.includes(deps.self.node)) {
         const invitation = await invitations.invite(call.json, call.actor);

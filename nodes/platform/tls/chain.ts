@@ -66,6 +66,12 @@ export function latestIssuer(
   return issuers.toSorted((left, right) => expiryMsOf(right) - expiryMsOf(left))[0];
 }
 
+/** Whether a certificate in the PEM text `chain` is signed by one in `cas`. */
+export function isSignedBy(chain: string, cas: string): boolean {
+  const anchors = parseCertificates(cas, "caFile");
+  return parseCertificates(chain, "certFile").some((one) => latestIssuer(one, anchors) !== undefined);
+}
+
 function isSelfSigned(certificate: X509Certificate): boolean {
   return certificate.verify(certificate.publicKey);
 }

@@ -17,11 +17,13 @@ import { readPemFile } from "../files/secret-file.ts";
 import { type CertificateFiles, readMaterial } from "./certificate-files.ts";
 import { latestIssuer, parseCertificates } from "./chain.ts";
 import { checkMaterial, parsePrivateKey, type TlsFiles } from "./check-material.ts";
+import { issueIfNeeded } from "./self-issue.ts";
 import { isValidForHost } from "./shared-name.ts";
 
 const DIAL_TIMEOUT_MS = 5_000;
 
 export type PkiFiles = Required<TlsFiles> & { readonly caKeyFile?: string; readonly renew?: boolean };
+type Signer = Required<TlsMaterial> & { readonly expires: Date };
 
 /** @throws when `caKeyFile` holds something else than the CA's key, or a renewal would overwrite more than the certificate. */
 export async function openPki(files: PkiFiles, source: CertificateFiles): Promise<Omit<Pki, "requestRenewal">> {
@@ -66,6 +68,9 @@ export async function openPki(files: PkiFiles, source: CertificateFiles): Promis
       await chmod(path, mode);
       await source.reload();
     },
+    issueOwnIfNeeded: async (node) => {
+      if (await issueIfNeeded(node, files, await readCa(files))) await source.reload();
+    },
     dialBack,
   };
 }
@@ -86,13 +91,13 @@ function trustAnchorOf({ cert, ca = "" }: TlsMaterial): X509Certificate {
   return anchor;
 }
 
-/** `cert` is the longest-lived certificate of the CA's key, and `ca` all of `caFile`. */
-export async function readCa({
-  caFile,
-  caKeyFile,
-}: PkiFiles): Promise<Required<TlsMaterial> & { readonly expires: Date }> {
+export async function readCa({ caFile, caKeyFile }: PkiFiles): Promise<Signer> {
   if (caKeyFile === undefined) throw new Error("it does not have the CA's key");
-  const [ca, key] = [await readPemFile(caFile), await readPemFile(caKeyFile)];
+  return signerOf(await readPemFile(caFile), await readPemFile(caKeyFile), caFile, caKeyFile);
+}
+
+/** Returns as `cert` the longest-lived certificate of `key` in `ca`. @throws with a message that names the files. */
+export function signerOf(ca: string, key: string, caFile: string, caKeyFile: string): Signer {
   const [signer] = parseCertificates(ca, caFile)
     .filter((one) => one.checkPrivateKey(parsePrivateKey(key, caKeyFile)))
     .toSorted((left, right) => right.validToDate.getTime() - left.validToDate.getTime());

@@ -25,6 +25,7 @@ import { isInCluster } from "../../../shared/cluster/member.ts";
 import { keyFingerprintOf, lifetimeMsOf } from "../../../shared/cluster/node-certificate.ts";
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
+import { refusesInvitations } from "../../../shared/config/sections/tls.ts";
 import { hostnameOf } from "../../../shared/host-port.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
@@ -228,6 +229,9 @@ export class Invitations {
     if (invitation === undefined) throw refusal(403, "this cluster does not know the token", INVITE_AGAIN);
     if (token.issuer !== config.node) {
       throw refusal(403, `only ${token.issuer} redeems this token`, "its advertise.registry must lead to it alone");
+    }
+    if (refusesInvitations(config.peers?.tls)) {
+      throw refusal(403, `${config.node} no longer issues invitations`, INVITE_AGAIN);
     }
     if (clock.wallMs() >= invitation.expiresMs) {
       throw refusal(403, `the token expired at ${new Date(invitation.expiresMs).toISOString()}`, INVITE_AGAIN);

@@ -69,9 +69,12 @@ export class PeerTls {
   /** Refuses revoked certificates in both directions, and closes their open connections. */
   enforce(revocations: Revocations): void {
     this.#revocations = revocations;
-    revocations.onChange(() => {
-      for (const [socket, certificate] of this.#open) if (revocations.isRevoked(certificate)) socket.destroy();
-    });
+    revocations.onChange(() => this.closeConnections((certificate) => revocations.isRevoked(certificate)));
+  }
+
+  /** Closes the open connections, in both directions, whose peer presented a certificate that `matches`. */
+  closeConnections(matches: (certificate: NodeCertificate) => boolean): void {
+    for (const [socket, certificate] of this.#open) if (matches(certificate)) socket.destroy();
   }
 
   /** The socket emits `secureConnect` when the peer is verified, else `error`. */

@@ -48,6 +48,19 @@ export const TLS = section({
                     description: "Rewrites certFile after a third of its lifetime, through a node with caKeyFile.",
                   }),
                 ),
+                selfIssue: Type.Optional(
+                  Type.Boolean({
+                    default: false,
+                    description:
+                      "Writes certFile and keyFile with caKeyFile, renews them, and replaces them when the CA changes.",
+                  }),
+                ),
+                invite: Type.Optional(
+                  Type.Boolean({
+                    description:
+                      "Whether a node with caKeyFile issues invitations. By default it does, unless it has selfIssue.",
+                  }),
+                ),
               },
               { description: "Mutual TLS between nodes. The PEM files are reloaded when they change." },
             ),
@@ -74,8 +87,31 @@ export const TLS = section({
       ),
     ),
   },
-  read: ({ tls, peers, trustedProxies = [] }) => ({ tls, peers, trustedProxies }),
+  read: ({ tls, peers, trustedProxies = [] }, report) => {
+    const problem = peers?.tls?.selfIssue === true ? selfIssueProblem(peers.tls, tls) : undefined;
+    if (problem !== undefined) report({ path: ["peers", "tls", "selfIssue"], message: problem });
+    return { tls, peers, trustedProxies };
+  },
 });
+
+type KeyPair = { readonly certFile: string; readonly keyFile: string };
+type PeerFiles = KeyPair & { readonly caFile: string; readonly caKeyFile?: string; readonly renew?: boolean };
+
+/** An invitation can hand over the CA's key, so nodes that all have that key issue none by default. */
+export function refusesInvitations(tls: { readonly invite?: boolean; readonly selfIssue?: boolean } = {}): boolean {
+  return !(tls.invite ?? tls.selfIssue !== true);
+}
+
+function selfIssueProblem(
+  { certFile, keyFile, caFile, caKeyFile, renew }: PeerFiles,
+  tls?: KeyPair,
+): string | undefined {
+  if (caKeyFile === undefined) return "needs peers.tls.caKeyFile";
+  if (renew === true) return "renews the certificate itself, so remove peers.tls.renew";
+  const others = new Set([caFile, caKeyFile, tls?.certFile, tls?.keyFile]);
+  if (certFile !== keyFile && !others.has(certFile) && !others.has(keyFile)) return undefined;
+  return "overwrites certFile and keyFile, so they must be two files that neither the CA nor tls uses";
+}
 
 function pemFile(description: string) {
   return Type.String({ minLength: 1, description });

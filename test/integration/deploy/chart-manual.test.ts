@@ -30,11 +30,12 @@ function completed(values: Values): Values {
   return { ...base, ...behindProxy, ...values, peers, replicas: 1 };
 }
 
-const secrets = (node: string) => `mkdir -p admin tls upstreams peers/${node}
+const secrets = (node: string) => `mkdir -p admin cluster tls upstreams peers/${node}
   meridian cert create-ca; meridian cert create-node ${node}; meridian cert create-server registry --host 127.0.0.1
   cp certs/ca.crt peers/${node}; cp certs/${node}.crt peers/${node}/tls.crt; cp certs/${node}.key peers/${node}/tls.key
   cp certs/registry.crt tls/tls.crt; cp certs/registry.key tls/tls.key
-  echo a-password-for-the-test > admin/password; echo '{"auths":{}}' > upstreams/.dockerconfigjson`;
+  echo a-password-for-the-test > admin/password; echo '{"auths":{}}' > upstreams/.dockerconfigjson
+  cp certs/ca.crt certs/ca.key admin/password cluster`;
 
 describe("the values in the manual", needs("helm", "mounts", "curl"), () => {
   test("include two regions, an edge and fragments", () => {
@@ -49,7 +50,10 @@ describe("the values in the manual", needs("helm", "mounts", "curl"), () => {
     const machine = cleanup.use(await PrivateMachine.start(path));
     const { region = "", ...values } = completed(shown.values);
     const [text = ""] = Object.values(objectsIn(await renderChart(region, values), ConfigMap)[0]?.data ?? {});
-    const local = text.replaceAll("/etc/meridian", path).replace("data: /data", `data: ${path}/data`);
+    const local = text
+      .replaceAll("/tmp/", "tmp/")
+      .replaceAll("/etc/meridian", path)
+      .replace("data: /data", `data: ${path}/data`);
     await writeFile(join(path, "node.yaml"), local);
     await machine.shell(secrets(`${region}-0`));
     const statusOf = async (request: string) =>

@@ -30,7 +30,8 @@ type Settings = { readonly join?: readonly string[]; readonly renew?: boolean; r
 export type Machine = Readonly<Record<"registry" | "peer" | "ops" | "directory" | "data", string>> & {
   readonly files: Files;
   readonly logged: readonly string[];
-  readonly start: () => Promise<void>;
+  /** `peerTls` holds further keys of `peers.tls`. */
+  readonly start: (peerTls?: object) => Promise<void>;
   readonly stop: () => Promise<void>;
   readonly certificate: () => Promise<X509Certificate>;
   readonly cli: (line: string) => ReturnType<typeof type>;
@@ -106,8 +107,9 @@ export async function createMachine(
     logged,
     directory: root.path,
     data: config.data,
-    start: async () => {
-      running = await startConfiguredNode(config, (_, event, fields) => {
+    start: async (peerTls = {}) => {
+      const changed = { ...config, peers: { tls: { ...config.peers.tls, ...peerTls } } };
+      running = await startConfiguredNode(changed, (_, event, fields) => {
         logged.push(`${event} ${inspect(typeof fields === "function" ? fields() : fields)}`);
       });
     },

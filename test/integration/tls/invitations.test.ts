@@ -23,6 +23,7 @@ import {
   invite,
   type Machine,
   post,
+  reaches,
   redeem,
   startFounder,
 } from "./enrolled-cluster.ts";
@@ -187,4 +188,17 @@ test("any node invites through one with the CA's key, and status says when none 
   expect((await us.cli("members evict eu-1")).err).toContain("replace the CA");
   expect(await certificateAlertsAt(us)).toContain("no member has the CA's key");
   expect((await us.cli("members invite ap-2 --region ap --host a.test")).err).toContain("no member has the CA's key");
+});
+
+test("a member with invite: false redeems no earlier token, and leaves invitations to another with the CA's key", async () => {
+  const eu = await startFounder();
+  const us = await enroll(eu, "us-1 --with-ca-key");
+  const earlier = await invite(eu, "ap-1 --with-ca-key");
+
+  await eu.stop();
+  await eu.start({ invite: false });
+  await eventually(async () => (await reaches(eu, us)) && (await reaches(us, eu)));
+
+  await expect(redeem(eu, earlier)).rejects.toThrow("eu-1 no longer issues invitations");
+  expect(parseToken(await invite(eu, "ap-2")).issuer).toBe("us-1");
 });

@@ -44,7 +44,7 @@ tls:
   certFile: /etc/meridian/tls/tls.crt
   keyFile: /etc/meridian/tls/tls.key
 {{- end }}
-{{- if or $values.peers.maxConnections $values.peers.tlsSecret $values.peers.tlsSecrets }}
+{{- if or $values.peers.maxConnections $values.clusterSecret $values.peers.tlsSecret $values.peers.tlsSecrets }}
 peers:
 {{- end }}
 {{- with $values.peers.maxConnections }}
@@ -52,6 +52,19 @@ peers:
 {{- end }}
 {{- if and $values.peers.tlsSecret $values.peers.tlsSecrets }}
   {{- fail "set only one of peers.tlsSecret and peers.tlsSecrets" }}
+{{- else if $values.clusterSecret }}
+  {{- if or $values.peers.tlsSecret $values.peers.tlsSecrets }}
+    {{- fail "clusterSecret replaces peers.tlsSecret and peers.tlsSecrets: set only one of them" }}
+  {{- else if include "meridian.isEdge" .root }}
+    {{- fail "an edge is no member, and must not have the cluster's CA: remove clusterSecret, and set auth.adminPasswordSecret" }}
+  {{- end }}
+  {{- /* Not on the volume: a new pod makes a new key, and a restore needs an empty data directory. */}}
+  tls:
+    caFile: /etc/meridian/cluster/ca.crt
+    caKeyFile: /etc/meridian/cluster/ca.key
+    certFile: /tmp/peer/tls.crt
+    keyFile: /tmp/peer/tls.key
+    selfIssue: true
 {{- else if $values.peers.tlsSecrets }}
   tls:
     caFile: /etc/meridian/peers/{{ .node.name }}/ca.crt
@@ -67,10 +80,12 @@ peers:
 {{- if and (or $sso.issuer $sso.clientId $sso.clientSecretSecret) (not (and $sso.issuer $sso.clientId)) }}
   {{- fail "auth.sso needs issuer and clientId" }}
 {{- end }}
-{{- if or $values.auth.adminPasswordSecret $values.auth.htpasswdSecret $sso.issuer }}
+{{- if or $values.clusterSecret $values.auth.adminPasswordSecret $values.auth.htpasswdSecret $sso.issuer }}
 auth:
   {{- if $values.auth.adminPasswordSecret }}
   adminPasswordFile: /etc/meridian/admin/password
+  {{- else if $values.clusterSecret }}
+  adminPasswordFile: /etc/meridian/cluster/password
   {{- end }}
   {{- if $values.auth.htpasswdSecret }}
   htpasswdFile: /etc/meridian/htpasswd/htpasswd
@@ -131,9 +146,9 @@ scanner:
 {{- else if and .follow (not (or .insecure .auth)) }}
   {{- fail "an edge has accounts of its own: set auth.adminPasswordSecret and tls.secret, or insecure=true to let everybody pull what it follows" }}
 {{- else if and .auth (not (or (.peers).tls .follow)) }}
-  {{- fail "accounts need peers.tlsSecrets or peers.tlsSecret, because any peer can read and change them" }}
+  {{- fail "accounts need peers.tlsSecrets, peers.tlsSecret or clusterSecret, because any peer can read and change them" }}
 {{- else if not (or .insecure .auth) }}
-  {{- fail "there is no default password: set auth.adminPasswordSecret, peers.tlsSecrets and tls.secret, or insecure=true for a registry that is open to all (see docs/kubernetes.md)" }}
+  {{- fail "there is no default password: set auth.adminPasswordSecret, peers.tlsSecrets and tls.secret, or clusterSecret and tls.secret, or insecure=true for a registry that is open to all (see docs/kubernetes.md)" }}
 {{- else if not (or .insecure .tls .trustedProxies) }}
   {{- fail "passwords need TLS: set tls.secret, or trustedProxies if an Ingress terminates it" }}
 {{- end }}

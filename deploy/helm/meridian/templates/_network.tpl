@@ -21,7 +21,7 @@
 
 {{/* Not empty if the nodes have peer certificates. */}}
 {{- define "meridian.hasPeerTls" -}}
-{{- if or .Values.peers.tlsSecret .Values.peers.tlsSecrets ((.Values.config).peers).tls }}true{{ end -}}
+{{- if or .Values.clusterSecret .Values.peers.tlsSecret .Values.peers.tlsSecrets ((.Values.config).peers).tls }}true{{ end -}}
 {{- end -}}
 
 {{/* The URL that all nodes of the region advertise; empty if each advertises its own. */}}
@@ -29,7 +29,7 @@
 {{- if or (include "meridian.hasPeerTls" .) (include "meridian.isEdge" .) }}
   {{- include "meridian.externalUrl" . }}
 {{- else if .Values.externalUrl }}
-  {{- fail "externalUrl needs peers.tlsSecrets: without it, nodes forward uploads to the URL that each advertises" }}
+  {{- fail "externalUrl needs peers.tlsSecrets or clusterSecret: without them, nodes forward uploads to the URL that each advertises" }}
 {{- end }}
 {{- end -}}
 

@@ -1,7 +1,7 @@
 import { X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
 import { isIP } from "node:net";
-import { InvalidArgumentError } from "commander";
+import { InvalidArgumentError, Option } from "commander";
 import { stringify } from "yaml";
 
 import { isNodeId } from "../../../../shared/cluster/identity.ts";
@@ -27,6 +27,7 @@ import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { fileFailure } from "../../terminal/file-failure.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
+import { createSecret, SECRET_NAME, type SecretOptions, STEPS } from "./cluster-secret.ts";
 
 type CertOptions = OutputOptions & { readonly dir: string; readonly days: number };
 type NodeOptions = CertOptions & {
@@ -77,6 +78,27 @@ export function define(program: CliCommand, session: Session): void {
       ["meridian cert create-server proxy --dir /etc/meridian --host registry.example.com", "with the CA of init"],
     ])
     .action(async (name: string, options: NodeOptions) => await createServer(name, options, session));
+
+  defineCreateSecret(cert, session);
+}
+
+function defineCreateSecret(cert: CliCommand, session: Session): void {
+  withOutputOptions(cert.command("create-secret"))
+    .argument("[name]", `the Secret's name; by default that in --from, or ${SECRET_NAME}`, parseSecretName)
+    .description("Print a Kubernetes Secret for the chart's clusterSecret: a CA, its key and the first password.")
+    .addOption(new Option("--days <days>", "how long a new CA is valid").argParser(parseDays).default(3650))
+    .addOption(new Option("--ca-dir <directory>", "use the ca.crt and ca.key there").conflicts(["days", "from"]))
+    .addOption(new Option("--password-stdin", "read the password of admin from standard input").conflicts("from"))
+    .option("--from <file>", "the Secret in use, to replace its CA")
+    .addOption(new Option("--step <step>", "with --from: the next step of the replacement").choices(STEPS))
+    .examples([
+      ["meridian cert create-secret > secret.yaml", "once, for all clusters"],
+      ["meridian cert create-secret --from secret.yaml --step trust > trust.yaml", "begin to replace its CA"],
+    ])
+    .action(async (name: string | undefined, options: SecretOptions & OutputOptions) => {
+      const value = await createSecret(name, options, session);
+      await printResult(session, options.format, { value, text: stringify(value, { lineWidth: 0 }) });
+    });
 }
 
 async function createServer(name: string, options: NodeOptions, session: Session): Promise<void> {
@@ -167,6 +189,12 @@ function parseNode(text: string): string {
   if (text === CA_NAME) throw new InvalidArgumentError("The CA's files have that name.");
   if (!isNodeId(text)) throw new InvalidArgumentError("Use lower-case letters, digits and inner hyphens.");
   return text;
+}
+
+function parseSecretName(text: string): string {
+  const isName = text.split(".").every((label) => /^[a-z0-9](?:[a-z0-9-]*[a-z0-9])?$/.test(label));
+  if (isName && text.length <= 253) return text;
+  throw new InvalidArgumentError("Use lower-case letters, digits, and inner hyphens and dots.");
 }
 
 function parseDays(text: string): number {

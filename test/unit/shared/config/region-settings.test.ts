@@ -13,7 +13,7 @@ const NODE_KEYS = {
     below("listen", "registry peer ops"),
     below("advertise", "registry peer"),
     below("labels", "zone role capacity costClass"),
-    below("peers.tls", "caFile certFile keyFile caKeyFile renew"),
+    below("peers.tls", "caFile certFile keyFile caKeyFile renew selfIssue invite"),
   ],
   "tunes it for its machine, and changes no response": [
     ["tls.threads", "peers.maxConnections", "gc.interval", "upstreamBandwidth", "log.level", "shutdownGrace"],
