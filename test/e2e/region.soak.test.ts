@@ -157,7 +157,9 @@ for (const { store, programs } of STORES) {
       await region.untilBalancedOver(EU);
 
       await expectAllReleasesIntact();
-      expect(await layers()).toEqual(expect.arrayContaining([...before]));
+      // Duplicates may be evicted by now.
+      const kept = new Set((await layers()).map(({ hex }) => hex));
+      expect(before.filter(({ hex }) => !kept.has(hex))).toEqual([]);
       expect(new Set(before.map(({ node }) => node))).toEqual(new Set(store === "SeaweedFS" ? EU : []));
     });
   });

@@ -56,6 +56,8 @@ export type ScrubBlobsDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
 export class ScrubBlobs {
   readonly #deps: ScrubBlobsDeps;
   #isLoaded = false;
+  /** Each process lists its bucket once, because a restored data directory may have the rows of other objects. */
+  #hasListed = false;
   #progress: ScrubRow = NO_SCRUB;
   /** Bytes read since the rate limiter last slept. */
   #unthrottledBytes = 0;
@@ -67,11 +69,11 @@ export class ScrubBlobs {
       name: "scrub",
       retry: { firstMs: SCRUB_START_MS, maxMs: SCRUB_START_MS },
       work: async (signal) => {
-        await (this.#isLoaded ? this.#runRound(signal) : this.#load());
+        await (this.#isLoaded ? this.#check(signal) : this.#load());
         return "idle";
       },
       waitForWork: async (signal) =>
-        await deps.timers.sleep(Math.max(SCRUB_START_MS, this.#untilNextRoundMs()), signal),
+        await deps.timers.sleep(Math.max(SCRUB_START_MS, this.#hasListed ? this.#untilNextRoundMs() : 0), signal),
       close: async () => {
         if (this.#unsavedBytes > 0) await this.#save();
       },
@@ -94,6 +96,12 @@ export class ScrubBlobs {
   #untilNextRoundMs(): number {
     const { startedMs, after } = this.#progress;
     return after !== undefined || startedMs === 0 ? 0 : untilDueMs(this.#deps.clock, startedMs, SCRUB_ROUND_MS);
+  }
+
+  async #check(signal: AbortSignal): Promise<void> {
+    const isDue = this.#hasListed || this.#untilNextRoundMs() <= 0;
+    await (isDue ? this.#runRound(signal) : this.#deps.blobs.auditRemote(signal));
+    this.#hasListed = true;
   }
 
   /** Runs or resumes a round. After a failure, it resumes at the same blob. */

@@ -114,13 +114,18 @@ export class NeighbourBlobs {
   }
 
   async #findOrThrow(digest: Digest): Promise<readonly NeighbourObject[]> {
+    this.#expectRunning();
     const lookup = singleFlight(this.#lookups, digest, async () => await this.#lookUp(digest));
     const waiting = waitAtMost(this.#deps.timers, LOOKUP_TIMEOUT_MS, lookup);
     this.#waits.add(waiting);
     const objects = await waiting.finally(() => this.#waits.delete(waiting));
-    if (this.#isStopped) throw new BlobStoreUnavailableError("the node is shutting down");
+    this.#expectRunning();
     if (objects === undefined) throw new BlobStoreUnavailableError("a lookup below a neighbour's prefix timed out");
     return objects;
+  }
+
+  #expectRunning(): void {
+    if (this.#isStopped) throw new BlobStoreUnavailableError("the node is shutting down");
   }
 
   /** Returns the objects in the ring's order, because later nodes are the first to evict theirs. */

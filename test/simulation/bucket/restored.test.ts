@@ -1,4 +1,6 @@
 import { expect, test } from "vitest";
+import { SCRUB_START_MS } from "../../../nodes/cluster/health/scrub-blobs.ts";
+import { digestOf } from "../../../shared/oci/digest.ts";
 import { APP, LAYER, pullLayer, startRegion } from "./region.ts";
 
 test("a node serves an object below its own prefix at once, although no row of its data directory lists it", async () => {
@@ -19,4 +21,18 @@ test("a node serves an object below its own prefix at once, although no row of i
 
   await cluster.at("us-1").pull(APP, LAYER);
   expect(await pullLayer(owner)).toBe("local");
+});
+
+test("a restored node replaces an object that its rows still list, without waiting for the next scrub", async () => {
+  const { bucket, world, owners, owner, third, pushAt } = await startRegion();
+  await pushAt(third);
+  await world.runFor(2 * SCRUB_START_MS);
+  await owner.stop();
+  const [prefix = ""] = bucket.prefixesWith(digestOf(LAYER)).filter((one) => one.endsWith(`${owner.name}/`));
+  expect(bucket.lose(prefix, digestOf(LAYER))).toBe(true);
+
+  await owner.start();
+  await world.runFor(2 * SCRUB_START_MS);
+
+  expect(owners(LAYER)).toContain(owner.name);
 });
