@@ -148,7 +148,13 @@ export class SimBucket {
       await this.#expectMarker(client);
       return await this.#open(client, prefix + blobPathOf(digest));
     };
-    const remove = async (digest: Digest): Promise<void> => await this.#delete(client, prefix + blobPathOf(digest));
+    const remove = async (digest: Digest): Promise<void> => {
+      const key = prefix + blobPathOf(digest);
+      if (await this.#delete(client, key)) return;
+      await connect();
+      await this.#expectMarker(client);
+      await this.#delete(client, key);
+    };
     const list = async (): Promise<readonly PrefixObject[]> => await this.#list(client, prefix);
     return {
       isRemote: true,
@@ -170,7 +176,7 @@ export class SimBucket {
         await this.#copy(client, prefix + blobPathOf(digest), quarantinePathOf(digest));
         await remove(digest);
       },
-      release: async (digest) => await this.#delete(client, prefix + quarantinePathOf(digest)),
+      release: async (digest) => void (await this.#delete(client, prefix + quarantinePathOf(digest))),
       remove,
     };
   }
@@ -203,7 +209,7 @@ export class SimBucket {
         }
         return found;
       },
-      remove: async (prefix, path) => await this.#delete(client, prefix + path),
+      remove: async (prefix, path) => void (await this.#delete(client, prefix + path)),
       abortUploads: async (prefix) =>
         await this.#request(client, "abort", prefix, () => this.#expectAllowed(client, prefix)),
     };
@@ -254,13 +260,14 @@ export class SimBucket {
     });
   }
 
-  async #delete(client: BucketClient, key: string): Promise<void> {
-    await this.#request(client, "delete", key, (request) => {
+  /** Returns whether the server found the object. */
+  async #delete(client: BucketClient, key: string): Promise<boolean> {
+    return await this.#request(client, "delete", key, (request) => {
       this.#expectAllowed(client, key);
       if (this.faults.refusesDeletes) throw new BlobStoreUnavailableError("S3 delete failed (403 AccessDenied)");
-      if (this.#visible(client, key) === undefined) return;
+      if (this.#visible(client, key) === undefined) return false;
       this.onWrite(request);
-      this.#objects.delete(key);
+      return this.#objects.delete(key);
     });
   }
 

@@ -112,14 +112,14 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     audit: async (question) => await Promise.resolve(deps.audit.answer(question)),
     auditLane: (lane, known, signal) => deps.audit.answerLane(lane, known, signal),
     // A leaving node serves blobs, but does not report them as linked to a repository: those links leave with it.
-    have: async (...[repo, digests, signal, pinMs, withSources]) => {
+    have: async (...[repo, digests, , pinMs, withSources]) => {
       // Check that the files exist for a push or fetch. Skip that for a census, which is large and only informational.
       if (pinMs !== undefined || digests.length === 1) await deps.blobs.confirm(digests.slice(0, DIGESTS_PER_CALL_MAX));
       const linkingRepo = canKeepData(metadata) ? repo : undefined;
       const found = await serveBlobs.have(caller.region, linkingRepo, digests);
       if (withSources === true && pinMs === undefined) {
         const missing = new Set(digests).difference(new Set(found.map(({ digest }) => digest)));
-        return [...found, ...(await serveBlobs.sources(caller.region, linkingRepo, missing, signal))];
+        return [...found, ...(await serveBlobs.sources(caller.region, linkingRepo, missing))];
       }
       if (repo !== undefined && pinMs !== undefined) {
         for (const { digest, isLinked } of found) if (isLinked) deps.pushes.noteFound(repo, digest);

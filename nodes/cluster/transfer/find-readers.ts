@@ -33,7 +33,7 @@ export async function findReaders(
 ): Promise<ReadonlyMap<Digest, readonly NodeId[]>> {
   const readers = new Map<Digest, NodeId[]>();
   const findHere = async (batch: readonly Digest[]): Promise<readonly BlobFound[] | undefined> =>
-    await serveBlobs.sources(self.region, undefined, new Set(batch), signal).catch((cause: unknown) => {
+    await serveBlobs.sources(self.region, undefined, new Set(batch)).catch((cause: unknown) => {
       if (!(cause instanceof BlobStoreUnavailableError)) throw cause;
       return undefined;
     });

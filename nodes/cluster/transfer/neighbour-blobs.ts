@@ -22,11 +22,12 @@ import { newCacheName } from "../../storage/blobs/staging-names.ts";
 import { verifyReads } from "../../storage/blobs/watch-reads.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { BucketNeighbour, BucketNeighbours } from "../bucket/bucket-neighbours.ts";
-import { waitAtMost } from "../runtime/deadline.ts";
+import { pause, waitAtMost } from "../runtime/deadline.ts";
 import { commitCopy } from "./verified-copy.ts";
 
 /** A bucket that is slower than this may be down, and a peer may have another. */
 const LOOKUP_TIMEOUT_MS = 3_000;
+const OWNER_HEAD_START_MS = 100;
 const COPY_CONCURRENCY = 16;
 /** A corrupt object is not read again for this long, in which its owner may replace it. */
 const CORRUPT_TTL_MS = 10 * 60_000;
@@ -54,7 +55,7 @@ export class NeighbourBlobs {
   readonly #copyQueue = new PQueue({ concurrency: COPY_CONCURRENCY });
   /** When each object was found corrupt, in monotonic time. */
   readonly #corruptAtMs = new LRUCache<string, number>({ max: CORRUPT_OBJECTS_MAX });
-  #isStopped = false;
+  readonly #stopping = new AbortController();
 
   constructor(deps: NeighbourBlobsDeps) {
     this.#deps = deps;
@@ -68,6 +69,11 @@ export class NeighbourBlobs {
   /** @throws {BlobStoreUnavailableError} if the bucket leaves it open whether a neighbour has the blob. */
   async sizeOf(digest: Digest): Promise<number | undefined> {
     return (await this.#findOrThrow(digest))[0]?.size;
+  }
+
+  /** Delays an answer to a peer. Its transfer begins with the first answer, and the owner needs fewer requests. */
+  async letOwnerAnswerFirst(): Promise<void> {
+    await pause(this.#deps.timers, OWNER_HEAD_START_MS, this.#stopping.signal);
   }
 
   /** Opens a neighbour's blob. As with this node's own objects, a read of all its bytes is verified. */
@@ -105,7 +111,7 @@ export class NeighbourBlobs {
 
   /** Resolves when no copy is running, and nobody waits for a lookup. */
   async stop(): Promise<void> {
-    this.#isStopped = true;
+    this.#stopping.abort();
     await Promise.allSettled([...this.#copies.values(), ...this.#waits]);
   }
 
@@ -125,7 +131,7 @@ export class NeighbourBlobs {
   }
 
   #expectRunning(): void {
-    if (this.#isStopped) throw new BlobStoreUnavailableError("the node is shutting down");
+    if (this.#stopping.signal.aborted) throw new BlobStoreUnavailableError("the node is shutting down");
   }
 
   /** Returns the objects in the ring's order, because later nodes are the first to evict theirs. */

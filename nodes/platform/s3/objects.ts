@@ -1,5 +1,5 @@
 /** Opens, lists and deletes objects, below any prefix. */
-import { GetObjectCommand } from "@aws-sdk/client-s3";
+import { GetObjectCommand, type S3 } from "@aws-sdk/client-s3";
 import { getSignedUrl } from "@aws-sdk/s3-request-presigner";
 import type { FirstRead, StoredBlob } from "../../ports/blob-store.ts";
 import { type Bucket, ignoreNotFound, type ObjectName } from "./bucket.ts";
@@ -51,8 +51,10 @@ export async function* listObjects(
   } while (token !== undefined);
 }
 
-export async function deleteObject(bucket: Bucket, object: ObjectName): Promise<void> {
-  await bucket.request("delete", async (client) => await client.deleteObject(object).catch(ignoreNotFound));
+/** Returns false after a 404, which some servers send for a missing object, and others while they start. */
+export async function deleteObject(bucket: Bucket, object: ObjectName): Promise<boolean> {
+  const send = async (client: S3): Promise<unknown> => await client.deleteObject(object).catch(ignoreNotFound);
+  return (await bucket.request("delete", send)) !== undefined;
 }
 
 async function presign(bucket: Bucket, object: ObjectName): Promise<string> {

@@ -107,10 +107,9 @@ export class S3BlobStore implements BlobStore {
     await this.remove(digest);
   };
 
-  readonly release = async (digest: Digest): Promise<void> =>
-    await deleteObject(this.#bucket, this.#quarantineObject(digest));
+  readonly release = async (digest: Digest): Promise<void> => await this.#delete(this.#quarantineObject(digest));
 
-  readonly remove = async (digest: Digest): Promise<void> => await deleteObject(this.#bucket, this.#blob(digest));
+  readonly remove = async (digest: Digest): Promise<void> => await this.#delete(this.#blob(digest));
 
   /** Frees the parts of this node's unfinished multipart uploads, and returns the number of uploads. */
   async abortAbandoned(): Promise<number> {
@@ -156,6 +155,14 @@ export class S3BlobStore implements BlobStore {
     const marker = this.#object(MARKER_PATH);
     if ((await this.#head(marker)) !== undefined) return;
     throw this.#bucket.unavailable("the bucket lacks this node's marker", `no object ${marker.Key}`);
+  }
+
+  async #delete(object: ObjectName): Promise<void> {
+    if (await deleteObject(this.#bucket, object)) return;
+    await this.connect();
+    await this.#expectMarker();
+    // As in `#find`, the server may have finished starting meanwhile.
+    await deleteObject(this.#bucket, object);
   }
 
   #blob(digest: Digest): ObjectName {

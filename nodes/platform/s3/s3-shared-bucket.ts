@@ -69,8 +69,9 @@ export class S3SharedBucket implements SharedBucket {
     return found;
   };
 
-  readonly remove = async (prefix: string, path: string): Promise<void> =>
+  readonly remove = async (prefix: string, path: string): Promise<void> => {
     await deleteObject(this.#deps.bucket, this.#object(prefix, path));
+  };
 
   readonly abortUploads = async (prefix: string): Promise<void> => {
     await this.#deps.writer.abortAbandoned(prefix);

@@ -14,7 +14,6 @@ import type { Blobs } from "../../../storage/blobs/blobs.ts";
 import { CorruptBlobError } from "../../../storage/blobs/watch-reads.ts";
 import { storedSizes } from "../../../storage/images/stored-sizes.ts";
 import type { Metadata } from "../../../storage/metadata/metadata.ts";
-import { pause } from "../../runtime/deadline.ts";
 import type { FetchBlob } from "../fetch-blob.ts";
 import type { FetchedBlob } from "../fetched-blob.ts";
 import type { NeighbourBlobs } from "../neighbour-blobs.ts";
@@ -27,15 +26,13 @@ import type { Pacer } from "./pacer.ts";
  * acknowledgement, so a full chunk would arrive five round trips later. Source: RFC 6928, and RFC 5681, 4.1.
  */
 export const BLOB_FIRST_BYTES = 8 * 1024;
-/** A transfer begins with the first answer, which should be the owner's: it needs fewer requests to the bucket. */
-const SOURCE_DELAY_MS = 100;
 const SOURCE_LOOKUP_CONCURRENCY = 16;
 
 export type ServeBlobsDeps = {
   readonly metadata: Pick<Metadata, "self" | "reader" | "rowSource">;
   readonly blobs: Pick<Blobs, "open" | "readableSize" | "lost">;
   readonly fetchBlob: Pick<FetchBlob, "relay">;
-  readonly neighbourBlobs: Pick<NeighbourBlobs, "isPossible" | "sizeOf" | "open">;
+  readonly neighbourBlobs: Pick<NeighbourBlobs, "isPossible" | "sizeOf" | "letOwnerAnswerFirst" | "open">;
   readonly residency: Residency;
   readonly policy: Pick<PolicyView, "current">;
   readonly pacer: Pacer;
@@ -87,9 +84,8 @@ export class ServeBlobs {
     region: Region,
     repo: RepositoryName | undefined,
     digests: ReadonlySet<Digest>,
-    signal: AbortSignal,
   ): Promise<readonly BlobFound[]> {
-    const { metadata, neighbourBlobs, residency, timers } = this.#deps;
+    const { metadata, neighbourBlobs, residency } = this.#deps;
     if (!neighbourBlobs.isPossible) return [];
     const found: BlobFound[] = [];
     await forEachConcurrently(digests, SOURCE_LOOKUP_CONCURRENCY, async (digest) => {
@@ -98,7 +94,7 @@ export class ServeBlobs {
       const isLinked = repo !== undefined && (await metadata.reader.accessTo(repo, digest)) === "granted";
       found.push({ digest, size, isLinked });
     });
-    if (found.length > 0) await pause(timers, SOURCE_DELAY_MS, signal);
+    if (found.length > 0) await neighbourBlobs.letOwnerAnswerFirst();
     return found;
   }
 
