@@ -320,6 +320,15 @@ describe("S3", needs("seaweedfs"), () => {
     expect([made.unmet(), digestOf(await bytesOf(blob, 0, MIB))]).toEqual([[], digest]);
   });
 
+  test("repeats a delete that a starting server has answered with 404", async () => {
+    const made = await openFaulty({ delete: [{ status: 404, code: "NoSuchBucket" }] });
+    const digest = await putBlob(made, SMALL);
+
+    await made.store.remove(digest);
+
+    expect([made.unmet(), await made.store.stat(digest)]).toEqual([[], undefined]);
+  });
+
   test("takes a bucket without its marker for an outage, not for the loss of every blob", async () => {
     await expect(open({ isMarked: true }).store.open(digestOf(SMALL))).rejects.toThrow("lacks this node's marker");
   });
