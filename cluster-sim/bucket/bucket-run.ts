@@ -5,7 +5,7 @@ import { WAIT_LEASE_MS } from "../../shared/limits.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import { admitAgain } from "../faults/member-faults.ts";
-import type { NodeHost } from "../host/node-host.ts";
+import { type NodeHost, reportOf } from "../host/node-host.ts";
 import { BUCKET_REGION, type BucketPlan, type BucketRule, type BucketStep } from "../model/bucket-plan.ts";
 import { SimBucket } from "../ports/sim-bucket.ts";
 import type { RunOutcome, Telling } from "../report/outcome.ts";
@@ -201,6 +201,12 @@ export class BucketRun {
     await admitAgain(run.deps.world, hosts);
     for (const host of hosts) if (host.isGone) await this.#operator.evict(host);
     await run.deps.world.delay(SETTLE_MS);
+    // After a failed reclaim, its lock refuses the writes of a node that has returned, until the lease runs out.
+    const report = await this.#ledger.members()[0]?.ask(reportOf);
+    if (report?.writeRefusal?.includes("deleting its objects") === true) {
+      await this.#outlastLeases();
+      await admitAgain(run.deps.world, hosts);
+    }
     await this.#ledger.members()[0]?.ask(async (node) => await apply(node, plan.rule));
     await this.#cleanUp();
     await this.#outlastLeases();
