@@ -3,7 +3,7 @@ region: local
 # The same in all regions.
 cluster: meridian
 replicas: 1
-# With peers.tlsSecrets or peers.hosts, pods are prepared for this many nodes. Scaling beyond it restarts them.
+# With peers.tunnel, dialOut, hosts or tlsSecrets, pods are prepared for this many nodes. Scaling beyond it restarts them.
 reservedNodes: 10
 # How long uploads and pulls in progress get when a pod stops. The pod's grace period is 20 seconds longer.
 shutdownGraceSeconds: 60
@@ -56,19 +56,26 @@ tls:
   secret: ""
 # Subnets of the Ingress controller or another proxy that terminates TLS.
 trustedProxies: []
+# Secret with the key `ca.crt`: private CAs that pods trust for HTTPS, such as those of other regions' ingresses.
+extraCaSecret: ""
 
 peers:
   # A Secret for each node, such as "{node}-peer", with tls.crt, tls.key and ca.crt, as cert-manager writes them.
   tlsSecrets: ""
   # Or one Secret with ca.crt, and NODE.crt and NODE.key for each node, as `meridian cert` writes them.
   tlsSecret: ""
-  # host:port of nodes in other regions. The nodes of this release find each other.
+  # Other regions connect through this region's HTTPS address, so no node needs an address of its own.
+  tunnel: false
+  # Or they cannot connect, and this region keeps connections open to them. Only one region may set this.
+  dialOut: false
+  # The https:// URLs of regions with `tunnel`, which may include this one, or host:port of nodes in other regions. The
+  # nodes of this release find each other.
   join: []
   # Connections over which a node may read blobs from each peer, or an edge from its hub: 1 to 64. 16 by default.
   maxConnections: null
-  # Where other regions reach each node: a name such as "{node}.registry.example.com", or a list with a name or
-  # address for each node. Either may end in :PORT, in place of 7000. By default the pod's DNS name, which works within
-  # one Kubernetes cluster.
+  # Without tunnels, where other regions reach each node: a name such as "{node}.registry.example.com", or a list with a
+  # name or address for each node. Either may end in :PORT, in place of 7000. By default the pod's DNS name, which works
+  # within one Kubernetes cluster.
   hosts: ""
   # A Service for each node, created if `hosts` is set. In annotations, {node} and {host} are replaced.
   service:
@@ -195,6 +202,7 @@ priorityClassName: ""
 nodeSelector: {}
 affinity: {}
 tolerations: []
+# For the nodes, such as HTTPS_PROXY and NO_PROXY.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []

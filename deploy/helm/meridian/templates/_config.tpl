@@ -15,6 +15,7 @@ insecure: {{ $values.insecure }}
 {{- /* An edge has no peers. With accounts, a node whose peer port is open without TLS never becomes ready. */}}
 {{- $isPeerless := and (include "meridian.isEdge" .root) (not (include "meridian.hasPeerTls" .root)) }}
 listen: { registry: "{{ $any }}:5000", peer: "{{ if $isPeerless }}127.0.0.1{{ else }}{{ $any }}{{ end }}:7000", ops: "{{ $any }}:9000"{{ if ($values.upstreams).mirrorPort }}, mirror: "{{ $any }}:5001"{{ end }} }
+{{- $usesTunnels := include "meridian.usesTunnels" .root }}
 {{- $ownUrl := printf "%s://%s:5000" (include "meridian.scheme" .root) .node.registryHost }}
 advertise:
   registry: {{ include "meridian.regionUrl" .root | default $ownUrl | quote }}
@@ -22,7 +23,7 @@ advertise:
   shared: {{ quote . }}
   {{- end }}
   {{- if not $isPeerless }}
-  peer: "{{ .node.host }}:{{ .node.port }}"
+  peer: "{{ if $usesTunnels }}{{ include "meridian.tunnelHost" (dict "root" .root "node" .node.name) }}{{ else }}{{ .node.host }}{{ end }}:{{ .node.port }}"
   {{- end }}
 {{- $join := $values.peers.join }}
 {{- range .siblings }}
@@ -32,7 +33,7 @@ advertise:
 {{- $routes := list }}
 {{- range $index := include "meridian.reservedNodes" .root | int | until }}
   {{- $name := printf "%s-%d" $values.region $index }}
-  {{- if and $values.peers.hosts (ne $name $.node.name) }}
+  {{- if and (or $values.peers.hosts $usesTunnels) (ne $name $.node.name) }}
     {{- $routes = append $routes (printf "%s=%s:7000" $name (include "meridian.localHost" (dict "root" $.root "index" $index))) }}
   {{- end }}
 {{- end }}
@@ -44,11 +45,9 @@ tls:
   certFile: /etc/meridian/tls/tls.crt
   keyFile: /etc/meridian/tls/tls.key
 {{- end }}
-{{- if or $values.peers.maxConnections $values.clusterSecret $values.peers.tlsSecret $values.peers.tlsSecrets }}
+{{- if or $values.peers.maxConnections $usesTunnels $values.clusterSecret $values.peers.tlsSecret $values.peers.tlsSecrets }}
 peers:
-{{- end }}
-{{- with $values.peers.maxConnections }}
-  maxConnections: {{ . }}
+  {{- include "meridian.nonEmpty" (pick $values.peers "maxConnections" "tunnel" "dialOut") | indent 2 }}
 {{- end }}
 {{- if and $values.peers.tlsSecret $values.peers.tlsSecrets }}
   {{- fail "set only one of peers.tlsSecret and peers.tlsSecrets" }}

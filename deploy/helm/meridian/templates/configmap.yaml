@@ -1,3 +1,4 @@
+{{- include "meridian.checkTunnels" . -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:

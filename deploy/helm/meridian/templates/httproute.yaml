@@ -20,4 +20,12 @@ spec:
       {{- with dig "requestTimeout" "0s" $route }}
       timeouts: { request: {{ . }} }
       {{- end }}
+    {{- if .Values.peers.tunnel }}
+    - matches: [{ path: { type: PathPrefix, value: /peer/ } }]
+      backendRefs:
+        - { name: {{ include "meridian.name" . }}-tunnel, port: {{ .Values.service.port }} }
+      {{- if dig "requestTimeout" "0s" $route }}
+      timeouts: { request: 0s }
+      {{- end }}
+    {{- end }}
 {{- end }}

@@ -43,6 +43,14 @@ spec:
     - host: {{ quote . }}
       http:
         paths:
+          {{- if and $.Values.peers.tunnel (eq . $host) }}
+          - path: /peer/
+            pathType: Prefix
+            backend:
+              service:
+                name: {{ include "meridian.name" $ }}-tunnel
+                port: { name: registry }
+          {{- end }}
           - path: /
             pathType: Prefix
             backend:

@@ -40,3 +40,25 @@ spec:
     - { name: registry, port: 5000, targetPort: registry }
     - { name: peer, port: 7000, targetPort: peer }
     - { name: ops, port: 9000, targetPort: ops }
+{{- if .Values.peers.tunnel }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "meridian.name" . }}-tunnel
+  namespace: {{ quote .Release.Namespace }}
+  labels:
+    {{- include "meridian.labels" . | nindent 4 }}
+  {{- /* Those of a ClusterIP Service tell a proxy how to connect. Others would ask for a second load balancer or DNS record. */}}
+  {{- if eq .Values.service.type "ClusterIP" }}
+  annotations: {{ toJson .Values.service.annotations }}
+  {{- end }}
+spec:
+  {{- include "meridian.ipFamilies" $ | indent 2 }}
+  # The regions of a new cluster are not ready until they have reached each other.
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "meridian.selector" . | nindent 4 }}
+  ports:
+    - { name: registry, port: {{ .Values.service.port }}, targetPort: registry, appProtocol: {{ include "meridian.scheme" . }} }
+{{- end }}

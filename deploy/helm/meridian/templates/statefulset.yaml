@@ -81,6 +81,9 @@ spec:
             {{- if .Values.scanner.enabled }}
             - { name: SSL_CERT_FILE, value: /opt/trivy/ca-certificates.crt }
             {{- end }}
+            {{- if .Values.extraCaSecret }}
+            - { name: NODE_EXTRA_CA_CERTS, value: /etc/meridian/extra-ca/ca.crt }
+            {{- end }}
             {{- range .Values.extraEnv }}
             - {{ toJson . }}
             {{- end }}
