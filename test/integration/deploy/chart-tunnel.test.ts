@@ -12,8 +12,8 @@ const TUNNEL = { ...BASE, ingress, peers: { tunnel: true, join } };
 const DIAL_OUT = { ...BASE, peers: { dialOut: true, join } };
 
 const ofKind = (rendered: string, kind: string) => objectsIn(rendered, Type.Object({ kind: Type.Literal(kind) }));
-const configsIn = (rendered: string) =>
-  Object.values(objectsIn(rendered, ConfigMap)[0]?.data ?? {}).map((text) => parse(text));
+const configsIn = (rendered: string): unknown[] =>
+  Object.values(objectsIn(rendered, ConfigMap)[0]?.data ?? {}).map((text): unknown => parse(text));
 
 describe("the chart's tunnels", needs("helm"), () => {
   test.each([
@@ -42,12 +42,13 @@ describe("the chart's tunnels", needs("helm"), () => {
 
     const rendered = await Promise.all(releases.map(async (values) => await renderChart("eu", values)));
 
-    expect(rendered.map((text) => configsIn(text)[1].advertise.peer)).toEqual([
+    const peers = [
       "eu-1.eu.example.com.invalid:7000",
       "us-1.2001-db8-1-8443.invalid:7000",
       "ap-1.default.invalid:7000",
       "eu-1.copy.example.com.invalid:7000",
-    ]);
+    ];
+    expect(rendered.map((text) => configsIn(text)[1])).toMatchObject(peers.map((peer) => ({ advertise: { peer } })));
   });
 
   test("the Ingress and the HTTPRoute lead /peer/ to pods that are not ready, and nothing else", async () => {
@@ -74,10 +75,11 @@ describe("the chart's tunnels", needs("helm"), () => {
       },
     ]);
     expect(ofKind(rendered, "Service")).toMatchObject([
-      { metadata: { name: "eu-meridian" }, spec: expect.not.objectContaining({ publishNotReadyAddresses: true }) },
+      { metadata: { name: "eu-meridian" } },
       { metadata: { name: "eu-meridian-headless" } },
       { metadata: { name: "eu-meridian-tunnel" }, spec: { publishNotReadyAddresses: true } },
     ]);
+    expect(ofKind(rendered, "Service")).not.toHaveProperty("0.spec.publishNotReadyAddresses");
   });
 
   test("nodes trust the CAs in extraCaSecret", async () => {
