@@ -57,3 +57,15 @@ function parsePort(text: string): number | undefined {
 export function hostnameOf({ hostname }: URL): string {
   return hostname.replace(/^\[(.*)\]$/, "$1");
 }
+
+/**
+ * Returns the URL without a trailing slash, or `undefined` if it is not just `http://` or `https://`, a reachable host,
+ * and perhaps a port.
+ */
+export function originOf(text: string): string | undefined {
+  const url = URL.parse(text);
+  if (url === null || (url.protocol !== "http:" && url.protocol !== "https:")) return undefined;
+  return url.href === `${url.origin}/` && !isWildcardHost(url.hostname.replaceAll(/[[\]]/g, ""))
+    ? url.origin
+    : undefined;
+}

@@ -1,4 +1,5 @@
 /** Cross-section validation of the configuration. */
+import { inboundOf } from "../cluster/inbound.ts";
 import { formatHostPort, type HostPort, isLoopbackHost, isWildcardHost, parseHostPort } from "../host-port.ts";
 import type { KeyPath, Problem } from "../yaml/problem.ts";
 import type { NodeConfig } from "./sections.ts";
@@ -12,6 +13,7 @@ export function relationalProblems(config: NodeConfig): readonly Problem[] {
     ...unreachableProblems(config),
     ...mirrorProblems(config),
     ...edgeProblems(config),
+    ...tunnelProblems(config),
   ];
 }
 
@@ -30,6 +32,25 @@ function edgeProblems({ follow, join, joinFile }: NodeConfig): readonly Problem[
       "cannot be used with follow: an edge has no peers; a member can have readOnly: true",
     ),
   ];
+}
+
+/** Anybody can open a tunnel, so only the mutual TLS inside it keeps strangers out. */
+function* tunnelProblems({ peers, advertise, join, follow }: NodeConfig): Iterable<Problem> {
+  for (const key of ["tunnel", "dialOut"] as const) {
+    if (peers?.[key] !== true) continue;
+    if (follow !== undefined) yield problem(["peers", key], "cannot be used with follow: an edge has no peers");
+    else if (peers.tls === undefined) yield problem(["peers", key], "needs peers.tls");
+  }
+  if (inboundOf(peers) === "tunnel" && advertise.registry === undefined) {
+    yield problem(["peers", "tunnel"], "needs advertise.registry: the URL at which other regions reach this one");
+  }
+  const url = join.find((seed) => parseHostPort(seed) === undefined);
+  if (url !== undefined && peers?.tls === undefined) {
+    yield problem(
+      ["join"],
+      `has the URL ${url}, which needs peers.tls; without it, write host:port of a peer listener`,
+    );
+  }
 }
 
 function exposureProblems(config: NodeConfig): readonly Problem[] {

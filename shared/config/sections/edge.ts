@@ -2,11 +2,11 @@
 import { type Static, Type } from "typebox";
 
 import { globProblem } from "../../glob/syntax.ts";
+import { originOf } from "../../host-port.ts";
 import { FOLLOW_RULE } from "../../policy/sections/follow.ts";
 import { parseUpstreamRule, type UpstreamRule } from "../../policy/sections/upstreams.ts";
 import { closedObject, millisecondsOf } from "../../yaml/fields.ts";
 import { section } from "../section.ts";
-import { originOf } from "./listen.ts";
 
 const { match, tags, newest, platforms, every } = FOLLOW_RULE.properties;
 

@@ -1,6 +1,6 @@
 import { Type } from "typebox";
 import { isNodeId, type NodeId } from "../../cluster/identity.ts";
-import { isWildcardHost, parseHostPort } from "../../host-port.ts";
+import { isWildcardHost, originOf, parseHostPort } from "../../host-port.ts";
 import { PEERS_MAX } from "../../limits.ts";
 import { checkedString, validated } from "../../yaml/fields.ts";
 import { section } from "../section.ts";
@@ -10,10 +10,11 @@ type Join = { join: readonly string[]; joinFile?: string; routes: ReadonlyMap<No
 export const JOIN = section({
   keys: {
     join: Type.Optional(
-      Type.Array(checkedString(isPeerAddress, "host:port of another node"), {
+      Type.Array(checkedString(isSeed, "host:port of another node, or the https:// URL of a region"), {
         default: [],
         maxItems: PEERS_MAX,
-        description: "host:port of the peer listeners of other nodes. A name or load balancer may lead to several.",
+        description:
+          "host:port of the peer listeners of other nodes, or URLs of regions with peers.tunnel. A name or load balancer may lead to several.",
       }),
     ),
     joinFile: Type.Optional(
@@ -35,7 +36,7 @@ export const JOIN = section({
     ),
   },
   read: ({ join = [], joinFile, routes = [] }): Join => ({
-    join: [...new Set(join)],
+    join: [...new Set(join.map((seed) => (isPeerAddress(seed) ? seed : validated(originOf(seed)))))],
     ...(joinFile !== undefined && { joinFile }),
     routes: new Map(routes.map((route) => validated(parseRoute(route)))),
   }),
@@ -45,6 +46,10 @@ export const JOIN = section({
 function parseRoute(text: string): readonly [NodeId, string] | undefined {
   const [node = "", address = "", ...rest] = text.split("=");
   return rest.length === 0 && isNodeId(node) && isPeerAddress(address) ? [node, address] : undefined;
+}
+
+export function isSeed(text: string): boolean {
+  return isPeerAddress(text) || originOf(text) !== undefined;
 }
 
 export function isPeerAddress(text: string): boolean {

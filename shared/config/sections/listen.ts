@@ -1,6 +1,6 @@
 import { Type } from "typebox";
 
-import { formatHostPort, isWildcardHost, parseHostPort } from "../../host-port.ts";
+import { formatHostPort, originOf, parseHostPort } from "../../host-port.ts";
 import { checkedString, closedObject, validated } from "../../yaml/fields.ts";
 import { quoted } from "../../yaml/problem.ts";
 import { section } from "../section.ts";
@@ -80,16 +80,4 @@ function listener(address: string | undefined, description: string) {
 function invalidAddressMessage(text: string): string {
   const hint = text.startsWith(":") ? `; to listen on every address write 0.0.0.0${text.slice(0, 8)}` : "";
   return `must be host:port, such as 127.0.0.1:5000, not ${quoted(text)}${hint}`;
-}
-
-/**
- * Returns the URL without a trailing slash, or `undefined` if it is not just `http://` or `https://`, a reachable host,
- * and perhaps a port.
- */
-export function originOf(text: string): string | undefined {
-  const url = URL.parse(text);
-  if (url === null || (url.protocol !== "http:" && url.protocol !== "https:")) return undefined;
-  return url.href === `${url.origin}/` && !isWildcardHost(url.hostname.replaceAll(/[[\]]/g, ""))
-    ? url.origin
-    : undefined;
 }

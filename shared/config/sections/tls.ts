@@ -65,6 +65,20 @@ export const TLS = section({
               { description: "Mutual TLS between nodes. The PEM files are reloaded when they change." },
             ),
           ),
+          tunnel: Type.Optional(
+            Type.Boolean({
+              default: false,
+              description:
+                "Other regions connect to this node through advertise.registry, by WebSocket, instead of advertise.peer.",
+            }),
+          ),
+          dialOut: Type.Optional(
+            Type.Boolean({
+              default: false,
+              description:
+                "Other regions cannot connect to this node, so it keeps connections open for them. One region may set it.",
+            }),
+          ),
           maxConnections: Type.Optional(
             Type.Integer({
               minimum: 1,
