@@ -3,6 +3,7 @@
  * `createNode` and differ only in the ports and tunables that they pass.
  */
 
+import { seedOf } from "../shared/cluster/inbound.ts";
 import { isInCluster } from "../shared/cluster/member.ts";
 import { type Health, healthChecks, RESCUE_CHECK, trafficChecks } from "./cluster/health/health-checks.ts";
 import type { Membership } from "./cluster/membership/membership.ts";
@@ -34,7 +35,8 @@ export type Node = {
   /** Lets code outside the node schedule periodic work on its workers. */
   readonly workers: Pick<Workers, "every">;
   readonly isEvicted: Membership["isEvicted"];
-  /** Returns the other members' peer addresses; `undefined` while this node may not know them yet. */
+  readonly membership: Pick<Membership, "members" | "onChanged">;
+  /** Returns seeds that lead to the other members; `undefined` while this node may not know them yet. */
   readonly memberAddresses: () => readonly string[] | undefined;
   /** Starts peer discovery and the background workers. Requests are served before that too. */
   readonly start: () => void;
@@ -99,6 +101,7 @@ export function nodeOf(parts: Parts): Node {
     workers,
     memberAddresses: () => memberAddressesOf(parts),
     isEvicted: (node) => membership.isEvicted(node),
+    membership,
     start: () => {
       isStarted = true;
       // Fenced only now, because opening the parts writes a record of this start.
@@ -128,8 +131,9 @@ function guardedPeerService(parts: Parts): PeerService {
   return parts.accounts.guard(guardPolicy(guardStandalone(service, parts.newNode), parts.policy, ownInfo()));
 }
 
-function memberAddressesOf({ members, newNode }: Parts): readonly string[] | undefined {
+function memberAddressesOf({ members, newNode, config }: Parts): readonly string[] | undefined {
   const others = members.membership.members().filter(({ isSelf }) => !isSelf);
   if (newNode.isWaiting || others.length === 0) return undefined;
-  return others.flatMap(({ status, address }) => (isInCluster(status) ? address : [])).toSorted();
+  const seeds = others.flatMap((member) => (isInCluster(member.status) ? seedOf(member, config.region) : []));
+  return [...new Set(seeds)].toSorted();
 }

@@ -9,6 +9,7 @@ import type { WebhookStatusJson } from "../../shared/api/events.ts";
 import { parseCertificates, parseSyncReports, parseUpstreamReports } from "../../shared/api/peer-reports.ts";
 import { type DomainReport, isDomainReport } from "../../shared/auth/trust-domain.ts";
 import { isClusterId, isNodeId, isOrigin, isRegion } from "../../shared/cluster/identity.ts";
+import { findInbound } from "../../shared/cluster/inbound.ts";
 import { decodeVersionVector, encodeVersionVector, VersionVector } from "../../shared/crdt/version-vector.ts";
 import type { LagFrom, NodeInfo, NodeReport, PlacementReport } from "../ports/peers.ts";
 import { decodeJson, decodeOrigin, integer, MalformedMessageError, milliseconds, required } from "./fields.ts";
@@ -32,6 +33,7 @@ export function nodeInfoToMessage(nodeInfo: NodeInfo): NodeInfoMessage {
     hasAccounts: nodeInfo.accounts !== undefined,
     knowsAccounts: nodeInfo.accounts === "ready",
     domain: nodeInfo.domain ?? "",
+    inbound: nodeInfo.inbound ?? "",
   };
 }
 
@@ -43,6 +45,7 @@ export function nodeInfoFromMessage(message: NodeInfo__Output): NodeInfo {
   if (protocolMin < 1 || protocolMin > protocolMax) throw new MalformedMessageError("a greeting names no protocol");
   const boot = integer(message.boot);
   if (boot < 1) throw new MalformedMessageError("starts are counted from 1");
+  const inbound = findInbound([message.inbound]);
   return {
     cluster,
     node,
@@ -55,6 +58,7 @@ export function nodeInfoFromMessage(message: NodeInfo__Output): NodeInfo {
     version: message.version,
     ...(message.hasAccounts ? { accounts: message.knowsAccounts ? "ready" : "pending" } : {}),
     ...(message.domain === "" ? {} : { domain: message.domain }),
+    ...(inbound !== undefined && { inbound }),
   };
 }
 

@@ -23,6 +23,7 @@ import type { UpstreamReport } from "../../shared/api/upstreams.ts";
 import type { DomainReport } from "../../shared/auth/trust-domain.ts";
 import type { Demand } from "../../shared/cluster/demand.ts";
 import type { NodeId, NodeIdentity, Origin, Region } from "../../shared/cluster/identity.ts";
+import type { Inbound } from "../../shared/cluster/inbound.ts";
 import type { MemberUpdate } from "../../shared/cluster/member.ts";
 import type { PurgeAnswer, PurgeStep } from "../../shared/cluster/purge-step.ts";
 import type { TrafficPage, TrafficRequest } from "../../shared/cluster/traffic-counts.ts";
@@ -38,7 +39,7 @@ import type { Offer, UploadNumber } from "./offers.ts";
 import type { Claim, ClaimFrame, Writes } from "./region.ts";
 import type { RelayedQuery, UpstreamResult } from "./upstream-questions.ts";
 
-/** `host:port` of a peer listener. */
+/** `host:port` of a peer listener. A seed may also be the URL of a region. */
 export type PeerAddress = string;
 
 /** The identity that both ends of a connection exchange in the handshake. */
@@ -52,6 +53,8 @@ export type NodeInfo = NodeIdentity & {
   readonly accounts?: "pending" | "ready";
   /** See `shared/auth/trust-domain.ts`. Absent from older releases. */
   readonly domain?: string;
+  /** Absent if other regions connect to `advertise.peer`. */
+  readonly inbound?: Inbound;
 };
 
 /** Consecutive ops of one origin, `from` first, each as its origin encoded it. */

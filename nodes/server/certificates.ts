@@ -13,14 +13,15 @@ import { sharedNameWarning } from "../platform/tls/shared-name.ts";
 import type { Pki } from "../ports/pki.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import type { TlsMaterial, TlsSource } from "../ports/tls.ts";
+import type { Dialer } from "../rpc/client/dialer.ts";
 import { PeerTls } from "../rpc/tls/peer-tls.ts";
-import { renewalClient } from "../rpc/tls/renewal-protocol.ts";
 import { StartError } from "./start-error.ts";
 
 export type Certificates = {
   readonly registry: TlsSource | undefined;
   readonly peer?: PeerTls;
-  readonly pki?: Pki;
+  readonly peerFiles?: TlsSource;
+  readonly pki?: Omit<Pki, "requestRenewal">;
   readonly joinTls?: HttpDeps["joinTls"];
   /** Returns why clients would reject the registry's certificate now; `undefined` while it is valid. */
   readonly invalidReason: () => string | undefined;
@@ -35,7 +36,7 @@ export async function openCertificates(config: NodeConfig, telemetry: Telemetry)
   const { node, tls, peers } = config;
   let registry: CertificateFiles | undefined;
   let peer: CertificateFiles | undefined;
-  let mutual: Pick<Certificates, "peer" | "pki" | "joinTls"> = {};
+  let mutual: Pick<Certificates, "peer" | "peerFiles" | "pki" | "joinTls"> = {};
   const depsOf = (files: TlsFiles) => {
     const own = peers?.tls;
     const isRenewed =
@@ -56,8 +57,9 @@ export async function openCertificates(config: NodeConfig, telemetry: Telemetry)
         closeOnDroppedCa(peer, peerTls);
         warnIfClientsTrustCa(registry, peer, telemetry);
       }
-      const pki = { ...(await openPki(peers.tls, peer)), requestRenewal: renewalClient(peerTls) };
-      mutual = { peer: peerTls, pki, joinTls: peers.tls.caKeyFile === undefined ? undefined : joinTlsOf(peer) };
+      const pki = await openPki(peers.tls, peer);
+      const joinTls = peers.tls.caKeyFile === undefined ? undefined : joinTlsOf(peer);
+      mutual = { peer: peerTls, peerFiles: peer, pki, joinTls };
     }
   } catch (cause) {
     close();
@@ -101,10 +103,11 @@ function warnIfClientsTrustCa(registry: TlsSource | undefined, peer: TlsSource, 
 
 export function httpTlsOf(
   { registry, peer, joinTls }: Certificates,
+  dialer: Dialer,
   isEvicted: MutualTls["isEvicted"],
 ): Pick<HttpDeps, "tls" | "mutualTls" | "joinTls"> {
   if (peer === undefined) return { tls: registry };
-  const connect: MutualTls["connect"] = (node, address) =>
-    peer.connect({ address, protocol: "http/1.1", accepts: (certified) => certified === node });
+  const connect: MutualTls["connect"] = async (node, address, signal) =>
+    await dialer.connectTls({ address, node, protocol: "http/1.1" }, signal);
   return { tls: registry, joinTls, mutualTls: { connect, isEvicted } };
 }

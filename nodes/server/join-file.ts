@@ -4,7 +4,7 @@
  */
 import { readFile } from "node:fs/promises";
 import { basename, dirname } from "node:path";
-import { isPeerAddress } from "../../shared/config/sections/join.ts";
+import { isSeed, normalizeSeed } from "../../shared/config/sections/join.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import type { Node, RunConfig } from "../node.ts";
 import { listIfExists, writeAtomically } from "../platform/files/directories.ts";
@@ -19,8 +19,8 @@ export async function readSeeds({ join, joinFile }: RunConfig): Promise<readonly
   if (joinFile === undefined) return join;
   try {
     const addresses = (await readFile(joinFile, "utf8")).split(/\s+/).filter((word) => word !== "");
-    if (!addresses.every(isPeerAddress)) throw new Error("a line is not host:port");
-    return [...new Set([...join, ...addresses])];
+    if (!addresses.every(isSeed)) throw new Error("a line is not host:port or a URL");
+    return [...new Set([...join, ...addresses.map(normalizeSeed)])];
   } catch (cause) {
     const hint = "write another member's peer address into it; leave it empty only if there is no other member";
     throw new StartError({ kind: "usage", what: `cannot use joinFile: ${messageOf(cause)}`, where: joinFile, hint });

@@ -42,12 +42,14 @@ import type { Log } from "../platform/telemetry/log.ts";
 import { Metrics } from "../platform/telemetry/metrics.ts";
 import { telemetryOf } from "../platform/telemetry/telemetry.ts";
 import type { Ports } from "../ports/ports.ts";
-import { createGrpc, type Grpc } from "../rpc/grpc.ts";
+import type { Grpc } from "../rpc/grpc.ts";
 import { startPeerServer } from "../rpc/server/server.ts";
+import { renewalClient } from "../rpc/tls/renewal-protocol.ts";
 import { loadAuthFiles, loadSso } from "./auth-files.ts";
 import { type Certificates, httpTlsOf, openCertificates } from "./certificates.ts";
 import { expectKnownCluster, readSeeds, updateJoinFile } from "./join-file.ts";
 import { loadJwksFiles } from "./jwks-files.ts";
+import { openGrpc } from "./open-grpc.ts";
 import { openUpstreams, openWebhooks } from "./open-outbound.ts";
 import { expectUsableAccounts, NO_PEERS } from "./rescue.ts";
 import { warnAboutRuntime } from "./runtime-warnings.ts";
@@ -154,7 +156,8 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
   const store = await explainOpenFailure(config.data, openBlobStore(config, data.disk, telemetry, config.isRescue));
   cleanup.push(store.close);
   const timers = new SystemTimers();
-  const grpc = createGrpc(telemetry, certificates.peer);
+  const grpc = openGrpc(config, certificates, telemetry);
+  cleanup.push(grpc.close);
   const { authFile, ...outbound } = await openUpstreams(config);
   const ports: Ports = {
     clock,
@@ -162,7 +165,7 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
     random: systemRandom,
     disk: data.disk,
     ...storePorts(store),
-    ...certificatePorts(config, certificates),
+    ...certificatePorts(config, certificates, grpc),
     kv: data.kv,
     sendWebhook: await openWebhooks(config, telemetry),
     scanner: config.scanner && (await Trivy.open(config.scanner.trivy, config.data, telemetry)),
@@ -206,6 +209,7 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
       await stopServing({ node, http, peers, store }, config.shutdownGrace.ms);
       await Promise.all([stopMaintenance(), stopAuthFiles()]);
       await node.stop();
+      grpc.close();
       await Promise.all([outbound.upstreams.close(), outbound.exportTargets.close()]);
       await store.close();
       await data.close();
@@ -220,12 +224,16 @@ function storePorts({ blobStore, diskCache, sharedBucket, onFailed }: OpenedBlob
   return { blobStore, diskCache, sharedBucket, onBlobStoreFailed: onFailed };
 }
 
-function certificatePorts(config: RunConfig, { list, invalidReason, peerInvalidReason, pki }: Certificates) {
+function certificatePorts(
+  config: RunConfig,
+  { list, invalidReason, peerInvalidReason, pki }: Certificates,
+  grpc: Grpc,
+) {
   return {
     certificates: list,
     certificateProblem: config.tls && invalidReason,
     peerCertificateProblem: peerInvalidReason,
-    pki: hasPeers(config) ? pki : undefined,
+    pki: hasPeers(config) && pki !== undefined ? { ...pki, requestRenewal: renewalClient(grpc.dialer) } : undefined,
   };
 }
 
@@ -263,6 +271,7 @@ async function openListeners(
   const { telemetry } = world;
   const { enrollment } = operations;
   if (enrollment !== undefined) certificates.peer?.enforce(enrollment.memberKeys);
+  grpc.routes?.follow(node.membership);
   await warnAboutRuntime(telemetry, process.versions.node);
   const outbound = new HttpClient(process.env);
   const http = await explainListenFailure(
@@ -284,7 +293,8 @@ async function openListeners(
       registryUrl: config.advertise.registry,
       sharedUrl: config.advertise.shared,
       tlsThreads: config.tls?.threads,
-      ...httpTlsOf(certificates, node.isEvicted),
+      ...httpTlsOf(certificates, grpc.dialer, node.isEvicted),
+      upgrades: await grpc.createGateway(),
     }),
   );
   cleanup.push(http.stop);

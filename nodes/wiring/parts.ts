@@ -3,6 +3,7 @@
 import { MEMBER_KEYS } from "../../shared/auth/enrollment.ts";
 import { bind } from "../../shared/bind.ts";
 import { DELTA_LAYER_BYTES_MIN } from "../../shared/cluster/delta-job.ts";
+import { inboundOf } from "../../shared/cluster/inbound.ts";
 import {
   CA_KEY_FEATURE,
   INVITED_FEATURE,
@@ -211,7 +212,9 @@ async function openReplication(lower: Awaited<ReturnType<typeof openStorage>>, a
   const { protocol = PROTOCOL, auditPeriodMs, laneRegistersMax, receivedRate } = tunables;
   const policy = await openPolicyView(metadata, runtime.telemetry, config.follow && hubRule(config.follow));
   const enforcement = await Enforcement.open(config, metadata);
-  const baseInfo = (): NodeInfo => enforcement.announce({ ...metadata.self, protocol, advertise, version: VERSION });
+  const inbound = inboundOf(config.peers);
+  const announced = { protocol, advertise, version: VERSION, ...(inbound !== undefined && { inbound }) };
+  const baseInfo = (): NodeInfo => enforcement.announce({ ...metadata.self, ...announced });
   const ownInfo = (): NodeInfo => withProtocolFloor(baseInfo(), policy);
   const peers = ports.peers(ownInfo);
 
@@ -449,4 +452,6 @@ function* configuredFeatures({ readOnly, peers }: NodeConfig): Iterable<string> 
   if (peers?.tls?.caKeyFile !== undefined) yield CA_KEY_FEATURE;
   if (peers?.tls?.renew === true) yield INVITED_FEATURE;
   if (refusesInvitations(peers?.tls)) yield NO_INVITATIONS_FEATURE;
+  const inbound = inboundOf(peers);
+  if (inbound !== undefined) yield inbound;
 }

@@ -94,6 +94,9 @@ export const MemberSchema = Type.Object({
   ),
   readOnly: Type.Optional(Type.Boolean({ description: "True if it is configured to refuse clients' writes." })),
   caKey: Type.Optional(Type.Boolean({ description: "True if it has the CA's key." })),
+  inbound: Type.Optional(
+    Type.String({ description: "How other regions connect to it, if not to `address`: `tunnel` or `dial-out`." }),
+  ),
   drained: Type.Optional(Type.Boolean({ description: "True while /healthz/region fails at an operator's request." })),
   webhooks: Type.Optional(Type.Array(WebhookStatusSchema, { description: "Its webhook endpoints, if any." })),
   undialable: Type.Optional(

@@ -1,3 +1,5 @@
+import type { ClusterMember } from "./member.ts";
+
 /**
  * How other regions connect to a node, if not to its peer address. A node announces it in its handshake, and as a
  * member feature of the same name.
@@ -16,4 +18,9 @@ export function inboundOf(peers: { readonly tunnel?: boolean; readonly dialOut?:
 
 export function findInbound(features: readonly string[]): Inbound | undefined {
   return INBOUND_MODES.find((mode) => features.includes(mode));
+}
+
+/** Returns the entry of `join` by which a node of `fromRegion` finds `member` without knowing it. */
+export function seedOf({ region, features, registry, address }: ClusterMember, fromRegion: string): string {
+  return region !== fromRegion && findInbound(features) === "tunnel" ? registry : address;
 }

@@ -88,6 +88,8 @@ export const FIRST_PROTOCOL_WITH = {
   claimTags: 7,
   /** Also obeys the locks on the prefixes of former members. */
   reclaim: 7,
+  /** Connects to a node with `peers.dialOut` over that node's spare connections. */
+  spares: 7,
   /** Passes a forwarded request of an upload on to its owner, if the sender asks for that. */
   uploadRelay: 7,
 } as const;

@@ -67,7 +67,7 @@ export function registryScheme({ tls }: NodeConfig): "http" | "https" {
  * Replaces a wildcard address by loopback. A node that listens on all addresses and advertises none joins no others
  * (see `unreachableProblems`), so only this machine needs to reach it.
  */
-function wildcardToLoopback({ host, port }: HostPort): HostPort {
+export function wildcardToLoopback({ host, port }: HostPort): HostPort {
   if (!isWildcardHost(host)) return { host, port };
   return { host: host === "::" ? "::1" : "127.0.0.1", port };
 }

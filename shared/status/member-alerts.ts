@@ -128,14 +128,24 @@ function* eventAlerts({ node, webhooks = [], lateEvents = [] }: MemberJson, owne
 function* undialableAlerts(members: readonly MemberJson[]): Iterable<Alert> {
   for (const node of new Set(members.flatMap(({ undialable = [] }) => undialable))) {
     const called = members.filter(({ undialable = [] }) => undialable.includes(node)).map(nameOf);
-    const address = members.find((member) => member.node === node)?.address ?? "its peer address";
-    yield critical("undialable", `${node} can dial ${called.join(", ")}, but cannot be dialled at ${address}`, {
+    const { address = "its peer address", registry, inbound } = members.find((member) => member.node === node) ?? {};
+    const where =
+      inbound === "dial-out" ? "over its spare connections" : `at ${inbound === "tunnel" ? registry : address}`;
+    yield critical("undialable", `${node} can dial ${called.join(", ")}, but cannot be dialled ${where}`, {
       node,
       cause: "its pushes may reach nobody, and garbage collection waits for it",
-      advice:
-        "open that address or correct its advertise.peer. A site behind NAT should be an edge instead of a member: meridian serve --follow URL",
+      advice: undialableAdvice(inbound, called),
     });
   }
+}
+
+function undialableAdvice(inbound: string | undefined, called: readonly string[]): string {
+  if (inbound === undefined) {
+    return "open that address or correct its advertise.peer. A site behind NAT needs peers.dialOut, or can be an edge: meridian serve --follow URL";
+  }
+  const tunnelAdvice = "their logs say why its tunnel fails";
+  const detail = inbound === "tunnel" ? tunnelAdvice : "only one region can have peers.dialOut";
+  return `${called.join(", ")} must run a release after 0.5.0; ${detail}`;
 }
 
 /** One alert per outdated load balancer configuration, however many nodes report it. */

@@ -22,8 +22,9 @@ export function versionLabel({ tooOld, version }: MemberJson): string | undefine
 }
 
 /** Returns how the answering node's link to the member is shown. */
-export function linkLabel({ self, tooOld, reachability, via }: MemberJson): string {
+export function linkLabel({ self, tooOld, reachability, via, inbound }: MemberJson): string {
   if (self) return "this node";
   if (via !== undefined) return `via ${via}`;
-  return tooOld === undefined ? reachability : "too old";
+  if (tooOld !== undefined) return "too old";
+  return inbound === undefined ? reachability : `${reachability} (${inbound})`;
 }

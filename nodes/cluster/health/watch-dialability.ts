@@ -35,6 +35,8 @@ export class WatchDialability {
 
   constructor(deps: WatchDialabilityDeps) {
     this.#deps = deps;
+    // Such a node has no address to correct. If its spare connections fail, `status` reports it.
+    if (deps.ownInfo().inbound === "dial-out") return;
     deps.directory.onAnswered = () => {
       if (this.#isSilent()) this.#silenceNoticed.notify();
     };
@@ -72,9 +74,10 @@ export class WatchDialability {
 
     const options = { timeoutMs: CALL_TIMEOUT_MS, signal };
     const reports = await Promise.all(asked.map(async (peer) => await askReport(this.#deps, peer, options, "brief")));
-    const { node, advertise } = ownInfo();
+    const { node, advertise, inbound } = ownInfo();
     if (!reports.some((report) => report?.undialable?.includes(node) === true)) return;
-    this.#problem = `no member can dial it at ${advertise.peer}, so its pushes do not replicate`;
+    const address = inbound === "tunnel" ? advertise.registry : advertise.peer;
+    this.#problem = `no member can dial it at ${address}, so its pushes do not replicate`;
     this.onProblem?.();
   }
 }

@@ -5,6 +5,7 @@
 
 import { bind } from "../../../shared/bind.ts";
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
+import { findInbound, type Inbound } from "../../../shared/cluster/inbound.ts";
 import type { ClusterMember, MemberLabels, MemberStatus } from "../../../shared/cluster/member.ts";
 import { CA_KEY_FEATURE, READ_ONLY_FEATURE } from "../../../shared/cluster/member.ts";
 import { FairQueue } from "../../../shared/collections/fair-queue.ts";
@@ -100,6 +101,7 @@ export type ObservedMember = {
   readonly labels: MemberLabels | undefined;
   readonly readOnly?: true;
   readonly caKey?: true;
+  readonly inbound?: Inbound;
   readonly reachability: LinkState;
   /** The relay through which the node answers while its link is down or stalled. */
   readonly via?: NodeId;
@@ -391,9 +393,11 @@ export class ClusterView {
 function statusFields(
   member: ClusterMember | undefined,
   nowMs: number,
-): Pick<ObservedMember, "status" | "statusForMs" | "incarnation" | "labels" | "readOnly" | "caKey"> {
+): Pick<ObservedMember, "status" | "statusForMs" | "incarnation" | "labels" | "readOnly" | "caKey" | "inbound"> {
   const statusForMs = member === undefined ? undefined : nowMs - member.sinceMs;
+  const inbound = findInbound(member?.features ?? []);
   const mode = {
+    ...(inbound !== undefined && { inbound }),
     ...(member?.features.includes(READ_ONLY_FEATURE) === true ? { readOnly: true as const } : {}),
     ...(member?.features.includes(CA_KEY_FEATURE) === true ? { caKey: true as const } : {}),
   };

@@ -139,6 +139,7 @@ function memberJson(
       failing: report?.failing?.slice(),
       readOnly: member.readOnly,
       caKey: member.caKey,
+      inbound: member.inbound,
       tooOld: member.tooOld,
       drained: node !== undefined && drain.isDrained(node) ? true : undefined,
       webhooks: report?.webhooks?.slice(),

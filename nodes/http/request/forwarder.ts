@@ -6,7 +6,6 @@
  * returned, and link-local addresses, where clouds hand out credentials, are not dialled. Source: OWASP, "Server-Side
  * Request Forgery Prevention".
  */
-import { once } from "node:events";
 import { BlockList } from "node:net";
 import type { Readable } from "node:stream";
 import type { TLSSocket } from "node:tls";
@@ -22,7 +21,7 @@ const CONNECT_TIMEOUT_MS = 3_000;
 
 export type MutualTls = {
   /** The handshake fails unless `node` answers at `address`. */
-  readonly connect: (node: NodeId, address: string) => TLSSocket;
+  readonly connect: (node: NodeId, address: string, signal: AbortSignal) => Promise<TLSSocket>;
   readonly isEvicted: (node: NodeId) => boolean;
 };
 
@@ -106,7 +105,7 @@ export class Forwarder {
   async #poolOf(to: Destination): Promise<Pool> {
     // Loaded lazily: many nodes never forward a request.
     const undici = await import("undici");
-    const origin = this.#tls === undefined ? to.registry : `https://${to.peer}`;
+    const origin = this.#tls === undefined ? to.registry : peerOrigin(to.peer);
     return this.#pools.getOrInsertComputed(`${to.node} ${origin}`, () => {
       const connector =
         this.#tls === undefined
@@ -117,6 +116,11 @@ export class Forwarder {
       return new undici.Pool(origin, { connect, allowH2: false, keepAliveMaxTimeout: KEEP_ALIVE_MS });
     });
   }
+}
+
+/** Until a node has answered at its own address, it is reached at a seed, which may be a URL. */
+function peerOrigin(address: string): string {
+  return address.includes("://") ? address : `https://${address}`;
 }
 
 function withConnectError(connector: buildConnector.connector, target: string): buildConnector.connector {
@@ -131,13 +135,9 @@ function withConnectError(connector: buildConnector.connector, target: string): 
 
 function connectorOf(tls: MutualTls, { node, peer }: Destination): buildConnector.connector {
   return (_options, onConnected) => {
-    const socket = tls.connect(node, peer);
-    once(socket, "secureConnect", { signal: AbortSignal.timeout(CONNECT_TIMEOUT_MS) }).then(
-      () => onConnected(null, socket),
-      (cause: unknown) => {
-        socket.destroy();
-        onConnected(asError(cause), null);
-      },
+    tls.connect(node, peer, AbortSignal.timeout(CONNECT_TIMEOUT_MS)).then(
+      (socket) => onConnected(null, socket),
+      (cause: unknown) => onConnected(asError(cause), null),
     );
   };
 }

@@ -55,6 +55,12 @@ import { Router } from "./router.ts";
 /** High-water mark of a request body. One byte more than a socket read, or every read would pause the socket. */
 const BODY_BUFFERED_BYTES_MAX = 64 * 1024 + 1;
 
+/** Takes over the connections of the `Upgrade` requests that it accepts, on the registry's listener. */
+type Upgrades = {
+  readonly accepts: (request: IncomingMessage) => boolean;
+  readonly serve: (request: IncomingMessage, socket: Socket, head: Buffer) => void;
+};
+
 export type HttpDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   /** Port 0 picks a free port, except for `mirror` (upstream pulls only), whose requests are recognized by port. */
   readonly listen: { readonly registry: HostPort; readonly ops: HostPort; readonly mirror?: HostPort };
@@ -77,6 +83,7 @@ export type HttpDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   /** By default, the number follows the cores. */
   readonly tlsThreads?: number | undefined;
   readonly mutualTls?: MutualTls | undefined;
+  readonly upgrades?: Upgrades | undefined;
   readonly trustedProxies?: readonly string[];
   /** Limits of the registry's listener; by default `CONNECTIONS_MAX` and `CONNECTIONS_PER_CLIENT_MAX`. */
   readonly limits?: ConnectionLimits;
@@ -156,7 +163,7 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     largePushes: new FairQueue(),
   };
 
-  const ops = await open("ops", deps.listen.ops, handlerDeps, { ...deps, tls: undefined });
+  const ops = await open("ops", deps.listen.ops, handlerDeps, { ...deps, tls: undefined, upgrades: undefined });
   const registry = await open("registry", deps.listen.registry, handlerDeps, deps).catch(async (cause: unknown) => {
     await ops.app.close();
     throw cause;
@@ -248,6 +255,12 @@ async function open(
   app.server.on("connect", (_request: IncomingMessage, socket: Socket) =>
     rejectConnectMethod(socket, { pipelining, timers }),
   );
+  app.server.on("upgrade", (request: IncomingMessage, socket: Socket, head: Buffer) => {
+    const destroy = (): void => void socket.destroy();
+    socket.on("error", destroy);
+    // An upgrade that is pipelined behind another request would mix its bytes with that response.
+    if (!pipelining.deferUntilResponded(socket, destroy)) deps.upgrades?.serve(request, socket, head);
+  });
   // An accept error, as when file descriptors run out, loses one connection but does not stop the listener.
   app.server.on("error", (cause: Error) => telemetry.log("error", "a listener failed", { listener, cause }));
   const limits = limitsOf(listener, deps);
@@ -265,7 +278,7 @@ async function open(
 }
 
 function createApp(
-  { headersTimeoutMs = HEADERS_TIMEOUT_MS, tls, trustedProxies = [] }: HttpDeps,
+  { headersTimeoutMs = HEADERS_TIMEOUT_MS, tls, trustedProxies = [], upgrades }: HttpDeps,
   router: Router,
   onMalformed: (error: { readonly code?: string }, socket: Socket) => void,
 ): FastifyInstance {
@@ -278,6 +291,7 @@ function createApp(
     insecureHTTPParser: false,
     // `RequestPipeline` checks this itself, and answers in the format of this API.
     requireHostHeader: false,
+    shouldUpgradeCallback: (request: IncomingMessage) => upgrades?.accepts(request) === true,
   };
   return fastify({
     logger: false,

@@ -3,13 +3,13 @@ import {
   type ConnectionOptions,
   checkServerIdentity,
   createSecureContext,
-  getCACertificates,
   type PeerCertificate,
   type SecureContext,
 } from "node:tls";
 import { Agent, type buildConnector, type Dispatcher, errors, Pool, ProxyAgent } from "undici";
 import { hostnameOf, isLoopbackHost } from "../../../shared/host-port.ts";
 import { POOL_IDLE_MS } from "../../../shared/limits.ts";
+import { defaultCas } from "./default-cas.ts";
 import { localConnector } from "./local-connector.ts";
 
 export type AgentOptions = {
@@ -34,11 +34,6 @@ type TlsSettings = Pick<ConnectionOptions, "secureContext" | "checkServerIdentit
  * accepts two requests at a time however busy it is. Unused connections close even if the server would keep them.
  */
 const PIPELINED: Pool.Options = { connections: 1, pipelining: 2, keepAliveMaxTimeout: POOL_IDLE_MS };
-
-/** Node's CAs, including `NODE_EXTRA_CA_CERTS`, and the system's, which `SSL_CERT_FILE` and `SSL_CERT_DIR` select. */
-export function defaultCas(): string[] {
-  return getCACertificates().concat(getCACertificates("system"));
-}
 
 export class Agents {
   readonly #options: AgentOptions;

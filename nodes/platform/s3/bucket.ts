@@ -7,10 +7,11 @@ import { backoffMs } from "../../../shared/backoff.ts";
 import type { S3Config } from "../../../shared/config/sections/s3.ts";
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
+import { ProxyAgent } from "../outbound/proxy-agent.ts";
 import { codeOf } from "../system/system-error.ts";
+import { chooseS3Proxy } from "./choose-s3-proxy.ts";
 import { LargeReadAgent } from "./large-read-agent.ts";
 import { type RetryBudget, shouldRetry } from "./retry-rules.ts";
-import { TunnelAgent } from "./tunnel-agent.ts";
 
 const CONNECT_TIMEOUT_MS = 3_000;
 /**
@@ -43,7 +44,12 @@ export class Bucket {
     const handler = {
       connectionTimeout: CONNECT_TIMEOUT_MS,
       httpAgent: new LargeReadAgent(agent),
-      httpsAgent: new TunnelAgent(agent, { environment: env, timeoutMs: CONNECT_TIMEOUT_MS, log: telemetry.log }),
+      httpsAgent: new ProxyAgent(agent, {
+        choose: (url) => chooseS3Proxy(url, env),
+        user: "the blob store",
+        timeoutMs: CONNECT_TIMEOUT_MS,
+        log: telemetry.log,
+      }),
     };
     const config: S3ClientConfig = {
       ...(endpoint === undefined ? {} : { endpoint, region: env["AWS_REGION"] ?? "us-east-1" }),

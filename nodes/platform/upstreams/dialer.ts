@@ -9,7 +9,8 @@ import { createSecureContext } from "node:tls";
 import { buildConnector, type Dispatcher } from "undici";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { hostnameOf } from "../../../shared/host-port.ts";
-import { Agents, defaultCas } from "../outbound/agents.ts";
+import { Agents } from "../outbound/agents.ts";
+import { defaultCas } from "../outbound/default-cas.ts";
 import { isLinkLocal } from "../outbound/link-local.ts";
 
 /** Connect and idle timeout. */

@@ -11,11 +11,13 @@ import { lookup } from "node:dns/promises";
 import { once } from "node:events";
 import { connect, isIP } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
+import { callbackify } from "node:util";
 import { LRUCache } from "lru-cache";
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { formatHostPort, parseHostPort } from "../../../shared/host-port.ts";
 import { PEERS_MAX } from "../../../shared/limits.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
+import type { LookupOptions } from "../tunnel/websocket.ts";
 import { OPEN_TIMEOUT_MS } from "./connection.ts";
 
 /** A lookup that takes longer counts as slow, and callers stop waiting for it. */
@@ -64,6 +66,16 @@ export class HostResolver {
     } finally {
       socket.destroy();
     }
+  }
+
+  /** Returns options with which `net.connect` resolves names here. */
+  lookupOptions(): LookupOptions {
+    const lookUpAll = callbackify(async (host: string): Promise<LookupAddress[]> => {
+      const found = await this.#resolve(host);
+      if (found.length === 0) throw new Error(`the name ${host} does not resolve`);
+      return found;
+    });
+    return { autoSelectFamily: true, lookup: (host, _options, done) => lookUpAll(host, done) };
   }
 
   async #resolve(host: string): Promise<LookupAddress[]> {

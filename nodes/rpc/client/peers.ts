@@ -17,17 +17,19 @@ import { findSignal } from "../../codec/call-kinds.ts";
 import { createStubs } from "../../codec/call-table.ts";
 import { nodeInfoToMessage } from "../../codec/control.ts";
 import type { Proto } from "../../codec/load-proto.ts";
-import type { NodeInfo, PeerAddress, PeerLink, Peers } from "../../ports/peers.ts";
+import type { NodeInfo, PeerAddress, PeerCalls, PeerLink, Peers } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { CHUNK_MESSAGE_BYTES_MAX, chunkData } from "../blob-stream/chunk-message.ts";
 import { CALLEE_HEADER, NODE_INFO_HEADER } from "../call/caller.ts";
-import { LinkTls, type StartTls } from "../tls/link-tls.ts";
+import { LinkTls } from "../tls/link-tls.ts";
 import type { PeerTls } from "../tls/peer-tls.ts";
+import type { Routes } from "../tunnel/routes.ts";
+import type { SpareOpener } from "../tunnel/spare-opener.ts";
 import { BlobConnections } from "./blob-connections.ts";
 import { OPEN_TIMEOUT_MS, PeerConnection } from "./connection.ts";
+import { authorityOf, type Dialer } from "./dialer.ts";
 import { GrpcCalls } from "./grpc-calls.ts";
 import { openGrpcTransport, SocketOwners } from "./grpc-transport.ts";
-import { HostResolver } from "./host-resolver.ts";
 import { Http2Calls } from "./http2-calls.ts";
 import { openHttp2Transport } from "./http2-transport.ts";
 import { tcpProbe } from "./tcp-probe.ts";
@@ -60,13 +62,15 @@ const OPEN_ROUND_TRIPS = 4;
 export type GrpcPeersDeps = {
   readonly proto: Proto;
   readonly telemetry: Telemetry;
-  readonly tls?: PeerTls | undefined;
+  readonly tls: PeerTls | undefined;
+  readonly dialer: Dialer;
+  readonly routes: Pick<Routes, "noteHandshake"> | undefined;
+  readonly spareOpener: SpareOpener | undefined;
 };
 
 /** Returns a factory for `Peers`. Call it once per process, because `SocketOwners` must be a singleton. */
 export function createGrpcPeers(deps: GrpcPeersDeps): (ownInfo: () => NodeInfo) => Peers {
   const owners = new SocketOwners();
-  const resolver = new HostResolver();
   return (ownInfo) => {
     const headers = new Map<string, Metadata>();
     const metadata = (): Metadata => {
@@ -76,28 +80,35 @@ export function createGrpcPeers(deps: GrpcPeersDeps): (ownInfo: () => NodeInfo) 
       );
     };
     return {
-      dial: (address) => dial({ ...deps, owners, resolver, metadata }, address),
-      resolve: async (address) => await resolver.resolveAll(address),
+      dial: (address) => dial({ ...deps, owners, metadata }, address),
+      resolve: async (address) => await deps.dialer.resolveAll(address),
     };
   };
 }
 
 type DialDeps = GrpcPeersDeps & {
   readonly owners: SocketOwners;
-  readonly resolver: HostResolver;
   readonly metadata: () => Metadata;
 };
 
-function dial({ telemetry, tls, owners, resolver, metadata }: DialDeps, address: PeerAddress): PeerLink {
-  const secure = tls === undefined ? undefined : new LinkTls(tls, address);
+function dial(deps: DialDeps, address: PeerAddress): PeerLink {
+  const { telemetry, tls, owners, dialer, routes, spareOpener, metadata } = deps;
+  const authority = authorityOf(address);
+  const secure = tls === undefined ? undefined : new LinkTls(tls, authority);
+  const closing = new AbortController();
   // The handshake on the control connection identifies the peer; calls on the others are addressed to that node.
   let callee: NodeId | undefined;
   // Until the first handshake has measured the link, it may be congested. Callers have shorter timeouts of their own.
   let delayMs = LATE_ANSWER_MS_MAX - OPEN_TIMEOUT_MS;
-  const onHandshake = (node: NodeId, roundTripMs: number): void => {
-    secure?.expectNode(node);
-    callee = node;
-    delayMs = OPEN_ROUND_TRIPS * roundTripMs;
+  const handshakes: HandshakeListener = {
+    onAnswered: (peer, roundTripMs) => {
+      secure?.expectNode(peer.node);
+      callee = peer.node;
+      delayMs = OPEN_ROUND_TRIPS * roundTripMs;
+      routes?.noteHandshake(peer);
+      spareOpener?.replenish(peer, address);
+    },
+    onFailed: () => callee && spareOpener?.discard(callee),
   };
   const withCallee = (): Metadata => {
     const headers = metadata().clone();
@@ -105,33 +116,43 @@ function dial({ telemetry, tls, owners, resolver, metadata }: DialDeps, address:
     return headers;
   };
 
-  const resolve = async (): Promise<PeerAddress> => await resolver.resolveOne(address);
-  const overGrpc = (common: ClientOptions, headers: () => Metadata, startTls?: StartTls): GrpcCalls => {
-    const options = { ...common, "grpc.default_authority": address };
+  const resolveTo = async (node: NodeId | undefined): Promise<PeerAddress> => {
+    const deadline = AbortSignal.any([closing.signal, AbortSignal.timeout(Math.ceil(OPEN_TIMEOUT_MS + delayMs))]);
+    return await dialer.resolveOne(address, node, deadline);
+  };
+  const resolveCallee = async (): Promise<PeerAddress> => await resolveTo(callee);
+  const overGrpc = (plane: "control" | "data"): GrpcCalls => {
+    const isControl = plane === "control";
+    const options = { ...(isControl ? OPTIONS : BULK_OPTIONS), "grpc.default_authority": authority };
+    const startTls = secure?.[plane];
     const open = (resolved: PeerAddress) =>
       openGrpcTransport({ address: resolved, owners, options, openTimeoutMs: OPEN_TIMEOUT_MS + delayMs, startTls });
-    return new GrpcCalls({ connection: new PeerConnection({ address, resolve, open }), metadata: headers, telemetry });
+    const resolve = isControl ? async () => await resolveTo(undefined) : resolveCallee;
+    const connection = new PeerConnection({ address, resolve, open });
+    return new GrpcCalls({ connection, metadata: isControl ? metadata : withCallee, telemetry });
   };
   const overHttp2 = (): Http2Calls => {
-    const open = (resolved: PeerAddress) => openHttp2Transport(address, resolved, secure?.data, () => delayMs);
-    return new Http2Calls({
-      connection: new PeerConnection({ address, resolve, open }),
-      metadata: withCallee,
-      telemetry,
-    });
+    const open = (resolved: PeerAddress) => openHttp2Transport(authority, resolved, secure?.data, () => delayMs);
+    const connection = new PeerConnection({ address, resolve: resolveCallee, open });
+    return new Http2Calls({ connection, metadata: withCallee, telemetry });
+  };
+  const connections = {
+    control: overGrpc("control"),
+    metadata: overGrpc("data"),
+    blobs: new BlobConnections(overHttp2),
+    urgent: overHttp2(),
   };
   return {
-    ...createLink(onHandshake, {
-      control: overGrpc(OPTIONS, metadata, secure?.control),
-      metadata: overGrpc(BULK_OPTIONS, withCallee, secure?.data),
-      blobs: new BlobConnections(overHttp2),
-      urgent: overHttp2(),
-    }),
+    ...createCalls(handshakes, connections),
     tcpProbe: async (signal) =>
-      await resolve().then(
+      await resolveCallee().then(
         async (resolved) => await tcpProbe(resolved, signal),
         () => false,
       ),
+    close: () => {
+      closing.abort();
+      for (const calls of Object.values(connections)) calls.close();
+    },
   };
 }
 
@@ -148,10 +169,12 @@ type LinkConnections = {
   readonly urgent: Http2Calls;
 };
 
-function createLink(
-  onHandshake: (node: NodeId, roundTripMs: number) => void,
-  connections: LinkConnections,
-): Omit<PeerLink, "tcpProbe"> {
+type HandshakeListener = {
+  readonly onAnswered: (peer: NodeInfo, roundTripMs: number) => void;
+  readonly onFailed: () => void;
+};
+
+function createCalls(handshakes: HandshakeListener, connections: LinkConnections): PeerCalls {
   const { metadata, blobs, urgent } = connections;
   const stubs = createStubs({
     unary: async ({ path, plane, encodeRequest, decodeResponse }, args) => {
@@ -172,14 +195,14 @@ function createLink(
     ...stubs,
     handshake: async (nodeInfo, signal) => {
       const startedMs = performance.now();
-      const theirs = await stubs.handshake(nodeInfo, signal);
-      onHandshake(theirs.node, performance.now() - startedMs);
+      const theirs = await stubs.handshake(nodeInfo, signal).catch((cause: unknown) => {
+        handshakes.onFailed();
+        throw cause;
+      });
+      handshakes.onAnswered(theirs, performance.now() - startedMs);
       // Saves two round trips for a client that pulls something that only this peer has.
       blobs.first.preconnect();
       return theirs;
-    },
-    close: () => {
-      for (const calls of Object.values(connections)) calls.close();
     },
   };
 }

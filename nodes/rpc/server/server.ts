@@ -8,16 +8,19 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Server as Listener } from "node:net";
 import type { TLSSocket } from "node:tls";
+import { certifiedNode } from "../../../shared/cluster/certified-node.ts";
 import { ClientConnections } from "../../../shared/collections/client-connections.ts";
 import { formatHostPort, parseHostPort } from "../../../shared/host-port.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { PEER_CONNECTIONS_MAX } from "../../../shared/limits.ts";
-import type { PeerAddress } from "../../ports/peers.ts";
+import type { PeerAddress, PeerService } from "../../ports/peers.ts";
 import type { Grpc } from "../grpc.ts";
-import { RENEWAL_ALPN } from "../tls/peer-tls.ts";
+import { RENEWAL_ALPN, SPARE_ALPN } from "../tls/peer-tls.ts";
 import { type Reissue, serveRenewal } from "../tls/renewal-protocol.ts";
+import type { Routes } from "../tunnel/routes.ts";
 import { AcceptedSockets } from "./accepted-sockets.ts";
 import type { GrpcServerDeps } from "./grpc-server.ts";
+import { UntrustedConnections } from "./untrusted-connections.ts";
 
 export type PeerServerDeps = Omit<GrpcServerDeps, "proto" | "isAuthenticated" | "onBlobRead"> & {
   /** `host:port`; port 0 selects an ephemeral port. */
@@ -56,21 +59,38 @@ export async function startPeerServer({
   const limits = { connections, connectionsPerClient: Math.ceil(connections / 2) };
   const callers = new ClientConnections(limits);
   const sockets = new AcceptedSockets(limits);
-  const server = grpc.createServer({ ...deps, onBlobRead: (from, reader) => sockets.noteBlobRead(from, reader) });
+  const countRefused = (): void => deps.telemetry.count("meridian_peer_connections_refused_total", {});
+  const untrusted = deps.self.inbound === undefined ? undefined : new UntrustedConnections(connections, countRefused);
+  const server = grpc.createServer({
+    ...deps,
+    service: withRoutes(deps, grpc.routes),
+    onBlobRead: (from, reader) => sockets.noteBlobRead(from, reader),
+  });
   const route = (socket: TLSSocket): void => {
-    if (socket.alpnProtocol === "http/1.1") serveForwarded(socket);
-    else if (socket.alpnProtocol !== RENEWAL_ALPN) server.serve(socket);
-    else if (reissue === undefined) socket.destroy();
-    else serveRenewal(socket, reissue).catch(() => socket.destroy());
+    const node = certifiedNode(socket.getPeerCertificate());
+    if (node !== undefined && deps.isEvicted?.(node) !== true) untrusted?.trust(socket);
+    switch (socket.alpnProtocol) {
+      case "http/1.1":
+        return serveForwarded(socket);
+      case RENEWAL_ALPN:
+        if (reissue === undefined) return void socket.destroy();
+        return void serveRenewal(socket, reissue).catch(() => socket.destroy());
+      case SPARE_ALPN:
+        if (node === undefined || grpc.spares === undefined) return void socket.destroy();
+        return grpc.spares.add(node, socket);
+      default:
+        return server.serve(socket);
+    }
   };
   const tlsListener = grpc.tls?.createListener(route, takesForwarded);
   const listener = createServer({ noDelay: true }, (socket) => {
     if (callers.admit(socket) !== "serve") {
-      deps.telemetry.count("meridian_peer_connections_refused_total", {});
+      countRefused();
       socket.destroy();
       return;
     }
     sockets.add(socket);
+    untrusted?.add(socket);
     if (tlsListener === undefined) server.serve(socket);
     else tlsListener.emit("connection", socket);
   });
@@ -80,6 +100,7 @@ export async function startPeerServer({
     const closed = once(listener, "close");
     listener.close();
     const timer = setTimeout(() => sockets.destroyAll(), graceMs);
+    grpc.spares?.close();
     server.stop(graceMs);
     await closed;
     clearTimeout(timer);
@@ -92,6 +113,20 @@ export async function startPeerServer({
       stopped ??= stop(graceMs);
       await stopped;
     },
+  };
+}
+
+/** Learns from each caller how to connect to it. An evicted node must not say where connections go. */
+function withRoutes(
+  { service, isEvicted }: Pick<PeerServerDeps, "service" | "isEvicted">,
+  routes?: Routes,
+): PeerService {
+  if (routes === undefined) return service;
+  return (caller) => {
+    routes.expectOneDialOutRegion(caller);
+    const calls = service(caller);
+    if (isEvicted?.(caller.node) !== true) routes.noteHandshake(caller);
+    return calls;
   };
 }
 

@@ -29,6 +29,8 @@ import { withTrustAnchors } from "./trust-anchors.ts";
 
 /** ALPN protocol ID for certificate renewal: see `renewal-protocol.ts`. */
 export const RENEWAL_ALPN = "meridian-renew/1";
+/** ALPN protocol ID for spare connections: see `../tunnel/spare-protocol.ts`. */
+export const SPARE_ALPN = "meridian-spare/1";
 const REVOKED = "its key was revoked when the node was replaced";
 const HANDSHAKE_TIMEOUT_MS = 10_000;
 /** Codes of a network failure, or of a TCP health check: they say nothing about certificates. */
@@ -36,12 +38,17 @@ const NETWORK_ERROR = /^(?:E[A-Z]+|EAI_\w+|ERR_TLS_HANDSHAKE_TIMEOUT)$/;
 
 export type TlsConnectOptions = {
   readonly address: PeerAddress;
-  readonly protocol: "h2" | "http/1.1" | typeof RENEWAL_ALPN;
+  readonly protocol: "h2" | "http/1.1" | typeof RENEWAL_ALPN | typeof SPARE_ALPN;
   /** Whether to accept the node that the peer's certificate names. */
   readonly accepts: (node: NodeId) => boolean;
   /** A connection that is already open. */
   readonly socket?: Socket | undefined;
 };
+
+/** A connection to one node, which the peer's certificate must name. */
+export type TlsTarget = Pick<TlsConnectOptions, "address" | "protocol"> & { readonly node: NodeId };
+
+export type TlsDialer = { readonly connectTls: (target: TlsTarget, signal: AbortSignal) => Promise<TLSSocket> };
 
 type Credentials = { readonly options: SecureContextOptions; readonly context: SecureContext };
 
@@ -114,7 +121,9 @@ export class PeerTls {
         requestCert: true,
         rejectUnauthorized: true,
         ALPNCallback: ({ protocols }) =>
-          ["h2", ...(takesForwarded() ? ["http/1.1"] : []), RENEWAL_ALPN].find((one) => protocols.includes(one)),
+          ["h2", ...(takesForwarded() ? ["http/1.1"] : []), RENEWAL_ALPN, SPARE_ALPN].find((one) =>
+            protocols.includes(one),
+          ),
         handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
       },
       (socket) => {

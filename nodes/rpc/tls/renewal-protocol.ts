@@ -10,7 +10,7 @@ import type { TLSSocket } from "node:tls";
 import type { NodeCertificate } from "../../../shared/cluster/node-certificate.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Pki } from "../../ports/pki.ts";
-import { type PeerTls, peerCertificateOf, RENEWAL_ALPN } from "./peer-tls.ts";
+import { peerCertificateOf, RENEWAL_ALPN, type TlsDialer } from "./peer-tls.ts";
 
 export type Reissue = (certificate: NodeCertificate) => Promise<string>;
 
@@ -19,9 +19,9 @@ export async function serveRenewal(socket: TLSSocket, reissue: Reissue): Promise
   socket.end(await reissue(peerCertificateOf(socket)).catch(messageOf), () => socket.destroy());
 }
 
-export function renewalClient(tls: PeerTls): Pki["requestRenewal"] {
+export function renewalClient(dialer: TlsDialer): Pki["requestRenewal"] {
   return async (issuer, address, signal) => {
-    const socket = tls.connect({ address, protocol: RENEWAL_ALPN, accepts: (node) => node === issuer });
+    const socket = await dialer.connectTls({ address, node: issuer, protocol: RENEWAL_ALPN }, signal);
     const response = await text(addAbortSignal(signal, socket)).finally(() => signal.throwIfAborted());
     if (response.startsWith("-----BEGIN CERTIFICATE-----")) return response;
     throw new Error(response === "" ? "it closed the connection" : response);

@@ -36,7 +36,7 @@ export const JOIN = section({
     ),
   },
   read: ({ join = [], joinFile, routes = [] }): Join => ({
-    join: [...new Set(join.map((seed) => (isPeerAddress(seed) ? seed : validated(originOf(seed)))))],
+    join: [...new Set(join.map(normalizeSeed))],
     ...(joinFile !== undefined && { joinFile }),
     routes: new Map(routes.map((route) => validated(parseRoute(route)))),
   }),
@@ -50,6 +50,11 @@ function parseRoute(text: string): readonly [NodeId, string] | undefined {
 
 export function isSeed(text: string): boolean {
   return isPeerAddress(text) || originOf(text) !== undefined;
+}
+
+/** Removes the trailing slash of a URL. */
+export function normalizeSeed(seed: string): string {
+  return isPeerAddress(seed) ? seed : validated(originOf(seed));
 }
 
 export function isPeerAddress(text: string): boolean {

@@ -3,8 +3,9 @@ import { writeFile } from "node:fs/promises";
 import { get } from "node:https";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { ProxyAgent } from "../../../nodes/platform/outbound/proxy-agent.ts";
+import { chooseS3Proxy } from "../../../nodes/platform/s3/choose-s3-proxy.ts";
 import { S3BlobStore } from "../../../nodes/platform/s3/s3-blob-store.ts";
-import { TunnelAgent } from "../../../nodes/platform/s3/tunnel-agent.ts";
 import type { Telemetry } from "../../../nodes/ports/telemetry.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { SILENT } from "../../support/fixtures/metadata-fixture.ts";
@@ -72,7 +73,8 @@ test("a tunnel in which TLS stalls is closed", { timeout: 10_000 }, async () => 
       socket.on("end", resolve).resume().write("HTTP/1.1 200 OK\r\n\r\n");
     });
   });
-  const agent = new TunnelAgent({}, { environment: { HTTPS_PROXY: proxy.host }, timeoutMs: 1000, log: SILENT.log });
+  const choose = (url: URL) => chooseS3Proxy(url, { HTTPS_PROXY: proxy.host });
+  const agent = new ProxyAgent({}, { choose, user: "the blob store", timeoutMs: 1000, log: SILENT.log });
 
   const request = get(`https://${proxy.host.replace("127.0.0.1", "[::ffff:7f00:1]")}`, { agent });
 

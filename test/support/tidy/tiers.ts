@@ -85,6 +85,7 @@ const ALLOWED_IMPORTS: readonly { readonly packages: RegExp; readonly paths: rea
   { packages: /^(?:picomatch|yaml)$/, paths: ["shared/", "test/support/fixtures/"] },
   { packages: /^(?:p-map|fastest-levenshtein)$/, paths: ["shared/"] },
   { packages: /^lru-cache$/, paths: ["shared/", "nodes/"] },
+  { packages: /^ws$/, paths: ["nodes/rpc/tunnel/", "test/"] },
   { packages: /^undici$/, paths: ["nodes/cli/", "nodes/http/", "nodes/platform/", "test/"] },
   { packages: /^(?:@peculiar\/x509|reflect-metadata)$/, paths: ["nodes/platform/", "test/"] },
   { packages: /^(?:proper-lockfile|eventsource-parser)$/, paths: ["nodes/cli/"] },

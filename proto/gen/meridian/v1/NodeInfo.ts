@@ -17,6 +17,7 @@ export interface NodeInfo {
   'hasAccounts'?: (boolean);
   'knowsAccounts'?: (boolean);
   'domain'?: (string);
+  'inbound'?: (string);
 }
 
 export interface NodeInfo__Output {
@@ -34,4 +35,5 @@ export interface NodeInfo__Output {
   'hasAccounts': (boolean);
   'knowsAccounts': (boolean);
   'domain': (string);
+  'inbound': (string);
 }

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { chooseS3Proxy } from "../../../../nodes/platform/s3/tunnel-agent.ts";
+import { chooseS3Proxy } from "../../../../nodes/platform/s3/choose-s3-proxy.ts";
 
 const PROXY = new URL("http://proxy.example:3128");
 const ENVIRONMENT = {

@@ -1,38 +1,31 @@
-/** Routes the SDK's HTTPS requests through `HTTPS_PROXY`: those to the bucket, and those to STS. */
+/** An agent for Node's own HTTPS client that connects through `HTTPS_PROXY`, by CONNECT. */
 import { Agent, type AgentOptions, type RequestOptions } from "node:https";
 import type { Duplex } from "node:stream";
-import { formatHostPort, hostnameOf } from "../../../shared/host-port.ts";
+import { formatHostPort } from "../../../shared/host-port.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { chooseProxy, type Environment } from "../outbound/choose-proxy.ts";
-import { isLinkLocal } from "../outbound/link-local.ts";
+import { chooseProxy, type Environment } from "./choose-proxy.ts";
 
-const CREDENTIAL_URLS = ["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_EC2_METADATA_SERVICE_ENDPOINT"];
-
-/**
- * Like `chooseProxy`, but a plain HTTP server is assumed to be internal, and is reached directly. So are instance and
- * container credential endpoints: a proxy would see the credentials, or fetch those of its own machine.
- */
-export function chooseS3Proxy(url: URL, environment: Environment): ReturnType<typeof chooseProxy> {
-  if (url.protocol !== "https:" || servesCredentials(url, environment)) return undefined;
+/** Like `chooseProxy`, but a SOCKS proxy is invalid: Node's agent would silently bypass it. */
+export function chooseConnectProxy(url: URL, environment: Environment): ReturnType<typeof chooseProxy> {
   const proxy = chooseProxy(url, environment);
-  // Node's agent would silently bypass a SOCKS proxy.
   return proxy instanceof URL && proxy.protocol.startsWith("socks") ? { invalid: "HTTPS_PROXY" } : proxy;
 }
 
-function servesCredentials(url: URL, environment: Environment): boolean {
-  if (CREDENTIAL_URLS.some((name) => URL.parse(environment[name] ?? "")?.origin === url.origin)) return true;
-  return isLinkLocal(hostnameOf(url));
-}
-
-type TunnelDeps = { readonly environment: Environment; readonly timeoutMs: number; readonly log: Telemetry["log"] };
+type ProxyAgentDeps = {
+  readonly choose: (url: URL) => ReturnType<typeof chooseProxy>;
+  /** What uses the agent, for the log. */
+  readonly user: string;
+  readonly timeoutMs: number;
+  readonly log: Telemetry["log"];
+};
 
 /** Chooses the proxy per connection, because Node.js interprets `NO_PROXY` differently from `chooseProxy`. */
-export class TunnelAgent extends Agent {
-  readonly #deps: TunnelDeps;
+export class ProxyAgent extends Agent {
+  readonly #deps: ProxyAgentDeps;
   /** Proxy agents by target host. They only open connections; this agent pools them. */
   readonly #tunnels = new Map<string, Agent>();
 
-  constructor(options: AgentOptions, deps: TunnelDeps) {
+  constructor(options: AgentOptions, deps: ProxyAgentDeps) {
     super(options);
     this.#deps = deps;
   }
@@ -41,9 +34,9 @@ export class TunnelAgent extends Agent {
     options: RequestOptions,
     onOpen?: (error: Error | null, socket: Duplex) => void,
   ): Duplex | null | undefined {
-    const { environment, timeoutMs, log } = this.#deps;
+    const { choose, user, timeoutMs, log } = this.#deps;
     const url = new URL(`https://${formatHostPort({ host: options.host ?? "", port: Number(options.port) })}`);
-    const proxy = chooseS3Proxy(url, environment);
+    const proxy = choose(url);
     if (proxy === undefined) return super.createConnection(options, onOpen);
     if ("invalid" in proxy) {
       throw new Error(
@@ -51,7 +44,7 @@ export class TunnelAgent extends Agent {
       );
     }
     const tunnel = this.#tunnels.getOrInsertComputed(url.host, (host) => {
-      log("info", "the blob store uses HTTPS_PROXY for a host that NO_PROXY does not list", {
+      log("info", `${user} uses HTTPS_PROXY for a host that NO_PROXY does not list`, {
         host,
         proxy: proxy.host,
       });
