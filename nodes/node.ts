@@ -128,7 +128,7 @@ function guardedPeerService(parts: Parts): PeerService {
   const handlers = { transfers, replicate, audit, pushes, departures, placement, pulls, addWins, gc, clusterView };
   const records = { edgeExchange, trafficStore, demand: parts.demand, claimTable: parts.region.claimTable };
   const service = createPeerService({ ...core, ...earlyCopy, ...handlers, ...records, upstreamAccess, ownInfo });
-  return parts.accounts.guard(guardPolicy(guardStandalone(service, parts.newNode), parts.policy, ownInfo()));
+  return parts.accounts.guard(guardPolicy(guardStandalone(service, parts.newNode), parts.protocolFloor, ownInfo()));
 }
 
 function memberAddressesOf({ members, newNode, config }: Parts): readonly string[] | undefined {

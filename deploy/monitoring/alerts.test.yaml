@@ -412,6 +412,30 @@ tests:
           - exp_labels: { instance: eu-1, rule: "exports[0]", severity: warning }
             exp_annotations: { summary: "The rule exports[0] on eu-1 has been behind or failing for over an hour." }
 
+  - name: a list of images in use is reported once, but not for what only a lagging node sees
+    interval: 1m
+    input_series:
+      - { series: 'meridian_in_use_report_age_seconds{instance="eu-1",list="prod"}', values: "0+60x40" }
+      - { series: 'meridian_in_use_report_age_seconds{instance="us-1",list="prod"}', values: "0+60x40" }
+      - { series: 'meridian_in_use_report_age_seconds{instance="eu-1",list="dev"}', values: "0+60x40" }
+      - { series: 'meridian_in_use_report_age_seconds{instance="us-1",list="dev"}', values: "120x40" }
+      - { series: 'meridian_in_use_missing_images{instance="eu-1",list="prod"}', values: "2x40" }
+      - { series: 'meridian_in_use_missing_images{instance="us-1",list="prod"}', values: "2x40" }
+      - { series: 'meridian_in_use_missing_images{instance="eu-1",list="dev"}', values: "1x40" }
+      - { series: 'meridian_in_use_missing_images{instance="us-1",list="dev"}', values: "0x40" }
+    alert_rule_test:
+      - { alertname: MeridianInUseListSilent, eval_time: 30m, exp_alerts: [] }
+      - alertname: MeridianInUseListSilent
+        eval_time: 37m
+        exp_alerts:
+          - exp_labels: { list: prod, severity: warning }
+            exp_annotations: { summary: "The list prod of images in use has not been reported for over 30 minutes." }
+      - alertname: MeridianInUseImagesMissing
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { list: prod, severity: warning }
+            exp_annotations: { summary: "Images of the list prod that the registry does not have: 2." }
+
   - name: a silent edge is reported once, but not one that another node hears, or that comes back
     interval: 1m
     input_series:

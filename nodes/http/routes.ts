@@ -14,6 +14,7 @@ import { EVENTS_ROUTE } from "./api/events.ts";
 import { FRESHNESS_ROUTE } from "./api/freshness.ts";
 import { GC_ROUTES } from "./api/gc.ts";
 import { IMAGE_ROUTES } from "./api/images.ts";
+import { IN_USE_ROUTES } from "./api/in-use.ts";
 import { INVITATION_ROUTES } from "./api/invitations.ts";
 import { LAB_ROUTES } from "./api/lab.ts";
 import { MEMBER_ROUTES } from "./api/members.ts";
@@ -57,6 +58,7 @@ export const ROUTES: readonly Route[] = [
   ...TAG_ROUTES,
   ...DELETED_ROUTES,
   ...IMAGE_ROUTES,
+  ...IN_USE_ROUTES,
   CATALOG_ROUTE,
   USAGE_ROUTE,
   TRAFFIC_ROUTE,

@@ -48,6 +48,8 @@ export type RepositoryFacts = {
   readonly manifests: ReadonlyMap<Digest, ManifestFacts>;
   /** Tags whose histories may be incomplete, and until when. */
   readonly gaps: { readonly tags: readonly Tag[]; readonly untilMs: number };
+  /** The tags and digests in the lists of images in use. */
+  readonly listed?: ReadonlySet<Tag | Digest>;
 };
 
 export type PullFacts = {
@@ -143,7 +145,7 @@ function usageCheck(
   pulls: PullFacts,
   ages: Ages,
 ): (name: Tag | Digest, pulledForMs: number) => boolean {
-  const leased = leasedManifests(facts, pulls, ages);
+  const leased = leasedManifests(facts, pulls, ages).union(listedImages(facts));
   const usedWithin = new Map<number, ReadonlySet<Tag | Digest>>();
   return (name, pulledForMs) => {
     if (leased.has(name)) return true;
@@ -237,6 +239,16 @@ export function leasedManifests(
   ages: Ages,
 ): ReadonlySet<Tag | Digest> {
   return waitedMs.size === 0 ? new Set() : usedSince(facts, { pulledMs: waitedMs }, ages.cutoffMs(WAIT_LEASE_MS));
+}
+
+/** Returns the listed tags and manifests, with the indexes that carry their signatures. */
+export function listedImages(
+  facts: Parameters<typeof usedSince>[0] & Pick<RepositoryFacts, "tags" | "listed">,
+): ReadonlySet<Tag | Digest> {
+  const { tags, listed = new Set<Tag | Digest>() } = facts;
+  if (listed.size === 0) return listed;
+  const names = [...listed, ...tags.flatMap(({ tag, digest }) => (listed.has(tag) ? digest : []))];
+  return usedSince(facts, { pulledMs: new Map(names.map((name) => [name, 1])) }, 0);
 }
 
 /** Returns the retention terms of each tag that a manifest had or may have had. `undefined` means keep for ever. */

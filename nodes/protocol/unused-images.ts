@@ -11,7 +11,15 @@ import {
   type UpstreamRepository,
 } from "../../shared/policy/sections/upstreams.ts";
 import type { Ages } from "./ages.ts";
-import { type Expired, leasedManifests, type PullFacts, type TagFacts, usedSince } from "./retention.ts";
+import {
+  type Expired,
+  leasedManifests,
+  listedImages,
+  type PullFacts,
+  type RepositoryFacts,
+  type TagFacts,
+  usedSince,
+} from "./retention.ts";
 
 export type CachedManifest = {
   /** Timestamp of the manifest's link to the repository. */
@@ -40,7 +48,7 @@ export function withFollowedPinned({ manifests }: CacheFacts, from: UpstreamRepo
 /** Returns what has expired, and `nextMs`: the earliest time at which more may expire, or infinity. */
 export function decideUnused(
   rule: ExpiringUpstream,
-  { manifests }: CacheFacts,
+  { manifests, listed = new Set() }: CacheFacts & Pick<RepositoryFacts, "listed">,
   pulls: PullFacts,
   ages: Ages,
 ): { readonly expired: readonly Expired[]; readonly nextMs: number } {
@@ -57,7 +65,9 @@ export function decideUnused(
   // An index may carry the signature that lets a pinned image pass the gate.
   for (const digest of kept) for (const parent of parentsOf.get(digest) ?? []) kept.add(parent);
   const used = usedSince({ manifests }, { pulledMs: usedMs }, sinceMs);
-  for (const name of used.union(leasedManifests({ manifests }, pulls, ages))) if (isDigest(name)) kept.add(name);
+  const running = listedImages({ manifests, listed, tags: [...manifests.values()].flatMap(({ tags }) => tags) });
+  for (const name of used.union(running).union(leasedManifests({ manifests }, pulls, ages)))
+    if (isDigest(name)) kept.add(name);
   for (const digest of kept) for (const dependent of dependentsOf(manifests.get(digest))) kept.add(dependent);
 
   const terms = { rule, pulledForMs: rule.unusedForMs };

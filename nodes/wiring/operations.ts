@@ -50,6 +50,9 @@ import { planFollow } from "../registry/follow/plan-follow.ts";
 import { CollectEverywhere } from "../registry/gc/collect-everywhere.ts";
 import { purge } from "../registry/gc/purge.ts";
 import { reclaim } from "../registry/gc/reclaim.ts";
+import { DescribeInUse } from "../registry/in-use/describe-in-use.ts";
+import { ManageLists } from "../registry/in-use/manage-lists.ts";
+import { reportInUse } from "../registry/in-use/report-in-use.ts";
 import { ListConflicts } from "../registry/lists/list-conflicts.ts";
 import { ListDigests } from "../registry/lists/list-digests.ts";
 import { listHistory } from "../registry/lists/list-history.ts";
@@ -159,6 +162,7 @@ export function createOperations(parts: Parts) {
     locateMember: new LocateMember({ ...members, clusterView }),
 
     ...edgeOperations(parts),
+    ...inUseOperations(parts),
     ...trafficOperations(parts),
     ...clusterOperations(parts),
 
@@ -180,6 +184,15 @@ function trafficOperations({ core, transfers, trafficStore, demand }: Parts) {
     countReads: new CountReads({ ...transfers, region: core.metadata.self.region }),
     describeTraffic: async (...query: Parameters<typeof describe>) =>
       await mutex.run(async () => await describe(...query)),
+  };
+}
+
+function inUseOperations({ core, accounts, feed, watchInUse }: Parts) {
+  const manageLists = new ManageLists({ ...core, accounts });
+  return {
+    manageLists,
+    reportInUse: bind(reportInUse, { ...core, manageLists }),
+    describeInUse: new DescribeInUse({ ...core, manageLists, watchInUse, images: feed.images }),
   };
 }
 

@@ -51,6 +51,8 @@ import { WatchIsolation } from "../cluster/health/watch-isolation.ts";
 import { WatchOutcomes } from "../cluster/health/watch-outcomes.ts";
 import { WatchQuarantine } from "../cluster/health/watch-quarantine.ts";
 import { ImageFeed } from "../cluster/images/image-feed.ts";
+import { InUseLists } from "../cluster/in-use/in-use-lists.ts";
+import { WatchInUse } from "../cluster/in-use/watch-in-use.ts";
 import { ActivePushes } from "../cluster/leaving/active-pushes.ts";
 import { Departures } from "../cluster/leaving/departures.ts";
 import { Drain } from "../cluster/membership/drain.ts";
@@ -211,11 +213,13 @@ async function openReplication(lower: Awaited<ReturnType<typeof openStorage>>, a
   const { join, forceSolo, labels, routes } = config;
   const { protocol = PROTOCOL, auditPeriodMs, laneRegistersMax, receivedRate } = tunables;
   const policy = await openPolicyView(metadata, runtime.telemetry, config.follow && hubRule(config.follow));
+  const inUse = await InUseLists.open(metadata);
+  const protocolFloor = { protocolMin: () => Math.max(policy.protocolMin(), inUse.protocolMin()) };
   const enforcement = await Enforcement.open(config, metadata);
   const inbound = inboundOf(config.peers);
   const announced = { protocol, advertise, version: VERSION, ...(inbound !== undefined && { inbound }) };
   const baseInfo = (): NodeInfo => enforcement.announce({ ...metadata.self, ...announced });
-  const ownInfo = (): NodeInfo => withProtocolFloor(baseInfo(), policy);
+  const ownInfo = (): NodeInfo => withProtocolFloor(baseInfo(), protocolFloor);
   const peers = ports.peers(ownInfo);
 
   const isAuthenticated = config.peers?.tls !== undefined;
@@ -230,7 +234,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openStorage>>, a
     accepts: (info, address) => untrustedNodes.checkPeer(info, address),
     isShutOut: (node): boolean => isAuthenticated && membership.isEvicted(node),
   });
-  policy.onChange(() => directory.updateHandshake(ownInfo()));
+  for (const source of [policy, inUse]) source.onChange(() => directory.updateHandshake(ownInfo()));
   const upgraded = await openUpgradeState(metadata, tunables.isUpgraded);
   const features = [...upgraded, ...configuredFeatures(config)];
   const memberInfo = { ownInfo, labels, features };
@@ -256,7 +260,8 @@ async function openReplication(lower: Awaited<ReturnType<typeof openStorage>>, a
     ...lower,
     members,
     policy,
-    core: { ...runtime, ...storage, ...members, policy },
+    protocolFloor,
+    core: { ...runtime, ...storage, ...members, policy, inUse },
     baseInfo,
     ownInfo,
     access: { enforcement, untrustedNodes },
@@ -318,6 +323,7 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     transfers,
     placement,
     demand,
+    watchInUse: new WatchInUse({ ...core, placement }),
     autoCopies: new AutoCopies({ ...core, ...transfers, feed, placement, demand }),
     pulls,
     /** `Follow` and `Exports` are added to it later, in this order. */

@@ -232,6 +232,15 @@ export const ClusterSchema = Type.Object({
     }),
     "Edges that need attention. Only administrators see them.",
   ),
+  inUseProblems: optionalList(
+    Type.Object({
+      list: Type.String(),
+      isSilent: Type.Boolean(),
+      missing: count("Listed images that the registry does not have."),
+      images: listOf(Type.Object({ image: Type.String(), cause: Type.String() }), "The first ten of them."),
+    }),
+    "Lists of images in use that need attention, as far as the caller may pull their images.",
+  ),
   unadmitted: optionalList(UnadmittedSchema, "Untrusted nodes, excluded until an administrator admits them."),
   settingsDifferences: optionalList(SettingsDifferenceSchema, "Nodes that are configured unlike their region."),
   gc: Type.Optional(GcStateSchema),

@@ -86,6 +86,8 @@ export const FIRST_PROTOCOL_WITH = {
 
   awaitWrites: 7,
   claimTags: 7,
+  /** Spares and places the images in the lists of images in use. */
+  inUse: 7,
   /** Also obeys the locks on the prefixes of former members. */
   reclaim: 7,
   /** Connects to a node with `peers.dialOut` over that node's spare connections. */

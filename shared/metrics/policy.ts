@@ -6,4 +6,6 @@ export const POLICY_METRICS = {
     "Deletes that this node made by a retention rule, by kind: tag or manifest.",
     ["kind"],
   ),
+  meridian_in_use_report_age_seconds: gauge("Time since a list of images in use was last reported.", ["list"]),
+  meridian_in_use_missing_images: gauge("Images of the list that the registry does not have.", ["list"]),
 } as const satisfies MetricTable;

@@ -8,6 +8,7 @@ import type { Alert } from "./alert.ts";
 import { certificateAlerts, type OwnedCertificate, renewalAlerts } from "./certificates.ts";
 import { edgeAlerts } from "./edges.ts";
 import { conflictAlerts, copyAlerts } from "./image-alerts.ts";
+import { inUseAlerts } from "./in-use.ts";
 import { balancerAlerts, memberAlerts } from "./member-alerts.ts";
 import { changeAlerts, policyAlerts, robotAlerts, workAlerts } from "./node-alerts.ts";
 
@@ -43,5 +44,6 @@ export function alertsOf({ cluster, lag, conflicts, observed = [] }: ClusterFact
     ...workAlerts(cluster),
     ...robotAlerts(cluster),
     ...edgeAlerts(cluster),
+    ...inUseAlerts(cluster),
   ].toSorted((left, right) => Number(right.severity === "critical") - Number(left.severity === "critical"));
 }

@@ -19,6 +19,7 @@ import type { Images } from "../../storage/images/images.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { BucketNeighbours } from "../bucket/bucket-neighbours.ts";
 import { isInBucket } from "../bucket/small-blobs.ts";
+import type { InUseLists } from "../in-use/in-use-lists.ts";
 import { currentRing } from "../membership/current-ring.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { UpgradeState } from "../membership/upgrade-state.ts";
@@ -32,6 +33,7 @@ export type Replica = { readonly node: NodeId; readonly region: Region };
 export type PlacementMapDeps = {
   readonly self: Replica;
   readonly policy: PolicyView;
+  readonly inUse: Pick<InUseLists, "regionsOf">;
   readonly membership: Pick<Membership, "members" | "onChanged">;
   readonly upgradeState: Pick<UpgradeState, "current">;
   readonly bucketNeighbours: Pick<BucketNeighbours, "isShared">;
@@ -86,8 +88,14 @@ export class PlacementMap {
     );
   }
 
-  targetsOf(image: PlacedImage): ImageTargets {
-    return targetsOf(this.#deps.policy.current(), this.#ring, image);
+  /** The regions in which the image runs come on top of the policy's, so that a report moves no other copy. */
+  targetsOf(image: PlacedImage & { readonly digest?: Digest | undefined }): ImageTargets {
+    const { repo, tags, digest } = image;
+    const targets = targetsOf(this.#deps.policy.current(), this.#ring, image);
+    const running = this.#deps.inUse.regionsOf(repo, digest === undefined ? tags : [digest, ...tags]);
+    if (running.length === 0) return targets;
+    const added = this.#ring.regionsFor(repo).filter((one) => running.includes(one) && targets.allowed.includes(one));
+    return { ...targets, regions: [...new Set([...targets.regions, ...added])] };
   }
 
   targetsByRules(image: Omit<PlacedImage, "tags">, rules: readonly ReplicationRule[]): ImageTargets {

@@ -10,6 +10,7 @@ import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { BucketNeighbours } from "../bucket/bucket-neighbours.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
+import type { InUseLists } from "../in-use/in-use-lists.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { UpgradeState } from "../membership/upgrade-state.ts";
@@ -38,6 +39,7 @@ export type PlacementDeps = Pick<Ports, "disk" | "clock" | "timers" | "telemetry
   readonly metadata: Metadata;
   readonly blobs: Blobs;
   readonly policy: PolicyView;
+  readonly inUse: InUseLists;
   readonly directory: PeerDirectory;
   readonly bucketNeighbours: BucketNeighbours;
   readonly paths: Paths;

@@ -97,6 +97,11 @@ export class Reconciler {
     });
   }
 
+  /** Looks at an image again whose targets have changed for a reason that the feed does not show. */
+  recheck(image: ManifestName): void {
+    if (this.#fingerprint() !== "off") this.#subscription.addPending(image);
+  }
+
   #fingerprint(): ReturnType<Subscriber["fingerprint"]> {
     const { map, directory, membership, policy, bucketNeighbours } = this.#deps;
     // Even a single node has to fetch the layers of the images that it caches.

@@ -10,7 +10,7 @@ import { dequeue, enqueue, type QueueEntry, readQueue } from "../../storage/gc/r
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { writeIfPossible } from "../../storage/metadata/saved-state.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
-import type { FeedPage } from "../images/subscriber.ts";
+import type { InUseLists } from "../in-use/in-use-lists.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { Workers } from "../runtime/worker.ts";
 import { expiryRules, hasRetention } from "./retention-scan.ts";
@@ -22,6 +22,7 @@ const BATCH_MS = 500;
 export type DueRepositoriesDeps = Pick<Ports, "kv" | "clock"> & {
   readonly metadata: Metadata;
   readonly policy: PolicyView;
+  readonly inUse: InUseLists;
   readonly membership: Pick<Membership, "members" | "onChanged">;
   readonly feed: Pick<ImageFeed, "subscribe">;
   readonly workers: Pick<Workers, "add">;
@@ -32,16 +33,21 @@ export class DueRepositories {
   readonly #rulesHashes = new WeakMap<Policy, SectionFingerprint>();
   /** The repositories from the last `list` that have neither changed nor been postponed since. */
   #dueEntries = new Map<RepositoryName, readonly QueueEntry[]>();
+  /** Repositories whose images in use have changed since the last `list`. After a restart, the daily rescan finds them. */
+  #relisted = new Set<RepositoryName>();
 
   constructor(deps: DueRepositoriesDeps) {
     this.#deps = deps;
     const subscription = deps.feed.subscribe({
       name: "retention-changes",
       fingerprint: () => this.#fingerprint(),
-      handle: async (page) => await this.#enqueueChanged(page),
+      handle: async (page) => await this.#enqueueChanged(page.names.map(({ repo }) => repo)),
       batchMs: BATCH_MS,
     });
     deps.workers.add(subscription);
+    deps.inUse.onChange((repos) => {
+      for (const repo of repos) if (hasRetention(deps.policy.current(), repo)) this.#relisted.add(repo);
+    });
     deps.policy.onChange(() => subscription.wake());
     deps.membership.onChanged(() => subscription.wake());
   }
@@ -52,6 +58,9 @@ export class DueRepositories {
 
   async list(): Promise<readonly RepositoryName[]> {
     const { kv, clock } = this.#deps;
+    const relisted = [...this.#relisted];
+    this.#relisted = new Set();
+    await this.#enqueueChanged(relisted);
     const nowMs = Math.floor(clock.wallMs());
     const farFuture = await readQueue(kv, nowMs + 2 * RECHECK_MS, Number.MAX_SAFE_INTEGER);
     this.#dueEntries = Map.groupBy([...(await readQueue(kv, 0, nowMs + 1)), ...farFuture], ({ repo }) => repo);
@@ -74,9 +83,9 @@ export class DueRepositories {
     });
   }
 
-  async #enqueueChanged({ names }: FeedPage): Promise<void> {
+  async #enqueueChanged(repos: readonly RepositoryName[]): Promise<void> {
     const { metadata, policy } = this.#deps;
-    const changed = [...new Set(names.map(({ repo }) => repo))].filter((repo) => hasRetention(policy.current(), repo));
+    const changed = [...new Set(repos)].filter((repo) => hasRetention(policy.current(), repo));
     if (changed.length === 0) return;
     await metadata.transact(metadata.self.node, async (transaction) => {
       // Allow this write to use the reserved disk space: retention must run on a full disk, to free it.

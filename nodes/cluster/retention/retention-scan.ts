@@ -23,6 +23,7 @@ import type { StoredFacts } from "../../storage/images/retention-facts.ts";
 import { putUntaggedMark, readRetentionFacts } from "../../storage/images/retention-facts.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Store } from "../../storage/rows/view.ts";
+import type { InUseLists } from "../in-use/in-use-lists.ts";
 import { askLastPulls, askLastPushes, type LastPulls, type LastPullsDeps } from "../pulls/last-pulls.ts";
 
 const PAGE_SIZE = 500;
@@ -35,6 +36,7 @@ const DATE_MS_MAX = 8.64e15;
 export type RetentionScanDeps = LastPullsDeps & {
   readonly metadata: Metadata;
   readonly ageClock: AgeClock;
+  readonly inUse: InUseLists;
   /** The uncached store, since a scan would flush the row cache. */
   readonly store: Store;
 };
@@ -85,6 +87,7 @@ export async function scanRepository(
   const upstream = expiringUpstreamOf(policy.upstreams, repo);
   if (upstream !== undefined) return await scanCache(deps, policy, repo, { upstream, signal, isMarkingOnly });
   const { store, ageClock, metadata } = deps;
+  const listed = deps.inUse.namesIn(repo);
   const source = { view: store, origin: metadata.self.origin, ages: ageClock.now() };
   const stored = await readRetentionFacts(source, repo, policy, signal);
   const ages = ageClock.now();
@@ -92,7 +95,7 @@ export async function scanRepository(
   if (stored === undefined) {
     return { repo, atMs, nextMs: Number.POSITIVE_INFINITY, expired: [], unreachable: new Map(), marks: new Map() };
   }
-  const facts = await withExemptions(store, policy, stored, ages);
+  const facts = { ...(await withExemptions(store, policy, stored, ages)), listed };
   const decide = (known: PullFacts): ScannedRepository => {
     const decision = decideRetention(policy, facts, known, ages);
     const nextMs = Math.min(facts.exemptUntilMs, nextExpiryMs(policy, { ...facts, ...decision }, known, ages));
@@ -117,8 +120,9 @@ async function scanCache(
   repo: RepositoryName,
   { upstream, signal, isMarkingOnly }: Required<ScanOptions> & { readonly upstream: ExpiringUpstream },
 ): Promise<ScannedRepository> {
+  const listed = deps.inUse.namesIn(repo);
   const stored = await readCacheFacts(deps.store, repo, policy, signal);
-  const facts = stored && withFollowedPinned(stored, upstreamOf(policy.upstreams, repo));
+  const facts = stored && { ...withFollowedPinned(stored, upstreamOf(policy.upstreams, repo)), listed };
   const ages = deps.ageClock.now();
   const atMs = ages.nowMs;
   const emptyScan: ScannedRepository = {

@@ -78,6 +78,8 @@ type RunState = {
   barrierAtMs: number;
   /** Start of the scan that produced the current deletes, in Unix ms. */
   scannedAtMs: number;
+  /** The names in use that this scan has spared. */
+  listed: ReadonlySet<string>;
   /** The version vector from before the last barrier. */
   settled: VersionVector;
 };
@@ -141,6 +143,7 @@ export class Retention {
       manifests: 0,
       barrierAtMs: 0,
       scannedAtMs: 0,
+      listed: new Set(),
       settled: new VersionVector(),
     };
     let waitingFor: string | undefined;
@@ -204,6 +207,7 @@ export class Retention {
       await this.#passBarrier(progress);
       for (const repo of due) {
         progress.scannedAtMs = this.#deps.clock.wallMs();
+        progress.listed = this.#deps.inUse.namesIn(repo);
         const expired = await this.#expiredIn(repo, progress);
         if (expired.length === 0) due.delete(repo);
         for (let offset = 0; offset < expired.length; offset += DELETE_BATCH_SIZE) {
@@ -222,6 +226,8 @@ export class Retention {
       const actor = `${RETENTION_ACTOR_PREFIX}${reason}`.slice(0, ACTOR_LENGTH_MAX);
       const { result } = await metadata.transact(actor, async (transaction) => {
         if (policy.current() !== progress.policy) throw blockedError("the policy has changed during the run");
+        // A report has arrived since the scan. The next round scans again.
+        if (!this.#deps.inUse.namesIn(repo).isSubsetOf(progress.listed)) return [];
         const deleted: Expired[] = [];
         for (const one of items) if (await deleteExpired(transaction, repo, one, progress.settled)) deleted.push(one);
         return deleted;

@@ -47,6 +47,7 @@ export async function withPlacement(
   const roots = digest === undefined ? [] : await graph.rootsOf(digest);
   const targets = map.targetsOf({
     repo,
+    digest,
     tags: roots.flatMap(({ tags }) => tags),
     authors: roots.flatMap(({ authors }) => authors),
   });

@@ -18,12 +18,15 @@ import type { Route } from "../request/call.ts";
 import { defined } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
 import { copiesJson } from "./copies.ts";
+import { viewerOf } from "./in-use.ts";
 
 export const CLUSTER_ROUTES: readonly Route[] = [
   apiRoute(CLUSTER_API.status, {
     access: "observe",
     summary: "All nodes",
-    handle: async ({ caller, signal }, { operations, self, sharedUrl }) => {
+    handle: async (call, deps) => {
+      const { caller, signal } = call;
+      const { operations, self, sharedUrl } = deps;
       const { watchOutcomes } = operations;
       const mayPull = (repo: string): boolean => caller.may("pull", repo);
       const [members, copies, history, pushedBelowUpstreams = [], refusedPulls = [], uploads] = await Promise.all([
@@ -47,7 +50,9 @@ export const CLUSTER_ROUTES: readonly Route[] = [
         );
       const unhealthyEdges = caller.isClusterAdmin() ? unhealthyEdgesOf(operations.knownEdges()) : [];
       const settingsDifferences = compareSettings(members);
+      const inUseProblems = operations.describeInUse.problems(viewerOf(call, deps));
       const alarms = {
+        ...(inUseProblems.length > 0 ? { inUseProblems } : {}),
         ...(settingsDifferences.length > 0 ? { settingsDifferences } : {}),
         ...(unhealthyEdges.length > 0 ? { unhealthyEdges } : {}),
         ...(refusedPulls.length > 0 ? { refusedPulls } : {}),

@@ -12,7 +12,8 @@ export async function readJson(call: Call, bytesMax = API_BODY_BYTES_MAX): Promi
   expectNoEncoding(call);
   const bytes = await call.body.read(bytesMax);
   try {
-    return parseJson(bytes, MANIFEST_JSON_DEPTH_MAX, API_BODY_VALUES_MAX);
+    // A route that accepts a larger body accepts more values in proportion.
+    return parseJson(bytes, MANIFEST_JSON_DEPTH_MAX, API_BODY_VALUES_MAX * Math.ceil(bytesMax / API_BODY_BYTES_MAX));
   } catch (cause) {
     if (!(cause instanceof SyntaxError)) throw cause;
     throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message: "the body is not JSON", cause });

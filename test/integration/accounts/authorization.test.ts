@@ -64,6 +64,7 @@ const TABLE: readonly (readonly [RegExp, Allowed])[] = [
   [/\/v1\/access\/(grant|revoke|test)$/, inTeam()],
   [/\/v1\/logins(\/<id>)?$/, () => ACCOUNTS],
   [/\/v1\/edge-reports$/, () => ACCOUNTS],
+  [/^(GET|PUT) \/api\/v1\/in-use(\/<list>)?$/, () => ACCOUNTS],
   [/\/v1\/robots$/, () => [...ADMINS, "owner"]],
   [/^GET \/api\/v1\/(cluster|cluster\/lag|copies|gc|usage|quotas|upstreams|access)$/, () => ACCOUNTS],
 ];

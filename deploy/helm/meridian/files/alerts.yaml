@@ -183,6 +183,22 @@ groups:
         annotations:
           summary: "The rule {{ $labels.rule }} on {{ $labels.instance }} has been behind or failing for over an hour."
 
+  # Every node has all lists, and one that is partitioned has old reports.
+  - name: meridian-in-use
+    rules:
+      - alert: MeridianInUseListSilent
+        expr: min by (list) (meridian_in_use_report_age_seconds) > 1800
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The list {{ $labels.list }} of images in use has not been reported for over 30 minutes."
+      - alert: MeridianInUseImagesMissing
+        expr: min by (list) (meridian_in_use_missing_images) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "Images of the list {{ $labels.list }} that the registry does not have: {{ $value }}."
+
   # Every node of a hub lists all edges, and one that is partitioned has old reports.
   - name: meridian-edges
     rules:

@@ -1,0 +1,124 @@
+/** The lists of images in use, in memory, for the synchronous reads of retention and placement. */
+import type { Region } from "../../../shared/cluster/identity.ts";
+import { FIRST_PROTOCOL_WITH } from "../../../shared/cluster/protocol-features.ts";
+import type { Collection } from "../../../shared/crdt/document.ts";
+import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import {
+  distinctImages,
+  IN_USE_REPORTS,
+  IN_USE_SHARDS,
+  type ListedImage,
+  listOfShard,
+  shardNames,
+} from "../../../shared/crdt/in-use.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import { DocumentView } from "../../storage/documents/document-view.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+
+/** Six missed reports of the CronJob. */
+const SILENT_MS = 30 * 60 * 1000;
+
+type ViewOf<Stored> = Stored extends Collection<infer Value> ? DocumentView<Value> : never;
+
+/** The union of a list's concurrent versions, which may name different regions. */
+export type ListContents = {
+  readonly regions: ReadonlySet<Region>;
+  readonly images: readonly ListedImage[];
+  readonly byRepository: ReadonlyMap<RepositoryName, readonly ListedImage[]>;
+  readonly names: ReadonlyMap<RepositoryName, ReadonlySet<Tag | Digest>>;
+  /** The names of its stored shards. */
+  readonly shards: readonly string[];
+};
+
+export type LastReport = { readonly region: Region; readonly foreign: number; readonly atMs: number };
+
+export class InUseLists {
+  readonly #shards: ViewOf<typeof IN_USE_SHARDS>;
+  readonly #reports: ViewOf<typeof IN_USE_REPORTS>;
+  readonly #contents = new Map<string, ListContents>();
+  readonly #listeners = new Set<(repos: ReadonlySet<RepositoryName>) => void>();
+
+  private constructor(shards: ViewOf<typeof IN_USE_SHARDS>, reports: ViewOf<typeof IN_USE_REPORTS>) {
+    this.#shards = shards;
+    this.#reports = reports;
+    this.#reload(shards.all().map(({ name }) => name));
+    shards.onChange((names) => this.#reload([...names]));
+    reports.onChange(() => this.#reload([]));
+  }
+
+  static async open(metadata: Metadata): Promise<InUseLists> {
+    const shards = await DocumentView.open(metadata, IN_USE_SHARDS);
+    return new InUseLists(shards, await DocumentView.open(metadata, IN_USE_REPORTS));
+  }
+
+  /** The lists that have images, by name. */
+  get contents(): ReadonlyMap<string, ListContents> {
+    return this.#contents;
+  }
+
+  /** Returns the names of the lists that have been reported, sorted. */
+  reported(): readonly string[] {
+    return [...new Set([...this.#contents.keys(), ...this.#reports.all().map(({ name }) => name)])].toSorted();
+  }
+
+  lastReport(list: string): LastReport | undefined {
+    const version = this.#reports.get(list)?.versions.find(({ value }) => value !== undefined);
+    return version?.value && { ...version.value, atMs: wallMsOf(version.hlc) };
+  }
+
+  isSilent(list: string, nowMs: number): boolean {
+    return nowMs - (this.lastReport(list)?.atMs ?? nowMs) > SILENT_MS;
+  }
+
+  /** Returns the repository's tags and digests that are in any list. */
+  namesIn(repo: RepositoryName): ReadonlySet<Tag | Digest> {
+    return new Set(this.#contents.values().flatMap(({ names }) => names.get(repo) ?? []));
+  }
+
+  /** Returns the regions of the lists that have any of these names. */
+  regionsOf(repo: RepositoryName, wanted: readonly (Tag | Digest)[]): readonly Region[] {
+    return [...this.#contents.values()].flatMap(({ names, regions }) =>
+      wanted.some((name) => names.get(repo)?.has(name) === true) ? [...regions] : [],
+    );
+  }
+
+  /** The protocol version that members need, because the retention of an older one would delete listed images. */
+  protocolMin(): number {
+    return this.#contents.size === 0 ? 0 : FIRST_PROTOCOL_WITH.inUse;
+  }
+
+  /** Calls `listener` after each report or removal, with the repositories whose images it may have changed. */
+  onChange(listener: (repos: ReadonlySet<RepositoryName>) => void): void {
+    this.#listeners.add(listener);
+  }
+
+  #reload(changedShards: readonly string[]): void {
+    const changed = new Set<RepositoryName>();
+    for (const list of new Set(changedShards.map(listOfShard))) {
+      const [before, after] = [this.#contents.get(list), this.#read(list)];
+      if (after.images.length === 0) this.#contents.delete(list);
+      else this.#contents.set(list, after);
+      const describe = (contents: ListContents | undefined, repo: RepositoryName): string =>
+        JSON.stringify([[...(contents?.regions ?? [])], contents?.byRepository.get(repo)]);
+      for (const repo of new Set(after.names.keys()).union(before?.names ?? new Set<RepositoryName>())) {
+        if (describe(before, repo) !== describe(after, repo)) changed.add(repo);
+      }
+    }
+    for (const listener of this.#listeners) listener(changed);
+  }
+
+  #read(list: string): ListContents {
+    const documents = shardNames(list).flatMap((name) => this.#shards.get(name) ?? []);
+    const values = documents.flatMap(({ versions }) => versions.flatMap(({ value }) => value ?? []));
+    const stored = values.flatMap((value) => value.images);
+    const names = new Map<RepositoryName, Set<Tag | Digest>>();
+    for (const { repo, tag, digest, index } of stored) {
+      for (const name of [tag, digest, index]) if (name !== undefined) names.getOrInsert(repo, new Set()).add(name);
+    }
+    const images = distinctImages(stored);
+    const byRepository = Map.groupBy(images, ({ repo }) => repo);
+    const regions = new Set(values.map(({ region }) => region));
+    return { regions, images, byRepository, names, shards: documents.map(({ name }) => name) };
+  }
+}

@@ -1,0 +1,82 @@
+/** Maps the image names of a platform to this registry's repositories. */
+import type { InUseReportJson } from "../../../shared/api/in-use.ts";
+import type { ListedImage } from "../../../shared/crdt/in-use.ts";
+import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import { type ImageName, ImageNameError, parseImageName } from "../../../shared/oci/image-name.ts";
+import { isRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
+import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
+import { canonicalName, upstreamForHost } from "../../../shared/policy/upstream-names.ts";
+
+/** The host that runtimes assume for a name without one. */
+const DEFAULT_HOST = "docker.io";
+const DEFAULT_TAG = parseTag("latest");
+
+/** `isTagOptional`: the reference has a digest, so a runtime ignores its tag. */
+export type OwnReference = ListedImage & { readonly isTagOptional: boolean };
+
+export type ClassifiedReferences = {
+  readonly own: readonly OwnReference[];
+  /** Includes text that is no image name: one pod with a typo must not block the report. */
+  readonly foreign: ReadonlySet<string>;
+  readonly foreignHosts: ReadonlySet<string>;
+};
+
+/**
+ * `ownHosts` are the names of this cluster, each `HOST` or `HOST:PORT`.
+ * @throws {RegistryError} 400 for a malformed digest, or if there is no image name at all.
+ */
+export function classifyReferences(
+  images: InUseReportJson["images"],
+  ownHosts: readonly string[],
+  upstreams: readonly UpstreamRule[],
+): ClassifiedReferences {
+  const hosts = new Set(ownHosts.map(normalizeHost));
+  const own: OwnReference[] = [];
+  const [foreign, foreignHosts] = [new Set<string>(), new Set<string>()];
+  for (const { reference, digest: running } of images) {
+    if (running !== undefined && !isDigest(running)) {
+      throw invalidReport(`${JSON.stringify(running)} is not a digest: sha256: and 64 digits of 0-9a-f`);
+    }
+    const name = tryParse(reference);
+    const host = normalizeHost(name?.registry ?? DEFAULT_HOST);
+    const repo = name && (hosts.has(host) ? canonicalName(upstreams, name.repo) : cachedName(upstreams, host, name));
+    if (name === undefined || repo === undefined || !isRepositoryName(repo)) {
+      foreign.add(reference);
+      if (name !== undefined) foreignHosts.add(host);
+      continue;
+    }
+    const isTagOptional = name.digest !== undefined;
+    const tag = isTagOptional ? name.tag : (name.tag ?? DEFAULT_TAG);
+    const digests: readonly (Digest | undefined)[] = [name.digest, running];
+    for (const digest of new Set(digests)) {
+      if (digest !== undefined || !isTagOptional)
+        own.push({ repo, ...(tag && { tag }), ...(digest && { digest }), isTagOptional });
+    }
+  }
+  if (own.length + foreignHosts.size === 0) throw invalidReport("the report names no image");
+  return { own, foreign, foreignHosts };
+}
+
+export function invalidReport(problem: string, status = 400): RegistryError {
+  return new RegistryError("UNSUPPORTED", undefined, { status, message: `${problem}; the list is unchanged` });
+}
+
+/** Returns the repository in which the image of another registry is cached, if an upstream mirrors that. */
+function cachedName(upstreams: readonly UpstreamRule[], host: string, { repo }: ImageName): string | undefined {
+  const upstream = upstreamForHost(upstreams, host);
+  return upstream && canonicalName(upstreams, repo, upstream);
+}
+
+function normalizeHost(host: string): string {
+  return host.toLowerCase().replace(/:(?:443|80)$/, "");
+}
+
+function tryParse(reference: string): ImageName | undefined {
+  try {
+    return parseImageName(reference);
+  } catch (cause) {
+    if (!(cause instanceof ImageNameError)) throw cause;
+    return undefined;
+  }
+}

@@ -1,0 +1,135 @@
+/** Describes the lists of images in use. A caller sees the images that it may pull, and the lists that have any. */
+import type { ClusterJson } from "../../../shared/api/cluster.ts";
+import type { InUseDetailJson, InUseImageJson, InUseListJson } from "../../../shared/api/in-use.ts";
+import type { Caller } from "../../../shared/auth/caller.ts";
+import { formatListedImage, type ListedImage } from "../../../shared/crdt/in-use.ts";
+import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
+import type { InUseLists } from "../../cluster/in-use/in-use-lists.ts";
+import { type ResolvedImage, resolveListed } from "../../cluster/in-use/resolve-listed.ts";
+import type { WatchInUse } from "../../cluster/in-use/watch-in-use.ts";
+import type { Clock } from "../../ports/clock.ts";
+import { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import { type CheckRegionDeps, checkRegion } from "./check-region.ts";
+import { describeMissing } from "./describe-missing.ts";
+import { type ManageLists, unknownList } from "./manage-lists.ts";
+
+const ALERT_IMAGES_MAX = 10;
+
+type Deps = CheckRegionDeps & {
+  readonly clock: Clock;
+  readonly inUse: InUseLists;
+  readonly watchInUse: WatchInUse;
+  readonly manageLists: ManageLists;
+};
+
+/** `host` is the registry's name in commands. */
+export type Viewer = { readonly caller: Pick<Caller, "name" | "may" | "isClusterAdmin">; readonly host: string };
+
+export class DescribeInUse {
+  readonly #deps: Deps;
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+  }
+
+  async all(viewer: Viewer, signal: AbortSignal): Promise<InUseListJson[]> {
+    const lists: InUseListJson[] = [];
+    for (const list of await this.#deps.manageLists.names()) {
+      if (!(await this.#isVisible(list, viewer))) continue;
+      const { images: _, ...summary } = await this.#describe(list, viewer, signal);
+      lists.push(summary);
+    }
+    return lists;
+  }
+
+  /** @throws {RegistryError} `NAME_UNKNOWN`, also for a list that the caller does not see. */
+  async one(list: string, viewer: Viewer, signal: AbortSignal): Promise<InUseDetailJson> {
+    const exists = (await this.#deps.manageLists.names()).includes(list);
+    if (!exists || !(await this.#isVisible(list, viewer))) throw unknownList(list);
+    return await this.#describe(list, viewer, signal);
+  }
+
+  /** Returns the lists that have the image, under any name, or an index above it. Calls no other node. */
+  async having(repo: RepositoryName, reference: Reference, viewer: Viewer): Promise<InUseListJson[]> {
+    const { inUse, metadata, images } = this.#deps;
+    if (!viewer.caller.may("pull", repo) || inUse.namesIn(repo).size === 0) return [];
+    const graph = images.graphOf(repo);
+    const digest =
+      reference.kind === "tag" ? (await metadata.reader.tag(repo, reference.tag))?.digest : reference.digest;
+    const digests = digest === undefined ? [] : [digest, ...(await Array.fromAsync(graph.ancestorsOf(digest)))];
+    const tags = (await Array.fromAsync(digests, async (one) => await graph.tagsOf(one))).flat();
+    const wanted = new Set([...digests, ...tags, ...(reference.kind === "tag" ? [reference.tag] : [])]);
+    const lists = inUse
+      .reported()
+      .filter((list) => inUse.contents.get(list)?.names.get(repo)?.isDisjointFrom(wanted) === false);
+    return await Array.fromAsync(lists, async (list) => await this.#summarize(list, await this.#resolve(list, viewer)));
+  }
+
+  /** Returns the silent lists and those with missing images. Reads memory only, because `status` must not hang. */
+  problems(viewer: Viewer): NonNullable<ClusterJson["inUseProblems"]> {
+    const { inUse, watchInUse, clock, policy } = this.#deps;
+    return inUse.reported().flatMap((list) => {
+      const missing = watchInUse.missingIn(list).filter(({ repo }) => viewer.caller.may("pull", repo));
+      const isSilent = inUse.isSilent(list, clock.wallMs()) && this.#showsImages(list, viewer);
+      const images = missing.slice(0, ALERT_IMAGES_MAX).map((image) => {
+        const { undelete, reason = "" } = describeMissing(image, policy.current(), viewer.host) ?? {};
+        return {
+          image: formatListedImage(image),
+          cause: undelete === undefined ? reason : `${reason}; ${undelete} restores it`,
+        };
+      });
+      return isSilent || missing.length > 0 ? { list, isSilent, missing: missing.length, images } : [];
+    });
+  }
+
+  #showsImages(list: string, { caller }: Viewer): boolean {
+    const repos = this.#deps.inUse.contents.get(list)?.names.keys();
+    return caller.isClusterAdmin() || repos?.some((repo) => caller.may("pull", repo)) === true;
+  }
+
+  async #isVisible(list: string, viewer: Viewer): Promise<boolean> {
+    return this.#showsImages(list, viewer) || (await this.#deps.manageLists.accountOf(list)) === viewer.caller.name;
+  }
+
+  async #resolve(list: string, { caller }: Viewer): Promise<readonly ResolvedImage[]> {
+    const { inUse, metadata } = this.#deps;
+    const mayPull = ({ repo }: ListedImage): boolean => caller.may("pull", repo);
+    return await resolveListed(
+      new MetadataReader(metadata.bulkReads),
+      inUse.contents.get(list)?.images.filter(mayPull) ?? [],
+    );
+  }
+
+  async #describe(list: string, viewer: Viewer, signal: AbortSignal): Promise<InUseDetailJson> {
+    const listed = await this.#resolve(list, viewer);
+    const summary = await this.#summarize(list, listed);
+    const region = this.#deps.inUse.lastReport(list)?.region;
+    const images =
+      region === undefined ? [] : await checkRegion(this.#deps, { region, host: viewer.host, listed }, signal);
+    const counts = { ...summary.counts, stored: images.filter(({ state }) => state === "stored").length };
+    return { ...summary, counts, ...(images.length > 0 && { canStart: canStart(images) }), images };
+  }
+
+  async #summarize(list: string, listed: readonly ResolvedImage[]): Promise<InUseListJson> {
+    const { inUse, manageLists, clock } = this.#deps;
+    const [report, account, nowMs] = [inUse.lastReport(list), await manageLists.accountOf(list), clock.wallMs()];
+    const missing = listed.filter((image) => image.missing !== undefined).length;
+    return {
+      list,
+      ...(account !== undefined && { account }),
+      ...(report && {
+        region: report.region,
+        reportedAt: new Date(report.atMs).toISOString(),
+        ageMs: Math.max(0, Math.floor(nowMs - report.atMs)),
+      }),
+      isSilent: inUse.isSilent(list, nowMs),
+      counts: { ours: listed.length - missing, missing, foreign: report?.foreign ?? 0 },
+    };
+  }
+}
+
+function canStart(images: readonly InUseImageJson[]): "yes" | "no" | "unknown" {
+  const states = new Set(images.map(({ state }) => state));
+  if (states.has("missing") || states.has("remote")) return "no";
+  return states.has("unknown") ? "unknown" : "yes";
+}

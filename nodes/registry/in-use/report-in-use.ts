@@ -1,0 +1,189 @@
+/** Replaces a list of images in use with a platform's report. */
+import {
+  IN_USE_IMAGES_MAX,
+  type InUseReportedJson,
+  type InUseReportJson,
+  REPORT_REFERENCES_MAX,
+} from "../../../shared/api/in-use.ts";
+import type { Caller } from "../../../shared/auth/caller.ts";
+import type { Region } from "../../../shared/cluster/identity.ts";
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import { type Collection, documentKey, documentValue } from "../../../shared/crdt/document.ts";
+import {
+  distinctImages,
+  formatListedImage,
+  IN_USE_REPORTS,
+  IN_USE_SHARDS,
+  type ListedImage,
+  splitIntoShards,
+} from "../../../shared/crdt/in-use.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { expectPolicyKnown, type PolicyView } from "../../../shared/policy/policy.ts";
+import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
+import type { InUseLists } from "../../cluster/in-use/in-use-lists.ts";
+import { READ_CONCURRENCY, resolveListed } from "../../cluster/in-use/resolve-listed.ts";
+import { otherMembers } from "../../cluster/membership/other-members.ts";
+import { expectNoOutdatedMembers, type MemberSources } from "../../cluster/membership/outdated-members.ts";
+import { endDeferral, markPlatform } from "../../cluster/placement/mark-platform.ts";
+import { readBarrier, type SyncBarrierDeps } from "../../cluster/replication/sync-barrier.ts";
+import type { Clock } from "../../ports/clock.ts";
+import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import { classifyReferences, invalidReport, type OwnReference } from "./classify-references.ts";
+import { describeMissing } from "./describe-missing.ts";
+import type { ManageLists } from "./manage-lists.ts";
+
+const BARRIER_TIMEOUT_MS = 1_500;
+/** An unchanged report records its time at most this often. */
+const RENEWAL_MS = 60_000;
+const FOREIGN_HOSTS_MAX = 20;
+
+type Deps = MemberSources &
+  SyncBarrierDeps & {
+    readonly metadata: Metadata;
+    readonly clock: Clock;
+    readonly policy: PolicyView;
+    readonly inUse: InUseLists;
+    readonly manageLists: Pick<ManageLists, "accountOf">;
+  };
+
+export type InUseReport = InUseReportJson & {
+  readonly list: string;
+  readonly caller: Pick<Caller, "name" | "may" | "isClusterAdmin">;
+  /** Names of the cluster besides those that its members advertise. The first is used in commands. */
+  readonly hosts: readonly [string, ...string[]];
+};
+
+type NewList = {
+  readonly list: string;
+  readonly actor: string;
+  readonly region: Region;
+  readonly images: readonly ListedImage[];
+  readonly foreign: number;
+  /** Whether this node has every member's earlier reports. */
+  readonly isCaughtUp: boolean;
+};
+
+/** @throws {RegistryError} `DENIED`; 400 or 413 for bad input; 409 while a member is too old. */
+export async function reportInUse(deps: Deps, report: InUseReport, signal: AbortSignal): Promise<InUseReportedJson> {
+  const { metadata, membership, inUse } = deps;
+  const { list, caller } = report;
+  if (!caller.isClusterAdmin() && (await deps.manageLists.accountOf(list)) !== caller.name) {
+    const hint = `an administrator allows it with meridian in-use allow ${list} ${caller.name}`;
+    throw new RegistryError("DENIED", { hint }, { message: `${caller.name} may not report the list ${list}` });
+  }
+  if (report.images.length > REPORT_REFERENCES_MAX) {
+    throw invalidReport(`a report has at most ${REPORT_REFERENCES_MAX} references`, 413);
+  }
+  const isCaughtUp = (await readBarrier(deps, BARRIER_TIMEOUT_MS, signal)).length === 0;
+  // Once a list exists, the handshake keeps older nodes out.
+  if (inUse.protocolMin() === 0) expectNoOutdatedMembers(deps, "report images in use", "inUse");
+  const region = parseRegion(deps, report.region);
+  const policy = deps.policy.current();
+  expectPolicyKnown(policy);
+
+  const advertised = membership.members().flatMap(({ registry }) => URL.parse(registry)?.host ?? []);
+  const hosts = [...report.hosts, ...advertised];
+  const { own, foreign, foreignHosts } = classifyReferences(report.images, hosts, policy.upstreams);
+  const mayPull = ({ repo }: ListedImage): boolean => caller.may("pull", repo);
+  const denied = own.filter((image) => !mayPull(image));
+  const images = distinctImages(
+    await completed(metadata, [...own.filter(mayPull), ...stillListed(inUse, list, denied)]),
+  );
+  if (images.length > IN_USE_IMAGES_MAX) {
+    throw invalidReport(`a list holds at most ${IN_USE_IMAGES_MAX} images, and this one has ${images.length}`, 413);
+  }
+  const changed = await writeList(deps, {
+    list,
+    actor: caller.name,
+    region,
+    images,
+    foreign: foreign.size,
+    isCaughtUp,
+  });
+
+  const resolved = await resolveListed(new MetadataReader(metadata.bulkReads), images.filter(mayPull));
+  // A host that has the layers already pulls none of them, and the cache would then never fetch them.
+  for (const { repo, manifests } of resolved.filter(
+    (image) => upstreamOf(policy.upstreams, image.repo) !== undefined,
+  )) {
+    for (const digest of manifests) {
+      await endDeferral(metadata, { repo, digest });
+      await markPlatform(metadata, { repo, digest }, "expected");
+    }
+  }
+  const missing = resolved.flatMap((image) => describeMissing(image, policy, report.hosts[0]) ?? []);
+  const counts = {
+    ours: resolved.length - missing.length,
+    missing: missing.length,
+    foreign: foreign.size,
+    denied: distinctImages(denied).length,
+  };
+  return { list, region, changed, counts, foreignHosts: [...foreignHosts].slice(0, FOREIGN_HOSTS_MAX), missing };
+}
+
+function parseRegion({ metadata, directory, membership }: Deps, text: string): Region {
+  const regions = new Set([metadata.self, ...otherMembers(directory, membership)].map(({ region }) => region));
+  const region = regions.values().find((one) => one === text);
+  if (region !== undefined) return region;
+  throw invalidReport(`the region must be one of ${[...regions].toSorted().join(", ")}`);
+}
+
+/** Reduces references to the names that the list has already, so that a revoked grant releases nothing. */
+function stillListed(inUse: InUseLists, list: string, denied: readonly OwnReference[]): readonly OwnReference[] {
+  return denied.flatMap(({ tag, digest, ...image }) => {
+    const names = inUse.contents.get(list)?.names.get(image.repo);
+    const kept = { ...(tag && names?.has(tag) && { tag }), ...(digest && names?.has(digest) && { digest }) };
+    return Object.keys(kept).length === 0 ? [] : { ...image, ...kept };
+  });
+}
+
+/** Adds the index of each platform image, and drops optional tags that do not exist. */
+async function completed(
+  { bulkReads }: Metadata,
+  references: readonly OwnReference[],
+): Promise<readonly ListedImage[]> {
+  const reader = new MetadataReader(bulkReads);
+  const graphs = new Map<RepositoryName, RepositoryGraph>();
+  const images: ListedImage[] = [];
+  await forEachConcurrently(references, READ_CONCURRENCY, async ({ isTagOptional, ...image }) => {
+    const { repo, tag, digest } = image;
+    if (digest === undefined) return void images.push(image);
+    const target = tag === undefined ? undefined : (await reader.tag(repo, tag))?.digest;
+    const graph = graphs.getOrInsertComputed(repo, () => new RepositoryGraph(bulkReads, repo));
+    const roots = target === digest ? [] : (await graph.rootsOf(digest)).map((root) => root.digest);
+    const index = roots.find((root) => root === digest || root === target) ?? roots[0] ?? digest;
+    const hasTag = tag !== undefined && (target !== undefined || !isTagOptional);
+    images.push({ repo, ...(hasTag && { tag }), digest, ...(index !== digest && { index }) });
+  });
+  return images;
+}
+
+/**
+ * Returns whether the list has changed. Every shard is written, also with the value that it has, so that a concurrent
+ * report cannot take an image out of this one. So is an unchanged list, if such a report may be unknown here.
+ */
+async function writeList({ metadata, inUse, clock }: Deps, next: NewList): Promise<boolean> {
+  const { list, region, images, foreign } = next;
+  const [before, last] = [inUse.contents.get(list), inUse.lastReport(list)];
+  const describe = (all: readonly ListedImage[]): string =>
+    all.map((image) => `${formatListedImage(image)} ${image.index ?? ""}`).join();
+  const isSameRegion = last?.region === region && [...(before?.regions ?? [])].every((one) => one === region);
+  const isChanged = !isSameRegion || describe(before?.images ?? []) !== describe(images);
+  const writesShards = isChanged || !next.isCaughtUp;
+  if (!writesShards && last?.foreign === foreign && Math.abs(clock.wallMs() - last.atMs) < RENEWAL_MS) return false;
+
+  await metadata.transact(next.actor, async (transaction) => {
+    const renew = async <Value>(collection: Collection<Value>, name: string, value: Value): Promise<void> =>
+      await transaction.set(documentKey(collection, name), documentValue(collection, value), undefined, true);
+    await renew(IN_USE_REPORTS, list, { region, foreign });
+    if (!writesShards) return;
+    const shards = splitIntoShards(list, images);
+    for (const [name, inShard] of shards) await renew(IN_USE_SHARDS, name, { region, images: [...inShard] });
+    for (const name of before?.shards ?? [])
+      if (!shards.has(name)) await transaction.deleteDocument(IN_USE_SHARDS, name);
+  });
+  return isChanged;
+}

@@ -1,0 +1,18 @@
+import type { ClusterJson } from "../api/cluster.ts";
+import { pluralize } from "../format.ts";
+import { type Alert, warning } from "./alert.ts";
+
+export function inUseAlerts({ inUseProblems = [] }: ClusterJson): readonly Alert[] {
+  return inUseProblems.flatMap(({ list, isSilent, missing, images }) => {
+    const silent = warning("in-use-silent", `the list ${list} of images in use is no longer reported`, {
+      cause: "it still keeps its images, but none that were deployed since",
+      advice: `check its reporter, or remove it with meridian in-use rm ${list}`,
+    });
+    const absent = warning("in-use-missing", `the registry lacks ${pluralize(missing, "image")} of the list ${list}`, {
+      advice: `meridian in-use ${list} shows how to restore each`,
+      images,
+      imageCount: missing,
+    });
+    return [...(missing > 0 ? [absent] : []), ...(isSilent ? [silent] : [])];
+  });
+}
