@@ -323,7 +323,7 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     transfers,
     placement,
     demand,
-    watchInUse: new WatchInUse({ ...core, placement }),
+    watchInUse: new WatchInUse({ ...core, reconciler: placement.reconciler }),
     autoCopies: new AutoCopies({ ...core, ...transfers, feed, placement, demand }),
     pulls,
     /** `Follow` and `Exports` are added to it later, in this order. */

@@ -5,9 +5,9 @@
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Ports } from "../../ports/ports.ts";
+import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import type { Placement } from "../placement/placement.ts";
 import { pause } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Workers } from "../runtime/worker.ts";
@@ -17,11 +17,12 @@ import { type ResolvedImage, resolveListed } from "./resolve-listed.ts";
 const GAUGE_PERIOD_MS = 15_000;
 /** The pause after a pass, in multiples of its duration: a busy repository may have thousands of listed images. */
 const PAUSE_FACTOR = 10;
+const PAUSE_MS_MAX = 5_000;
 
 type Deps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Metadata;
   readonly inUse: InUseLists;
-  readonly placement: Pick<Placement, "reconciler">;
+  readonly reconciler: { readonly recheck: (image: ManifestName) => void };
   readonly workers: Pick<Workers, "add">;
 };
 
@@ -60,7 +61,7 @@ export class WatchInUse {
       work: async (signal) => await this.#pass(signal),
       waitForWork: async (signal) => {
         if (this.#listsWithSeries.size === 0) return await wakeup.next(signal);
-        await pause(timers, Math.min(GAUGE_PERIOD_MS, Math.ceil(PAUSE_FACTOR * this.#passMs)), signal);
+        await pause(timers, Math.min(PAUSE_MS_MAX, Math.ceil(PAUSE_FACTOR * this.#passMs)), signal);
         await wakeup.nextWithin(timers, GAUGE_PERIOD_MS, signal);
       },
       backlog: () => this.#changed.size,
@@ -100,7 +101,7 @@ export class WatchInUse {
   }
 
   async #check(repo: RepositoryName): Promise<void> {
-    const { inUse, metadata, placement } = this.#deps;
+    const { inUse, metadata, reconciler } = this.#deps;
     const reader = new MetadataReader(metadata.bulkReads);
     const missing = new Map<string, readonly ResolvedImage[]>();
     const requested = new Set<Digest>();
@@ -113,7 +114,7 @@ export class WatchInUse {
         requested.add(digest);
     }
     for (const digest of requested.difference(this.#repositories.get(repo)?.requested ?? new Set())) {
-      placement.reconciler.recheck({ repo, digest });
+      reconciler.recheck({ repo, digest });
     }
     if (missing.size + requested.size === 0) this.#repositories.delete(repo);
     else this.#repositories.set(repo, { missing, requested });
