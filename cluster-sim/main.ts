@@ -11,6 +11,7 @@ import { PULLS_WITHOUT_OWNER } from "./bucket/bucket-run.ts";
 import { LOSSES_JUDGED } from "./bucket/ledger.ts";
 import { DELTA_COUNTS } from "./edges/delta-faults.ts";
 import { FAULT_SHAPES } from "./faults/faults.ts";
+import { DELETES_JUDGED, LISTED_JUDGED } from "./in-use/in-use-run.ts";
 import { PROBES, type Probe } from "./model/probes.ts";
 import { PULLS_JUDGED } from "./pulls/pulls-run.ts";
 import { RACES_JUDGED, READS_JUDGED } from "./region/region-run.ts";
@@ -119,6 +120,7 @@ function msOf(duration: number | undefined): string {
 /** Returns the counts without which a sweep of the story's scenario has checked nothing. */
 function judgedIn({ settings }: Story): readonly string[] {
   if (settings.pullPlan !== undefined) return [PULLS_JUDGED];
+  if (settings.inUseSteps !== undefined) return [DELETES_JUDGED, LISTED_JUDGED];
   if (settings.bucketPlan !== undefined) return [LOSSES_JUDGED, PULLS_WITHOUT_OWNER];
   return settings.regionSteps === undefined ? [] : [READS_JUDGED, RACES_JUDGED];
 }

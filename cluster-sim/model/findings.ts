@@ -38,6 +38,8 @@ export type Invariant =
   | "ended access stays ended"
   | "nothing enters unadmitted"
   | "auto follows pulls"
+  | "images in use stay"
+  | "images in use are stored"
   | "an upstream opens only what it has sent"
   | "a served tag is whole"
   | "no tag goes back"

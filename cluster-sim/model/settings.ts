@@ -12,6 +12,7 @@ import type { AccountStep } from "./account-step.ts";
 import type { AutoStep } from "./auto-plan.ts";
 import { BUCKET_REGION, type BucketPlan } from "./bucket-plan.ts";
 import type { EdgePlan } from "./edge-plan.ts";
+import type { InUseStep } from "./in-use-plan.ts";
 import type { PullPlan } from "./pull-plan.ts";
 import { BALANCED_REGION, type RegionStep } from "./region-plan.ts";
 import type { UpstreamStep } from "./upstream-plan.ts";
@@ -44,6 +45,7 @@ export const SCENARIOS = [
   "upstreams",
   "edges",
   "auto",
+  "in-use",
   "pulls",
   "region",
   "bucket",
@@ -125,6 +127,8 @@ export type Settings = {
   readonly upstreamSteps?: readonly UpstreamStep[];
   /** The same for a run of `auto/`. */
   readonly autoSteps?: readonly AutoStep[];
+  /** The same for a run of `in-use/`. */
+  readonly inUseSteps?: readonly InUseStep[];
   /** The same for a run of `edges/`, whose hub has the `places`. */
   readonly edgePlan?: EdgePlan;
   /** The same for a run of `pulls/`. */
@@ -170,6 +174,7 @@ const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   upstreams: [],
   edges: [],
   auto: [],
+  "in-use": [],
   pulls: [],
   region: [],
   bucket: [],
@@ -221,6 +226,10 @@ const FIXED: { readonly [scenario in Scenario]?: Partial<Settings> } = {
     auditPeriodMs: ANTI_ENTROPY_PERIOD_MS,
   },
   auto: { places: placesIn(["us-east", "eu-west", "eu-west", "ap-south"]) },
+  "in-use": {
+    places: placesIn(["us-east", "eu-west", "ap-south"]),
+    auditPeriodMs: ANTI_ENTROPY_PERIOD_MS,
+  },
   policies: { operatorMs: 400, repos: 2, releaseMs: 700 },
   retries: {
     places: placesIn(["us-east", "us-west", "eu-west", "us-east", "ap-south"]),

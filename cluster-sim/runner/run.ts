@@ -41,6 +41,7 @@ import { admitAgain, isBack } from "../faults/member-faults.ts";
 import { Bounds } from "../host/bounds.ts";
 import { Footprints } from "../host/footprint.ts";
 import { type HostDeps, type HostImage, NodeHost, ProcessGoneError, type Started } from "../host/node-host.ts";
+import { InUseRun } from "../in-use/in-use-run.ts";
 import { Findings } from "../model/findings.ts";
 import { Oracle } from "../model/oracle.ts";
 import { LAST_POLICY } from "../model/policies.ts";
@@ -89,6 +90,7 @@ export async function runStory(story: Story, telling: Telling = {}): Promise<Run
 function runOf(story: Story, telling: Telling): Pick<Run, "play" | "mistake"> {
   if (story.settings.accountSteps !== undefined) return new AccountsRun(story, telling);
   if (story.settings.autoSteps !== undefined) return new AutoRun(story, telling);
+  if (story.settings.inUseSteps !== undefined) return new InUseRun(story, telling);
   if (story.settings.edgePlan !== undefined) return new EdgesRun(story, story.settings.edgePlan, telling);
   if (story.settings.pullPlan !== undefined) return new PullsRun(story, story.settings.pullPlan, telling);
   if (story.settings.bucketPlan !== undefined) return new BucketRun(story, story.settings.bucketPlan, telling);

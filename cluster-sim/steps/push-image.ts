@@ -1,5 +1,5 @@
 import type { Node } from "../../nodes/node.ts";
-import { digestOf } from "../../shared/oci/digest.ts";
+import { type Digest, digestOf } from "../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../shared/oci/media-types.ts";
 import type { Reference, RepositoryName } from "../../shared/oci/reference.ts";
 
@@ -9,7 +9,7 @@ const actor = "client";
 /** The first of the `blobs` is the config. */
 type Image = { readonly repo: RepositoryName; readonly reference: Reference; readonly blobs: readonly Uint8Array[] };
 
-export async function pushImage({ operations }: Node, { repo, reference, blobs }: Image): Promise<void> {
+export async function pushImage({ operations }: Node, { repo, reference, blobs }: Image): Promise<Digest> {
   const descriptors = [];
   for (const blob of blobs) {
     const digest = digestOf(blob);
@@ -21,6 +21,7 @@ export async function pushImage({ operations }: Node, { repo, reference, blobs }
   const precondition = { oneOf: undefined, noneOf: undefined };
   const content = { bytes, contentType: undefined, tags: [] };
   await operations.pushManifest.run({ repo, reference, ...content, precondition, actor }, signal);
+  return digestOf(bytes);
 }
 
 async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {

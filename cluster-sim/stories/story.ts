@@ -13,6 +13,7 @@ import { planAccounts } from "../model/account-plan.ts";
 import { planAuto } from "../model/auto-plan.ts";
 import { planBucket } from "../model/bucket-plan.ts";
 import { planEdges } from "../model/edge-plan.ts";
+import { planInUse } from "../model/in-use-plan.ts";
 import { planOperators, planRetries } from "../model/policies.ts";
 import { planPulls } from "../model/pull-plan.ts";
 import { planRegion } from "../model/region-plan.ts";
@@ -49,6 +50,10 @@ export function drawStory({ seed, scenario, safetyMs }: Drawing): Story {
   if (scenario === "auto") {
     const autoSteps = planAuto(prng.branch("auto"), nodes, safetyMs);
     return { seed, settings: { ...settings, autoSteps }, faults: [], work: [] };
+  }
+  if (scenario === "in-use") {
+    const inUseSteps = planInUse(prng.branch("in-use"), nodes, safetyMs);
+    return { seed, settings: { ...settings, inUseSteps }, faults: [], work: [] };
   }
   if (scenario === "pulls") {
     const pullPlan = planPulls(prng.branch("pulls"), settings.places, safetyMs);

@@ -77,4 +77,20 @@ export const PLACEMENT_BUGS = [
     wrong: "",
     scenario: "auto",
   },
+  {
+    name: "let retention ignore the images in use",
+    breaks: "images in use stay",
+    file: "nodes/protocol/retention.ts",
+    correct: ".union(listedImages(facts));",
+    wrong: ";",
+    scenario: "in-use",
+  },
+  {
+    name: "copy nothing for an image that is newly in use",
+    breaks: "images in use are stored",
+    file: "nodes/cluster/in-use/watch-in-use.ts",
+    correct: "reconciler.recheck({ repo, digest });",
+    wrong: "",
+    scenario: "in-use",
+  },
 ] as const;

@@ -96,7 +96,7 @@ const SLOW = [
   "simulation/health/every-method",
   "simulation/membership/{leaving,members,region-health}",
   "simulation/placement/{attachment-concern,auto,census,early-copy,head-first,leaving,spreading}",
-  "simulation/policy/{first-catch-up,overruled-deletes,quota-totals,retention-pulls,wait-leases}",
+  "simulation/policy/{first-catch-up,in-use,in-use-seeds,overruled-deletes,quota-totals,retention-pulls,wait-leases}",
   "simulation/region/seeds",
   "simulation/replication/{anti-entropy,many-origins,replication-schedules,sealed-origins,spread,tag-histories}",
   "simulation/runner/{crash-sweep,process-faults,regression-seeds,seeds,shrink,stories,worker-pool}",

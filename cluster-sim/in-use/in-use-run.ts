@@ -1,0 +1,224 @@
+/**
+ * One run of the scenario `in-use`. Clients push builds, two platforms report some of them at any node, and retention
+ * keeps only the newest. It must delete nothing that was reported before its last barrier. After the faults, each listed
+ * image is stored in its list's region, or is named as missing with the command that restores it.
+ */
+import type { Node } from "../../nodes/node.ts";
+import type { InUseReportJson } from "../../shared/api/in-use.ts";
+import { wallMsOf } from "../../shared/crdt/hlc.ts";
+import { type RegisterKey, winnerOf } from "../../shared/crdt/register.ts";
+import { invariant } from "../../shared/invariant.ts";
+import type { Digest } from "../../shared/oci/digest.ts";
+import { parseRepositoryName, parseTag, type Tag } from "../../shared/oci/reference.ts";
+import { registerAt } from "../checkers/honesty.ts";
+import type { NodeHost } from "../host/node-host.ts";
+import type { InUseStep } from "../model/in-use-plan.ts";
+import { SimClock } from "../ports/sim-clock.ts";
+import type { Prng } from "../prng.ts";
+import type { RunOutcome, Telling } from "../report/outcome.ts";
+import { pushImage } from "../steps/push-image.ts";
+import { StepRun } from "../steps/step-run.ts";
+import type { Story } from "../stories/story.ts";
+import { type Report, ReportLog, type RetentionPass } from "./report-log.ts";
+
+export const DELETES_JUDGED = "deletes judged";
+export const LISTED_JUDGED = "listed images judged";
+
+const POLICY = JSON.stringify({
+  replication: [{ match: "**", minRegions: 1 }],
+  retention: [{ match: "**", keepLast: 1, untagged: "1s" }],
+});
+const repo = parseRepositoryName("ci/app");
+const VIEWER = { caller: { name: "platform", may: () => true, isClusterAdmin: () => true }, host: "registry.test" };
+const SETTLE_MS = 6_000;
+/** Longer than two passes over the pending images. */
+const COPY_MS_MAX = 150_000;
+const POLL_MS = 1_000;
+/** A report picks among this many of the newest builds, and among those of its list's last report. */
+const RECENT_BUILDS = 3;
+const { signal } = new AbortController();
+
+type Build = { readonly tag: Tag; readonly digest: Digest };
+type Running = Partial<Build>;
+
+export class InUseRun {
+  readonly #run: StepRun;
+  readonly #hosts: readonly NodeHost[];
+  readonly #clock: SimClock;
+  readonly #prng: Prng;
+  readonly #log = new ReportLog();
+  readonly #builds: Build[] = [];
+  /** By list, which is named after its region. */
+  readonly #reported: ReadonlyMap<string, (readonly Running[])[]>;
+  #pushes = 0;
+
+  constructor(story: Story, telling: Telling) {
+    this.#run = new StepRun(story, telling);
+    this.#hosts = this.#run.createCluster();
+    this.#clock = new SimClock(this.#run.deps.world);
+    this.#prng = this.#run.deps.world.prngFor("platforms");
+    this.#reported = new Map(this.#hosts.slice(-2).map(({ region }) => [region, []]));
+  }
+
+  mistake(what: string, cause: unknown): void {
+    this.#run.mistake(what, cause);
+  }
+
+  async play(): Promise<RunOutcome> {
+    return await this.#run.outcomeOf(this.#phases());
+  }
+
+  async #phases(): Promise<void> {
+    const { world, settings } = this.#run.deps;
+    const [first] = this.#hosts;
+    invariant(first !== undefined, "a run has nodes");
+    await Promise.all(this.#hosts.map(async (host) => await host.start()));
+    await world.delay(SETTLE_MS);
+    await first.ask(async ({ operations }) => await operations.applyPolicy.run({ text: POLICY, actor: "operator" }));
+
+    await Promise.all(await this.#run.begin(settings.inUseSteps ?? [], async (step) => await this.#perform(step)));
+    for (const host of this.#hosts) this.#run.heal(host);
+    await world.delay(SETTLE_MS);
+    await this.#retain();
+    for (const list of this.#reported.keys()) await this.#expectStored(first, list);
+    await world.delay(POLL_MS);
+    await first.ask(async (node) => await this.#judgeDeletes(node));
+    await Promise.all(this.#hosts.map(async (host) => await host.stop()));
+  }
+
+  async #perform({ kind, node }: InUseStep): Promise<void> {
+    const { network, note } = this.#run.deps;
+    const host = this.#hosts.find(({ name }) => name === node);
+    if (host === undefined) return;
+    note(node, kind);
+    switch (kind) {
+      case "partition":
+        for (const other of this.#hosts) if (other !== host) network.cut(node, other.name);
+        return;
+      case "heal":
+        return this.#run.heal(host);
+      case "crash":
+        host.kill("power");
+        return await host.start();
+      case "restart":
+        await host.stop();
+        return await host.start();
+      case "push":
+        return await this.#push(host);
+      case "report":
+      case "report-again":
+        return await this.#report(host, kind === "report-again");
+      case "retain":
+        return await this.#retain();
+    }
+  }
+
+  async #push(host: NodeHost): Promise<void> {
+    this.#pushes += 1;
+    const reference = { kind: "tag", tag: parseTag(`b${this.#pushes}`) } as const;
+    const blobs = [Buffer.from(`the config of ${reference.tag}`)];
+    const digest = await host.ask(async (node) => await pushImage(node, { repo, reference, blobs }));
+    this.#builds.push({ tag: reference.tag, digest });
+  }
+
+  /** With `isRepeated`, it sends one of the last two reports again, as after a rollback. */
+  async #report(host: NodeHost, isRepeated: boolean): Promise<void> {
+    const [list, earlier] = this.#prng.pick([...this.#reported]);
+    const deployed = this.#builds.slice(-RECENT_BUILDS).map((build) => {
+      return this.#prng.pick<Running>([build, { tag: build.tag }, { digest: build.digest }]);
+    });
+    const running =
+      isRepeated && earlier.length > 0
+        ? this.#prng.pick(earlier.slice(-2))
+        : [...(earlier.at(-1) ?? []), ...deployed].filter(() => this.#prng.chance(0.7));
+    if (running.length === 0) return;
+    earlier.push(running);
+
+    const names = new Set(running.flatMap(({ tag, digest }) => [tag ?? [], digest ?? []].flat()));
+    const report: Report = {
+      list,
+      names,
+      startMs: this.#clock.wallMs(),
+      endMs: Number.POSITIVE_INFINITY,
+      isAcknowledged: false,
+    };
+    const request = {
+      list,
+      region: list,
+      images: running.map(referenceOf),
+      caller: VIEWER.caller,
+      hosts: [VIEWER.host] as const,
+    };
+    this.#log.reports.push(report);
+    try {
+      await host.ask(async ({ operations }) => await operations.reportInUse(request, signal));
+      report.isAcknowledged = true;
+    } finally {
+      report.endMs = this.#clock.wallMs();
+    }
+  }
+
+  async #retain(): Promise<void> {
+    const runs = this.#hosts.map(async (host) => {
+      const pass: RetentionPass = {
+        node: host.name,
+        scannedMs: Number.POSITIVE_INFINITY,
+        endMs: Number.POSITIVE_INFINITY,
+      };
+      const onScanned = (): void => {
+        pass.scannedMs = this.#clock.wallMs();
+      };
+      this.#log.passes.push(pass);
+      await this.#run.attempt("retention", async () => {
+        await host.ask(async ({ operations }) => await operations.retention.run(signal, onScanned));
+      });
+      pass.endMs = this.#clock.wallMs();
+    });
+    await Promise.all(runs);
+  }
+
+  async #judgeDeletes(node: Node): Promise<void> {
+    for (const { tag, digest } of this.#builds) {
+      const keys: readonly (readonly [string, RegisterKey])[] = [
+        [tag, { kind: "tag", repo, tag }],
+        [digest, { kind: "manifest", repo, digest }],
+      ];
+      for (const [name, key] of keys) {
+        const register = await registerAt(node, key);
+        const version = register && winnerOf(register);
+        if (version?.value.kind !== "removed") continue;
+        const report = this.#log.forbidding(name, version.author.node, wallMsOf(version.hlc));
+        this.#run.count(DELETES_JUDGED);
+        this.#run.findings.expect(
+          report === undefined,
+          "images in use stay",
+          () => `${version.author.node} deleted ${name}, which was reported in the list ${report?.list}`,
+        );
+      }
+    }
+  }
+
+  async #expectStored(host: NodeHost, list: string): Promise<void> {
+    const { world } = this.#run.deps;
+    if (!this.#log.reports.some((report) => report.list === list && report.isAcknowledged)) return;
+    for (const untilMs = world.nowMs + COPY_MS_MAX; ; await world.delay(POLL_MS)) {
+      const { images } = await host.ask(
+        async ({ operations }) => await operations.describeInUse.one(list, VIEWER, signal),
+      );
+      const unready = images.filter(({ state, undelete }) => state !== "stored" && undelete === undefined);
+      if (unready.length > 0 && world.nowMs < untilMs) continue;
+      if (images.some(({ state }) => state === "stored")) this.#run.count(LISTED_JUDGED);
+      this.#run.findings.expect(
+        unready.length === 0,
+        "images in use are stored",
+        () => `${list}: ${JSON.stringify(unready)}`,
+      );
+      return;
+    }
+  }
+}
+
+function referenceOf({ tag, digest }: Running): InUseReportJson["images"][number] {
+  if (tag === undefined) return { reference: `${VIEWER.host}/${repo}@${digest}` };
+  return { reference: `${VIEWER.host}/${repo}:${tag}`, ...(digest && { digest }) };
+}

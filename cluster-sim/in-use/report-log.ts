@@ -1,0 +1,40 @@
+/** What the platforms have reported and when retention ran, by which a delete is judged. Times are Unix ms. */
+import type { NodeId } from "../../shared/cluster/identity.ts";
+
+/** A barrier takes up to 5 s and is valid for 10 s, and retention then asks the members once more. */
+const BARRIER_AGE_MS_MAX = 25_000;
+
+export type Report = {
+  readonly list: string;
+  /** Tags and digests. */
+  readonly names: ReadonlySet<string>;
+  readonly startMs: number;
+  endMs: number;
+  isAcknowledged: boolean;
+};
+
+/** A manual run. It passes a barrier between `scannedMs` and its first delete. */
+export type RetentionPass = { readonly node: NodeId; scannedMs: number; endMs: number };
+
+export class ReportLog {
+  readonly reports: Report[] = [];
+  readonly passes: RetentionPass[] = [];
+
+  /** Returns a report that forbids this delete: it was acknowledged before the barrier, and nothing may have replaced it. */
+  forbidding(name: string, node: NodeId, deletedMs: number): Report | undefined {
+    const pass = this.passes.find((one) => one.node === node && one.scannedMs < deletedMs && deletedMs <= one.endMs);
+    const barrierMs = pass?.scannedMs ?? deletedMs - BARRIER_AGE_MS_MAX;
+    const mayReplace = (other: Report, report: Report): boolean =>
+      other.list === report.list &&
+      !other.names.has(name) &&
+      other.endMs >= report.startMs &&
+      other.startMs <= deletedMs;
+    return this.reports.find(
+      (report) =>
+        report.isAcknowledged &&
+        report.names.has(name) &&
+        report.endMs < barrierMs &&
+        !this.reports.some((other) => mayReplace(other, report)),
+    );
+  }
+}
