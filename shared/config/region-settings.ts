@@ -18,6 +18,8 @@ import { CONFIG_SCHEMA } from "./sections.ts";
 export const REGION_KEYS: readonly string[] = [
   // The addresses and protocols with which clients are served.
   ["listen.mirror", "mirrorHosts", "advertise.shared", "tls.certFile", "trustedProxies"],
+  // How other regions connect. Their tunnels reach any node behind the load balancer.
+  ["peers.tunnel", "peers.dialOut"],
   // Where layers are stored, and for how long deleted content and its records stay.
   ["storage.driver", "storage.s3.bucket", "storage.s3.prefix", "storage.s3.endpoint", "storage.s3.redirect"],
   ["gc.enabled", "gc.grace", "gc.trash", "history.deletedTags", "history.auditLog"],

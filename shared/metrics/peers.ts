@@ -35,7 +35,7 @@ export const PEERS_METRICS = {
     ["reason"],
   ),
   meridian_peer_connections_refused_total: counter(
-    "Connections to the peer listener that were closed at once, because there were too many.",
+    "Connections to the peer listener that were closed because there were too many, at once or before a member had authenticated them.",
   ),
   meridian_peer_handshake_failures_total: counter(
     "TLS handshakes between nodes that failed over a certificate or the protocol.",

@@ -18,7 +18,7 @@ export const TAKE = "t";
 
 /** Returns true when `TAKE` arrives, with the socket paused; false when the socket fails, closes or falls silent. */
 export async function waitForTake(socket: Duplex, onPing?: () => void): Promise<boolean> {
-  using silence = setTimeout(() => socket.destroy(), SILENCE_MS_MAX).unref();
+  const silence = setTimeout(() => socket.destroy(), SILENCE_MS_MAX).unref();
   socket.on("error", () => socket.destroy());
   try {
     for await (const [bytes] of on(socket, "data", { close: ["close"] })) {
@@ -31,6 +31,8 @@ export async function waitForTake(socket: Duplex, onPing?: () => void): Promise<
     }
   } catch {
     // The socket has failed.
+  } finally {
+    clearTimeout(silence);
   }
   return false;
 }

@@ -10,7 +10,7 @@ type Join = { join: readonly string[]; joinFile?: string; routes: ReadonlyMap<No
 export const JOIN = section({
   keys: {
     join: Type.Optional(
-      Type.Array(checkedString(isSeed, "host:port of another node, or the https:// URL of a region"), {
+      Type.Array(checkedString(isSeed, "host:port of another node, or a region's URL"), {
         default: [],
         maxItems: PEERS_MAX,
         description:

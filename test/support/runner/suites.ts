@@ -28,6 +28,7 @@ const BASIC = [
   "integration/security/gate",
   "integration/storage/{released-data,s3-credentials}",
   "integration/tls/{chains,https-listener}",
+  "integration/tunnel/strangers",
   "integration/upstreams/manifests",
   "simulation/accounts/accounts",
   "simulation/blobs/{holder-search,never}",

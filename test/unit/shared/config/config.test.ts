@@ -120,6 +120,36 @@ describe("a configuration", () => {
   });
 });
 
+describe("tunnels", () => {
+  const tls = { caFile: "ca.crt", certFile: "b.crt", keyFile: "b.key" };
+  const advertise = { registry: "https://eu.example.com" };
+
+  test("join takes the URLs of regions beside peer addresses", () => {
+    const join = ["https://us.example.com/", "https://us.example.com", "http:7000"];
+
+    expect(configOf({ peers: { tls }, join }).join).toEqual(["https://us.example.com", "http:7000"]);
+  });
+
+  test("a node that dials out needs no address, even with tunnel", () => {
+    expect(configOf({ peers: { tls, tunnel: true, dialOut: true } }).peers?.dialOut).toBe(true);
+  });
+
+  test.each([
+    [{ peers: { tunnel: true }, advertise }, ["peers", "tunnel"], "needs peers.tls"],
+    [{ peers: { dialOut: true } }, ["peers", "dialOut"], "needs peers.tls"],
+    [{ peers: { tls, tunnel: true } }, ["peers", "tunnel"], "needs advertise.registry"],
+    [
+      { peers: { tls, dialOut: true }, follow: { url: advertise.registry } },
+      ["peers", "dialOut"],
+      "an edge has no peers",
+    ],
+    [{ join: ["https://us.example.com"] }, ["join"], "needs peers.tls"],
+    [{ peers: { tls }, join: ["https://us.example.com/peer/"] }, ["join", 0], "a region's URL"],
+  ])("%j is refused", (value, path, message) => {
+    expect(problemsOf(value)).toMatchObject([{ path, message: expect.stringContaining(message) }]);
+  });
+});
+
 describe("an unknown key", () => {
   test.each([
     [{ nod: "x" }, ["nod"], "node"],
@@ -175,8 +205,8 @@ describe("an invalid value is refused with a helpful message", () => {
     ],
     [{ join: 7 }, "join must be a list, not a number"],
     [{ join: ["x:1", 7] }, "join.1 must be a string, not a number"],
-    [{ join: ["x:1", "x"] }, 'join.1 must be host:port of another node, not "x"'],
-    [{ join: ["x:0"] }, 'join.0 must be host:port of another node, not "x:0"'],
+    [{ join: ["x:1", "x"] }, `join.1 must be host:port of another node, or a region's URL, not "x"`],
+    [{ join: ["x:0"] }, `join.0 must be host:port of another node, or a region's URL, not "x:0"`],
     [{ routes: ["us-1=x:0"] }, 'routes.0 must be NODE=host:port, not "us-1=x:0"'],
     [{ routes: ["us-1"] }, 'routes.0 must be NODE=host:port, not "us-1"'],
     [{ labels: { capacity: "much" } }, 'labels.capacity must be a size such as 500GiB, not "much"'],

@@ -57,6 +57,7 @@ test("each compared key is named when it differs", () => {
     listen: { mirror: "127.0.0.1:5001" },
     mirrorHosts: ["mirror.test"],
     advertise: { shared: "https://registry.test" },
+    peers: { tunnel: true, dialOut: true, tls: { caFile: "a", certFile: "b", keyFile: "c" } },
     tls: { certFile: "a", keyFile: "b" },
     trustedProxies: ["10.0.0.0/8"],
     ...s3({ prefix: "eu", endpoint: "https://s3.test", redirect: true }),
