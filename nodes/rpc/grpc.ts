@@ -4,7 +4,7 @@ import type { NodeId, Region } from "../../shared/cluster/identity.ts";
 import type { Inbound } from "../../shared/cluster/inbound.ts";
 import type { HostPort } from "../../shared/host-port.ts";
 import { loadProto } from "../codec/load-proto.ts";
-import type { NodeInfo, Peers } from "../ports/peers.ts";
+import type { NodeInfo, PeerAddress, Peers } from "../ports/peers.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import { Dialer } from "./client/dialer.ts";
 import { HostResolver } from "./client/host-resolver.ts";
@@ -25,6 +25,7 @@ export type IndirectOptions = Pick<TunnelClientDeps, "httpsAgent"> & {
   readonly inbound: Inbound | undefined;
   /** Where this process reaches its own peer listener. */
   readonly ownListener: HostPort;
+  readonly configuredRoutes: ReadonlyMap<string, PeerAddress>;
 };
 
 export type Grpc = {

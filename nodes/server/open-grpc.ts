@@ -19,6 +19,7 @@ export function openGrpc(config: NodeConfig, { peer, peerFiles }: Certificates, 
     region: config.region,
     inbound: inboundOf(config.peers),
     ownListener: wildcardToLoopback(config.listen.peer),
+    configuredRoutes: config.routes,
     httpsAgent: tunnelAgent(peerFiles, telemetry),
   });
 }

@@ -28,6 +28,8 @@ export type GatewayDeps = {
   /** Where this process reaches its own peer listener. */
   readonly ownListener: HostPort;
   readonly routes: Pick<Routes, "tunnelTarget">;
+  /** The key `routes`: a neighbour's advertised address may only identify it. */
+  readonly configuredRoutes: ReadonlyMap<string, PeerAddress>;
   readonly lookup: LookupOptions;
 };
 
@@ -52,9 +54,7 @@ export class Gateway {
   }
 
   serve(request: IncomingMessage, socket: Duplex, head: Buffer): void {
-    const { node, ownListener, routes } = this.#deps;
-    const name = request.url?.slice(TUNNEL_PATH.length) ?? "";
-    const address = name === "" || name === node ? formatHostPort(ownListener) : routes.tunnelTarget(name);
+    const address = this.#addressOf(request.url?.slice(TUNNEL_PATH.length) ?? "");
     if (address === undefined) return refuse(socket, 404, "no member of this region with peers.tunnel has that name");
     if ((this.#connecting.get(address) ?? 0) >= CONNECTING_MAX) return refuse(socket, 503, "too many connections");
 
@@ -63,6 +63,13 @@ export class Gateway {
       (target) => this.#upgrade(request, socket, head, target),
       () => refuse(socket, 502, "that member accepts no connection"),
     );
+  }
+
+  #addressOf(name: string): PeerAddress | undefined {
+    const { node, ownListener, routes, configuredRoutes } = this.#deps;
+    if (name === "" || name === node) return formatHostPort(ownListener);
+    const advertised = routes.tunnelTarget(name);
+    return advertised === undefined ? undefined : (configuredRoutes.get(name) ?? advertised);
   }
 
   async #connect(address: PeerAddress): Promise<Socket> {
