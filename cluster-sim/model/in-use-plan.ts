@@ -2,9 +2,9 @@
 import type { NodeId } from "../../shared/cluster/identity.ts";
 import type { Prng } from "../prng.ts";
 
-const REQUESTS = ["push", "push", "push", "report", "report", "report-again", "retain"] as const;
+const REQUESTS = ["push", "push", "report", "report", "report-again", "retain"] as const;
 const FAULTS = ["partition", "partition", "partition", "crash", "restart"] as const;
-const STEP_MS_MAX = 1_200;
+const STEP_MS_MAX = 3_000;
 const FAULT_MS_MAX = 10_000;
 
 export type InUseStep = {

@@ -228,6 +228,8 @@ const FIXED: { readonly [scenario in Scenario]?: Partial<Settings> } = {
   auto: { places: placesIn(["us-east", "eu-west", "eu-west", "ap-south"]) },
   "in-use": {
     places: placesIn(["us-east", "eu-west", "ap-south"]),
+    isJournaled: false,
+    isChopped: false,
     auditPeriodMs: ANTI_ENTROPY_PERIOD_MS,
   },
   policies: { operatorMs: 400, repos: 2, releaseMs: 700 },

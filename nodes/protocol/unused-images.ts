@@ -66,8 +66,9 @@ export function decideUnused(
   for (const digest of kept) for (const parent of parentsOf.get(digest) ?? []) kept.add(parent);
   const used = usedSince({ manifests }, { pulledMs: usedMs }, sinceMs);
   const running = listedImages({ manifests, listed, tags: [...manifests.values()].flatMap(({ tags }) => tags) });
-  for (const name of used.union(running).union(leasedManifests({ manifests }, pulls, ages)))
+  for (const name of used.union(running).union(leasedManifests({ manifests }, pulls, ages))) {
     if (isDigest(name)) kept.add(name);
+  }
   for (const digest of kept) for (const dependent of dependentsOf(manifests.get(digest))) kept.add(dependent);
 
   const terms = { rule, pulledForMs: rule.unusedForMs };

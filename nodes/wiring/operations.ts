@@ -162,7 +162,6 @@ export function createOperations(parts: Parts) {
     locateMember: new LocateMember({ ...members, clusterView }),
 
     ...edgeOperations(parts),
-    ...inUseOperations(parts),
     ...trafficOperations(parts),
     ...clusterOperations(parts),
 
@@ -270,6 +269,7 @@ function policyOperations(parts: Parts) {
   const { describeScan, requestScan, planGate } = parts.security;
   return {
     retention,
+    ...inUseOperations(parts),
     quotas,
     pushedImages,
     describeUpstreams: bind(describeUpstreams, { ...runtime, policy, clusterView }),

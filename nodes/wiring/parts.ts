@@ -147,7 +147,7 @@ export type Parts = Awaited<ReturnType<typeof openParts>>;
 
 export async function openParts(config: RunConfig, advertise: Advertised, ports: Ports, tunables: Tunables) {
   const storageParts = await openStorage(config, ports, tunables);
-  const clusterParts = await openCluster(await openReplication(storageParts, advertise));
+  const clusterParts = await openCluster(await openReplication(await openRules(storageParts), advertise));
   return await openEdges(await openRegistry(withDeltas(clusterParts)));
 }
 
@@ -206,15 +206,22 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
   return { config, isRescue, ports, tunables, runtime, storage, outcomes };
 }
 
+/** Reads the policy and the lists of images in use. Both keep out the nodes that are too old to obey them. */
+async function openRules(lower: Awaited<ReturnType<typeof openStorage>>) {
+  const { config, runtime, storage } = lower;
+  const policy = await openPolicyView(storage.metadata, runtime.telemetry, config.follow && hubRule(config.follow));
+  const inUse = await InUseLists.open(storage.metadata);
+  const protocolFloor = { protocolMin: () => Math.max(policy.protocolMin(), inUse.protocolMin()) };
+  return { ...lower, policy, inUse, protocolFloor };
+}
+
 /** Builds peer discovery, membership and metadata replication. */
-async function openReplication(lower: Awaited<ReturnType<typeof openStorage>>, advertise: Advertised) {
+async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, advertise: Advertised) {
   const { config, isRescue, ports, tunables, runtime, storage } = lower;
   const { metadata, writeGate, unnamed } = storage;
   const { join, forceSolo, labels, routes } = config;
   const { protocol = PROTOCOL, auditPeriodMs, laneRegistersMax, receivedRate } = tunables;
-  const policy = await openPolicyView(metadata, runtime.telemetry, config.follow && hubRule(config.follow));
-  const inUse = await InUseLists.open(metadata);
-  const protocolFloor = { protocolMin: () => Math.max(policy.protocolMin(), inUse.protocolMin()) };
+  const { policy, inUse, protocolFloor } = lower;
   const enforcement = await Enforcement.open(config, metadata);
   const inbound = inboundOf(config.peers);
   const announced = { protocol, advertise, version: VERSION, ...(inbound !== undefined && { inbound }) };
@@ -259,8 +266,6 @@ async function openReplication(lower: Awaited<ReturnType<typeof openStorage>>, a
   return {
     ...lower,
     members,
-    policy,
-    protocolFloor,
     core: { ...runtime, ...storage, ...members, policy, inUse },
     baseInfo,
     ownInfo,

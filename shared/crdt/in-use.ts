@@ -87,8 +87,8 @@ export function distinctImages(images: readonly ListedImage[]): readonly ListedI
   );
 }
 
-function withoutTag({ tag: _, ...image }: ListedImage): ListedImage {
-  return image;
+function withoutTag({ repo, digest, index }: ListedImage): ListedImage {
+  return { repo, ...(digest && { digest }), ...(index && { index }) };
 }
 
 export function formatListedImage({ repo, tag, digest }: ListedImage): string {

@@ -34,8 +34,9 @@ async function resolve(reader: MetadataReader, image: ListedImage): Promise<Reso
     const link = winnerOf(await reader.register({ kind: "manifest", repo, digest }))?.value.kind;
     if (link === "manifest") manifests.unshift(digest);
     // A runtime may know an image by a digest from another registry. A new pod then pulls the tag.
-    else if (link === "removed" || tag === undefined)
+    else if (link === "removed" || tag === undefined) {
       missing = { reference: `@${digest}`, isDeleted: link === "removed" };
+    }
   }
   if (tag !== undefined && target === undefined) {
     const isDeleted = winnerOf(await reader.register({ kind: "tag", repo, tag }))?.value.kind === "removed";

@@ -76,7 +76,7 @@ export class WatchInUse {
   async #pass(signal: AbortSignal): Promise<"idle"> {
     const { clock, inUse, telemetry } = this.#deps;
     const startedMs = clock.monotonicMs();
-    for (const repo of [...this.#changed]) {
+    for (const repo of new Set(this.#changed)) {
       signal.throwIfAborted();
       this.#changed.delete(repo);
       try {
@@ -110,8 +110,9 @@ export class WatchInUse {
       const absent = images.filter((image) => image.missing !== undefined);
       if (absent.length > 0) missing.set(list, absent);
       if (!regions.has(metadata.self.region)) continue;
-      for (const digest of images.flatMap(({ manifests, index }) => [...manifests, index ?? []].flat()))
+      for (const digest of images.flatMap(({ manifests, index }) => [...manifests, index ?? []].flat())) {
         requested.add(digest);
+      }
     }
     for (const digest of requested.difference(this.#repositories.get(repo)?.requested ?? new Set())) {
       reconciler.recheck({ repo, digest });

@@ -67,8 +67,9 @@ async function addNeeds(
   needs: Needs,
 ): Promise<void> {
   for (const digest of manifests) needs.digests.add(digest);
-  for (const digest of needs.digests)
+  for (const digest of needs.digests) {
     for (const child of await graph.childrenOf(digest)) needs.digests.add(child.digest);
+  }
   for (const digest of new Set(index === undefined ? manifests : [...manifests, index])) {
     const contents = await graph.contentsOf(digest);
     const blobs = contents.blobs.map((blob) => blob.digest);

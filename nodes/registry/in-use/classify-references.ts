@@ -50,8 +50,9 @@ export function classifyReferences(
     const tag = isTagOptional ? name.tag : (name.tag ?? DEFAULT_TAG);
     const digests: readonly (Digest | undefined)[] = [name.digest, running];
     for (const digest of new Set(digests)) {
-      if (digest !== undefined || !isTagOptional)
+      if (digest !== undefined || !isTagOptional) {
         own.push({ repo, ...(tag && { tag }), ...(digest && { digest }), isTagOptional });
+      }
     }
   }
   if (own.length + foreignHosts.size === 0) throw invalidReport("the report names no image");

@@ -20,7 +20,8 @@ export function describeMissing(
   if (upstreamOf(upstreams, repo) !== undefined) {
     return { ...nameFields(image), reason: `it is not cached; meridian upstream warm ${name} fetches it` };
   }
-  if (missing.isDeleted)
+  if (missing.isDeleted) {
     return { ...nameFields(image), reason: "it was deleted", undelete: `meridian undelete ${name}` };
+  }
   return { ...nameFields(image), reason: "it was never pushed, or has not arrived at this node" };
 }

@@ -52,8 +52,9 @@ export class ManageLists {
     if (!(await this.names()).includes(list)) throw unknownList(list);
     await metadata.transact(actor, async (transaction) => {
       await accounts.auditLog.appendDelete(transaction, { action: "in-use.remove", subject: list });
-      for (const shard of inUse.contents.get(list)?.shards ?? [])
+      for (const shard of inUse.contents.get(list)?.shards ?? []) {
         await transaction.deleteDocument(IN_USE_SHARDS, shard);
+      }
       await transaction.deleteDocument(IN_USE_REPORTS, list);
       await transaction.deleteDocument(IN_USE_ACCOUNTS, list);
     });

@@ -135,7 +135,8 @@ function parseRegion({ metadata, directory, membership }: Deps, text: string): R
 function stillListed(inUse: InUseLists, list: string, denied: readonly OwnReference[]): readonly OwnReference[] {
   return denied.flatMap(({ tag, digest, ...image }) => {
     const names = inUse.contents.get(list)?.names.get(image.repo);
-    const kept = { ...(tag && names?.has(tag) && { tag }), ...(digest && names?.has(digest) && { digest }) };
+    if (names === undefined) return [];
+    const kept = { ...(tag && names.has(tag) && { tag }), ...(digest && names.has(digest) && { digest }) };
     return Object.keys(kept).length === 0 ? [] : { ...image, ...kept };
   });
 }
@@ -173,7 +174,7 @@ async function writeList({ metadata, inUse, clock }: Deps, next: NewList): Promi
   const isSameRegion = last?.region === region && [...(before?.regions ?? [])].every((one) => one === region);
   const isChanged = !isSameRegion || describe(before?.images ?? []) !== describe(images);
   const writesShards = isChanged || !next.isCaughtUp;
-  if (!writesShards && last?.foreign === foreign && Math.abs(clock.wallMs() - last.atMs) < RENEWAL_MS) return false;
+  if (!writesShards && last.foreign === foreign && Math.abs(clock.wallMs() - last.atMs) < RENEWAL_MS) return false;
 
   await metadata.transact(next.actor, async (transaction) => {
     const renew = async <Value>(collection: Collection<Value>, name: string, value: Value): Promise<void> =>
@@ -182,8 +183,9 @@ async function writeList({ metadata, inUse, clock }: Deps, next: NewList): Promi
     if (!writesShards) return;
     const shards = splitIntoShards(list, images);
     for (const [name, inShard] of shards) await renew(IN_USE_SHARDS, name, { region, images: [...inShard] });
-    for (const name of before?.shards ?? [])
+    for (const name of before?.shards ?? []) {
       if (!shards.has(name)) await transaction.deleteDocument(IN_USE_SHARDS, name);
+    }
   });
   return isChanged;
 }

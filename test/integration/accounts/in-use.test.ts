@@ -1,5 +1,8 @@
 /** The API of the lists of images in use, at a node with accounts. */
+import { Parse } from "typebox/schema";
 import { beforeAll, expect, test } from "vitest";
+import { CLUSTER_API } from "../../../shared/api/cluster.ts";
+import { IN_USE_API } from "../../../shared/api/in-use.ts";
 import { alertsOf } from "../../../shared/status/alerts.ts";
 import { jsonOf } from "../../support/clients/registry-client.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -15,7 +18,7 @@ let region: string;
 beforeAll(async () => {
   const advertise = { shared: `https://${SHARED}`, registry: "https://eu.example.com:8443" };
   node = await startSecuredNode({ config: { advertise } });
-  region = jsonOf(await node.admin.api("GET", "cluster")).region;
+  ({ region } = await cluster());
   for (const repo of ["team/app", "team/gone", "other/app"]) {
     await node.admin.pushManifest(repo, "v1", V1, [config("v1")]);
     await node.admin.pushManifest(repo, "v2", V2, [config("v2")]);
@@ -32,11 +35,17 @@ async function report(client: AccountClient, list: string, ...lines: readonly st
     return { reference: name.replace(/^\//, `${SHARED}/`), digest };
   });
   const reply = await client.api("PUT", `in-use/${list}`, { region, images });
-  return { status: reply.status, ...jsonOf(reply) };
+  return { status: reply.status, ...(reply.status === 200 && Parse(IN_USE_API.report.response, jsonOf(reply))) };
+}
+
+async function cluster() {
+  return Parse(CLUSTER_API.status.response, jsonOf(await node.admin.api("GET", "cluster")));
 }
 
 async function namesIn(list: string, client = node.admin) {
-  return jsonOf(await client.api("GET", `in-use/${list}`)).images.map(({ name, tag }) => `${name}:${tag}`);
+  return Parse(IN_USE_API.get.response, jsonOf(await client.api("GET", `in-use/${list}`))).images.map(
+    ({ name, tag }) => `${name}:${tag}`,
+  );
 }
 
 async function reporter(name: string, ...grants: readonly string[]) {
@@ -73,7 +82,9 @@ test("a report counts what is ours under each of the cluster's names, what is fo
 test("a list shows an index's children, and is found by any name of its images", async () => {
   await report(node.admin, "multi", "/team/app:multi");
   const having = async (name: string) =>
-    jsonOf(await node.admin.api("GET", `in-use?image=${name}`)).lists.some(({ list }) => list === "multi");
+    Parse(IN_USE_API.lists.response, jsonOf(await node.admin.api("GET", `in-use?image=${name}`))).lists.some(
+      ({ list }) => list === "multi",
+    );
 
   expect(jsonOf(await node.admin.api("GET", "in-use/multi"))).toMatchObject({
     canStart: "yes",
@@ -166,8 +177,8 @@ test("readers see only their repositories, and only the lists that have any", as
 test("a deleted image is reported as missing and raises an alert, until its undelete", async () => {
   const undelete = `meridian undelete ${SHARED}/team/gone:v1`;
   const alerts = async () =>
-    alertsOf({ cluster: jsonOf(await node.admin.api("GET", "cluster")), lag: [], conflicts: undefined }).filter(
-      ({ summary }) => summary.endsWith("list raced"),
+    alertsOf({ cluster: await cluster(), lag: [], conflicts: undefined }).filter(({ summary }) =>
+      summary.endsWith("list raced"),
     );
   await node.admin.send("DELETE", `/v2/team/gone/manifests/${V1.digest}`);
 
