@@ -105,13 +105,20 @@ test("an upgrade behind an unanswered request is not served", async () => {
   expect(await exchange(`GET /v2/_catalog HTTP/1.1\r\nHost: eu\r\n\r\n${upgrade}`)).not.toContain("101 Switching");
 });
 
-test("a message that is larger than any read from a socket closes the tunnel", async () => {
-  const tunnel = await openTunnel("eu-2");
+test("a message that is larger than any read from a socket closes the tunnel before it is complete", async () => {
+  const beginMessage = async (length: number): Promise<WebSocket> => {
+    const webSocket = new WebSocket(`${eu1.url}/peer/eu-2`, { ca }).on("error", () => undefined);
+    onTestFinished(() => webSocket.terminate());
+    await once(webSocket, "open");
+    webSocket.send(Buffer.alloc(length), { fin: false });
+    return webSocket;
+  };
+  const [fitting, tooLarge] = [await beginMessage(256 * 1024), await beginMessage(256 * 1024 + 1)];
 
-  tunnel.write(Buffer.alloc(256 * 1024 + 1));
+  await once(tooLarge, "close");
 
-  expect(await text(tunnel).catch(() => "")).toBe("");
-}, 5_000);
+  expect(fitting.readyState).toBe(WebSocket.OPEN);
+});
 
 test("idle tunnels make room for a member, and do not displace one", async () => {
   const member = await authority.issue("us-9");
