@@ -61,7 +61,9 @@ const CLI_VARIABLES: ReadonlySet<string> = new Set([
   "MERIDIAN_DEBUG",
   "MERIDIAN_LAB_STATE",
   "MERIDIAN_NO_DOWNLOAD",
+  "MERIDIAN_PASSWORD_FILE",
   "MERIDIAN_SERVER",
+  "MERIDIAN_USERNAME",
 ]);
 
 async function readConfigFile(path: string): Promise<ConfigFile> {

@@ -14,6 +14,7 @@ import { fileFailure } from "../terminal/file-failure.ts";
 import { note, warn } from "../terminal/output.ts";
 import { getEnv, type Session } from "../terminal/session.ts";
 import { safeText } from "../terminal/table.ts";
+import { environmentCredentials } from "./environment-credentials.ts";
 import { findLocalNode, localCredentials } from "./local-node.ts";
 import { defaultServer, parseServer } from "./server-address.ts";
 
@@ -40,6 +41,7 @@ export function httpClientFor(
       : {
           credentials: async (host: string) =>
             credentials ??
+            (await environmentCredentials(host, session.environment)) ??
             (await findCredentials(host, session)) ??
             (await localCredentials(host, session.environment)),
         }),

@@ -237,3 +237,19 @@ test("one login to a node with accounts serves image and management commands", a
   expect((await run(`repos ${host}`)).out).toBe("app\nprod\n");
   expect((await run(`rm ${host}/prod:1`)).exitCode).toBe(0);
 });
+
+test("a login in the environment goes to MERIDIAN_SERVER alone, and outranks a stored one", async () => {
+  await using server = await startScriptedServer(basic);
+  await using other = await startScriptedServer(basic);
+  await configure({ auths: { [server.host]: { auth: btoa("ci:old") } } });
+  await writeFile(join(folder, "password"), `${PASSWORD}\n`);
+  const login = { DOCKER_CONFIG: folder, MERIDIAN_USERNAME: "ci", MERIDIAN_PASSWORD_FILE: join(folder, "password") };
+  const environment = { ...login, MERIDIAN_SERVER: `http://${server.host}` };
+
+  expect(await type(["tags", `${server.host}/app`], { environment })).toMatchObject({ exitCode: 0, out: "v1\n" });
+  expect(await type(["tags", `${other.host}/app`], { environment })).toMatchObject({ exitCode: 4 });
+  expect(other.received.flatMap(({ headers }) => headers.authorization ?? [])).toEqual([]);
+  const incomplete = await type(["tags", `${server.host}/app`], { environment: login });
+  expect(incomplete.exitCode).toBe(2);
+  expect(incomplete.err).toContain("needs MERIDIAN_USERNAME and MERIDIAN_SERVER");
+});
