@@ -82,6 +82,12 @@ describe("the chart's tunnels", needs("helm"), () => {
     expect(ofKind(rendered, "Service")).not.toHaveProperty("0.spec.publishNotReadyAddresses");
   });
 
+  test("dialOut overrides tunnel", async () => {
+    const rendered = await renderChart("ap", { ...TUNNEL, peers: { ...TUNNEL.peers, dialOut: true } });
+
+    expect(rendered).not.toMatch(/-tunnel|path: \/peer\//);
+  });
+
   test("nodes trust the CAs in extraCaSecret", async () => {
     const rendered = await renderChart("eu", { ...TUNNEL, extraCaSecret: "company" });
 
@@ -91,7 +97,6 @@ describe("the chart's tunnels", needs("helm"), () => {
   });
 
   test.each([
-    ["only one of peers.tunnel and peers.dialOut", { ...TUNNEL, peers: { tunnel: true, dialOut: true, join } }],
     ["peers.tunnel replaces peers.hosts", { ...TUNNEL, peers: { tunnel: true, hosts: "{node}.example.com" } }],
     ["peers.dialOut replaces peers.hosts", { ...BASE, peers: { ...DIAL_OUT.peers, hosts: ["a", "b"] } }],
     ["peers.tunnel needs peer certificates", { insecure: true, ingress, peers: { tunnel: true } }],

@@ -3,8 +3,13 @@
 {{- if or .Values.peers.tunnel .Values.peers.dialOut }}true{{ end -}}
 {{- end -}}
 
+{{/* Not empty if other regions connect to this one's HTTPS address. dialOut wins, so that all can share one file. */}}
+{{- define "meridian.acceptsTunnels" -}}
+{{- if and .Values.peers.tunnel (not .Values.peers.dialOut) }}true{{ end -}}
+{{- end -}}
+
 {{/*
-The host in `advertise.peer` of such a node. Takes `root` and `node`.
+The host in `advertise.peer` of a node that uses tunnels. Takes `root` and `node`.
 
 It identifies the node, so it must be unique, but releases in two Kubernetes clusters can have the same DNS names. This
 name is never resolved, because siblings have `routes`. It includes the region's host, so that a second release with the
@@ -19,12 +24,11 @@ same `region` is recognised as a duplicate.
 {{- $peers := .Values.peers }}
 {{- $key := $peers.dialOut | default false | ternary "peers.dialOut" "peers.tunnel" }}
 {{- $hasPeerTls := include "meridian.hasPeerTls" . }}
+{{- $url := include "meridian.externalUrl" . | trimSuffix "/" }}
 {{- if not (include "meridian.usesTunnels" .) }}
   {{- if and (contains "https://" (join " " $peers.join)) (not $hasPeerTls) }}
     {{- fail "a URL in peers.join needs peer certificates: set clusterSecret" }}
   {{- end }}
-{{- else if and $peers.tunnel $peers.dialOut }}
-  {{- fail "set only one of peers.tunnel and peers.dialOut: other regions either connect to this one, or cannot" }}
 {{- else if include "meridian.isEdge" . }}
   {{- fail (printf "an edge has no peers: remove %s" $key) }}
 {{- else if $peers.hosts }}
@@ -33,9 +37,9 @@ same `region` is recognised as a duplicate.
   {{- fail (printf "%s needs peer certificates: set clusterSecret" $key) }}
 {{- else if and $peers.dialOut (not $peers.join) }}
   {{- fail "peers.dialOut needs the other regions in peers.join, because none of them can connect to this one" }}
-{{- else if and $peers.tunnel (not (hasPrefix "https://" (include "meridian.externalUrl" .))) }}
+{{- else if and (not $peers.dialOut) (not (hasPrefix "https://" $url)) }}
   {{- fail "peers.tunnel needs the region's HTTPS address: set ingress.host, httpRoute.host or externalUrl" }}
-{{- else if and $peers.tunnel (eq (include "meridian.externalUrl" . | trimSuffix "/") (.Values.sharedUrl | default "" | trimSuffix "/")) }}
+{{- else if and (not $peers.dialOut) (eq $url (.Values.sharedUrl | default "" | trimSuffix "/")) }}
   {{- fail "peers.tunnel needs an address that leads to this region alone, but the region's URL is sharedUrl" }}
 {{- end }}
 {{- end -}}

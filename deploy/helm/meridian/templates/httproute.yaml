@@ -20,7 +20,7 @@ spec:
       {{- with dig "requestTimeout" "0s" $route }}
       timeouts: { request: {{ . }} }
       {{- end }}
-    {{- if .Values.peers.tunnel }}
+    {{- if include "meridian.acceptsTunnels" . }}
     - matches: [{ path: { type: PathPrefix, value: /peer/ } }]
       backendRefs:
         - { name: {{ include "meridian.name" . }}-tunnel, port: {{ .Values.service.port }} }

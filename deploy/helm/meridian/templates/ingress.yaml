@@ -43,7 +43,7 @@ spec:
     - host: {{ quote . }}
       http:
         paths:
-          {{- if and $.Values.peers.tunnel (eq . $host) }}
+          {{- if and (include "meridian.acceptsTunnels" $) (eq . $host) }}
           - path: /peer/
             pathType: Prefix
             backend:

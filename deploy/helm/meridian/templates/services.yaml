@@ -40,7 +40,7 @@ spec:
     - { name: registry, port: 5000, targetPort: registry }
     - { name: peer, port: 7000, targetPort: peer }
     - { name: ops, port: 9000, targetPort: ops }
-{{- if .Values.peers.tunnel }}
+{{- if include "meridian.acceptsTunnels" . }}
 ---
 apiVersion: v1
 kind: Service
