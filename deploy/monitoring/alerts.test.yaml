@@ -377,6 +377,49 @@ tests:
           - exp_labels: { instance: eu-1, severity: warning }
             exp_annotations: { summary: "Garbage collection on eu-1 has been stalled for over 6 hours." }
 
+  - name: backups fail, are suspended or are not started, but rare ones, constant ones and other CronJobs do not count
+    interval: 5m
+    input_series:
+      - series: 'kube_cronjob_status_last_schedule_time{namespace="default", cronjob="failing-meridian-backup"}'
+        values: "0x35 10800x120"
+      - series: 'kube_cronjob_status_last_successful_time{namespace="default", cronjob="failing-meridian-backup"}'
+        values: "60x156"
+      - series: 'kube_cronjob_status_last_schedule_time{namespace="default", cronjob="suspended-meridian-backup"}'
+        values: "0x156"
+      - series: 'kube_cronjob_status_last_successful_time{namespace="default", cronjob="suspended-meridian-backup"}'
+        values: "60x156"
+      - series: 'kube_cronjob_spec_suspend{namespace="default", cronjob="suspended-meridian-backup"}'
+        values: "0x35 1x120"
+      - series: 'kube_cronjob_status_last_schedule_time{namespace="default", cronjob="overdue-meridian-backup"}'
+        values: "0x156"
+      - series: 'kube_cronjob_status_last_successful_time{namespace="default", cronjob="overdue-meridian-backup"}'
+        values: "60x156"
+      - series: 'kube_cronjob_next_schedule_time{namespace="default", cronjob="overdue-meridian-backup"}'
+        values: "10700x156"
+      - series: 'kube_cronjob_status_last_schedule_time{namespace="default", cronjob="weekly-meridian-backup"}'
+        values: "0x156"
+      - series: 'kube_cronjob_status_last_successful_time{namespace="default", cronjob="weekly-meridian-backup"}'
+        values: "60x156"
+      - series: 'kube_cronjob_next_schedule_time{namespace="default", cronjob="weekly-meridian-backup"}'
+        values: "604800x156"
+      - series: 'kube_cronjob_status_last_schedule_time{namespace="default", cronjob="busy-meridian-backup"}'
+        values: "0+300x156"
+      - series: 'kube_cronjob_status_last_successful_time{namespace="default", cronjob="busy-meridian-backup"}'
+        values: "-1+300x156"
+      - series: 'kube_cronjob_status_last_schedule_time{namespace="default", cronjob="database-backup"}'
+        values: "0x156"
+    alert_rule_test:
+      - { alertname: MeridianBackupsStopped, eval_time: 8h55m, exp_alerts: [] }
+      - alertname: MeridianBackupsStopped
+        eval_time: 9h
+        exp_alerts:
+          - exp_labels: { namespace: default, cronjob: failing-meridian-backup, severity: warning }
+            exp_annotations: { summary: "The CronJob default/failing-meridian-backup has stopped taking backups." }
+          - exp_labels: { namespace: default, cronjob: overdue-meridian-backup, severity: warning }
+            exp_annotations: { summary: "The CronJob default/overdue-meridian-backup has stopped taking backups." }
+          - exp_labels: { namespace: default, cronjob: suspended-meridian-backup, severity: warning }
+            exp_annotations: { summary: "The CronJob default/suspended-meridian-backup has stopped taking backups." }
+
   - name: an upstream that mostly fails or keeps limiting is reported, but not a few wrong names
     interval: 1m
     input_series:

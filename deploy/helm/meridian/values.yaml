@@ -66,7 +66,7 @@ peers:
   tlsSecret: ""
   # Other regions connect through this region's HTTPS address, so no node needs an address of its own.
   tunnel: false
-  # Or they cannot connect, and this region keeps connections open to them. Only one region may set this.
+  # Or they cannot connect, and this region keeps connections open to them. It overrides `tunnel`. For one region only.
   dialOut: false
   # The https:// URLs of regions with `tunnel`, which may include this one, or host:port of nodes in other regions. The
   # nodes of this release find each other.
@@ -157,6 +157,37 @@ follow:
 
 # Further keys of the nodes' configuration, such as gc, webhooks or auth.oidc. They override what the chart sets.
 config: {}
+
+# The cluster's policy and its access file. A Job applies each of them, unless it is empty. Set them in one release only.
+policy: {}
+access: {}
+
+# A CronJob that saves every image of the cluster to a claim. Uninstalling keeps that claim.
+backup:
+  # As in a crontab, such as "0 3 * * *". "" is no backups.
+  schedule: ""
+  timeZone: Etc/UTC
+  # How many snapshots are kept.
+  keep: 7
+  # By default persistence.size.
+  size: ""
+  storageClass: ""
+  # A claim of your own, in place of the chart's.
+  existingClaim: ""
+  # `latest`, or a snapshot's name: stops the region, and restores that snapshot to a new volume for its first node.
+  restore: ""
+
+# For the Jobs of policy, access and backup.
+jobs:
+  # Secret with the `username` and `password` of a cluster administrator. By default admin and its first password.
+  credentialsSecret: ""
+  # Also removes the groups, members and grants that `access` lacks.
+  pruneAccess: false
+  # Where they reach the region. By default its Service, or with tls.secret its URL.
+  server: ""
+  # By default those of the nodes.
+  resources: {}
+  podAnnotations: {}
 
 podDisruptionBudget:
   enabled: true

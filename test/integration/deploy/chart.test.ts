@@ -90,6 +90,9 @@ describe("the Helm chart", needs("helm"), () => {
       "serviceaccount/eu-meridian",
       "statefulset.apps/eu-meridian",
     ]);
+    const jobs = { ...FULL_VALUES, extraCaSecret: "ca", policy: { replication: [] }, access: { grants: [] } };
+    expect((await apply({ ...jobs, backup: { schedule: "@daily" } })).stdout.match(/job\.batch/g)).toHaveLength(4);
+    expect((await apply({ ...jobs, backup: { restore: "latest" } })).stdout).toContain("job.batch/eu-meridian-restore");
     await expect(apply({ insecure: true, podSecurityContext: { runAsUser: 0 } })).rejects.toThrow("PodSecurity");
 
     await run("helm", ["install", "eu", CHART, "--set=insecure=true"], { env });

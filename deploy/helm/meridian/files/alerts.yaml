@@ -166,6 +166,21 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Garbage collection on {{ $labels.instance }} has been stalled for over 6 hours."
+      - alert: MeridianBackupsStopped
+        # The chart's CronJob, as kube-state-metrics sees it: its last run has not succeeded, or none is started.
+        expr: |
+          (
+            max by (namespace, cronjob) (kube_cronjob_status_last_schedule_time{cronjob=~".*meridian.*-backup"})
+              unless max by (namespace, cronjob) (kube_cronjob_status_last_schedule_time)
+                <= max by (namespace, cronjob) (kube_cronjob_status_last_successful_time)
+            or max by (namespace, cronjob) (kube_cronjob_spec_suspend{cronjob=~".*meridian.*-backup"}) == 1
+            or max by (namespace, cronjob) (kube_cronjob_next_schedule_time{cronjob=~".*meridian.*-backup"}) < time()
+          )
+          unless on (namespace, cronjob) time() - kube_cronjob_status_last_successful_time < 3600
+        for: 6h
+        labels: { severity: warning }
+        annotations:
+          summary: "The CronJob {{ $labels.namespace }}/{{ $labels.cronjob }} has stopped taking backups."
 
   - name: meridian-upstreams
     rules:

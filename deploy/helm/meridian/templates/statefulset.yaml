@@ -13,7 +13,7 @@ metadata:
     meridian/hosts: {{ include "meridian.hosts" . | quote }}
   {{- end }}
 spec:
-  replicas: {{ .Values.replicas }}
+  replicas: {{ if (.Values.backup).restore }}0{{ else }}{{ .Values.replicas }}{{ end }}
   serviceName: {{ include "meridian.name" . }}-headless
   # The nodes of a new cluster wait for each other, so they cannot start in order.
   podManagementPolicy: Parallel
@@ -69,7 +69,7 @@ spec:
       {{- end }}
       containers:
         - name: meridian
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          image: {{ include "meridian.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [serve, --config, /etc/meridian/nodes/$(POD_NAME).yaml]
           env:

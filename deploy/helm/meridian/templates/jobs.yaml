@@ -1,0 +1,37 @@
+{{- $prune := (.Values.jobs).pruneAccess }}
+{{- range $task := list "policy" "access" }}
+{{- /* Sections without a value do not count, so that a file whose rules were all commented out erases none in force. */}}
+{{- $file := dict }}
+{{- range $key, $value := get $.Values $task | default dict }}
+  {{- if not (kindIs "invalid" $value) }}
+    {{- $_ := set $file $key $value }}
+  {{- end }}
+{{- end }}
+{{- if and $file (not ($.Values.backup).restore) }}
+{{- if and (eq $task "access") (not (include "meridian.hasAccounts" $)) }}
+  {{- fail "access needs accounts: set clusterSecret" }}
+{{- end }}
+{{- /* Its name has no hash, so that an earlier Job that still retries cannot bring back an earlier file. */}}
+{{- $configMap := printf "%s-%s" (include "meridian.name" $) $task }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $configMap }}
+  namespace: {{ quote $.Release.Namespace }}
+  labels:
+    {{- include "meridian.labels" $ | nindent 4 }}
+data:
+  {{ $task }}.yaml: {{ toYaml $file | printf "%s\n" | toJson }}
+{{- $args := list $task "apply" (printf "/etc/meridian/apply/%s.yaml" $task) "--yes" }}
+{{- if and (eq $task "access") $prune }}
+  {{- $args = append $args "--prune" }}
+{{- end }}
+{{- $pod := dict "root" $ "task" $task "args" $args "isClient" true "restartPolicy" "OnFailure" }}
+{{- $_ := set $pod "volumes" (list (dict "name" "file" "configMap" (dict "name" $configMap))) }}
+{{- $_ := set $pod "mounts" (list (dict "name" "file" "mountPath" "/etc/meridian/apply" "readOnly" true)) }}
+{{- /* About a day, with five minutes between tries: the region may be waiting for others to be installed. */}}
+{{- $spec := dict "backoffLimit" 300 "template" (include "meridian.jobPod" $pod | fromYaml) }}
+{{- include "meridian.job" (dict "root" $ "task" $task "spec" $spec "input" $file) }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,125 @@
+/** What the chart renders for its Jobs. `make kubernetes` runs them. */
+import { Type } from "typebox";
+import { describe, expect, test } from "vitest";
+import { parse } from "yaml";
+
+import { ConfigMap, objectsIn, renderChart, SECURE_VALUES } from "../../support/deploy/chart.ts";
+import { needs } from "../../support/runner/requirements.ts";
+
+const BASE = { clusterSecret: "cluster", trustedProxies: ["10.0.0.0/8"] };
+const policy = { replication: [{ match: "**", regions: { "*": "eager" } }], quotas: [{ match: "a", size: 1e10 }] };
+const access = { grants: [{ to: "anonymous", allow: ["pull"], match: "public/**" }] };
+const backup = { schedule: "0 3 * * *" };
+const POD = "spec.template.spec";
+
+const render = async (values: object) => await renderChart("eu", { ...BASE, ...values });
+const ofKind = (rendered: string, kind: string) =>
+  objectsIn(rendered, Type.Object({ kind: Type.Literal(kind), metadata: Type.Object({ name: Type.String() }) }));
+const jobNames = async (values: object) => ofKind(await render(values), "Job").map(({ metadata }) => metadata.name);
+
+describe("the chart's Jobs", needs("helm"), () => {
+  test("get the files as they were written, and prune only on request", async () => {
+    const rendered = await render({ policy, access });
+    const files = objectsIn(rendered, ConfigMap).flatMap(
+      ({ data }) => data["policy.yaml"] ?? data["access.yaml"] ?? [],
+    );
+    const pruning = await render({ access, jobs: { pruneAccess: true } });
+
+    expect(files.map((text): unknown => parse(text))).toEqual([policy, access]);
+    expect(rendered).not.toContain("--prune");
+    expect(ofKind(pruning, "Job")).toHaveProperty(`0.${POD}.containers.0.args.4`, "--prune");
+  });
+
+  test.each([{}, { policy: {}, access: {} }, { policy: { replication: null }, jobs: { pruneAccess: true } }])(
+    "are not rendered for %j, which would erase all rules",
+    async (values) => {
+      expect(await jobNames(values)).toEqual([]);
+    },
+  );
+
+  test("get a new name with their file or their pod, and with nothing else", async () => {
+    const changes = [{}, { replicas: 3 }, { policy: { replication: [] } }, { image: { tag: "next" } }];
+
+    const names = await Promise.all(changes.map(async (change) => (await jobNames({ policy, ...change })).join()));
+
+    expect(names[0]).toMatch(/^eu-meridian-policy-[0-9a-f]{8}$/);
+    expect(names.map((name) => names.indexOf(name))).toEqual([0, 0, 2, 3]);
+  });
+
+  test("have names that Kubernetes and the alert accept, also in a release with a long name", async () => {
+    const rendered = await renderChart("a".repeat(53), { ...BASE, policy, backup });
+
+    expect(ofKind(rendered, "CronJob")[0]?.metadata.name).toMatch(/^(?=.{1,52}$).*meridian.*-backup$/);
+    expect(ofKind(rendered, "Job").map(({ metadata }) => metadata.name.length <= 63)).toEqual([true, true]);
+  });
+
+  test.each([
+    [{}, "http://eu-meridian.default.svc:5000", "cluster", { value: "admin" }],
+    [
+      { tls: { secret: "tls" }, externalUrl: "https://eu.example.com", jobs: { credentialsSecret: "jobs" } },
+      "https://eu.example.com",
+      "jobs",
+      { valueFrom: { secretKeyRef: { name: "jobs", key: "username" } } },
+    ],
+  ])(
+    "with %j log in at %s, and get nothing of the Secret %s but its login",
+    async (values, server, secretName, user) => {
+      const [job] = ofKind(await render({ policy, ...values }), "Job");
+
+      expect(job).toHaveProperty(`${POD}.containers.0.env`, [
+        { name: "MERIDIAN_SERVER", value: server },
+        { name: "MERIDIAN_USERNAME", ...user },
+        { name: "MERIDIAN_PASSWORD_FILE", value: "/etc/meridian/login/password" },
+      ]);
+      expect(job).toHaveProperty(`${POD}.volumes.2.secret`, {
+        secretName,
+        items: [{ key: "password", path: "password" }],
+      });
+      expect(job).toHaveProperty(["spec", "template", "metadata", "labels", "app.kubernetes.io/name"], "meridian-job");
+    },
+  );
+
+  test("back up every image to a claim that Helm, Argo CD and Flux keep, or to one of the user's", async () => {
+    const rendered = await render({ backup: { ...backup, keep: 3 } });
+    const own = await render({ backup: { ...backup, existingClaim: "nfs" } });
+    const annotations = {
+      "helm.sh/resource-policy": "keep",
+      "argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
+      "kustomize.toolkit.fluxcd.io/prune": "disabled",
+    };
+
+    expect(ofKind(rendered, "CronJob")).toHaveProperty(
+      `0.spec.jobTemplate.${POD}.containers.0.args`,
+      "backup /backups/eu-0 --all --keep 3 --node eu-0".split(" "),
+    );
+    expect(ofKind(rendered, "PersistentVolumeClaim")).toMatchObject([{ metadata: { annotations } }]);
+    expect([...ofKind(own, "PersistentVolumeClaim"), ...ofKind(own, "Job")]).toEqual([]);
+    expect(own).toContain("claimName: nfs");
+  });
+
+  test("restore a snapshot with the nodes' bucket, while nothing else runs", async () => {
+    const s3 = { bucket: "images", credentialsSecret: "s3" };
+    const rendered = await render({ policy, s3, backup: { ...backup, restore: "20261201T020000000Z" } });
+    const args = "restore /backups/eu-0 --config /etc/meridian/nodes/eu-meridian-0.yaml --snapshot 20261201T020000000Z";
+    const containers = [{ args: args.split(" "), envFrom: [{ secretRef: { name: "s3" } }] }];
+
+    expect(ofKind(rendered, "Job")).toMatchObject([
+      { spec: { template: { spec: { serviceAccountName: "eu-meridian", containers } } } },
+    ]);
+    expect(ofKind(rendered, "CronJob")).toEqual([]);
+    expect(ofKind(rendered, "StatefulSet")).toHaveProperty("0.spec.replicas", 0);
+  });
+
+  test.each([
+    ["access needs accounts", { insecure: true, access }],
+    [
+      "set jobs.credentialsSecret",
+      { ...SECURE_VALUES, auth: { htpasswdSecret: "users" }, externalUrl: "https://a", policy },
+    ],
+    ["set externalUrl or jobs.server", { ...SECURE_VALUES, backup }],
+    ["needs replicas of 1 or more", { ...BASE, replicas: 0, backup: { restore: "latest" } }],
+    ["backup/keep", { ...BASE, backup: { ...backup, keep: 0 } }],
+  ])("refuse wrong values: %s", async (message, values) => {
+    await expect(renderChart("eu", values)).rejects.toThrow(message);
+  });
+});
