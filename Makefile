@@ -101,8 +101,10 @@ e2e: console bundle ## tests over HTTP and with real processes: registry-api, in
 containers: setup ## tests with Docker: the image, three containers, docker push and pull
 	@$(VITEST) --project containers
 
-kubernetes: console bundle ## run the manual's two regions as pods of an isolated Kubernetes, as root on Linux
-	@test/kubernetes/sandbox $(VITEST) --reporter=verbose --bail=1
+kubernetes: console bundle ## run the manual's regions as pods of an isolated Kubernetes, as root on Linux; FILES=… picks some
+	@for file in $(or $(FILES),test/kubernetes/*.test.ts); do \
+		test/kubernetes/sandbox $(VITEST) --reporter=verbose --bail=1 $$file || exit; \
+	done
 
 keycloak: console bundle $(KEYCLOAK)/bin/kc.sh ## log in at a real Keycloak, and pull in another region; needs Java 17, Maven, chromium, skopeo
 	@MERIDIAN_TEST_KEYCLOAK="$(abspath $(KEYCLOAK))" $(VITEST) --reporter=verbose

@@ -99,7 +99,11 @@ describe(".ci/run", () => {
 
     const leftOut = tests.filter((file) => !found.has(file));
 
-    expect(leftOut.toSorted()).toEqual(["test/keycloak/sso.test.ts", "test/kubernetes/manual.test.ts"]);
+    expect(leftOut.toSorted()).toEqual([
+      "test/keycloak/sso.test.ts",
+      "test/kubernetes/manual.test.ts",
+      "test/kubernetes/migration.test.ts",
+    ]);
   });
 
   test("runs a file that no list names", () => {

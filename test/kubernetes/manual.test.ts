@@ -1,68 +1,37 @@
 /** The walk-through of docs/kubernetes.md on real pods. Each test goes on from the one before. */
+import { readFile } from "node:fs/promises";
 import { homedir } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 import { beforeAll, expect, test } from "vitest";
 
 import { run } from "../support/deploy/programs.ts";
-import { layer } from "../support/fixtures/oci-fixtures.ts";
 import { ServiceClient } from "./service-client.ts";
+import { layerOf, Traffic } from "./traffic.ts";
 import { WalkThrough } from "./walk-through.ts";
 
 const IMAGE = "localhost/meridian";
-const PERIOD_MS = 500;
 /** Longer than the pause before a pod is stopped and a node's default grace together. */
 const UPLOAD_SECONDS = 30;
+const SOON = { timeout: 120_000, interval: 1_000 };
 
 if (process.env["MERIDIAN_TEST_KUBERNETES"] !== "1") throw new Error("run `make kubernetes`, which isolates this test");
 
 const manual = await WalkThrough.begin(homedir());
-const layerOf = (tag: string) => layer(tag, 300_000);
-const pushed = ["first"];
-let eu: ServiceClient;
+let traffic: Traffic;
 let us: ServiceClient;
 
-/** A field of each pod of the chart, by name. */
+/** A field of each node's pod, by `REGION/POD`. */
 async function pods(field: string) {
-  const columns = `custom-columns=:.metadata.name,:${field}`;
-  const table = await manual.type(`kubectl get pods -l app.kubernetes.io/name=meridian --no-headers -o '${columns}'`);
-  return Object.fromEntries(table.matchAll(/^(\S+) +(\S+)/gm).map(([, name = "", value]) => [name, value]));
+  const columns = `custom-columns=:.metadata.namespace,:.metadata.name,:${field}`;
+  const table = await manual.type(`kubectl get pods -Al app.kubernetes.io/name=meridian --no-headers -o '${columns}'`);
+  return Object.fromEntries(
+    table.matchAll(/^(\S+) +(\S+) +(\S+)/gm).map(([, region, pod, value]) => [`${region}/${pod}`, value]),
+  );
 }
 
 const containers = async () => await pods(".status.containerStatuses[0].containerID");
+const status = async () => await manual.type("meridian status");
 const readiness = async () => await pods(".status.containerStatuses[0].ready");
-
-/** Pulls in both regions and pushes to us for as long as `work` takes. Returns the failures. */
-async function underTraffic(name: string, work: () => Promise<unknown>) {
-  const ended = new AbortController();
-  const failures: string[] = [];
-  const repeat = async (what: string, once: (count: number) => Promise<void>) => {
-    let count = 0;
-    for (; !ended.signal.aborted; count += 1) {
-      await once(count).catch((error: unknown) =>
-        failures.push(`${new Date().toISOString()} ${what}: ${String(error)}`),
-      );
-      await delay(PERIOD_MS);
-    }
-    expect(count, what).toBeGreaterThan(3);
-    return `${count} ${what}`;
-  };
-  const pull = (client: ServiceClient) => async (count: number) => {
-    // Every other pull takes a recent push, but not the latest: tags are eventually consistent.
-    const tag = pushed.at(count % 2 === 0 ? -10 : count % Math.max(1, pushed.length - 10)) ?? "first";
-    await client.pull(tag, layerOf(tag));
-  };
-  const [, ...counts] = await Promise.all([
-    work().finally(() => ended.abort()),
-    repeat("pulls in eu", pull(eu)),
-    repeat("pulls in us", pull(us)),
-    repeat("pushes", async (count) => {
-      await us.push(`${name}-${count}`, layerOf(`${name}-${count}`));
-      pushed.push(`${name}-${count}`);
-    }),
-  ]);
-  process.stdout.write(`${name}: ${counts.join(", ")}, ${failures.length} failed\n`);
-  return failures;
-}
 
 /** Sends `bytes` so slowly that they end well after `pod` was told to stop. */
 async function* outlasting(pod: string, bytes: Buffer) {
@@ -76,51 +45,79 @@ async function* outlasting(pod: string, bytes: Buffer) {
   yield bytes.subarray(at);
 }
 
+async function expectEverything() {
+  // The Ingress controller follows the pods' readiness a moment later.
+  await expect.poll(async () => await traffic.pullAll(["first"]), SOON).toBeUndefined();
+  await expect.poll(status, SOON).toContain("6 of 6 nodes reachable");
+  await traffic.pullAll();
+}
+
 beforeAll(async () => {
-  await run("make", ["--old-file=console", "--old-file=bundle", "image", `IMAGE=${IMAGE}:next`]);
+  await run("make", ["--old-file=console", "--old-file=bundle", "image", `IMAGE=${IMAGE}:first`]);
   await manual.type(`
-    IMAGE=${IMAGE} VERSION=next
-    docker save $IMAGE:next | ctr -n k8s.io images import -
-    ctr -n k8s.io images tag $IMAGE:next $IMAGE:$(helm show chart deploy/helm/meridian | sed -n 's/^appVersion: //p' | tr -d '"')
+    IMAGE=${IMAGE} VERSION=first
+    docker save $IMAGE:first | ctr -n k8s.io images import -
+    ctr -n k8s.io images tag $IMAGE:first $IMAGE:next
     # With a file of its own, so that the runtime has none of its layers.
     cp "$(command -v busybox)" . && date >built
     tar -c busybox built | docker import -c 'CMD ["/busybox","sleep","inf"]' - app
     docker save --output app.tar app`);
+  // What the guide expects of the three clusters, for each of which a namespace stands.
+  await manual.type(`
+    meridian cert create-ca
+    MERIDIAN_CA_FILE=$PWD/certs/ca.crt
+    for region in eu us ap; do
+      kubectl create namespace $region
+      kubectl config set-context $region --cluster test --user test --namespace $region
+      meridian cert create-server $region --host $region.registry.example.com
+      kubectl --context $region create secret tls registry-tls --cert certs/$region.crt --key certs/$region.key
+      kubectl --context $region create secret generic company-ca --from-file certs/ca.crt
+    done
+    install -D certs/ca.crt /etc/containerd/certs.d/us.registry.example.com/ca.crt`);
 });
 
 test("a first release takes a push through a port-forward", async () => {
   expect(await manual.follow("Try it")).toMatch(/sha256:[0-9a-f]{64}/);
 });
 
-test("two regions start from cold with TLS and accounts", async () => {
-  await manual.follow("Two regions with TLS and accounts");
+test("three regions start from cold with TLS and accounts, and meet through their ingresses", async () => {
+  await manual.follow("Three regions", { additions: { "common.yaml": "extraCaSecret: company-ca\n" } });
 
-  const ca = await manual.type("cat certs/ca.crt");
-  const login = `traffic:${await manual.type("meridian robot add traffic")}`;
-  await manual.type("meridian access grant traffic pull,push '**'");
-  [eu, us] = [new ServiceClient("eu", ca, login), new ServiceClient("us", ca, login)];
-  await eu.push("first", layerOf("first"));
+  traffic = await Traffic.begin(manual, ["eu", "us", "ap"]);
+  us = traffic.clientOf("us");
 
-  expect(Object.values(await readiness())).toEqual(["true", "true", "true", "true"]);
-  await expect(new ServiceClient("us", ca, "stranger:guess").pull("first", layerOf("first"))).rejects.toThrow("401");
+  await expect.poll(status, SOON).toContain("6 of 6 nodes reachable");
+  const stranger = new ServiceClient("us", await manual.type("cat certs/ca.crt"), "stranger:guess");
+  await expect(stranger.pull("first", layerOf("first"))).rejects.toThrow("401");
+});
+
+test("Jobs apply the policy and the access file to all regions, and no node restarts", async () => {
+  const before = await containers();
+
+  await manual.follow("Policy, permissions and backups");
+
+  expect(await manual.type("meridian policy show --server https://ap.registry.example.com")).toContain("copies: 2");
+  expect(await manual.type("meridian access test kubelet pull app")).toContain("yes");
+  expect(await containers()).toEqual(before);
 });
 
 test("the kubelet pulls in us what was pushed to eu", async () => {
   await manual.follow("Pulling from pods");
 
   const digest = await manual.type("meridian digest eu.registry.example.com/app:v1");
-  expect(await manual.type("kubectl get pod app -o 'jsonpath={..imageID}'")).toBe(
+  expect(await manual.type("kubectl --context us get pod app -o 'jsonpath={..imageID}'")).toBe(
     `us.registry.example.com/app@${digest}`,
   );
 });
 
 test("no pull and no push fails through a rolling upgrade, and a slow upload finishes", async () => {
   const slow = layerOf("slow");
-  const slowly = { node: "us-1", chunks: outlasting("us-meridian-1", slow.bytes) };
+  const slowly = { node: "us-1", chunks: outlasting("us/meridian-1", slow.bytes) };
+  await manual.type("VERSION=next");
 
   const upgrade = async () => await Promise.all([manual.follow("Upgrading"), us.push("slow", slow, slowly)]);
-  expect(await underTraffic("upgrade", upgrade)).toEqual([]);
-  pushed.push("slow");
+  expect(await traffic.during("upgrade", upgrade)).toEqual([]);
+  traffic.pushed.push("slow");
 
   expect(new Set(Object.values(await pods(".spec.containers[0].image")))).toEqual(new Set([`${IMAGE}:next`]));
 });
@@ -129,11 +126,10 @@ test.each(["first", "second"])(
   "none fails while a node is added and removed a %s time, and no other pod restarts",
   async (time) => {
     const before = await containers();
-    await manual.type("rm -f certs/us-2.*");
 
-    expect(await underTraffic(`${time}-scale-up`, async () => await manual.follow("Adding a node"))).toEqual([]);
+    expect(await traffic.during(`${time}-scale-up`, async () => await manual.follow("Adding a node"))).toEqual([]);
     expect(await manual.type("meridian members")).toMatch(/us-2 .*alive/);
-    expect(await underTraffic(`${time}-scale-down`, async () => await manual.follow("Removing a node"))).toEqual([]);
+    expect(await traffic.during(`${time}-scale-down`, async () => await manual.follow("Removing a node"))).toEqual([]);
 
     expect(await containers()).toEqual(before);
     expect(await manual.type("meridian members")).toMatch(/us-2 .*left/);
@@ -142,7 +138,7 @@ test.each(["first", "second"])(
 
 test("a drained pod gets no requests until it is undrained", async () => {
   await manual.type("meridian members drain us-0");
-  await expect.poll(readiness).toMatchObject({ "us-meridian-0": "false", "us-meridian-1": "true" });
+  await expect.poll(readiness).toMatchObject({ "us/meridian-0": "false", "us/meridian-1": "true" });
   const answering = async () => new Set(await Promise.all(Array.from({ length: 20 }, async () => await us.node())));
   await expect.poll(answering).toEqual(new Set(["us-1"]));
 
@@ -150,17 +146,50 @@ test("a drained pod gets no requests until it is undrained", async () => {
   await expect.poll(answering).toEqual(new Set(["us-0", "us-1"]));
 });
 
-test("after all pods were stopped at once, both regions serve everything that was pushed", async () => {
+test("a region that only dials out takes pushes, and gets those of the others", async () => {
+  await manual.follow("A region without an inbound address");
+
+  expect(await manual.type("kubectl --context ap get ingress,service -o yaml")).not.toContain("meridian-tunnel");
+  await expect.poll(status, SOON).toContain("6 of 6 nodes reachable");
+  await traffic.push("ap", "from-ap");
+  await traffic.push("eu", "to-ap");
+  await expect.poll(async () => await traffic.pullAll(["from-ap", "to-ap"]), SOON).toBeUndefined();
+});
+
+test("after all pods were stopped at once, all regions serve everything that was pushed", async () => {
   await manual.type(`
-    kubectl scale statefulset {eu,us}-meridian --replicas=0
-    kubectl wait pod {eu,us}-meridian-{0,1} --for=delete --timeout=3m
-    kubectl scale statefulset {eu,us}-meridian --replicas=2
-    kubectl rollout status statefulset {eu,us}-meridian --timeout=3m`);
-  // kube-proxy follows the pods' readiness a moment later.
-  for (const client of [eu, us]) {
-    await expect.poll(async () => await client.pull("first", layerOf("first"))).toBeUndefined();
+    for region in eu us ap; do kubectl --context $region scale statefulset meridian --replicas=0; done
+    kubectl wait pod -Al app.kubernetes.io/name=meridian --for=delete --timeout=3m
+    for region in eu us ap; do kubectl --context $region scale statefulset meridian --replicas=2; done
+    for region in eu us ap; do kubectl --context $region rollout status statefulset meridian --timeout=3m; done`);
+
+  await expectEverything();
+});
+
+test("a backup outlasts its release, and restores the images, policy and accounts of all regions", async () => {
+  const volumes = async () => (await manual.type("kubectl get pvc -Ao 'jsonpath={..volumeName}'")).split(" ");
+  const before = await volumes();
+
+  await manual.follow("Restoring a backup");
+
+  expect((await volumes()).filter((volume) => before.includes(volume))).toHaveLength(1);
+  await expectEverything();
+  expect(await manual.type("meridian policy show --server https://us.registry.example.com")).toContain("copies: 2");
+});
+
+test("without Helm's releases, a policy is changed and changed back, by Jobs with a login of their own", async () => {
+  const page = await readFile("docs/reference/kubernetes.md", "utf8");
+  const copies = async () => /copies: (\d)/.exec(await manual.type("meridian policy show"))?.[1];
+  await manual.type(`
+    token=$(meridian robot add jobs); meridian access grant jobs admin '**'
+    kubectl --context eu create secret generic jobs --from-literal username=jobs --from-literal password="$token"
+    echo 'jobs: { credentialsSecret: jobs }' >>eu.yaml`);
+
+  for (const count of ["1", "2", "1"]) {
+    await manual.type(`sed -i 's/copies: ./copies: ${count}/' eu.yaml`);
+    await manual.follow("Everything from git", { page });
+    await expect.poll(copies, SOON).toBe(count);
   }
 
-  for (const tag of pushed) await Promise.all([eu.pull(tag, layerOf(tag)), us.pull(tag, layerOf(tag))]);
-  expect(await manual.type("meridian status")).toContain("4 of 4 nodes reachable");
+  expect(await manual.type("meridian audit --action policy --limit 1")).toContain("jobs");
 });

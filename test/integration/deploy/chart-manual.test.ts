@@ -9,7 +9,7 @@ import { PrivateMachine } from "../../support/deploy/private-machine.ts";
 import { needs } from "../../support/runner/requirements.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
-type Values = { region?: string; replicas?: number; trustedProxies?: string[]; peers?: object };
+type Values = { region?: string; replicas?: number; tls?: object; peers?: object; ingress?: object };
 
 const PAGES = ["docs/kubernetes.md", "docs/reference/kubernetes.md"];
 const DEFAULTS: Values = parse(readFileSync(join(CHART, "values.yaml"), "utf8"));
@@ -20,14 +20,13 @@ const SHOWN = PAGES.flatMap((page) =>
     return keys.every((key) => key in DEFAULTS) ? [{ name: `${page}: ${keys.join(", ")}`, values }] : [];
   }),
 );
-const GUIDE = SHOWN[0]?.values;
+const [COMMON, EU] = SHOWN.map(({ values }) => values);
 
-/** A fragment is added to the guide's first region. The node is alone, because it would wait for those in `join`. */
+/** Values are added to those of the guide's first region, unless they serve HTTPS themselves. */
 function completed(values: Values): Values {
-  const base = values.region === undefined ? GUIDE : {};
-  const behindProxy = values.trustedProxies === undefined ? {} : { tls: {}, service: {} };
-  const peers = { ...base?.peers, ...values.peers, join: [] };
-  return { ...base, ...behindProxy, ...values, peers, replicas: 1 };
+  if (values.tls !== undefined) return { ...values, replicas: 1 };
+  const merged = (key: "peers" | "ingress") => ({ ...COMMON?.[key], ...EU?.[key], ...values[key] });
+  return { ...COMMON, ...EU, ...values, peers: merged("peers"), ingress: merged("ingress"), replicas: 1 };
 }
 
 const secrets = (node: string) => `mkdir -p admin cluster tls upstreams peers/${node}
@@ -38,10 +37,10 @@ const secrets = (node: string) => `mkdir -p admin cluster tls upstreams peers/${
   cp certs/ca.crt certs/ca.key admin/password cluster`;
 
 describe("the values in the manual", needs("helm", "mounts", "curl"), () => {
-  test("include two regions, an edge and fragments", () => {
+  test("include three regions, an edge and fragments", () => {
     const regions = SHOWN.map(({ values }) => values.region);
 
-    expect(new Set(regions)).toEqual(new Set(["eu", "us", "shop-1", undefined]));
+    expect(new Set(regions)).toEqual(new Set(["eu", "us", "ap", "shop-1", undefined]));
   });
 
   test.each(SHOWN)("give a node that is ready and accepts a login: $name", { timeout: 180_000 }, async (shown) => {
@@ -59,12 +58,13 @@ describe("the values in the manual", needs("helm", "mounts", "curl"), () => {
     const statusOf = async (request: string) =>
       await machine.shell(`curl -s -o /dev/null -w '%{http_code}' --cacert certs/ca.crt ${request} || true`);
 
-    machine.daemon("node", "meridian serve --config node.yaml");
+    // Alone, the node would wait for those in `join`.
+    machine.daemon("node", "meridian serve --config node.yaml", { MERIDIAN_FORCE_SOLO: "true" });
 
     await expect
       .poll(() => statusOf("127.0.0.1:9000/healthz/serving"), { timeout: 120_000, interval: 500 })
       .toBe("200");
-    const registry = `${values.trustedProxies === undefined ? "https" : "http"}://127.0.0.1:5000/v2/`;
+    const registry = `${values.tls === undefined ? "http" : "https"}://127.0.0.1:5000/v2/`;
     expect([await statusOf(registry), await statusOf(`-u admin:a-password-for-the-test ${registry}`)]).toEqual([
       "401",
       "200",
