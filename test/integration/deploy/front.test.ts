@@ -3,6 +3,7 @@ import { spawn } from "node:child_process";
 import { Resolver } from "node:dns/promises";
 import { once } from "node:events";
 import { mkdir, writeFile } from "node:fs/promises";
+import { get } from "node:http";
 import { createConnection } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -31,6 +32,9 @@ const SLOW_LINK_MS = 3_000;
 const NODE_WITH_SHORT_BACKLOG = `
   const server = require("node:http").createServer((_, response) => response.setHeader("meridian-node", "eu-1").end());
   server.listen({ host: "127.0.0.1", port: 0, backlog: 1 }, () => process.stdout.write(String(server.address().port)));`;
+
+/** HAProxy checks the answer to the key. Source: RFC 6455, section 1.3. */
+const WEBSOCKET = { key: "dGhlIHNhbXBsZSBub25jZQ==", accept: "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=" };
 
 type ProxyProgram = "haproxy" | "nginx";
 
@@ -153,6 +157,13 @@ async function startProxy(program: ProxyProgram) {
       ...(url.pathname === "/slow" && { after: slow.promise }),
       ...(hung.has(node) && { after: Promise.withResolvers().promise }),
     }));
+    server.server.on("upgrade", ({ headers }, socket) => {
+      const head = ["Connection: Upgrade", `Upgrade: ${headers.upgrade}`, `Meridian-Node: ${node}`];
+      socket.write(
+        ["HTTP/1.1 101 Switching Protocols", ...head, `Sec-WebSocket-Accept: ${WEBSOCKET.accept}`, "", ""].join("\r\n"),
+      );
+      socket.on("error", () => socket.destroy()).pipe(socket);
+    });
     servers.set(node, server);
     onTestFinished(() => server.server.close().closeAllConnections());
   }
@@ -238,6 +249,27 @@ for (const program of ["haproxy", "nginx"] as const) {
         "x-forwarded-proto": "http",
       });
       expect(request?.headers).not.toHaveProperty("x-forwarded-host");
+    });
+
+    test("passes a tunnel to a running node of its own region, even if that is not ready", async () => {
+      const { address, red, kill, answering } = await startProxy(program);
+      kill("eu-1");
+      red.add("eu-2");
+      await expect.poll(answering).toEqual(program === "haproxy" ? ["us-1", "us-2"] : ["eu-2"]);
+      const headers = {
+        connection: "Upgrade",
+        upgrade: "websocket",
+        "sec-websocket-key": WEBSOCKET.key,
+        "sec-websocket-version": "13",
+      };
+
+      const request = get(`http://${address}/peer/eu-2`, { headers });
+      const [response, socket] = await Promise.race([once(request, "upgrade"), once(request, "response")]);
+      onTestFinished(() => void request.destroy());
+
+      expect([response.statusCode, response.headers["meridian-node"]]).toEqual([101, "eu-2"]);
+      socket.write("both ways");
+      expect(String(await once(socket, "data"))).toBe("both ways");
     });
 
     test("keeps a node that has closed the connection during an upload, as one does after a refusal", async () => {

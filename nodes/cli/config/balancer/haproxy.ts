@@ -3,6 +3,7 @@
  * stay at an unhealthy node, and the nodes would count all clients as one. Source: HAProxy's configuration manual.
  */
 import { BACKEND_LIST_HEADER } from "../../../../shared/cluster/backend-list.ts";
+import { TUNNEL_PATH } from "../../../rpc/tunnel/websocket.ts";
 import type { NodeAddress } from "../nearest-nodes.ts";
 import { type BalancerFile, byRegion, CONNECT_SECONDS, IDLE_TIMEOUT, isTls } from "./balancer.ts";
 import { hungSeconds, livenessCheckLines, regionCheckLines, relayLines, remoteCheckOptions } from "./haproxy-checks.ts";
@@ -54,11 +55,12 @@ export function haproxy(proxy: Haproxy): BalancerFile {
     `  http-request set-header X-Forwarded-Proto ${shared.protocol.slice(0, -1)}`,
     "  http-request del-header X-Forwarded-Host",
     `  http-request del-header ${BACKEND_LIST_HEADER}`,
+    `  use_backend meridian.all-red if { path_beg ${TUNNEL_PATH} }`,
     ...backends.map(({ name }) => `  use_backend ${name} if { nbsrv(${name}) gt 0 }`),
     "  default_backend meridian.all-red",
     ...backends.flatMap((backend) => backendLines(backend, proxy)),
     "",
-    "# When every check is red, the nearest node that answers at all gets the requests.",
+    "# The nearest node that answers at all gets the tunnels of other regions, and all requests when every check is red.",
     "backend meridian.all-red",
     "  balance first",
     ...livenessCheckLines(proxy),

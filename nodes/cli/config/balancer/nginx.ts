@@ -6,6 +6,7 @@
  */
 
 import { BACKEND_LIST_HEADER } from "../../../../shared/cluster/backend-list.ts";
+import { TUNNEL_PATH } from "../../../rpc/tunnel/websocket.ts";
 import { usageError } from "../../terminal/cli-error.ts";
 import type { NodeAddress } from "../nearest-nodes.ts";
 import {
@@ -73,6 +74,14 @@ export function nginx({ shared, nodes, listen, certPath, caPath, list }: Proxy):
     `  proxy_ssl_name ${expectHostName(shared)};`,
     "  proxy_ssl_protocols TLSv1.2 TLSv1.3;",
   ];
+  const forwarding = [
+    "    proxy_set_header Host $http_host;",
+    "    proxy_set_header X-Forwarded-For $remote_addr;",
+    "    proxy_set_header X-Forwarded-Proto $scheme;",
+    '    proxy_set_header X-Forwarded-Host "";',
+    `    proxy_set_header ${BACKEND_LIST_HEADER} ${list};`,
+    `    proxy_read_timeout ${IDLE_TIMEOUT};`,
+  ];
   const lines = [
     ...NOTES,
     ...upstream(nodes),
@@ -97,17 +106,19 @@ export function nginx({ shared, nodes, listen, certPath, caPath, list }: Proxy):
     `    auth_request ${CHOOSE_PATH};`,
     "    auth_request_set $meridian_tried_nodes $upstream_addr;",
     `    proxy_pass ${scheme}://$meridian_upstream;`,
-    "    proxy_set_header Host $http_host;",
     "    proxy_set_header Connection close;",
-    "    proxy_set_header X-Forwarded-For $remote_addr;",
-    "    proxy_set_header X-Forwarded-Proto $scheme;",
-    '    proxy_set_header X-Forwarded-Host "";',
-    `    proxy_set_header ${BACKEND_LIST_HEADER} ${list};`,
-    `    proxy_read_timeout ${IDLE_TIMEOUT};`,
+    ...forwarding,
     "    # nginx answers 500 if the subrequest has found no node.",
     "    error_page 500 = @meridian_no_node;",
     "  }",
     "  location @meridian_no_node { return 502; }",
+    "",
+    `  location ${TUNNEL_PATH} {`,
+    `    proxy_pass ${scheme}://meridian;`,
+    "    proxy_set_header Connection upgrade;",
+    "    proxy_set_header Upgrade $http_upgrade;",
+    ...forwarding,
+    "  }",
     "",
     ...chooseLocation(scheme),
     "}",
