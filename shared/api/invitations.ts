@@ -3,6 +3,7 @@
  * token and under `JOIN_SERVER_NAME` (see `shared/cluster/invitation-token.ts`). A refusal names its cause and remedy.
  */
 import { type Static, Type } from "typebox";
+import { PEER_MODES } from "../cluster/invitation-token.ts";
 import { NO_EXTRA_KEYS } from "./fields.ts";
 import { KEEP_KEY, RemovalSchema } from "./removal.ts";
 
@@ -17,6 +18,7 @@ const InviteSchema = Type.Object(
     withCaKey: Type.Optional(Type.Boolean({ description: "Also hands over the CA's key." })),
     replace: Type.Optional(Type.Boolean({ description: "Replaces the member of this name, and revokes its key." })),
     keepKey: Type.Optional(KEEP_KEY),
+    peerMode: Type.Optional(Type.Enum(PEER_MODES, { description: "The key of `peers` that `join` turns on." })),
   },
   NO_EXTRA_KEYS,
 );
@@ -46,7 +48,9 @@ export type JoinCheckJson = Static<typeof JoinCheckSchema>;
 
 const JoinCheckedSchema = Type.Object({
   time: Type.String({ description: "The issuer's clock, read after the dial." }),
-  dialProblem: Type.Optional(Type.String({ description: "Why the issuer did not get the nonce; absent if it did." })),
+  dialProblem: Type.Optional(
+    Type.String({ description: "Why the issuer did not get the nonce; absent if it did, or need not dial." }),
+  ),
   replace: Type.Boolean({ description: "Whether the invitation replaces a member." }),
   shared: Type.Optional(Type.String({ description: "For `advertise.shared`." })),
 });
@@ -78,6 +82,9 @@ const RedeemedSchema = Type.Object({
   cluster: Type.String({ description: "Name of the cluster." }),
   shared: Type.Optional(Type.String({ description: "For `advertise.shared`." })),
   join: Type.Array(Type.String(), { description: "Peer addresses of the other members, the issuer's first." }),
+  seeds: Type.Optional(
+    Type.Array(Type.String(), { description: "Like `join`, but with the URL of each other region that has tunnels." }),
+  ),
   neighbours: Type.Optional(Type.Array(NeighbourSchema, { description: "The other members in the node's region." })),
 });
 export type RedeemedJson = Static<typeof RedeemedSchema>;

@@ -17,6 +17,10 @@ const TOKEN_LENGTH_MAX = 2048;
 /** A token, with the further lines of a wrapped one. A short last line holds nothing of the secret. */
 const PRINTED_TOKEN = new RegExp(String.raw`${PREFIX}[\w-]+(?:[^\w-]+[\w-]{20,})*`, "g");
 
+/** The keys of `peers` of which an invitation can set one. */
+export const PEER_MODES = ["tunnel", "dialOut"] as const;
+export type PeerMode = (typeof PEER_MODES)[number];
+
 export type InvitationToken = {
   /** The only node that can redeem the token, and the URL of its registry port. */
   readonly issuer: NodeId;
@@ -27,6 +31,8 @@ export type InvitationToken = {
   readonly node: NodeId;
   readonly region: Region;
   readonly host: string;
+  /** The `join` of 0.5.0 and earlier drops this last field, so the issuer refuses the token that it sends. */
+  readonly peerMode?: PeerMode | undefined;
 };
 
 /** `der` is the CA's certificate. */
@@ -40,8 +46,9 @@ export function isCertifiableHost(text: string): boolean {
   return !isWildcardHost(text) && parseHostPort(address) !== undefined && URL.canParse(`https://${address}`);
 }
 
-export function formatToken({ issuer, url, caFingerprint, secret, node, region, host }: InvitationToken): string {
-  const fields = [issuer, url, caFingerprint, secret, node, region, host];
+export function formatToken(token: InvitationToken): string {
+  const { issuer, url, caFingerprint, secret, node, region, host, peerMode } = token;
+  const fields = [issuer, url, caFingerprint, secret, node, region, host, peerMode ?? []].flat();
   const body = PREFIX + Buffer.from(fields.join(" ")).toString("base64url");
   return body + checksumOf(body);
 }
@@ -52,12 +59,16 @@ export function parseToken(text: string): InvitationToken {
   const body = text.slice(0, -CHECKSUM_DIGITS);
   if (text !== body + checksumOf(body)) throw new TypeError("the token is truncated or mistyped");
   const fields = Buffer.from(body.slice(PREFIX.length), "base64url").toString().split(" ");
-  const [issuer = "", url = "", caFingerprint = "", secret = "", node = "", region = "", host = ""] = fields;
+  const [issuer = "", url = "", caFingerprint = "", secret = "", node = "", region = "", host = "", mode] = fields;
   const isHttps = URL.parse(url)?.protocol === "https:";
   if (!isNodeId(issuer) || !isHttps || !isNodeId(node) || !isRegion(region) || !isCertifiableHost(host)) {
     throw new TypeError("the token has invalid fields");
   }
-  return { issuer, url, caFingerprint, secret, node, region, host };
+  const token = { issuer, url, caFingerprint, secret, node, region, host };
+  if (mode === undefined) return token;
+  const peerMode = PEER_MODES.find((known) => known === mode);
+  if (peerMode === undefined) throw new TypeError("the token needs a later release of meridian");
+  return { ...token, peerMode };
 }
 
 /**

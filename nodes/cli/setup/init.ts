@@ -26,6 +26,7 @@ type InitOptions = SetupOptions & {
   readonly host: string;
   readonly node?: string;
   readonly shared?: string;
+  readonly tunnel?: true;
   readonly passwordStdin?: true;
 };
 
@@ -37,6 +38,7 @@ export function define(program: CliCommand, session: Session): void {
     .requiredOption("--host <host>", "DNS name or IP address at which clients and nodes reach it", parseHost)
     .option("--node <name>", "the node's name; else REGION-1", parseName)
     .option("--shared <host>", "one name for all regions, which every node's certificate will include", parseShared)
+    .option("--tunnel", "let other regions connect through the registry's HTTPS port, instead of the peer port")
     .option("--password-stdin", "read the password of admin from standard input; else it is generated");
   withSetupOptions(command)
     .examples([
@@ -57,7 +59,8 @@ async function createFirstNode(layout: Layout, options: InitOptions, session: Se
   if (!isNodeId(node)) throw usageError(`${node} is too long for a node's name`, "give a shorter one with --node");
   const listen = await listenersFor(host, layout);
   const auth = { initialPasswordFile: passwordFile };
-  const config = configText(layout, { node, region, host, sharedUrl: shared, listen, hasCaKey: true, auth });
+  const peerMode = options.tunnel && "tunnel";
+  const config = configText(layout, { node, region, host, sharedUrl: shared, listen, hasCaKey: true, peerMode, auth });
   // The configuration is written last. If it is there, only the service can be missing.
   if (layout.isService && (await isSetUp(layout, { ...options, node }))) {
     warn(session, `${node} is already set up, so its keys and password stay as they are`);
@@ -90,7 +93,7 @@ async function createFirstNode(layout: Layout, options: InitOptions, session: Se
 /** Compares only what the options ask for: the file may have been edited, or written by another release or machine. */
 async function isSetUp(
   layout: Layout,
-  { node, region, host, shared, data, ports, cert }: InitOptions,
+  { node, region, host, shared, tunnel, data, ports, cert }: InitOptions,
 ): Promise<boolean> {
   if (!existsSync(layout.configFile)) return false;
   const { config } = await loadConfig(layout.configFile, {});
@@ -100,6 +103,7 @@ async function isSetUp(
     [region, config.region],
     [host, parseHostPort(advertise.peer ?? "")?.host],
     [shared, advertise.shared],
+    [tunnel, config.peers?.tunnel],
     [data === undefined ? undefined : layout.data, config.data],
     [cert === undefined ? undefined : clientTlsOf(layout).certFile, config.tls?.certFile],
     [ports?.registry, listen.registry.port],

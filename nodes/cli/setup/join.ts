@@ -121,10 +121,10 @@ async function enroll(
   await createDirectories({ ...layout, data: existing?.data ?? layout.data }, user);
   if (storedAt === undefined) await stageFile({ path: keyFile, text: key }, user);
   const redeemed = await callIssuer(token, INVITATIONS_API.redeem, { token: formatToken(token), csr }, session.signal);
-  const { ca, caKey, cluster, shared: sharedUrl, neighbours = [] } = redeemed;
+  const { ca, caKey, cluster, shared: sharedUrl, seeds = redeemed.join, neighbours = [] } = redeemed;
   await replaceFile(layout.certFile, redeemed.certificate);
   if (storedAt !== keyFile) await commitFile(keyFile);
-  await replaceFile(layout.joinFile, redeemed.join.map((address) => `${address}\n`).join(""));
+  await replaceFile(layout.joinFile, seeds.map((seed) => `${seed}\n`).join(""));
   const hasCaKey = caKey !== undefined;
   const files = hasCaKey && !existsSync(caKeyFile) ? [{ path: caKeyFile, text: caKey }] : [];
   if (existing !== undefined && existingText !== undefined) {
@@ -201,6 +201,12 @@ async function configOfSameNode(token: InvitationToken, layout: Layout): Promise
     throw conflict(
       "it names other TLS files",
       `put ${layout.certFile} and ${layout.keyFile} into peers.tls (the data can stay)`,
+    );
+  }
+  if (token.peerMode !== undefined && config.peers[token.peerMode] !== true) {
+    throw conflict(
+      `it lacks the token's peers.${token.peerMode}`,
+      "set that key to true, and repeat the command (the data can stay)",
     );
   }
   if (caCertificates.some(({ raw }) => caFingerprintOf(raw) === token.caFingerprint)) return config;

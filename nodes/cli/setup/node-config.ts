@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { createServer, type Server } from "node:net";
 import { networkInterfaces } from "node:os";
 import { parseDocument, stringify } from "yaml";
+import type { PeerMode } from "../../../shared/cluster/invitation-token.ts";
 import { formatHostPort, type HostPort, isLoopbackHost } from "../../../shared/host-port.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { codeOf } from "../../platform/system/system-error.ts";
@@ -21,11 +22,12 @@ export type NodeSettings = {
   readonly cluster?: string;
   readonly sharedUrl?: string | undefined;
   readonly hasCaKey: boolean;
+  readonly peerMode?: PeerMode | undefined;
   readonly auth: object;
 };
 
 export function configText(layout: Layout, settings: NodeSettings): string {
-  const { node, region, cluster, host, listen, sharedUrl, hasCaKey, auth } = settings;
+  const { node, region, cluster, host, listen, sharedUrl, hasCaKey, peerMode, auth } = settings;
   const { data, ports, joinFile, caFile, caKeyFile, certFile, keyFile } = layout;
   const registry = new URL(`https://${formatHostPort({ host, port: ports.registry })}`).origin;
   return stringify({
@@ -37,7 +39,10 @@ export function configText(layout: Layout, settings: NodeSettings): string {
     advertise: { registry, peer: formatHostPort({ host, port: ports.peer }), shared: sharedUrl },
     joinFile,
     tls: clientTlsOf(layout),
-    peers: { tls: { caFile, certFile, keyFile, ...(hasCaKey && { caKeyFile }), renew: true } },
+    peers: {
+      tls: { caFile, certFile, keyFile, ...(hasCaKey && { caKeyFile }), renew: true },
+      ...(peerMode && { [peerMode]: true }),
+    },
     auth,
   });
 }

@@ -15,10 +15,12 @@ import type {
 import { INVITATIONS, type Invitation } from "../../../shared/auth/enrollment.ts";
 import { hashSecret } from "../../../shared/auth/secret-hash.ts";
 import { isNodeId, isRegion, type NodeId } from "../../../shared/cluster/identity.ts";
+import { findInbound, seedOf } from "../../../shared/cluster/inbound.ts";
 import {
   formatToken,
   type InvitationToken,
   isCertifiableHost,
+  PEER_MODES,
   parseToken,
 } from "../../../shared/cluster/invitation-token.ts";
 import { isInCluster } from "../../../shared/cluster/member.ts";
@@ -89,6 +91,7 @@ export class Invitations {
     const isTaken = this.#isMember(node) || memberKeys.newestMs(node) > 0;
     if (isTaken && !replace) throw refusal(409, `${node} is the name of a member`, "choose another, or add --replace");
     if (!isTaken && replace) throw refusal(409, `there is no member ${node} to replace`, "meridian members lists them");
+    if (request.peerMode === "dialOut") this.#expectNoOtherDialsOut(node, region);
 
     const secret = Buffer.from(random.bytes(SECRET_BYTES)).toString("base64url");
     const token = formatToken({
@@ -99,6 +102,7 @@ export class Invitations {
       node,
       region,
       host,
+      peerMode: request.peerMode,
     });
     const nowMs = clock.wallMs();
     const times = { createdMs: Math.max(nowMs, memberKeys.newestMs(node)), expiresMs: nowMs + expiresInMs };
@@ -128,11 +132,13 @@ export class Invitations {
 
   /** Changes nothing. @throws {RegistryError} `DENIED` if `redeem` would. */
   async check({ token, csr, peerPort, nonce }: JoinCheckJson): Promise<JoinCheckedJson> {
-    const { pki, clock } = this.#deps;
+    const { config, pki, clock } = this.#deps;
     const issued = await this.#find(token);
     const request = csr === undefined ? undefined : await this.#authorizeCsr(csr, issued);
     this.#expectRedeemable(issued, request && keyFingerprintOf(request.publicKey));
-    const dialProblem = await pki.dialBack({ host: issued.host, port: peerPort }, nonce);
+    // The nodes of one region connect to each other's peer port in every mode.
+    const isDialled = issued.peerMode === undefined || issued.region === config.region;
+    const dialProblem = isDialled ? await pki.dialBack({ host: issued.host, port: peerPort }, nonce) : undefined;
     const checked = {
       time: new Date(clock.wallMs()).toISOString(),
       replace: issued.invitation.replace,
@@ -161,6 +167,7 @@ export class Invitations {
         ...this.#shared(),
         cluster: config.cluster,
         join: others.map(({ address }) => address),
+        seeds: [...new Set(others.map((member) => seedOf(member, issued.region)))],
       };
       return issued.invitation.withCaKey ? { ...redeemed, caKey } : redeemed;
     });
@@ -226,7 +233,7 @@ export class Invitations {
     }
     const id = hashSecret(text);
     const { value: invitation } = await metadata.reader.document(INVITATIONS, id);
-    if (invitation === undefined) throw refusal(403, "this cluster does not know the token", INVITE_AGAIN);
+    if (invitation === undefined) throw await this.#unknown(token);
     if (token.issuer !== config.node) {
       throw refusal(403, `only ${token.issuer} redeems this token`, "its advertise.registry must lead to it alone");
     }
@@ -242,6 +249,24 @@ export class Invitations {
     }
     this.#expectCurrentKey(invitation);
     return { ...token, id, invitation };
+  }
+
+  #expectNoOtherDialsOut(node: NodeId, region: string): void {
+    const others = this.#deps.membership.members().filter((member) => member.node !== node && member.region !== region);
+    const other = others.find(({ status, features }) => isInCluster(status) && findInbound(features) === "dial-out");
+    if (other === undefined) return;
+    const message = `the region ${other.region} dials out already, and two such regions could not reach each other`;
+    throw refusal(409, message, "use --tunnel, or make the site an edge");
+  }
+
+  async #unknown(token: InvitationToken): Promise<RegistryError> {
+    for (const peerMode of PEER_MODES) {
+      const id = hashSecret(formatToken({ ...token, peerMode }));
+      if ((await this.#deps.metadata.reader.document(INVITATIONS, id)).value === undefined) continue;
+      const hint = "upgrade meridian on this machine, and repeat the command; the token is still valid";
+      return refusal(403, `this release of meridian join cannot set peers.${peerMode}`, hint);
+    }
+    return refusal(403, "this cluster does not know the token", INVITE_AGAIN);
   }
 
   #expectCurrentKey({ signingKeyId }: Invitation): void {

@@ -1,5 +1,7 @@
 /** `meridian members invite`. */
 import { INVITATIONS_API } from "../../../../shared/api/invitations.ts";
+import { PEER_MODES } from "../../../../shared/cluster/invitation-token.ts";
+import { messageOf } from "../../../../shared/oci/errors.ts";
 import { type CliCommand, durationOf, type ServerOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
@@ -13,6 +15,8 @@ export type InviteOptions = ServerOptions & {
   readonly host?: string;
   readonly expires?: number;
   readonly withCaKey?: true;
+  readonly tunnel?: true;
+  readonly dialOut?: true;
   readonly replace?: true;
   readonly keepKey?: true;
   readonly dryRun?: true;
@@ -24,23 +28,34 @@ export function withInviteOptions(command: CliCommand): CliCommand {
     .option("--host <host>", "with invite: the DNS name or IP address at which nodes and clients reach it")
     .option("--expires <duration>", "with invite: how long the token works, at most 7d (default: 1h)", durationOf)
     .option("--with-ca-key", "with invite: give it the CA's key, so that it can invite and renew too")
+    .option("--tunnel", "with invite: other regions connect to it through its HTTPS port, instead of the peer port")
+    .option("--dial-out", "with invite: other regions cannot connect to it, so it keeps connections open to them")
     .option("--replace", "with invite: replace the member of this name, revoke its key, and rotate the signing key");
 }
 
-export function expectNoInviteOptions({ region, host, expires, withCaKey, replace }: InviteOptions): void {
-  if ((region ?? host ?? expires ?? withCaKey ?? replace) === undefined) return;
-  throw usageError("--region, --host, --expires, --with-ca-key and --replace work only with invite");
+export function expectNoInviteOptions(options: InviteOptions): void {
+  const { region, host, expires, withCaKey, tunnel, dialOut, replace } = options;
+  if ((region ?? host ?? expires ?? withCaKey ?? tunnel ?? dialOut ?? replace) === undefined) return;
+  throw usageError(
+    "--region, --host, --expires, --with-ca-key, --tunnel, --dial-out and --replace work only with invite",
+  );
 }
 
 export async function invite(node: string | undefined, options: InviteOptions, session: Session): Promise<void> {
-  const { region, host, expires, withCaKey, replace } = options;
+  const { region, host, expires, withCaKey, tunnel, dialOut, replace } = options;
   if (node === undefined || region === undefined || host === undefined) {
     throw usageError("`members invite` needs the name of a node, --region and --host");
   }
+  if (tunnel && dialOut) throw usageError("give --tunnel or --dial-out, but not both");
+  const peerMode = PEER_MODES.find((mode) => options[mode] === true);
   const client = await findServer(options, session);
   const members = replace === true ? (await client.cluster(session.signal)).members : [];
-  const json = { node, region, host, expiresInMs: expires, withCaKey, replace, keepKey: options.keepKey };
-  const value = await client.request(INVITATIONS_API.invite, { json }, session.signal);
+  const json = { node, region, host, expiresInMs: expires, withCaKey, peerMode, replace, keepKey: options.keepKey };
+  const value = await client.request(INVITATIONS_API.invite, { json }, session.signal).catch((cause: unknown) => {
+    if (!messageOf(cause).startsWith("peerMode is not a known key")) throw cause;
+    const what = "the node that issues invitations is too old for --tunnel and --dial-out";
+    throw new CliError({ exitCode: EXIT.failed, what, where: client.host, hint: "upgrade all members first", cause });
+  });
   note(session, options.quiet, `run this on ${host} before ${safeText(value.expires)}; it works once, and is a secret`);
   await printResult(session, options.format, {
     value,
