@@ -87,6 +87,7 @@ import { measureLargeLayer } from "./wan/large-layer.ts";
 import { measureLayeredImage } from "./wan/layered-image.ts";
 import { cellsWithoutPanel, pullChartOf, savePanel } from "./wan/pull-chart.ts";
 import { measureS3Holder } from "./wan/s3-holder.ts";
+import { measureTunnel, TUNNEL_PULLS } from "./wan/tunnel.ts";
 
 const ROUNDS = positive("ROUNDS", 5);
 const SECONDS = positive("SECONDS", 0.8);
@@ -103,6 +104,7 @@ const WAN_CELLS = {
   ...Object.fromEntries(PULLS.map((pull) => [pull.cell, async () => await measureFirstPull(pull)])),
   ...Object.fromEntries(COPIES.map((copy) => [copy.cell, async () => await measureEagerCopy(copy)])),
   [SMALL_LAYERS.cell]: async () => await measureFirstPull(SMALL_LAYERS),
+  ...Object.fromEntries(TUNNEL_PULLS.map((pull) => [pull.cell, async () => await measureTunnel(pull)])),
   "wan-detour": measureDetour,
   "wan-s3": measureS3Holder,
   "wan-backlog": measureBacklog,

@@ -37,6 +37,7 @@ type Layout = {
   readonly shape?: LinkShape;
   /** Keeps the proxy even as root, for nodes that must reach other servers on loopback. */
   readonly isOnLoopback?: boolean;
+  readonly hasTunnels?: boolean;
   /** Stores the blobs of eu. */
   readonly s3?: S3Server;
 };
@@ -53,7 +54,7 @@ export function policyOf(...alsoEager: readonly string[]): string {
 }
 
 export async function inTwoRegions<Result>(
-  { far, nodesEach = 1, shape = labShapeTo(far), isOnLoopback = false, s3 }: Layout,
+  { far, nodesEach = 1, shape = labShapeTo(far), isOnLoopback = false, hasTunnels = false, s3 }: Layout,
   work: (regions: TwoRegions) => Promise<Result>,
 ): Promise<Result> {
   return await withServerPool(async (pool) => {
@@ -63,8 +64,8 @@ export async function inTwoRegions<Result>(
       s3 && (await startRelay({ host: link.source.gateway, port: 0 }, addressOf(new URL(s3.config.endpoint).host)));
     const keys = relay && { storage: { driver: "s3", s3: { ...s3.config, endpoint: `http://${listenerOf(relay)}` } } };
     const plans = Array.from({ length: nodesEach }, (_, index) => [
-      { name: `eu-${index + 1}`, region: "eu", site: link.source, keys },
-      { name: `${far}-${index + 1}`, region: far, site: link.target },
+      { name: `eu-${index + 1}`, region: "eu", site: link.source, keys, hasTunnel: hasTunnels },
+      { name: `${far}-${index + 1}`, region: far, site: link.target, hasTunnel: hasTunnels },
     ]);
     await using cluster = await startLinkedNodes(link, pool.folder, plans.flat());
     const { authority, nodes, node } = cluster;

@@ -2,6 +2,10 @@ import { NGINX_EVENTS } from "../../../nodes/cli/config/balancer/nginx.ts";
 
 const TEMPORARY_FOLDERS = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
 
+/** Lets a location pass on both requests and WebSocket upgrades. */
+export const WEBSOCKET_PROXY =
+  "proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection $http_connection;";
+
 /** Returns a main configuration for one nginx process that writes only below its prefix. */
 export function nginxMainFile(http: string): string {
   const temporary = TEMPORARY_FOLDERS.map((name) => `${name}_temp_path nginx-${name};`).join(" ");

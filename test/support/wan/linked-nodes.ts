@@ -5,10 +5,12 @@ import { anyPorts } from "../../../cluster-sim/lab/free-ports.ts";
 import { isMeshedWithin } from "../../../cluster-sim/lab/mesh.ts";
 import { NodeProcess } from "../../../cluster-sim/lab/node-process.ts";
 import { nodesCalled } from "../../../cluster-sim/lab/topology.ts";
+import { isPeerAddress } from "../../../shared/config/sections/join.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { PROJECT } from "../deploy/programs.ts";
 import { WAIT_MS_MAX } from "../eventually.ts";
 import { TestAuthority } from "../fixtures/certificates.ts";
+import { type Ingress, startIngress } from "./ingress.ts";
 import type { Site, WanLink } from "./wan-link.ts";
 
 const MERIDIAN = join(PROJECT, "nodes/cli/meridian");
@@ -19,12 +21,17 @@ type NodePlan = {
   readonly site: Site;
   /** The `meridian` of another release. */
   readonly program?: string | undefined;
+  /** Whether the other site reaches it by a tunnel through nginx, instead of at its peer port. */
+  readonly hasTunnel?: boolean;
   /** Further keys of its configuration. */
   readonly keys?: object | undefined;
 };
 
 /** The listeners are `host:port`. */
-type LinkedNode = Readonly<Record<"name" | "region" | "registry" | "peer" | "ops", string>> & { readonly pid: number };
+type LinkedNode = Readonly<Record<"name" | "region" | "registry" | "peer" | "ops", string>> & {
+  readonly pid: number;
+  readonly ingress: Ingress | undefined;
+};
 
 export type LinkedNodes = AsyncDisposable & {
   readonly authority: TestAuthority;
@@ -46,13 +53,18 @@ export async function startLinkedNodes(
   const placed = await Array.fromAsync(plans, async (plan, index) => {
     const at = (ports: readonly number[]): string => `${plan.site.host}:${ports[index]}`;
     const listen = { registry: at(registries), peer: at(peers), ops: at(ops) };
-    return { ...plan, listen, exposed: await link.expose(plan.site, peers[index] ?? 0) };
+    const { name, site, hasTunnel = false } = plan;
+    if (!hasTunnel) return { ...plan, listen, ingress: undefined, exposed: await link.expose(site, peers[index] ?? 0) };
+    const own = { site, registry: listen.registry, folder: join(folder, `${name}-ingress`) };
+    const ingress = starting.use(await startIngress(link, { ...own, tls: await authority.issue("ingress") }));
+    return { ...plan, listen, ingress, exposed: ingress.url };
   });
 
-  const configured = await Array.fromAsync(placed, async ({ name, region, site, program = MERIDIAN, keys, listen }) => {
+  const configured = await Array.fromAsync(placed, async (plan) => {
+    const { name, region, site, program = MERIDIAN, keys, listen, ingress } = plan;
     const routes = placed
       .filter((other) => other.name !== name)
-      .map((other) => [other.name, other.site === site ? other.listen.peer : other.exposed]);
+      .map((other) => [other.name, other.site === site ? other.listen.peer : other.exposed] as const);
     const data = join(folder, name);
     const config = {
       node: name,
@@ -62,15 +74,16 @@ export async function startLinkedNodes(
       listen,
       insecure: true,
       join: routes.map(([, address]) => address),
-      routes: routes.map((pair) => pair.join("=")),
-      peers: (await authority.configure(name)).peers,
+      routes: routes.filter(([, address]) => isPeerAddress(address)).map((pair) => pair.join("=")),
+      peers: { ...(await authority.configure(name)).peers, ...(ingress && { tunnel: true }) },
+      ...(ingress && { advertise: { registry: ingress.url } }),
       log: { level: "error" },
       ...keys,
     };
     const files = { config: `${data}.yaml`, log: `${data}.log`, fullDiskMarker: `${data}.full` };
     await writeFile(files.config, JSON.stringify(config));
     const child = new NodeProcess(name, files, listen.ops, [...site.prefix, program]);
-    return { name, region, ...listen, child };
+    return { name, region, ...listen, ingress, child };
   });
   starting.defer(async () => {
     await Promise.all(configured.map(async ({ child }) => await child.stop()));
