@@ -1,20 +1,25 @@
 /** Runs releases with `clusterSecret` as real processes, from what the chart renders and `cert create-secret` prints. */
-import { createPublicKey, X509Certificate } from "node:crypto";
+import { X509Certificate } from "node:crypto";
 import { readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { parse } from "yaml";
-import { createCa, issueNodeCertificate, signNodeCertificate } from "../../../nodes/platform/tls/ca.ts";
+import { createCa, issueNodeCertificate } from "../../../nodes/platform/tls/ca.ts";
 import { saveCertificate } from "../../../nodes/platform/tls/certificate-directory.ts";
 import type { ClusterJson } from "../../../shared/api/cluster.ts";
 import { type } from "../../support/clients/cli-session.ts";
 import { renderChart } from "../../support/deploy/chart.ts";
 import { Pod } from "../../support/deploy/chart-pods.ts";
+import {
+  certificateOf,
+  createSecret,
+  expectRenewal,
+  PATIENCE,
+  replaceSecrets,
+} from "../../support/deploy/cluster-secret.ts";
 import { PrivateMachine } from "../../support/deploy/private-machine.ts";
 import { needs } from "../../support/runner/requirements.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
-const PATIENCE = { timeout: 120_000, interval: 500 };
 const EU_0 = "eu-meridian-0.eu-meridian-headless.default.svc:7000";
 const US_0 = "us-meridian-0.us-meridian-headless.default.svc:7000";
 const VALUES = { clusterSecret: "cluster", tls: { secret: "tls" } };
@@ -69,11 +74,7 @@ async function createSite() {
     },
     /** Saves the Secret as NAME.yaml, and returns its files. */
     createSecret: async (name: string, flags: string[] = []) => {
-      const { exitCode, out, err } = await type(["cert", "create-secret", ...flags]);
-      expect(exitCode, err).toBe(0);
-      await writeFile(at(`${name}.yaml`), out);
-      const { data }: { data: Record<string, string> } = parse(out);
-      const files = Object.fromEntries(Object.entries(data).map(([key, value]) => [key, atob(value)]));
+      const files = await createSecret(at(`${name}.yaml`), flags);
       password ||= files["password"] ?? "";
       const auths = Object.fromEntries(
         [11, 12, 13].map((host) => [`127.0.0.${host}:5000`, { auth: btoa(`admin:${password}`) }]),
@@ -100,14 +101,6 @@ async function createSite() {
       }
     },
   };
-}
-
-async function certificateOf(pod: Pod): Promise<X509Certificate> {
-  return new X509Certificate(await readFile(join(pod.root, "tmp/peer/tls.crt")));
-}
-
-async function loadsOf(pod: Pod): Promise<number> {
-  return (await pod.log()).split("\n").filter((line) => /"listener":"peer".*loaded a certificate/.test(line)).length;
 }
 
 describe("pods with clusterSecret", needs("helm", "mounts", "curl", "crane"), () => {
@@ -139,22 +132,13 @@ describe("pods with clusterSecret", needs("helm", "mounts", "curl", "crane"), ()
     await site.expectReplication("rejoined", us0, [eu0]);
     expect(await site.crane(`export ${us0.address}:5000/app:first - | tar -xO`)).toBe("first\n");
 
-    // A short-lived certificate stands in for one that has aged.
-    const oldCa = { cert: cluster["ca.crt"] ?? "", key: cluster["ca.key"] ?? "" };
-    const key = await readFile(join(us0.root, "tmp/peer/tls.key"));
-    const publicKey = createPublicKey(key).export({ type: "spki", format: "der" });
-    const short = await signNodeCertificate(oldCa, { node: "us-0", hosts: [], publicKey }, 30_000);
-    await writeFile(at("short.crt"), short.cert);
-    await machine.shell(`mv short.crt ${us0.root}/tmp/peer/tls.crt`);
-    await expect
-      .poll(async () => (await certificateOf(us0)).validToDate.getTime(), PATIENCE)
-      .toBeGreaterThan(short.expires.getTime());
-    expect(await readFile(join(us0.root, "tmp/peer/tls.key"))).toEqual(key);
+    await expectRenewal(us0, "us-0", cluster);
     await site.expectReplication("renewed", us0, [eu0]);
     await us0.start(us, { cluster, tls });
     await site.expectLinked([...pods]);
     const keyUnderOldCa = await readFile(join(us0.root, "tmp/peer/tls.key"));
 
+    const oldCa = { cert: cluster["ca.crt"] ?? "", key: cluster["ca.key"] ?? "" };
     const outsider = await issueNodeCertificate(oldCa, { node: "ap-0", hosts: [], days: 1 });
     await writeFile(at("old.pem"), outsider.cert + outsider.key);
     await writeFile(at("connect.cjs"), CONNECT);
@@ -168,9 +152,7 @@ describe("pods with clusterSecret", needs("helm", "mounts", "curl", "crane"), ()
       const next = await site.createSecret(step, ["--from", at(`${from}.yaml`), "--step", step]);
       from = step;
       for (const pod of pods) {
-        const loads = await loadsOf(pod);
-        await pod.mount({ cluster: next, tls });
-        await expect.poll(() => loadsOf(pod), PATIENCE).toBeGreaterThan(loads);
+        await replaceSecrets(pod, { cluster: next, tls });
         await site.expectReplication(
           `${step}-${pod.name}`,
           pod,

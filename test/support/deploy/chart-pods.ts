@@ -5,7 +5,9 @@ import { Type } from "typebox";
 import { ConfigMap, objectsIn } from "./chart.ts";
 import type { Daemon, PrivateMachine } from "./private-machine.ts";
 
-type Files = Readonly<Record<string, string>>;
+export type Files = Readonly<Record<string, string>>;
+/** Those of a namespace, by name. */
+export type Secrets = Readonly<Record<string, Files>>;
 
 const Mount = Type.Object({ name: Type.String(), mountPath: Type.String() });
 const Item = Type.Object({ key: Type.String(), path: Type.String() });
@@ -15,9 +17,10 @@ const Volume = Type.Object({
   secret: Type.Optional(Type.Object({ secretName: Type.String() })),
   projected: Type.Optional(Type.Object({ sources: Type.Array(Source) })),
 });
+const Variable = Type.Object({ name: Type.String(), value: Type.Optional(Type.String()) });
 const PodSpec = Type.Object({
   volumes: Type.Array(Volume),
-  containers: Type.Array(Type.Object({ volumeMounts: Type.Array(Mount) })),
+  containers: Type.Array(Type.Object({ volumeMounts: Type.Array(Mount), env: Type.Array(Variable) })),
 });
 const StatefulSet = Type.Object({ spec: Type.Object({ template: Type.Object({ spec: PodSpec }) }) });
 
@@ -44,8 +47,8 @@ export class Pod {
     await this.#machine.shell("mount --bind hosts /etc/hosts");
   }
 
-  /** Creates the pod anew, so that only its volume is kept. `secrets` are those of its namespace, by name. */
-  async start(rendered: string, secrets: Readonly<Record<string, Files>>): Promise<void> {
+  /** Creates the pod anew, so that only its volume is kept. */
+  async start(rendered: string, secrets: Secrets): Promise<void> {
     await this.stop();
     await Promise.all(["etc", "tmp"].map((name) => rm(join(this.root, name), { recursive: true, force: true })));
     this.#rendered = rendered;
@@ -53,7 +56,11 @@ export class Pod {
     const text = objectsIn(rendered, ConfigMap)[0]?.data[`${this.name}.yaml`] ?? "";
     const local = text.replaceAll(/ (?=\/(?:etc|tmp|data)\b)/g, ` ${this.root}`).replaceAll("0.0.0.0", this.address);
     await writeFile(join(this.root, "node.yaml"), local);
-    this.#daemon = this.#machine.daemon(this.name, `meridian serve --config ${this.name}/node.yaml`);
+    const variables = objectsIn(rendered, StatefulSet)[0]?.spec.template.spec.containers[0]?.env ?? [];
+    const env = Object.fromEntries(
+      variables.map(({ name, value }) => [name, value?.replace(/^(?=\/etc\/)/, this.root)]),
+    );
+    this.#daemon = this.#machine.daemon(this.name, `meridian serve --config ${this.name}/node.yaml`, env);
   }
 
   async stop(): Promise<void> {
@@ -61,7 +68,7 @@ export class Pod {
   }
 
   /** Updates the mounted Secrets. */
-  async mount(secrets: Readonly<Record<string, Files>>): Promise<void> {
+  async mount(secrets: Secrets): Promise<void> {
     const spec = objectsIn(this.#rendered, StatefulSet)[0]?.spec.template.spec;
     for (const { name, mountPath } of spec?.containers[0]?.volumeMounts ?? []) {
       const { secret, projected } = spec?.volumes.find((volume) => volume.name === name) ?? {};

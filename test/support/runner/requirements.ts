@@ -48,6 +48,7 @@ export type RequirementName =
   | "go"
   | "currentgo"
   | "haproxy"
+  | "tinyproxy"
   | "nginx"
   | "gdnsd"
   | "seaweedfs";
@@ -204,6 +205,11 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
     requiredBy: "REQUIRE_TOOLS",
     remedy: "apt-get install nginx",
     probe: () => probeProgram("nginx", ["-v"], "nginx does not run"),
+  },
+  tinyproxy: {
+    requiredBy: "REQUIRE_TOOLS",
+    remedy: "apt-get install tinyproxy-bin",
+    probe: () => probeProgram("tinyproxy", ["-v"], "Tinyproxy does not run"),
   },
   gdnsd: {
     requiredBy: "REQUIRE_TOOLS",
