@@ -10,7 +10,8 @@ import { config, digestOf, image, index } from "../../support/fixtures/oci-fixtu
 import { type AccountClient, type SecuredNode, startSecuredNode } from "./secured-node.ts";
 
 const SHARED = "registry.example.com";
-const [V1, V2, ARM] = ["v1", "v2", "arm"].map((name) => image({ config: config(name), layers: [] }));
+const imageOf = (name: string) => image({ config: config(name), layers: [] });
+const [V1, V2, ARM] = [imageOf("v1"), imageOf("v2"), imageOf("arm")];
 const MULTI = index([ARM]);
 let node: SecuredNode;
 let region: string;
@@ -31,7 +32,7 @@ beforeAll(async () => {
 /** A name that begins with a slash is below the shared name. A running digest follows a space. */
 async function report(client: AccountClient, list: string, ...lines: readonly string[]) {
   const images = lines.map((line) => {
-    const [name, digest] = line.split(" ");
+    const [name = "", digest] = line.split(" ");
     return { reference: name.replace(/^\//, `${SHARED}/`), digest };
   });
   const reply = await client.api("PUT", `in-use/${list}`, { region, images });
@@ -165,9 +166,9 @@ test("readers see only their repositories, and only the lists that have any", as
   await report(node.admin, "private", "/team/app:v1");
   const reader = await node.robot("reader", "pull other/**");
 
-  expect(jsonOf(await reader.api("GET", "in-use")).lists).toMatchObject([
-    { list: "mixed", counts: { ours: 1, missing: 0 }, canStart: "yes" },
-  ]);
+  expect(jsonOf(await reader.api("GET", "in-use"))).toMatchObject({
+    lists: [{ list: "mixed", counts: { ours: 1, missing: 0 }, canStart: "yes" }],
+  });
   expect(await namesIn("mixed", reader)).toEqual(["other/app:v1"]);
   expect((await reader.api("GET", "in-use/private")).status).toBe(404);
   expect(jsonOf(await reader.api("GET", "in-use?image=team/app:v1"))).toEqual({ lists: [] });

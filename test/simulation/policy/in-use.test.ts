@@ -4,6 +4,7 @@ import { MetadataReader } from "../../../nodes/storage/reader/metadata-reader.ts
 import { StoredView } from "../../../nodes/storage/rows/view.ts";
 import { IN_USE_SHARDS } from "../../../shared/crdt/in-use.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
+import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { content, descriptorOf, image, index } from "../../support/fixtures/oci-fixtures.ts";
 import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, LAZY, push, SETTLE_MS, tag } from "../placement/placing.ts";
@@ -16,10 +17,10 @@ const KEEP_ONE = { retention: [{ match: "**", keepLast: 1, untagged: "1s" }] };
 /** Reports the list `prod` for us. A name that begins with `:` or `@` is in `ci/app`. A running digest follows a space. */
 async function report(member: Member, ...lines: readonly string[]) {
   const images = lines.map((line) => {
-    const [name, digest] = line.split(" ");
-    return { reference: name.replace(/^(?=[:@])/, "us-1.test:5000/ci/app"), digest };
+    const [name = "", digest] = line.split(" ");
+    return { reference: name.replace(/^(?=[:@])/, "us-1.test:5000/ci/app"), ...(digest !== undefined && { digest }) };
   });
-  const request = { list: "prod", region: "us", images, caller: VIEWER.caller, hosts: [VIEWER.host] };
+  const request = { list: "prod", region: "us", images, caller: VIEWER.caller, hosts: [VIEWER.host] } as const;
   return await member.run(async ({ reportInUse }) => await reportInUse(request, SIGNAL));
 }
 
@@ -34,7 +35,13 @@ async function tagsAt(member: Member) {
 describe("retention", () => {
   test("spares a listed tag, a running digest and the index of a running platform, until they are released", async () => {
     const { cluster, owner, other } = await startRegions(KEEP_ONE);
-    const [template, running, platform, signature, unused] = ["a", "b", "c", "d", "e"].map((name) => named(name));
+    const [template, running, platform, signature, unused] = [
+      named("a"),
+      named("b"),
+      named("c"),
+      named("d"),
+      named("e"),
+    ];
     const multi = named("multi", [platform]);
     const all = { template, running, platform, multi, signature, unused };
     await other.push(platform);
@@ -184,7 +191,8 @@ describe("replication", () => {
 });
 
 describe("the list's region", () => {
-  const [BASE, TOP, BUNDLE, OTHER] = ["base", "top", "bundle", "other"].map((name) => blob(name, 10_000));
+  const layer = (name: string) => blob(name, 10_000);
+  const [BASE, TOP, BUNDLE, OTHER] = [layer("base"), layer("top"), layer("bundle"), layer("other")];
   const inUs = (cluster: SimCluster) =>
     [BASE, TOP, BUNDLE, OTHER].map((one) => cluster.holders(one).some((name) => name.startsWith("us")));
 
@@ -251,7 +259,9 @@ describe("the list's region", () => {
     await cluster.apply({ upstreams: [{ prefix: "ci", url: "https://hub.test" }], replication: [LAZY] });
     cluster.upstreams.at("https://hub.test").publish("app:v1", manifestOf([BASE, TOP]), [BASE, TOP]);
     const eu = cluster.at("eu-1");
-    await eu.run(async ({ pullManifest }) => await pullManifest.head("ci/app", { kind: "tag", tag: "v1" }));
+    await eu.run(
+      async ({ pullManifest }) => await pullManifest.head(parseRepositoryName("ci/app"), parseReference("v1")),
+    );
 
     await report(eu, "hub.test/app:v1");
     await cluster.world.runFor(MINUTE_MS);
