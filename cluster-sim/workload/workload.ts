@@ -344,7 +344,7 @@ export class Workload {
     const { token } = await node.operations.pushManifest.commit({ ...request, actor: "client" }, signal);
     const size = bytes.length;
     const { mediaType } = imageWith(digest);
-    const acknowledgement = { client, host, token };
+    const acknowledgement = { client, host, node, token };
     this.#acknowledged(acknowledgement, { kind: "manifest", repo, digest }, { kind: "manifest", mediaType, size }, []);
     if (tag !== undefined) {
       this.#acknowledged(acknowledgement, { kind: "tag", repo, tag }, { kind: "tag", digest }, before);
@@ -369,7 +369,7 @@ export class Workload {
         : { kind: "manifest", repo, digest: reference.digest };
     const before = key.kind === "tag" ? this.#deps.sessions.before(host.name, key) : [];
     const token = await node.operations.deleteManifest({ repo, reference, actor: "client" });
-    this.#acknowledged({ client, host, token }, key, { kind: "removed" }, before);
+    this.#acknowledged({ client, host, node, token }, key, { kind: "removed" }, before);
   }
 
   async #deleteBlob({ client, host, repo, number }: Target, { node, signal }: Request): Promise<void> {
@@ -377,7 +377,7 @@ export class Workload {
     if (bytes === undefined) return;
     const digest = digestOf(bytes);
     const token = await node.operations.deleteBlob({ repo, digest, actor: "client" }, signal);
-    this.#acknowledged({ client, host, token }, { kind: "blob", repo, digest }, { kind: "removed" }, []);
+    this.#acknowledged({ client, host, node, token }, { kind: "blob", repo, digest }, { kind: "removed" }, []);
   }
 
   async #readTag(target: Target, { node }: Request): Promise<void> {
@@ -466,12 +466,14 @@ export class Workload {
 
   /** Reports an acknowledged write to the checkers. `before` is what the node had shown when the request began. */
   #acknowledged(
-    { client, host, token }: Acknowledgement,
+    { client, host, node, token }: Acknowledgement,
     key: RegisterKey,
     value: RegisterValue,
     before: readonly Written[],
   ): void {
     const { durability, sessions, staleness } = this.#deps;
+    // A write that waits for its neighbours returns when its process dies. No client gets that answer.
+    host.expectAlive(node);
     const written = durability.acknowledged({ host, key, value, token });
     if (written !== undefined) staleness.acknowledged(written);
     if (written === undefined || key.kind !== "tag") return;
@@ -480,7 +482,12 @@ export class Workload {
   }
 }
 
-type Acknowledgement = { readonly client: string; readonly host: NodeHost; readonly token: string | undefined };
+type Acknowledgement = {
+  readonly client: string;
+  readonly host: NodeHost;
+  readonly node: Node;
+  readonly token: string | undefined;
+};
 type Request = { readonly node: Node; readonly skipsKnown: boolean; readonly signal: AbortSignal };
 
 function byDigest({ digest }: Image): Reference {
