@@ -406,8 +406,8 @@ function drawBuilds(prng: Prng, safetyMs: number): Partial<Settings> {
     buildMs: 1_200,
     clients: 0,
     watchMs: safetyMs,
-    // A repair writes many ops in one batch.
-    opLogOpsMax: prng.pick([40, 20_000]),
+    // The oracle reads ops from the log, so that must hold a whole batch: a repair, or in a long run 50 deletes by retention.
+    opLogOpsMax: prng.pick([safetyMs > 20_000 ? 100 : 40, 20_000]),
     isUpgraded: false,
   };
 }
