@@ -50,7 +50,7 @@ type PullBlobDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly fetchBlob: Pick<FetchBlob, "open" | "upstreamErrorOf">;
   readonly fetchRange: Pick<FetchRange, "open" | "openRemoteCopy">;
   readonly cachedBlobs: Pick<CachedBlobs, "counterFor">;
-  readonly fetchAhead: Pick<FetchAhead, "afterBlob">;
+  readonly fetchAhead: Pick<FetchAhead, "afterBlob" | "afterRange">;
   readonly layerReads: Pick<LayerReads, "note">;
   readonly policy: Pick<PolicyView, "current">;
   readonly residency: Pick<Residency, "allows" | "expectAllowed">;
@@ -107,6 +107,8 @@ export class PullBlob {
     const inFlight = blob.source === "local" ? undefined : blob;
     const isRead = plan === undefined || plan.firstSpan(blob.size) !== undefined;
     if (isRead && !isPartial && !isInspecting) this.#deps.fetchAhead.afterBlob(repo, digest, inFlight);
+    if (isRead && isPartial && isTraffic)
+      this.#deps.fetchAhead.afterRange(repo, { digest, size: blob.size }, blob.source);
     const count = this.#deps.cachedBlobs.counterFor(repo);
     return count === undefined ? blob : withByteCount(blob, count, plan?.firstSpan(blob.size));
   }

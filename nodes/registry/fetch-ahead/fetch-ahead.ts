@@ -7,6 +7,7 @@
  * Behind a load balancer, this node may prefetch layers that the client then requests from another. They still enter
  * the region only once.
  */
+import { LRUCache } from "lru-cache";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
@@ -16,7 +17,7 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { isInBucket } from "../../cluster/bucket/small-blobs.ts";
 import { EVICTION_FREE_BYTES_MIN } from "../../cluster/gc/evictor.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
-import type { FetchedBlob } from "../../cluster/transfer/fetched-blob.ts";
+import type { FetchedBlob, FetchedFrom } from "../../cluster/transfer/fetched-blob.ts";
 import type { Transfers } from "../../cluster/transfer/transfers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { TokenBucket } from "../../protocol/token-bucket.ts";
@@ -35,10 +36,13 @@ const REEXAMINE_MS = 30_000;
 const EXAMINED_BYTES_MAX = 64 * 1024;
 const CONFIG_BYTES_MAX = 256 * 1024;
 const REPOSITORIES_MAX = 16;
+/** More than it takes to list a layer's files, by its footer and its table of contents. */
+const RANGES_BEFORE_COPY = 4;
+const RANGED_LAYERS_MAX = 10_000;
 
 type FetchAheadDeps = Pick<Ports, "disk" | "clock" | "telemetry"> &
   Pick<Transfers, "fetchBlob" | "neighbourBlobs" | "holderCache" | "residency"> & {
-    readonly metadata: Pick<Metadata, "reader" | "rowSource">;
+    readonly metadata: Pick<Metadata, "reader" | "rowSource" | "self">;
     readonly gate: Pick<Gate, "check">;
     readonly workers: Pick<Workers, "signal" | "begin" | "isStarted">;
   };
@@ -52,6 +56,8 @@ export class FetchAhead {
   /** When each manifest was last examined. Keyed by the cached object, the cheapest key on the read path. */
   readonly #examinedMs = new WeakMap<ServedManifest, number>();
   readonly #windows = new Map<RepositoryName, LayerWindow>();
+  /** The ranges of each layer that other regions have served since its last copy was begun. */
+  readonly #remoteRanges = new LRUCache<Digest, number>({ maxSize: RANGED_LAYERS_MAX, sizeCalculation: () => 1 });
   #inFlightBytes = 0;
 
   constructor(deps: FetchAheadDeps) {
@@ -73,7 +79,7 @@ export class FetchAhead {
 
   /** Call this when serving a full blob. Pass `arriving` if the blob is still being fetched. */
   afterBlob(repo: RepositoryName, digest: Digest, arriving?: FetchedBlob): void {
-    if (this.#windows.size >= REPOSITORIES_MAX && !this.#windows.has(repo)) return;
+    if (!this.#hasWindowFor(repo)) return;
     const nextLayers = this.#recent.takeLayersAfter(repo, digest);
     if (nextLayers.length === 0 && arriving === undefined) return;
 
@@ -84,6 +90,25 @@ export class FetchAhead {
     }
     window.enqueue(nextLayers, this.#deps.clock.monotonicMs());
     this.#advance(repo, window);
+  }
+
+  /**
+   * Call this when serving a range of a blob. A runtime that loads lazily never reads the whole layer,
+   * so without a copy its containers would depend on another region for as long as they run.
+   */
+  afterRange(repo: RepositoryName, layer: SizedBlob, source: FetchedFrom): void {
+    if (source === "local" || source === `peer:${this.#deps.metadata.self.region}`) return;
+    const reads = (this.#remoteRanges.get(layer.digest) ?? 0) + 1;
+    const isDue = reads >= RANGES_BEFORE_COPY && this.#hasWindowFor(repo);
+    this.#remoteRanges.set(layer.digest, isDue ? 0 : reads);
+    if (!isDue) return;
+    const window = this.#windows.getOrInsert(repo, new LayerWindow());
+    window.enqueue([layer], this.#deps.clock.monotonicMs());
+    this.#advance(repo, window);
+  }
+
+  #hasWindowFor(repo: RepositoryName): boolean {
+    return this.#windows.size < REPOSITORIES_MAX || this.#windows.has(repo);
   }
 
   async #examine(repo: RepositoryName, served: ServedManifest): Promise<void> {

@@ -277,3 +277,60 @@ describe("nothing is fetched ahead", () => {
     expect(await held(30_000)).not.toContain("medium");
   });
 });
+
+describe("a runtime that loads lazily", () => {
+  async function startReading(policy: PolicyDocument = {}) {
+    const started = await start(policy);
+    await started.push([large]);
+    const read = async (count: number): Promise<void> => {
+      for (let at = 0; at < count; at += 1) {
+        await started.us.pull(REPO, large.bytes, { start: at * MIB, end: at * MIB + 4_096 });
+      }
+    };
+    return { ...started, read };
+  }
+
+  test("gets the layer into its region with the fourth range", async () => {
+    const { read, held } = await startReading();
+
+    await read(3);
+    expect(await held()).toEqual([]);
+
+    await read(1);
+    expect(await held()).toEqual(["large"]);
+  });
+
+  test("does not wait for the copy, which keeps to the bandwidth limit", async () => {
+    const { cluster, read, held } = await startReading(LIMITED);
+    await read(4);
+
+    const startedMs = cluster.world.nowMs;
+    await read(2);
+
+    expect(cluster.world.nowMs - startedMs).toBeLessThan(1_500);
+    expect(await held(4_000)).toEqual([]);
+    expect(await held(6_000)).toEqual(["large"]);
+  });
+
+  test("causes no copy that would take the disk's margin, until there is room", async () => {
+    const { cluster, us, read, held } = await startReading();
+    us.storageFaults.takenBytes = 2 ** 40 - EVICTION_FREE_BYTES_MIN - 7 * MIB;
+    await read(4);
+    expect(await held()).toEqual([]);
+    expect(cluster.wanBytes("eu", "us")).toBe(4 * 4_096);
+
+    us.storageFaults.takenBytes = 0;
+    await read(4);
+    expect(await held()).toEqual(["large"]);
+  });
+
+  test("causes no copy in a region that is barred", async () => {
+    const { read, held } = await startReading({
+      replication: [{ match: "**", minRegions: 1, regions: { us: "never" } }],
+    });
+
+    for (let count = 0; count < 4; count += 1) await expect(read(1)).rejects.toMatchObject({ code: "DENIED" });
+
+    expect(await held()).toEqual([]);
+  });
+});

@@ -84,7 +84,7 @@ describe("only the requested bytes cross the link", () => {
       [22, 22.5].map((at) => ({ start: at * MIB, end: LAYER.length })),
     ],
     ["one range of a few MiB", [{ start: MIB, end: 3 * MIB }]],
-    ["the reads of a lazy runtime", [0, 1, 2, 9, 20].map((at) => ({ start: at * MIB, end: (at + 1) * MIB }))],
+    ["the first reads of a lazy runtime", [0, 1, 20].map((at) => ({ start: at * MIB, end: (at + 1) * MIB }))],
   ])("for %s", async (_, spans) => {
     const cluster = await pushed();
 

@@ -119,7 +119,7 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
     fetchRange: { open: never, openRemoteCopy: never },
     outcomes: { failing: () => undefined },
     timers,
-    fetchAhead: { afterBlob: () => undefined },
+    fetchAhead: { afterBlob: () => undefined, afterRange: () => undefined },
     policy,
     residency,
     reader,
