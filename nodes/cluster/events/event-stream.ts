@@ -2,6 +2,9 @@
  * Streams the event log to a client. A cursor is `NODE.POSITION.TIME`. Positions mean nothing at another node, where a
  * load balancer may send a client that reconnects, nor after a restore. There the stream resumes by the time, a little
  * early, and the client drops repeats by their ids.
+ *
+ * A time selects events by their arrival, so that those held up by a partition are not missed. But a new or restored node
+ * receives the cluster's whole past at once, so events from before its start count by the time at which they happened.
  */
 import type { EventJson } from "../../../shared/api/events.ts";
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
@@ -46,6 +49,8 @@ export async function* streamEvents(
   cleanup.use(store.onAppended(() => notifier.notify()));
   const cursorAt = (seq: number, timeMs: number): string => `${self.node}.${seq}.${Math.floor(Math.max(0, timeMs))}`;
   const start = await resolveStart(deps, request);
+  const beganMs = await store.beganMs();
+  const isPast = (row: EventRow): boolean => row.recordedMs >= beganMs && row.timeMs < Math.min(beganMs, start.fromMs);
   let { position } = start;
   let cursor = cursorAt(position, start.timeMs);
   let keepAliveAtMs = clock.monotonicMs();
@@ -58,7 +63,7 @@ export async function* streamEvents(
     const page = await store.after(position);
     for (const row of page) {
       position = row.seq;
-      const event = eventForClient(row, request, self.cluster);
+      const event = isPast(row) ? undefined : eventForClient(row, request, self.cluster);
       if (event === undefined) continue;
       cursor = cursorAt(row.seq, row.recordedMs);
       yield { cursor, event };
@@ -69,21 +74,28 @@ export async function* streamEvents(
   }
 }
 
+/** `fromMs` is the time from which the client wants events; 0 if it wants all that follow the position. */
 async function resolveStart(
   deps: Deps,
   { cursor = "", agoMs }: StreamRequest,
-): Promise<{ position: number; timeMs: number }> {
+): Promise<{ position: number; timeMs: number; fromMs: number }> {
   const { store, self, clock } = deps;
   const parts = CURSOR_PATTERN.exec(cursor);
   if (parts === null) {
-    if (agoMs === undefined) return { position: await store.head(), timeMs: clock.wallMs() };
-    const timeMs = clock.wallMs() - agoMs;
-    return { position: await store.positionAt(timeMs), timeMs };
+    const timeMs = clock.wallMs() - (agoMs ?? 0);
+    return {
+      position: agoMs === undefined ? await store.head() : await store.positionAt(timeMs),
+      timeMs,
+      fromMs: timeMs,
+    };
   }
   const [position, timeMs] = [Number(parts[2]), Number(parts[3])];
   // After a restore, the position is beyond the end of the log, or belongs to a later event.
   const isExact = parts[1] === self.node && position <= (await store.positionAt(timeMs + 1));
-  return { position: isExact ? position : await store.positionAt(timeMs - RESUME_OVERLAP_MS), timeMs };
+  // A client at position 0 has received no event, so its cursor still has the time that it asked for.
+  if (isExact) return { position, timeMs, fromMs: position === 0 ? timeMs : 0 };
+  const fromMs = timeMs - RESUME_OVERLAP_MS;
+  return { position: await store.positionAt(fromMs), timeMs, fromMs };
 }
 
 function eventForClient(row: EventRow, request: StreamRequest, cluster: string): EventJson | undefined {

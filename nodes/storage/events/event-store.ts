@@ -1,4 +1,5 @@
 import type { RowSource, View } from "../rows/view.ts";
+import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber } from "../schema/rows.ts";
 import { decodeEvent, decodeHead, decodeRejections, type EventRow, type Rejections } from "./event-rows.ts";
@@ -25,6 +26,12 @@ export class EventStore {
 
   async head(): Promise<number> {
     return decodeHead(await this.#view.get(keys.EVENTS_HEAD));
+  }
+
+  /** Returns when the node began with an empty or restored store; 0 if that is not known. */
+  async beganMs(): Promise<number> {
+    const row = await unlessDamaged(this.#view.get(keys.EVENTS_BEGAN));
+    return row === undefined ? 0 : decodeNumber(row);
   }
 
   async after(position: number, limit = PAGE_EVENTS): Promise<readonly EventRow[]> {

@@ -146,6 +146,8 @@ export const OTHER_USES = table<[repo: RepositoryName, name: Tag | Digest, use: 
 /** What the region has pulled, and what it has copied in the mode `auto`. */
 export const DEMAND = table<[RepositoryName]>("&demand\0", 1);
 export const PULL_CHECKPOINT: Key = "Opulls\0";
+/** Not in the checkpoint's row, which older releases take as proof of a clean stop. */
+export const PULL_HEARTBEAT: Key = "Opulling\0";
 /** This node's traffic counters, by day. */
 export const TRAFFIC = table<[RepositoryName]>("&traffic\0", 1);
 const RETENTION_QUEUE = table<[dueMs: string, repo: RepositoryName]>("*", 2);
@@ -158,6 +160,8 @@ export const EXPIRY_PASSES = table<[name: string]>("Oexpiry\0", 1);
 
 export const EVENTS = tableByNumber("V");
 export const EVENTS_HEAD: Key = "Whead\0";
+/** When the node first started on this store, if that was empty or restored. Absent if an older release did. */
+export const EVENTS_BEGAN: Key = "Wbegan\0";
 export const EVENT_CURSORS = table<[consumer: string]>("Wconsumer\0", 1);
 export const EVENT_REJECTIONS = table<[consumer: string]>("Wrejections\0", 1);
 export const UNREACHABLE_REGIONS: Key = "Wregions\0";

@@ -12,7 +12,7 @@ import { ceilingAt } from "../replication/closed-timestamp.ts";
 import { readOrigin } from "../rows/origins.ts";
 import { Overlay, StoredView } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
-import { decodeSelf, encodeHlc, encodeSelf, RESTORED } from "../schema/rows.ts";
+import { decodeSelf, encodeHlc, encodeNumber, encodeSelf, RESTORED } from "../schema/rows.ts";
 import { readHlc } from "./committed-state.ts";
 import type { GroupCommit } from "./group-commit.ts";
 import { recount } from "./recount.ts";
@@ -52,6 +52,9 @@ export async function recordStart(
   const isResumed = await resumeChangeLog(rows, isOwn ? last.boot : undefined, self.boot);
   if (last === undefined && !isSuspect) rows.put(keys.NON_DELETED_STATE, keys.bytesOf(INDEX_COMPLETE));
   else if (!isResumed) rows.delete(keys.NON_DELETED_STATE);
+  if (last === undefined || isSuspect) {
+    rows.put(keys.EVENTS_BEGAN, encodeNumber(Math.max(0, Math.floor(deps.clock.wallMs()))));
+  }
   if (isSuspect) {
     rows.delete(keys.SUSPECTED_LOSS);
     await recount(stored, rows);
