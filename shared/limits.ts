@@ -356,6 +356,8 @@ export const VERIFY_TIMEOUT_MS_MAX = 5 * 60 * 1000;
 
 /** How long nodes pin an image after `meridian wait`, for the deployment that follows. */
 export const WAIT_LEASE_MS = 15 * 60 * 1000;
+/** How long after a node's crash every image counts as pulled, for rules with a longer `keepPulledFor`. */
+export const CRASH_PAUSE_MS = 60 * 60 * 1000;
 
 /** The smallest parts of an upload to a bucket: of a complete blob, and of one that still arrives (the least that S3 allows). */
 export const S3_PART_BYTES_MIN = 16 * MIB;

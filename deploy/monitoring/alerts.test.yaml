@@ -420,6 +420,33 @@ tests:
           - exp_labels: { namespace: default, cronjob: suspended-meridian-backup, severity: warning }
             exp_annotations: { summary: "The CronJob default/suspended-meridian-backup has stopped taking backups." }
 
+  - name: paused retention raises one alert for the cluster, but not for the hour after a crash
+    interval: 1m
+    input_series:
+      - { series: 'meridian_retention_paused{instance="eu-1",kind="waiting"}', values: "1x100" }
+      - { series: 'meridian_retention_paused{instance="us-1",kind="waiting"}', values: "1x100" }
+      - { series: 'meridian_retention_paused{instance="eu-1",kind="lost-pulls"}', values: "1x62 0x40" }
+    alert_rule_test:
+      - { alertname: MeridianRetentionPaused, eval_time: 61m, exp_alerts: [] }
+      - alertname: MeridianRetentionPaused
+        eval_time: 91m
+        exp_alerts:
+          - exp_labels: { kind: waiting, severity: warning }
+            exp_annotations: { summary: "Retention does not delete what has expired: waiting." }
+
+  - name: a nearly full quota raises one alert for the cluster
+    interval: 1m
+    input_series:
+      - { series: 'meridian_quotas_nearly_full{instance="eu-1"}', values: "0 1x20" }
+      - { series: 'meridian_quotas_nearly_full{instance="us-1"}', values: "0 1x20" }
+    alert_rule_test:
+      - { alertname: MeridianQuotaNearlyFull, eval_time: 15m, exp_alerts: [] }
+      - alertname: MeridianQuotaNearlyFull
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations: { summary: "Quotas that are at least 85% used: 1." }
+
   - name: an upstream that mostly fails or keeps limiting is reported, but not a few wrong names
     interval: 1m
     input_series:

@@ -32,6 +32,7 @@ export function pullTimesFromMessage(message: LastPullsAnswer__Output, nameCount
     pulledMs: message.pulledMs.map((atMs) => integer(atMs)),
     pushedMs: message.pushedMs.map((atMs) => integer(atMs)),
     waitedMs: message.waitedMs.map((atMs) => integer(atMs)),
+    ...(message.lostMs === undefined ? {} : { lostMs: integer(message.lostMs) }),
     completeSinceMs: integer(message.completeSinceMs),
     wallMs: integer(message.wallMs),
   };

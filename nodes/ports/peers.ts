@@ -256,6 +256,8 @@ export type PullTimes = {
   readonly waitedMs: readonly number[];
   /** Records of earlier pulls may be lost; 0 if none is. */
   readonly completeSinceMs: number;
+  /** Only in the pause after a crash: what `completeSinceMs` will be again after `CRASH_PAUSE_MS`. */
+  readonly lostMs?: number;
   readonly wallMs: number;
 };
 

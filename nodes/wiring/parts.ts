@@ -314,7 +314,7 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
   const demand = new DemandRecords({ ...core, placement });
   // Workers close in reverse order, so the pull records get the time and disk space of a shutdown first.
   const trafficStore = new TrafficStore({ ...core, traffic: transfers.traffic });
-  const pulls = await PullRecorder.open({ ...runtime, ...storage, ...members, demand, rollbackCheck });
+  const pulls = await PullRecorder.open({ ...core, demand, rollbackCheck });
   const selfTests = createSelfTests({ ...core, ports, outcomes, accounts, watchClock });
   const watchOutcomes = new WatchOutcomes({ ...core, outcomes, selfTests, watchClock });
   const healthSources = { watchDisk, watchOutcomes, replicate, startCatchUp, drain, certificateProblem };
@@ -383,7 +383,7 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   const removeAbandoned: Collector["removeAbandoned"] = async (...args) => await gc.removeAbandoned(...args);
   const reclaimers = { fetchBlob, deltaCache, removeAbandoned };
   const unfinished = new UnfinishedUploads({ ...core, ...reclaimers, pushes, watchDisk, placement });
-  const quotas = await Quotas.open({ ...runtime, ...storage, policy, feed, unfinished });
+  const quotas = await Quotas.open({ ...runtime, ...storage, policy, feed, unfinished, retention });
   const scanUploads = allowedUploads(uploads, { names: residency, unnamed });
   const scanDeps = { windowScans, scanner: ports.scanner, pushBlob: bind(pushBlob, { uploads: scanUploads }) };
   const security = new Security({ ...core, ...scanDeps, config, feed, transfers });

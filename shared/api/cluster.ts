@@ -6,7 +6,8 @@ import { CopiesSchema, RefusedPullsSchema } from "./copies.ts";
 import { PATHS } from "./endpoint.ts";
 import { LateEventsSchema, WebhookStatusSchema } from "./events.ts";
 import { count, flag, listOf, NO_EXTRA_KEYS, oneOf, optionalList, optionalText, strictObject, text } from "./fields.ts";
-import { GcStateSchema, UnfinishedUploadsSchema } from "./gc.ts";
+import { GcStateSchema, RetentionPauseSchema, UnfinishedUploadsSchema } from "./gc.ts";
+import { QUOTA_USAGE } from "./policies.ts";
 import { KEEP_KEY, RemovalSchema } from "./removal.ts";
 import { WorkerSchema } from "./workers.ts";
 
@@ -244,6 +245,8 @@ export const ClusterSchema = Type.Object({
   unadmitted: optionalList(UnadmittedSchema, "Untrusted nodes, excluded until an administrator admits them."),
   settingsDifferences: optionalList(SettingsDifferenceSchema, "Nodes that are configured unlike their region."),
   gc: Type.Optional(GcStateSchema),
+  retentionPauses: optionalList(RetentionPauseSchema, "Why retention is paused, if it is."),
+  nearlyFullQuotas: optionalList(QUOTA_USAGE, "Quotas that are at least 85% used, and that the caller may push to."),
   uploads: Type.Optional(UnfinishedUploadsSchema),
   scrub: Type.Optional(ScrubSchema),
   stranded: Type.Optional(

@@ -24,6 +24,14 @@ export const GcStateSchema = Type.Object({
 });
 export type GcState = Static<typeof GcStateSchema>;
 
+export const RetentionPauseSchema = Type.Object({
+  kind: Type.Enum(["waiting", "lost-pulls"]),
+  cause: text("Why retention does not delete what has expired."),
+  advice: text("What ends the pause."),
+  until: optionalText("When the pause ends for the rule with the longest period, if it ends by itself."),
+});
+export type RetentionPauseJson = Static<typeof RetentionPauseSchema>;
+
 export const UnfinishedUploadsSchema = Type.Object(
   {
     count: count("Open sessions with bytes, and blobs that wait for a manifest, including those replicated mid-push."),

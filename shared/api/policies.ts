@@ -120,7 +120,7 @@ export const RetentionPlanSchema = Type.Object({
 });
 export type RetentionPlanJson = Static<typeof RetentionPlanSchema>;
 
-const QUOTA_USAGE = Type.Object({
+export const QUOTA_USAGE = Type.Object({
   rule: RULE,
   usedBytes: count("Usage as seen by this node."),
   uploadBytes: Type.Optional(count("The part of `usedBytes` that is unfinished uploads, if there are any.")),

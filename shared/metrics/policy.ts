@@ -2,6 +2,11 @@ import { counter, gauge, type MetricTable } from "./metric.ts";
 
 export const POLICY_METRICS = {
   meridian_policy_unreadable: gauge("1 while this node cannot read the cluster's policy."),
+  meridian_quotas_nearly_full: gauge("Quotas that are at least 85% used."),
+  meridian_retention_paused: gauge(
+    "1 while retention is paused, by kind: waiting, for a member or a valid policy, or lost-pulls.",
+    ["kind"],
+  ),
   meridian_retention_deletes_total: counter(
     "Deletes that this node made by a retention rule, by kind: tag or manifest.",
     ["kind"],

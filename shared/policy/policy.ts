@@ -128,6 +128,12 @@ export function mergeConflicting(winner: Policy, losers: readonly Policy[]): Pol
   };
 }
 
+/** Returns the longest time for which a pull keeps an image, by `keepPulledFor` or `unusedFor`; 0 without such a rule. */
+export function longestPulledForMs({ retention, upstreams }: Policy): number {
+  const unusedForMs = upstreams.map((rule) => rule.unusedForMs ?? 0);
+  return Math.max(0, ...retention.map((rule) => rule.pulledForMs ?? 0), ...unusedForMs);
+}
+
 /** The policy in force at one node, read from memory. */
 export type PolicyView = {
   /** Returns the same object until the policy changes; `DEFAULT_POLICY` before the first one is applied. */

@@ -1,7 +1,7 @@
 /** Alerts about what only the answering node reports: its changes, policy, background work and robots. */
 import type { ClusterJson } from "../api/cluster.ts";
 import type { WorkerJson } from "../api/workers.ts";
-import { pluralize } from "../format.ts";
+import { formatSize, pluralize } from "../format.ts";
 import { type Alert, critical, warning } from "./alert.ts";
 import { RENEWAL_WORKER } from "./certificates.ts";
 
@@ -72,8 +72,23 @@ export function* workAlerts({ node, workers = [], webhooks = [], scrub, gc }: Cl
     yield warning("blobs-lost", `${pluralize(scrub.lost, "blob")} missing or corrupt on ${node}`, { node, advice });
   }
   if (gc?.state !== "waiting") return;
-  const advice = "garbage accumulates until a cycle completes; meridian gc run starts one";
+  const remedy =
+    gc.waitingFor.length === 0
+      ? "meridian gc run starts one"
+      : `that needs ${gc.waitingFor.join(", ")} back, or removed with meridian members evict`;
+  const advice = `garbage accumulates until a cycle completes; ${remedy}`;
   yield warning("collection-stalled", `garbage collection is stalled on ${node}`, { node, cause: gc.reason, advice });
+}
+
+export function* cleanUpAlerts({ retentionPauses = [], nearlyFullQuotas = [] }: ClusterJson): Iterable<Alert> {
+  for (const { cause, advice } of retentionPauses)
+    yield warning("retention-paused", "retention is paused", { cause, advice });
+  for (const { rule, usedBytes, limitBytes } of nearlyFullQuotas) {
+    const cause = `${formatSize(usedBytes)} of ${formatSize(limitBytes)} used`;
+    const remedies = "delete images with meridian rm NAME@DIGEST, or raise its size in the policy";
+    const advice = retentionPauses.length === 0 ? remedies : `end the pause of retention, ${remedies}`;
+    yield warning("quota-nearly-full", `the quota for ${rule.match} is nearly full`, { cause, advice });
+  }
 }
 
 export function lastErrorOf({ lastError }: WorkerJson): string | undefined {

@@ -1,11 +1,12 @@
 /** Asks every member when its clients last pulled tags and manifests. */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { CLOCK_QUARANTINE_MS, DIGESTS_PER_CALL_MAX } from "../../../shared/limits.ts";
+import { CLOCK_QUARANTINE_MS, CRASH_PAUSE_MS, DIGESTS_PER_CALL_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { PeerCalls } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
+import type { Ages } from "../../protocol/ages.ts";
 import { NO_PULLS, type PullFacts } from "../../protocol/retention.ts";
 import type { AskMembersDeps } from "../membership/ask-members.ts";
 import { askMembers } from "../membership/ask-members.ts";
@@ -14,10 +15,13 @@ import { MergedPulls } from "./merged-pulls.ts";
 import type { PullRecorder } from "./pull-recorder.ts";
 
 const CALL_TIMEOUT_MS = 2_000;
+const DATE_MS_MAX = 8.64e15;
 
 export type LastPullsDeps = AskMembersDeps & Pick<Ports, "clock"> & { readonly pulls: Pick<PullRecorder, "lastPulls"> };
 
 export type LastPulls = PullFacts & {
+  /** Like `completeSinceMs`, but without the crashes that cause only a short pause. */
+  readonly lostMs: number;
   /** Members whose pulls are missing: they did not answer, or are too old to record any. */
   readonly unanswered: readonly NodeId[];
   /**
@@ -63,16 +67,24 @@ export async function askLastPulls(
   const behind = [...answers].flatMap(([node, { behindMs }]) => (behindMs > CLOCK_QUARANTINE_MS ? node : []));
   const aheadOf = 2 * behind.length >= answers.size + unanswered.size + 1 ? behind.toSorted() : [];
   const tooOld = [...unanswered].flatMap(([node, { reason }]) => (reason === "too-old" ? node : []));
-  const { pulledMs, pushedMs, waitedMs, completeSinceMs } = merged;
+  const { pulledMs, pushedMs, waitedMs, completeSinceMs, lostMs } = merged;
   return {
     pulledMs,
     pushedMs,
     waitedMs,
     completeSinceMs,
+    lostMs,
     unanswered: [...unanswered.keys()].toSorted(),
     tooOld,
     aheadOf,
   };
+}
+
+/** Returns the Unix time until which lost records pause a rule that keeps pulled images for `pulledForMs`, or 0. */
+export function pauseEndMs({ completeSinceMs, lostMs }: LastPulls, pulledForMs: number, ages: Ages): number {
+  if (completeSinceMs === 0 || pulledForMs === 0) return 0;
+  const afterCrashMs = ages.dueMs(completeSinceMs, Math.min(pulledForMs, CRASH_PAUSE_MS));
+  return Math.min(DATE_MS_MAX, Math.max(afterCrashMs, lostMs === 0 ? 0 : ages.dueMs(lostMs, pulledForMs)));
 }
 
 /** Fetches only push and `meridian wait` times, for retention that ignores pulls. Ignores outdated members. */
@@ -83,5 +95,12 @@ export async function askLastPushes(
   signal: AbortSignal,
 ): Promise<LastPulls> {
   const { pushedMs, waitedMs, unanswered, tooOld, aheadOf } = await askLastPulls(deps, repo, wanted, signal);
-  return { ...NO_PULLS, pushedMs, waitedMs, unanswered: unanswered.filter((node) => !tooOld.includes(node)), aheadOf };
+  return {
+    ...NO_PULLS,
+    lostMs: 0,
+    pushedMs,
+    waitedMs,
+    unanswered: unanswered.filter((node) => !tooOld.includes(node)),
+    aheadOf,
+  };
 }

@@ -4,8 +4,13 @@
  * a fenced, restored or not yet admitted one must not be.
  *
  * Records can be lost, so they come with the time since which they are *complete*. That time is reset when the last
- * process left no checkpoint (a crash, a restore, a release that did not record), when a member's store is lost or was
- * rolled back, and when the memory buffer overflows.
+ * process left neither a checkpoint nor a recent heartbeat, when a member's store is lost or was rolled back, and when
+ * the memory buffer overflows.
+ *
+ * While a rule depends on pulls, a name's first pull after a flush is stored at once, and each flush writes a
+ * *heartbeat*. A crash then loses only repeats, which the stored record covers if it counts as a little later, and the
+ * first pulls of the last moment. For their sake the records count as incomplete for `CRASH_PAUSE_MS`. An old heartbeat
+ * proves nothing: the process may have served pulls for days with a disk that took no writes.
  *
  * Only peers can detect a rollback, so none is detected if all nodes are rolled back together.
  */
@@ -13,34 +18,43 @@
 import { descendsFrom, TRACED_STARTS } from "../../../shared/cluster/identity.ts";
 import { isInCluster } from "../../../shared/cluster/member.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
-import { InvariantError } from "../../../shared/invariant.ts";
+import { CRASH_PAUSE_MS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { longestPulledForMs, type PolicyView } from "../../../shared/policy/policy.ts";
 import type { PullTimes, RepositoryPullTimes } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { AgeClock } from "../../storage/expiry/age-clock.ts";
 import {
   type MemberBoot,
   type Pull,
+  type PullCheckpoint,
   putCheckpoint,
+  putHeartbeat,
   putPull,
   readCheckpoint,
+  readHeartbeat,
   readPulls,
   readRepositoryPulls,
 } from "../../storage/images/pull-rows.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Store } from "../../storage/rows/view.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
 import type { DemandRecords } from "../demand/demand-records.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { RollbackCheck } from "../replication/rollback-check.ts";
 import { mayWriteStatistics } from "../runtime/may-write-statistics.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
+import { FirstPulls, PULLS_PER_TRANSACTION } from "./first-pulls.ts";
 
 const FLUSH_DELAY_MS = 60_000;
+/** How much later than its stored record a buffered pull can be: one that arrives during a flush waits for the next. */
+const BUFFERED_MS_MAX = 2 * FLUSH_DELAY_MS;
+/** Long enough for a machine to reboot, or a pod to move. */
+const HEARTBEAT_AGE_MS_MAX = 10 * 60_000;
 const FLUSH_THRESHOLD = 10_000;
 export const PENDING_PULLS_MAX = 50_000;
-const PULLS_PER_TRANSACTION = 250;
 /** Records per page. This many of the longest repository names fit in one message. */
 const PAGE_SIZE = 5_000;
 
@@ -51,20 +65,26 @@ type PullRecorderDeps = Pick<Ports, "timers"> & {
   readonly rollbackCheck: Pick<RollbackCheck, "onContradicted">;
   readonly demand: Pick<DemandRecords, "flush">;
   readonly store: Store;
+  readonly policy: Pick<PolicyView, "current" | "onChange">;
   readonly membership: Pick<Membership, "members" | "onChanged">;
 };
 
 export class PullRecorder {
   readonly #deps: PullRecorderDeps;
   readonly #pending = new Map<string, Pull>();
+  readonly #firstPulls: FirstPulls;
   readonly #recorded = new Notifier();
-  readonly #bufferFilled = new Notifier();
+  readonly #flushDue = new Notifier();
   readonly #listeners: ((pull: Pull) => void)[] = [];
   #knownBoots: readonly MemberBoot[] = [];
   #completeSinceMs = 0;
+  #crashedMs = 0;
+  /** Whether the policy has a rule that depends on pulls. */
+  #isNeeded = false;
 
   private constructor(deps: PullRecorderDeps) {
     this.#deps = deps;
+    this.#firstPulls = new FirstPulls(deps, this.#pending);
     deps.workers.add({
       name: "record-pulls",
       work: async () => await this.#flush(),
@@ -79,15 +99,43 @@ export class PullRecorder {
 
   static async open(deps: PullRecorderDeps): Promise<PullRecorder> {
     const recorder = new PullRecorder(deps);
-    const last = await readCheckpoint(deps.store);
-    if (last?.boot === deps.metadata.self.boot - 1) {
-      recorder.#completeSinceMs = last.completeSinceMs;
-      recorder.#knownBoots = last.starts;
-    } else if (!deps.metadata.isNew) recorder.#markIncomplete();
+    await recorder.#recover();
     recorder.#checkMembers();
+    recorder.#readPolicy();
+    deps.policy.onChange(() => recorder.#readPolicy());
     deps.membership.onChanged(() => recorder.#checkMembers());
     deps.rollbackCheck.onContradicted(() => recorder.#markIncomplete());
     return recorder;
+  }
+
+  async #recover(): Promise<void> {
+    const { store, metadata } = this.#deps;
+    const [checkpoint, heartbeat] = [await readCheckpoint(store), await readHeartbeat(store)];
+    const lastBoot = metadata.self.boot - 1;
+    const nowMs = this.#nowMs();
+    this.#crashedMs = heartbeat?.crashedMs ?? 0;
+    if (checkpoint?.boot === lastBoot) this.#resume(checkpoint);
+    else if (heartbeat?.boot === lastBoot && Math.abs(nowMs - heartbeat.atMs) <= HEARTBEAT_AGE_MS_MAX) {
+      this.#resume(heartbeat);
+      this.#crashedMs = Math.max(nowMs, heartbeat.atMs);
+    } else if (!metadata.isNew) this.#markIncomplete();
+  }
+
+  #resume({ completeSinceMs, starts }: PullCheckpoint): void {
+    this.#completeSinceMs = completeSinceMs;
+    this.#knownBoots = starts;
+  }
+
+  #readPolicy(): void {
+    const wasNeeded = this.#isNeeded;
+    this.#isNeeded = longestPulledForMs(this.#deps.policy.current()) > 0;
+    if (!wasNeeded) this.#requestHeartbeat();
+  }
+
+  #requestHeartbeat(): void {
+    if (!this.#isNeeded || !mayWriteStatistics(this.#deps)) return;
+    this.#recorded.notify();
+    this.#flushDue.notify();
   }
 
   /** Records a pull or push in memory. It never waits and never fails. */
@@ -124,27 +172,19 @@ export class PullRecorder {
     if (pull.kind === "pull") for (const listener of this.#listeners) listener(pull);
     const key = keyOf(pull);
     const { size } = this.#pending;
-    if (size === PENDING_PULLS_MAX && !this.#pending.has(key)) return this.#markIncomplete();
+    const previous = this.#pending.get(key);
+    if (size === PENDING_PULLS_MAX && previous === undefined) return this.#markIncomplete();
     this.#pending.set(key, pull);
+    // An edge may have reported the previous pull long after it happened.
+    const isFirst = previous === undefined || pull.atMs - previous.atMs > FLUSH_DELAY_MS;
+    if (isFirst && (pull.kind === "wait" || (pull.kind === "pull" && this.#isNeeded))) this.#firstPulls.store(key);
     if (size === 0) this.#recorded.notify();
-    else if (size < FLUSH_THRESHOLD && this.#pending.size === FLUSH_THRESHOLD) this.#bufferFilled.notify();
+    else if (size < FLUSH_THRESHOLD && this.#pending.size === FLUSH_THRESHOLD) this.#flushDue.notify();
   }
 
   /** Records a `meridian wait` for an image, and stores it at once. Repeats before the next flush are buffered. */
   recordWait(repo: RepositoryName, name: Digest): void {
-    const { metadata, workers } = this.#deps;
-    const wait = { kind: "wait", repo, name, atMs: this.#nowMs() } as const;
-    const isPending = this.#pending.has(keyOf(wait));
     this.record(repo, name, "wait");
-    if (isPending || !mayWriteStatistics(this.#deps)) return;
-    workers.begin(async () => {
-      try {
-        await metadata.transact(metadata.self.node, async (transaction) => await putPull(transaction, wait));
-      } catch (cause) {
-        // The next flush tries again, and reports the failure.
-        if (cause instanceof InvariantError) throw cause;
-      }
-    });
   }
 
   /** Answers `PeerCalls.lastPulls`. */
@@ -153,11 +193,26 @@ export class PullRecorder {
     // Read the buffer first: a flush during the read moves pulls from there to the store.
     const pending = wanted.map((one) => this.#pending.get(keyOf(one))?.atMs ?? 0);
     const stored = await readPulls(this.#deps.store, wanted);
-    const times = stored.map((atMs, index) => Math.max(atMs, pending[index] ?? 0));
     const { ages, ...common } = this.#responseFields();
+    const times = stored.map((atMs, index) => {
+      const storedMs = wanted[index]?.kind === "pull" ? this.#withLostRepeats(atMs) : atMs;
+      return Math.max(storedMs, pending[index] ?? 0);
+    });
     const timesOf = (kind: Pull["kind"]): readonly number[] =>
       times.filter((_, index) => wanted[index]?.kind === kind).map((atMs) => ages.forPeerMs(atMs));
-    return { pulledMs: timesOf("pull"), pushedMs: timesOf("push"), waitedMs: timesOf("wait"), ...common };
+    const lostMs = ages.forPeerMs(this.#completeSinceMs);
+    return {
+      pulledMs: timesOf("pull"),
+      pushedMs: timesOf("push"),
+      waitedMs: timesOf("wait"),
+      ...common,
+      ...(lostMs < common.completeSinceMs ? { lostMs } : {}),
+    };
+  }
+
+  /** Returns the latest time at which a name with this stored record may have been pulled. */
+  #withLostRepeats(storedMs: number): number {
+    return storedMs === 0 ? 0 : Math.max(storedMs, Math.min(storedMs + BUFFERED_MS_MAX, this.#crashedMs));
   }
 
   /** Answers `PeerCalls.repositoryPulls`. */
@@ -181,7 +236,10 @@ export class PullRecorder {
     const ages = this.#deps.ageClock.now();
     // A `completeSinceMs` set in the future by a wrong clock would pause retention until that date.
     this.#completeSinceMs = Math.min(this.#completeSinceMs, ages.nowMs);
-    return { ages, completeSinceMs: ages.forPeerMs(this.#completeSinceMs), wallMs: this.#nowMs() };
+    this.#crashedMs = Math.min(this.#crashedMs, ages.nowMs);
+    // This node ends the pause after its crash, so that it holds in the same way when an older release does the deleting.
+    const pausedMs = ages.hasAge(this.#crashedMs, CRASH_PAUSE_MS) ? 0 : this.#crashedMs;
+    return { ages, completeSinceMs: ages.forPeerMs(Math.max(this.#completeSinceMs, pausedMs)), wallMs: this.#nowMs() };
   }
 
   /**
@@ -206,6 +264,7 @@ export class PullRecorder {
 
   #markIncomplete(): void {
     this.#completeSinceMs = Math.max(this.#completeSinceMs, this.#nowMs());
+    this.#requestHeartbeat();
   }
 
   #nowMs(): number {
@@ -213,15 +272,21 @@ export class PullRecorder {
   }
 
   async #waitForPulls(signal: AbortSignal): Promise<void> {
-    while (this.#pending.size === 0 && !signal.aborted) await this.#recorded.next(signal);
+    while (this.#pending.size === 0 && !this.#isNeeded && !signal.aborted) await this.#recorded.next(signal);
     if (this.#pending.size >= FLUSH_THRESHOLD && mayWriteStatistics(this.#deps)) return;
-    await this.#bufferFilled.nextWithin(this.#deps.timers, FLUSH_DELAY_MS, signal);
+    await this.#flushDue.nextWithin(this.#deps.timers, FLUSH_DELAY_MS, signal);
   }
 
   /** Demand comes last, here and at shutdown, so that it cannot hold back the records that retention needs. */
   async #flush(): Promise<Progress> {
+    const { metadata } = this.#deps;
+    const atMs = this.#nowMs();
     await this.#flushPulls();
-    if (mayWriteStatistics(this.#deps)) await this.#deps.demand.flush();
+    if (!mayWriteStatistics(this.#deps)) return "idle";
+    if (this.#isNeeded) {
+      await metadata.transact(metadata.self.node, async (transaction) => this.#putHeartbeat(transaction, atMs));
+    }
+    await this.#deps.demand.flush();
     return "idle";
   }
 
@@ -241,11 +306,19 @@ export class PullRecorder {
     const { metadata } = this.#deps;
     await this.#flushPulls();
     if (this.#pending.size > 0 || !mayWriteStatistics(this.#deps)) return;
-    const { node, boot } = metadata.self;
-    await metadata.transact(node, async (transaction) =>
-      putCheckpoint(transaction, { boot, completeSinceMs: this.#completeSinceMs, starts: this.#knownBoots }),
-    );
+    await metadata.transact(metadata.self.node, async (transaction) => {
+      putCheckpoint(transaction, this.#checkpoint());
+      if (this.#crashedMs > 0) this.#putHeartbeat(transaction, this.#nowMs());
+    });
     await this.#deps.demand.flush();
+  }
+
+  #putHeartbeat(transaction: Transaction, atMs: number): void {
+    putHeartbeat(transaction, { ...this.#checkpoint(), atMs, crashedMs: this.#crashedMs });
+  }
+
+  #checkpoint(): PullCheckpoint {
+    return { boot: this.#deps.metadata.self.boot, completeSinceMs: this.#completeSinceMs, starts: this.#knownBoots };
   }
 }
 

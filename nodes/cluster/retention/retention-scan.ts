@@ -24,14 +24,13 @@ import { putUntaggedMark, readRetentionFacts } from "../../storage/images/retent
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Store } from "../../storage/rows/view.ts";
 import type { InUseLists } from "../in-use/in-use-lists.ts";
-import { askLastPulls, askLastPushes, type LastPulls, type LastPullsDeps } from "../pulls/last-pulls.ts";
+import { askLastPulls, askLastPushes, type LastPulls, type LastPullsDeps, pauseEndMs } from "../pulls/last-pulls.ts";
 
 const PAGE_SIZE = 500;
 /** Scans run concurrently, because one that finds something waits for the farthest member. */
 const PLAN_CONCURRENCY = 16;
 const MARKS_PER_TRANSACTION = 500;
 const PLAN_DELETES_MAX = 1_000;
-const DATE_MS_MAX = 8.64e15;
 
 export type RetentionScanDeps = LastPullsDeps & {
   readonly metadata: Metadata;
@@ -62,7 +61,11 @@ export function hasRetention(policy: Policy, repo: RepositoryName): boolean {
   return expiryRulesFor(policy, repo).length > 0;
 }
 
-function expiryRulesFor({ retention, upstreams }: Policy, repo: RepositoryName): readonly Expired["rule"][] {
+export function pulledForMsOf(rule: Expired["rule"]): number {
+  return "prefix" in rule ? rule.unusedForMs : (rule.pulledForMs ?? 0);
+}
+
+export function expiryRulesFor({ retention, upstreams }: Policy, repo: RepositoryName): readonly Expired["rule"][] {
   const upstream = expiringUpstreamOf(upstreams, repo);
   return upstream === undefined ? retention.filter(({ match }) => match.matches(repo)) : [upstream];
 }
@@ -185,11 +188,10 @@ export async function planRetention(
     onRead?.("repositories", 1);
     waitingFor ??= whyIncomplete(pulls);
     for (const rule of expiryRulesFor(policy, repo)) {
-      const pulledForMs = "prefix" in rule ? rule.unusedForMs : (rule.pulledForMs ?? 0);
       const totals = rules.get(rule);
-      if (totals === undefined || pulls === undefined || pulls.completeSinceMs === 0) continue;
-      const untilMs = Math.min(deps.ageClock.now().dueMs(pulls.completeSinceMs, pulledForMs), DATE_MS_MAX);
-      if (pulledForMs > 0 && untilMs > atMs) totals.pausedUntil = new Date(untilMs).toISOString();
+      if (totals === undefined || pulls === undefined) continue;
+      const untilMs = pauseEndMs(pulls, pulledForMsOf(rule), deps.ageClock.now());
+      if (untilMs > atMs) totals.pausedUntil = new Date(untilMs).toISOString();
     }
     const remaining = remainingTags(tags, expired);
     for (const one of expired) {

@@ -10,6 +10,7 @@
 
 import type { RetentionPlanJson } from "../../../shared/api/policies.ts";
 import type { OnScanProgress } from "../../../shared/api/progress.ts";
+import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { RETENTION_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
@@ -32,7 +33,8 @@ import { syncBarrier } from "../replication/sync-barrier.ts";
 import { pause } from "../runtime/deadline.ts";
 import { deleteExpired } from "./delete-expired.ts";
 import { DueRepositories, type DueRepositoriesDeps } from "./due-repositories.ts";
-import type { RetentionScanDeps } from "./retention-scan.ts";
+import { RetentionPauses } from "./retention-pauses.ts";
+import type { RetentionScanDeps, ScannedRepository } from "./retention-scan.ts";
 import {
   expiryRules,
   hasRetention,
@@ -49,6 +51,7 @@ const PERIOD_MS_MAX = 3_600_000;
 const PAUSE_FACTOR = 100;
 /** After each repository, a background scan pauses for as long as that took, up to this limit. */
 const THROTTLE_MS_MAX = 250;
+const CRASH_RESCAN_MS = 10 * 60_000;
 const BARRIER_TIMEOUT_MS = 5_000;
 const BARRIER_VALID_MS = 10_000;
 /** One round deletes one level (tags, indexes, their children). The next run continues with deeper levels. */
@@ -85,15 +88,18 @@ type RunState = {
 };
 
 export class Retention {
+  readonly pauses: RetentionPauses;
   readonly #deps: RetentionDeps;
   readonly #ring: () => Ring;
   readonly #due: DueRepositories;
   readonly #mutex = new Mutex();
   #scanMs = 0;
-  #waitingFor: string | undefined;
+  /** The members that failed the last barrier. */
+  #behind: readonly NodeId[] = [];
 
   constructor(deps: RetentionDeps) {
     this.#deps = deps;
+    this.pauses = new RetentionPauses(deps);
     this.#ring = currentRing(deps.membership);
     this.#due = new DueRepositories(deps);
     deps.workers.add({
@@ -125,6 +131,8 @@ export class Retention {
     this.#scanMs = 0;
     const due = expiryRules(this.#deps.policy.current()).length === 0 ? [] : await this.#due.list();
     if (due.length > 0) await this.#run(due, signal);
+    else this.pauses.setWaiting(undefined);
+    await this.pauses.checkPulls(this.#deps.policy.current(), signal);
     return "idle";
   }
 
@@ -155,10 +163,7 @@ export class Retention {
     }
     const { tags, manifests } = progress;
     if (tags + manifests > 0) telemetry.log("info", "retention deleted expired images", { tags, manifests });
-    if (waitingFor !== undefined && waitingFor !== this.#waitingFor) {
-      telemetry.log("warn", "retention waits", { reason: waitingFor });
-    }
-    this.#waitingFor = waitingFor;
+    this.pauses.setWaiting(waitingFor, this.#behind);
     return { tags, manifests, waitingFor };
   }
 
@@ -197,7 +202,7 @@ export class Retention {
     await storeMarks(this.#deps.metadata, scanned);
     assertPullsKnown(scanned.pulls);
     const topLevel = isMarkingOnly ? [] : scanned.expired.filter(isTopLevel);
-    if (topLevel.length === 0) await this.#due.postpone(repo, policy, scanned.nextMs);
+    if (topLevel.length === 0) await this.#due.postpone(repo, policy, nextScanMs(scanned));
     return topLevel;
   }
 
@@ -268,12 +273,19 @@ export class Retention {
   async #findBlocker(signal: AbortSignal): Promise<string | undefined> {
     const { metadata, policy } = this.#deps;
     const behind = await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, signal);
+    this.#behind = behind;
     if (behind.length > 0) return `not caught up with ${behind.join(", ")}`;
     const outdated = outdatedMembers(this.#deps).map(({ name }) => name);
     if (outdated.length > 0) return `too old, or of unknown version: ${outdated.join(", ")}`;
     if (metadata.unapplied.size > 0) return `${metadata.self.node} holds changes that it cannot apply`;
     return policy.whyUnsettled();
   }
+}
+
+/** A node reports the end of the pause after its crash only when asked, so a paused repository is scanned again. */
+function nextScanMs({ nextMs, atMs, pulls }: ScannedRepository): number | undefined {
+  const hasCrashPause = pulls !== undefined && pulls.lostMs < pulls.completeSinceMs;
+  return hasCrashPause && nextMs !== undefined ? Math.min(nextMs, atMs + CRASH_RESCAN_MS) : nextMs;
 }
 
 function isTopLevel(expired: Expired): boolean {

@@ -5,7 +5,9 @@ import {
   type ScrubJson,
   type UnappliedJson,
 } from "../../../shared/api/cluster.ts";
+import type { QuotaUsageJson } from "../../../shared/api/policies.ts";
 import type { WorkerJson } from "../../../shared/api/workers.ts";
+import type { Caller } from "../../../shared/auth/caller.ts";
 import type { MemberLabels } from "../../../shared/cluster/member.ts";
 import { unhealthyEdgesOf } from "../../../shared/status/edges.ts";
 import { compareSettings } from "../../registry/cluster/compare-settings.ts";
@@ -51,8 +53,12 @@ export const CLUSTER_ROUTES: readonly Route[] = [
       const unhealthyEdges = caller.isClusterAdmin() ? unhealthyEdgesOf(operations.knownEdges()) : [];
       const settingsDifferences = compareSettings(members);
       const inUseProblems = operations.describeInUse.problems(viewerOf(call, deps));
+      const retentionPauses = operations.retention.pauses.list();
+      const nearlyFullQuotas = await nearlyFullQuotasOf(operations, caller, signal);
       const alarms = {
         ...(inUseProblems.length > 0 ? { inUseProblems } : {}),
+        ...(retentionPauses.length > 0 ? { retentionPauses } : {}),
+        ...(nearlyFullQuotas.length > 0 ? { nearlyFullQuotas } : {}),
         ...(settingsDifferences.length > 0 ? { settingsDifferences } : {}),
         ...(unhealthyEdges.length > 0 ? { unhealthyEdges } : {}),
         ...(refusedPulls.length > 0 ? { refusedPulls } : {}),
@@ -115,6 +121,17 @@ export const CLUSTER_ROUTES: readonly Route[] = [
     },
   }),
 ];
+
+async function nearlyFullQuotasOf(
+  { quotas, listQuotas, watchOutcomes }: Operations,
+  caller: Caller,
+  signal: AbortSignal,
+): Promise<QuotaUsageJson[]> {
+  const nearlyFull = quotas.nearlyFull();
+  if (nearlyFull.length === 0 || caller.isClusterAdmin()) return [...nearlyFull];
+  const visible = (await watchOutcomes.unlessStuck(listQuotas(caller, undefined, signal))) ?? [];
+  return nearlyFull.filter(({ rule }) => visible.some((one) => one.rule.number === rule.number));
+}
 
 function memberJson(
   {

@@ -75,6 +75,10 @@ export class QuotaTotals {
     return this.#subscription.cursor.position;
   }
 
+  all(): readonly Quota[] {
+    return this.#quotas();
+  }
+
   quotaOf(repo: RepositoryName): Quota | undefined {
     return firstMatch(this.#quotas(), repo);
   }

@@ -3,6 +3,7 @@
  * ones at this node cannot overshoot. While a ledger is being built, its partial total is enforced.
  */
 
+import type { RetentionPauseJson } from "../../../shared/api/gc.ts";
 import type { QuotaUsageJson } from "../../../shared/api/policies.ts";
 import { formatDuration, formatSize } from "../../../shared/format.ts";
 import { UPLOAD_ABANDONED_MS, UPLOAD_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
@@ -12,8 +13,12 @@ import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch, ruleJson } from "../../../shared/policy/rule.ts";
+import { isNearlyFull } from "../../../shared/policy/sections/quotas.ts";
+import type { Retention } from "../../cluster/retention/retention.ts";
+import { expiryRulesFor, pulledForMsOf } from "../../cluster/retention/retention-scan.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { Kv } from "../../ports/kv.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import { LedgerStore } from "../../storage/quotas/ledger-store.ts";
 import { countBytes, partsOf, type QuotaPart, type SizedManifest } from "../../storage/quotas/quota-parts.ts";
@@ -28,7 +33,12 @@ import {
 } from "./quota-uploads.ts";
 
 export type QuotasDeps = QuotaTotalsDeps &
-  QuotaUploadsDeps & { readonly kv: Kv; readonly workers: Pick<Workers, "every"> };
+  QuotaUploadsDeps & {
+    readonly kv: Kv;
+    readonly workers: Pick<Workers, "every">;
+    readonly telemetry: Pick<Telemetry, "set">;
+    readonly retention: Pick<Retention, "pauses">;
+  };
 
 type Reservation = {
   readonly repo: RepositoryName;
@@ -55,7 +65,13 @@ export class Quotas {
     this.#deps = deps;
     this.#totals = totals;
     this.#uploads = new QuotaUploads(deps);
-    deps.workers.every(UPLOAD_ABANDONED_MS, { name: "quota-uploads", work: async () => await this.#discardExcess() });
+    deps.workers.every(UPLOAD_ABANDONED_MS, {
+      name: "quota-uploads",
+      work: async () => {
+        await this.#discardExcess();
+        deps.telemetry.set("meridian_quotas_nearly_full", {}, this.nearlyFull().length);
+      },
+    });
   }
 
   static async open(deps: QuotasDeps): Promise<Quotas> {
@@ -88,7 +104,7 @@ export class Quotas {
         );
         const addedBytes = addParts(usage.sizes, parts);
         if (addedBytes > 0 && usage.usedBytes + addedBytes > limitBytes) {
-          throw isBehind ? stillCounting(quota) : quotaExceeded(quota, usage, addedBytes);
+          throw isBehind ? stillCounting(quota) : quotaExceeded(quota, usage, addedBytes, this.#pauseOf(repo));
         }
       }
       this.#reservations.add(reservation);
@@ -165,6 +181,21 @@ export class Quotas {
     return usage;
   }
 
+  /** Returns the quotas that their images nearly fill. It reads only memory, so that `status` works on a hung disk. */
+  nearlyFull(): readonly QuotaUsageJson[] {
+    return this.#totals
+      .all()
+      .filter(({ ledger, limitBytes }) => isNearlyFull(ledger.usedBytes, limitBytes))
+      .map((quota) => ({ rule: ruleJson(quota), usedBytes: quota.ledger.usedBytes, limitBytes: quota.limitBytes }));
+  }
+
+  /** Returns why retention frees no space in the repository, if it has a rule that is paused. */
+  #pauseOf(repo: RepositoryName): RetentionPauseJson | undefined {
+    const rules = expiryRulesFor(this.#deps.policy.current(), repo);
+    const usesPulls = rules.some((rule) => pulledForMsOf(rule) > 0);
+    return this.#deps.retention.pauses.list().find(({ kind }) => (kind === "waiting" ? rules.length > 0 : usesPulls));
+  }
+
   async #admit(upload: ActiveUpload, check: SizeCheck): Promise<void> {
     const admit = async (quota: Quota, isBehind: boolean): Promise<void> => {
       const refusal = await this.#uploads.admit(this.#viewOf(quota), upload, check);
@@ -172,7 +203,7 @@ export class Quotas {
       if (refusal.reason === "crowded") throw tooManyOpenUploads(quota);
       throw isBehind
         ? stillCounting(quota)
-        : quotaExceeded(quota, { ...refusal, isBuilt: quota.ledger.isBuilt }, check.size);
+        : quotaExceeded(quota, { ...refusal, isBuilt: quota.ledger.isBuilt }, check.size, this.#pauseOf(upload.repo));
     };
     await this.#totals.withQuota(() => this.#totals.quotaOf(upload.repo), admit);
   }
@@ -242,12 +273,15 @@ function quotaExceeded(
   quota: Quota,
   usage: Omit<Usage, "sizes"> & { uploadBytes?: number },
   addedBytes: number,
+  pause: RetentionPauseJson | undefined,
 ): RegistryError {
   const { limitBytes, match } = quota;
   const { usedBytes, isBuilt, uploadBytes = 0 } = usage;
   const used = `${isBuilt ? "" : "at least "}${formatSize(usedBytes)} of ${formatSize(limitBytes)} used`;
   const uploads = `; ${formatSize(uploadBytes)} of the use is unfinished uploads, which can be reclaimed after ${formatDuration(UPLOAD_ABANDONED_MS)} of inactivity`;
-  const message = `quota exceeded for ${match.pattern}: ${used}, and this push adds ${formatSize(addedBytes)}${uploadBytes > 0 ? uploads : ""}`;
+  // In the message, because Docker prints no detail.
+  const paused = pause === undefined ? "" : `; retention is paused: ${pause.cause}; ${pause.advice}`;
+  const message = `quota exceeded for ${match.pattern}: ${used}, and this push adds ${formatSize(addedBytes)}${uploadBytes > 0 ? uploads : ""}${paused}`;
   const hint = "delete images by digest (meridian rm NAME@DIGEST), or ask for a larger quota";
   const detail = { rule: ruleJson(quota), usedBytes, addedBytes, limitBytes, hint };
   return new QuotaExceededError("DENIED", uploadBytes > 0 ? { ...detail, uploadBytes } : detail, { message });

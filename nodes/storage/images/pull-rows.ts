@@ -5,7 +5,7 @@ import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Store, View } from "../rows/view.ts";
-import { DamagedRowError } from "../schema/envelope.ts";
+import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber, encodeNumber } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
@@ -26,6 +26,13 @@ export type PullCheckpoint = {
   readonly completeSinceMs: number;
   /** The latest known boot of each member, this node included. */
   readonly starts: readonly MemberBoot[];
+};
+
+/** Written after each flush. Pulls before `atMs` are stored, and the process writes later first pulls promptly. */
+export type PullHeartbeat = PullCheckpoint & {
+  readonly atMs: number;
+  /** When the node last started after a crash; 0 if it never did. */
+  readonly crashedMs: number;
 };
 
 /** Returns Unix times in the order of `wanted`; 0 for no record. */
@@ -80,27 +87,41 @@ function rowOf({ kind, repo, name }: Omit<Pull, "atMs">): keys.Key {
 
 /** A damaged checkpoint counts as none, which errs towards keeping images. */
 export async function readCheckpoint(view: View): Promise<PullCheckpoint | undefined> {
-  try {
-    const row = await view.get(keys.PULL_CHECKPOINT);
-    if (row === undefined) return undefined;
-    const reader = new ByteReader(row);
-    return {
-      boot: reader.readVarint(),
-      completeSinceMs: reader.readVarint(),
-      starts: Array.from({ length: reader.readVarint() }, () => ({
-        origin: parseOrigin(reader.readString()),
-        boot: reader.readVarint(),
-        nonce: reader.readString(),
-      })),
-    };
-  } catch (cause) {
-    if (cause instanceof DamagedRowError) return undefined;
-    throw cause;
-  }
+  const row = await unlessDamaged(view.get(keys.PULL_CHECKPOINT));
+  return row && decodeCheckpoint(new ByteReader(row));
 }
 
-export function putCheckpoint(transaction: Transaction, { boot, completeSinceMs, starts }: PullCheckpoint): void {
+export function putCheckpoint(transaction: Transaction, checkpoint: PullCheckpoint): void {
+  transaction.putLocal(keys.PULL_CHECKPOINT, encodeCheckpoint(checkpoint).finish());
+}
+
+/** A damaged heartbeat counts as none too. */
+export async function readHeartbeat(view: View): Promise<PullHeartbeat | undefined> {
+  const row = await unlessDamaged(view.get(keys.PULL_HEARTBEAT));
+  if (row === undefined) return undefined;
+  const reader = new ByteReader(row);
+  return { ...decodeCheckpoint(reader), atMs: reader.readVarint(), crashedMs: reader.readVarint() };
+}
+
+export function putHeartbeat(transaction: Transaction, heartbeat: PullHeartbeat): void {
+  const row = encodeCheckpoint(heartbeat).writeVarint(heartbeat.atMs).writeVarint(heartbeat.crashedMs);
+  transaction.putLocal(keys.PULL_HEARTBEAT, row.finish());
+}
+
+function decodeCheckpoint(reader: ByteReader): PullCheckpoint {
+  return {
+    boot: reader.readVarint(),
+    completeSinceMs: reader.readVarint(),
+    starts: Array.from({ length: reader.readVarint() }, () => ({
+      origin: parseOrigin(reader.readString()),
+      boot: reader.readVarint(),
+      nonce: reader.readString(),
+    })),
+  };
+}
+
+function encodeCheckpoint({ boot, completeSinceMs, starts }: PullCheckpoint): ByteWriter {
   const row = new ByteWriter().writeVarint(boot).writeVarint(completeSinceMs).writeVarint(starts.length);
   for (const start of starts) row.writeString(start.origin).writeVarint(start.boot).writeString(start.nonce);
-  transaction.putLocal(keys.PULL_CHECKPOINT, row.finish());
+  return row;
 }

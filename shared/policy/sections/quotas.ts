@@ -12,6 +12,13 @@ export const QUOTA_RULE = closedObject({
 
 export type QuotaRule = Rule & { readonly limitBytes: number };
 
+const NEARLY_FULL_FRACTION = 0.85;
+
+export function isNearlyFull(usedBytes: number, limitBytes: number): boolean {
+  // A quota of zero closes its repositories on purpose.
+  return limitBytes > 0 && usedBytes >= NEARLY_FULL_FRACTION * limitBytes;
+}
+
 export function parseQuotaRule(rule: Static<typeof QUOTA_RULE>, index: number): QuotaRule {
   return { ...parseRule(rule, index), limitBytes: bytesOf(rule.size) };
 }

@@ -2,6 +2,7 @@ import { Parse } from "typebox/schema";
 import { beforeAll, expect, test } from "vitest";
 import { TaggedImagesSchema } from "../../../shared/api/images.ts";
 import { OCI_IMAGE_CONFIG } from "../../../shared/oci/media-types.ts";
+import { alertsOf } from "../../../shared/status/alerts.ts";
 import { jsonOf } from "../../support/clients/registry-client.ts";
 import { content, descriptorOf, image, index, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
@@ -142,6 +143,26 @@ test("a quota is shown only to those who may push to one of its repositories", a
   expect(jsonOf(await pusher.api("GET", "quotas?repository=team/app"))).toMatchObject(ofTeam);
   expect(jsonOf(await pusher.api("GET", "quotas?repository=secret/web-api"))).toEqual({ quotas: [] });
   expect(await ask("quotas")).toEqual({ quotas: [] });
+});
+
+test("status warns of a nearly full quota only those who may push to it", async () => {
+  const applyQuota = async (size: string) =>
+    await node.admin.api("PUT", "policies", { text: JSON.stringify({ quotas: [{ match: "secret/**", size }] }) });
+  const alertsFor = async (client: Pick<typeof node.admin, "api">) => {
+    const cluster = JSON.parse(JSON.stringify(jsonOf(await client.api("GET", "cluster"))));
+    return alertsOf({ cluster, lag: [], conflicts: undefined }).filter(({ kind }) => kind === "quota-nearly-full");
+  };
+  const [insider, outsider] = [await node.robot("in", "push secret/**"), await node.robot("out", "push team/app")];
+  await applyQuota("1GiB");
+  await node.admin.api("GET", "quotas");
+  expect(await alertsFor(node.admin)).toEqual([]);
+
+  await applyQuota("10B");
+
+  const alerts = [{ summary: "the quota for secret/** is nearly full", advice: expect.stringContaining("raise") }];
+  expect(await alertsFor(node.admin)).toMatchObject(alerts);
+  expect(await alertsFor(insider)).toMatchObject(alerts);
+  expect(await alertsFor(outsider)).toEqual([]);
 });
 
 test("a node outside a lab has no lab controls", async () => {

@@ -181,6 +181,19 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The CronJob {{ $labels.namespace }}/{{ $labels.cronjob }} has stopped taking backups."
+      - alert: MeridianRetentionPaused
+        # Longer than the hour's pause after a crash.
+        expr: max by (kind) (meridian_retention_paused) > 0
+        for: 90m
+        labels: { severity: warning }
+        annotations:
+          summary: "Retention does not delete what has expired: {{ $labels.kind }}."
+      - alert: MeridianQuotaNearlyFull
+        expr: max(meridian_quotas_nearly_full) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Quotas that are at least 85% used: {{ $value }}."
 
   - name: meridian-upstreams
     rules:

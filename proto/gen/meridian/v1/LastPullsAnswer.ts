@@ -8,6 +8,8 @@ export interface LastPullsAnswer {
   'wallMs'?: (number | string | Long);
   'pushedMs'?: (number | string | Long)[];
   'waitedMs'?: (number | string | Long)[];
+  'lostMs'?: (number | string | Long);
+  '_lostMs'?: "lostMs";
 }
 
 export interface LastPullsAnswer__Output {
@@ -16,4 +18,6 @@ export interface LastPullsAnswer__Output {
   'wallMs': (string);
   'pushedMs': (string)[];
   'waitedMs': (string)[];
+  'lostMs'?: (string);
+  '_lostMs'?: "lostMs";
 }
