@@ -33,6 +33,7 @@ export function pullTimesFromMessage(message: LastPullsAnswer__Output, nameCount
     pushedMs: message.pushedMs.map((atMs) => integer(atMs)),
     waitedMs: message.waitedMs.map((atMs) => integer(atMs)),
     ...(message.lostMs === undefined ? {} : { lostMs: integer(message.lostMs) }),
+    ...(message.isLosing ? { isLosing: true } : {}),
     completeSinceMs: integer(message.completeSinceMs),
     wallMs: integer(message.wallMs),
   };

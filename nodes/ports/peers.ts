@@ -258,6 +258,8 @@ export type PullTimes = {
   readonly completeSinceMs: number;
   /** Only in the pause after a crash: what `completeSinceMs` will be again after `CRASH_PAUSE_MS`. */
   readonly lostMs?: number;
+  /** The node is fenced, and will lose the records that it has in memory. */
+  readonly isLosing?: boolean;
   readonly wallMs: number;
 };
 

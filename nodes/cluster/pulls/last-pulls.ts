@@ -36,10 +36,11 @@ export async function askLastPulls(
   repo: RepositoryName,
   wanted: Iterable<Tag | Digest>,
   signal: AbortSignal,
-): Promise<LastPulls & { readonly tooOld: readonly NodeId[] }> {
+): Promise<LastPulls & { readonly tooOld: readonly NodeId[]; readonly isLosing: boolean }> {
   const { pulls, clock, timers } = deps;
   const names = [...new Set(wanted)];
   const merged = new MergedPulls<Tag | Digest>();
+  let isLosing = false;
   const ask = async (node: Pick<PeerCalls, "lastPulls">): Promise<{ readonly behindMs: number }> => {
     let behindMs = 0;
     for (let offset = 0; offset < names.length; offset += DIGESTS_PER_CALL_MAX) {
@@ -57,6 +58,7 @@ export async function askLastPulls(
         withNames(answer.pushedMs),
         withNames(answer.waitedMs),
       ];
+      isLosing ||= answer.isLosing === true;
       behindMs = merged.add(requestedAtMs, { ...answer, pulledMs, pushedMs, waitedMs });
     }
     return { behindMs };
@@ -76,6 +78,7 @@ export async function askLastPulls(
     lostMs,
     unanswered: [...unanswered.keys()].toSorted(),
     tooOld,
+    isLosing,
     aheadOf,
   };
 }

@@ -10,7 +10,8 @@
  * While a rule depends on pulls, a name's first pull after a flush is stored at once, and each flush writes a
  * *heartbeat*. A crash then loses only repeats, which the stored record covers if it counts as a little later, and the
  * first pulls of the last moment. For their sake the records count as incomplete for `CRASH_PAUSE_MS`. An old heartbeat
- * proves nothing: the process may have served pulls for days with a disk that took no writes.
+ * proves nothing: the process may have served pulls for days with a disk that took no writes. A node that cannot store
+ * a pull deletes its heartbeat. A fenced one cannot even do that, so its peers note the loss.
  *
  * Only peers can detect a rollback, so none is detected if all nodes are rolled back together.
  */
@@ -18,6 +19,7 @@
 import { descendsFrom, TRACED_STARTS } from "../../../shared/cluster/identity.ts";
 import { isInCluster } from "../../../shared/cluster/member.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
+import { InvariantError } from "../../../shared/invariant.ts";
 import { CRASH_PAUSE_MS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -26,6 +28,7 @@ import type { PullTimes, RepositoryPullTimes } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { AgeClock } from "../../storage/expiry/age-clock.ts";
 import {
+  deleteHeartbeat,
   type MemberBoot,
   type Pull,
   type PullCheckpoint,
@@ -79,8 +82,9 @@ export class PullRecorder {
   #knownBoots: readonly MemberBoot[] = [];
   #completeSinceMs = 0;
   #crashedMs = 0;
-  /** Whether the policy has a rule that depends on pulls. */
+  /** Whether a rule has depended on pulls since the start. It stays set, since a heartbeat outlasts the rule. */
   #isNeeded = false;
+  #hasHeartbeat = false;
 
   private constructor(deps: PullRecorderDeps) {
     this.#deps = deps;
@@ -104,7 +108,7 @@ export class PullRecorder {
     recorder.#readPolicy();
     deps.policy.onChange(() => recorder.#readPolicy());
     deps.membership.onChanged(() => recorder.#checkMembers());
-    deps.rollbackCheck.onContradicted(() => recorder.#markIncomplete());
+    deps.rollbackCheck.onContradicted(() => recorder.markIncomplete());
     return recorder;
   }
 
@@ -114,11 +118,13 @@ export class PullRecorder {
     const lastBoot = metadata.self.boot - 1;
     const nowMs = this.#nowMs();
     this.#crashedMs = heartbeat?.crashedMs ?? 0;
-    if (checkpoint?.boot === lastBoot) this.#resume(checkpoint);
-    else if (heartbeat?.boot === lastBoot && Math.abs(nowMs - heartbeat.atMs) <= HEARTBEAT_AGE_MS_MAX) {
+    const isRecent = heartbeat?.boot === lastBoot && Math.abs(nowMs - heartbeat.atMs) <= HEARTBEAT_AGE_MS_MAX;
+    if (checkpoint?.boot === lastBoot)
+      this.#resume(heartbeat?.boot === lastBoot && this.#crashedMs > 0 ? heartbeat : checkpoint);
+    else if (isRecent) {
       this.#resume(heartbeat);
       this.#crashedMs = Math.max(nowMs, heartbeat.atMs);
-    } else if (!metadata.isNew) this.#markIncomplete();
+    } else if (!metadata.isNew) this.markIncomplete();
   }
 
   #resume({ completeSinceMs, starts }: PullCheckpoint): void {
@@ -127,15 +133,31 @@ export class PullRecorder {
   }
 
   #readPolicy(): void {
-    const wasNeeded = this.#isNeeded;
+    if (this.#isNeeded) return;
     this.#isNeeded = longestPulledForMs(this.#deps.policy.current()) > 0;
-    if (!wasNeeded) this.#requestHeartbeat();
+    this.#requestHeartbeat();
   }
 
   #requestHeartbeat(): void {
     if (!this.#isNeeded || !mayWriteStatistics(this.#deps)) return;
     this.#recorded.notify();
     this.#flushDue.notify();
+  }
+
+  /** Makes a crash before the next heartbeat count as a loss of records. */
+  #withdrawHeartbeat(): void {
+    const { metadata, workers } = this.#deps;
+    if (!this.#hasHeartbeat || workers.signal.aborted || metadata.fenceReason() !== undefined) return;
+    this.#hasHeartbeat = false;
+    workers.begin(async () => {
+      try {
+        await metadata.transact(metadata.self.node, async (transaction) => deleteHeartbeat(transaction));
+      } catch (cause) {
+        if (cause instanceof InvariantError) throw cause;
+        // The next pull tries again.
+        this.#hasHeartbeat = true;
+      }
+    });
   }
 
   /** Records a pull or push in memory. It never waits and never fails. */
@@ -173,8 +195,9 @@ export class PullRecorder {
     const key = keyOf(pull);
     const { size } = this.#pending;
     const previous = this.#pending.get(key);
-    if (size === PENDING_PULLS_MAX && previous === undefined) return this.#markIncomplete();
+    if (size === PENDING_PULLS_MAX && previous === undefined) return this.markIncomplete();
     this.#pending.set(key, pull);
+    if (pull.kind === "pull" && !mayWriteStatistics(this.#deps)) this.#withdrawHeartbeat();
     // An edge may have reported the previous pull long after it happened.
     const isFirst = previous === undefined || pull.atMs - previous.atMs > FLUSH_DELAY_MS;
     if (isFirst && (pull.kind === "wait" || (pull.kind === "pull" && this.#isNeeded))) this.#firstPulls.store(key);
@@ -201,12 +224,14 @@ export class PullRecorder {
     const timesOf = (kind: Pull["kind"]): readonly number[] =>
       times.filter((_, index) => wanted[index]?.kind === kind).map((atMs) => ages.forPeerMs(atMs));
     const lostMs = ages.forPeerMs(this.#completeSinceMs);
+    const isLosing = this.#pending.size > 0 && this.#deps.metadata.fenceReason() !== undefined;
     return {
       pulledMs: timesOf("pull"),
       pushedMs: timesOf("push"),
       waitedMs: timesOf("wait"),
       ...common,
       ...(lostMs < common.completeSinceMs ? { lostMs } : {}),
+      ...(isLosing ? { isLosing } : {}),
     };
   }
 
@@ -258,12 +283,14 @@ export class PullRecorder {
       const traceableBoots = supports(member, "inheritedNonce") ? TRACED_STARTS : 0;
       return member.boot > known.boot + traceableBoots || member.nonce === known.nonce || descendsFrom(member, known);
     };
-    if (!this.#knownBoots.every(hasKeptStore)) this.#markIncomplete();
+    if (!this.#knownBoots.every(hasKeptStore)) this.markIncomplete();
     this.#knownBoots = starts;
   }
 
-  #markIncomplete(): void {
+  /** Notes that records of pulls until now may be lost, here or at another member. */
+  markIncomplete(): void {
     this.#completeSinceMs = Math.max(this.#completeSinceMs, this.#nowMs());
+    this.#withdrawHeartbeat();
     this.#requestHeartbeat();
   }
 
@@ -284,6 +311,7 @@ export class PullRecorder {
     await this.#flushPulls();
     if (!mayWriteStatistics(this.#deps)) return "idle";
     if (this.#isNeeded) {
+      this.#hasHeartbeat = true;
       await metadata.transact(metadata.self.node, async (transaction) => this.#putHeartbeat(transaction, atMs));
     }
     await this.#deps.demand.flush();
@@ -296,7 +324,8 @@ export class PullRecorder {
     for (let at = 0; at < pulls.length && mayWriteStatistics(this.#deps); at += PULLS_PER_TRANSACTION) {
       const batch = pulls.slice(at, at + PULLS_PER_TRANSACTION);
       await metadata.transact(metadata.self.node, async (transaction) => {
-        for (const [, pull] of batch) await putPull(transaction, pull);
+        // A later pull may have been stored as a first one meanwhile.
+        for (const [key, pull] of batch) await putPull(transaction, this.#pending.get(key) ?? pull);
       });
       for (const [key, pull] of batch) if (this.#pending.get(key) === pull) this.#pending.delete(key);
     }
@@ -307,7 +336,9 @@ export class PullRecorder {
     await this.#flushPulls();
     if (this.#pending.size > 0 || !mayWriteStatistics(this.#deps)) return;
     await metadata.transact(metadata.self.node, async (transaction) => {
-      putCheckpoint(transaction, this.#checkpoint());
+      // An older release reads only the checkpoint, and must pause for a crash as it always has.
+      const completeSinceMs = Math.max(this.#completeSinceMs, this.#crashedMs);
+      putCheckpoint(transaction, { ...this.#checkpoint(), completeSinceMs });
       if (this.#crashedMs > 0) this.#putHeartbeat(transaction, this.#nowMs());
     });
     await this.#deps.demand.flush();

@@ -5,9 +5,13 @@ import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts"
 import { longestPulledForMs, type Policy } from "../../../shared/policy/policy.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { askLastPulls, pauseEndMs } from "../pulls/last-pulls.ts";
+import type { PullRecorder } from "../pulls/pull-recorder.ts";
 import type { RetentionScanDeps } from "./retention-scan.ts";
 
-type RetentionPausesDeps = RetentionScanDeps & { readonly telemetry: Telemetry };
+export type RetentionPausesDeps = RetentionScanDeps & {
+  readonly telemetry: Telemetry;
+  readonly pulls: Pick<PullRecorder, "markIncomplete">;
+};
 
 export class RetentionPauses {
   readonly #deps: RetentionPausesDeps;
@@ -40,6 +44,8 @@ export class RetentionPauses {
     if (pulledForMs === 0) return this.#set("lost-pulls", undefined);
     // The answer for any name says since when the records are complete.
     const pulls = await askLastPulls(this.#deps, parseRepositoryName("any"), [parseTag("any")], signal);
+    // After a quick restart, a fenced member would take its loss for a crash.
+    if (pulls.isLosing) this.#deps.pulls.markIncomplete();
     const ages = this.#deps.ageClock.now();
     const untilMs = pauseEndMs(pulls, pulledForMs, ages);
     if (untilMs <= ages.nowMs) return this.#set("lost-pulls", undefined);

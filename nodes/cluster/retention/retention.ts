@@ -33,8 +33,8 @@ import { syncBarrier } from "../replication/sync-barrier.ts";
 import { pause } from "../runtime/deadline.ts";
 import { deleteExpired } from "./delete-expired.ts";
 import { DueRepositories, type DueRepositoriesDeps } from "./due-repositories.ts";
-import { RetentionPauses } from "./retention-pauses.ts";
-import type { RetentionScanDeps, ScannedRepository } from "./retention-scan.ts";
+import { RetentionPauses, type RetentionPausesDeps } from "./retention-pauses.ts";
+import type { ScannedRepository } from "./retention-scan.ts";
 import {
   expiryRules,
   hasRetention,
@@ -60,7 +60,7 @@ const ROUNDS_MAX = 8;
 const DELETE_BATCH_SIZE = 50;
 const DELETE_PAUSE_MS = 2;
 
-export type RetentionDeps = RetentionScanDeps &
+export type RetentionDeps = RetentionPausesDeps &
   DueRepositoriesDeps &
   MemberSources &
   SyncBarrierDeps & { readonly policy: PolicyView; readonly telemetry: Telemetry };

@@ -108,6 +108,10 @@ export function putHeartbeat(transaction: Transaction, heartbeat: PullHeartbeat)
   transaction.putLocal(keys.PULL_HEARTBEAT, row.finish());
 }
 
+export function deleteHeartbeat(transaction: Transaction): void {
+  transaction.deleteLocal(keys.PULL_HEARTBEAT);
+}
+
 function decodeCheckpoint(reader: ByteReader): PullCheckpoint {
   return {
     boot: reader.readVarint(),

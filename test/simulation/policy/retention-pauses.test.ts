@@ -1,6 +1,8 @@
 /** What pauses retention, for how long, and how users learn of it. */
 
 import { expect, test } from "vitest";
+import { readCheckpoint } from "../../../nodes/storage/images/pull-rows.ts";
+import { StoredView } from "../../../nodes/storage/rows/view.ts";
 import { addChecksum } from "../../../nodes/storage/schema/envelope.ts";
 import { bytesOf, SUSPECTED_LOSS } from "../../../nodes/storage/schema/keys.ts";
 import { RESTORED } from "../../../nodes/storage/schema/rows.ts";
@@ -136,6 +138,60 @@ test("an idle node shows that it can write, and a fenced one does not", async ()
   elapse(2 * MINUTE_MS);
 
   expect(await pausedForMs(owner.member)).toBeGreaterThan(29 * DAY_MS);
+});
+
+test.for([
+  { fault: "is fenced", isPulled: true },
+  { fault: "is fenced", isPulled: false },
+  { fault: "has a full disk", isPulled: true },
+  { fault: "has a full disk", isPulled: false },
+])(
+  "a quick restart of a node that $fault pauses for the period if it has lost a pull: $isPulled",
+  async ({ fault, isPulled }) => {
+    const { cluster, owner, other, elapse, crash } = await startWithPull();
+    await cluster.apply({ retention: [{ ...KEEP_PULLED, keepFor: "10m" }] });
+    await cluster.world.runFor(2 * MINUTE_MS);
+    if (fault === "is fenced") other.member.node.writes.fence(new Error("the disk has failed"));
+    else other.member.storageFaults.takenBytes = 2 ** 40;
+    await cluster.world.runFor(5_000);
+    if (isPulled) await other.resolve("unused");
+    await cluster.world.runFor(PASS_MS);
+    other.member.storageFaults.takenBytes = 0;
+
+    await crash();
+    elapse(2 * CRASH_PAUSE_MS);
+    await cluster.world.runFor(2 * PASS_MS);
+
+    expect(await owner.tags()).toEqual(isPulled ? ["unused", "used"] : ["used"]);
+  },
+);
+
+test("a crash loses no pull from a time when the rule was removed", async () => {
+  const { cluster, owner, other, elapse, crash } = await startWithPull(["eu-1"]);
+  await cluster.apply({});
+  await other.resolve("unused");
+  await cluster.world.runFor(1_000);
+
+  await crash();
+  await cluster.apply({ retention: [KEEP_PULLED] });
+  elapse(2 * CRASH_PAUSE_MS);
+  await cluster.world.runFor(2 * PASS_MS);
+
+  expect(await owner.tags()).toEqual(["unused", "used"]);
+});
+
+test("the checkpoint tells an older release of a crash, and this one still pauses for an hour", async () => {
+  const { cluster, owner, elapse, crash } = await startWithPull(["eu-1"]);
+  const crashedMs = Math.floor(owner.member.clock.wallMs());
+  await crash();
+  await owner.member.stop();
+  await owner.member.start();
+  elapse(2 * MINUTE_MS);
+
+  const checkpoint = await cluster.world.run(readCheckpoint(new StoredView(owner.member.kv)));
+
+  expect(checkpoint?.completeSinceMs).toBeGreaterThanOrEqual(crashedMs);
+  expect(await pausedForMs(owner.member)).toBeLessThan(CRASH_PAUSE_MS);
 });
 
 test("an eviction pauses for the whole period, which a later crash does not shorten", async () => {

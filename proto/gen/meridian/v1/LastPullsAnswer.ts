@@ -9,6 +9,7 @@ export interface LastPullsAnswer {
   'pushedMs'?: (number | string | Long)[];
   'waitedMs'?: (number | string | Long)[];
   'lostMs'?: (number | string | Long);
+  'isLosing'?: (boolean);
   '_lostMs'?: "lostMs";
 }
 
@@ -19,5 +20,6 @@ export interface LastPullsAnswer__Output {
   'pushedMs': (string)[];
   'waitedMs': (string)[];
   'lostMs'?: (string);
+  'isLosing': (boolean);
   '_lostMs'?: "lostMs";
 }
