@@ -81,8 +81,9 @@ export function* workAlerts({ node, workers = [], webhooks = [], scrub, gc }: Cl
 }
 
 export function* cleanUpAlerts({ retentionPauses = [], nearlyFullQuotas = [] }: ClusterJson): Iterable<Alert> {
-  for (const { cause, advice } of retentionPauses)
+  for (const { cause, advice } of retentionPauses) {
     yield warning("retention-paused", "retention is paused", { cause, advice });
+  }
   for (const { rule, usedBytes, limitBytes } of nearlyFullQuotas) {
     const cause = `${formatSize(usedBytes)} of ${formatSize(limitBytes)} used`;
     const remedies = "delete images with meridian rm NAME@DIGEST, or raise its size in the policy";

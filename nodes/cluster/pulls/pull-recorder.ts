@@ -119,9 +119,9 @@ export class PullRecorder {
     const nowMs = this.#nowMs();
     this.#crashedMs = heartbeat?.crashedMs ?? 0;
     const isRecent = heartbeat?.boot === lastBoot && Math.abs(nowMs - heartbeat.atMs) <= HEARTBEAT_AGE_MS_MAX;
-    if (checkpoint?.boot === lastBoot)
+    if (checkpoint?.boot === lastBoot) {
       this.#resume(heartbeat?.boot === lastBoot && this.#crashedMs > 0 ? heartbeat : checkpoint);
-    else if (isRecent) {
+    } else if (isRecent) {
       this.#resume(heartbeat);
       this.#crashedMs = Math.max(nowMs, heartbeat.atMs);
     } else if (!metadata.isNew) this.markIncomplete();

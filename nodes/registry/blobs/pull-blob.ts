@@ -107,8 +107,9 @@ export class PullBlob {
     const inFlight = blob.source === "local" ? undefined : blob;
     const isRead = plan === undefined || plan.firstSpan(blob.size) !== undefined;
     if (isRead && !isPartial && !isInspecting) this.#deps.fetchAhead.afterBlob(repo, digest, inFlight);
-    if (isRead && isPartial && isTraffic)
+    if (isRead && isPartial && isTraffic) {
       this.#deps.fetchAhead.afterRange(repo, { digest, size: blob.size }, blob.source);
+    }
     const count = this.#deps.cachedBlobs.counterFor(repo);
     return count === undefined ? blob : withByteCount(blob, count, plan?.firstSpan(blob.size));
   }

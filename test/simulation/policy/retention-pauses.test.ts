@@ -7,6 +7,7 @@ import { addChecksum } from "../../../nodes/storage/schema/envelope.ts";
 import { bytesOf, SUSPECTED_LOSS } from "../../../nodes/storage/schema/keys.ts";
 import { RESTORED } from "../../../nodes/storage/schema/rows.ts";
 import { CRASH_PAUSE_MS } from "../../../shared/limits.ts";
+import { messageOf } from "../../../shared/oci/errors.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { named, Repository } from "./repository.ts";
@@ -214,8 +215,7 @@ test("while a member is down, a full quota's refusal and the metrics say that re
   const cluster = await SimCluster.start(["eu-1", "us-1"]);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   await cluster.apply({ retention: [{ match: "ci/**", keepLast: 1 }], quotas: [{ match: "**", size: "10KiB" }] });
-  const refusal = async (name: string) =>
-    await eu.upload(name, Buffer.alloc(5_000, name)).catch(({ message }) => message);
+  const refusal = async (name: string) => await eu.upload(name, Buffer.alloc(5_000, name)).catch(messageOf);
   await us.stop();
   await eu.push(repo, Buffer.from("config"), Buffer.alloc(9_000));
   await cluster.world.runFor(2 * PASS_MS);

@@ -38,8 +38,8 @@ export const RELEASE_BUGS = [
     name: "overlook pulls that are not stored yet",
     breaks: "retention spares what is pulled",
     file: "nodes/cluster/pulls/pull-recorder.ts",
-    correct: "Math.max(atMs, pending[index] ?? 0)",
-    wrong: "atMs",
+    correct: "Math.max(storedMs, pending[index] ?? 0)",
+    wrong: "storedMs",
     scenario: "promotions",
   },
 ] as const;
