@@ -77,7 +77,13 @@ describe("the chart's tunnels", needs("helm"), () => {
     expect(ofKind(rendered, "Service")).toMatchObject([
       { metadata: { name: "eu-meridian" } },
       { metadata: { name: "eu-meridian-headless" } },
-      { metadata: { name: "eu-meridian-tunnel" }, spec: { publishNotReadyAddresses: true } },
+      {
+        metadata: {
+          name: "eu-meridian-tunnel",
+          annotations: { "traefik.ingress.kubernetes.io/service.nativelb": "true" },
+        },
+        spec: { publishNotReadyAddresses: true },
+      },
     ]);
     expect(ofKind(rendered, "Service")).not.toHaveProperty("0.spec.publishNotReadyAddresses");
   });

@@ -49,10 +49,13 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
   labels:
     {{- include "meridian.labels" . | nindent 4 }}
+  {{- /* Traefik skips pods that are not ready despite publishNotReadyAddresses, unless it connects to the Service's address. */}}
+  {{- $annotations := dict "traefik.ingress.kubernetes.io/service.nativelb" "true" "traefik.io/service.nativelb" "true" }}
   {{- /* Those of a ClusterIP Service tell a proxy how to connect. Others would ask for a second load balancer or DNS record. */}}
   {{- if eq .Values.service.type "ClusterIP" }}
-  annotations: {{ toJson .Values.service.annotations }}
+    {{- $annotations = merge $annotations (.Values.service.annotations | default dict) }}
   {{- end }}
+  annotations: {{ toJson $annotations }}
 spec:
   {{- include "meridian.ipFamilies" $ | indent 2 }}
   # The regions of a new cluster are not ready until they have reached each other.
