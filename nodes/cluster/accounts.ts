@@ -18,6 +18,7 @@ import { AuditLog } from "./accounts/audit-log.ts";
 import { type AccountsPhase, type Enforcement, legacyDomainId } from "./accounts/enforcement.ts";
 import { FailedLogins } from "./accounts/failed-logins.ts";
 import { guardPeers, isPeerListenerOpen, NEEDS_PEER_TLS } from "./accounts/guard-peers.ts";
+import { IssuerKeys } from "./accounts/issuer-keys.ts";
 import { LoginReplication } from "./accounts/login-replication.ts";
 import { PersonLogins } from "./accounts/person-logins.ts";
 import { expiringRobots, measureRobotExpiry } from "./accounts/robot-expiry.ts";
@@ -40,7 +41,7 @@ const READY_WAIT_MS = 2_000;
 const READY_POLL_MS = 1_000;
 const LOGIN_EXPIRY_PERIOD_MS = 10 * 60_000;
 
-export type AccountsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "peers"> & {
+export type AccountsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "peers" | "httpGet"> & {
   readonly config: NodeConfig;
   readonly ownInfo: () => NodeInfo;
   readonly metadata: Metadata;
@@ -56,6 +57,7 @@ export class Accounts {
   readonly directory: AccountDirectory;
   readonly auditLog: AuditLog;
   readonly signingKeys: SigningKeys;
+  readonly issuerKeys: IssuerKeys;
   readonly failedLogins: FailedLogins;
   readonly admission: Admission;
   readonly personLogins: PersonLogins;
@@ -68,8 +70,9 @@ export class Accounts {
   readonly #catchUp: FirstCatchUp;
   #failure: string | undefined;
 
-  private constructor(deps: AccountsDeps, directory: AccountDirectory) {
+  private constructor(deps: AccountsDeps, directory: AccountDirectory, issuerKeys: IssuerKeys) {
     this.#deps = deps;
+    this.issuerKeys = issuerKeys;
     this.directory = directory;
     this.auditLog = new AuditLog(deps);
     this.signingKeys = new SigningKeys({ ...deps, accounts: directory, auditLog: this.auditLog });
@@ -93,7 +96,7 @@ export class Accounts {
   }
 
   static async open(deps: AccountsDeps): Promise<Accounts> {
-    return new Accounts(deps, await AccountDirectory.open(deps, deps.enforcement.keys));
+    return new Accounts(deps, await AccountDirectory.open(deps, deps.enforcement.keys), await IssuerKeys.open(deps));
   }
 
   get phase(): AccountsPhase {
@@ -195,6 +198,7 @@ export class Accounts {
       retryMs: pollMs,
       close: async () => await this.failedLogins.write(),
     });
+    this.issuerKeys.addWorker(this.directory);
     const canWrite = (): boolean => this.phase === "ready" && this.auditLog.isWritable;
     workers.add({
       name: "login-expiry",

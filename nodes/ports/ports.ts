@@ -6,6 +6,7 @@ import type { DeltaCodec } from "./delta-codec.ts";
 import type { Disk } from "./disk.ts";
 import type { DiskCache } from "./disk-cache.ts";
 import type { ExportTargets } from "./export-targets.ts";
+import type { HttpGet } from "./http-get.ts";
 import type { Kv } from "./kv.ts";
 import type { NodeInfo, Peers } from "./peers.ts";
 import type { Pki } from "./pki.ts";
@@ -46,6 +47,8 @@ export type Ports = {
   readonly peers: (ownInfo: () => NodeInfo) => Peers;
   /** Probes another node's registry port. Without it, an isolated node keeps reporting itself as healthy. */
   readonly askRegistry?: AskRegistry | undefined;
+  /** Needed only if an OIDC rule finds its keys by discovery. */
+  readonly httpGet?: HttpGet | undefined;
   /** Needed only if webhooks are configured. */
   readonly sendWebhook?: SendWebhook | undefined;
   /** Needed only if a scanner is configured. */

@@ -1,12 +1,14 @@
-/** Opens the clients for outbound requests: upstream registries, export targets and webhooks. */
+/** Opens the clients for outbound requests: upstream registries, export targets, OIDC issuers and webhooks. */
 import process from "node:process";
 import type { NodeConfig } from "../../shared/config/config.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import type { RunConfig } from "../node.ts";
+import { HttpClient } from "../platform/outbound/http-client.ts";
 import { systemClock } from "../platform/system/system-clock.ts";
 import type { AuthFile } from "../platform/upstreams/auth-file.ts";
 import { type ClosableExportTargets, lazyExportTargets } from "../platform/upstreams/lazy-export-targets.ts";
 import { type ClosableUpstreams, lazyUpstreams } from "../platform/upstreams/lazy-upstreams.ts";
+import type { HttpGet } from "../ports/http-get.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import type { SendWebhook } from "../ports/webhooks.ts";
 import { StartError } from "./start-error.ts";
@@ -14,15 +16,17 @@ import { StartError } from "./start-error.ts";
 type OutboundClients = {
   readonly upstreams: ClosableUpstreams;
   readonly exportTargets: ClosableExportTargets;
+  readonly httpGet: HttpGet;
   readonly authFile: AuthFile | undefined;
 };
 
 /** @throws {StartError} when `upstreamAuthFile` is unusable. */
-export async function openUpstreams({ upstreamAuthFile: path, isRescue }: RunConfig): Promise<OutboundClients> {
+export async function openOutbound({ upstreamAuthFile: path, isRescue }: RunConfig): Promise<OutboundClients> {
   const authFile = path === undefined || isRescue === true ? undefined : await openAuthFile(path);
   return {
     upstreams: lazyUpstreams({ environment: process.env, authFile }),
     exportTargets: lazyExportTargets({ environment: process.env, authFile }),
+    httpGet: new HttpClient(process.env).get,
     authFile,
   };
 }

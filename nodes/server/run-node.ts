@@ -50,7 +50,7 @@ import { type Certificates, httpTlsOf, openCertificates } from "./certificates.t
 import { expectKnownCluster, readSeeds, updateJoinFile } from "./join-file.ts";
 import { loadJwksFiles } from "./jwks-files.ts";
 import { openGrpc } from "./open-grpc.ts";
-import { openUpstreams, openWebhooks } from "./open-outbound.ts";
+import { openOutbound, openWebhooks } from "./open-outbound.ts";
 import { expectUsableAccounts, NO_PEERS } from "./rescue.ts";
 import { warnAboutRuntime } from "./runtime-warnings.ts";
 import { StartError } from "./start-error.ts";
@@ -158,7 +158,7 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
   const timers = new SystemTimers();
   const grpc = openGrpc(config, certificates, telemetry);
   cleanup.push(grpc.close);
-  const { authFile, ...outbound } = await openUpstreams(config);
+  const { authFile, ...outbound } = await openOutbound(config);
   const ports: Ports = {
     clock,
     timers,
@@ -273,12 +273,10 @@ async function openListeners(
   if (enrollment !== undefined) certificates.peer?.enforce(enrollment.memberKeys);
   grpc.routes?.follow(node.membership);
   await warnAboutRuntime(telemetry, process.versions.node);
-  const outbound = new HttpClient(process.env);
   const http = await explainListenFailure(
     [listen.registry, listen.ops, listen.mirror ?? []].flat().map(formatHostPort).join(" or "),
     startHttp({
-      httpGet: outbound.get,
-      sso: await loadSso(config, outbound.fetch),
+      sso: await loadSso(config, new HttpClient(process.env).fetch),
       listen,
       self,
       operations,

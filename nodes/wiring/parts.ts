@@ -303,10 +303,19 @@ async function openMembers(
 async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
   const { config, isRescue, ports, runtime, storage, members, core, ownInfo, access } = lower;
   const { rollbackCheck, replicate, watchDisk, watchClock, drain, startCatchUp, pushes, outcomes } = lower;
-  const { peers, certificateProblem, peerCertificateProblem, sendWebhook, upstreams } = ports;
+  const { peers, certificateProblem, peerCertificateProblem, sendWebhook, upstreams, httpGet } = ports;
   await addExpiryWorkers({ ...runtime, ...storage, ...members, config });
   const feed = await ImageFeed.open({ ...runtime, ...storage });
-  const accounts = await Accounts.open({ ...runtime, ...storage, ...members, ...access, config, peers, ownInfo });
+  const accounts = await Accounts.open({
+    ...runtime,
+    ...storage,
+    ...members,
+    ...access,
+    config,
+    peers,
+    ownInfo,
+    httpGet,
+  });
   const upstreamAccess = new UpstreamAccess({ ...core, isRescue, upstreams });
   const linkLimits = { upstreamBandwidth: config.upstreamBandwidth, maxConnections: config.peers?.maxConnections };
   const transfers = createTransfers({ ...core, ...linkLimits, upstreamAccess, isRescue });

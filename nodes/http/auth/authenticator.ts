@@ -8,7 +8,6 @@ import { hashSecret } from "../../../shared/auth/secret-hash.ts";
 import { clientOf } from "../../../shared/collections/client-connections.ts";
 import { singleFlight } from "../../../shared/collections/single-flight.ts";
 import type { Credential } from "../../cluster/accounts/account-directory.ts";
-import type { HttpGet } from "../../ports/http-get.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { OperationOutcomes } from "../../protocol/outcomes.ts";
 import { type TokenContext, verifyToken } from "./bearer-token.ts";
@@ -26,7 +25,6 @@ const LOGIN_REPLICATION_MS_MAX = 5 * 60_000;
 export type AuthenticatorDeps = PrincipalDeps &
   Pick<Ports, "timers" | "telemetry"> & {
     readonly cluster: string;
-    readonly httpGet: HttpGet;
     readonly outcomes: Pick<OperationOutcomes, "requestSelfTest">;
   };
 
@@ -130,7 +128,7 @@ export class Authenticator {
     const { byName, credentials } = this.#deps.accounts.directory.current;
     let refusal: AuthFailure;
     if (isJwt(password)) {
-      this.#oidc ??= import("./oidc.ts").then((module) => new module.OidcVerifier(this.#deps.httpGet));
+      this.#oidc ??= import("./oidc.ts").then((module) => new module.OidcVerifier(this.#deps.accounts.issuerKeys));
       const result = await (await this.#oidc).verify(password, credentials, this.#deps.clock.wallMs());
       if (!("reason" in result)) return result;
       refusal = result;

@@ -28,7 +28,6 @@ import {
 import { waitAtMost } from "../../cluster/runtime/deadline.ts";
 import { RunningReads } from "../../cluster/transfer/outbound/running-reads.ts";
 import type { Health } from "../../node.ts";
-import type { HttpGet } from "../../ports/http-get.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { TlsSource } from "../../ports/tls.ts";
@@ -74,7 +73,6 @@ export type HttpDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly registryUrl?: string | undefined;
   /** The URL of the cluster's load balancer (`advertise.shared`), if it is configured. */
   readonly sharedUrl?: string | undefined;
-  readonly httpGet: HttpGet;
   readonly sso?: SsoSettings | undefined;
   /** Certificate of the registry's listener. The ops listener is always plain HTTP. */
   readonly tls?: TlsSource | undefined;

@@ -10,6 +10,9 @@ import * as keys from "../schema/keys.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import type { Metadata } from "./metadata.ts";
 
+/** An OIDC issuer's JSON Web Keys, with the URL of their key set and the Unix time at which discovery last named it. */
+export type FetchedKeys = { readonly url: string; readonly atMs: number; readonly keys: readonly object[] };
+
 /** The state of each job. `atMs` is the Unix time of its last pass. */
 type States = {
   readonly collection: { readonly atMs: number; readonly cycle?: GcCycle };
@@ -18,6 +21,7 @@ type States = {
   readonly audit: { readonly atMs: number; readonly stateHash: string; readonly sums: readonly string[] };
   /** The nonces that were found in the bucket, while this node had `locationId`. */
   readonly bucket: { readonly locationId: string; readonly nonces: readonly string[] };
+  readonly "issuer-keys": { readonly issuers: readonly (readonly [issuer: string, FetchedKeys])[] };
   /** Uploaded blobs that no manifest references yet. */
   readonly unnamed: {
     readonly blobs: readonly (SizedBlob & { readonly repos: readonly RepositoryName[] })[];

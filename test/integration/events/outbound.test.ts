@@ -1,11 +1,11 @@
 import { once } from "node:events";
 import { createServer } from "node:http";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 
-import { OidcVerifier } from "../../../nodes/http/auth/oidc.ts";
 import { HttpClient } from "../../../nodes/platform/outbound/http-client.ts";
 import { openWebhookSender } from "../../../nodes/platform/outbound/webhook-sender.ts";
 import { invariant } from "../../../shared/invariant.ts";
+import { startSecuredNode } from "../accounts/secured-node.ts";
 
 const signal = new AbortController().signal;
 const FOLLOW = { redirect: "follow", signal } as const;
@@ -44,15 +44,14 @@ test("a server is reached through the proxy, but one on loopback directly, also 
 
 test("an OIDC issuer is reached through the proxy", async () => {
   const proxy = await startServer();
-  const oidc = { issuer: "https://issuer.invalid", audience: "registry", claims: {}, name: "job" };
-  const parts = [{ alg: "RS256" }, { iss: oidc.issuer, aud: oidc.audience }, "signature"];
-  const token = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
-  const verifier = new OidcVerifier(new HttpClient({ HTTPS_PROXY: proxy.url }).get);
+  const oidc = { issuer: "https://issuer.invalid", audience: "registry", claims: { sub: "job" }, name: "job" };
+  vi.stubEnv("HTTPS_PROXY", proxy.url).stubEnv("https_proxy", proxy.url);
+  onTestFinished(() => void vi.unstubAllEnvs());
 
-  await expect(verifier.verify(token, [{ name: "job", kind: "oidc", id: "", oidc }], 0)).rejects.toThrow(
-    "cannot get the keys",
-  );
-  expect(proxy.seen).toEqual(["CONNECT issuer.invalid:443"]);
+  await using node = await startSecuredNode({ auth: { oidc: [oidc] } });
+
+  await expect.poll(() => node.logged.join()).toContain("cannot get the keys");
+  expect(new Set(proxy.seen)).toEqual(new Set(["CONNECT issuer.invalid:443"]));
 });
 
 test("a variable that names no proxy fails the request, without showing its value", async () => {

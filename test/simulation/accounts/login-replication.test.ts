@@ -76,8 +76,8 @@ function keyAt(member: Member): string | undefined {
 }
 
 function authenticatorOf({ node, clock, telemetry }: Member): Authenticator {
-  const [timers, httpGet] = [new SimTimers(new World()), () => expect.unreachable()];
-  return new Authenticator({ ...node.operations, clock, timers, telemetry, httpGet, cluster: node.self.cluster });
+  const timers = new SimTimers(new World());
+  return new Authenticator({ ...node.operations, clock, timers, telemetry, cluster: node.self.cluster });
 }
 
 /** Does what `GET /token` does. */

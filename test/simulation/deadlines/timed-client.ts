@@ -6,7 +6,6 @@ import { onTestFinished } from "vitest";
 import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import type { World } from "../../../cluster-sim/world.ts";
 import { startHttp } from "../../../nodes/http/server/server.ts";
-import { HttpClient } from "../../../nodes/platform/outbound/http-client.ts";
 import { eventually } from "../../support/eventually.ts";
 import type { Member } from "../../support/simulated/sim-cluster.ts";
 
@@ -61,7 +60,6 @@ export async function send(timed: TimedRequest): Promise<TimedResponse> {
 /** Returns the port of a listener that lasts until the test ends. */
 async function listen(world: World, { node, clock, telemetry }: Member): Promise<number> {
   const http = await startHttp({
-    httpGet: new HttpClient({}).get,
     listen: { registry: LOOPBACK, ops: LOOPBACK },
     self: node.self,
     operations: node.operations,

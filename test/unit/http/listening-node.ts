@@ -5,7 +5,6 @@ import { type Pause, SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
 import { type Http, startHttp } from "../../../nodes/http/server/server.ts";
 import { createNode, type Node, type Tunables } from "../../../nodes/node.ts";
-import { HttpClient } from "../../../nodes/platform/outbound/http-client.ts";
 import { systemClock } from "../../../nodes/platform/system/system-clock.ts";
 import { systemRandom } from "../../../nodes/platform/system/system-random.ts";
 import { SystemTimers } from "../../../nodes/platform/system/system-timers.ts";
@@ -95,7 +94,6 @@ export async function listen({
     tunables,
   );
   const http = await startHttp({
-    httpGet: new HttpClient({}).get,
     listen: { registry: LOOPBACK, ops: LOOPBACK },
     self: node.self,
     operations: node.operations,
