@@ -58,7 +58,6 @@ const ListSchema = Type.Object({
 export type InUseListJson = Static<typeof ListSchema>;
 
 const ListsSchema = Type.Object({ lists: listOf(ListSchema, "By name.") });
-export type InUseListsJson = Static<typeof ListsSchema>;
 
 const DetailSchema = Type.Object({
   ...ListSchema.properties,

@@ -87,6 +87,8 @@ export async function reportInUse(deps: Deps, report: InUseReport, signal: Abort
   const advertised = membership.members().flatMap(({ registry }) => URL.parse(registry)?.host ?? []);
   const hosts = [...report.hosts, ...advertised];
   const { own, foreign, foreignHosts } = classifyReferences(report.images, hosts, policy.upstreams);
+  const hostsToShow = [...foreignHosts].slice(0, FOREIGN_HOSTS_MAX);
+  if (own.length === 0) expectNothingListed(inUse, list, hostsToShow);
   const mayPull = ({ repo }: ListedImage): boolean => caller.may("pull", repo);
   const denied = own.filter((image) => !mayPull(image));
   const images = distinctImages(
@@ -121,7 +123,7 @@ export async function reportInUse(deps: Deps, report: InUseReport, signal: Abort
     foreign: foreign.size,
     denied: distinctImages(denied).length,
   };
-  return { list, region, changed, counts, foreignHosts: [...foreignHosts].slice(0, FOREIGN_HOSTS_MAX), missing };
+  return { list, region, changed, counts, foreignHosts: hostsToShow, missing };
 }
 
 function parseRegion({ metadata, directory, membership }: Deps, text: string): Region {
@@ -129,6 +131,13 @@ function parseRegion({ metadata, directory, membership }: Deps, text: string): R
   const region = regions.values().find((one) => one === text);
   if (region !== undefined) return region;
   throw invalidReport(`the region must be one of ${[...regions].toSorted().join(", ")}`);
+}
+
+/** A report without an image of ours more likely has a misspelt host, or the wrong cluster, than nothing left to keep. */
+function expectNothingListed(inUse: InUseLists, list: string, foreignHosts: readonly string[]): void {
+  if ((inUse.contents.get(list)?.images.length ?? 0) === 0) return;
+  const problem = `the report names no image of this registry, only of ${foreignHosts.join(", ")}`;
+  throw invalidReport(`${problem} (if none runs any more, meridian in-use rm ${list} releases them)`);
 }
 
 /** Reduces references to the names that the list has already, so that a revoked grant releases nothing. */

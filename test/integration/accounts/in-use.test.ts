@@ -119,6 +119,20 @@ test("bad input changes nothing", async () => {
   expect(await namesIn("kept")).toEqual(["team/app:v1"]);
 });
 
+test("a report of foreign images alone may begin a list, but does not empty one", async () => {
+  const misspelt = "registry.exmaple.com/team/app:v1";
+  expect(await report(node.admin, "typo", misspelt)).toMatchObject({ status: 200, counts: { foreign: 1 } });
+  expect(await report(node.admin, "typo", misspelt, "/team/app:v2")).toMatchObject({ status: 200 });
+
+  const refused = await node.admin.api("PUT", "in-use/typo", { region, images: [{ reference: misspelt }] });
+
+  expect([refused.status, refused.body.toString()]).toEqual([
+    400,
+    expect.stringContaining("only of registry.exmaple.com"),
+  ]);
+  expect(await namesIn("typo")).toEqual(["team/app:v2"]);
+});
+
 test("a list holds 5,000 images with the longest names", async () => {
   const repo = `team/${"r".repeat(250)}`;
   const lines = Array.from(
