@@ -1,6 +1,8 @@
+import { execFileSync } from "node:child_process";
 import { mkdtemp } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { parse } from "yaml";
 import { type Typed, type } from "../../support/clients/cli-session.ts";
 import { eventually } from "../../support/eventually.ts";
 import { type ConfiguredNode, startConfiguredNode } from "../../support/servers/configured-node.ts";
@@ -107,3 +109,37 @@ test("an account that may not read the policy gets its list, and is told what wa
 
   expect(typed).toMatchObject({ exitCode: 0, err: expect.stringContaining("not checked whether a fallback serves") });
 }, 90_000);
+
+test("the kubelet's provider runs as printed, and answers with the pod's token for the image's host alone", async () => {
+  const typed = await type(["config", "client", "kubelet", "--regions", "us", "--server", eu.registry]);
+  const file: { providers: [Record<string, unknown> & { name: string; args: string[] }] } = parse(typed.out);
+  const [{ name, args, apiVersion, matchImages, tokenAttributes }] = file.providers;
+  const request = {
+    kind: "CredentialProviderRequest",
+    apiVersion,
+    image: "us.test/a/b",
+    serviceAccountToken: "a-_.b.c",
+  };
+
+  const response = execFileSync(`/bin/${name}`, args, { input: `${JSON.stringify(request)}\n`, encoding: "utf8" });
+
+  expect(matchImages).toEqual(["registry.test", "eu.test", "us.test"]);
+  expect(tokenAttributes).toHaveProperty("serviceAccountTokenAudience", "registry.test");
+  expect(JSON.parse(response)).toEqual({
+    apiVersion,
+    kind: "CredentialProviderResponse",
+    cacheKeyType: "Registry",
+    auth: { "us.test": { username: "pod", password: "a-_.b.c" } },
+  });
+});
+
+test.each([
+  ["kubelet --registry docker.io", "tokens could be sent to docker.io"],
+  ["kubelet --registry-ca ca.crt", "kubelet takes no --registry-ca"],
+  ["kubelet --mirror 5001", "only docker takes --mirror"],
+  ["containerd --audience registry", "only kubelet takes --audience"],
+])("config client %s is refused", async (words, message) => {
+  const typed = await type(`config client ${words} --server ${eu.registry}`.split(" "));
+
+  expect(typed).toMatchObject({ exitCode: 2, out: "", err: expect.stringContaining(message) });
+});

@@ -5,6 +5,7 @@ import { isHub } from "../../../../shared/policy/sections/upstreams.ts";
 import { isPublicRegistry, upstreamForHost } from "../../../../shared/policy/upstream-names.ts";
 import type { Chain } from "../../../platform/tls/chain.ts";
 import { caSteps, hasAccounts, loginStep } from "../../config/client-steps.ts";
+import { credentialProvider } from "../../config/credential-provider.ts";
 import { endpointsFor, MIRROR_FILES, type Mirrors, type Runtime } from "../../config/mirror-files.ts";
 import { neverRuleWarnings, sharedAddressWarnings } from "../../config/mirror-warnings.ts";
 import { inRegions, type NodeAddress, nearestFirst, nodeAddresses, parseRegions } from "../../config/nearest-nodes.ts";
@@ -18,11 +19,14 @@ import { EXIT, ignoreErrors, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 
+type Client = Runtime | "kubelet";
+
 type ClientOptions = ServerOptions & {
   readonly region?: string;
   readonly regions?: readonly string[];
   readonly registry?: string;
   readonly registryCa?: string;
+  readonly audience?: string;
   readonly mirror?: readonly MirrorAddress[];
 };
 
@@ -35,8 +39,10 @@ type MirrorList = {
 
 export function defineClient(config: Command, session: Session): void {
   withServerOption(withHttpOptions(withOutputOptions(config.command("client"))))
-    .description("Print a container runtime's mirror list: the nearest node first, the others as fallbacks.")
-    .addArgument(new Argument("<runtime>", "whose file to print").choices(Object.keys(MIRROR_FILES)))
+    .description(
+      "Print a container runtime's mirror list: the nearest node first, the others as fallbacks. For the kubelet, print a credential provider with which pods pull by their service account.",
+    )
+    .addArgument(new Argument("<runtime>", "whose file to print").choices([...Object.keys(MIRROR_FILES), "kubelet"]))
     .option("--region <name>", "where the clients are (default: the region of --server)")
     .option("--regions <names>", "eu,us: only these regions as fallbacks (default: all)", parseRegions)
     .option(
@@ -50,6 +56,7 @@ export function defineClient(config: Command, session: Session): void {
       "for docker: the port of listen.mirror, or URLs with commas between them",
       parseMirrors,
     )
+    .option("--audience <name>", "for kubelet: the audience of the OIDC rule (default: the host in image names)")
     .addHelpText(
       "after",
       examples([
@@ -58,14 +65,15 @@ export function defineClient(config: Command, session: Session): void {
         ["meridian config client podman --region eu --regions eu,uk", "no fallback outside these regions"],
         ["meridian config client containerd --registry docker.io", "the file for an upstream"],
         ["meridian config client docker --mirror 5001", "Docker Hub through the default upstream"],
+        ["meridian config client kubelet > credential-provider.yaml", "pods pull without a secret"],
       ]),
     )
-    .action(async (runtime: Runtime, options: ClientOptions) => await printFile(runtime, options, session));
+    .action(async (runtime: Client, options: ClientOptions) => await printFile(runtime, options, session));
 }
 
-async function printFile(runtime: Runtime, options: ClientOptions, session: Session): Promise<void> {
+async function printFile(runtime: Client, options: ClientOptions, session: Session): Promise<void> {
   const isDocker = runtime === "docker";
-  checkOptionsFor(isDocker, options);
+  checkOptionsFor(runtime, options);
   const certificates = new ObservedCertificates();
   const client = await findServer({ ...options, onCertificate: certificates.onCertificate }, session);
   const cluster = await client.cluster(session.signal);
@@ -82,6 +90,7 @@ async function printFile(runtime: Runtime, options: ClientOptions, session: Sess
   const endpoints = isDocker ? dockerMirrors(rules, nodes, options.mirror ?? []) : nodes;
   const sharedHost = hub?.host ?? URL.parse(cluster.shared ?? "")?.host;
   const registry = isDocker ? "docker.io" : (options.registry ?? sharedHost ?? endpoints[0]?.host ?? client.host);
+  if (runtime === "kubelet") return await printProvider({ region, registry, nodes }, options, session);
   // Mirrors that are given as URLs are not the nodes' addresses.
   if (options.mirror?.every((address) => address instanceof URL) !== true) {
     for (const warning of await warningsOf({ client, region, listed: nearest, all }, session)) warn(session, warning);
@@ -114,6 +123,19 @@ async function printFile(runtime: Runtime, options: ClientOptions, session: Sess
   if (await hasAccounts(client, session.signal)) note(session, options.quiet, loginStep(runtime, endpoints));
 }
 
+async function printProvider(
+  { region, registry, nodes }: { readonly region: string; readonly registry: string; readonly nodes: readonly URL[] },
+  options: ClientOptions,
+  session: Session,
+): Promise<void> {
+  const hosts = [...new Set([registry, ...nodes.map(({ host }) => host)])];
+  const audience = options.audience ?? registry;
+  const { path, content, steps } = credentialProvider(hosts, audience);
+  const value = { runtime: "kubelet", region, registry, hosts, audience, path, content };
+  await printResult(session, options.format, { value, text: content });
+  for (const step of steps) note(session, options.quiet, step);
+}
+
 function* nextSteps(runtime: Runtime, mirrors: Mirrors, chain: Chain | undefined): Generator<string> {
   const { registry, endpoints, caPath, hub, upstreams = [] } = mirrors;
   if (runtime === "docker" && hasPrivateCa(chain)) yield* caSteps(runtime, endpoints, "the CA's certificate");
@@ -144,8 +166,21 @@ async function warningsOf({ client, region, listed, all }: MirrorList, session: 
   return [...warnings, ...(await neverRuleWarnings(client, region, fallbacks, session.signal))];
 }
 
-function checkOptionsFor(isDocker: boolean, { mirror, regions, registry, registryCa }: ClientOptions): void {
-  if (!isDocker) {
+function checkKubeletOptions({ audience, registry, registryCa }: ClientOptions): void {
+  if (audience === "") throw usageError("--audience is empty", "give the audience of the rule in auth.oidc");
+  if (registryCa !== undefined) {
+    throw usageError("kubelet takes no --registry-ca", "the runtime checks certificates: see config client containerd");
+  }
+  if (registry !== undefined && isPublicRegistry(registry)) {
+    throw usageError(`the pods' tokens could be sent to ${registry}`, "name the host of this registry in --registry");
+  }
+}
+
+function checkOptionsFor(runtime: Client, options: ClientOptions): void {
+  const { audience, mirror, regions, registry, registryCa } = options;
+  if (runtime === "kubelet") checkKubeletOptions(options);
+  else if (audience !== undefined) throw usageError("only kubelet takes --audience", "leave it out");
+  if (runtime !== "docker") {
     const hint = "the others use the registry's own address";
     if (mirror !== undefined) throw usageError("only docker takes --mirror", hint);
   } else if (mirror === undefined) {
