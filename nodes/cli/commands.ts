@@ -55,6 +55,7 @@ export const COMMANDS: readonly CommandEntry[] = [
     ],
     ["wait", "wait until regions or edges have an image", () => import("./commands/cluster/wait.ts")],
     ["retention", "list what the retention rules would delete", () => import("./commands/policy/retention.ts")],
+    ["in-use", "report or show the images that are running", () => import("./commands/in-use/in-use.ts")],
     ["upstream", "show or warm the cache of other registries", () => import("./commands/upstream/upstream.ts")],
     ["sync", "show or run follow and export rules", () => import("./commands/policy/sync.ts")],
     ["edges", "list the edges of this hub; remove one", () => import("./commands/edges/edges.ts")],

@@ -3,6 +3,7 @@
   import { call } from "../api/http.ts";
   import DeleteSteps from "../repositories/delete-steps.svelte";
   import { Deletion } from "../repositories/deletion.svelte.ts";
+  import { whereImageRuns } from "../repositories/in-use.ts";
   import { Query } from "../state/query.svelte.ts";
   import { linkTo } from "../state/route.ts";
   import { shorten } from "../ui/format.ts";
@@ -20,6 +21,7 @@
   // A placeholder host keeps the API from parsing a first component such as `docker.io` as the host.
   const withHost = $derived(`localhost:5000/${image}`);
   const query = new Query(() => call(IMAGES_API.details, { query: { image: withHost } }));
+  const inUse = new Query(() => whereImageRuns(image), 30_000);
   const deletion = new Deletion();
 </script>
 
@@ -40,6 +42,9 @@
   {/if}
 </div>
 <DeleteSteps {deletion} />
+{#if inUse.value}
+  <p class="note info">In use in {inUse.value}.</p>
+{/if}
 <Loaded {query}>
   {#snippet children(details)}
     <div class="columns">

@@ -6,7 +6,7 @@
 
   const { pending, onclose }: { pending: NonNullable<Deletion["pending"]>; onclose: (choice: string) => void } =
     $props();
-  const { name, tag, digest, tags, indexes, signs, isCache } = $derived(pending);
+  const { name, tag, digest, tags, indexes, signs, isCache, inUse } = $derived(pending);
   let isImageChosen = $state(false);
   const choice = $derived(tag === undefined || isImageChosen ? "image" : "tag");
 </script>
@@ -40,6 +40,9 @@
     {/if}
     {#if signs && (choice === "image" || tag?.endsWith(".sig"))}
       <p class="note bad">This is a signature: {unsignedText(pending)}.</p>
+    {/if}
+    {#if inUse}
+      <p class="note warn">The image is in use in {inUse}.</p>
     {/if}
     {#if isCache}
       <p class="note warn">In a cache, a tag is restored only by a pull, if the upstream still has it.</p>

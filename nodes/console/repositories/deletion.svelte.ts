@@ -4,6 +4,7 @@ import { describeIndexes, describeUnsigned } from "../../../shared/format.ts";
 import { ApiError, apiErrorOf, call } from "../api/http.ts";
 import { Action } from "../state/action.svelte.ts";
 import { shorten } from "../ui/format.ts";
+import { whereImageRuns } from "./in-use.ts";
 
 type Target = {
   readonly name: string;
@@ -15,7 +16,7 @@ type Target = {
 /** The state of one delete, from confirmation to undo. It keeps a snapshot of the target while the page refreshes. */
 export class Deletion {
   readonly action = new Action();
-  pending = $state.raw<Target & ManifestUsesJson>();
+  pending = $state.raw<Target & ManifestUsesJson & { readonly inUse: string }>();
   done = $state.raw<Target & { readonly reference: string; readonly text: string }>();
   warnings = $state.raw<readonly string[]>([]);
 
@@ -24,7 +25,7 @@ export class Deletion {
     await this.action.run(async () => {
       const uses = await call(TAGS_API.uses, { params: { name, digest } });
       if (tag !== undefined && !uses.tags.includes(tag)) throw tagMovedError(tag);
-      this.pending = { ...target, ...uses };
+      this.pending = { ...target, ...uses, inUse: await whereImageRuns(`${name}@${digest}`) };
       return "";
     });
   }

@@ -2,6 +2,7 @@
   import { pluralize } from "../../../shared/format.ts";
   import Dialog from "../ui/dialog.svelte";
   import { shorten, shortenTag } from "../ui/format.ts";
+  import { whereAnyRuns } from "./in-use.ts";
   import type { ImageSelection } from "./selection.svelte.ts";
 
   type Props = { name: string; selection: ImageSelection; noun: "tag" | "image"; mayPush: boolean };
@@ -27,6 +28,11 @@
         ? "Only the tags are deleted, in every region. Their images stay, unless retention removes them."
         : "They are deleted in every region, and pulls by digest will fail. The platforms of an index stay, and are listed here next."}
     </p>
+    {#await whereAnyRuns(name, [...selection.images.keys()]) then inUse}
+      {#if inUse}
+        <p class="note warn" role="alert">This includes images that are in use in {inUse}.</p>
+      {/if}
+    {/await}
     {#if immutable > 0}
       <p class="note warn">{pluralize(immutable, "immutable tag")} will stay.</p>
     {/if}

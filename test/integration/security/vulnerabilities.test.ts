@@ -87,6 +87,21 @@ describe("in a region without a scanner", needs("trivy"), () => {
     expect(await ask(catalogOnly)).toMatchObject({ images: [], coverage: { images: 0 } });
   });
 
+  test("--in-use lists only what runs, also as a platform of a running index, and does not pass without a list", async () => {
+    const search = async (who: "admin" | "team") => await as(who, "vulnerabilities --id CVE-2099-2 --in-use");
+    const report = async (list: string, image: string) =>
+      await as("admin", `in-use report ${list} --region ap`, `${ap.registry}/${image}\n`);
+    expect(await search("admin")).toMatchObject({ exitCode: 1, err: expect.stringContaining("reported as in use") });
+
+    await report("staging", "team/app:fixed");
+    expect(await search("admin")).toMatchObject({ exitCode: 0, out: "" });
+    await report("prod", "team/app:v1");
+    await report("vault", "secret:v1");
+
+    expect((await search("admin")).out).toMatch(/^IMAGE.* IN USE\nsecret:v1 .* vault\nteam\/app:v1 .* prod\n$/);
+    expect((await search("team")).out).toMatch(/^IMAGE.*\nteam\/app:v1 .* prod\n$/);
+  });
+
   test.each([
     ["--match secret", "no scanned image to search"],
     ["--match team/app:v1", "must be a glob"],

@@ -1,12 +1,17 @@
 import { DELETED_API } from "../../../../shared/api/deleted.ts";
+import { IN_USE_API, type InUseListJson } from "../../../../shared/api/in-use.ts";
 import { TAGS_API } from "../../../../shared/api/tags.ts";
 import { describeIndexes, describeUnsigned, pluralize } from "../../../../shared/format.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
+import { formatForApi } from "../../../../shared/oci/image-name.ts";
 import type { Tag } from "../../../../shared/oci/reference.ts";
+import { describeLists } from "../../../../shared/status/in-use-text.ts";
 import { removeManifest } from "../../../platform/registry-client/referrers.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { findImageWithApi, type ImageWithApi } from "../../remote/find-server.ts";
-import { CliError, EXIT, ignoreErrors, isUserError, usageError } from "../../terminal/cli-error.ts";
+import { readLists } from "../../remote/in-use-lists.ts";
+import { isUnknownRoute } from "../../remote/management-client.ts";
+import { CliError, EXIT, ignoreErrors, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { confirm, isInteractive } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -24,14 +29,12 @@ type ManifestUses = {
 const NO_USES: ManifestUses = { tags: [], indexes: [] };
 /** Timeout for `--all`: the node responds only after it has deleted the entire repository. */
 const ALL_TIMEOUT_MS = 60 * 60_000;
-/** The error of older nodes without this route. The code is not enough: `refuseDeletes` returns the same one. */
-const UNKNOWN_ROUTE = /^(?:the operation is unsupported|no such endpoint) \(UNSUPPORTED\)$/;
 
 export function define(program: CliCommand, session: Session): void {
   httpCommand(program, "rm <image>")
     .description("Remove a tag, or a manifest (by its digest) with every tag that points to it, in all regions.")
     .option("--all", "remove the whole repository; asks first, and a script needs --yes")
-    .option("-y, --yes", "do not ask before removing other tags or breaking an index, or before --all")
+    .option("-y, --yes", "do not ask before removing other tags or an image in use, breaking an index, or --all")
     .examples([
       ["meridian rm 127.0.0.1:5001/hello:v1", "the tag; the manifest stays, and its other tags"],
       ["meridian rm 127.0.0.1:5001/hello@sha256:…", "the manifest and all its tags"],
@@ -53,9 +56,12 @@ export function define(program: CliCommand, session: Session): void {
         : knownUses(managed, reference.digest, session.signal));
       const { tags, indexes = [], signs } = uses;
       const effects = effectsOf(image, uses);
-      if (effects.length > 0) {
-        await confirm(session, safeText(`Removing the manifest ${effects.join(", and ")}. Go on?`), options.yes);
-      }
+      const lists = await listsOfImage(managed, session.signal);
+      const concerns = [
+        ...(lists.length === 0 ? [] : [`It is in use in ${describeLists(lists)}.`]),
+        ...(effects.length === 0 ? [] : [`Removing the manifest ${effects.join(", and ")}.`]),
+      ];
+      if (concerns.length > 0) await confirm(session, safeText(`${concerns.join(" ")} Go on?`), options.yes);
       const removal = await removeManifest(image, reference, session.signal);
       const named = tags === undefined || tags.length === 0 ? "" : `: ${safeText(tags.join(", "))}`;
       if (removal === "absent") {
@@ -75,15 +81,28 @@ export function define(program: CliCommand, session: Session): void {
         warn(session, safeText(`${describeIndexes(image.repo, indexes)} can no longer be pulled whole; ${undo}`));
       }
       if (signs !== undefined) warn(session, safeText(`${describeUnsigned(image.repo, signs)}; ${undo}`));
+      if (lists.length > 0) warn(session, `it is in use in ${describeLists(lists)}; ${undo}`);
       await printResult(session, options.format, {
         value: {
           removed: image.fullName,
           ...(named === "" ? {} : { tags }),
           ...(indexes.length === 0 ? {} : { brokenIndexes: indexes }),
+          ...inUseField(lists),
         },
         text: `${image.fullName}\n`,
       });
     });
+}
+
+/** Returns no list if the registry cannot tell, which must not prevent a delete. */
+async function listsOfImage({ client, image }: ImageWithApi, signal: AbortSignal): Promise<readonly InUseListJson[]> {
+  if ((await ignoreErrors([EXIT.denied], image.client.checkIsMeridian(image.repo, signal))) !== true) return [];
+  const call = { query: { image: formatForApi(image.name) }, attemptsMax: 1 };
+  return (await ignoreErrors(Object.values(EXIT), client.request(IN_USE_API.lists, call, signal)))?.lists ?? [];
+}
+
+function inUseField(lists: readonly InUseListJson[]): { readonly inUse?: readonly string[] } {
+  return lists.length === 0 ? {} : { inUse: lists.map(({ list }) => list) };
 }
 
 /** Removing a tag affects nothing else, unless it is a cosign `.sig` tag, which is the only link to a signature. */
@@ -140,22 +159,28 @@ async function removeRepository({ client, image }: ImageWithApi, options: RmOpti
     await client
       .request(DELETED_API.deleteRepository, { params: { name: image.repo }, query }, session.signal)
       .catch((cause: unknown) => {
-        if (!isUserError(cause) || !UNKNOWN_ROUTE.test(cause.message)) throw cause;
+        if (!isUnknownRoute(cause)) throw cause;
         const what = `${image.host} runs a version of Meridian that cannot remove a whole repository`;
         throw new CliError({ exitCode: EXIT.failed, what, where, hint: "upgrade it, or remove the images one by one" });
       });
+  const allLists = (await ignoreErrors(Object.values(EXIT), readLists(client, session.signal))) ?? [];
+  const lists = allLists.filter(({ images }) => images.some(({ name }) => name === image.repo));
+  const inUse = lists.length === 0 ? "" : `, some in use in ${safeText(describeLists(lists))}`;
   if (options.yes !== true) {
     const found = await remove({ dryRun: "true" });
     if (!isInteractive(session)) {
-      const what = `this would remove ${countsOf(found)}, and there is no terminal to ask on`;
+      const what = `this would remove ${countsOf(found)}${inUse}, and there is no terminal to ask on`;
       throw new CliError({ exitCode: EXIT.usage, what, where, hint: "add --yes" });
     }
-    await confirm(session, `Remove ${image.repo} with its ${countsOf(found)}, in all regions?`, false);
+    await confirm(session, `Remove ${image.repo} with its ${countsOf(found)}${inUse}, in all regions?`, false);
   }
 
   const removed = await remove({});
-  note(session, options.quiet, `${countsOf(removed)} removed; to undo it: meridian undelete ${where}`);
-  await printResult(session, options.format, { value: { removed: where, ...removed }, text: `${where}\n` });
+  note(session, options.quiet, `${countsOf(removed)} removed${inUse}; to undo it: meridian undelete ${where}`);
+  await printResult(session, options.format, {
+    value: { removed: where, ...removed, ...inUseField(lists) },
+    text: `${where}\n`,
+  });
   if (removed.kept === 0) return;
   const what = "images that were pushed meanwhile are still there";
   const hint = `meridian tags ${where} lists them; run the command again only to remove them too`;

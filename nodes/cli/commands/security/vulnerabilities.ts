@@ -1,4 +1,5 @@
 import { Option } from "commander";
+import type { InUseDetailJson } from "../../../../shared/api/in-use.ts";
 import { SEVERITIES } from "../../../../shared/api/scans.ts";
 import {
   type AffectedImageJson,
@@ -10,7 +11,8 @@ import { fixOf, namesOf, pullWarnings, searchedText, searchWarnings } from "../.
 import type { FindingQuery } from "../../../cluster/scanning/finding-filter.ts";
 import { type CliCommand, type ServerOptions, serverCommand } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
-import { readAllPages } from "../../remote/management-client.ts";
+import { explainOldNode, readLists } from "../../remote/in-use-lists.ts";
+import { type ManagementClient, readAllPages } from "../../remote/management-client.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -18,7 +20,8 @@ import { formatTable, safeText } from "../../terminal/table.ts";
 
 const COLUMNS = ["IMAGE", "PLATFORM", "SEVERITY", "ID", "PACKAGE", "INSTALLED", "FIXED IN", "LAST PULLED"];
 
-type SearchOptions = ServerOptions & FindingQuery & { readonly match?: string };
+type FoundImage = AffectedImageJson & { readonly inUse?: readonly string[] };
+type SearchOptions = ServerOptions & FindingQuery & { readonly match?: string; readonly inUse?: true };
 
 export function define(program: CliCommand, session: Session): void {
   serverCommand(program, "vulnerabilities")
@@ -27,8 +30,10 @@ export function define(program: CliCommand, session: Session): void {
     .option("--package <name>", "only vulnerabilities of this package")
     .addOption(new Option("--severity <severity>", "only this severity and worse").choices(SEVERITIES))
     .option("--match <glob>", "only these repositories")
+    .option("--in-use", "only images that are running, with the lists that name them")
     .examples([
       ["meridian vulnerabilities --id CVE-2024-3094", "where is it?"],
+      ["meridian vulnerabilities --id CVE-2024-3094 --in-use", "where does it run?"],
       ["meridian vulnerabilities --severity critical --match 'prod/**'", "what to rebuild first"],
     ])
     .action(async (options: SearchOptions) => await search(options, session));
@@ -36,15 +41,24 @@ export function define(program: CliCommand, session: Session): void {
 
 async function search(options: SearchOptions, session: Session): Promise<void> {
   const client = await findServer(options, session);
+  const lists = options.inUse === true ? await reportedLists(client, session) : undefined;
   const query = { id: options.id, package: options.package, severity: options.severity, match: options.match };
   const pages = await readAllPages((last) =>
     client.request(VULNERABILITIES_API.search, { query: { ...query, last } }, session.signal),
   );
 
-  const value = mergePages(pages);
+  const found = mergePages(pages);
+  const value = lists === undefined ? found : { ...found, images: onlyInUse(found.images, lists) };
   const rows = value.images.flatMap((image) => rowsOf(image, pullWarnings(value).length === 0 ? "never" : "unknown"));
-  await printResult(session, options.format, { value, text: rows.length === 0 ? "" : formatTable(COLUMNS, rows) });
-  note(session, options.quiet, safeText(`found ${pluralize(value.images.length, "image")}; ${searchedText(value)}`));
+  const columns = lists === undefined ? COLUMNS : [...COLUMNS, "IN USE"];
+  await printResult(session, options.format, { value, text: rows.length === 0 ? "" : formatTable(columns, rows) });
+  note(
+    session,
+    options.quiet,
+    safeText(
+      `found ${pluralize(value.images.length, "image")}${lists === undefined ? "" : " in use"}; ${searchedText(value)}`,
+    ),
+  );
   for (const warning of [...searchWarnings(value), ...pullWarnings(value)]) warn(session, safeText(warning));
   if (value.isIndexing) {
     const hint = "try again later, or at another node; meridian status shows a worker that fails";
@@ -59,6 +73,28 @@ async function search(options: SearchOptions, session: Session): Promise<void> {
       hint,
     });
   }
+}
+
+/** @throws {CliError} if no list has an image, because an empty answer would look like good news. */
+async function reportedLists(client: ManagementClient, session: Session): Promise<readonly InUseDetailJson[]> {
+  const lists = await explainOldNode(readLists(client, session.signal));
+  for (const { list, isSilent } of lists) {
+    if (isSilent) warn(session, `${list} is no longer reported, and may be outdated`);
+  }
+  if (lists.some(({ images }) => images.length > 0)) return lists;
+  const hint = "see docs/images-in-use.md, and check your permissions";
+  throw new CliError({ exitCode: EXIT.failed, what: "no image that you may pull is reported as in use", hint });
+}
+
+function onlyInUse(images: readonly AffectedImageJson[], lists: readonly InUseDetailJson[]): FoundImage[] {
+  const contents = lists.map(({ list, images: listed }) => ({
+    list,
+    manifests: new Set(listed.flatMap(({ name, digests }) => digests.map((digest) => `${name}@${digest}`))),
+  }));
+  return images.flatMap((image) => {
+    const inUse = contents.filter(({ manifests }) => manifests.has(`${image.name}@${image.digest}`));
+    return inUse.length === 0 ? [] : { ...image, inUse: inUse.map(({ list }) => list) };
+  });
 }
 
 /** Merges the pages. A warning on any page applies to the entire result. */
@@ -77,7 +113,7 @@ function mergePages(pages: readonly VulnerabilitiesJson[]): VulnerabilitiesJson 
   };
 }
 
-function rowsOf(image: AffectedImageJson, noPullLabel: string): readonly (readonly string[])[] {
+function rowsOf(image: FoundImage, noPullLabel: string): readonly (readonly string[])[] {
   const { platform = "-", findings, moreFindings, lastPulled = noPullLabel } = image;
   const rows = findings.map((finding) => [
     finding.ignored === true ? `${finding.severity} (ignored)` : finding.severity,
@@ -88,5 +124,7 @@ function rowsOf(image: AffectedImageJson, noPullLabel: string): readonly (readon
     lastPulled,
   ]);
   if (moreFindings > 0) rows.push(["", `and ${moreFindings} more`, "", "", "", ""]);
-  return namesOf(image).flatMap((name) => rows.map((row) => [name, platform].concat(row)));
+  return namesOf(image).flatMap((name) =>
+    rows.map((row) => [name, platform].concat(row, image.inUse?.join(",") ?? [])),
+  );
 }

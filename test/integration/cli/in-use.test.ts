@@ -1,0 +1,196 @@
+import { once } from "node:events";
+import { readFile, writeFile } from "node:fs/promises";
+import { createServer } from "node:https";
+import { join } from "node:path";
+import { PassThrough } from "node:stream";
+import { afterAll, expect, test } from "vitest";
+import { parseAllDocuments } from "yaml";
+import { readCluster } from "../../../nodes/cli/commands/in-use/read-cluster.ts";
+import { launchBrowser } from "../../support/clients/browser.ts";
+import { type TypedIn, type } from "../../support/clients/cli-session.ts";
+import { PROJECT } from "../../support/deploy/programs.ts";
+import { EMPTY, image } from "../../support/fixtures/oci-fixtures.ts";
+import { needs } from "../../support/runner/requirements.ts";
+import { startConfiguredNode } from "../../support/servers/configured-node.ts";
+import { startScriptedServer } from "../../support/servers/scripted-server.ts";
+import { temporaryFolder } from "../../support/temporary-folder.ts";
+import { AUDIENCE, startIssuer } from "../accounts/issuer.ts";
+import { ADMIN_PASSWORD, startSecuredNode } from "../accounts/secured-node.ts";
+
+const folder = await temporaryFolder();
+const node = await startConfiguredNode({ data: join(folder.path, "data") });
+const host = node.registry;
+afterAll(async () => {
+  await node.stop();
+  await folder.remove();
+});
+
+async function meridian(line: string, options: TypedIn = {}) {
+  return await type(line.split(" "), {
+    environment: { MERIDIAN_SERVER: host, DOCKER_CONFIG: folder.path },
+    ...options,
+  });
+}
+
+/** Pushes `repo` with the tags v1 and v2, and reports v1 in a list of the same name. Returns the digest of v1. */
+async function runFirstOf(repo: string): Promise<string> {
+  const [first, second] = [image({ fields: { annotations: { repo } } }), image({})];
+  await node.client.pushManifest(repo, "v1", first, [EMPTY]);
+  await node.client.pushManifest(repo, "v2", second, [EMPTY]);
+  const typed = await meridian(`in-use report ${repo} --region eu`, { input: `# a comment\n\n${host}/${repo}:v1\n` });
+  expect(typed).toEqual({ exitCode: 0, out: `${repo} in eu: 1 ours, 0 missing, 0 foreign; updated\n`, err: "" });
+  return first.digest;
+}
+
+test("a report of kubectl's JSON says what is ours, missing and foreign, and in-use shows it until it is removed", async () => {
+  const digest = await runFirstOf("web");
+  const containers = [`${host}/web:v1`, `${host}/web:gone`, "quay.io/a/b:1"].map((name) => ({ name, image: name }));
+  const status = { containerStatuses: [{ name: `${host}/web:v1`, imageID: `${host}/web@${digest}` }] };
+  const file = join(folder.path, "pods.json");
+  await writeFile(file, JSON.stringify({ items: [{ spec: { containers }, status }] }));
+
+  const { out, err } = await meridian(`in-use report web --region eu ${file}`);
+
+  expect(out).toBe("web in eu: 1 ours, 1 missing, 1 foreign; updated\n");
+  expect(err).toMatch(/^foreign: quay.io\nwarning: web:gone is missing/);
+  expect((await meridian(`in-use report web --region eu ${file}`)).out).toContain("unchanged");
+  expect((await meridian("in-use")).out).toMatch(/^web +eu +just now +1 +1 +1 +1 +no +-$/m);
+  expect((await meridian("in-use web")).out).toMatch(
+    new RegExp(`^web:gone +- +missing\nweb:v1 +${digest} +stored$`, "m"),
+  );
+  expect((await meridian("in-use rm web")).out).toBe("removed web\n");
+  expect((await meridian("in-use web")).exitCode).toBe(3);
+});
+
+const POD = JSON.stringify({ spec: { containers: [{ image: `${host}/kept:v2` }] } });
+
+test.each([
+  ["empty input", "", "names no image"],
+  ["an empty list", '{"items": []}', "names no image"],
+  ["truncated JSON", `{"items": [${POD}`, "is truncated"],
+  ["one page", `{"metadata": {"continue": "x"}, "items": [${POD}]}`, "one page of a longer list"],
+  ["a truncated line", `${host}/kept:v2\n${host}/kept:v`, "may be truncated"],
+  ["kubectl's table", `NAME  READY\n${host}/kept:v2\n`, "line 1 is not the name of an image"],
+])("%s changes nothing, and says so", async (_, input, problem) => {
+  await meridian("in-use rm kept");
+  await runFirstOf("kept");
+
+  const { exitCode, err } = await meridian("in-use report kept --region eu", { input });
+
+  expect([exitCode, err]).toEqual([2, expect.stringMatching(`${problem}.*so the list was not changed`)]);
+  expect((await meridian("in-use kept")).out).toMatch(/^IMAGE.*\nkept:v1 .*\n\n/);
+});
+
+test("an account reports with its OIDC token once it is allowed to", async () => {
+  await using issuer = await startIssuer();
+  const oidc = [{ issuer: issuer.url, audience: AUDIENCE, claims: { ref: "cron" }, name: "reporter" }];
+  await using secured = await startSecuredNode({ auth: { oidc } });
+  await secured.admin.pushManifest("app", "v1", image({}), [EMPTY]);
+  await secured.admin.access("grant reporter pull app");
+  const token = join(folder.path, "token");
+  await writeFile(token, await issuer.token({ ref: "cron" }));
+  const server = `--server ${secured.registry}`;
+  const input = `${secured.registry}/app:v1\n${secured.registry}/private:v1\n`;
+  const environment = {
+    MERIDIAN_SERVER: secured.registry,
+    MERIDIAN_USERNAME: "reporter",
+    MERIDIAN_PASSWORD_FILE: token,
+  };
+  const report = async () => await meridian("in-use report prod --region eu", { input, environment });
+  expect((await report()).exitCode).toBe(4);
+
+  await meridian(`login ${secured.registry} -u admin --password-stdin`, { input: ADMIN_PASSWORD });
+  expect((await meridian(`in-use allow prod reporter ${server}`)).out).toBe("reporter may report prod\n");
+
+  expect(await report()).toMatchObject({
+    out: expect.stringContaining("1 ours"),
+    err: "warning: 1 image that this account may not pull could not be added\n",
+  });
+});
+
+test("rm says where an image runs, asks on a terminal, and deletes it for a script", async () => {
+  const digest = await runFirstOf("api");
+
+  expect((await meridian(`rm ${host}/api:v2`)).err).toBe("tag removed\n");
+  for (const name of ["api:v1", `api@${digest}`, "api --all"]) {
+    const asked = await meridian(`rm ${host}/${name}`, { isTerminal: true, input: "n\n" });
+    expect(asked, name).toMatchObject({ exitCode: 1, err: expect.stringContaining("in use in api (eu)") });
+  }
+  const { out, err } = await meridian(`rm ${host}/api:v1 --format json`);
+
+  expect(JSON.parse(out)).toEqual({ removed: `${host}/api:v1`, inUse: ["api"] });
+  expect(err).toContain(`it is in use in api (eu); to undo it: meridian undelete ${host}/api:v1`);
+});
+
+test("at a node without the routes, rm works and the other commands say that it is too old", async () => {
+  await using old = await startScriptedServer(({ url }) => ({
+    headers: { "Meridian-Node": "eu-1" },
+    ...(url.pathname.startsWith("/api/")
+      ? { status: 404, json: { errors: [{ code: "UNSUPPORTED", message: "no such endpoint" }] } }
+      : { status: url.pathname === "/v2/" ? 200 : 202, json: {} }),
+  }));
+
+  expect(await meridian(`rm ${old.host}/app:v1`)).toMatchObject({ exitCode: 0, err: "tag removed\n" });
+  for (const line of ["in-use", "in-use report a --region eu", "vulnerabilities --in-use"]) {
+    const { exitCode, err } = await meridian(`${line} --server ${old.host}`, { input: "app:v1\n" });
+    expect([exitCode, err], line).toEqual([1, expect.stringContaining("has no lists of images in use")]);
+  }
+});
+
+test("the console says where an image runs, and works at a node without the routes", needs("chromium"), async () => {
+  await runFirstOf("shop");
+  await using browser = await launchBrowser();
+  const page = await browser.newPage({ baseURL: `http://${host}/`, reducedMotion: "reduce" });
+  const press = async (name: string) => await page.getByRole("button", { name, exact: true }).click();
+  const dialog = page.getByRole("dialog");
+
+  await page.goto("#/repositories/shop");
+  await page.getByRole("checkbox", { name: "Select v1" }).check();
+  await page.getByRole("button", { name: /^Delete (1|selected)/ }).click();
+  await dialog.getByText("in use in shop (eu)").waitFor();
+  await press("Cancel");
+  await page.goto("#/repositories/shop:v1");
+  await page.getByText("In use in shop (eu).").waitFor();
+  await press("Delete");
+  expect(await dialog.textContent()).toContain("The image is in use in shop (eu).");
+  await press("Cancel");
+
+  await page.route("**/api/v1/in-use*", async (route) => await route.fulfill({ status: 404 }));
+  await press("Delete");
+  await press("Delete tag");
+  await page.getByText("The tag v1 was deleted").waitFor();
+});
+
+test("in a pod, every page of each kind that the ClusterRole allows is read, and a refusal ends the report", async () => {
+  await meridian(`cert create-ca --dir ${folder.path}`);
+  await meridian(`cert create-server api --host 127.0.0.1 --dir ${folder.path}`);
+  await writeFile(join(folder.path, "token"), "secret");
+  const manifest = parseAllDocuments(await readFile(join(PROJECT, "deploy/in-use.yaml"), "utf8"));
+  const { rules }: { rules: { resources: string[] }[] } = (
+    manifest.find((one) => one.has("rules")) ?? expect.unreachable()
+  ).toJS();
+  const allowed = new Set(rules.flatMap(({ resources }) => resources));
+  const [cert, key] = await Promise.all(
+    ["crt", "key"].map(async (kind) => await readFile(join(folder.path, `api.${kind}`))),
+  );
+  await using api = createServer({ cert, key }, ({ url = "", headers }, response) => {
+    const [, kind = "", next] = /(\w+)\?limit=\d+(?:&continue=(\w+))?$/.exec(url) ?? [];
+    const items = [{ spec: { containers: [{ image: next ?? kind }] } }];
+    response.writeHead(allowed.has(kind) && headers.authorization === "Bearer secret" ? 200 : 403, {
+      connection: "close",
+    });
+    response.end(
+      JSON.stringify({ items, metadata: kind === "pods" && next === undefined ? { continue: "more" } : {} }),
+    );
+  });
+  await once(api.listen(0, "127.0.0.1"), "listening");
+  const { port }: { port: number } = Object(api.address());
+  const environment = { KUBERNETES_SERVICE_HOST: "127.0.0.1", KUBERNETES_SERVICE_PORT: `${port}` };
+  const sink = { write: () => undefined, isTerminal: false, columns: 80 };
+  const session = { out: sink, err: sink, input: new PassThrough(), environment, signal: new AbortController().signal };
+  const read = async () => await readCluster({ timeout: 30_000 }, session, folder.path);
+
+  expect(new Set((await read()).map(({ reference }) => reference))).toEqual(new Set([...allowed, "more"]));
+  allowed.delete("cronjobs");
+  await expect(read()).rejects.toThrow("403 instead of a list of apis/batch/v1/cronjobs");
+});
