@@ -111,6 +111,16 @@ edges:
   An edge that cannot use a delta:
     - simulation/upstreams/deltas: $cause ends in the plain download
     - e2e/upgrade-edges: a $edge edge gets no delta
+images-in-use:
+  Empty input changes:
+    - integration/cli/in-use: "%s changes nothing"
+  A report that has only foreign:
+    - integration/accounts/in-use: a report of foreign images alone
+  You can still delete:
+    - integration/cli/in-use: rm says where an image runs
+    - integration/cli/in-use: the console says where an image runs
+  While an OIDC issuer is down:
+    - simulation/accounts/issuer-outage: the keys last for a day of outage
 kubernetes:
   With two nodes:
     - kubernetes/manual: no pull and no push fails through a rolling upgrade

@@ -101,6 +101,7 @@ describe(".ci/run", () => {
 
     expect(leftOut.toSorted()).toEqual([
       "test/keycloak/sso.test.ts",
+      "test/kubernetes/in-use.test.ts",
       "test/kubernetes/manual.test.ts",
       "test/kubernetes/migration.test.ts",
     ]);
