@@ -153,7 +153,10 @@ test.for([
     await cluster.apply({ retention: [{ ...KEEP_PULLED, keepFor: "10m" }] });
     await cluster.world.runFor(2 * MINUTE_MS);
     if (fault === "is fenced") other.member.node.writes.fence(new Error("the disk has failed"));
-    else other.member.storageFaults.takenBytes = 2 ** 40;
+    else {
+      other.member.storageFaults.takenBytes = 2 ** 40;
+      await cluster.world.run(other.member.disk.reserve.release());
+    }
     await cluster.world.runFor(5_000);
     if (isPulled) await other.resolve("unused");
     await cluster.world.runFor(PASS_MS);
