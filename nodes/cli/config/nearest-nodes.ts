@@ -13,6 +13,8 @@ export type NodeAddress = {
   readonly region: string;
   readonly url: URL;
   readonly readOnly?: boolean;
+  /** The node has `peers.dialOut`, so other regions probably cannot connect to it. */
+  readonly dialsOut?: boolean;
 };
 
 /** The input for ordering regions. Any node gives the same order, as `lag` has the round-trip times of all pairs. */
@@ -26,11 +28,12 @@ export function nodeAddresses({ members }: ClusterJson, session: Session): reado
 }
 
 function addressOf(
-  { node, region, address, registry = "", readOnly = false }: MemberJson,
+  { node, region, address, registry = "", readOnly = false, inbound }: MemberJson,
   session: Session,
 ): NodeAddress | undefined {
   const url = URL.parse(registry);
-  if (url !== null && node !== undefined && region !== undefined) return { node, region, url, readOnly };
+  const dialsOut = inbound === "dial-out";
+  if (url !== null && node !== undefined && region !== undefined) return { node, region, url, readOnly, dialsOut };
   warn(session, `${node ?? address} is left out: it has not answered, so its registry's address is unknown`);
   return undefined;
 }
@@ -41,13 +44,17 @@ export function parseRegions(text: string): readonly string[] {
   throw new InvalidArgumentError("Write names of regions with commas between them, such as eu,us.");
 }
 
-/** Filters nodes to `regions` and the clients' `own` region. @throws {CliError} for a region without nodes. */
+/**
+ * Filters nodes to the clients' `own` region and `regions`. By default, those are all that accept connections.
+ *
+ * @throws {CliError} for a region without nodes.
+ */
 export function inRegions(
   all: readonly NodeAddress[],
   own: string,
   regions: readonly string[] | undefined,
 ): readonly NodeAddress[] {
-  if (regions === undefined) return all;
+  if (regions === undefined) return all.filter(({ region, dialsOut }) => region === own || dialsOut !== true);
   const known = new Set(all.map(({ region }) => region));
   const unknown = regions.find((region) => !known.has(region));
   if (unknown === undefined) return all.filter(({ region }) => region === own || regions.includes(region));

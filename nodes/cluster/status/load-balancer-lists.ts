@@ -4,6 +4,7 @@
  */
 import type { MissingBackendJson } from "../../../shared/api/cluster.ts";
 import { addressHash, type BalancerProgram, parseBackendList } from "../../../shared/cluster/backend-list.ts";
+import { findInbound } from "../../../shared/cluster/inbound.ts";
 import { isInCluster, READ_ONLY_FEATURE } from "../../../shared/cluster/member.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -46,7 +47,8 @@ export class LoadBalancerLists {
     const members = this.#deps.membership.members();
     const region = members.find((member) => member.region === list.region)?.region ?? "";
     for (const { node, region: own, status, registry, features } of members) {
-      const isInScope = regions.length === 0 || regions.includes(own);
+      const isListedByDefault = own === list.region || findInbound(features) !== "dial-out";
+      const isInScope = regions.length === 0 ? isListedByDefault : regions.includes(own);
       // nginx would send pushes to a read-only node, so its configuration leaves those out.
       if (!isInScope || !isInCluster(status) || (program === "nginx" && features.includes(READ_ONLY_FEATURE))) continue;
       const url = URL.parse(registry);

@@ -49,6 +49,21 @@ test("no member is missing that the command has left out on purpose", async () =
   expect(await unlisted()).toEqual([]);
 });
 
+test("a member that dials out is missing only from a file of its own region, or of one that names it", async () => {
+  const tls = { caFile: "ca.crt", certFile: "node.crt", keyFile: "node.key" };
+  const cluster = await SimCluster.start(["eu-1"], { config: { peers: { tls, dialOut: true } } });
+  const { loadBalancers } = cluster.at("eu-1").node.operations.clusterView;
+  const isMissingFrom = async (more: Partial<BackendList>): Promise<boolean> => {
+    await cluster.world.runFor(2 * BACKEND_LIST_TTL_MS.haproxy);
+    loadBalancers.record(listOf([BALANCER], more));
+    return loadBalancers.unlisted().length > 0;
+  };
+
+  expect(await isMissingFrom({ region: "us" })).toBe(false);
+  expect(await isMissingFrom({ region: "eu" })).toBe(true);
+  expect(await isMissingFrom({ region: "us", regions: ["us", "eu"] })).toBe(true);
+});
+
 test("made-up lists add neither their text nor more than one entry for each member", async () => {
   const { world, loadBalancers, unlisted } = await start();
 
