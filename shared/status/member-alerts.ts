@@ -141,7 +141,7 @@ function* undialableAlerts(members: readonly MemberJson[]): Iterable<Alert> {
 
 function undialableAdvice(inbound: string | undefined, called: readonly string[]): string {
   if (inbound === undefined) {
-    return "open that address or correct its advertise.peer. A site behind NAT needs peers.dialOut, or can be an edge: meridian serve --follow URL";
+    return "open that address, correct its advertise.peer, or set peers.tunnel. A site behind NAT needs peers.dialOut, or can be an edge: meridian serve --follow URL";
   }
   const tunnelAdvice = "their logs say why its tunnel fails";
   const detail = inbound === "tunnel" ? tunnelAdvice : "only one region can have peers.dialOut";

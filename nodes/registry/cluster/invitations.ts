@@ -21,6 +21,7 @@ import {
   type InvitationToken,
   isCertifiableHost,
   PEER_MODES,
+  type PeerMode,
   parseToken,
 } from "../../../shared/cluster/invitation-token.ts";
 import { isInCluster } from "../../../shared/cluster/member.ts";
@@ -102,7 +103,7 @@ export class Invitations {
       node,
       region,
       host,
-      peerMode: request.peerMode,
+      peerMode: request.peerMode ?? this.#peerModeOf(region),
     });
     const nowMs = clock.wallMs();
     const times = { createdMs: Math.max(nowMs, memberKeys.newestMs(node)), expiresMs: nowMs + expiresInMs };
@@ -249,6 +250,14 @@ export class Invitations {
     }
     this.#expectCurrentKey(invitation);
     return { ...token, id, invitation };
+  }
+
+  /** A further node, or a replacement, is reached in the same way as its region. */
+  #peerModeOf(region: string): PeerMode | undefined {
+    const members = this.#deps.membership.members().filter((member) => member.region === region);
+    const modes = members.filter(({ status }) => isInCluster(status)).map(({ features }) => findInbound(features));
+    if (modes.includes("dial-out")) return "dialOut";
+    return modes.includes("tunnel") ? "tunnel" : undefined;
   }
 
   #expectNoOtherDialsOut(node: NodeId, region: string): void {

@@ -26,8 +26,8 @@ test.for([
 
   expect(await us.join(await eu.invite(flag))).toMatchObject(DONE);
 
-  expect(parse(await eu.read("config.yaml")).peers).toEqual({ tls: expect.anything(), tunnel: true });
-  expect(parse(await us.read("config.yaml")).peers).toEqual({ tls: expect.anything(), [key]: true });
+  expect(parse(await eu.read("config.yaml"))).toHaveProperty("peers", { tls: expect.anything(), tunnel: true });
+  expect(parse(await us.read("config.yaml"))).toHaveProperty("peers", { tls: expect.anything(), [key]: true });
   expect(await us.read("state/members")).toBe(`https://127.0.0.1:${eu.ports[0]}\n`);
   await us.start();
   await us.ready();
@@ -60,6 +60,42 @@ test("a second region that dials out is not invited, but a further node of the f
 
   expect(await invite("ap")).toEqual(refusal(5, "the region us dials out already"));
   expect(await invite("us")).toMatchObject(DONE);
+});
+
+test.for([
+  ["--tunnel", "tunnel"],
+  ["--dial-out", "dialOut"],
+] as const)("later invitations for a region with %s need no flag", async ([flag, peerMode]) => {
+  const [eu, us] = [await withTunnel(), await newMachine()];
+  expect(await us.join(await eu.invite(flag))).toMatchObject(DONE);
+  await us.start();
+  await expect.poll(async () => (await eu.run("members")).out).toMatch(/us-1 +us +alive/);
+
+  const modeOf = async (words: string) =>
+    findToken((await eu.run(`members invite ${words} --host a.test`)).out).peerMode;
+
+  expect(await modeOf("us-2 --region us")).toBe(peerMode);
+  expect(await modeOf("us-1 --region us --replace")).toBe(peerMode);
+  expect(await modeOf("ap-1 --region ap")).toBeUndefined();
+});
+
+test("a region that dials out is no fallback for the clients of others, unless --regions names it", async () => {
+  const [eu, us] = [await withTunnel(), await newMachine()];
+  expect(await us.join(await eu.invite("--dial-out"))).toMatchObject(DONE);
+  await us.start();
+  await expect.poll(async () => (await eu.run("status")).out).toContain("2 of 2 nodes reachable");
+
+  const listsUs = async (words: string): Promise<boolean> => {
+    const printed = await eu.run(`config ${words}`);
+    expect(printed.exitCode).toBe(0);
+    return printed.out.includes(`127.0.0.1:${us.ports[0]}`);
+  };
+
+  for (const command of ["client containerd", "front haproxy --shared https://registry.test"]) {
+    expect(await listsUs(`${command} --region eu`)).toBe(false);
+    expect(await listsUs(`${command} --region eu --regions us`)).toBe(true);
+    expect(await listsUs(`${command} --region us`)).toBe(true);
+  }
 });
 
 test("a join that drops the setting, as that of 0.5.0 does, is refused and leaves the token valid", async () => {
