@@ -79,6 +79,18 @@ test("the steps that replace a CA keep the name and the password, and are refuse
   ]);
 });
 
+test("drop is refused for a Secret that trusts several CAs, but has not switched to a new one", async () => {
+  const [directory, other, signer] = [await folder(), await createCa(1), await createCa(1)];
+  await saveCertificate(directory, "ca", { ...signer, cert: other.cert + signer.cert });
+  const file = join(directory, "secret.yaml");
+  await writeFile(file, (await createSecret("--ca-dir", directory)).out);
+
+  const { exitCode, out, err } = await createSecret("--from", file, "--step", "drop");
+
+  expect([exitCode, out]).toEqual([1, ""]);
+  expect(err).toContain("no old CA to drop");
+});
+
 test.each(["ca.key: [PRIVATE", "kind: PRIVATE"])(
   "a file that is no Secret is refused, and not quoted: %s",
   async (text) => {

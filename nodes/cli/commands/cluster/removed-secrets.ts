@@ -89,7 +89,7 @@ function* gapsOf(node: string, { peerTls, unconfirmed, outdated }: RemovalJson):
 function* secretsOf({ caKey, peerTls }: RemovalJson): Generator<string> {
   const replaceCa = "meridian cert create-ca, and new certificates for all nodes";
   yield "the first password, if it had the file: meridian user passwd admin";
-  if (caKey) yield `the CA's key: ${replaceCa}`;
+  if (caKey) yield `the CA's key: ${replaceCa}; with clusterSecret, the steps of meridian cert create-secret --from`;
   else if (peerTls) yield `its certificate, which clients still trust: ${replaceCa}`;
   yield "all password hashes, and the passwords sent to it: meridian user passwd NAME";
   yield "the robot tokens sent to it: meridian robot renew NAME --overlap 0";

@@ -30,7 +30,7 @@ export type SecretOptions = {
   readonly quiet?: true;
 };
 
-/** Between the steps `trust` and `switch`, `nextKey` is the key of the new CA. */
+/** Between the steps `trust` and `drop`, `nextKey` is the key of the new CA. After `switch` it equals `key`. */
 type Contents = Readonly<Record<"cas" | "key" | "password", string>> & { readonly nextKey?: string | undefined };
 
 const SECRET = Type.Object({
@@ -97,18 +97,19 @@ async function newContents({ caDir, days, passwordStdin }: SecretOptions, sessio
 
 async function applyStep({ cas, key, password, nextKey }: Contents, step: Step, days: number): Promise<Contents> {
   const signer = signerOf(cas, key, "ca.crt", "ca.key");
+  const hasSwitched = nextKey === key;
   if (step === "switch") {
-    if (nextKey === undefined) throw new Error("the Secret has no new CA to switch to");
-    return { cas, key: nextKey, password };
+    if (nextKey === undefined || hasSwitched) throw new Error("the Secret has no new CA to switch to");
+    return { cas, key: nextKey, password, nextKey };
   }
-  if (nextKey !== undefined) throw new Error("the Secret has a new CA that does not sign yet");
-  const trusted = parseCertificates(cas, "ca.crt");
+  if (nextKey !== undefined && !hasSwitched) throw new Error("the Secret has a new CA that does not sign yet");
   if (step === "drop") {
-    if (trusted.length === 1) throw new Error("the Secret has no old CA to drop");
+    // The number of certificates proves nothing: an intermediate CA comes with its root.
+    if (!hasSwitched) throw new Error("the Secret has no old CA to drop");
     return { cas: signer.cert, key, password };
   }
   const next = await createCa(days);
-  return { cas: trusted.join("") + next.cert, key, password, nextKey: next.key };
+  return { cas: parseCertificates(cas, "ca.crt").join("") + next.cert, key, password, nextKey: next.key };
 }
 
 async function readSecret(file: string): Promise<Contents & { readonly name: string }> {
