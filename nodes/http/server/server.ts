@@ -256,6 +256,8 @@ async function open(
   app.server.on("upgrade", (request: IncomingMessage, socket: Socket, head: Buffer) => {
     const destroy = (): void => void socket.destroy();
     socket.on("error", destroy);
+    // No member forwards an upgrade, and the check for evicted callers covers only requests.
+    if (sources.isPeer(socket)) return destroy();
     // An upgrade that is pipelined behind another request would mix its bytes with that response.
     if (!pipelining.deferUntilResponded(socket, destroy)) deps.upgrades?.serve(request, socket, head);
   });

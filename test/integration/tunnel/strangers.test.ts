@@ -1,5 +1,6 @@
 /** What a caller without a member's certificate can reach through a tunnel. */
 import { once } from "node:events";
+import { createConnection } from "node:net";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import { text } from "node:stream/consumers";
@@ -105,6 +106,20 @@ test("an upgrade behind an unanswered request is not served", async () => {
   expect(await exchange(`GET /v2/_catalog HTTP/1.1\r\nHost: eu\r\n\r\n${upgrade}`)).not.toContain("101 Switching");
 });
 
+test("a connection for forwarded requests opens no tunnel", async () => {
+  const material = await authority.issue("us-9");
+  const socket = connect({
+    ...material,
+    ca,
+    host: "127.0.0.1",
+    socket: await openTunnel(""),
+    ALPNProtocols: ["http/1.1"],
+  });
+  const webSocket = new WebSocket("ws://eu/peer/", { createConnection: () => socket });
+
+  await expect(once(webSocket, "open")).rejects.toThrow("socket hang up");
+});
+
 test("a message that is larger than any read from a socket closes the tunnel before it is complete", async () => {
   const beginMessage = async (length: number): Promise<WebSocket> => {
     const webSocket = new WebSocket(`${eu1.url}/peer/eu-2`, { ca }).on("error", () => undefined);
@@ -120,18 +135,20 @@ test("a message that is larger than any read from a socket closes the tunnel bef
   expect(fitting.readyState).toBe(WebSocket.OPEN);
 });
 
-test("idle tunnels make room for a member, and do not displace one", async () => {
+test("idle connections make room for a member, and do not displace one", async () => {
   const member = await authority.issue("us-9");
   const before = await startTls("eu-2", member);
   expect(await isServed(before)).toBe(true);
   const oldest = (await openTunnel("eu-2")).resume();
 
-  for (let count = 0; count < UNTRUSTED_MAX; count += 32) {
-    await Promise.all(Array.from({ length: 32 }, async () => await openTunnel("eu-2")));
+  // Tunnels end in such connections. Hundreds of tunnels could take longer to open than the handshake's timeout.
+  for (let count = 0; count < UNTRUSTED_MAX; count += 1) {
+    const idle = createConnection(Number(eu2.peer.split(":")[1]), "127.0.0.1").on("error", () => undefined);
+    onTestFinished(() => void idle.destroy());
   }
 
-  await expect.poll(eu2.metrics).toMatch(/^meridian_peer_connections_refused_total [1-9]/m);
-  await expect.poll(() => oldest.readableEnded).toBe(true);
+  await expect.poll(eu2.metrics, SETTLED).toMatch(/^meridian_peer_connections_refused_total [1-9]/m);
+  await expect.poll(() => oldest.readableEnded, SETTLED).toBe(true);
   expect(before.destroyed).toBe(false);
   expect(await isServed(await startTls("eu-2", member))).toBe(true);
 }, 60_000);
