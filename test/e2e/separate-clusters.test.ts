@@ -5,15 +5,15 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, beforeEach, describe, expect, test, vi } from "vitest";
 import type { ClusterJson } from "../../shared/api/cluster.ts";
-import { renderChart } from "../support/deploy/chart.ts";
-import type { Files } from "../support/deploy/chart-pods.ts";
 import {
   certificateOf,
   createSecret,
   expectRenewal,
   PATIENCE,
   replaceSecrets,
-} from "../support/deploy/cluster-secret.ts";
+} from "../integration/deploy/secret-steps.ts";
+import { renderChart } from "../support/deploy/chart.ts";
+import type { Files } from "../support/deploy/chart-pods.ts";
 import { type Cluster, hostOf, IDLE_SECONDS, startInternet } from "../support/deploy/separate-clusters.ts";
 import { sample } from "../support/runner/effort.ts";
 import { needs } from "../support/runner/requirements.ts";
@@ -137,8 +137,9 @@ test.for(sample(ORDERS, 2))("regions that are installed in the order %s form one
 
   for (const region of order.split(" ")) {
     await world.install(region);
-    for (const pod of world.at(region).pods)
+    for (const pod of world.at(region).pods) {
       await expect.poll(() => pod.log(), PATIENCE).toContain("the node is ready");
+    }
   }
 
   await world.expectLinked();
@@ -163,16 +164,17 @@ test("a region that can reach only a forward proxy is a full member", OPTIONS, a
 });
 
 describe("three regions with one HTTPS address each, or none", OPTIONS, () => {
+  const running = new AsyncDisposableStack();
   let world: Awaited<ReturnType<typeof createWorld>>;
 
   beforeAll(async () => {
-    world = await createWorld();
+    world = running.use(await createWorld());
     await Promise.all(PLANS.map(async ({ region }) => await world.install(region)));
     await world.expectLinked();
     await world.shell("ap", `echo '${JSON.stringify(POLICY)}' > policy.yaml; meridian policy apply policy.yaml --yes`);
   }, OPTIONS.timeout);
   beforeEach(async () => await world.expectLinked(), OPTIONS.timeout);
-  afterAll(async () => await world?.[Symbol.asyncDispose]());
+  afterAll(async () => await running.disposeAsync());
 
   test("reach no peer port of each other, and nothing behind the NAT", async () => {
     const connects = async (region: string, address: string): Promise<boolean> =>

@@ -9,16 +9,10 @@ import type { ClusterJson } from "../../../shared/api/cluster.ts";
 import { type } from "../../support/clients/cli-session.ts";
 import { renderChart } from "../../support/deploy/chart.ts";
 import { Pod } from "../../support/deploy/chart-pods.ts";
-import {
-  certificateOf,
-  createSecret,
-  expectRenewal,
-  PATIENCE,
-  replaceSecrets,
-} from "../../support/deploy/cluster-secret.ts";
 import { PrivateMachine } from "../../support/deploy/private-machine.ts";
 import { needs } from "../../support/runner/requirements.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
+import { certificateOf, createSecret, expectRenewal, PATIENCE, replaceSecrets } from "./secret-steps.ts";
 
 const EU_0 = "eu-meridian-0.eu-meridian-headless.default.svc:7000";
 const US_0 = "us-meridian-0.us-meridian-headless.default.svc:7000";

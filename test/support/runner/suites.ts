@@ -87,6 +87,7 @@ const SLOW = [
   "integration/storage/{s3,true-answers}",
   "integration/tls/{added-name,missing-ca-key,saved-directory}",
   "integration/tls/{invitations,peer-modes,removal,renewal}",
+  "integration/tunnel/accounts",
   "integration/upstreams/{cached-blobs,follow-meridian}",
   "registry-api/hostile/{advisories,limits,no-effect,wire-limits}",
   "registry-api/three-nodes",

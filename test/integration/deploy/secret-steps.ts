@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { expect } from "vitest";
 import { parse } from "yaml";
 import { signNodeCertificate } from "../../../nodes/platform/tls/ca.ts";
-import { type } from "../clients/cli-session.ts";
-import type { Files, Pod, Secrets } from "./chart-pods.ts";
+import { type } from "../../support/clients/cli-session.ts";
+import type { Files, Pod, Secrets } from "../../support/deploy/chart-pods.ts";
 
 export const PATIENCE = { timeout: 120_000, interval: 500 };
 
