@@ -54,12 +54,15 @@ describe("the chart's Jobs", needs("helm"), () => {
   });
 
   test.each([
-    [{}, "http://eu-meridian.default.svc:5000", "cluster", { value: "admin" }],
+    [{}, "http://eu-meridian.default.svc:5000", "cluster", [{ name: "MERIDIAN_USERNAME", value: "admin" }]],
     [
       { tls: { secret: "tls" }, externalUrl: "https://eu.example.com", jobs: { credentialsSecret: "jobs" } },
       "https://eu.example.com",
       "jobs",
-      { valueFrom: { secretKeyRef: { name: "jobs", key: "username" } } },
+      [
+        { name: "LOGIN_NAME", valueFrom: { secretKeyRef: { name: "jobs", key: "username" } } },
+        { name: "MERIDIAN_USERNAME", value: "$(LOGIN_NAME)" },
+      ],
     ],
   ])(
     "with %j log in at %s, and get nothing of the Secret %s but its login",
@@ -68,7 +71,7 @@ describe("the chart's Jobs", needs("helm"), () => {
 
       expect(job).toHaveProperty(`${POD}.containers.0.env`, [
         { name: "MERIDIAN_SERVER", value: server },
-        { name: "MERIDIAN_USERNAME", ...user },
+        ...user,
         { name: "MERIDIAN_PASSWORD_FILE", value: "/etc/meridian/login/password" },
       ]);
       expect(job).toHaveProperty(`${POD}.volumes.2.secret`, {

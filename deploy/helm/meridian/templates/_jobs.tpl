@@ -121,12 +121,13 @@ spec:
 env:
   - { name: MERIDIAN_SERVER, value: {{ quote $server }} }
 {{- if $secret }}
-  - name: MERIDIAN_USERNAME
-    {{- if $jobs.credentialsSecret }}
-    valueFrom: { secretKeyRef: { name: {{ quote $secret }}, key: username } }
-    {{- else }}
-    value: admin
-    {{- end }}
+  {{- if $jobs.credentialsSecret }}
+  {{- /* A second variable, because a merging update of the CronJob can fail to turn a `value` into a `valueFrom`. */}}
+  - { name: LOGIN_NAME, valueFrom: { secretKeyRef: { name: {{ quote $secret }}, key: username } } }
+  - { name: MERIDIAN_USERNAME, value: $(LOGIN_NAME) }
+  {{- else }}
+  - { name: MERIDIAN_USERNAME, value: admin }
+  {{- end }}
   - { name: MERIDIAN_PASSWORD_FILE, value: /etc/meridian/login/password }
 mounts:
   - { name: login, mountPath: /etc/meridian/login, readOnly: true }
