@@ -59,8 +59,12 @@ export function classifyReferences(
   return { own, foreign, foreignHosts };
 }
 
-export function invalidReport(problem: string, status = 400): RegistryError {
-  return new RegistryError("UNSUPPORTED", undefined, { status, message: `${problem}; the list is unchanged` });
+export function invalidReport(
+  problem: string,
+  status = 400,
+  hint = "correct the report, and send it again",
+): RegistryError {
+  return new RegistryError("UNSUPPORTED", { hint }, { status, message: `${problem}; the list is unchanged` });
 }
 
 /** Returns the repository in which the image of another registry is cached, if an upstream mirrors that. */

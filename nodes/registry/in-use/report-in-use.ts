@@ -137,7 +137,7 @@ function parseRegion({ metadata, directory, membership }: Deps, text: string): R
 function expectNothingListed(inUse: InUseLists, list: string, foreignHosts: readonly string[]): void {
   if ((inUse.contents.get(list)?.images.length ?? 0) === 0) return;
   const problem = `the report names no image of this registry, only of ${foreignHosts.join(", ")}`;
-  throw invalidReport(`${problem} (if none runs any more, meridian in-use rm ${list} releases them)`);
+  throw invalidReport(problem, 400, `check the hosts; if none of its images runs any more: meridian in-use rm ${list}`);
 }
 
 /** Reduces references to the names that the list has already, so that a revoked grant releases nothing. */
