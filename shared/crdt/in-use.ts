@@ -70,21 +70,24 @@ export function splitIntoShards(
  * listed alone: a tag that has very many would overflow its shard.
  */
 export function distinctImages(images: readonly ListedImage[]): readonly ListedImage[] {
-  const sorted = images
-    .map((image) => [formatListedImage(image), image] as const)
-    .toSorted(([left], [right]) => Number(left > right) - Number(left < right))
-    .map(([, image]) => image);
   const byTag = new Map<string, ListedImage>();
   const byDigest = new Map<string, ListedImage>();
-  for (const image of sorted) {
+  for (const image of sortedByName(images)) {
     const [name, untagged] = [`${image.repo}:${image.tag}`, withoutTag(image)];
     if (image.tag !== undefined && byTag.get(name)?.digest === undefined) byTag.set(name, image);
     if (image.digest !== undefined) byDigest.getOrInsert(formatListedImage(untagged), untagged);
   }
   for (const image of byTag.values()) byDigest.delete(formatListedImage(withoutTag(image)));
-  return [...byTag.values(), ...byDigest.values()].toSorted(
-    (left, right) => Number(left.repo > right.repo) - Number(left.repo < right.repo),
-  );
+  return sortedByName([...byTag.values(), ...byDigest.values()]);
+}
+
+/** The order is total, so that a report can be compared with the stored list image by image. */
+function sortedByName(images: readonly ListedImage[]): readonly ListedImage[] {
+  // The space sorts a repository before those whose names begin with its own.
+  return images
+    .map((image) => [`${image.repo} ${formatListedImage(image)}`, image] as const)
+    .toSorted(([left], [right]) => Number(left > right) - Number(left < right))
+    .map(([, image]) => image);
 }
 
 function withoutTag({ repo, digest, index }: ListedImage): ListedImage {

@@ -80,6 +80,13 @@ test("a report counts what is ours under each of the cluster's names, what is fo
   expect(jsonOf(await node.admin.api("GET", "in-use/names"))).toMatchObject({ canStart: "no", counts: { stored: 3 } });
 });
 
+test("a repeated report is unchanged, also if one running tag begins with another", async () => {
+  const running = [`/team/app:v1 ${V1.digest}`, `/team/app:v10 ${V2.digest}`];
+
+  expect(await report(node.admin, "repeated", ...running)).toMatchObject({ changed: true });
+  expect(await report(node.admin, "repeated", ...running)).toMatchObject({ changed: false });
+});
+
 test("a list shows an index's children, and is found by any name of its images", async () => {
   await report(node.admin, "multi", "/team/app:multi");
   const having = async (name: string) =>
