@@ -40,6 +40,8 @@ export const RELEASE_BUGS = [
     file: "nodes/cluster/pulls/pull-recorder.ts",
     correct: "Math.max(storedMs, pending[index] ?? 0)",
     wrong: "storedMs",
+    // The jobs seldom pull a tag twice, and a first pull would be stored at once.
+    also: [{ file: "nodes/cluster/pulls/pull-recorder.ts", correct: "this.#firstPulls.store(key);", wrong: ";" }],
     scenario: "promotions",
   },
 ] as const;
