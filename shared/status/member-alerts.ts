@@ -128,7 +128,10 @@ function* eventAlerts({ node, webhooks = [], lateEvents = [] }: MemberJson, owne
 function* undialableAlerts(members: readonly MemberJson[]): Iterable<Alert> {
   for (const node of new Set(members.flatMap(({ undialable = [] }) => undialable))) {
     const called = members.filter(({ undialable = [] }) => undialable.includes(node)).map(nameOf);
-    const { address = "its peer address", registry, inbound } = members.find((member) => member.node === node) ?? {};
+    const caller = members.find((member) => member.node === node);
+    // A node that has left may still run and call.
+    if (caller !== undefined && isFormerMember(caller)) continue;
+    const { address = "its peer address", registry = "its URL", inbound } = caller ?? {};
     const where =
       inbound === "dial-out" ? "over its spare connections" : `at ${inbound === "tunnel" ? registry : address}`;
     yield critical("undialable", `${node} can dial ${called.join(", ")}, but cannot be dialled ${where}`, {
@@ -145,7 +148,7 @@ function undialableAdvice(inbound: string | undefined, called: readonly string[]
   }
   const tunnelAdvice = "their logs say why its tunnel fails";
   const detail = inbound === "tunnel" ? tunnelAdvice : "only one region can have peers.dialOut";
-  return `${called.join(", ")} must run a release after 0.5.0; ${detail}`;
+  return `upgrade any of ${called.join(", ")} that runs 0.5.0 or earlier; ${detail}`;
 }
 
 /** One alert per outdated load balancer configuration, however many nodes report it. */

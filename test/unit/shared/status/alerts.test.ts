@@ -69,6 +69,18 @@ test.each<[string, Partial<ClusterJson>]>([
   expect(alertsWith(fields).map(alertSentence)).toEqual([expect.stringContaining(sentence)]);
 });
 
+test("a node that cannot be dialled raises no alert once it has left", () => {
+  const kindsWith = (status: "alive" | "left") =>
+    alertsWith({
+      members: [
+        { ...EU, undialable: ["us-1"] },
+        { ...US, status },
+      ],
+    }).map(({ kind }) => kind);
+
+  expect([kindsWith("alive"), kindsWith("left")]).toEqual([["undialable"], []]);
+});
+
 test("silent and failing edges get one alert each, which names ten", () => {
   const silent = Array.from("abcdefghijkl", (name) => ({ name, state: "silent" as const }));
   const unhealthyEdges = unhealthyEdgesOf([...silent, { name: "m", state: "failing" }, { name: "n", state: "behind" }]);
