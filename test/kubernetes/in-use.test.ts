@@ -5,7 +5,7 @@
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { homedir } from "node:os";
 import { join } from "node:path";
-import { beforeAll, expect, test } from "vitest";
+import { beforeAll, expect, test, vi } from "vitest";
 import { parse } from "yaml";
 
 import { PROJECT, run } from "../support/deploy/programs.ts";
@@ -45,7 +45,7 @@ async function startNode(region: string, address: string, number: number): Promi
     `meridian serve --config ${region}.yaml &>/var/log/in-use-${region}.log & echo $! >${region}.pid; disown`,
   );
   const logIn = async () => await shell.type(`meridian login ${address} -u admin --password-stdin <password`);
-  await expect.poll(logIn, SOON).toBeDefined();
+  await vi.waitFor(logIn, SOON);
 }
 
 /** A later flag overrides an earlier one. */
