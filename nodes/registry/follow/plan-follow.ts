@@ -5,30 +5,26 @@ import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { withTimeout } from "../../cluster/runtime/deadline.ts";
-import type { Store } from "../../storage/rows/view.ts";
 import {
   describeRule,
   digestAtUpstream,
   type Followed,
   type FollowedRepository,
   followedIn,
-  type ListingDeps,
   listedNames,
   listTags,
   repositoriesOf,
 } from "./listing.ts";
 import { followedTags } from "./newest-first.ts";
-import { absentTags, expectDeleted, expectNoneLost, type PruneScope } from "./prune.ts";
+import { absentTags, expectDeleted, expectNoneLost, type PruneScope, type StaleDeps } from "./prune.ts";
 
 /** How long a plan may query the upstream, because `policy plan` waits for it. */
 const DEADLINE_MS = 10_000;
 const CONCURRENCY = 4;
 const EXAMPLES_MAX = 5;
 
-type Deps = ListingDeps & { readonly store: Store };
-
 /** Dry run: reports what a policy's follow rules would copy and prune, using only listings and HEAD requests. */
-export async function planFollow(deps: Deps, draft: Policy, signal: AbortSignal): Promise<FollowPlanJson[]> {
+export async function planFollow(deps: StaleDeps, draft: Policy, signal: AbortSignal): Promise<FollowPlanJson[]> {
   const rules = followedIn(draft);
   if (rules.length === 0) return [];
   const upstreamAccess = deps.upstreamAccess.forDraft(draft);
@@ -38,7 +34,7 @@ export async function planFollow(deps: Deps, draft: Policy, signal: AbortSignal)
   return await withTimeout(deps.timers, DEADLINE_MS, planAll, signal);
 }
 
-async function planRule(deps: Deps, followed: Followed, signal: AbortSignal): Promise<FollowPlanJson> {
+async function planRule(deps: StaleDeps, followed: Followed, signal: AbortSignal): Promise<FollowPlanJson> {
   const { rule, match, remote } = describeRule(followed);
   const zeroCounts = { repositories: 0, tags: 0, toCopy: 0, toPrune: 0 };
   const plan: FollowPlanJson = { rule, match, remote, ...zeroCounts, copies: [], prunes: [] };
@@ -69,7 +65,7 @@ async function planRule(deps: Deps, followed: Followed, signal: AbortSignal): Pr
   return plan;
 }
 
-async function planRepository(deps: Deps, scope: PruneScope, plan: FollowPlanJson): Promise<void> {
+async function planRepository(deps: StaleDeps, scope: PruneScope, plan: FollowPlanJson): Promise<void> {
   const { from, rule, listing, signal } = scope;
   const followedNames = await followedTags(deps, scope);
   plan.repositories += 1;

@@ -14,6 +14,7 @@ import type { Reference, Tag } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { FollowRule } from "../../../shared/policy/sections/follow.ts";
 import { followRuleOf, upstreamName } from "../../../shared/policy/sections/upstreams.ts";
+import type { InUseLists } from "../../cluster/in-use/in-use-lists.ts";
 import type { CacheFacts } from "../../protocol/unused-images.ts";
 import { isPush, readCacheFacts } from "../../storage/images/cache-facts.ts";
 import { RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
@@ -30,7 +31,7 @@ const CONCURRENCY = 4;
 /** Throttles deletes, to leave most of `limits.changesPerSecond` to clients. */
 const DELETE_PAUSE_MS = 2;
 
-type StaleDeps = ListingDeps & { readonly store: Store };
+export type StaleDeps = ListingDeps & { readonly store: Store; readonly inUse: Pick<InUseLists, "namesIn"> };
 export type PruneDeps = StaleDeps & DeleteManifestDeps & { readonly policy: Pick<PolicyView, "whyUnsettled"> };
 
 export type PruneScope = {
@@ -148,9 +149,10 @@ async function expectNotPushed(
 /** Finds the tags to prune. A signature's tag is kept if its image is protected from pruning. */
 async function unlistedTags(deps: StaleDeps, scope: PruneScope): Promise<readonly StaleTag[]> {
   const { from, rule, listing } = scope;
-  const unlisted = listing.localTags.filter((tag) => !listing.tags.has(tag));
+  const inUse = deps.inUse.namesIn(from.repo);
+  const unlisted = listing.localTags.filter((tag) => !listing.tags.has(tag) && !inUse.has(tag));
   const hasAttachmentTags = unlisted.some((tag) => subjectOfTag(tag) !== undefined);
-  const exempt = hasAttachmentTags ? protectedManifests(await factsOf(deps, scope), scope) : new Set();
+  const exempt = hasAttachmentTags ? protectedManifests(deps, await factsOf(deps, scope), scope) : new Set();
   const stale: StaleTag[] = [];
   for (const tag of unlisted) {
     const subject = subjectOfTag(tag);
@@ -178,7 +180,7 @@ async function staleManifests(
   if (unconfirmed.length === 0) return [];
 
   const facts = await factsOf(deps, pruning);
-  const exempt = protectedManifests(facts, pruning);
+  const exempt = protectedManifests(deps, facts, pruning);
   const removed = new Set<Digest>();
   const prunable = new Set(unconfirmed).difference(exempt);
   const candidates = needsAnnouncement ? prunable.intersection(withDescendants(facts, announced)) : prunable;
@@ -222,11 +224,13 @@ async function factsOf({ store, policy }: StaleDeps, { from, signal }: PruneScop
   throw new PruneRefusedError("nothing is pruned while a manifest of the repository has not arrived at this node");
 }
 
-/** Returns the manifests that are pushed locally, immutable or tagged outside pruning rules, and their descendants. */
-function protectedManifests({ manifests }: CacheFacts, { from }: PruneScope): ReadonlySet<Digest> {
+/** Returns the manifests that are pushed locally, immutable, in use or tagged outside pruning rules, and their descendants. */
+function protectedManifests(deps: StaleDeps, { manifests }: CacheFacts, { from }: PruneScope): ReadonlySet<Digest> {
+  const inUse = deps.inUse.namesIn(from.repo);
+  const isKept = (tag: Tag): boolean => inUse.has(tag) || followRuleOf(from, tag)?.prunes !== true;
   const exempt = new Set<Digest>();
   for (const [digest, { isPinned, tags }] of manifests) {
-    if (isPinned || tags.some(({ tag }) => followRuleOf(from, tag)?.prunes !== true)) exempt.add(digest);
+    if (isPinned || inUse.has(digest) || tags.some(({ tag }) => isKept(tag))) exempt.add(digest);
   }
   return withDescendants({ manifests }, exempt);
 }

@@ -7,6 +7,7 @@ import { artifact, type Content, descriptorOf, EMPTY, index } from "../../suppor
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
 import { built, push } from "../../support/simulated/exporting.ts";
+import { SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import { addScanner } from "../security/scanning-cluster.ts";
 import { REPO } from "./caching-regions.ts";
 import { Following, policyOf, ROUND_MS } from "./following.ts";
@@ -45,6 +46,32 @@ test.for([false, true])(
     expect(await it.status()).toMatchObject({ state: "current", pruned: 7 });
   },
 );
+
+test.for([false, true])("prune spares an image in use until it is released (Meridian: %s)", async (isMeridian) => {
+  const { it, images } = await pruning(isMeridian);
+  const caller = { name: "ada", may: () => true, isClusterAdmin: () => true };
+  const report = async (...names: readonly string[]) => {
+    const references = names.map((name) => ({ reference: `registry.test/hub/app${name}` }));
+    const request = { list: "prod", region: "eu", images: references, caller, hosts: ["registry.test"] } as const;
+    await it.first.run(async ({ reportInUse }) => await reportInUse(request, SIGNAL));
+  };
+  const held = async () => await Array.fromAsync(images, async (image) => await it.holds(image));
+  await report(":v1", `@${images[1]?.digest}`);
+  it.publish("app:v4");
+  await it.pass(ROUND_MS);
+
+  for (const tag of ["v1", "v2", "v3"]) it.source.withdraw(`app:${tag}`);
+  for (const { bytes } of images) it.source.withdraw("app", bytes);
+  await it.pass(2 * ROUND_MS);
+  expect([await held(), Object.keys(await it.tags())]).toEqual([
+    [true, true, false],
+    ["v1", "v4"],
+  ]);
+
+  await report(":v4");
+  await it.pass(2 * ROUND_MS);
+  expect([await held(), Object.keys(await it.tags())]).toEqual([[false, false, false], ["v4"]]);
+});
 
 const DOUBTS: Readonly<Record<string, readonly [kind: string, (source: SimUpstream) => void]>> = {
   "the list of tags fails": [
