@@ -239,6 +239,7 @@ export const ClusterSchema = Type.Object({
       isSilent: Type.Boolean(),
       missing: count("Listed images that the registry does not have."),
       images: listOf(Type.Object({ image: Type.String(), cause: Type.String() }), "The first ten of them."),
+      denied: Type.Optional(count("For administrators: reported images that the list's account could not add.")),
     }),
     "Lists of images in use that need attention, as far as the caller may pull their images.",
   ),

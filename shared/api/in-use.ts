@@ -44,6 +44,9 @@ const ListSchema = Type.Object({
       ours: count("Images that the registry has."),
       missing: count("Images that are named as this registry's, but that it does not have."),
       foreign: count("References to other registries in the last report."),
+      denied: Type.Optional(
+        count("For administrators: reported images that the list's account could not add, if any."),
+      ),
       stored: Type.Optional(count("Those of `ours` that the region stores whole. Absent with `image`.")),
     },
     { description: "`ours`, `missing` and `stored` count only the repositories that the caller may pull." },

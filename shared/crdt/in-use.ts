@@ -35,7 +35,11 @@ export const IN_USE_SHARDS = defineCollection(
 /** Keyed by list. Its timestamp is that of the last report, so an unchanged report need not write the shards. */
 export const IN_USE_REPORTS = defineCollection(
   "in-use/reports",
-  Type.Object({ region: checked<Region>(isRegion), foreign: Type.Integer({ minimum: 0 }) }),
+  Type.Object({
+    region: checked<Region>(isRegion),
+    foreign: Type.Integer({ minimum: 0 }),
+    denied: Type.Integer({ minimum: 0 }),
+  }),
 );
 
 /** Keyed by list. `after` is as in a grant, so that a new account does not inherit the list of a removed namesake. */

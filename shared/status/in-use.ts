@@ -3,7 +3,7 @@ import { pluralize } from "../format.ts";
 import { type Alert, warning } from "./alert.ts";
 
 export function inUseAlerts({ inUseProblems = [] }: ClusterJson): readonly Alert[] {
-  return inUseProblems.flatMap(({ list, isSilent, missing, images }) => {
+  return inUseProblems.flatMap(({ list, isSilent, missing, images, denied = 0 }) => {
     const silent = warning("in-use-silent", `the list ${list} of images in use is no longer reported`, {
       cause: "it still keeps its images, but none that were deployed since",
       advice: `check its reporter, or remove it with meridian in-use rm ${list}`,
@@ -13,6 +13,14 @@ export function inUseAlerts({ inUseProblems = [] }: ClusterJson): readonly Alert
       images,
       imageCount: missing,
     });
-    return [...(missing > 0 ? [absent] : []), ...(isSilent ? [silent] : [])];
+    const unprotected = warning(
+      "in-use-denied",
+      `the list ${list} lacks ${pluralize(denied, "image")} that its account may not pull`,
+      {
+        cause: "retention does not spare them",
+        advice: "grant the account pull on every repository that its platform uses",
+      },
+    );
+    return [...(missing > 0 ? [absent] : []), ...(denied > 0 ? [unprotected] : []), ...(isSilent ? [silent] : [])];
   });
 }

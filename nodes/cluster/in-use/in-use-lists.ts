@@ -31,7 +31,12 @@ export type ListContents = {
   readonly shards: readonly string[];
 };
 
-export type LastReport = { readonly region: Region; readonly foreign: number; readonly atMs: number };
+export type LastReport = {
+  readonly region: Region;
+  readonly foreign: number;
+  readonly denied: number;
+  readonly atMs: number;
+};
 
 export class InUseLists {
   readonly #shards: ViewOf<typeof IN_USE_SHARDS>;

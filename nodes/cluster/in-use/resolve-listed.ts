@@ -26,12 +26,16 @@ export async function resolveListed(
 }
 
 async function resolve(reader: MetadataReader, image: ListedImage): Promise<ResolvedImage> {
-  const { repo, tag, digest } = image;
+  const { repo, tag, digest, index } = image;
   const target = tag === undefined ? undefined : (await reader.tag(repo, tag))?.digest;
   const manifests = target === undefined ? [] : [target];
   let missing: ResolvedImage["missing"];
+  const linkOf = async (manifest: Digest) =>
+    winnerOf(await reader.register({ kind: "manifest", repo, digest: manifest }))?.value.kind;
+  // The gate refuses a platform whose signatures went with its index.
+  if (index !== undefined && (await linkOf(index)) === "removed") missing = { reference: `@${index}`, isDeleted: true };
   if (digest !== undefined && digest !== target) {
-    const link = winnerOf(await reader.register({ kind: "manifest", repo, digest }))?.value.kind;
+    const link = await linkOf(digest);
     if (link === "manifest") manifests.unshift(digest);
     // A runtime may know an image by a digest from another registry. A new pod then pulls the tag.
     else if (link === "removed" || tag === undefined) {

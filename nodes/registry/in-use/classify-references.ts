@@ -4,8 +4,8 @@ import type { ListedImage } from "../../../shared/crdt/in-use.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { type ImageName, ImageNameError, parseImageName } from "../../../shared/oci/image-name.ts";
-import { isRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
-import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
+import { isRepositoryName, parseTag, type RepositoryName } from "../../../shared/oci/reference.ts";
+import { type UpstreamRule, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { canonicalName, upstreamForHost } from "../../../shared/policy/upstream-names.ts";
 
 /** The host that runtimes assume for a name without one. */
@@ -17,6 +17,8 @@ export type OwnReference = ListedImage & { readonly isTagOptional: boolean };
 
 export type ClassifiedReferences = {
   readonly own: readonly OwnReference[];
+  /** What the foreign references would name if their hosts were this cluster's. */
+  readonly namesakes: readonly OwnReference[];
   /** Includes text that is no image name: one pod with a typo must not block the report. */
   readonly foreign: ReadonlySet<string>;
   readonly foreignHosts: ReadonlySet<string>;
@@ -33,6 +35,7 @@ export function classifyReferences(
 ): ClassifiedReferences {
   const hosts = new Set(ownHosts.map(normalizeHost));
   const own: OwnReference[] = [];
+  const namesakes: OwnReference[] = [];
   const [foreign, foreignHosts] = [new Set<string>(), new Set<string>()];
   for (const { reference, digest: running } of images) {
     if (running !== undefined && !isDigest(running)) {
@@ -41,22 +44,25 @@ export function classifyReferences(
     const name = tryParse(reference);
     const host = normalizeHost(name?.registry ?? DEFAULT_HOST);
     const repo = name && (hosts.has(host) ? canonicalName(upstreams, name.repo) : cachedName(upstreams, host, name));
-    if (name === undefined || repo === undefined || !isRepositoryName(repo)) {
-      foreign.add(reference);
-      if (name !== undefined) foreignHosts.add(host);
+    if (name !== undefined && repo !== undefined && isRepositoryName(repo)) {
+      own.push(...referencesTo(repo, name, running));
       continue;
     }
-    const isTagOptional = name.digest !== undefined;
-    const tag = isTagOptional ? name.tag : (name.tag ?? DEFAULT_TAG);
-    const digests: readonly (Digest | undefined)[] = [name.digest, running];
-    for (const digest of new Set(digests)) {
-      if (digest !== undefined || !isTagOptional) {
-        own.push({ repo, ...(tag && { tag }), ...(digest && { digest }), isTagOptional });
-      }
-    }
+    foreign.add(reference);
+    if (name === undefined) continue;
+    foreignHosts.add(host);
+    if (isRepositoryName(name.repo)) namesakes.push(...referencesTo(name.repo, name, running));
   }
   if (own.length + foreignHosts.size === 0) throw invalidReport("the report names no image");
-  return { own, foreign, foreignHosts };
+  return { own, namesakes, foreign, foreignHosts };
+}
+
+function referencesTo(repo: RepositoryName, name: ImageName, running: Digest | undefined): readonly OwnReference[] {
+  const isTagOptional = name.digest !== undefined;
+  const tag = isTagOptional ? name.tag : (name.tag ?? DEFAULT_TAG);
+  return [...new Set([name.digest, running])]
+    .filter((digest) => digest !== undefined || !isTagOptional)
+    .map((digest) => ({ repo, ...(tag && { tag }), ...(digest && { digest }), isTagOptional }));
 }
 
 export function invalidReport(
@@ -67,10 +73,13 @@ export function invalidReport(
   return new RegistryError("UNSUPPORTED", { hint }, { status, message: `${problem}; the list is unchanged` });
 }
 
-/** Returns the repository in which the image of another registry is cached, if an upstream mirrors that. */
+/** Returns the repository in which the image of another registry is cached, if an upstream mirrors and allows it. */
 function cachedName(upstreams: readonly UpstreamRule[], host: string, { repo }: ImageName): string | undefined {
   const upstream = upstreamForHost(upstreams, host);
-  return upstream && canonicalName(upstreams, repo, upstream);
+  const cached = upstream && canonicalName(upstreams, repo, upstream);
+  if (cached === undefined || !isRepositoryName(cached)) return undefined;
+  const from = upstreamOf(upstreams, cached);
+  return from === undefined || from.rule.allow.matches(from.remote) ? cached : undefined;
 }
 
 function normalizeHost(host: string): string {

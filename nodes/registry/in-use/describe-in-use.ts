@@ -65,7 +65,7 @@ export class DescribeInUse {
     return await Array.fromAsync(lists, async (list) => await this.#summarize(list, await this.#resolve(list, viewer)));
   }
 
-  /** Returns the silent lists and those with missing images. Reads memory only, because `status` must not hang. */
+  /** Returns the lists that are silent, or have missing or denied images. Reads memory only, because `status` must not hang. */
   problems(viewer: Viewer): NonNullable<ClusterJson["inUseProblems"]> {
     const { inUse, watchInUse, clock, policy } = this.#deps;
     return inUse.reported().flatMap((list) => {
@@ -78,8 +78,15 @@ export class DescribeInUse {
           cause: undelete === undefined ? reason : `${reason}; ${undelete} restores it`,
         };
       });
-      return isSilent || missing.length > 0 ? { list, isSilent, missing: missing.length, images } : [];
+      const denied = this.#deniedIn(list, viewer);
+      if (!isSilent && missing.length + denied === 0) return [];
+      return { list, isSilent, missing: missing.length, images, ...(denied > 0 && { denied }) };
     });
+  }
+
+  /** A report does not say in which repositories the denied images are, so only administrators see their number. */
+  #deniedIn(list: string, { caller }: Viewer): number {
+    return caller.isClusterAdmin() ? (this.#deps.inUse.lastReport(list)?.denied ?? 0) : 0;
   }
 
   #showsImages(list: string, { caller }: Viewer): boolean {
@@ -106,8 +113,10 @@ export class DescribeInUse {
     const region = this.#deps.inUse.lastReport(list)?.region;
     const images =
       region === undefined ? [] : await checkRegion(this.#deps, { region, host: viewer.host, listed }, signal);
-    const counts = { ...summary.counts, stored: images.filter(({ state }) => state === "stored").length };
-    return { ...summary, counts, ...(images.length > 0 && { canStart: canStart(images) }), images };
+    const denied = this.#deniedIn(list, viewer);
+    const stored = images.filter(({ state }) => state === "stored").length;
+    const counts = { ...summary.counts, stored, ...(denied > 0 && { denied }) };
+    return { ...summary, counts, ...(images.length > 0 && { canStart: canStart(images, denied) }), images };
   }
 
   async #summarize(list: string, listed: readonly ResolvedImage[]): Promise<InUseListJson> {
@@ -128,8 +137,8 @@ export class DescribeInUse {
   }
 }
 
-function canStart(images: readonly InUseImageJson[]): "yes" | "no" | "unknown" {
+function canStart(images: readonly InUseImageJson[], denied: number): "yes" | "no" | "unknown" {
   const states = new Set(images.map(({ state }) => state));
   if (states.has("missing") || states.has("remote")) return "no";
-  return states.has("unknown") ? "unknown" : "yes";
+  return states.has("unknown") || denied > 0 ? "unknown" : "yes";
 }

@@ -17,6 +17,7 @@ import {
   type ListedImage,
   splitIntoShards,
 } from "../../../shared/crdt/in-use.ts";
+import { winnerOf } from "../../../shared/crdt/register.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { expectPolicyKnown, type PolicyView } from "../../../shared/policy/policy.ts";
@@ -62,6 +63,8 @@ type NewList = {
   readonly region: Region;
   readonly images: readonly ListedImage[];
   readonly foreign: number;
+  /** The images that the reporter may not pull, and that the list lacks. */
+  readonly denied: number;
   /** Whether this node has every member's earlier reports. */
   readonly isCaughtUp: boolean;
 };
@@ -86,13 +89,17 @@ export async function reportInUse(deps: Deps, report: InUseReport, signal: Abort
 
   const advertised = membership.members().flatMap(({ registry }) => URL.parse(registry)?.host ?? []);
   const hosts = [...report.hosts, ...advertised];
-  const { own, foreign, foreignHosts } = classifyReferences(report.images, hosts, policy.upstreams);
+  const { own, namesakes, foreign, foreignHosts } = classifyReferences(report.images, hosts, policy.upstreams);
   const hostsToShow = [...foreignHosts].slice(0, FOREIGN_HOSTS_MAX);
-  if (own.length === 0) expectNothingListed(inUse, list, hostsToShow);
+  const isMirrored = ({ repo }: ListedImage): boolean => upstreamOf(policy.upstreams, repo) !== undefined;
+  const listed = inUse.contents.get(list)?.images ?? [];
+  // Any word is the name of an image at Docker Hub, so mirrored names do not show that the input is sound.
+  const dropsAllPushed = own.every(isMirrored) && !listed.every(isMirrored);
+  if (dropsAllPushed || (own.length === 0 && listed.length > 0)) throw nothingOfOurs(list, hostsToShow);
   const mayPull = ({ repo }: ListedImage): boolean => caller.may("pull", repo);
   const denied = own.filter((image) => !mayPull(image));
   const images = distinctImages(
-    await completed(metadata, [...own.filter(mayPull), ...stillListed(inUse, list, denied)]),
+    await completed(metadata, [...own.filter(mayPull), ...stillListed(inUse, list, [...denied, ...namesakes])]),
   );
   if (images.length > IN_USE_IMAGES_MAX) {
     throw invalidReport(`a list holds at most ${IN_USE_IMAGES_MAX} images, and this one has ${images.length}`, 413);
@@ -103,14 +110,13 @@ export async function reportInUse(deps: Deps, report: InUseReport, signal: Abort
     region,
     images,
     foreign: foreign.size,
+    denied: distinctImages(denied.filter((image) => !isListed(inUse, list, image))).length,
     isCaughtUp,
   });
 
   const resolved = await resolveListed(new MetadataReader(metadata.bulkReads), images.filter(mayPull));
   // A host that has the layers already pulls none of them, and the cache would then never fetch them.
-  for (const { repo, manifests } of resolved.filter(
-    (image) => upstreamOf(policy.upstreams, image.repo) !== undefined,
-  )) {
+  for (const { repo, manifests } of resolved.filter(isMirrored)) {
     for (const digest of manifests) {
       await endDeferral(metadata, { repo, digest });
       await markPlatform(metadata, { repo, digest }, "expected");
@@ -134,15 +140,25 @@ function parseRegion({ metadata, directory, membership }: Deps, text: string): R
 }
 
 /** A report without an image of ours more likely has a misspelt host, or the wrong cluster, than nothing left to keep. */
-function expectNothingListed(inUse: InUseLists, list: string, foreignHosts: readonly string[]): void {
-  if ((inUse.contents.get(list)?.images.length ?? 0) === 0) return;
-  const problem = `the report names no image of this registry, only of ${foreignHosts.join(", ")}`;
-  throw invalidReport(problem, 400, `check the hosts; if none of its images runs any more: meridian in-use rm ${list}`);
+function nothingOfOurs(list: string, foreignHosts: readonly string[]): RegistryError {
+  const hosts = foreignHosts.length === 0 ? "mirrored ones" : foreignHosts.join(", ");
+  const problem = `the report names no image of this registry, only of ${hosts}`;
+  return invalidReport(
+    problem,
+    400,
+    `check the hosts; if none of its images runs any more: meridian in-use rm ${list}`,
+  );
 }
 
-/** Reduces references to the names that the list has already, so that a revoked grant releases nothing. */
-function stillListed(inUse: InUseLists, list: string, denied: readonly OwnReference[]): readonly OwnReference[] {
-  return denied.flatMap(({ tag, digest, ...image }) => {
+function isListed(inUse: InUseLists, list: string, { repo, tag, digest }: ListedImage): boolean {
+  const names = inUse.contents.get(list)?.names.get(repo);
+  const name = digest ?? tag;
+  return name !== undefined && names?.has(name) === true;
+}
+
+/** Reduces references to the names that the list has already, so that a revoked grant or a changed host releases nothing. */
+function stillListed(inUse: InUseLists, list: string, references: readonly OwnReference[]): readonly OwnReference[] {
+  return references.flatMap(({ tag, digest, ...image }) => {
     const names = inUse.contents.get(list)?.names.get(image.repo);
     if (names === undefined) return [];
     const kept = { ...(tag && names.has(tag) && { tag }), ...(digest && names.has(digest) && { digest }) };
@@ -150,7 +166,7 @@ function stillListed(inUse: InUseLists, list: string, denied: readonly OwnRefere
   });
 }
 
-/** Adds the index of each platform image, and drops optional tags that do not exist. */
+/** Adds the index of each platform image, and drops an optional tag unless both it and its digest exist. */
 async function completed(
   { bulkReads }: Metadata,
   references: readonly OwnReference[],
@@ -165,7 +181,9 @@ async function completed(
     const graph = graphs.getOrInsertComputed(repo, () => new RepositoryGraph(bulkReads, repo));
     const roots = target === digest ? [] : (await graph.rootsOf(digest)).map((root) => root.digest);
     const index = roots.find((root) => root === digest || root === target) ?? roots[0] ?? digest;
-    const hasTag = tag !== undefined && (target !== undefined || !isTagOptional);
+    const isKnown = async (): Promise<boolean> =>
+      target === digest || winnerOf(await reader.register({ kind: "manifest", repo, digest })) !== undefined;
+    const hasTag = tag !== undefined && (!isTagOptional || (target !== undefined && (await isKnown())));
     images.push({ repo, ...(hasTag && { tag }), digest, ...(index !== digest && { index }) });
   });
   return images;
@@ -176,19 +194,20 @@ async function completed(
  * report cannot take an image out of this one. So is an unchanged list, if such a report may be unknown here.
  */
 async function writeList({ metadata, inUse, clock }: Deps, next: NewList): Promise<boolean> {
-  const { list, region, images, foreign } = next;
+  const { list, region, images, foreign, denied } = next;
   const [before, last] = [inUse.contents.get(list), inUse.lastReport(list)];
   const describe = (all: readonly ListedImage[]): string =>
     all.map((image) => `${formatListedImage(image)} ${image.index ?? ""}`).join();
   const isSameRegion = last?.region === region && [...(before?.regions ?? [])].every((one) => one === region);
   const isChanged = !isSameRegion || describe(before?.images ?? []) !== describe(images);
   const writesShards = isChanged || !next.isCaughtUp;
-  if (!writesShards && last.foreign === foreign && Math.abs(clock.wallMs() - last.atMs) < RENEWAL_MS) return false;
+  const hasSameCounts = last?.foreign === foreign && last.denied === denied;
+  if (!writesShards && hasSameCounts && Math.abs(clock.wallMs() - last.atMs) < RENEWAL_MS) return false;
 
   await metadata.transact(next.actor, async (transaction) => {
     const renew = async <Value>(collection: Collection<Value>, name: string, value: Value): Promise<void> =>
       await transaction.set(documentKey(collection, name), documentValue(collection, value), undefined, true);
-    await renew(IN_USE_REPORTS, list, { region, foreign });
+    await renew(IN_USE_REPORTS, list, { region, foreign, denied });
     if (!writesShards) return;
     const shards = splitIntoShards(list, images);
     for (const [name, inShard] of shards) await renew(IN_USE_SHARDS, name, { region, images: [...inShard] });

@@ -140,6 +140,55 @@ test("a report of foreign images alone may begin a list, but does not empty one"
   expect(await namesIn("typo")).toEqual(["team/app:v2"]);
 });
 
+test("a listed image stays when its host is no longer recognized, but such a host adds none", async () => {
+  await report(node.admin, "moved", "/team/app:v1", "/team/app:multi");
+
+  await report(node.admin, "moved", "old.example.com/team/app:v1", "old.example.com/team/app:v2", "/team/gone:v2");
+
+  expect(await namesIn("moved")).toEqual(["team/app:v1", "team/gone:v2"]);
+});
+
+test("an image that is pinned to an unknown digest is missing, although its tag exists", async () => {
+  const unknown = digestOf(Buffer.from("unknown"));
+
+  expect(await report(node.admin, "pinned", `/team/app:v1@${unknown}`, `/team/app:v1@${V2.digest}`)).toMatchObject({
+    counts: { ours: 1, missing: 1 },
+    missing: [{ name: "team/app", digest: unknown }],
+  });
+});
+
+test("a listed platform is missing when its index, which has the signatures, is deleted", async () => {
+  await node.admin.pushManifest("team/orphan", ARM.digest, ARM, [config("arm")]);
+  await node.admin.pushManifest("team/orphan", "multi", MULTI, []);
+  await report(node.admin, "orphan", `/team/orphan@${ARM.digest}`);
+
+  await node.admin.send("DELETE", `/v2/team/orphan/manifests/${MULTI.digest}`);
+
+  expect(jsonOf(await node.admin.api("GET", "in-use/orphan"))).toMatchObject({
+    canStart: "no",
+    images: [{ state: "missing", undelete: `meridian undelete ${SHARED}/team/orphan@${MULTI.digest}` }],
+  });
+});
+
+test("administrators are told of images that a list's account could not add", async () => {
+  const robot = await reporter("narrow", "pull team/**");
+  const seen = async () => {
+    const { canStart, counts } = Parse(IN_USE_API.get.response, jsonOf(await node.admin.api("GET", "in-use/narrow")));
+    const alerts = alertsOf({ cluster: await cluster(), lag: [], conflicts: undefined });
+    return [
+      canStart,
+      counts.denied,
+      alerts.filter(({ summary }) => summary.includes("narrow")).map(({ kind }) => kind),
+    ];
+  };
+
+  await report(robot, "narrow", "/team/app:v1", "/other/app:v1");
+  expect(await seen()).toEqual(["unknown", 1, ["in-use-denied"]]);
+
+  await report(robot, "narrow", "/team/app:v1");
+  expect(await seen()).toEqual(["yes", undefined, []]);
+});
+
 test("a list holds 5,000 images with the longest names", async () => {
   const repo = `team/${"r".repeat(250)}`;
   const lines = Array.from(

@@ -96,6 +96,31 @@ describe("retention", () => {
   });
 });
 
+describe("a cluster that mirrors Docker Hub", () => {
+  const upstreams = [{ prefix: "docker.io", url: "https://hub.test", allow: "library/**" }];
+
+  test.for([["null"], ["pod/web-5d4f"], ["typo.test/ci/app:v1", "nginx:1"]])(
+    "does not let %s release the images that were pushed to it",
+    async (lines) => {
+      const { other } = await startRegions({ upstreams });
+      await report(other.member, ":v1", "nginx:1");
+
+      await expect(report(other.member, ...lines)).rejects.toThrow("the list is unchanged");
+
+      expect(await report(other.member, ":v2", "nginx:2")).toMatchObject({ changed: true });
+    },
+  );
+
+  test("counts an image that the upstream does not allow as foreign", async () => {
+    const { other } = await startRegions({ upstreams });
+
+    expect(await report(other.member, "nginx:1", "bitnami/redis:7")).toMatchObject({
+      counts: { missing: 1, foreign: 1 },
+    });
+    expect(await report(other.member, "nginx:2")).toMatchObject({ changed: true });
+  });
+});
+
 describe("replication", () => {
   async function shardWritesAt({ kv }: Member, cluster: SimCluster) {
     const documents = await cluster.world.run(

@@ -17,6 +17,7 @@ import { addExamples, apiCommand } from "../accounts/api-command.ts";
 import { readCluster } from "./read-cluster.ts";
 import { distinctImages, readReport } from "./read-report.ts";
 
+const WARNINGS_MAX = 20;
 const COUNT_COLUMNS = ["IMAGES", "STORED", "MISSING", "FOREIGN"].map(alignRight);
 const LIST_COLUMNS = ["LIST", "REGION", "REPORTED", ...COUNT_COLUMNS, "STARTS IF CUT OFF", "ACCOUNT"];
 
@@ -97,7 +98,14 @@ function listsText(lists: readonly InUseListJson[], problems: readonly string[])
     account,
   ]);
   const silent = lists.filter(({ isSilent }) => isSilent);
-  const alerts = [...silent.map(({ list }) => `${list} is no longer reported, and still applies`), ...problems];
+  const denials = lists.flatMap(({ list, counts: { denied } }) =>
+    denied === undefined ? [] : `${list} lacks ${pluralize(denied, "image")} that its account may not pull`,
+  );
+  const alerts = [
+    ...silent.map(({ list }) => `${list} is no longer reported, and still applies`),
+    ...denials,
+    ...problems,
+  ];
   return formatTable(LIST_COLUMNS, rows) + formatLines(alerts.map((alert) => `! ${alert}`));
 }
 
@@ -116,7 +124,8 @@ async function report(list: string, file: string | undefined, options: ReportOpt
   if (value.foreignHosts.length > 0) {
     note(session, options.quiet, safeText(`foreign: ${value.foreignHosts.join(", ")}`));
   }
-  for (const image of value.missing) warn(session, describeProblem(image, "missing"));
+  for (const image of value.missing.slice(0, WARNINGS_MAX)) warn(session, describeProblem(image, "missing"));
+  if (value.missing.length > WARNINGS_MAX) warn(session, `meridian in-use ${list} shows the other missing images`);
   if (denied > 0) warn(session, `${pluralize(denied, "image")} that this account may not pull could not be added`);
   if (ours + missing + denied === 0) {
     warn(session, "no image has a host that the nodes advertise or mirror, so this list protects nothing");

@@ -12,7 +12,7 @@ const CONTAINER_LISTS = [
 ] as const;
 
 /** An `imageID` without a repository is the digest of the image's config, which names no manifest. */
-const IMAGE_ID = /^(?:[\w-]+:\/\/)?(?<name>[^@]+)@(?<digest>\w+:[0-9a-f]+)$/;
+const IMAGE_ID = /^[^@]+@(?<digest>\w+:[0-9a-f]+)$/;
 
 export function* imagesIn(json: unknown): Generator<ReportedImage> {
   const pending: { readonly value: unknown; readonly status?: unknown }[] = [{ value: json }];
@@ -45,21 +45,9 @@ function* imagesOfPodSpec(spec: JsonObject, status: JsonObject): Generator<Repor
   }
 }
 
-/**
- * A runtime that has pulled the same content under several names reports any of them. The digest of another repository
- * may not exist in the container's own, where it would count as missing.
- */
+/** A runtime that has pulled the same content under several names reports any of them, so the repository is ignored. */
 function runningDigest(reference: string, imageId: string): string | undefined {
-  const { name = "", digest } = IMAGE_ID.exec(imageId)?.groups ?? {};
-  return !reference.includes("@") && repositoryOf(name) === repositoryOf(reference) ? digest : undefined;
-}
-
-/** Drops the host, the tag, and the `library/` that runtimes add to Docker Hub's short names. */
-function repositoryOf(reference: string): string {
-  return reference
-    .replace(/^(?:localhost|[^/]*[.:][^/]*)\//, "")
-    .replace(/^library\//, "")
-    .replace(/:[^/]*$/, "");
+  return reference.includes("@") ? undefined : IMAGE_ID.exec(imageId)?.groups?.["digest"];
 }
 
 function objectsIn(value: unknown): readonly JsonObject[] {

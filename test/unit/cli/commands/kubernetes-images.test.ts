@@ -55,7 +55,7 @@ test.each([
   ["r.test:5000/a/b:1", `r.test:5000/a/b@${digest}`, digest],
   ["r.test/a/b", `docker-pullable://us.r.test/a/b@${digest}`, digest],
   ["nginx:1", `docker.io/library/nginx@${digest}`, digest],
-  ["r.test/prod/b:1", `r.test/staging/b@${digest}`, undefined],
+  ["r.test/prod/b:1", `r.test/staging/b@${digest}`, digest],
   ["r.test/a/b:1", digest, undefined],
   ["r.test/a/b@sha256:1", `r.test/a/b@${digest}`, undefined],
 ])("a pod of %s with the image ID %s runs the digest %s", (reference, imageId, running) => {
