@@ -1,7 +1,8 @@
 /**
  * The signing keys of the OIDC issuers that are found by discovery. Every node fetches them ahead and stores them,
  * because clients may fail over to it, or it may restart, while an issuer is down. Stored keys are used only after a
- * fetch has failed, so a restart does not revive a key that the issuer has withdrawn.
+ * fetch has failed, and a changed key set is stored as part of its fetch, so that a restart does not revive a key that
+ * the issuer has withdrawn. The worker repeats a write that the disk has refused.
  */
 
 import { isSecureUrl } from "../../../shared/auth/secure-url.ts";
@@ -12,12 +13,14 @@ import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { type FetchedKeys, readState, saveState } from "../../storage/metadata/saved-state.ts";
-import { detach, withTimeout } from "../runtime/deadline.ts";
+import { detach, waitAtMost, withTimeout } from "../runtime/deadline.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { AccountDirectory } from "./account-directory.ts";
 
 const POLL_MS = 2_000;
 const FETCH_TIMEOUT_MS = 5_000;
+/** How long a fetch, and so a login, waits for a changed key set to be stored. */
+const SAVE_WAIT_MS = 1_000;
 const REFRESH_MS = 5 * 60_000;
 /** The least time between two fetches, after a failure or for an unknown key. */
 const COOLDOWN_MS = 5_000;
@@ -36,7 +39,9 @@ export class IssuerKeys {
   /** The last fetch of each issuer by this process. */
   readonly #attempts = new Map<string, Attempt>();
   readonly #fetching = new Map<string, Promise<void>>();
-  #isSaved = true;
+  /** Counts the updates of `#fetched`. */
+  #version = 0;
+  #savedVersion = 0;
 
   static async open(deps: IssuerKeysDeps): Promise<IssuerKeys> {
     return new IssuerKeys(deps, new Map((await readState(deps.metadata, "issuer-keys"))?.issuers));
@@ -85,6 +90,7 @@ export class IssuerKeys {
         const outages = issuers.filter((issuer) => this.#failureOf(issuer) !== undefined);
         if (outages.length > 0) throw new Error(outages.map((issuer) => this.#describeOutage(issuer)).join("; "));
       },
+      close: async () => await this.#save(),
     });
   }
 
@@ -135,8 +141,10 @@ export class IssuerKeys {
     if (status !== 200) throw new Error(`its key set answered ${status}`);
     const { keys } = json;
     if (!isJsonArray(keys) || !keys.every(isJsonObject)) throw new Error("its key set is malformed");
+    const isChanged = JSON.stringify(keys) !== JSON.stringify(this.#fetched.get(issuer)?.keys);
     this.#fetched.set(issuer, { url, atMs, keys });
-    this.#isSaved = false;
+    this.#version += 1;
+    if (isChanged) await waitAtMost(this.#deps.timers, SAVE_WAIT_MS, this.#save());
   }
 
   /** Returns the URL of the key set. Source: OpenID Connect Discovery 1.0, section 4. */
@@ -168,9 +176,9 @@ export class IssuerKeys {
   }
 
   async #save(): Promise<void> {
-    if (this.#isSaved) return;
-    this.#isSaved = true;
+    const version = this.#version;
+    if (version === this.#savedVersion) return;
     const issuers = [...this.#fetched].filter(([issuer]) => this.#usable(issuer) !== undefined);
-    await saveState(this.#deps.metadata, "issuer-keys", { issuers });
+    if (await saveState(this.#deps.metadata, "issuer-keys", { issuers })) this.#savedVersion = version;
   }
 }

@@ -44,25 +44,28 @@ export async function readState<Name extends keyof States>(
   return { ...saved, isOfLastProcess: saved.boot === self.boot - 1 };
 }
 
+/** Returns whether the state was stored: see `writeIfPossible`. */
 export async function saveState<Name extends keyof States>(
   metadata: Writer,
   name: Name,
   state: States[Name],
-): Promise<void> {
+): Promise<boolean> {
   const { origin, boot } = metadata.self;
   const row = Buffer.from(JSON.stringify({ ...state, origin, boot }));
-  await writeIfPossible(metadata, async (transaction) => transaction.putLocal(keys.SAVED_STATES.row(name), row));
+  return await writeIfPossible(metadata, async (transaction) => transaction.putLocal(keys.SAVED_STATES.row(name), row));
 }
 
-/** A best-effort write for progress records: does nothing on a fenced (read-only) node or a full disk. */
+/** A best-effort write for progress records: returns false on a fenced (read-only) node or a full disk. */
 export async function writeIfPossible(
   metadata: Writer,
   write: (transaction: Transaction) => Promise<void>,
-): Promise<void> {
+): Promise<boolean> {
   try {
     await metadata.transact(metadata.self.node, write);
+    return true;
   } catch (cause) {
     if (!(cause instanceof RegistryError || cause instanceof DiskFullError)) throw cause;
+    return false;
   }
 }
 

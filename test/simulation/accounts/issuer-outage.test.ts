@@ -1,6 +1,6 @@
 import { generateKeyPairSync, sign } from "node:crypto";
 import { expect, test } from "vitest";
-import { unlessAborted } from "../../../nodes/cluster/runtime/deadline.ts";
+import { detach, unlessAborted } from "../../../nodes/cluster/runtime/deadline.ts";
 import { OidcVerifier } from "../../../nodes/http/auth/oidc.ts";
 import type { HttpGet } from "../../../nodes/ports/http-get.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
@@ -99,18 +99,63 @@ test("logins do not wait for an issuer that is known to hang", async () => {
 });
 
 test("a new key works at once, and a withdrawn one stays withdrawn through an outage and a crash", async () => {
-  const { issuer, us, world } = await start();
+  const { issuer, us } = await start();
 
   issuer.keys = [second.jwk];
   expect(await logIn(us, second)).toBe("pods");
   expect(await logIn(us, first)).toBe('the issuer has no key "first" (rule pods)');
-  await world.runFor(3_000);
   Object.assign(issuer, { discovery: 503, keySet: 503 });
   await us.crash();
   await us.start();
 
   expect(await logIn(us, second)).toBe("pods");
   expect(await logIn(us, first)).toContain("cannot get the keys");
+});
+
+test.each([
+  { end: "crash", afterMs: 3_000 },
+  { end: "stop", afterMs: 0 },
+] as const)(
+  "a key that was withdrawn while the disk was full stays withdrawn after a $end, $afterMs ms after space is freed",
+  async ({ end, afterMs }) => {
+    const { issuer, us, world } = await start();
+    us.kv.needSpace(() => false);
+
+    issuer.keys = [second.jwk];
+    expect(await logIn(us, second)).toBe("pods");
+    expect(await logIn(us, first)).toBe('the issuer has no key "first" (rule pods)');
+    Object.assign(issuer, { discovery: 503, keySet: 503 });
+    await world.runFor(10_000);
+    us.kv.needSpace(() => true);
+    await world.runFor(afterMs);
+    await us[end]();
+    await us.start();
+
+    expect(await logIn(us, first)).toContain("cannot get the keys");
+    expect(await logIn(us, second)).toBe("pods");
+  },
+);
+
+test("a login waits for new keys to be stored, but only for a second if the disk hangs", async () => {
+  const { issuer, us, world } = await start();
+  const disk = { stall: Promise.resolve() };
+  await us.stop();
+  const kv = us.kv.copy(async () => await disk.stall);
+  await us.start({ ...us.settings, ports: { ...us.settings.ports, kv } });
+  await world.runFor(10_000);
+
+  disk.stall = Promise.withResolvers<undefined>().promise;
+  issuer.keys = [second.jwk];
+  const answers: unknown[] = [];
+  const asking = accountsOf(us).issuerKeys.latest(RULE.issuer);
+  detach(asking.then((keys) => answers.push(keys)));
+  await world.runFor(900);
+  expect(answers).toEqual([]);
+  await world.runFor(200);
+
+  expect(answers).toEqual([[second.jwk]]);
+  expect(await logIn(us, second)).toBe("pods");
+  expect(await logIn(us, first)).toBe('the issuer has no key "first" (rule pods)');
 });
 
 test.each([200, 503])("a withdrawn key ends within six minutes while discovery answers %i", async (discovery) => {
