@@ -561,7 +561,9 @@ export class NodeHost {
   weigh(peers: number): void {
     const life = this.#life;
     if (life?.node === undefined) return;
-    this.#deps.footprints.running(this.name, this.#footprintOf(life, life.node), { peers, requests: this.#asked.size });
+    const fetches = life.telemetry.read("meridian_blob_fetches_in_progress");
+    const load = { peers, requests: this.#asked.size, fetches };
+    this.#deps.footprints.running(this.name, this.#footprintOf(life, life.node), load);
   }
 
   /** Reports a step that takes `forMs`, and returns that. */

@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import { AuditSilence } from "../../../../cluster-sim/checkers/audit-silence.ts";
 import type { Fault } from "../../../../cluster-sim/faults/faults.ts";
 import { Bounds } from "../../../../cluster-sim/host/bounds.ts";
+import { Footprints } from "../../../../cluster-sim/host/footprint.ts";
 import { Findings } from "../../../../cluster-sim/model/findings.ts";
 import { SimTelemetry } from "../../../../cluster-sim/ports/sim-telemetry.ts";
 import type { PublisherFrame, SubscriberFrame } from "../../../../nodes/ports/peers.ts";
@@ -82,4 +83,19 @@ test("a repair by an audit is reported as a failure, unless a fault of the run e
 
   expect(foundWith(silent)).toEqual(["n1 has repaired 2 registers"]);
   expect(foundWith(clone)).toEqual([]);
+});
+
+test("a node may have timers and calls for each blob that it is fetching, and not one more", () => {
+  const foundWith = (timers: number, openCalls: number, fetches: number): readonly string[] => {
+    const found: string[] = [];
+    const footprints = new Footprints(new Findings(({ what }) => found.push(what)));
+    footprints.running("n1", { timers, calls: openCalls, links: 0 }, { peers: 3, requests: 0, fetches });
+    return found;
+  };
+
+  expect(foundWith(176, 152, 0)).toEqual([]);
+  expect(foundWith(246, 182, 10)).toEqual([]);
+  expect(foundWith(247, 182, 10)).toEqual(["n1 has 247 timers for 3 peers, 0 requests and 10 fetches"]);
+  expect(foundWith(246, 183, 10)).toEqual(["n1 has 183 calls for 3 peers, 0 requests and 10 fetches"]);
+  expect(foundWith(177, 152, 0)).toEqual(["n1 has 177 timers for 3 peers, 0 requests and 0 fetches"]);
 });
