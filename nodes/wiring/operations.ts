@@ -186,12 +186,12 @@ function trafficOperations({ core, transfers, trafficStore, demand }: Parts) {
   };
 }
 
-function inUseOperations({ core, accounts, feed, watchInUse }: Parts) {
+function inUseOperations({ core, accounts, feed, watchInUse, clusterView }: Parts) {
   const manageLists = new ManageLists({ ...core, accounts });
   return {
     manageLists,
     reportInUse: bind(reportInUse, { ...core, manageLists }),
-    describeInUse: new DescribeInUse({ ...core, manageLists, watchInUse, images: feed.images }),
+    describeInUse: new DescribeInUse({ ...core, manageLists, watchInUse, clusterView, images: feed.images }),
   };
 }
 

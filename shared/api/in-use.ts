@@ -25,7 +25,7 @@ const InUseImageSchema = Type.Object({
   ...NAME_FIELDS,
   state: oneOf(
     ["stored", "remote", "unknown", "missing"],
-    "`stored`: the list's region has all of it, with its signatures. `remote`: a pull needs another region or an upstream. `unknown`: a node of the region did not answer. `missing`: the registry does not have it.",
+    "`stored`: the list's region has all of it, with its signatures. `remote`: a pull needs another region or an upstream. `unknown`: a node of the region did not answer, or cannot read its layers. `missing`: the registry does not have it.",
   ),
   digests: listOf(Type.String(), "The running manifest, the tag's present one, and their children at any depth."),
   ...MISSING_FIELDS,

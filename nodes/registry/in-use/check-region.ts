@@ -1,5 +1,6 @@
 /** Finds out which listed images a region could serve if it were cut off, by asking its nodes what they store. */
 import type { InUseImageJson } from "../../../shared/api/in-use.ts";
+import { describeInability } from "../../../shared/cluster/checked-operations.ts";
 import type { Region } from "../../../shared/cluster/identity.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -10,6 +11,7 @@ import { READ_CONCURRENCY, type ResolvedImage } from "../../cluster/in-use/resol
 import { queryBlobs } from "../../cluster/membership/ask-have.ts";
 import type { AskMembersDeps } from "../../cluster/membership/ask-members.ts";
 import { otherMembers } from "../../cluster/membership/other-members.ts";
+import type { ClusterView } from "../../cluster/status/cluster-view.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { defectOf, type Images } from "../../storage/images/images.ts";
 import type { RepositoryGraph } from "../../storage/images/repository-graph.ts";
@@ -23,6 +25,7 @@ export type CheckRegionDeps = AskMembersDeps & {
   readonly blobs: Pick<Blobs, "lost">;
   readonly images: Images;
   readonly policy: PolicyView;
+  readonly clusterView: Pick<ClusterView, "reports">;
 };
 
 type Query = { readonly region: Region; readonly host: string; readonly listed: readonly ResolvedImage[] };
@@ -47,6 +50,7 @@ export async function checkRegion(deps: CheckRegionDeps, query: Query, signal: A
     if (bansRegion(policy, repo, region)) check.obstacle = `the policy does not allow it in ${region}`;
   });
   const { held, silent } = await heldIn(deps, region, [...new Set(checks.flatMap(({ blobs }) => [...blobs]))], signal);
+  const outage = await findReadOutage(deps, region, signal);
 
   return checks.map(({ image, digests, blobs, obstacle }): InUseImageJson => {
     const fields = { ...nameFields(image), digests: [...digests] };
@@ -54,6 +58,7 @@ export async function checkRegion(deps: CheckRegionDeps, query: Query, signal: A
     const absent = blobs.difference(held).size;
     if (missing !== undefined) return { ...fields, ...missing, state: "missing" };
     if (obstacle !== undefined) return { ...fields, state: "remote", reason: obstacle };
+    if (absent === 0 && outage !== undefined) return { ...fields, state: "unknown", reason: outage };
     if (absent === 0) return { ...fields, state: "stored" };
     if (silent.length > 0) return { ...fields, state: "unknown", reason: `no answer from ${silent.join(", ")}` };
     return { ...fields, state: "remote", reason: `${absent} of ${blobs.size} blobs are not in ${region}` };
@@ -80,6 +85,16 @@ async function addNeeds(
       needs.obstacle ??= "it is not fully cached; see meridian upstream warm";
     }
   }
+}
+
+/** A node answers from its index which blobs it has, even while its disk or bucket fails. */
+async function findReadOutage(deps: CheckRegionDeps, region: Region, signal: AbortSignal): Promise<string | undefined> {
+  const failing = (await deps.clusterView.reports(signal, "brief")).find(
+    ({ report }) =>
+      report?.nodeInfo.region === region &&
+      report.failing?.some(({ operation }) => operation === "read-layer") === true,
+  );
+  return failing && `${failing.node} ${describeInability("read-layer")}`;
 }
 
 async function heldIn(
