@@ -41,7 +41,7 @@ export function configText(layout: Layout, settings: NodeSettings): string {
     tls: clientTlsOf(layout),
     peers: {
       tls: { caFile, certFile, keyFile, ...(hasCaKey && { caKeyFile }), renew: true },
-      ...(peerMode && { [peerMode]: true }),
+      ...(peerMode !== undefined && { [peerMode]: true }),
     },
     auth,
   });

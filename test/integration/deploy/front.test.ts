@@ -3,7 +3,7 @@ import { spawn } from "node:child_process";
 import { Resolver } from "node:dns/promises";
 import { once } from "node:events";
 import { mkdir, writeFile } from "node:fs/promises";
-import { get } from "node:http";
+import { get, type IncomingMessage } from "node:http";
 import { createConnection } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -264,7 +264,10 @@ for (const program of ["haproxy", "nginx"] as const) {
       };
 
       const request = get(`http://${address}/peer/eu-2`, { headers });
-      const [response, socket] = await Promise.race([once(request, "upgrade"), once(request, "response")]);
+      const response = await new Promise<IncomingMessage>((resolve, reject) => {
+        request.once("upgrade", resolve).once("response", resolve).once("error", reject);
+      });
+      const { socket } = response;
       onTestFinished(() => void request.destroy());
 
       expect([response.statusCode, response.headers["meridian-node"]]).toEqual([101, "eu-2"]);

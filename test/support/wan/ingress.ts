@@ -29,7 +29,7 @@ export async function startIngress(link: WanLink, { site, registry, folder, tls 
   await mkdir(folder);
   await writeFile(join(folder, "tls.pem"), tls.cert + tls.key);
   await writeFile(join(folder, "nginx.conf"), nginxMainFile(`server { ${server} }`));
-  const [program = "", ...words] = [...site.prefix, "nginx", "-e", "stderr", "-p", folder, "-c", "nginx.conf"];
+  const [program, ...words] = [...site.prefix, "nginx", "-e", "stderr", "-p", folder, "-c", "nginx.conf"];
   const child = spawn(program, words, { stdio: "ignore" });
   const exited = once(child, "exit");
   return {
