@@ -33,11 +33,13 @@ export class NeighbourCatchUp {
   /** Whether the region had other members when this process started. */
   readonly hadNeighbours: boolean;
   readonly #deps: Deps;
+  readonly #startedMs: number;
   readonly #done = Promise.withResolvers<undefined>();
   #isDone: boolean;
 
   constructor(deps: Deps) {
     this.#deps = deps;
+    this.#startedMs = deps.clock.monotonicMs();
     this.hadNeighbours = !deps.isRescue && this.#neighbours().length > 0;
     this.#isDone = deps.isRescue || (!deps.newNode.isWaiting && !this.hadNeighbours);
     if (this.#isDone) return;
@@ -48,9 +50,14 @@ export class NeighbourCatchUp {
     });
   }
 
-  /** False at a new node until its first catch-up, which may take any time. */
+  /**
+   * A new node's first catch-up may take any time, and counts only just after a restart: the node may then have stale
+   * accounts from its previous run.
+   */
   get isRunning(): boolean {
-    return !this.#isDone && !this.#deps.newNode.isWaiting;
+    const { newNode, clock } = this.#deps;
+    if (this.#isDone) return false;
+    return !newNode.isWaiting || (this.hadNeighbours && clock.monotonicMs() < this.#startedMs + CATCH_UP_MS_MAX);
   }
 
   async wait(): Promise<void> {

@@ -2,11 +2,10 @@
 import { expect, test } from "vitest";
 import { registerAt } from "../../../cluster-sim/checkers/honesty.ts";
 import { rowsOfDump } from "../../../nodes/storage/backup/metadata-dump.ts";
-import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
-import { putMark } from "../../../nodes/storage/metadata/node-marks.ts";
 import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
+import { setMark } from "../../support/simulated/set-mark.ts";
 import { Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { named, Repository } from "./repository.ts";
 
@@ -124,14 +123,7 @@ test("a node that has served without a catch-up under release 0.2.0 goes on serv
   const { cluster, us, meet } = await startApart(["eu-1", "us-1"], {});
   await us.push(REBUILD, "v1");
   await us.member.stop();
-  const { kv, clock, telemetry, node } = us.member;
-  const markAsReleased = async (): Promise<void> => {
-    const metadata = await Metadata.open({ kv, clock, telemetry, random: cluster.world.prngFor("mark") }, node.self);
-    await metadata.transact("test", async (transaction) => putMark(transaction, "catching-up", 1));
-    await metadata.close();
-  };
-  await cluster.world.run(markAsReleased());
-  kv.reopen();
+  await setMark(cluster, us.member, "catching-up", 1);
   await us.member.start();
 
   await awaitCatchUp(us.member);

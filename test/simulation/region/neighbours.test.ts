@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 import { EMPTY_INDEX, imageOf } from "../../../cluster-sim/model/images.ts";
 import { NEIGHBOUR_WAIT_MS } from "../../../nodes/cluster/region/neighbour-acks.ts";
 import { CATCH_UP_MS_MAX } from "../../../nodes/cluster/region/neighbour-catch-up.ts";
+import { setMark } from "../../support/simulated/set-mark.ts";
 import { Region } from "./region.ts";
 
 const NODES = ["eu-1", "eu-2", "eu-3", "us-1"];
@@ -169,5 +170,20 @@ describe("a restarted node", () => {
 
     expect(await region.msOf(region.clientOf("eu-3").tags())).toBe(CATCH_UP_MS_MAX);
     expect([await tagsAt(region, first.name), await tagsAt(region, third.name)]).toEqual([["v1", "v2"], ["v1"]]);
+  });
+
+  test("delays logins for a short time if it was stopped just before the end of its first catch-up", async () => {
+    const { cluster } = await Region.start(NODES);
+    const third = cluster.at("eu-3");
+    await third.stop();
+    await setMark(cluster, third, "catching-up", 2);
+    cluster.isolate(third);
+
+    await third.start();
+
+    const { newNode, neighbourCatchUp } = third.node.operations;
+    expect([newNode.isWaiting, neighbourCatchUp.isRunning]).toEqual([true, true]);
+    await cluster.world.runFor(CATCH_UP_MS_MAX);
+    expect([newNode.isWaiting, neighbourCatchUp.isRunning]).toEqual([true, false]);
   });
 });
