@@ -108,6 +108,8 @@ test("the last node on the bucket is warned of, and hands over what a former mem
   expect(await lastCopies(us, eu)).toBe(0);
   await change(cluster.at("eu-2"), cluster.at("eu-2"), "leave");
   expect([await lastCopies(us, eu), cluster.holders(layer)]).toEqual([1, []]);
+  // Otherwise us-1's own repair would end before the leave, even without a hand-over.
+  us.storageFaults.diskMs = 300;
 
   await change(eu, eu, "leave");
 
