@@ -109,6 +109,7 @@ edges:
     - simulation/exports/exports: an index arrives with its platforms
     - simulation/upstreams/follow: wrong bytes leave the tag
   An edge that cannot use a delta:
+    - simulation/upstreams/delta-races: a damaged delta costs a pull only the time of its bytes
     - simulation/upstreams/deltas: $cause ends in the plain download
     - e2e/upgrade-edges: a $edge edge gets no delta
 images-in-use:

@@ -1,4 +1,4 @@
-/** Damages the deltas that one edge downloads, or prunes their bases meanwhile. */
+/** Damages the deltas that one edge downloads, prunes their bases meanwhile, or has a client pull their layers. */
 import type { Node } from "../../nodes/node.ts";
 import type { DeltaPair } from "../../nodes/ports/upstreams.ts";
 import type { ByteSpan } from "../../shared/oci/byte-range.ts";
@@ -7,15 +7,27 @@ import type { RepositoryName } from "../../shared/oci/reference.ts";
 import type { NodeHost } from "../host/node-host.ts";
 import type { DeltaFault } from "../model/edge-plan.ts";
 import { imageWith } from "../model/images.ts";
-import type { DeltaServer } from "../network/hub-link.ts";
+import type { DeltaServer, HubLink } from "../network/hub-link.ts";
 import { Prng } from "../prng.ts";
 import type { StepRun } from "../steps/step-run.ts";
 import type { Checking } from "./checking.ts";
+import type { EdgeSite } from "./edge-site.ts";
 
 /** A sweep must have counted each of these. */
-export const DELTA_COUNTS = ["deltas rebuilt", "deltas failed", "deltas damaged", "deltas forged", "bases pruned"];
+export const DELTA_COUNTS = [
+  "deltas rebuilt",
+  "deltas failed",
+  "deltas damaged",
+  "deltas forged",
+  "bases pruned",
+  "pulls during deltas",
+  "pulls ended by deltas",
+];
 /** Long enough for the edge to hear of a delete and compare. */
 const PRUNE_MS = 2_000;
+/** A delta takes about 700 ms on a fast link. */
+const PULL_DELAY_MS_MAX = 700;
+const SLOW_DOWNLOAD_MS_MAX = 2_000;
 const { signal } = new AbortController();
 const actor = "operator";
 
@@ -24,15 +36,18 @@ type Deps = Checking & { readonly run: Pick<StepRun, "attempt">; readonly hosts:
 export class DeltaFaults {
   readonly #deps: Deps;
   readonly #edge: NodeHost;
+  readonly #link: HubLink;
   readonly #faults: readonly DeltaFault[];
   /** The true digests of forged deltas, by the announced ones. */
   readonly #originals = new Map<Digest, Digest>();
-  readonly #prunes: Promise<void>[] = [];
-  #mayPrune = true;
+  readonly #pulled = new Set<Digest>();
+  readonly #tasks: Promise<void>[] = [];
+  #isActive = true;
 
-  constructor(deps: Deps, edge: NodeHost, faults: readonly DeltaFault[]) {
+  constructor(deps: Deps, { host, link }: EdgeSite, faults: readonly DeltaFault[]) {
     this.#deps = deps;
-    this.#edge = edge;
+    this.#edge = host;
+    this.#link = link;
     this.#faults = faults;
   }
 
@@ -40,6 +55,7 @@ export class DeltaFaults {
   readonly deltasAt = (node: Node): DeltaServer => ({
     status: async (repo, pair, caller) => {
       const { serveDeltas } = node.operations;
+      this.#pullSoon(repo, pair.layer);
       const status = await serveDeltas.status(repo, pair, caller);
       if (status.state !== "ready" || this.#faultOf(pair) !== "forged") return status;
       const file = await serveDeltas.open(repo, { ...pair, digest: status.digest, offset: 0 }, caller);
@@ -55,18 +71,44 @@ export class DeltaFaults {
         this.#deps.count(`deltas ${fault}`);
         return fileOf(this.#damage(await bytesOf(file)));
       }
-      if (fault === "pruned" && this.#mayPrune) {
-        this.#prunes.push(this.#deps.run.attempt("delete-base", async () => await this.#prune(node, repo, read.base)));
-        await this.#prunes.at(-1);
+      if (fault === "pruned" && this.#isActive) {
+        this.#tasks.push(this.#deps.run.attempt("delete-base", async () => await this.#prune(node, repo, read.base)));
+        await this.#tasks.at(-1);
       }
       return file;
     },
   });
 
-  /** Ends the writes to the hub. The damage goes on, since edges must converge in spite of it. */
-  async stopPruning(): Promise<void> {
-    this.#mayPrune = false;
-    await Promise.all(this.#prunes);
+  /** Ends the pulls, and the writes to the hub. The damage goes on, since edges must converge in spite of it. */
+  async stop(): Promise<void> {
+    this.#isActive = false;
+    await Promise.all(this.#tasks);
+  }
+
+  /** Half of the layers get a client, whose download is slow for a while, so that either may win. */
+  #pullSoon(repo: RepositoryName, layer: Digest): void {
+    const { world, run, findings, count } = this.#deps;
+    const prng = new Prng(`${world.seed} ${this.#edge.name} pull of ${layer}`);
+    if (!this.#isActive || this.#pulled.has(layer) || prng.chance(0.5)) return;
+    this.#pulled.add(layer);
+    const slowUntilMs = world.nowMs + prng.integer(0, SLOW_DOWNLOAD_MS_MAX);
+    this.#link.stalledUntilMs.set(layer, slowUntilMs);
+    const pull = async ({ operations }: Node): Promise<void> => {
+      count("pulls during deltas");
+      const blob = await operations.pullBlob.run(repo, layer, signal);
+      try {
+        const bytes = await bytesOf({ size: () => blob.size, read: (span) => blob.read(span, signal) });
+        findings.expect(digestOf(bytes) === layer, "a served tag is whole", () => `a pull of ${layer} has wrong bytes`);
+      } finally {
+        await blob.close();
+      }
+      if (blob.source !== "local" && world.nowMs < slowUntilMs) count("pulls ended by deltas");
+    };
+    const pullLater = async (): Promise<void> => {
+      await world.delay(prng.integer(0, PULL_DELAY_MS_MAX));
+      await this.#edge.ask(pull);
+    };
+    this.#tasks.push(run.attempt("pull-during-delta", pullLater));
   }
 
   #faultOf({ layer }: DeltaPair): DeltaFault {

@@ -52,9 +52,9 @@ export class EdgesRun {
       (filter, at) => new EdgeSite({ ...deps, ...this.#checking }, `edge${at}`, { ...filter, ...rule }),
     );
     const faultDeps = { ...this.#checking, run: this.#run, hosts: this.#hosts };
-    this.#deltaFaults = this.#sites.map(({ host, link }) => {
-      const faults = new DeltaFaults(faultDeps, host, plan.deltaFaults ?? []);
-      link.deltasAt = faults.deltasAt;
+    this.#deltaFaults = this.#sites.map((site) => {
+      const faults = new DeltaFaults(faultDeps, site, plan.deltaFaults ?? []);
+      site.link.deltasAt = faults.deltasAt;
       return faults;
     });
   }
@@ -74,7 +74,7 @@ export class EdgesRun {
     this.#look();
     const begun = await run.begin(this.#plan.steps, async (step) => await this.#perform(step));
     if (run.isClean()) await Promise.all(begun);
-    for (const faults of this.#deltaFaults) await faults.stopPruning();
+    for (const faults of this.#deltaFaults) await faults.stop();
     if (run.isClean()) await this.#converge();
     if (run.isClean()) await this.#waitHealed();
     if (!run.isClean()) return;

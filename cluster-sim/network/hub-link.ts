@@ -29,6 +29,8 @@ export class HubLink {
   roundTripMs = 40;
   /** Of each body. */
   bytesPerMs = 50_000;
+  /** For some layers, the time before which their plain downloads bring no byte. */
+  readonly stalledUntilMs = new Map<string, number>();
   /** Called when a request reaches a node, and may throw an `UpstreamError`. It may return a listener for the answer. */
   onRequest: (request: HubRequest, node: Node) => (() => void) | undefined = () => undefined;
   /** Replaced to tamper with deltas. */
@@ -70,6 +72,9 @@ export class HubLink {
       await sleepWithTimer(after, this.roundTripMs / 2, connection.signal);
       let next = await first;
       onAnswer?.();
+      const stalledUntilMs = request.call === "readBlob" ? this.stalledUntilMs.get(request.name ?? "") : undefined;
+      const stalledMs = (stalledUntilMs ?? 0) - this.#world.nowMs;
+      if (stalledMs > 0) await sleepWithTimer(after, stalledMs, connection.signal);
       for (; next.done !== true; next = await connection.receive(items.next())) {
         const { value } = next;
         if (value instanceof Uint8Array) await sleepWithTimer(after, value.length / this.bytesPerMs, connection.signal);

@@ -18,6 +18,26 @@ export const EDGE_STATES = [...REPORTED_STATES, "silent"] as const;
 const ID = Type.String({ pattern: "^[0-9a-f]{16}$" });
 const NAME = Type.String({ maxLength: 255 });
 
+/** Why a layer for which an edge had a base was not rebuilt from a delta. */
+export type DeltaMiss = "unsuitable" | "unavailable" | "timeout" | "overtaken" | "no-space" | "failed";
+
+const EdgeDeltasSchema = Type.Object(
+  {
+    rebuilt: count("Layers that were rebuilt from a delta."),
+    missed: count("Layers for which a delta was tried in vain."),
+    // Not an enum, because an edge may be newer than its hub.
+    mainCause: Type.Optional(
+      Type.String({
+        pattern: "^[a-z-]{1,32}$",
+        description:
+          "The most frequent cause of a miss: unsuitable, unavailable, timeout, overtaken, no-space or failed.",
+      }),
+    ),
+  },
+  { description: "Its deltas since its start. Absent if they are off, or the edge or hub is older than 0.6.0." },
+);
+export type EdgeDeltas = Static<typeof EdgeDeltasSchema>;
+
 const STATUS_FIELDS = {
   node: Type.String({ pattern: "^[a-z0-9][a-z0-9-]{0,62}$", description: "The edge's `node`." }),
   version: Type.String({ pattern: "^[\\w.+-]{1,64}$", description: "Its release of Meridian." }),
@@ -29,6 +49,7 @@ const STATUS_FIELDS = {
   freeBytes: Type.Optional(count("Free space on its disk.")),
   totalBytes: Type.Optional(count("Size of its disk.")),
   savedBytes: Type.Optional(count("Bytes that deltas have saved since its start. Absent if they are off.")),
+  deltas: Type.Optional(EdgeDeltasSchema),
 };
 
 export const EdgeStatusSchema = Type.Object({ ...STATUS_FIELDS, state: Type.Enum(REPORTED_STATES) });

@@ -22,6 +22,10 @@ export const SYNC_METRICS = {
   meridian_delta_copies_total: counter("Layers for which this edge tried a delta: rebuilt, none or failed.", [
     "result",
   ]),
+  meridian_delta_misses_total: counter(
+    "Layers for which this edge tried a delta in vain: unsuitable, unavailable, timeout, overtaken, no-space or failed.",
+    ["cause"],
+  ),
   meridian_delta_saved_bytes_total: counter(
     "Bytes of the layers that this edge has rebuilt, less those of their deltas.",
   ),

@@ -15,7 +15,8 @@ test("the console lists failing edges first, and finds and removes one", needs("
   const disk = { freeBytes: 40 * 2 ** 30, totalBytes: 64 * 2 ** 30 };
   const problem = `shop/app@sha256:${"0".repeat(64)}: <b>the disk is full</b>`;
   for (let at = 100; at < 200; at += 1) {
-    await reportAsEdge(node.client, `shop-${at}`, { ...disk, savedBytes: at * 2 ** 20 });
+    const deltas = { rebuilt: 12, missed: 26, mainCause: "timeout" };
+    await reportAsEdge(node.client, `shop-${at}`, { ...disk, savedBytes: at * 2 ** 20, deltas });
   }
   await reportAsEdge(node.client, "tanker", { ...disk, freeBytes: 0, state: "failing", behind: 2, problem });
   await page.reload();
@@ -26,6 +27,7 @@ test("the console lists failing edges first, and finds and removes one", needs("
   await page.getByRole("link", { name: "Next page" }).click();
   await expect.poll(names).toEqual(["shop-199"]);
   expect(await page.locator("tbody").textContent()).toContain("Deltas saved 199 MiB");
+  expect(await page.locator("tbody").textContent()).toContain("26 of 38 deltas missed; main cause: the hub did not");
   await page.getByRole("searchbox").fill("Tank");
   await expect.poll(names).toEqual(["tanker"]);
   expect(await axeFindings(page)).toEqual([]);

@@ -1,9 +1,20 @@
 /** Real build tools push to a hub with accounts. Every tool runs in namespaces that reach only the hub, or only the edge. */
+import { createHash } from "node:crypto";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { setTimeout } from "node:timers/promises";
+import { gunzipSync } from "node:zlib";
 import { afterAll, expect, onTestFinished, test } from "vitest";
+import { enlarged, upgradeNpmPackage } from "../bench/deltas/layers.ts";
+import type { Blob } from "../bench/pushes.ts";
 import { installApp, type Release } from "../support/deploy/npm-app.ts";
-import { type DescriptorFields, digestOf } from "../support/fixtures/oci-fixtures.ts";
+import {
+  config,
+  content,
+  type DescriptorFields,
+  digestOf,
+  image as imageOf,
+} from "../support/fixtures/oci-fixtures.ts";
 import { needs } from "../support/runner/requirements.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 import { deltaResults } from "../support/upstreams/delta-results.ts";
@@ -71,3 +82,40 @@ test.for(["buildah", "Docker"] as const)(
     expect(await deltaResults(edge.ops)).toEqual({ rebuilt: 1 });
   },
 );
+
+test("containerd pulls a changed layer of 100 MB a second after its push, and under a fifth of it crosses 2 Mbit/s", {
+  ...needs("mounts", "containerd"),
+  timeout: 900_000,
+}, async ({ annotate }) => {
+  const link = openProxyLink(SHAPE);
+  onTestFinished(async () => await link[Symbol.asyncDispose]());
+  const pair = await startPair(root.path, { hub: "current", edge: "current" }, { deltas: true, link });
+  const { base, layer } = enlarged(await upgradeNpmPackage(pair.folder), 100_000_000);
+  const [first, second] = [releaseOf(base), releaseOf(layer)];
+  link.unthrottle();
+  await pair.admin.pushManifest(REPO, "v1", first.manifest, first.blobs);
+  await pair.expectToFollow();
+  await link.heal();
+  const bytesBefore = await settledBytes(link);
+
+  await pair.admin.pushManifest(REPO, "v2", second.manifest, second.blobs);
+  await setTimeout(1_000);
+  const pull = `ctr images pull --snapshotter=native --plain-http ${pair.edge.registry}/${REPO}:v2 >/dev/null`;
+  const pulled = await runOffline([pair.edge.port], {}, `start_containerd; ${pull}; ctr images list`, 600_000);
+
+  const sentBytes = (await settledBytes(link)) - bytesBefore;
+  await annotate(`${sentBytes} bytes crossed for a layer of ${layer.size}`);
+  expect(pulled).toContain(second.manifest.digest);
+  expect(sentBytes / layer.size).toBeLessThan(0.2);
+  expect(await deltaResults(pair.edge.ops)).toEqual({ rebuilt: 1 });
+});
+
+function releaseOf({ parts }: Blob) {
+  const unpacked = createHash("sha256");
+  for (const member of parts) unpacked.update(gunzipSync(member));
+  const rootfs = { type: "layers", diff_ids: [`sha256:${unpacked.digest("hex")}`] };
+  const architecture = process.arch === "x64" ? "amd64" : process.arch;
+  const own = content(JSON.stringify({ os: "linux", architecture, rootfs }), config("any").mediaType);
+  const layer = content(Buffer.concat(parts), "application/vnd.oci.image.layer.v1.tar+gzip");
+  return { manifest: imageOf({ config: own, layers: [layer] }), blobs: [own, layer] };
+}

@@ -105,6 +105,28 @@ test.for([
   await expect(encoding).rejects.toThrow(why);
 });
 
+const EMPTY_MEMBER = gzipSync("");
+/** Four empty blocks with the fixed code. */
+const EMPTY_BLOCKS = Buffer.from("0208208000", "hex");
+
+test.for([
+  ["blocks", [PLAIN_HEADER, Buffer.alloc(6_000, EMPTY_BLOCKS), EMPTY_MEMBER.subarray(PLAIN_HEADER.length)]],
+  ["members", [Buffer.alloc(1_500 * EMPTY_MEMBER.length, EMPTY_MEMBER)]],
+] as const)("a layer of empty %s gets no delta", async ([, parts]) => {
+  const layer = Buffer.concat(parts);
+  expect(gunzipSync(layer)).toHaveLength(0);
+
+  await expect(runCodec("encode", SMALL, layer)).rejects.toThrow("too many blocks or members");
+});
+
+test("a layer with a member for each small file is rebuilt", async () => {
+  const layer = Buffer.concat(Array.from({ length: 6_000 }, (_, at) => gzipSync(noise(at, 400))));
+
+  const delta = await runCodec("encode", SMALL, layer);
+
+  expect((await runCodec("decode", SMALL, delta)).equals(layer)).toBe(true);
+});
+
 const RAW_RECORD = Buffer.of(0, 1, 0, 42);
 
 test.for([
@@ -113,6 +135,12 @@ test.for([
   ["a decompression bomb", frame([], Buffer.alloc(2 * SEGMENT_BYTES)), "zstd refuses"],
   ["many tiny segments", Buffer.concat([frame([], RAW_RECORD), frame([], RAW_RECORD)]), "not the last"],
   ["tokens without output", frame([], Buffer.alloc(300)), "record is empty"],
+  ["many tiny records", frame([], Buffer.alloc(20_000, RAW_RECORD)), "too many blocks"],
+  [
+    "many empty blocks",
+    frame([], Buffer.concat([Buffer.of(1), Buffer.alloc(10_000, Buffer.of(2, 0))])),
+    "too many blocks",
+  ],
   ["a missing end", frame([], RAW_RECORD).subarray(0, -1), "ends too early"],
 ] as const)("a delta with %s is refused", async ([, delta, why]) => {
   const decoding = runCodec("decode", SMALL, delta);

@@ -217,6 +217,18 @@ export class FetchBlob {
     return this.#transfers.get(digest)?.target.receivedBytes ?? 0;
   }
 
+  /** Returns the bytes of a blob that have come from an upstream so far, in a running or an interrupted download. */
+  downloadedBytes(from: UpstreamRepository, digest: Digest): number {
+    const running = this.#downloadsOf(from, digest).map(({ target }) => target.receivedBytes);
+    return Math.max(this.partials.sizeOf(digest), ...running);
+  }
+
+  /** Ends the downloads of a blob that was stored in another way, and counts as verified by that upstream. */
+  async finishFromStore(from: UpstreamRepository, digest: Digest): Promise<void> {
+    for (const transfer of this.#downloadsOf(from, digest)) transfer.finishFromStore();
+    await this.partials.discard(digest);
+  }
+
   /**
    * Fetches a blob that no client reads, whether or not a repository has it. Durable when it resolves.
    * @throws {RegistryError} `UNAVAILABLE` when no node that can be reached holds it, or the transfer fails;
@@ -254,14 +266,11 @@ export class FetchBlob {
     }
   }
 
-  /** Like `isFetching`, but includes verifications at an upstream, and transfers that are ending. */
-  isTransferring(digest: Digest): boolean {
-    return this.#batches.has(digest) || this.#unfinished.values().some(({ wanted }) => wanted.digest === digest);
-  }
-
   /** Reports whether a transfer of the blob is running, or has left bytes to resume from or in the disk cache. */
   hasPartOf(digest: Digest): boolean {
-    return this.partials.has(digest) || this.isTransferring(digest) || this.#deps.neighbourBlobs.hasPartOf(digest);
+    const isRunning =
+      this.#batches.has(digest) || this.#unfinished.values().some(({ wanted }) => wanted.digest === digest);
+    return isRunning || this.partials.has(digest) || this.#deps.neighbourBlobs.hasPartOf(digest);
   }
 
   /** Ends the transfers of a purged or region-banned blob and their readers, and removes what has arrived. */
@@ -287,6 +296,10 @@ export class FetchBlob {
     const transfers = [...this.#unfinished].map(async (transfer) => await transfer.stop());
     await Promise.all([...transfers, this.#batches.stop(), this.#deps.neighbourBlobs.stop()]);
     await this.partials.stop();
+  }
+
+  #downloadsOf(from: UpstreamRepository, digest: Digest): readonly StoringTransfer[] {
+    return [keyOf(digest, from), digest].flatMap((key) => this.#transfers.get(key) ?? []);
   }
 
   /** Partial bytes would otherwise be kept for a retry, in a region that a new `never` rule bars. */
@@ -422,8 +435,9 @@ export class FetchBlob {
       : joinTransfer(transfer, priority, signal));
   }
 
-  /** A blob that was uploaded on another node, and that no manifest names yet, is known only there. */
   /**
+   * A blob that was uploaded on another node, and that no manifest names yet, is known only there.
+   *
    * A silent neighbour may have taken the upload, and makes this throw `UNAVAILABLE`. It is not waited for, because
    * clients that try a mirror first ask for many blobs that nobody has. Other regions do not count, so that a
    * partition changes no 404.

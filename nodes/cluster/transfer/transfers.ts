@@ -26,6 +26,7 @@ import { PeerPools } from "./pool/peer-pools.ts";
 import { Residency } from "./residency.ts";
 import { BackgroundFetches } from "./upstream/background-fetches.ts";
 import { CachedBlobs } from "./upstream/cached-blobs.ts";
+import { DeltaPriority } from "./upstream/delta-priority.ts";
 import { Downloads } from "./upstream/downloads.ts";
 import { Fetchers } from "./upstream/fetchers.ts";
 
@@ -56,6 +57,7 @@ export type Transfers = {
   readonly pools: PeerPools;
   readonly pacer: Pacer; // Gives client reads priority over background copies.
   readonly followers: GatewayOverrides; // Per-digest gateway overrides, for blobs replicated during their upload.
+  readonly deltaPriority: DeltaPriority;
   readonly cachedBlobs: CachedBlobs;
   readonly fetchers: Fetchers;
   readonly holderCache: HolderCache;
@@ -74,7 +76,8 @@ export function createTransfers(deps: TransfersDeps): Transfers {
   const upstream = { cachedBlobs, fetchers, holderCache, backgroundFetches: new BackgroundFetches(deps) };
   const limiter = new BandwidthLimiter({ ...deps, self: deps.metadata.self });
   const pools = new PeerPools({ ...deps, self: deps.metadata.self });
-  const downloads = new Downloads({ ...deps, limiter });
+  const deltaPriority = new DeltaPriority(deps);
+  const downloads = new Downloads({ ...deps, limiter, deltaPriority });
   const traffic = new TrafficCounter(deps.clock);
   const neighbourBlobs = new NeighbourBlobs({ ...deps, ring });
   const sources = { ...upstream, neighbourBlobs, pools, downloads };
@@ -93,6 +96,7 @@ export function createTransfers(deps: TransfersDeps): Transfers {
     pools,
     pacer,
     followers,
+    deltaPriority,
     cachedBlobs,
     fetchers,
     holderCache,

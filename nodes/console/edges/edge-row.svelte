@@ -1,12 +1,14 @@
 <script lang="ts">
   import type { EdgeJson } from "../../../shared/api/edges.ts";
   import { spacedSize } from "../../../shared/format.ts";
+  import { deltaMissesText } from "../../../shared/status/delta-text.ts";
   import Disk from "../ui/disk.svelte";
   import Time from "../ui/time.svelte";
 
   const TONES = { current: "good", behind: "warn", failing: "bad", silent: "bad", unknown: "" };
 
   const { edge, onremove }: { edge: EdgeJson; onremove: () => void } = $props();
+  const misses = $derived(deltaMissesText(edge.deltas));
 </script>
 
 <tr>
@@ -15,6 +17,9 @@
     <span class="muted small">{edge.version}</span>
     {#if edge.savedBytes !== undefined}
       <p class="muted small">Deltas saved {spacedSize(edge.savedBytes)} since its start</p>
+    {/if}
+    {#if misses !== undefined}
+      <p class="muted small">{misses}</p>
     {/if}
     {#if edge.problem}
       <p class="small">{edge.problem}</p>

@@ -12,10 +12,16 @@ export class BitReader {
   #bytes = new Uint8Array(PADDING_BYTES);
   #view = new DataView(this.#bytes.buffer);
   #endBit = 0;
+  #droppedBytes = 0;
   #hasEnded = false;
 
   constructor(read: ReadChunk) {
     this.#read = read;
+  }
+
+  /** The whole bytes read since the start of the stream. */
+  get offset(): number {
+    return this.#droppedBytes + (this.position >> 3);
   }
 
   get bufferedBytes(): number {
@@ -74,6 +80,7 @@ export class BitReader {
     this.#bytes.set(unread);
     this.#bytes.set(chunk, unread.length);
     this.#endBit = 8 * length;
+    this.#droppedBytes += this.position >> 3;
     this.position &= 7;
     freeMemory(chunk.buffer);
   }

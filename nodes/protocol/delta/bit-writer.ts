@@ -9,6 +9,7 @@ export class BitWriter {
   readonly #write: WriteChunk;
   readonly #bytes = new Uint8Array(SEGMENT_BYTES + OVERFLOW_BYTES);
   readonly #view = new DataView(this.#bytes.buffer);
+  #flushedBytes = 0;
   #length = 0;
   #pending = 0;
   #pendingBits = 0;
@@ -24,6 +25,11 @@ export class BitWriter {
   /** The bits written since the last byte boundary. */
   get bitOffset(): number {
     return this.#pendingBits;
+  }
+
+  /** The whole bytes written since the start of the stream. */
+  get offset(): number {
+    return this.#flushedBytes + this.#length;
   }
 
   /** The bytes written since the last segment. */
@@ -58,6 +64,7 @@ export class BitWriter {
     await this.#write(this.#bytes.subarray(0, SEGMENT_BYTES));
     this.#bytes.copyWithin(0, SEGMENT_BYTES, this.#length);
     this.#length -= SEGMENT_BYTES;
+    this.#flushedBytes += SEGMENT_BYTES;
   }
 
   async end(): Promise<void> {

@@ -11,6 +11,7 @@
 import { DeltaError, type ReadChunk, type WriteChunk } from "../../../shared/cluster/delta-job.ts";
 import { BitReader } from "./bit-reader.ts";
 import { BitWriter } from "./bit-writer.ts";
+import { BlockLimit } from "./block-limit.ts";
 import { blockToTokens, tokensToBlock } from "./block-tokens.ts";
 import { type BlockHeader, gzipHeaderLength, paddingBits, readBlockHeader } from "./headers.ts";
 
@@ -24,6 +25,11 @@ const LOOKAHEAD_BYTES = RAW_BYTES_MAX + 8;
 export async function gzipToTokens(read: ReadChunk, write: WriteChunk): Promise<void> {
   const input = new BitReader(read);
   const output = new BitWriter(write);
+  const limit = new BlockLimit();
+  const copyRaw = (length: number): void => {
+    limit.count(input.offset);
+    writeRaw(output, input.takeBytes(length));
+  };
   const nextHeaderLength = async (): Promise<number | undefined> => {
     await makeRoom(input, output);
     return gzipHeaderLength(input.peekBytes(RAW_BYTES_MAX));
@@ -32,13 +38,13 @@ export async function gzipToTokens(read: ReadChunk, write: WriteChunk): Promise<
   let headerLength = await nextHeaderLength();
   if (headerLength === undefined) throw new DeltaError("the layer is not gzip");
   while (headerLength !== undefined) {
-    writeRaw(output, input.takeBytes(headerLength));
-    await deflateToTokens(input, output);
-    writeRaw(output, input.takeBytes(GZIP_TRAILER_BYTES));
+    copyRaw(headerLength);
+    await deflateToTokens(input, output, limit);
+    copyRaw(GZIP_TRAILER_BYTES);
     headerLength = await nextHeaderLength();
   }
   while (input.bufferedBytes > 0) {
-    writeRaw(output, input.takeBytes(Math.min(input.bufferedBytes, RAW_BYTES_MAX)));
+    copyRaw(Math.min(input.bufferedBytes, RAW_BYTES_MAX));
     await makeRoom(input, output);
   }
   await output.end();
@@ -48,22 +54,29 @@ export async function gzipToTokens(read: ReadChunk, write: WriteChunk): Promise<
 export async function tokensToGzip(read: ReadChunk, write: WriteChunk): Promise<void> {
   const input = new BitReader(read);
   const output = new BitWriter(write);
+  const limit = new BlockLimit();
   await makeRoom(input, output);
   while (input.bufferedBytes > 0) {
     const record = input.take(8);
-    if (record === RECORD.raw) output.putBytes(readRaw(input));
-    else if (record === RECORD.deflate) await tokensToDeflate(input, output);
-    else throw new DeltaError("a record has an unknown type");
+    if (record === RECORD.raw) {
+      limit.count(output.offset);
+      output.putBytes(readRaw(input));
+    } else if (record === RECORD.deflate) {
+      await tokensToDeflate(input, output, limit);
+    } else {
+      throw new DeltaError("a record has an unknown type");
+    }
     await makeRoom(input, output);
   }
   await output.end();
 }
 
-async function deflateToTokens(input: BitReader, output: BitWriter): Promise<void> {
+async function deflateToTokens(input: BitReader, output: BitWriter, limit: BlockLimit): Promise<void> {
   output.put(RECORD.deflate, 8);
   await makeRoom(input, output);
   let header: BlockHeader;
   do {
+    limit.count(input.offset);
     header = copyBlockHeader(input, output, input.position);
     output.put(0, paddingBits(output.bitOffset));
     if ("storedBytes" in header) output.putBytes(input.takeBytes(header.storedBytes));
@@ -73,10 +86,11 @@ async function deflateToTokens(input: BitReader, output: BitWriter): Promise<voi
   output.put(input.take(paddingBits(input.position)), 8);
 }
 
-async function tokensToDeflate(input: BitReader, output: BitWriter): Promise<void> {
+async function tokensToDeflate(input: BitReader, output: BitWriter, limit: BlockLimit): Promise<void> {
   await makeRoom(input, output);
   let header: BlockHeader;
   do {
+    limit.count(output.offset);
     header = copyBlockHeader(input, output, output.bitOffset);
     input.skip(paddingBits(input.position));
     if ("storedBytes" in header) output.putBytes(input.takeBytes(header.storedBytes));

@@ -14,8 +14,9 @@ import type { Staging } from "../../ports/staging.ts";
 import type { DeltaPair, DeltaStatus } from "../../ports/upstreams.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { newCacheName } from "../../storage/blobs/staging-names.ts";
-import type { DeltaJobs } from "./delta-jobs.ts";
+import { type DeltaJobs, sizeClassOf } from "./delta-jobs.ts";
 
+/** These limits hold for each size class, so that large jobs cannot keep a small one out of the queue. */
 const PENDING_MAX = 64;
 const PENDING_PER_ACCOUNT_MAX = 8;
 /** Each delta keeps a file open. */
@@ -23,6 +24,8 @@ const ENTRIES_MAX = 256;
 /** Above the largest delta. */
 const CACHE_BYTES_MAX = 4 * 1024 ** 3;
 const UNUSED_TTL_MS = 24 * 3_600_000;
+/** A job is dropped if nobody asks for this long. An edge asks at least every 15 s, but perhaps at other nodes. */
+const PENDING_TTL_MS = 60_000;
 /** Also how long a transient failure is remembered. */
 const TRIM_PERIOD_MS = 60_000;
 
@@ -33,10 +36,15 @@ type Deps = Pick<Ports, "clock" | "telemetry"> & {
   readonly workers: Workers;
 };
 
-export type DeltaRequest = DeltaPair & { readonly repo: RepositoryName; readonly account: string };
+export type DeltaRequest = DeltaPair & {
+  readonly repo: RepositoryName;
+  readonly account: string;
+  /** As a manifest declares it. */
+  readonly layerBytes: number;
+};
 
 type Entry = DeltaRequest & {
-  /** Shared by an account's pending entries, so that accounts take turns. */
+  /** Shared by an account's pending entries of one size class, so that accounts take turns. */
   readonly accountMutex: Mutex;
   readonly removed: AbortController;
   status: DeltaStatus;
@@ -63,7 +71,9 @@ export class DeltaCache {
   /** Starts to compute an unknown delta if the queue has room. The caller has checked the permissions. */
   get(request: DeltaRequest): Pick<Entry, "status" | "file"> {
     const entry = this.#entries.get(keyOf(request)) ?? this.#enqueue(request);
-    if (entry?.status.state === "ready") entry.expiresAtMs = this.#deps.clock.monotonicMs() + UNUSED_TTL_MS;
+    const nowMs = this.#deps.clock.monotonicMs();
+    if (entry?.status.state === "pending") entry.expiresAtMs = nowMs + PENDING_TTL_MS;
+    if (entry?.status.state === "ready") entry.expiresAtMs = nowMs + UNUSED_TTL_MS;
     return entry ?? { status: { state: "pending" } };
   }
 
@@ -76,7 +86,10 @@ export class DeltaCache {
 
   #enqueue(request: DeltaRequest): Entry | undefined {
     const { workers } = this.#deps;
-    const pending = [...this.#entries.values()].filter(({ status }) => status.state === "pending");
+    const pending = [...this.#entries.values()].filter(
+      ({ status, layerBytes }) =>
+        status.state === "pending" && sizeClassOf(layerBytes) === sizeClassOf(request.layerBytes),
+    );
     const own = pending.filter(({ account }) => account === request.account);
     const isFull = pending.length >= PENDING_MAX || own.length >= PENDING_PER_ACCOUNT_MAX;
     if (isFull || workers.signal.aborted) return undefined;
@@ -116,10 +129,11 @@ export class DeltaCache {
     signal.throwIfAborted();
     // A node of a lazy region, or one of several in its region, rarely stores both layers.
     for (const digest of [layer, base]) await fetchBlob.prefetch(digest, signal, "client", { repo, trigger: "read" });
-    const outputBytesMax = Math.floor(DELTA_SHARE_MAX * ((await blobs.size(layer)) ?? 0));
+    const layerBytes = (await blobs.size(layer)) ?? 0;
+    const outputBytesMax = Math.floor(DELTA_SHARE_MAX * layerBytes);
     const output = await blobs.stage(0, newCacheName);
     try {
-      await deltaJobs.run("encode", { base, input: layer, output, outputBytesMax }, signal);
+      await deltaJobs.run("encode", { base, input: layer, layerBytes, output, outputBytesMax }, signal);
       const digest = await output.digest("sha256");
       signal.throwIfAborted();
       entry.status = { state: "ready", digest, size: output.size() };
@@ -143,11 +157,12 @@ export class DeltaCache {
 
   async #trim(): Promise<void> {
     const nowMs = this.#deps.clock.monotonicMs();
-    const kept = new Set<Entry>();
+    const unexpired = [...this.#entries.values()].filter(({ expiresAtMs }) => expiresAtMs > nowMs);
+    const kept = new Set(unexpired.filter(({ status }) => status.state === "pending"));
     let bytes = 0;
-    for (const entry of [...this.#entries.values()].toSorted((left, right) => right.expiresAtMs - left.expiresAtMs)) {
+    for (const entry of unexpired.toSorted((left, right) => right.expiresAtMs - left.expiresAtMs)) {
       bytes += entry.file?.size() ?? 0;
-      if (bytes > CACHE_BYTES_MAX || kept.size === ENTRIES_MAX || entry.expiresAtMs <= nowMs) break;
+      if (bytes > CACHE_BYTES_MAX || kept.size >= ENTRIES_MAX) break;
       kept.add(entry);
     }
     await this.#remove((entry) => !kept.has(entry));
@@ -158,7 +173,7 @@ export class DeltaCache {
     const chosen = [...this.#entries.values()].filter(isChosen);
     for (const entry of chosen) {
       this.#entries.delete(keyOf(entry));
-      entry.removed.abort(new Error("one of the layers was removed"));
+      entry.removed.abort(new Error("nobody awaits it, or one of the layers was removed"));
     }
     for (const { file } of chosen) {
       await file?.discard().catch((cause: unknown) => void this.#deps.blobs.handleDiskError(cause));

@@ -1,8 +1,10 @@
 /**
- * Stores a layer at an edge by rebuilding it from a delta. This runs before the layer's transfer and outside it, so a
- * client that pulls the layer starts a plain download at once, and no client ever reads unverified bytes of a delta.
+ * Stores a layer at an edge by rebuilding it from a delta. A client that pulls the layer meanwhile starts a plain
+ * download at once, and the two race: a rebuilt layer supplies the rest of the download, and a finished download ends
+ * the delta. The delta stays outside the transfer, so no client ever reads unverified bytes of it.
  */
 import { LRUCache } from "lru-cache";
+import type { DeltaMiss } from "../../../shared/api/edges.ts";
 import { DeltaError } from "../../../shared/cluster/delta-job.ts";
 import { singleFlight } from "../../../shared/collections/single-flight.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
@@ -18,16 +20,17 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { DeltaDownload, type DeltaDownloadDeps, HubUnreachableError } from "./delta-download.ts";
-import type { DeltaJobs } from "./delta-jobs.ts";
+import { DeltaDownload, type DeltaDownloadDeps, DeltaTimeoutError, HubUnreachableError } from "./delta-download.ts";
+import { type DeltaJobs, ScratchSpaceError } from "./delta-jobs.ts";
+import { DeltaTally } from "./delta-tally.ts";
 
 const FAILURES_KEPT = 1_000;
-const CLIENT_CHECK_MS = 1_000;
+const STORE_CHECK_MS = 1_000;
 
 type Deps = DeltaDownloadDeps & {
   readonly metadata: Metadata;
   readonly blobs: Blobs;
-  readonly fetchBlob: Pick<FetchBlob, "isTransferring">;
+  readonly fetchBlob: Pick<FetchBlob, "finishFromStore">;
   readonly deltaJobs: DeltaJobs;
   readonly telemetry: Telemetry;
   readonly layerBytesMin: number;
@@ -42,9 +45,10 @@ type WantedLayer = {
   readonly expectHubReachable: () => Promise<unknown>;
 };
 
+type Outcome = { readonly savedBytes: number } | DeltaMiss;
+
 export class DeltaCopies {
-  /** The sizes of the layers rebuilt by this process, less those of their deltas. */
-  savedBytes = 0;
+  readonly tally: DeltaTally;
   readonly layerBytesMin: number;
   readonly #deps: Deps;
   readonly #running = new Map<Digest, Promise<void>>();
@@ -54,6 +58,7 @@ export class DeltaCopies {
 
   constructor(deps: Deps) {
     this.#deps = deps;
+    this.tally = new DeltaTally(deps.telemetry);
     this.layerBytesMin = deps.layerBytesMin;
   }
 
@@ -69,63 +74,63 @@ export class DeltaCopies {
   }
 
   async #tryCopy(wanted: WantedLayer, signal: AbortSignal): Promise<void> {
-    const { telemetry } = this.#deps;
+    const { fetchBlob, telemetry } = this.#deps;
     const { digest } = wanted.layer;
-    if (this.#failed.has(digest) || (await this.#isStoredOrArriving(digest))) return;
+    if (this.#failed.has(digest) || (await this.#isStored(digest))) return;
     const bases = await wanted.findBases();
     if (bases.length === 0) return;
     this.#awaitedBytes += wanted.layer.size;
-    using client = this.#watchForClient(digest);
+    using stored = this.#abortWhenStored(digest);
     try {
-      const deltaBytes = await this.#copy(wanted, bases, AbortSignal.any([signal, client.signal]));
-      if (deltaBytes !== undefined) await this.#recordRebuilt(wanted, deltaBytes, signal);
-      telemetry.count("meridian_delta_copies_total", { result: deltaBytes === undefined ? "none" : "rebuilt" });
+      const outcome = await this.#copy(wanted, bases, AbortSignal.any([signal, stored.signal]));
+      if (typeof outcome === "string") return this.tally.addMiss(outcome);
+      this.tally.addRebuilt(outcome.savedBytes);
+      await recordVerification(this.#deps, wanted.from.rule, digest, signal);
+      await fetchBlob.finishFromStore(wanted.from, digest);
     } catch (cause) {
       if (cause instanceof HubUnreachableError) throw cause.cause;
       if (cause instanceof InvariantError || signal.aborted) throw cause;
-      if (client.signal.aborted) return;
+      if (stored.signal.aborted) return this.tally.addMiss("overtaken");
       if (cause instanceof DeltaError) this.#failed.set(digest, true);
-      telemetry.count("meridian_delta_copies_total", { result: "failed" });
+      this.tally.addMiss(missOf(cause));
       telemetry.log("warn", "a delta has failed; downloading the whole layer", { digest, problem: messageOf(cause) });
     } finally {
       this.#awaitedBytes -= wanted.layer.size;
     }
   }
 
-  /** Aborts when a client has started the plain download, from which the delta would only take bandwidth. */
-  #watchForClient(digest: Digest): Disposable & { readonly signal: AbortSignal } {
+  #abortWhenStored(digest: Digest): Disposable & { readonly signal: AbortSignal } {
     const ended = new AbortController();
     const end = (): void => ended.abort();
     const watch = async (): Promise<void> => {
-      do await this.#deps.timers.sleep(CLIENT_CHECK_MS, ended.signal);
-      while (!(await this.#isStoredOrArriving(digest)));
+      do await this.#deps.timers.sleep(STORE_CHECK_MS, ended.signal);
+      while (!(await this.#isStored(digest)));
     };
     // The plain download reports a store that cannot be read.
     detach(watch().finally(end));
     return { signal: ended.signal, [Symbol.dispose]: end };
   }
 
-  async #isStoredOrArriving(digest: Digest): Promise<boolean> {
-    const { blobs, fetchBlob } = this.#deps;
-    return fetchBlob.isTransferring(digest) || (await blobs.readableSize(digest)) !== undefined;
+  async #isStored(digest: Digest): Promise<boolean> {
+    return (await this.#deps.blobs.readableSize(digest)) !== undefined;
   }
 
-  /** Returns the size of the delta, or `undefined` if there is none. */
-  async #copy(wanted: WantedLayer, bases: readonly SizedBlob[], signal: AbortSignal): Promise<number | undefined> {
+  async #copy(wanted: WantedLayer, bases: readonly SizedBlob[], signal: AbortSignal): Promise<Outcome> {
     const awaitedBytes = (): number => this.#awaitedBytes;
+    const misses: DeltaMiss[] = [];
     for (const base of bases) {
       await this.#deps.deltaJobs.expectSpace(base.size, 2 * wanted.layer.size);
       await using download = new DeltaDownload(this.#deps, { ...wanted, base: base.digest, awaitedBytes });
       const delta = await download.run(signal);
-      if (delta === undefined) continue;
-      await this.#rebuild(wanted, base.digest, delta, signal);
-      return delta.size();
+      if (typeof delta !== "string") return await this.#rebuild(wanted, base.digest, delta, signal);
+      misses.push(delta);
     }
-    return undefined;
+    // The first base is the most promising one.
+    return misses[0] ?? "unsuitable";
   }
 
-  async #rebuild({ from, layer }: WantedLayer, base: Digest, delta: Staging, signal: AbortSignal): Promise<void> {
-    const { blobs, deltaJobs, metadata } = this.#deps;
+  async #rebuild({ from, layer }: WantedLayer, base: Digest, delta: Staging, signal: AbortSignal): Promise<Outcome> {
+    const { blobs, deltaJobs, fetchBlob, metadata } = this.#deps;
     const { digest, size } = layer;
     const expectStillWanted = async (): Promise<void> => {
       if (!(await metadata.reader.linksBlob(from.repo, digest))) throw new Error("its image was deleted");
@@ -133,22 +138,20 @@ export class DeltaCopies {
     const output = await blobs.stage();
     try {
       const input = { size: delta.size(), read: delta.read.bind(delta) };
-      await deltaJobs.run("decode", { base, input, output, outputBytesMax: size }, signal);
+      await deltaJobs.run("decode", { base, input, layerBytes: size, output, outputBytesMax: size }, signal);
+      const savedBytes = Math.max(0, size - fetchBlob.downloadedBytes(from, digest) - delta.size());
+      if (await this.#isStored(digest)) return "overtaken";
       const copy = { staging: output, digest, senders: [], onVerified: expectStillWanted };
       const isStored = output.size() === size && (await commitCopy(this.#deps, copy));
       if (!isStored) throw new DeltaError("the result does not match the layer's digest");
+      return { savedBytes };
     } finally {
       await output.discard();
     }
   }
+}
 
-  async #recordRebuilt({ from, layer }: WantedLayer, deltaBytes: number, signal: AbortSignal): Promise<void> {
-    const { fetchBlob, telemetry } = this.#deps;
-    const { digest, size } = layer;
-    const savedBytes = Math.max(0, size - fetchBlob.partials.sizeOf(digest) - deltaBytes);
-    await recordVerification(this.#deps, from.rule, digest, signal);
-    await fetchBlob.partials.discard(digest);
-    this.savedBytes += savedBytes;
-    telemetry.count("meridian_delta_saved_bytes_total", {}, savedBytes);
-  }
+function missOf(error: unknown): DeltaMiss {
+  if (error instanceof DeltaTimeoutError) return "timeout";
+  return error instanceof ScratchSpaceError ? "no-space" : "failed";
 }

@@ -1,4 +1,5 @@
 /** An edge's requests for one delta: waits until the hub has computed it, and downloads it across interruptions. */
+import type { DeltaMiss } from "../../../shared/api/edges.ts";
 import { backoffMs } from "../../../shared/backoff.ts";
 import { DELTA_SHARE_MAX, DeltaError } from "../../../shared/cluster/delta-job.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
@@ -8,6 +9,7 @@ import type { UpstreamRepository } from "../../../shared/policy/sections/upstrea
 import { IdleTimeout } from "../../cluster/runtime/idle-timeout.ts";
 import type { FetchBlob } from "../../cluster/transfer/fetch-blob.ts";
 import type { BandwidthLimiter } from "../../cluster/transfer/outbound/bandwidth-limiter.ts";
+import type { DeltaPriority } from "../../cluster/transfer/upstream/delta-priority.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { IncomingBytes } from "../../storage/blobs/incoming-bytes.ts";
@@ -20,11 +22,17 @@ const POLL = { firstMs: 500, maxMs: 15_000, shareOfWait: 0.1 };
 /** Failed requests in a row, none of which brought a byte. */
 const FAILURES_MAX = 4;
 const RETRY = { firstMs: 1_000 };
+/**
+ * A delta goes before the plain download only while its rest is at most this share of the download's rest. On a lossy
+ * link, the download's parallel connections are about four times as fast as the delta's single one.
+ */
+const PRIORITY_SHARE_MAX = 0.25;
 
 export type DeltaDownloadDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly upstreamAccess: Pick<UpstreamAccess, "deltaStatus" | "readDelta">;
   readonly limiter: Pick<BandwidthLimiter, "download">;
-  readonly fetchBlob: Pick<FetchBlob, "partials">;
+  readonly fetchBlob: Pick<FetchBlob, "partials" | "downloadedBytes">;
+  readonly deltaPriority: Pick<DeltaPriority, "renew" | "release">;
 };
 
 type WantedDelta = {
@@ -36,6 +44,8 @@ type WantedDelta = {
   /** Throws if the hub answers no other request either. */
   readonly expectHubReachable: () => Promise<unknown>;
 };
+
+export class DeltaTimeoutError extends DeltaError {}
 
 /** A plain download would fail too, and might then start just as the link returns. */
 export class HubUnreachableError extends Error {}
@@ -54,10 +64,10 @@ export class DeltaDownload implements AsyncDisposable {
   }
 
   /**
-   * Returns the verified delta, or `undefined` if there is none.
+   * Returns the verified delta, or why there is none.
    * @throws {UpstreamError}, {DeltaError} or {HubUnreachableError}
    */
-  async run(signal: AbortSignal): Promise<IncomingBytes | undefined> {
+  async run(signal: AbortSignal): Promise<IncomingBytes | DeltaMiss> {
     const { clock, timers } = this.#deps;
     this.#signal = signal;
     let waitMsMax = WAIT.extraMs;
@@ -66,7 +76,7 @@ export class DeltaDownload implements AsyncDisposable {
       waitMsMax = Math.max(waitMsMax, WAIT.extraMs + this.#wanted.awaitedBytes() / WAIT.bytesPerMs);
       const startMs = clock.monotonicMs();
       const outcome = await this.#attempt(signal);
-      if (outcome === "failed") {
+      if (outcome === "retry") {
         await this.#prepareRetry(signal);
         continue;
       }
@@ -74,7 +84,7 @@ export class DeltaDownload implements AsyncDisposable {
       await timers.sleep(Math.ceil(Math.min(POLL.maxMs, POLL.firstMs + POLL.shareOfWait * waitedMs)), signal);
       waitedMs += clock.monotonicMs() - startMs;
     }
-    throw new DeltaError("the hub has not computed it in time");
+    throw new DeltaTimeoutError("the hub has not computed it in time");
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -93,8 +103,8 @@ export class DeltaDownload implements AsyncDisposable {
     });
   }
 
-  async #attempt(outer: AbortSignal): Promise<IncomingBytes | "pending" | "failed" | undefined> {
-    const { upstreamAccess, fetchBlob, telemetry } = this.#deps;
+  async #attempt(outer: AbortSignal): Promise<IncomingBytes | DeltaMiss | "pending" | "retry"> {
+    const { upstreamAccess, deltaPriority, telemetry } = this.#deps;
     const { from, layer, base } = this.#wanted;
     const stalled = new AbortController();
     const idleTimeout = new IdleTimeout(this.#deps, BLOB_FETCH_LAST_STALL_MS, () => stalled.abort());
@@ -107,9 +117,9 @@ export class DeltaDownload implements AsyncDisposable {
       if (this.#staged !== undefined && this.#staged.digest !== offered) return "pending";
       if (status.state !== "ready") {
         telemetry.log("info", "the hub has no delta", { layer: layer.digest, base, state: status.state });
-        return undefined;
+        return status.state;
       }
-      if (status.size >= layer.size - fetchBlob.partials.sizeOf(layer.digest)) return undefined;
+      if (status.size - (this.#staged?.file.size() ?? 0) >= this.#missingLayerBytes()) return "overtaken";
       return await this.#receive(status, idleTimeout, signal);
     } catch (cause) {
       outer.throwIfAborted();
@@ -119,14 +129,20 @@ export class DeltaDownload implements AsyncDisposable {
       if (error.kind === "missing" || error.kind === "limited") return "pending";
       this.#failures += 1;
       if (error.kind !== "unreachable" || this.#failures >= FAILURES_MAX) throw error;
-      return "failed";
+      return "retry";
     } finally {
       idleTimeout.cancel();
+      deltaPriority.release(layer.digest);
     }
   }
 
+  #missingLayerBytes(): number {
+    const { from, layer } = this.#wanted;
+    return layer.size - this.#deps.fetchBlob.downloadedBytes(from, layer.digest);
+  }
+
   async #receive(delta: SizedBlob, idleTimeout: IdleTimeout, signal: AbortSignal): Promise<IncomingBytes> {
-    const { upstreamAccess, limiter, fetchBlob } = this.#deps;
+    const { upstreamAccess, limiter, fetchBlob, deltaPriority } = this.#deps;
     const { from, layer, base } = this.#wanted;
     if (delta.size > DELTA_SHARE_MAX * layer.size) throw new DeltaError("the delta is too large");
     this.#staged ??= { ...delta, file: await fetchBlob.partials.stage(delta.digest, delta.size, false) };
@@ -139,6 +155,7 @@ export class DeltaDownload implements AsyncDisposable {
       await file.append(chunk);
       if (file.size() === size) break;
       if (chunk.length > 0) this.#failures = 0;
+      if (size - file.size() <= PRIORITY_SHARE_MAX * this.#missingLayerBytes()) deltaPriority.renew(layer.digest);
       idleTimeout.reset();
     }
     if ((await file.digest(algorithmOf(digest))) !== digest) throw new DeltaError("the delta is damaged");

@@ -1,4 +1,7 @@
-/** Runs the delta codec on this node's files, one job at a time, within limits on time and disk space. */
+/**
+ * Runs the delta codec on this node's files, within limits on time and disk space. One job of each size class runs at
+ * a time, so that a small one never waits for a large one.
+ */
 import { DELTA_LAYER_BYTES_MAX, DeltaError, type DeltaIo, type DeltaJob } from "../../../shared/cluster/delta-job.ts";
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
@@ -16,9 +19,11 @@ import type { Blobs } from "../../storage/blobs/blobs.ts";
 const SCRATCH = { perBaseByte: 3, extraBytes: 16 * 1024 * 1024 };
 /** About ten times what a slow core needs. */
 const TIMEOUT = { bytesPerMs: 1_000, extraMs: 60_000 };
+/** The largest layer of each size class but the last. */
+const SIZE_CLASS_LIMITS = [16 * 1024 ** 2, 256 * 1024 ** 2];
 
 type Deps = Pick<Ports, "timers" | "disk"> & {
-  readonly blobs: Pick<Blobs, "open" | "stage">;
+  readonly blobs: Pick<Blobs, "open" | "size" | "stage">;
   readonly codec: DeltaCodec;
 };
 
@@ -28,13 +33,20 @@ type Files = {
   readonly base: Digest;
   /** A stored layer, or a downloaded delta. */
   readonly input: Digest | Source;
+  readonly layerBytes: number;
   readonly output: Staging;
   readonly outputBytesMax: number;
 };
 
+export class ScratchSpaceError extends Error {}
+
+export function sizeClassOf(layerBytes: number): number {
+  return SIZE_CLASS_LIMITS.filter((limit) => layerBytes > limit).length;
+}
+
 export class DeltaJobs {
   readonly #deps: Deps;
-  readonly #mutex = new Mutex();
+  readonly #mutexes = new Map<number, Mutex>();
 
   constructor(deps: Deps) {
     this.#deps = deps;
@@ -43,12 +55,18 @@ export class DeltaJobs {
   /** Refuses early, because running out of space would fail pushes, or make an edge delete images. */
   async expectSpace(baseBytes: number, outputBytes: number): Promise<void> {
     const neededBytes = UPLOAD_FREE_BYTES_MIN + scratchBytesMax(baseBytes) + outputBytes;
-    if ((await this.#deps.disk.freeBytes()) < neededBytes) throw new Error("the disk has too little scratch space");
+    if ((await this.#deps.disk.freeBytes()) >= neededBytes) return;
+    throw new ScratchSpaceError("the disk has too little scratch space");
   }
 
   /** @throws {DeltaError} or an error of the disk. */
   async run(job: DeltaJob, files: Files, signal: AbortSignal): Promise<void> {
-    await this.#mutex.run(async () => await this.#run(job, files, signal));
+    const baseBytes = (await this.#deps.blobs.size(files.base)) ?? 0;
+    const mutex = this.#mutexes.getOrInsertComputed(
+      sizeClassOf(Math.max(baseBytes, files.layerBytes)),
+      () => new Mutex(),
+    );
+    await mutex.run(async () => await this.#run(job, files, signal));
   }
 
   async #run(job: DeltaJob, files: Files, signal: AbortSignal): Promise<void> {

@@ -1,5 +1,6 @@
 /** A hub's answers to requests for deltas. Every request is checked, because repositories share the cache. */
 import type { Caller } from "../../../shared/auth/caller.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
@@ -7,6 +8,7 @@ import { expectFollowed, upstreamOf } from "../../../shared/policy/sections/upst
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Staging } from "../../ports/staging.ts";
 import type { DeltaPair, DeltaRead, DeltaStatus } from "../../ports/upstreams.ts";
+import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { linkStateOf } from "../blobs/blob-link-state.ts";
 import type { PullGate } from "../security/gate/pull-gate.ts";
@@ -59,6 +61,15 @@ export class ServeDeltas {
     const layerState = await linkStateOf(reader, repo, layer);
     // Edges ask just after a push, which may still be replicating to this node.
     if (layerState !== "linked") return layerState === "unknown" ? PENDING : UNAVAILABLE;
-    return deltaCache.get({ repo, layer, base, account: caller.name });
+    const layerBytes = (await reader.blobSize(layer)) ?? (await this.#declaredSize(repo, layer));
+    return deltaCache.get({ repo, layer, base, layerBytes, account: caller.name });
+  }
+
+  /** A layer that no manifest names counts as large. */
+  async #declaredSize(repo: RepositoryName, layer: Digest): Promise<number> {
+    const graph = new RepositoryGraph(this.#deps.reader.view, repo);
+    const { value: parent } = await graph.parentsOf(layer).next();
+    const linked = parent === undefined ? undefined : await graph.linked(parent);
+    return linked?.manifest?.blobs.find(({ digest }) => digest === layer)?.size ?? Number.POSITIVE_INFINITY;
   }
 }

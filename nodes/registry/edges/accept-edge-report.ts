@@ -5,6 +5,7 @@ import {
   EDGE_PROBLEM_LENGTH_MAX,
   EDGE_QUESTIONS_MAX,
   EDGE_REPORT_GAP_MS,
+  type EdgeDeltas,
   type EdgeReceipt,
   type EdgeReport,
   type EdgeStart,
@@ -124,6 +125,7 @@ function parseStatus({
   freeBytes,
   totalBytes,
   savedBytes,
+  deltas,
 }: EdgeStatus): EdgeStatus {
   if (!isWellFormedGlob(match, "repository") || (tags !== undefined && !isWellFormedGlob(tags, "tag"))) {
     throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message: "match and tags must be globs" });
@@ -140,5 +142,10 @@ function parseStatus({
     ...(freeBytes === undefined ? {} : { freeBytes }),
     ...(totalBytes === undefined ? {} : { totalBytes }),
     ...(savedBytes === undefined ? {} : { savedBytes }),
+    ...(deltas === undefined ? {} : { deltas: parseDeltas(deltas) }),
   };
+}
+
+function parseDeltas({ rebuilt, missed, mainCause }: EdgeDeltas): EdgeDeltas {
+  return { rebuilt, missed, ...(mainCause === undefined ? {} : { mainCause }) };
 }

@@ -43,7 +43,7 @@ type Deps = UnreportedPullsDeps &
     readonly hub: UpstreamRule;
     readonly upstreams: Pick<Upstreams, "isMeridian" | "report">;
     readonly follow: Pick<Follow, "storedCount" | "servableDigest" | "onChanged" | "reports">;
-    readonly deltaCopies: Pick<DeltaCopies, "savedBytes"> | undefined;
+    readonly deltaCopies: Pick<DeltaCopies, "tally"> | undefined;
     readonly metadata: Metadata;
     readonly watchDisk: Pick<WatchDisk, "space">;
     readonly workers: Pick<Workers, "add">;
@@ -158,7 +158,7 @@ export class EdgeReporter {
         problem: [problem.repository ?? [], problem.message].flat().join(": ").slice(0, EDGE_PROBLEM_LENGTH_MAX),
       }),
       ...watchDisk.space,
-      ...(deltaCopies && { savedBytes: deltaCopies.savedBytes }),
+      ...deltaCopies?.tally.status(),
     };
     return { status, answers };
   }

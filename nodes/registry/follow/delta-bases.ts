@@ -1,9 +1,21 @@
 /** Chooses the stored layers from which an edge tries to rebuild a new one. */
 import { DELTA_LAYER_BYTES_MAX, DELTA_SHARE_MAX } from "../../../shared/cluster/delta-job.ts";
-import { isSupported, type SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
+import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
+import { MANIFEST_BYTES_MAX } from "../../../shared/limits.ts";
+import {
+  formatPlatform,
+  isSupported,
+  type Platform,
+  platformOf,
+  type SupportedDescriptor,
+} from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
+import { isImageConfigMediaType } from "../../../shared/oci/media-types.ts";
+import { normalized } from "../../../shared/oci/platform-match.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
+import { wholeSpan } from "../../storage/blobs/blob-reader.ts";
+import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { type ImagePartsDeps, walkManifests } from "./image-parts.ts";
 import type { ListingDeps } from "./listing.ts";
 import { newestFirst } from "./newest-first.ts";
@@ -16,11 +28,11 @@ const BASES_MAX = 2;
 const MOVED_PENALTY = 0.02;
 const GZIP_MEDIA_TYPE = /[.+]gzip$/;
 
-type Deps = ImagePartsDeps & Pick<ListingDeps, "timers">;
+type Deps = ImagePartsDeps & Pick<ListingDeps, "timers"> & { readonly blobs: Pick<Blobs, "open"> };
 type Layer = SupportedDescriptor;
 type NewImage = { readonly digest: Digest; readonly tags: readonly Tag[] };
 
-/** One platform of a stored image. `platform` is known only in an index. */
+/** One platform of a stored image. `platform` is absent if neither an index nor a stored config names it. */
 type StoredImage = {
   readonly digest: Digest;
   readonly platform: string | undefined;
@@ -32,6 +44,13 @@ type Candidate = StoredImage & { readonly isReplaced: boolean };
 export function gzipLayersOf(manifest: Manifest | undefined): readonly Layer[] {
   const layers = manifest?.kind === "image" ? manifest.layers.filter(isSupported) : [];
   return layers.filter(({ mediaType, size }) => GZIP_MEDIA_TYPE.test(mediaType) && size <= DELTA_LAYER_BYTES_MAX);
+}
+
+/** Returns the config that names an image's platform. */
+export function imageConfigOf(manifest: Manifest | undefined): Digest | undefined {
+  const config = manifest?.kind === "image" ? manifest.config : undefined;
+  if (config === undefined || !isSupported(config) || !isImageConfigMediaType(config.mediaType)) return undefined;
+  return config.size <= MANIFEST_BYTES_MAX ? config.digest : undefined;
 }
 
 /** Serves the copy of one image. */
@@ -92,18 +111,34 @@ export class DeltaBases {
   }
 
   async #platformsOf(root: Digest): Promise<readonly StoredImage[]> {
-    const platforms = new Map<Digest, string | undefined>();
+    const platforms = new Map<Digest, Platform | undefined>();
     const images: StoredImage[] = [];
     await walkManifests({ digest: root, platforms: this.#scope.rule.platforms }, async (digest) => {
       const stored = await this.#deps.metadata.reader.manifest(this.#scope.from.repo, digest);
       const manifest = stored && readManifest(stored.bytes, stored.mediaType);
-      for (const { digest: child, platform } of manifest?.children ?? []) {
-        platforms.set(child, platform && [platform.os, platform.architecture, platform.variant].join("/"));
-      }
-      images.push({ digest, platform: platforms.get(digest), layers: gzipLayersOf(manifest) });
+      for (const child of manifest?.children ?? []) platforms.set(child.digest, child.platform);
+      const platform = platforms.get(digest) ?? (await this.#configuredPlatform(manifest));
+      images.push({
+        digest,
+        platform: platform && formatPlatform(normalized(platform)),
+        layers: gzipLayersOf(manifest),
+      });
       return manifest;
     });
     return images;
+  }
+
+  async #configuredPlatform(manifest: Manifest | undefined): Promise<Platform | undefined> {
+    const digest = imageConfigOf(manifest);
+    const blob = digest === undefined ? undefined : await this.#deps.blobs.open(digest);
+    if (blob === undefined) return undefined;
+    try {
+      if (blob.size > MANIFEST_BYTES_MAX) return undefined;
+      const chunks = await Array.fromAsync(blob.read(wholeSpan(blob.size)), (chunk) => Buffer.from(chunk));
+      return platformOf(tryParseJson(Buffer.concat(chunks)));
+    } finally {
+      await blob.close();
+    }
   }
 }
 

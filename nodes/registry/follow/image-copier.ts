@@ -19,7 +19,7 @@ import type { DeltaCopies } from "../deltas/delta-copies.ts";
 import type { CachedManifestsDeps } from "../upstreams/cached-manifests.ts";
 import { fetchManifest } from "../upstreams/fetch-manifest.ts";
 import { expectWritable, type FetchedManifest, storeManifest } from "../upstreams/store-manifest.ts";
-import { type DeltaBases, gzipLayersOf } from "./delta-bases.ts";
+import { type DeltaBases, gzipLayersOf, imageConfigOf } from "./delta-bases.ts";
 import { blobsOf, type Selection, walkManifests } from "./image-parts.ts";
 import { CancelledError } from "./job-queue.ts";
 import { type FollowedRepository, withUpstreamTimeout } from "./listing.ts";
@@ -69,7 +69,7 @@ export class ImageCopier {
       const gzipLayers = new Map(gzipLayersOf(manifest).map((layer) => [layer.digest, layer]));
       await forEachConcurrently(blobsOf(manifest, absent), CONCURRENCY, async (blob) => {
         const layer = gzipLayers.get(blob);
-        if (layer !== undefined) await this.#tryDelta(copy, digest, layer);
+        if (layer !== undefined) await this.#tryDelta(copy, { digest, config: imageConfigOf(manifest) }, layer);
         await this.#copyBlob(copy, blob);
       });
       return manifest;
@@ -94,17 +94,21 @@ export class ImageCopier {
   }
 
   async #tryDelta(
-    { from, deltaBases, signal }: CopyContext,
-    manifest: Digest,
+    copy: CopyContext,
+    { digest, config }: { readonly digest: Digest; readonly config: Digest | undefined },
     layer: SupportedDescriptor,
   ): Promise<void> {
+    const { from, deltaBases, signal } = copy;
     const { deltaCopies, upstreamAccess } = this.#deps;
     if (deltaCopies === undefined || deltaBases === undefined || layer.size < deltaCopies.layerBytesMin) return;
     if (!isHub(from.rule) || !upstreamAccess.isMeridian(from.rule)) return;
-    const head = async (limit: AbortSignal) =>
-      await upstreamAccess.resolve(from, { kind: "digest", digest: manifest }, limit);
+    const head = async (limit: AbortSignal) => await upstreamAccess.resolve(from, { kind: "digest", digest }, limit);
     const expectHubReachable = async () => await withUpstreamTimeout(this.#deps, head, signal);
-    const findBases = async () => await deltaBases.find(manifest, layer);
+    const findBases = async () => {
+      // The config names the platform, which the base must share.
+      if (config !== undefined) await this.#copyBlob(copy, config);
+      return await deltaBases.find(digest, layer);
+    };
     await deltaCopies.tryCopy({ from, layer, findBases, expectHubReachable }, signal);
   }
 

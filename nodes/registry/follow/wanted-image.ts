@@ -12,6 +12,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import type { WatchDisk } from "../../cluster/health/watch-disk.ts";
 import type { Ports } from "../../ports/ports.ts";
+import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { OutOfSpaceError } from "../../storage/writer/disk-full.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import { locationOfReferrers, lookupsFromTags, recordLookups } from "../upstreams/absent-attachments.ts";
@@ -29,7 +30,7 @@ const RELEASE_SPACE_BYTES = 10 * 1024 ** 3;
 
 export type WantedImageDeps = ImageCopierDeps &
   ImagePartsDeps &
-  Pick<Ports, "disk"> & { readonly watchDisk: Pick<WatchDisk, "space"> };
+  Pick<Ports, "disk"> & { readonly blobs: Pick<Blobs, "open">; readonly watchDisk: Pick<WatchDisk, "space"> };
 
 export type ImageContext = {
   readonly deps: WantedImageDeps;

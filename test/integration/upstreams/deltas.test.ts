@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import { type } from "../../support/clients/cli-session.ts";
 import { isRecord, jsonOf, type RegistryClient } from "../../support/clients/registry-client.ts";
 import { runCodec } from "../../support/fixtures/delta-codec.ts";
-import { type Content, config, digestOf, image, layer } from "../../support/fixtures/oci-fixtures.ts";
+import { type Content, config, digestOf, image, layer, noise } from "../../support/fixtures/oci-fixtures.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { ADMIN_PASSWORD, basic, startSecuredNode } from "../accounts/secured-node.ts";
 
@@ -41,7 +41,7 @@ function deltaOf(repo: string, base: Content, wanted: Content) {
   };
 }
 
-test("an edge rebuilds a layer from its delta, and its hub shows the bytes saved", async () => {
+test("an edge rebuilds a layer from its delta, and its hub shows the bytes saved and the misses", async () => {
   await using hub = await startSecuredNode();
   const authFile = async (name: string, authorization: string): Promise<string> => {
     const auths = { [hub.registry]: { auth: authorization.replace("Basic ", "") } };
@@ -64,6 +64,11 @@ test("an edge rebuilds a layer from its delta, and its hub shows the bytes saved
   await expect.poll(edges).toMatch(/SAVED\n.* current +2 .* 1\.1MiB\n/);
   const { headers, body } = await edge.client.getBlob("app", NEW.digest);
   expect([headers["meridian-source"], digestOf(body)]).toEqual(["local", NEW.digest]);
+  expect(await edges()).not.toContain("missed");
+
+  await push(hub.admin, "app", "v3", layerOf(gzipSync(noise(FILES.length, "unrelated"))));
+
+  await expect.poll(edges).toMatch(/: 1 of 2 deltas missed; main cause: the layers differ too much/);
 });
 
 test("a delta needs an account that may pull both layers from one repository, also once it is cached", async () => {

@@ -1,4 +1,4 @@
-import { gzipSync, zstdCompressSync } from "node:zlib";
+import { zstdCompressSync } from "node:zlib";
 import { expect, test } from "vitest";
 import { PULLER } from "../../../cluster-sim/ports/hub-port.ts";
 import { unlessAborted } from "../../../nodes/cluster/runtime/deadline.ts";
@@ -7,80 +7,22 @@ import type { DeltaIo, DeltaJob } from "../../../shared/cluster/delta-job.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
-import { parseRepositoryName } from "../../../shared/oci/reference.ts";
-import {
-  type Content,
-  config,
-  content,
-  descriptorOf,
-  image,
-  index,
-  noise,
-} from "../../support/fixtures/oci-fixtures.ts";
+import { config, content, descriptorOf, image, index, noise } from "../../support/fixtures/oci-fixtures.ts";
 import { push, statusAt } from "../../support/simulated/exporting.ts";
-import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
-
-const repo = parseRepositoryName("shop/app");
-const KIB = 1024;
-const TAR = "application/vnd.oci.image.layer.v1.tar";
-const [OLD, NEW] = [layerOf("app", 1), layerOf("app", 2)];
-
-/** The versions of one name share their first `sharedKib`. */
-function layerOf(name: string, version: number, sharedKib = 32, ownKib = 1): Content {
-  const parts = [noise(sharedKib * KIB, name), noise(ownKib * KIB, `${name} ${version}`)];
-  return content(gzipSync(Buffer.concat(parts)), `${TAR}+gzip`);
-}
-
-async function startHub(names = ["eu-1"]) {
-  const codec = { delayMs: 0, jobs: 0 };
-  const deltaCodec = async (job: DeltaJob, io: DeltaIo): Promise<void> => {
-    codec.jobs += 1;
-    await cluster.world.delay(codec.delayMs);
-    await runDeltaJob(job, io);
-  };
-  const cluster = await SimCluster.start(names, { ports: { deltaCodec } });
-  const [hub, { world }] = [cluster.at("eu-1"), cluster];
-  const release = async (tag: string | undefined, layers: readonly Content[], waitMs = 5_000): Promise<Content> => {
-    const manifest = image({ config: config("app"), layers });
-    await push(hub, tag === undefined ? repo : `${repo}:${tag}`, [manifest, [config("app"), ...layers]]);
-    await world.runFor(waitMs);
-    return manifest;
-  };
-  return { cluster, world, hub, codec, release };
-}
-
-async function startEdge(cluster: SimCluster, name = "shop-1") {
-  const { edge, link } = await cluster.startEdge(name, { deltas: true, tags: "v*" }, {}, { deltaLayerBytesMin: 0 });
-  const offsets: number[] = [];
-  link.deltasAt = ({ operations: { serveDeltas } }) => ({
-    status: async (...request) => await serveDeltas.status(...request),
-    open: async (remote, read, caller) => {
-      offsets.push(read.offset);
-      return await serveDeltas.open(remote, read, caller);
-    },
-  });
-  const arrivalOf = ({ bytes, digest }: Content): "missing" | "plain" | "delta" => {
-    if (!edge.disk.image().has(digestOf(bytes))) return "missing";
-    const calls = link.requests.filter((request) => request.name === digest).map(({ call }) => call);
-    return calls.includes("readBlob") || calls.includes("readRange") ? "plain" : "delta";
-  };
-  await cluster.world.runFor(10_000);
-  return { edge, link, offsets, arrivalOf };
-}
-
-/** An edge that holds `v1` with these layers. */
-async function following(layers = [OLD], names = ["eu-1"]) {
-  const started = await startHub(names);
-  const first = await started.release("v1", layers);
-  return { ...started, first, ...(await startEdge(started.cluster)) };
-}
-
-async function expectNothingLeft(...members: readonly Member[]): Promise<void> {
-  for (const member of members) {
-    await member.stop();
-    expect([member.timersPending, await member.run(member.disk.staged)]).toEqual([0, []]);
-  }
-}
+import { SIGNAL } from "../../support/simulated/sim-cluster.ts";
+import {
+  expectNothingLeft,
+  following,
+  KIB,
+  layerOf,
+  missesOf,
+  NEW,
+  OLD,
+  repo,
+  startEdge,
+  startHub,
+  TAR,
+} from "./delta-scene.ts";
 
 test.for(["v1", "v2"])("a layer of %s is rebuilt from that of v1, and served offline", async (tag) => {
   const { hub, edge, link, release, arrivalOf } = await following();
@@ -131,6 +73,31 @@ test("each platform has its own base", async () => {
   expect(codec.jobs).toBe(3);
 });
 
+test("platforms that are pushed one by one find their bases by their configs", async () => {
+  const { world, hub, codec, arrivalOf } = await following([]);
+  const platforms = [
+    { architecture: "arm", variant: "v6" },
+    { architecture: "arm", variant: "v7" },
+    { architecture: "amd64" },
+    { architecture: "arm64" },
+  ];
+  const nameOf = (platform: object): string => Object.values(platform).join("-");
+  for (const version of [1, 2]) {
+    for (const platform of platforms) {
+      const own = content(JSON.stringify({ os: "linux", ...platform, version }), config("any").mediaType);
+      const layer = layerOf(nameOf(platform), version);
+      await push(hub, `${repo}:v${version}-${nameOf(platform)}`, [
+        image({ config: own, layers: [layer] }),
+        [own, layer],
+      ]);
+      await world.runFor(5_000);
+    }
+  }
+
+  expect(platforms.map((platform) => arrivalOf(layerOf(nameOf(platform), 2)))).toEqual(Array(4).fill("delta"));
+  expect(codec.jobs).toBe(4);
+});
+
 test("a delta is computed once for many edges", async () => {
   const { cluster, codec, release, ...first } = await following();
   const sites = [first, await startEdge(cluster, "shop-2"), await startEdge(cluster, "shop-3")];
@@ -152,22 +119,6 @@ test("the nodes of a lazy region serve a delta from behind a balancer", async ()
   await release("v1", [NEW], 10_000);
 
   expect(arrivalOf(NEW)).toBe("delta");
-});
-
-test("a client's pull waits for no delta, and ends the edge's wait too", async () => {
-  const { world, hub, edge, codec, release, offsets } = await following();
-  codec.delayMs = 20_000;
-  await release("v1", [NEW], 2_500);
-  expect(codec.jobs).toBe(1);
-
-  expect(await hub.pull(repo, NEW.bytes)).toBeLessThan(100);
-  expect(await edge.pull(repo, NEW.bytes)).toBeLessThan(500);
-
-  await world.runFor(3_000);
-  expect((await statusAt(edge)).state).toBe("current");
-  await world.runFor(30_000);
-  expect([offsets, edge.telemetry.read("meridian_delta_saved_bytes_total")]).toEqual([[], 0]);
-  await expectNothingLeft(edge, hub);
 });
 
 test.for([
@@ -313,13 +264,13 @@ test("a newer release preempts the download of a delta", async () => {
 const ZSTD = zstdCompressSync(noise(32 * KIB, "app"));
 
 test.for([
-  { cause: "a zstd layer", layer: content(ZSTD, `${TAR}+zstd`), jobs: 0 },
-  { cause: "a zstd layer that is labelled gzip", layer: content(ZSTD, `${TAR}+gzip`), jobs: 1 },
-  { cause: "a poor delta", layer: layerOf("app", 2, 10, 23), jobs: 1 },
-  { cause: "a slow hub", delayMs: 50_000, jobs: 1 },
-  { cause: "a short disk at the hub", short: "hub" as const, jobs: 0 },
-  { cause: "a short disk at the edge", short: "edge" as const, jobs: 0 },
-])("$cause ends in the plain download", async ({ layer = NEW, delayMs = 0, short, jobs }) => {
+  { cause: "a zstd layer", layer: content(ZSTD, `${TAR}+zstd`), jobs: 0, misses: [] },
+  { cause: "a zstd layer that is labelled gzip", layer: content(ZSTD, `${TAR}+gzip`), jobs: 1, misses: ["unsuitable"] },
+  { cause: "a poor delta", layer: layerOf("app", 2, 10, 23), jobs: 1, misses: ["unsuitable"] },
+  { cause: "a slow hub", delayMs: 50_000, jobs: 1, misses: ["timeout"] },
+  { cause: "a short disk at the hub", short: "hub" as const, jobs: 0, misses: ["unavailable"] },
+  { cause: "a short disk at the edge", short: "edge" as const, jobs: 0, misses: ["no-space"] },
+])("$cause ends in the plain download", async ({ layer = NEW, delayMs = 0, short, jobs, misses }) => {
   const { hub, edge, codec, release, offsets, arrivalOf } = await following();
   codec.delayMs = delayMs;
   if (short !== undefined) {
@@ -330,6 +281,7 @@ test.for([
   await release("v2", [layer], 5_000 + delayMs);
 
   expect([arrivalOf(OLD), arrivalOf(layer), codec.jobs, offsets]).toEqual(["plain", "plain", jobs, []]);
+  expect(missesOf(edge)).toEqual(misses);
   await expectNothingLeft(edge, hub);
 });
 
@@ -349,25 +301,6 @@ test.for([
   await world.runFor(delayMs);
 
   expect(await hub.run(hub.disk.staged)).toEqual([]);
-});
-
-test("one account cannot fill the queue, and accounts take turns", async () => {
-  const { world, hub, codec, release } = await startHub();
-  const many = Array.from({ length: 70 }, (_, at) => layerOf("other", at, 0));
-  await release("v1", [OLD, NEW, ...many]);
-  const ask = async (name: string, { bytes }: Content) => {
-    const pair = { layer: digestOf(bytes), base: digestOf(OLD.bytes) };
-    return (await hub.run(async ({ serveDeltas }) => await serveDeltas.status(repo, pair, { ...PULLER, name }))).state;
-  };
-  codec.delayMs = 1_000;
-
-  for (const layer of many) await ask("greedy", layer);
-  await ask("modest", NEW);
-  await world.runFor(2_500);
-
-  expect(await ask("modest", NEW)).toBe("ready");
-  await world.runFor(20_000);
-  expect(codec.jobs).toBe(8 + 1);
 });
 
 test("usage counts a hub's deltas as cache", async () => {

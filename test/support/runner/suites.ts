@@ -106,7 +106,7 @@ const SLOW = [
   "simulation/security/{scan-again,scanning,verdicts}",
   "simulation/space/{abandoned-uploads,upload-quotas}",
   "simulation/upstreams/{blob-transfers,edge,edge-reports,edge-seeds,follow,hub-pieces,moved-tags,peer-routes}",
-  "simulation/upstreams/{deltas,seeds,shared-layers,wanted-images,whole-images}",
+  "simulation/upstreams/{delta-queue,deltas,seeds,shared-layers,wanted-images,whole-images}",
   "storage/kv/damaged-store",
   "torture/{corruption,exhaustion,kill-control,lost-sectors,power-cut,sweep,sync-order}",
 ];

@@ -41,6 +41,7 @@ export async function runOffline(
   ports: readonly number[],
   files: Readonly<Record<string, string>>,
   script: string,
+  timeoutMs = RUN_MS_MAX,
 ): Promise<string> {
   await using cleanup = new AsyncDisposableStack();
   const { path: home } = cleanup.use(await mkdtempDisposable(join(tmpdir(), "meridian-")));
@@ -53,7 +54,7 @@ export async function runOffline(
   }
   const namespaces = ["--net", "--mount", "--pid", "--mount-proc", "--kill-child"];
   const env = { PATH: process.env["PATH"], HOME: home, NODE: process.execPath };
-  const options = { cwd: home, env, timeout: RUN_MS_MAX, killSignal: "SIGKILL" } as const;
+  const options = { cwd: home, env, timeout: timeoutMs, killSignal: "SIGKILL" } as const;
   const words = [...namespaces, "sh", "-ec", BOOT + script, "sh", ...ports.map(String)];
   return (await promisify(execFile)("unshare", words, options)).stdout;
 }

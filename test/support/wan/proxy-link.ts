@@ -4,7 +4,12 @@ import { LinkProxy } from "../../../cluster-sim/lab/link-proxy.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { type LinkShape, THIS_MACHINE, type WanLink } from "./wan-link.ts";
 
-export function openProxyLink(shape: LinkShape): WanLink {
+export type ProxyLink = WanLink & {
+  /** Lifts the limit on bandwidth until `heal`. */
+  readonly unthrottle: () => void;
+};
+
+export function openProxyLink(shape: LinkShape): ProxyLink {
   const { roundTripMs, bytesPerSecond, lossPercent } = shape;
   invariant(lossPercent === 0, "a proxy is not asked to lose packets");
   const toxics = { latency: { latencyMs: roundTripMs / 2, jitterMs: 0 }, bandwidth: { bytesPerSecond } };
@@ -24,6 +29,9 @@ export function openProxyLink(shape: LinkShape): WanLink {
     },
     cut: async () => {
       for (const direction of [toSource, toTarget]) direction.poison({ timeout: true });
+    },
+    unthrottle: () => {
+      for (const direction of [toSource, toTarget]) direction.poison({ bandwidth: { bytesPerSecond: 1e9 } });
     },
     heal: async () => {
       for (const direction of [toSource, toTarget]) direction.heal();

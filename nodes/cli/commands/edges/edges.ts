@@ -1,6 +1,7 @@
 import { Argument } from "commander";
 import { EDGES_API, type EdgeJson, type EdgesJson } from "../../../../shared/api/edges.ts";
 import { formatSize } from "../../../../shared/format.ts";
+import { deltaMissesText } from "../../../../shared/status/delta-text.ts";
 import type { CliCommand, ServerOptions } from "../../options.ts";
 import { printCall } from "../../remote/find-server.ts";
 import { usageError } from "../../terminal/cli-error.ts";
@@ -46,7 +47,12 @@ function edgesText({ edges, unanswered }: EdgesJson): string {
     ...(unanswered.length === 0 ? [] : [`${unanswered.join(", ")} did not answer, and may have newer reports`]),
     ...edges.flatMap(({ name, problem }) => (problem === undefined ? [] : [`${name}: ${problem}`])),
   ];
-  return table + (alerts.length === 0 ? "" : `\n${alerts.map((alert) => `! ${safeText(alert)}\n`).join("")}`);
+  const misses = edges.flatMap(({ name, deltas }) => {
+    const text = deltaMissesText(deltas);
+    return text === undefined ? [] : [`${name}: ${text}`];
+  });
+  const lines = [...misses, ...alerts.map((alert) => `! ${alert}`)];
+  return table + (lines.length === 0 ? "" : `\n${lines.map((line) => `${safeText(line)}\n`).join("")}`);
 }
 
 function edgesTable(edges: readonly EdgeJson[]): string {

@@ -17,6 +17,7 @@ import { PROGRESS_TTL_MS } from "../../../../shared/limits.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { messageOf, RegistryError } from "../../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../../shared/oci/reference.ts";
+import type { StoredBlob } from "../../../ports/blob-store.ts";
 import type { Ports } from "../../../ports/ports.ts";
 import { BlobFetch, type BlobFetchEffect, type BlobFetchInput } from "../../../protocol/blob-fetch.ts";
 import type { Blobs } from "../../../storage/blobs/blobs.ts";
@@ -30,7 +31,7 @@ import type { TrafficCounter } from "../../traffic/traffic-counter.ts";
 import type { FetchedFrom } from "../fetched-blob.ts";
 import { gatewayFor } from "../gateway.ts";
 import type { ScheduledTransfer, TransferPriority, TransferScheduler } from "../transfer-scheduler.ts";
-import { blobUnavailable, type GiveUpReason } from "../unavailable.ts";
+import { blobUnavailable, type GiveUpReason, restartedError } from "../unavailable.ts";
 import { type RecordVerificationDeps, recordVerification } from "../upstream/sent-marks.ts";
 import { UpstreamRoutes, type UpstreamRoutesDeps, type UpstreamVerification } from "../upstream/upstream-routes.ts";
 import { reportBadSenders } from "../verified-copy.ts";
@@ -42,7 +43,7 @@ export type BlobTransferDeps = UpstreamRoutesDeps &
   HolderSourcesDeps &
   RecordVerificationDeps &
   Pick<Ports, "clock" | "telemetry"> & {
-    readonly blobs: Pick<Blobs, "handleDiskError">;
+    readonly blobs: Pick<Blobs, "open" | "handleDiskError">;
     readonly traffic: TrafficCounter;
     readonly scheduler: TransferScheduler;
     /**
@@ -109,6 +110,8 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   /** Whether a background copy wants the blob, so that it counts against placement's disk budget. */
   #isCopy = false;
   #isJoinable = true;
+  /** Whether the rest comes from this node's store, so that the state machine has no more say. */
+  #isReadingStore = false;
   #hasEnded = false;
   #cleanup = Promise.resolve();
 
@@ -253,6 +256,22 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     this.#dispatch({ kind: "interrupted" });
   }
 
+  /**
+   * Takes the missing bytes from this node's store, if the blob has got there in another way. The digest is checked as
+   * usual, because readers have the bytes received so far.
+   */
+  finishFromStore(): void {
+    this.#queueOnTarget(async () => {
+      const stored = await this.#deps.blobs.open(this.wanted.digest, { firstSpan: () => undefined });
+      if (stored === undefined) return;
+      try {
+        await this.#finishFrom(stored);
+      } finally {
+        await stored.close();
+      }
+    });
+  }
+
   /** Aborts the transfer and its readers. Resolves when cleanup is complete. */
   async stop(message = "the node is shutting down"): Promise<void> {
     this.#end("aborted", new RegistryError("UNAVAILABLE", undefined, { message }));
@@ -271,7 +290,8 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   }
 
   #dispatch(event: WithoutTime<BlobFetchInput>): void {
-    if (!this.#hasEnded) this.#driver.dispatch({ ...event, nowMs: this.#deps.clock.monotonicMs() });
+    if (this.#hasEnded || this.#isReadingStore) return;
+    this.#driver.dispatch({ ...event, nowMs: this.#deps.clock.monotonicMs() });
   }
 
   #perform(effect: BlobFetchEffect): void {
@@ -291,7 +311,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
       case "blame":
         return this.#reportBadSenders(effect);
       case "finish":
-        return this.#queueOnTarget(async () => await this.#finish());
+        return this.#queueOnTarget(async () => this.#dispatch({ kind: "finished", isRight: await this.#finish() }));
       case "done":
         return this.#end("fetched");
       case "give-up":
@@ -438,7 +458,24 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     });
   }
 
-  async #finish(): Promise<void> {
+  async #finishFrom(stored: StoredBlob): Promise<void> {
+    const { target } = this;
+    this.#isReadingStore = true;
+    this.#abortRead("the blob is stored");
+    if (target.blob === undefined) await target.open(stored.size, this.#isCopy);
+    target.expect(stored.size);
+    this.#admitReaders();
+    const missing = { start: target.receivedBytes, end: stored.size };
+    for await (const chunk of missing.start < missing.end ? stored.read(missing) : []) {
+      if (this.#hasEnded) return;
+      await target.append(chunk);
+    }
+    if (await this.#finish()) this.#end("fetched");
+    else this.#end("mismatched", restartedError());
+  }
+
+  /** Returns whether the digest matches. */
+  async #finish(): Promise<boolean> {
     this.#admitReaders();
     const { digest, verification } = this.wanted;
     const isRight = await this.target.finish();
@@ -446,7 +483,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     if (isRight && verification !== undefined) {
       await recordVerification(this.#deps, verification.rule, digest, this.#cancellation.signal);
     }
-    this.#dispatch({ kind: "finished", isRight });
+    return isRight;
   }
 
   async #giveUp(reason: GiveUpReason): Promise<void> {

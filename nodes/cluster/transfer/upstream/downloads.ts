@@ -9,6 +9,7 @@
 import { UpstreamError } from "../../../../shared/cluster/upstream-error.ts";
 import { invariant } from "../../../../shared/invariant.ts";
 import { BLOB_FETCH_LAST_STALL_MS } from "../../../../shared/limits.ts";
+import type { Digest } from "../../../../shared/oci/digest.ts";
 import { parseRate } from "../../../../shared/policy/sections/bandwidth.ts";
 import { isHub } from "../../../../shared/policy/sections/upstreams.ts";
 import type { Ports } from "../../../ports/ports.ts";
@@ -19,6 +20,7 @@ import type { BandwidthLimiter } from "../outbound/bandwidth-limiter.ts";
 import { ConnectionPool } from "../pool/connection-pool.ts";
 import { PieceReader, type PieceReadOptions } from "../pool/piece-reader.ts";
 import type { CachedBlob } from "./cached-blobs.ts";
+import type { DeltaPriority } from "./delta-priority.ts";
 
 /** A smaller download is not split: that would not make up for the round trip of the one-byte request. */
 const SPLIT_BYTES_MIN = 4 * 1024 * 1024;
@@ -40,6 +42,7 @@ invariant(
 export type DownloadsDeps = Pick<Ports, "clock" | "timers"> & {
   readonly upstreamAccess: Pick<UpstreamAccess, "readBlob" | "readRange" | "isMeridian" | "hubRoundTripMs">;
   readonly limiter: Pick<BandwidthLimiter, "download">;
+  readonly deltaPriority: Pick<DeltaPriority, "throttle">;
   readonly upstreamBandwidth?: string | undefined;
   readonly maxConnections?: number | undefined;
 };
@@ -74,8 +77,7 @@ export class Downloads {
   }
 
   readInOneRequest({ from, digest, size }: CachedBlob, offset: number, signal: AbortSignal): AsyncIterable<Uint8Array> {
-    const { limiter, upstreamAccess } = this.#deps;
-    return limiter.download(upstreamAccess.readBlob(from, { digest, size, offset }, signal), signal);
+    return this.#throttle(digest, this.#deps.upstreamAccess.readBlob(from, { digest, size, offset }, signal), signal);
   }
 
   /** An empty chunk means that a later piece has made progress. */
@@ -104,7 +106,7 @@ export class Downloads {
   }
 
   async *#pieces({ from, digest, size }: CachedBlob, start: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const { limiter, upstreamAccess } = this.#deps;
+    const { upstreamAccess } = this.#deps;
     // Drop the byte: only a request from offset 0 makes a hub's node fetch and store a layer that it does not have.
     await Array.fromAsync(upstreamAccess.readRange(from, { digest, size, span: { start, end: start + 1 } }, signal));
     yield new Uint8Array();
@@ -116,8 +118,13 @@ export class Downloads {
       isBackground: limit !== undefined,
       limitBytesPerSecond: () => limit,
       open: (span, { connection }, abort) =>
-        limiter.download(upstreamAccess.readRange(from, { digest, size, span, connection }, abort), abort),
+        this.#throttle(digest, upstreamAccess.readRange(from, { digest, size, span, connection }, abort), abort),
     };
     yield* this.#hubReader.read(wanted, signal).chunks();
+  }
+
+  #throttle(digest: Digest, chunks: AsyncIterable<Uint8Array>, signal: AbortSignal): AsyncIterable<Uint8Array> {
+    const { deltaPriority, limiter } = this.#deps;
+    return deltaPriority.throttle(digest, limiter.download(chunks, signal), signal);
   }
 }
