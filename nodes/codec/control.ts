@@ -93,7 +93,7 @@ export function reportToMessage(report: NodeReport): NodeReportMessage {
     certificatesJson: report.certificates === undefined ? "" : JSON.stringify(report.certificates),
     upstreamsJson: report.upstreams === undefined ? "" : JSON.stringify(report.upstreams),
     syncJson: report.sync === undefined ? "" : JSON.stringify(report.sync),
-    bucketNeighbours: [...(report.bucketNeighbours ?? [])],
+    sharesBucket: report.sharesBucket === true,
     undialable: [...(report.undialable ?? [])],
     brokenLinks: [...(report.brokenLinks ?? [])],
     unlisted: [...(report.unlisted ?? [])],
@@ -153,7 +153,7 @@ export function reportFromMessage(message: NodeReport__Output): NodeReport {
     ...(message.syncJson === ""
       ? {}
       : { sync: required(parseSyncReports(message.syncJson), "a report on following or exporting is malformed") }),
-    ...(message.bucketNeighbours.length === 0 ? {} : { bucketNeighbours: message.bucketNeighbours }),
+    ...(message.sharesBucket ? { sharesBucket: true } : {}),
     ...(message.undialable.length === 0 ? {} : { undialable: message.undialable }),
     ...(message.brokenLinks.length === 0 ? {} : { brokenLinks: message.brokenLinks }),
     ...(message.unlisted.length === 0 ? {} : { unlisted: message.unlisted }),

@@ -323,8 +323,8 @@ export type NodeReport = {
    * Nodes that keep calling this one, but that it cannot dial. Absent if there are none, and before protocol version 4.
    */
   readonly undialable?: readonly string[];
-  /** The present and former members whose prefixes it can read. Absent if there are none, and before protocol 7. */
-  readonly bucketNeighbours?: readonly string[];
+  /** It can read the prefix of a present or former member in its bucket. Absent before protocol version 7. */
+  readonly sharesBucket?: true;
   /** Absent if there are none, in a brief report, and before protocol version 6. */
   readonly brokenLinks?: readonly BrokenLinkJson[];
   /** Members missing from the configuration of a load balancer that polls the node. Absent if none, or if brief. */

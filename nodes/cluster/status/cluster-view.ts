@@ -185,7 +185,6 @@ export class ClusterView {
     const sync = this.#deps.sync.reports();
     const undialable = directory.undialable();
     const failing = watchOutcomes.report();
-    const bucketNeighbours = this.#deps.bucketNeighbours.all().map(({ node }) => node);
     return {
       nodeInfo: ownInfo(),
       held: metadata.versionVector(),
@@ -214,7 +213,7 @@ export class ClusterView {
       ...(upstreams.length > 0 ? { upstreams } : {}),
       ...(sync.length > 0 ? { sync } : {}),
       ...(undialable.length > 0 ? { undialable } : {}),
-      ...(bucketNeighbours.length > 0 ? { bucketNeighbours } : {}),
+      ...(this.#deps.bucketNeighbours.all().length > 0 ? { sharesBucket: true } : {}),
       ...(failing.length > 0 ? { failing } : {}),
     };
   }
@@ -321,7 +320,7 @@ export class ClusterView {
   }
 
   async #withBucketReads(answers: readonly NodeAnswer[], signal?: AbortSignal): Promise<readonly NodeAnswer[]> {
-    if (answers.every(({ report }) => report?.bucketNeighbours === undefined)) return answers;
+    if (answers.every(({ report }) => report?.sharesBucket !== true)) return answers;
     const { metadata, paths, timers } = this.#deps;
     const deps = { ...this.#deps, self: metadata.self, directory: paths };
     const parts = partsWithoutHolder(answers);

@@ -50,7 +50,7 @@ export async function findReaders(
       for (const { digest } of found) readers.getOrInsert(digest, []).push(node);
     }
   };
-  const sharing = reports.filter(({ report }) => report?.bucketNeighbours !== undefined);
+  const sharing = reports.filter(({ report }) => report?.sharesBucket === true);
   await Promise.all(sharing.map(async ({ node }) => await ask(node)));
   return readers;
 }

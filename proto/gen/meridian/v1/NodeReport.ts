@@ -44,7 +44,7 @@ export interface NodeReport {
   'unlisted'?: (_meridian_v1_UnlistedMember)[];
   'brokenLinks'?: (_meridian_v1_BrokenLink)[];
   'settingsFingerprints'?: ({[key: string]: string});
-  'bucketNeighbours'?: (string)[];
+  'sharesBucket'?: (boolean);
 }
 
 export interface NodeReport__Output {
@@ -80,5 +80,5 @@ export interface NodeReport__Output {
   'unlisted': (_meridian_v1_UnlistedMember__Output)[];
   'brokenLinks': (_meridian_v1_BrokenLink__Output)[];
   'settingsFingerprints': ({[key: string]: string});
-  'bucketNeighbours': (string)[];
+  'sharesBucket': (boolean);
 }
