@@ -52,18 +52,22 @@ export function policyOf(number: number, settings: Places): PolicyDocument {
 
 export function policyOfBuilds(number: number, settings: Places): PolicyDocument {
   const { barred } = restrictionsOf(settings);
+  // The number chooses the variants. Their periods differ, so that successive policies combine them in many ways.
+  const isEager = number % 2 === 0;
+  const keepsByTags = number % 3 === 0;
+  const hasConcernForAllTags = number % 4 === 0;
   const concern = number === LAST_POLICY ? 1 : 2;
   const match = RESTRICTED;
   const regions = {
-    "*": number % 2 === 0 ? "eager" : "lazy",
+    "*": isEager ? "eager" : "lazy",
     ...(barred === undefined ? {} : { [barred]: "never" }),
   } as const;
-  const newest = number % 3 === 0 ? { keepLast: 1 } : { keepImages: 1 };
+  const newest = keepsByTags ? { keepLast: 1 } : { keepImages: 1 };
   const expiry = { match, ...newest, keepPulledFor: `${KEEP_PULLED_MS / 1_000}s`, untagged: "2s" };
   const writeConcern = { regions: concern, timeout: "3s", onTimeout: "fail" } as const;
   const ofReleases = { match, tags: "v*", regions: { "*": regions["*"] }, writeConcern };
   return {
-    replication: number % 4 === 0 ? [{ match, regions, writeConcern }] : [ofReleases, { match, regions }],
+    replication: hasConcernForAllTags ? [{ match, regions, writeConcern }] : [ofReleases, { match, regions }],
     immutable: [{ match, tags: "v*" }],
     retention: number === LAST_POLICY ? [] : [expiry],
   };

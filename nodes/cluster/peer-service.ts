@@ -140,7 +140,7 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     checkStore: async (request, signal) => await deps.blobs.checkPage(request, signal),
     readBlob: (digest, offset, signal, options) => {
       const read = { ...options, digest, offset };
-      if (read.holder !== undefined) return relayRead(caller, { ...read, holder: read.holder }, signal);
+      if (read.source?.kind === "relay") return relayRead(caller, { ...read, holder: read.source.holder }, signal);
       return serveBlobs.read({ ...read, region: caller.region, checksRanges: supports(caller, "rangeChecks") }, signal);
     },
     readBatch: (request, signal) => serveBatch(caller.region, request, signal),

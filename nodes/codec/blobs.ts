@@ -20,6 +20,7 @@ import type {
   BlobFound,
   HoldRequest,
   ReadOptions,
+  ReadSource,
   StoreCheckPage,
   StoreCheckRequest,
 } from "../ports/peers.ts";
@@ -66,36 +67,43 @@ export function blobFoundFromMessage({ digest, size, isLinked }: BlobFound__Outp
 export type ReadArgs = { readonly digest: Digest; readonly offset: number; readonly options: ReadOptions };
 
 export function readRequestToMessage(digest: Digest, offset: number, options: ReadOptions): ReadRequest {
-  const { repo, length, isBackground = false, isRelayed = false, isFromUpstream = false, isPiece = false } = options;
+  const { repo, length, source, isBackground = false, isPiece = false } = options;
   const optional = { ...(repo === undefined ? {} : { repository: repo }), ...(length === undefined ? {} : { length }) };
+  const gateway = source?.kind === "gateway" ? source : undefined;
   return {
     digest,
     offset,
     isBackground,
-    isRelayed,
-    isFromUpstream,
+    isRelayed: gateway !== undefined,
+    isFromUpstream: source?.kind === "fetcher" || gateway?.isVerification === true,
     isPiece,
-    isOnDemand: options.isOnDemand === true,
+    isOnDemand: gateway?.isOnDemand === true,
     ...optional,
-    ...(options.holder === undefined ? {} : { holder: options.holder }),
+    ...(source?.kind === "relay" ? { holder: source.holder } : {}),
   };
 }
 
 export function readRequestFromMessage(message: ReadRequest__Output): ReadArgs {
-  const { repository: repo, length, isBackground, isRelayed, isFromUpstream, isPiece, holder } = message;
-  if (holder !== undefined && !isNodeId(holder)) throw new MalformedMessageError("a holder is not the name of a node");
+  const { repository: repo, length, isBackground, isPiece } = message;
   if (repo !== undefined && !isRepositoryName(repo)) throw new MalformedMessageError("a request names no repository");
   const options = {
     repo,
     length: length === undefined ? undefined : integer(length),
     isBackground,
-    isRelayed,
-    ...(holder === undefined ? {} : { holder }),
-    ...(message.isOnDemand ? { isOnDemand: true } : {}),
-    isFromUpstream,
     isPiece,
+    source: readSourceOf(message),
   };
   return { digest: decodeDigest(message.digest), offset: integer(message.offset), options };
+}
+
+/** On the wire, `isRelayed` asks for a gateway, and `holder` for a relay. */
+function readSourceOf({ holder, isRelayed, isFromUpstream, isOnDemand }: ReadRequest__Output): ReadSource | undefined {
+  if (holder !== undefined) {
+    if (!isNodeId(holder)) throw new MalformedMessageError("a holder is not the name of a node");
+    return { kind: "relay", holder };
+  }
+  if (isRelayed) return { kind: "gateway", isOnDemand, isVerification: isFromUpstream };
+  return isFromUpstream ? { kind: "fetcher" } : undefined;
 }
 
 export function fetcherFromMessage({ node }: { readonly node: string }): NodeId {
@@ -108,11 +116,11 @@ export function bandwidthRequestFromMessage({ targetRegion }: BandwidthRequest__
   throw new MalformedMessageError("a request names no region");
 }
 
-export function batchRequestToMessage({ blobs, isRelayed, isBackfill }: BatchRequest): BatchRequestMessage {
+export function batchRequestToMessage({ blobs, isViaGateway, isBackfill }: BatchRequest): BatchRequestMessage {
   const items = blobs.map(({ digest, size, repo }) =>
     repo === undefined ? { digest, size } : { digest, size, repository: repo },
   );
-  return { blobs: items, isRelayed, isBackfill };
+  return { blobs: items, isRelayed: isViaGateway, isBackfill };
 }
 
 export function batchRequestFromMessage({ blobs, isRelayed, isBackfill }: BatchRequest__Output): BatchRequest {
@@ -122,7 +130,7 @@ export function batchRequestFromMessage({ blobs, isRelayed, isBackfill }: BatchR
     if (integer(size) > BATCHED_BLOB_BYTES_MAX) throw new MalformedMessageError("a blob is too large for a batch");
     return { digest: decodeDigest(digest), size: integer(size), repo };
   });
-  return { blobs: items, isRelayed, isBackfill };
+  return { blobs: items, isViaGateway: isRelayed, isBackfill };
 }
 
 export function holdRequestToMessage({ repo, manifest, token, blobs, isUrgent }: HoldRequest): HoldMessage {

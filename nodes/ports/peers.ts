@@ -186,6 +186,24 @@ export type PooledRead = {
   readonly onProgress: (bytes: number) => void;
 };
 
+/** Where the callee gets a blob that it does not store. */
+export type ReadSource =
+  /** A node of the caller's region fetches it, and stores it too. */
+  | {
+      readonly kind: "gateway";
+      /** A pull has caused the read, whatever its priority. Only for traffic statistics. */
+      readonly isOnDemand: boolean;
+      /** The callee sends no bytes that the upstream of `repo` has not verified. Since protocol 4. */
+      readonly isVerification: boolean;
+    }
+  /**
+   * The callee downloads it from the upstream of `repo` if no node holds it. Since protocol 3. Since protocol 4 it sends
+   * no bytes that are unverified in `repo`.
+   */
+  | { readonly kind: "fetcher" }
+  /** The callee passes on the bytes from `holder`, without storing them. Since protocol 6. */
+  | { readonly kind: "relay"; readonly holder: NodeId };
+
 /** Options of a blob read. Nodes of protocol version 1 ignore them. */
 export type ReadOptions = Partial<PooledRead> & {
   /** The caller reads the blob in pieces and hashes all of it, so the callee need not check its copy. */
@@ -198,17 +216,8 @@ export type ReadOptions = Partial<PooledRead> & {
   readonly length?: number | undefined;
   /** No client waits: the callee sends within the bandwidth limit, and after other reads. */
   readonly isBackground?: boolean;
-  /** Asks a node of the caller's region to fetch the blob if it does not have it. */
-  readonly isRelayed?: boolean;
-  /** With `isRelayed`: a pull has caused the read, whatever its priority. Only for traffic statistics. */
-  readonly isOnDemand?: boolean;
-  /**
-   * Asks the callee to fetch the blob from the upstream of `repo` if no node holds it. Since protocol 3. Since protocol
-   * 4 the callee sends no bytes that are unverified in `repo`, and with `isRelayed` it may go through another fetcher.
-   */
-  readonly isFromUpstream?: boolean;
-  /** Asks the callee to pass on the bytes from this member, without storing them. Since protocol 6. */
-  readonly holder?: NodeId;
+  /** Absent: the callee sends only a blob that it stores. */
+  readonly source?: ReadSource | undefined;
 };
 
 /** `repo` is the repository for which the blob is read. A blob of another size counts as absent. */
@@ -218,7 +227,7 @@ export type BatchRequest = {
   /** At most `BATCH_BLOBS_MAX`, of at most `BATCHED_BLOB_BYTES_MAX` each. */
   readonly blobs: readonly BatchItem[];
   /** Asks a node of the caller's region to fetch the blobs that it does not have. */
-  readonly isRelayed: boolean;
+  readonly isViaGateway: boolean;
   /** Whether those fetches are part of a backlog. */
   readonly isBackfill: boolean;
 };

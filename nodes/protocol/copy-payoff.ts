@@ -2,6 +2,10 @@
  * Tests whether copying the recent images of a tag pattern in advance would have paid: whether the region pulled most of
  * them. The test ignores what was copied, so it gives the same answer under `lazy`, for the advice, as under `auto`.
  * It ends at the newest pulled image, because later ones may still be pulled.
+ *
+ * For example, v1 to v6 were pushed on six days in a row, and the region pulled v2, v4 and v5. The images up to v5 are
+ * the `recent` ones, so the payoff is `{ recent: 5, pulled: 3, newer: 1 }`. Three of five is more than half, and
+ * copying would have paid. If it had pulled only v2 and v5, it would not.
  */
 import { DEMAND_MS, type Demand, type TagPattern } from "../../shared/cluster/demand.ts";
 

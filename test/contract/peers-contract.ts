@@ -139,11 +139,9 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         repo: REPO,
         length: 2 ** 40,
         isBackground: true,
-        isRelayed: true,
-        isFromUpstream: true,
         isPiece: true,
-        isOnDemand: true,
-      };
+        source: { kind: "gateway", isOnDemand: true, isVerification: true },
+      } as const;
 
       await pair.run(async () => {
         await Array.fromAsync(link.readBlob(LAYER, 0, NEVER, options));
@@ -372,7 +370,7 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         { digest: LAYER, size: 0, repo: undefined },
         { digest: digestOf(bytes), size: bytes.length, repo: REPO },
       ];
-      const requests = [true, false].map((isRelayed) => ({ blobs, isRelayed, isBackfill: !isRelayed }));
+      const requests = [true, false].map((isViaGateway) => ({ blobs, isViaGateway, isBackfill: !isViaGateway }));
 
       await pair.run(async () => {
         for (const request of requests) {

@@ -63,7 +63,7 @@ export class DownloadMonitor {
         return this.#watch(open, outer, options, readsStoredBlob(options) ? { digest, repo: options.repo } : undefined);
       },
       readBatch: (request, outer, options) => {
-        const stored = request.isRelayed ? undefined : request.blobs.find(({ size }) => size > BULK_BYTES);
+        const stored = request.isViaGateway ? undefined : request.blobs.find(({ size }) => size > BULK_BYTES);
         return this.#watch((signal, via) => link.readBatch(request, signal, via), outer, options, stored);
       },
       readUpload: (upload, outer, options) =>
@@ -193,6 +193,6 @@ export class DownloadMonitor {
   }
 }
 
-function readsStoredBlob({ isRelayed, isFromUpstream, isUrgent, holder }: ReadOptions): boolean {
-  return isRelayed !== true && isFromUpstream !== true && isUrgent !== true && holder === undefined;
+function readsStoredBlob({ source, isUrgent }: ReadOptions): boolean {
+  return source === undefined && isUrgent !== true;
 }

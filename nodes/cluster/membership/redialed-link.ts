@@ -60,7 +60,11 @@ export class RedialedLink {
     attempt.handshakes += 1;
     try {
       const info = await attempt.monitor.link.handshake(self, signal);
-      if (!this.#current.hasAnswered && this.#replaced.delete(attempt)) this.#replaceWith(attempt);
+      const hasStandbyWon = !this.#current.hasAnswered && this.#replaced.has(attempt);
+      if (hasStandbyWon) {
+        this.#replaced.delete(attempt);
+        this.#replaceWith(attempt);
+      }
       if (attempt !== this.#current) throw new PeerError("unreachable", "the link was replaced");
       attempt.hasAnswered = true;
       attempt.calls.onHandshake(info);
@@ -103,8 +107,12 @@ export class RedialedLink {
     const standby = this.#current.hasAnswered ? undefined : oldestWaiting;
     for (const attempt of this.#replaced) {
       if (attempt.monitor.hasDeliveredWithin(DELIVERING_MS)) continue;
-      if (attempt === standby) attempt.monitor.abortDownloads();
-      else if (this.#replaced.delete(attempt)) attempt.monitor.link.close();
+      if (attempt === standby) {
+        attempt.monitor.abortDownloads();
+        continue;
+      }
+      this.#replaced.delete(attempt);
+      attempt.monitor.link.close();
     }
     this.#timer?.cancel();
     if (this.#replaced.size > 0) this.#timer = this.#deps.timers.after(DELIVERING_MS, () => this.#closeUnused());

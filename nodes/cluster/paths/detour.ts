@@ -44,6 +44,7 @@ function forwardingLink(relay: PeerLink, node: NodeId): PeerLink {
     report: async (signal, detail) => (await forward({ kind: "report", detail }, signal)).report ?? unreachable(),
     describeImage: async (repo, reference, signal, lease) =>
       (await forward({ kind: "describeImage", repo, reference, lease }, signal)).image ?? unreachable(),
-    readBlob: (digest, offset, signal, options) => relay.readBlob(digest, offset, signal, { ...options, holder: node }),
+    readBlob: (digest, offset, signal, options) =>
+      relay.readBlob(digest, offset, signal, { ...options, source: { kind: "relay", holder: node } }),
   };
 }

@@ -17,7 +17,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Timer } from "../../ports/timers.ts";
 import type { BulkScheduler } from "../bulk/bulk-scheduler.ts";
-import { Pacer } from "../bulk/pacer.ts";
+import { SlotCredit } from "../bulk/slot-credit.ts";
 import type { LoopBudget } from "../limits/loop-budget.ts";
 import type { MemoryBudget } from "../limits/memory-budget.ts";
 
@@ -160,9 +160,9 @@ export class RequestBody {
   async *paced(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     const { scheduler, signal } = this.#deps;
     // One rank for all makes the queue round-robin. A client that has written its last byte already awaits the response.
-    const pacer = new Pacer(scheduler.uploads, 0);
+    const credit = new SlotCredit(scheduler.uploads, 0);
     for await (const chunk of chunks) {
-      if (!this.isComplete) await pacer.admit(chunk.length, signal);
+      if (!this.isComplete) await credit.admit(chunk.length, signal);
       yield chunk;
     }
   }

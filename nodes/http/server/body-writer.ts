@@ -7,7 +7,7 @@ import type { CopyTarget, Sendable, Sendfile } from "../../ports/sendable.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { BulkScheduler } from "../bulk/bulk-scheduler.ts";
 import type { FileCopier } from "../bulk/file-copier.ts";
-import { Pacer } from "../bulk/pacer.ts";
+import { SlotCredit } from "../bulk/slot-credit.ts";
 import { ClientGoneError } from "../request/request-body.ts";
 import { type Body, lengthOf } from "../response/reply.ts";
 import { ThreadSocket } from "../tls/thread-socket.ts";
@@ -32,7 +32,7 @@ export class BodyWriter {
   readonly #length: number;
   readonly #rank: number;
   /** Only for layers: manifests, lists and events are never queued. */
-  readonly #pacer: Pacer | undefined;
+  readonly #credit: SlotCredit | undefined;
   #sentBytes = 0;
   #rejectWrite: (cause: ClientGoneError) => void = () => undefined;
   /** After one sendfile failure the rest is copied: a retry for each span would cost more than it saves. */
@@ -43,7 +43,7 @@ export class BodyWriter {
     this.#deps = deps;
     this.#length = lengthOf(body);
     this.#rank = this.#length <= SHORT_BODY_BYTES_MAX ? 0 : performance.now();
-    this.#pacer = body.kind === "stream" ? new Pacer(deps.scheduler.streams, this.#rank) : undefined;
+    this.#credit = body.kind === "stream" ? new SlotCredit(deps.scheduler.streams, this.#rank) : undefined;
     deps.signal.addEventListener("abort", this.#onAbort, { once: true });
   }
 
@@ -60,7 +60,7 @@ export class BodyWriter {
     this.#expectRemaining(chunk.length);
     for (let at = 0; at < chunk.length; ) {
       const wanted = chunk.length - at;
-      const admitted = (await this.#pacer?.admit(wanted, this.#deps.signal)) ?? wanted;
+      const admitted = (await this.#credit?.admit(wanted, this.#deps.signal)) ?? wanted;
       await this.#write(chunk.subarray(at, at + admitted));
       at += admitted;
     }

@@ -210,7 +210,7 @@ test("a holder leaves out a blob that has another size, that it lacks, or that i
 
   const chunks = eu.node
     .peerService(us.node.self)
-    .readBatch({ blobs: items, isRelayed: false, isBackfill: false }, SIGNAL);
+    .readBatch({ blobs: items, isViaGateway: false, isBackfill: false }, SIGNAL);
 
   expect(await world.run(Array.fromAsync(chunks))).toEqual([Buffer.from([0, 0, 0, 0, 1, ...open])]);
 });

@@ -132,7 +132,9 @@ describe("while the link to the only holder is cut", () => {
     const { cluster, world, eu, ap } = await pushedDuringCut({ replication: [{ ...LAZY, regions: { ap: "never" } }] });
     const relay = cluster.at("us-1").node.peerService(ap.node.self);
 
-    const reading = Array.fromAsync(relay.readBlob(digestOf(LAYER), 0, SIGNAL, { holder: eu.name }));
+    const reading = Array.fromAsync(
+      relay.readBlob(digestOf(LAYER), 0, SIGNAL, { source: { kind: "relay", holder: eu.name } }),
+    );
 
     await expect(world.run(reading)).rejects.toMatchObject({ code: "DENIED" });
   });

@@ -47,12 +47,12 @@ export async function readBatch(
   }
   const request = {
     blobs: blobs.map(({ digest, size, repo }) => ({ digest, size, repo })),
-    isRelayed: blobs.some(({ isFromGateway }) => isFromGateway),
+    isViaGateway: blobs.some(({ isFromGateway }) => isFromGateway),
     isBackfill: blobs.every(({ isBackfill }) => isBackfill),
   };
   const open: OpenStream = (via) => peer.link.readBatch(request, reading.signal, via);
   const bytes = totalSize(blobs);
-  const storedBytes = request.isRelayed ? undefined : () => bytes;
+  const storedBytes = request.isViaGateway ? undefined : () => bytes;
 
   const parser = new BatchParser(blobs);
   const idleTimeout = new IdleTimeout(deps, BLOB_FETCH_LAST_STALL_MS, () =>

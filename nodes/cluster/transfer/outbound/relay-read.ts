@@ -4,7 +4,7 @@
  * Unlike a region's gateway, a relay stores nothing and passes each range on as it is. So it needs no disk space, and
  * the caller reads in parallel ranges, resumes and verifies as on a direct link.
  */
-import type { Region } from "../../../../shared/cluster/identity.ts";
+import type { NodeId, Region } from "../../../../shared/cluster/identity.ts";
 import { PeerError } from "../../../../shared/cluster/peer-error.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../../shared/oci/errors.ts";
@@ -30,8 +30,7 @@ type Deps = AskMembersDeps & {
   readonly telemetry: Telemetry;
 };
 
-type RelayedRead = ReadOptions &
-  Required<Pick<ReadOptions, "holder">> & { readonly digest: Digest; readonly offset: number };
+type RelayedRead = ReadOptions & { readonly holder: NodeId; readonly digest: Digest; readonly offset: number };
 
 /**
  * Reads from `read.holder`. The holder paces the first leg of a background read, and this node the second.

@@ -41,7 +41,7 @@ export async function* serveBatch(
 ): AsyncGenerator<Uint8Array, void> {
   const { metadata, residency, policy, pacer } = deps;
   const isSameRegion = region === metadata.self.region;
-  if (isSameRegion && request.isRelayed) yield* fetchMissing(deps, request, signal);
+  if (isSameRegion && request.isViaGateway) yield* fetchMissing(deps, request, signal);
 
   let checkedPolicy = policy.current();
   const prepare = async (item: BatchItem): Promise<EncodedEntry> => {

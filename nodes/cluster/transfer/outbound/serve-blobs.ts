@@ -116,23 +116,16 @@ export class ServeBlobs {
    */
   async *read(read: PeerRead, signal: AbortSignal): AsyncGenerator<Uint8Array, void, void> {
     const { metadata, fetchBlob, residency, pacer } = this.#deps;
-    const {
-      region,
-      digest,
-      repo,
-      isBackground = false,
-      isRelayed = false,
-      isOnDemand = false,
-      isFromUpstream = false,
-      isPiece = false,
-    } = read;
+    const { region, digest, repo, source, isBackground = false, isPiece = false } = read;
     const isSameRegion = region === metadata.self.region;
+    const isFromUpstream = needsUpstream(source);
+    const gateway = source?.kind === "gateway" ? source : undefined;
     if (isFromUpstream) await residency.expectNotBarred(digest, region, repo);
     const priority = isBackground ? "background" : "client";
-    const trigger = isOnDemand || (isFromUpstream && !isBackground) ? "read" : undefined;
-    const purpose = isFromUpstream && !isRelayed ? "fetcher" : "pull";
+    const trigger = gateway?.isOnDemand === true || (isFromUpstream && !isBackground) ? "read" : undefined;
+    const purpose = source?.kind === "fetcher" ? "fetcher" : "pull";
     const blob =
-      isFromUpstream || (isRelayed && isSameRegion)
+      isFromUpstream || (gateway !== undefined && isSameRegion)
         ? await fetchBlob.relay({ repo, digest, priority, purpose, trigger, needsGrant: isFromUpstream }, signal)
         : await this.#openStored(read);
     if (blob === undefined) return yield* this.#manifestChunks(read);
@@ -168,7 +161,7 @@ export class ServeBlobs {
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
     const chunks = this.#blobChunks(blob, read, signal);
-    if (read.isFromUpstream !== true || read.isBackground === true || blob.isQueued === undefined) return chunks;
+    if (!needsUpstream(read.source) || read.isBackground === true || blob.isQueued === undefined) return chunks;
     return keepAliveWhileQueued(this.#deps.timers, chunks, blob.isQueued);
   }
 
@@ -204,4 +197,8 @@ export class ServeBlobs {
       yield bytes.subarray(at, at + MANIFEST_PIECE_BYTES);
     }
   }
+}
+
+function needsUpstream(source: ReadOptions["source"]): boolean {
+  return source?.kind === "fetcher" || (source?.kind === "gateway" && source.isVerification);
 }

@@ -247,13 +247,16 @@ export class PieceReader {
   }
 
   #freeWindowBytes(read: Read): number {
-    let { total } = WINDOW_BYTES;
-    let partial = read.isClientPaced ? WINDOW_BYTES.clientPaced : WINDOW_BYTES.partial;
+    const ownLimitBytes = read.isClientPaced ? WINDOW_BYTES.clientPaced : WINDOW_BYTES.partial;
+    let freeForAll = WINDOW_BYTES.total;
+    let freeForRead = ownLimitBytes;
     for (const other of this.#reads) {
-      total -= other.window.reservedBytes;
-      if (other === read || (other.isBackground && read.isBackground)) partial -= other.window.reservedBytes;
+      const sharesLimit = other === read || (other.isBackground && read.isBackground);
+      freeForAll -= other.window.reservedBytes;
+      if (sharesLimit) freeForRead -= other.window.reservedBytes;
     }
-    return Math.max(Math.min(total, partial), GUARANTEED.windowBytes - read.window.reservedBytes);
+    const guaranteedBytes = GUARANTEED.windowBytes - read.window.reservedBytes;
+    return Math.max(Math.min(freeForAll, freeForRead), guaranteedBytes);
   }
 
   #request(read: Read, piece: Piece, connection: PooledConnection): void {
@@ -320,8 +323,11 @@ export class PieceReader {
     }
     // All connections share the link's queue, so a request that waits there would be no faster on another.
     if (nowMs - sentMs < Math.max(SLOW_AFTER_PERIODS * pool.latencyMs, pool.timeoutMsMin)) return undefined;
-    // While nothing arrives at all, the link may be congested, and repeated requests add to that. So they back off.
-    const isBackoffOver = nowMs - pool.lastReceivedAtMs >= 2 * (this.#suspendedAtMs - pool.lastReceivedAtMs);
+    // While nothing arrives at all, the link may be congested, and repeated requests add to that. So they back off:
+    // the next suspension comes when the silence has lasted twice as long as at the previous one.
+    const silenceMs = nowMs - pool.lastReceivedAtMs;
+    const silenceAtSuspensionMs = this.#suspendedAtMs - pool.lastReceivedAtMs;
+    const isBackoffOver = silenceMs >= 2 * silenceAtSuspensionMs;
     if (isBackoffOver && isStalled(pool, connection, nowMs)) {
       this.#suspendedAtMs = nowMs;
       connection.suspend(nowMs);

@@ -175,8 +175,8 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
 
   /** Whether the bytes come from another region or an upstream, perhaps through a node of this region. */
   get isFromOutside(): boolean {
-    const isRelayed = this.#current !== undefined && this.#holders.isGateway(this.#current.read.node);
-    return isRelayed || this.isUnverified || this.source !== `peer:${this.#deps.self.region}`;
+    const isViaGateway = this.#current !== undefined && this.#holders.isGateway(this.#current.read.node);
+    return isViaGateway || this.isUnverified || this.source !== `peer:${this.#deps.self.region}`;
   }
 
   get isNearlyDownloaded(): boolean {

@@ -15,14 +15,14 @@ export type HolderRead = {
   readonly digest: Digest;
   readonly isBackground: boolean;
   /** The peer is this region's gateway, at which the blob may still be arriving. */
-  readonly isRelayed: boolean;
+  readonly isViaGateway: boolean;
   readonly isOnDemand?: boolean;
   readonly isClientPaced: boolean;
   readonly signal: AbortSignal;
 };
 
-export function canSplit({ pools, peer, isRelayed }: HolderRead): boolean {
-  if (isRelayed || !supports(peer.nodeInfo, "readLength")) return false;
+export function canSplit({ pools, peer, isViaGateway }: HolderRead): boolean {
+  if (isViaGateway || !supports(peer.nodeInfo, "readLength")) return false;
   // On a detour, pieces also limit what the relay buffers if its first leg is the faster one.
   return peer.relay !== undefined || pools.readerOf(peer).pool.isParallel;
 }
@@ -40,12 +40,13 @@ export function readInPieces(
 
 /** `size` returns the size of the blob, once that is known. */
 export function readInOneStream(read: HolderRead, offset: number, size: () => number): AsyncIterable<Uint8Array> {
-  const { pools, peer, repo, digest, isBackground, isRelayed, signal } = read;
-  const demand = isRelayed && read.isOnDemand === true ? { isOnDemand: true } : {};
+  const { pools, peer, repo, digest, isBackground, isViaGateway, signal } = read;
+  const gateway = { kind: "gateway", isOnDemand: read.isOnDemand === true, isVerification: false } as const;
+  const source = isViaGateway ? gateway : undefined;
   const open: OpenStream = (poolOptions) =>
-    peer.link.readBlob(digest, offset, signal, { ...poolOptions, ...demand, repo, isBackground, isRelayed });
+    peer.link.readBlob(digest, offset, signal, { ...poolOptions, repo, isBackground, source });
   return pools.stream(peer, open, {
     isBackground,
-    storedBytes: isRelayed || read.isClientPaced ? undefined : () => size() - offset,
+    storedBytes: isViaGateway || read.isClientPaced ? undefined : () => size() - offset,
   });
 }

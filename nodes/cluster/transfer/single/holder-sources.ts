@@ -160,7 +160,7 @@ export class HolderSources {
     const { repo, digest } = this.#transfer;
     const peer = this.#peersByName.get(read.node);
     invariant(peer !== undefined, "a machine reads from whom it was told of");
-    const isRelayed = this.isGateway(read.node);
+    const isViaGateway = this.isGateway(read.node);
     const speculative = this.#takeSpeculativeRead(read);
     const reading = speculative?.reading ?? new AbortController();
     return {
@@ -168,7 +168,7 @@ export class HolderSources {
       peer,
       isHolder: true,
       // A relayed read takes a slot only at the gateway, or two nodes could use up theirs waiting for each other.
-      needsSlot: speculative === undefined && !isRelayed,
+      needsSlot: speculative === undefined && !isViaGateway,
       reading,
       open: (priority) => {
         if (speculative !== undefined) return speculative.stream(read.size);
@@ -180,7 +180,7 @@ export class HolderSources {
           repo,
           digest,
           isBackground: isPaced,
-          isRelayed,
+          isViaGateway,
           isOnDemand: this.#transfer.isOnDemand,
           signal: reading.signal,
         };
@@ -188,7 +188,7 @@ export class HolderSources {
           const { chunks, promote } = readInPieces(wanted, { start: read.offset, end: read.size });
           return { chunks: chunks(), promote, graceMs: 0, isPaced, isSplit: true };
         }
-        const graceMs = isRelayed ? GATEWAY_GRACE_MS[priority] : 0;
+        const graceMs = isViaGateway ? GATEWAY_GRACE_MS[priority] : 0;
         return { chunks: readInOneStream(wanted, read.offset, () => read.size), graceMs, isPaced };
       },
       close: async () => await speculative?.abandon(),

@@ -25,7 +25,7 @@ export class SpeculativeRead {
   #size = 0;
 
   constructor(wanted: Pick<HolderRead, "pools" | "peer" | "repo" | "digest" | "isClientPaced">) {
-    const read = { ...wanted, isBackground: false, isRelayed: false, signal: this.reading.signal };
+    const read = { ...wanted, isBackground: false, isViaGateway: false, signal: this.reading.signal };
     this.node = wanted.peer.nodeInfo.node;
     this.#started = canSplit(read) ? readInPieces(read) : startStream(readInOneStream(read, 0, () => this.#size));
   }

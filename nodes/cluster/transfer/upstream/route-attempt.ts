@@ -112,12 +112,8 @@ export class RouteAttempt {
       if (directory.peer(node)?.reachability !== "reachable") lost.abort(new Error(`${node} cannot be reached`));
     });
     try {
-      const options = {
-        repo: blob.from.repo,
-        isBackground,
-        isRelayed: kind === "gateway",
-        isFromUpstream: kind === "fetcher" || isVerification,
-      };
+      const source = kind === "gateway" ? { kind, isOnDemand: false, isVerification } : ({ kind: "fetcher" } as const);
+      const options = { repo: blob.from.repo, isBackground, source };
       const reading = AbortSignal.any([signal, lost.signal]);
       const open: OpenStream = (via) => peer.link.readBlob(blob.digest, offset, reading, { ...options, ...via });
       yield* pools.stream(peer, open, { isBackground });

@@ -1,7 +1,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { BulkScheduler } from "../../../../nodes/http/bulk/bulk-scheduler.ts";
-import { Pacer } from "../../../../nodes/http/bulk/pacer.ts";
+import { SlotCredit } from "../../../../nodes/http/bulk/slot-credit.ts";
 import { SMALL_BLOB_BYTES_MAX } from "../../../../shared/limits.ts";
 import { fakeThreadCpu } from "../../../support/fake-thread-cpu.ts";
 
@@ -69,10 +69,10 @@ test("streams begin at once, then move two per iteration, and hold no slot while
   const { scheduler } = schedulerWithStoppedClock();
   const admitted = [];
   for (let rank = 0; rank < 6; rank += 1) {
-    const pacer = new Pacer(scheduler.streams, rank);
+    const credit = new SlotCredit(scheduler.streams, rank);
     const { signal } = new AbortController();
-    await pacer.admit(SMALL_BLOB_BYTES_MAX, signal);
-    admitted.push(pacer.admit(1, signal));
+    await credit.admit(SMALL_BLOB_BYTES_MAX, signal);
+    admitted.push(credit.admit(1, signal));
   }
 
   const lengths = [];

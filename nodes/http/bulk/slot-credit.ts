@@ -5,7 +5,7 @@
 import { SMALL_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import type { SlotQueue } from "./slot-queue.ts";
 
-export class Pacer {
+export class SlotCredit {
   readonly #queue: SlotQueue;
   readonly #rank: number;
   /** The first bytes never wait, so neither do response headers, configs and signatures. */
