@@ -56,6 +56,8 @@ beforeAll(async () => {
   await run("make", ["--old-file=console", "--old-file=bundle", "image", `IMAGE=${IMAGE}:first`]);
   await manual.type(`
     IMAGE=${IMAGE} VERSION=first
+    # The kubelet shares this home, and would fall back on the administrator's login in ~/.docker.
+    export DOCKER_CONFIG=$PWD/docker
     docker save $IMAGE:first | ctr -n k8s.io images import -
     ctr -n k8s.io images tag $IMAGE:first $IMAGE:next
     # With a file of its own, so that the runtime has none of its layers.
