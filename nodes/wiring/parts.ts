@@ -101,6 +101,7 @@ import { DeltaCopies } from "../registry/deltas/delta-copies.ts";
 import { DeltaJobs } from "../registry/deltas/delta-jobs.ts";
 import { EdgeReporter } from "../registry/edges/edge-reporter.ts";
 import { FetchAhead } from "../registry/fetch-ahead/fetch-ahead.ts";
+import { DesiredStateCache } from "../registry/follow/desired-state-cache.ts";
 import { Follow } from "../registry/follow/follow.ts";
 import { EdgeSpace } from "../registry/gc/edge-space.ts";
 import { PushedImages } from "../registry/policy/pushed-images.ts";
@@ -423,7 +424,8 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   const gc: Collector = new Collector({ ...core, ...blobUsers, config, feed, evictionWindow });
   const cacheDeps = { ...core, ...transfers, quotas, signatures, upstreamAccess, probeMiss };
   const hubUpstreams = await HubUpstreams.open(cacheDeps, policy.current().upstreams);
-  const follow = new Follow({ ...cacheDeps, hubUpstreams, deltaCopies, watchDisk, startCatchUp: lower.startCatchUp });
+  const followDeps = { ...cacheDeps, desiredStateCache: new DesiredStateCache(cacheDeps) };
+  const follow = new Follow({ ...followDeps, hubUpstreams, deltaCopies, watchDisk, startCatchUp: lower.startCatchUp });
   sync.add(follow);
   const isEdgeOnDisk = config.follow !== undefined && ports.blobStore?.isRemote !== true && !lower.isRescue;
   const upstreamCache = new UpstreamCache({ ...cacheDeps, gate });

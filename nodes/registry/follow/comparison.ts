@@ -13,8 +13,8 @@ import { followRuleOf } from "../../../shared/policy/sections/upstreams.ts";
 import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { subjectOfTag } from "../../storage/images/repository-graph.ts";
-import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { DesiredStates } from "./desired-states.ts";
+import { desiredStateOf } from "../upstreams/followed-tags.ts";
+import { DesiredStates, type DesiredStatesDeps } from "./desired-states.ts";
 import { type ImagePartsDeps, manifestsIfComplete } from "./image-parts.ts";
 import { digestAtUpstream, followsUntagged, type ListingDeps, withUpstreamTimeout } from "./listing.ts";
 import { followedTags, newestFirst } from "./newest-first.ts";
@@ -26,7 +26,7 @@ const CONCURRENCY = 4;
 /** How long an image that is not downloaded yet stays wanted although the upstream no longer lists it. */
 const UNLISTED_TTL_MS = 3_600_000;
 
-type Deps = ListingDeps & ImagePartsDeps & Pick<Ports, "clock"> & { readonly metadata: Metadata };
+type Deps = ListingDeps & ImagePartsDeps & Pick<Ports, "clock"> & DesiredStatesDeps;
 type KnownImage = { readonly isHeld: boolean; readonly problem: Problem | undefined };
 export type Attachment = { readonly digest: Digest; readonly tag: Tag | undefined };
 
@@ -55,7 +55,7 @@ export class Comparison {
     const { timers } = this.#deps;
     const { from, rule, listing, signal } = this.scope;
     const desired = this.#desired.all;
-    await this.#desired.load();
+    await this.#desired.load(listing);
     await this.#reconcileUnlisted();
     const isHeld = (digest: Digest): boolean => known.get(digest)?.isHeld === true;
     const listed = await followedTags(this.#deps, this.scope, {
@@ -116,7 +116,9 @@ export class Comparison {
       for (const digest of await this.#referrersOf(subject)) {
         names.add(digest);
         if (this.scope.listing.versions?.has(digest) === true) await this.#reconcile(digest, subject);
-        else if (!this.#desired.all.has(digest)) attachments.push({ digest, tag: undefined });
+        else if (!this.#desired.all.has(digest) && !(await this.#hasTombstone(digest))) {
+          attachments.push({ digest, tag: undefined });
+        }
       }
       for (const name of names) {
         const digest = this.#desired.all.get(name)?.digest;
@@ -125,6 +127,12 @@ export class Comparison {
       if (names.size > 0) await this.#desired.save(this.scope.signal);
       return attachments;
     });
+  }
+
+  /** Reads the store, because the tombstones of unlisted names are not loaded. */
+  async #hasTombstone(digest: Digest): Promise<boolean> {
+    const state = await desiredStateOf(this.#deps.metadata.reader, this.scope.from.repo, digest);
+    return state !== undefined && state.digest === undefined;
   }
 
   /** A release that is pushed by digest can be here before its tag moves, which is then no rollback. */

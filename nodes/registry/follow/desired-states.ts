@@ -1,27 +1,34 @@
 /** Buffers the desired state of a repository's followed tags and digests, and writes it in batches. */
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { type DesiredState, desiredKey, WANTED_IMAGES } from "../../../shared/crdt/wanted-images.ts";
-import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
-import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { desiredStateOf } from "../upstreams/followed-tags.ts";
+import type { DesiredStateCache } from "./desired-state-cache.ts";
+import type { Listing } from "./listing.ts";
 
 const BATCH_SIZE = 100;
 /** Pause between batches, to leave most of `limits.changesPerSecond` to clients. */
 const WRITE_PAUSE_MS = 100;
 
-type Deps = { readonly metadata: Metadata; readonly timers: Timers };
+export type DesiredStatesDeps = {
+  readonly metadata: Metadata;
+  readonly timers: Timers;
+  readonly desiredStateCache: DesiredStateCache;
+};
 
 export class DesiredStates {
-  readonly #deps: Deps;
+  readonly #deps: DesiredStatesDeps;
   readonly #repo: RepositoryName;
   readonly #states = new Map<Tag | Digest, DesiredState>();
   /** The previously stored value of each entry that has unsaved changes. */
   readonly #unsaved = new Map<Tag | Digest, DesiredState | undefined>();
   readonly #saveMutex = new Mutex();
 
-  constructor(deps: Deps, repo: RepositoryName) {
+  constructor(deps: DesiredStatesDeps, repo: RepositoryName) {
     this.#deps = deps;
     this.#repo = repo;
   }
@@ -30,12 +37,15 @@ export class DesiredStates {
     return this.#states;
   }
 
-  async load(): Promise<void> {
-    const prefix = desiredKey(this.#repo, "");
-    for await (const { name, value } of this.#deps.metadata.reader.documents(WANTED_IMAGES, { prefix })) {
-      const reference = name.slice(prefix.length);
-      if (value !== undefined && (isTag(reference) || isDigest(reference))) this.#states.set(reference, value);
+  /** Loads what is wanted, and the tombstones of the names in the listing. */
+  async load({ tags, versions, localTags }: Listing): Promise<void> {
+    const { timers, desiredStateCache } = this.#deps;
+    const names = new Set<Tag | Digest>();
+    for (const listed of [tags.keys(), tags.values(), versions?.keys() ?? [], localTags]) {
+      await forEachYielding(timers, listed, (name) => name !== undefined && names.add(name));
     }
+    const states = await desiredStateCache.of(this.#repo, names);
+    await forEachYielding(timers, states, ([name, state]) => state !== undefined && this.#states.set(name, state));
   }
 
   set(name: Tag | Digest, state: DesiredState | undefined): void {

@@ -172,7 +172,7 @@ async function staleManifests(
 ): Promise<readonly Digest[]> {
   const { from, listing, followed, confirmed, announced } = pruning;
   const unconfirmed: Digest[] = [];
-  for await (const { digest, register } of new RepositoryGraph(deps.store, from.repo).links()) {
+  for await (const { digest, register } of new RepositoryGraph(deps.store, from.repo).liveLinks()) {
     const link = winnerOf(register);
     const isCached = link?.value.kind === "manifest" && isFromUpstream(link);
     if (isCached && !followed.has(digest) && !(listing.versions ?? confirmed).has(digest)) unconfirmed.push(digest);

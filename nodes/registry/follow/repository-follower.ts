@@ -12,6 +12,7 @@ import type { Tag } from "../../../shared/oci/reference.ts";
 import { type FollowRule, namesIn } from "../../../shared/policy/sections/follow.ts";
 import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
 import { Comparison } from "./comparison.ts";
+import type { DesiredStatesDeps } from "./desired-states.ts";
 import { type FollowedRepository, type Listing, listTags } from "./listing.ts";
 import { recordLost } from "./lost-tags.ts";
 import type { Problem } from "./problems.ts";
@@ -29,7 +30,7 @@ const OUTAGE_RETRY_MS_MAX = 30_000;
 const DELETE_EVENTS_MAX = 10_000;
 
 export type RuleContext = Omit<ImageContext, "onJobEnded"> & {
-  readonly deps: PruneDeps;
+  readonly deps: PruneDeps & DesiredStatesDeps;
   readonly rule: FollowRule;
   readonly counts: { pruned: number };
   readonly signal: AbortSignal;

@@ -11,7 +11,6 @@ import type { CachedManifest, CacheFacts } from "../../protocol/unused-images.ts
 import { MetadataReader } from "../reader/metadata-reader.ts";
 import { REPAIR_ACTOR } from "../registers/pending-deletes.ts";
 import type { Store, View } from "../rows/view.ts";
-import { readNonDeletedRows } from "./non-deleted-rows.ts";
 import { type ManifestName, RepositoryGraph, subjectOfTag } from "./repository-graph.ts";
 
 /** Reports whether a client has pushed or tagged the manifest, and it is not deleted. */
@@ -36,7 +35,7 @@ export async function readCacheFacts(
 ): Promise<CacheFacts | undefined> {
   const [reader, graph] = [new MetadataReader(store), new RepositoryGraph(store, repo)];
   const manifests = new Map<Digest, CachedManifest>();
-  for await (const { digest, register } of (await readNonDeletedRows(store, repo))?.links ?? graph.links()) {
+  for await (const { digest, register } of graph.liveLinks()) {
     signal.throwIfAborted();
     const link = winnerOf(register);
     if (link?.value.kind !== "manifest") continue;

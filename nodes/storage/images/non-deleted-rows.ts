@@ -4,12 +4,11 @@ import type { Register } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
+import { groupsAt } from "../reader/non-deleted-keys.ts";
 import { fromIndex, isVisibleTag, removedTagsIn } from "../registers/non-deleted-index.ts";
 import type { Row, Store } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber } from "../schema/rows.ts";
-
-const PAGE_ROWS = 256;
 
 type Links = AsyncIterable<{ readonly digest: Digest; readonly register: Register }>;
 
@@ -46,14 +45,7 @@ export async function readNonDeletedRows(store: Store, repo: RepositoryName): Pr
 }
 
 export async function* rowsAt(store: Store, rowKeys: readonly keys.Key[]): AsyncGenerator<Row, void> {
-  for (let at = 0; at < rowKeys.length; at += PAGE_ROWS) {
-    const page = rowKeys.slice(at, at + PAGE_ROWS);
-    const values = await store.getMany(page);
-    for (const [index, key] of page.entries()) {
-      const value = values[index];
-      if (value !== undefined) yield { key: keys.bytesOf(key), value };
-    }
-  }
+  for await (const rows of groupsAt(store, rowKeys)) yield* rows;
 }
 
 async function* linksOf(store: Store, repo: RepositoryName, digests: readonly Digest[]): Links {

@@ -25,6 +25,7 @@ import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
 import { isManifestMediaType } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
+import { groupsAt, nonDeletedKeys } from "../reader/non-deleted-keys.ts";
 import type { Row, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeTagRow } from "../schema/rows.ts";
@@ -32,6 +33,7 @@ import { directParts, type Part } from "./direct-parts.ts";
 import { platformUse } from "./platform-use.ts";
 
 export type ManifestName = { readonly repo: RepositoryName; readonly digest: Digest };
+type Link = { readonly digest: Digest; readonly register: Register };
 export type SizedBlob = { readonly digest: Digest; readonly size: number };
 
 export type ImageRoot = ManifestName & {
@@ -226,7 +228,7 @@ export class RepositoryGraph {
   async *optionalParentsOf(blob: Digest): AsyncGenerator<Digest, void> {
     const mark = winnerOf(await this.#reader.register({ kind: "blob", repo: this.#repo, digest: blob }));
     if (mark?.value.kind !== "linked") return;
-    for await (const { digest } of this.links()) {
+    for await (const { digest } of this.liveLinks()) {
       if ((await this.linked(digest))?.manifest?.external.some((part) => part.digest === blob) === true) yield digest;
     }
   }
@@ -251,10 +253,18 @@ export class RepositoryGraph {
   }
 
   /** Yields the register of every manifest that the repository has or had. */
-  async *links(): AsyncGenerator<{ readonly digest: Digest; readonly register: Register }, void> {
-    for await (const { key, value } of this.#scanInPages(keys.MANIFESTS.under(this.#repo))) {
-      yield { digest: keys.digestPart(key, 1), register: decodeRegister(value) };
-    }
+  async *links(): AsyncGenerator<Link, void> {
+    for await (const row of this.#scanInPages(keys.MANIFESTS.under(this.#repo))) yield linkIn(row);
+  }
+
+  /** Like `links`, but avoids reading tombstones. It may still yield some, which the caller has to skip. */
+  async *liveLinks(): AsyncGenerator<Link, void> {
+    const { view } = this.#reader;
+    const rowKeys = await nonDeletedKeys(view, "manifests", this.#repo);
+    if (rowKeys === undefined) return yield* this.links();
+    const getMany = async (page: readonly keys.Key[]) =>
+      await Promise.all(page.map(async (key) => await view.get(key)));
+    for await (const rows of groupsAt({ getMany }, rowKeys)) yield* rows.map(linkIn);
   }
 
   /** Returns `undefined` for a manifest that is deleted, or has not arrived completely. */
@@ -327,7 +337,7 @@ export class RepositoryGraph {
 
   async #readUnindexed(): Promise<ReadonlyMap<Digest, readonly Digest[]>> {
     const parents = new Map<Digest, Digest[]>();
-    for await (const { digest, register } of this.links()) {
+    for await (const { digest, register } of this.liveLinks()) {
       const link = winnerOf(register)?.value;
       if (link?.kind !== "manifest") continue;
       const parts = isManifestMediaType(link.mediaType)
@@ -401,6 +411,10 @@ export class RepositoryGraph {
   async #rows(span: keys.KeySpan): Promise<readonly Row[]> {
     return await Array.fromAsync(this.#reader.view.rows(span));
   }
+}
+
+function linkIn({ key, value }: Row): Link {
+  return { digest: keys.digestPart(key, 1), register: decodeRegister(value) };
 }
 
 export function targetsIn(tagRow: Uint8Array): readonly Digest[] {

@@ -1,5 +1,6 @@
 import { type Hlc, wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { nonDeletedGroups } from "../reader/non-deleted-keys.ts";
 import type { Store } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeTagRow } from "../schema/rows.ts";
@@ -32,8 +33,7 @@ export async function readTotals(
   const sizes = new Map<RepositoryName, RepositorySize>();
   const sizeOf = (repo: RepositoryName): RepositorySize => sizes.getOrInsertComputed(repo, () => new RepositorySize());
 
-  const tags = { from: keys.TAGS.under(first).from, to: keys.TAGS.under(last).to };
-  for await (const rows of store.groups(tags)) {
+  for await (const rows of nonDeletedGroups(store, "tags", first, last)) {
     for (const { key, value } of rows) {
       const { visible } = decodeTagRow(value);
       if (visible?.value.kind !== "tag") continue;

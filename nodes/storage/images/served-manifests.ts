@@ -7,6 +7,7 @@ import { winnerOf } from "../../../shared/crdt/register.ts";
 import { MANIFEST_BYTES_MAX } from "../../../shared/limits.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import { nonDeletedGroups } from "../reader/non-deleted-keys.ts";
 import type { Store, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeContent } from "../schema/rows.ts";
@@ -24,10 +25,9 @@ export async function* servedManifests(
   first: RepositoryName,
   last = first,
 ): AsyncGenerator<readonly ServedManifest[], void> {
-  const span = { from: keys.MANIFESTS.under(first).from, to: keys.MANIFESTS.under(last).to };
   let batch: Link[] = [];
   let bytes = 0;
-  for await (const rows of store.groups(span)) {
+  for await (const rows of nonDeletedGroups(store, "manifests", first, last)) {
     for (const { key, value } of rows) {
       const winner = winnerOf(decodeRegister(value));
       if (winner?.value.kind !== "manifest") continue;

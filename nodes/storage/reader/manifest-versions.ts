@@ -11,6 +11,7 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { RowSource, Store } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { MetadataReader } from "./metadata-reader.ts";
+import { nonDeletedGroups } from "./non-deleted-keys.ts";
 import { TAGS_CACHED_MAX } from "./tag-list-cache.ts";
 
 /** A repository with this many changes since its last listing is evicted from the cache. */
@@ -62,7 +63,7 @@ export class ManifestVersions {
 
   async #readAll(repo: RepositoryName): Promise<readonly VersionedManifest[]> {
     const manifests: VersionedManifest[] = [];
-    for await (const rows of this.#store.groups(keys.MANIFESTS.under(repo))) {
+    for await (const rows of nonDeletedGroups(this.#store, "manifests", repo)) {
       for (const { key, value } of rows) {
         manifests.push(...(await this.#unlessDeleted(keys.digestPart(key, 1), decodeRegister(value))));
       }

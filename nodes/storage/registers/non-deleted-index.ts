@@ -9,8 +9,7 @@
  * These still read tombstones:
  *
  * - collection, purges, undelete and its list, `rm --all`, backups, anti-entropy, `verify` and a new node's catch-up;
- * - the search for last copies, the hand-over of a leaving node, the checks of a delete against immutable tags and their
- *   signatures, and the search for the images of a foreign or mounted layer;
+ * - the search for last copies, and the hand-over of a leaving node;
  * - retention, in a repository with an untagged image that was deleted before, has lost more than 16 tags, or is from
  *   before a gap in the histories; and in a round whose reading of the index races with a write.
  *
