@@ -5,9 +5,11 @@ import { DeltaError, type DeltaIo, type DeltaJob } from "../../../shared/cluster
 import { freeMemory } from "../../../shared/free-memory.ts";
 import { unreachable } from "../../../shared/invariant.ts";
 import { threadFile } from "../../../shared/package-files.ts";
+import { limitArenas } from "./limit-arenas.ts";
 import type { IoCall, IoResult, ThreadMessage } from "./messages.ts";
 
 export async function threadedDeltaCodec(job: DeltaJob, io: DeltaIo, signal: AbortSignal): Promise<void> {
+  limitArenas();
   await using thread = new Worker(threadFile("delta-thread"), { workerData: job });
   // An error after the job has ended must not end the process.
   thread.on("error", () => undefined);

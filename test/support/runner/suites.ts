@@ -81,7 +81,7 @@ const SLOW = [
   "integration/cli/remote/vendors",
   "integration/deploy/{front,front-names,installation,packages}",
   "integration/lab/{lab,lab-command,peer-connections,rollout-hosts}",
-  "integration/node/{head-first-clients,node-recovery,public-health,repeated-push,rollout}",
+  "integration/node/{delta-memory,head-first-clients,node-recovery,public-health,repeated-push,rollout}",
   "integration/rpc/hostile-subscribers",
   "integration/security/{coverage,promote,trivy}",
   "integration/storage/{s3,true-answers}",
@@ -106,7 +106,7 @@ const SLOW = [
   "simulation/security/{scan-again,scanning,verdicts}",
   "simulation/space/{abandoned-uploads,upload-quotas}",
   "simulation/upstreams/{blob-transfers,edge,edge-reports,edge-seeds,follow,hub-pieces,moved-tags,peer-routes}",
-  "simulation/upstreams/{delta-queue,deltas,seeds,shared-layers,wanted-images,whole-images}",
+  "simulation/upstreams/{deleted-images,delta-queue,deltas,seeds,shared-layers,wanted-images,whole-images}",
   "storage/kv/damaged-store",
   "torture/{corruption,exhaustion,kill-control,lost-sectors,power-cut,sweep,sync-order}",
 ];
