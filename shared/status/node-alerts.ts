@@ -59,7 +59,8 @@ export function* policyAlerts(cluster: ClusterJson): Iterable<Alert> {
   });
 }
 
-export function* workAlerts({ node, workers = [], webhooks = [], scrub, gc }: ClusterJson): Iterable<Alert> {
+export function* workAlerts(cluster: ClusterJson): Iterable<Alert> {
+  const { node, workers = [], webhooks = [], scrub, gc } = cluster;
   // A webhook whose endpoint fails has an alert of its own, and so has renewal.
   const reported = new Set(webhooks.flatMap(({ failures }, index) => (failures > 0 ? `webhook-${index + 1}` : [])));
   reported.add(RENEWAL_WORKER);
@@ -72,12 +73,17 @@ export function* workAlerts({ node, workers = [], webhooks = [], scrub, gc }: Cl
     yield warning("blobs-lost", `${pluralize(scrub.lost, "blob")} missing or corrupt on ${node}`, { node, advice });
   }
   if (gc?.state !== "waiting") return;
-  const remedy =
-    gc.waitingFor.length === 0
-      ? "meridian gc run starts one"
-      : `that needs ${gc.waitingFor.join(", ")} back, or removed with meridian members evict`;
-  const advice = `garbage accumulates until a cycle completes; ${remedy}`;
+  const advice = `garbage accumulates until a cycle completes; ${collectionRemedy(gc.waitingFor, cluster)}`;
   yield warning("collection-stalled", `garbage collection is stalled on ${node}`, { node, cause: gc.reason, advice });
+}
+
+function collectionRemedy(waitingFor: readonly string[], { members }: ClusterJson): string {
+  if (waitingFor.length === 0) return "once the cause has ended, meridian gc run starts one";
+  const names = waitingFor.join(", ");
+  // A member behind a detour is running, and must not be evicted.
+  const haveDetours = waitingFor.every((name) => members.some(({ node, via }) => node === name && via !== undefined));
+  if (haveDetours) return `that needs the direct link to ${names} back`;
+  return `that needs ${names} back, or removed with meridian members evict`;
 }
 
 export function* cleanUpAlerts({ retentionPauses = [], nearlyFullQuotas = [] }: ClusterJson): Iterable<Alert> {

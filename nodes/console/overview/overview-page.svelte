@@ -1,6 +1,6 @@
 <script lang="ts">
   import type { EventJson } from "../../../shared/api/events.ts";
-  import { alertsOf } from "../../../shared/status/alerts.ts";
+  import { groupedAlertsOf } from "../../../shared/status/grouped-alerts.ts";
   import { Query } from "../state/query.svelte.ts";
   import Heading from "../ui/heading.svelte";
   import Loaded from "../ui/loaded.svelte";
@@ -33,7 +33,7 @@
         <div class="nodes"><Nodes members={cluster.members} /></div>
       </div>
       <div class="stack">
-        <Attention alerts={alertsOf({ cluster, lag, conflicts })} />
+        <Attention alerts={groupedAlertsOf({ cluster, lag, conflicts })} />
         <LagMatrix {lag} />
         <Activity {events} />
       </div>

@@ -2,6 +2,7 @@ import type { ClusterJson, LagJson, MemberJson, ScrubJson } from "../../../../sh
 import { REPOSITORIES_API } from "../../../../shared/api/repositories.ts";
 import { formatDuration, formatSize } from "../../../../shared/format.ts";
 import { alertsOf, type ClusterFacts, CONFLICTS_QUERY } from "../../../../shared/status/alerts.ts";
+import { groupedAlertsOf } from "../../../../shared/status/grouped-alerts.ts";
 import { isFormerMember, linkLabel } from "../../../../shared/status/members.ts";
 import { lastErrorOf } from "../../../../shared/status/node-alerts.ts";
 import { NOT_MEASURED } from "../../../../shared/status/throughput.ts";
@@ -97,7 +98,7 @@ export function statusText(facts: ClusterFacts): string {
   const unheard = members.flatMap(({ node, address }) => (node === undefined ? address : []));
   const copies = cluster.copies && { ...cluster.copies, unreachable: [...cluster.copies.unreachable, ...unheard] };
   const legend = members.some(({ stateHash }) => stateHash !== undefined) ? CONTENT_LEGEND : "";
-  const alerts = alertsText(alertsOf(facts), IMAGES_LISTED);
+  const alerts = alertsText(groupedAlertsOf(facts), IMAGES_LISTED);
   return `${head}${formatTable(COLUMNS, rows)}${legend}${copiesText(copies)}${scrub}${gc}${alerts}`;
 }
 
