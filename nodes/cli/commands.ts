@@ -69,7 +69,7 @@ export const COMMANDS: readonly CommandEntry[] = [
     ["events", "print or follow cluster events", () => import("./commands/cluster/events.ts")],
     ["usage", "show what fills the disks", () => import("./commands/gc/usage.ts")],
     ["gc", "inspect and run garbage collection", () => import("./commands/gc/gc.ts")],
-    ["members", "list the nodes; evict or readmit one", () => import("./commands/cluster/members.ts")],
+    ["members", "list the nodes; invite, drain, evict or admit one", () => import("./commands/cluster/members.ts")],
     ["verify", "check that nodes are consistent, and list differences", () => import("./commands/cluster/verify.ts")],
     ["release", "merge changes that a node holds back", () => import("./commands/cluster/release.ts")],
   ]),

@@ -150,7 +150,7 @@ describe("invalid input to members", () => {
     [["evict", "eu-1"], 5, "a node cannot evict or admit itself; ask another node", "--server"],
     [["admit", "eu-1"], 5, "a node cannot evict or admit itself; ask another node", "--server"],
     [["leave", "nobody-1"], 3, "no member called nobody-1", "a node that is lost cannot leave: evict it"],
-    [["evict"], 2, "needs the name of a node", "`meridian members` lists them"],
+    [["evict"], 2, "missing required argument 'node'", "meridian members --help"],
     [["expel", "ap-1"], 2, "expel", "evict, admit, leave"],
     [["evict", "ap-1", "us-1"], 2, "too many arguments", ""],
   ] as const)("%j exits with %i and says what to do", async ([words, exitCode, what, hint]) => {

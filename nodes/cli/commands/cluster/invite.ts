@@ -24,13 +24,13 @@ export type InviteOptions = ServerOptions & {
 
 export function withInviteOptions(command: CliCommand): CliCommand {
   return command
-    .option("--region <name>", "with invite: the new node's region")
-    .option("--host <host>", "with invite: the DNS name or IP address at which nodes and clients reach it")
-    .option("--expires <duration>", "with invite: how long the token works, at most 7d (default: 1h)", durationOf)
-    .option("--with-ca-key", "with invite: give it the CA's key, so that it can invite and renew too")
-    .option("--tunnel", "with invite: other regions connect to it through its HTTPS port, instead of the peer port")
-    .option("--dial-out", "with invite: other regions cannot connect to it, so it keeps connections open to them")
-    .option("--replace", "with invite: replace the member of this name, revoke its key, and rotate the signing key");
+    .option("--region <name>", "the new node's region")
+    .option("--host <host>", "the DNS name or IP address at which nodes and clients reach it")
+    .option("--expires <duration>", "how long the token works, at most 7d (default: 1h)", durationOf)
+    .option("--with-ca-key", "give it the CA's key, so that it can invite and renew too")
+    .option("--tunnel", "other regions connect to it through its HTTPS port, instead of the peer port")
+    .option("--dial-out", "other regions cannot connect to it, so it keeps connections open to them")
+    .option("--replace", "replace the member of this name, revoke its key, and rotate the signing key");
 }
 
 export function expectNoInviteOptions(options: InviteOptions): void {
@@ -41,10 +41,10 @@ export function expectNoInviteOptions(options: InviteOptions): void {
   );
 }
 
-export async function invite(node: string | undefined, options: InviteOptions, session: Session): Promise<void> {
+export async function invite(node: string, options: InviteOptions, session: Session): Promise<void> {
   const { region, host, expires, withCaKey, tunnel, dialOut, replace } = options;
-  if (node === undefined || region === undefined || host === undefined) {
-    throw usageError("`members invite` needs the name of a node, --region and --host");
+  if (region === undefined || host === undefined) {
+    throw usageError("`members invite` needs --region and --host");
   }
   if (tunnel && dialOut) throw usageError("give --tunnel or --dial-out, but not both");
   const peerMode = PEER_MODES.find((mode) => options[mode] === true);

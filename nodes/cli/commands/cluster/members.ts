@@ -1,4 +1,3 @@
-import { Argument } from "commander";
 import {
   CLUSTER_API,
   LEAVE_NOT_FORWARDED,
@@ -9,14 +8,15 @@ import {
 } from "../../../../shared/api/cluster.ts";
 import { formatDuration } from "../../../../shared/format.ts";
 import { linkLabel, versionLabel } from "../../../../shared/status/members.ts";
-import { type CliCommand, httpCommand, type ServerOptions, withNodeOptions } from "../../options.ts";
+import { type CliCommand, type Example, httpCommand, type ServerOptions, withNodeOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
-import { CliError, EXIT, exitCodeOf, isUserError } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, exitCodeOf, isUserError, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { createCountLine } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable } from "../../terminal/table.ts";
+import { addExamples } from "../accounts/api-command.ts";
 import { type FailingPulls, findFailingPulls, type NodeRemoval, warnOfFailingPulls } from "./failing-pulls.ts";
 import { expectNoInviteOptions, type InviteOptions, invite, withInviteOptions } from "./invite.ts";
 import { expectRotated, previewRemoval, reportSecrets } from "./removed-secrets.ts";
@@ -39,52 +39,78 @@ const COLUMNS: readonly Column[] = [
 /** Older releases spend up to a minute handing off their data, and send no progress meanwhile. */
 const LEAVE_TIMEOUT_MS = 90_000;
 
+const DESCRIPTIONS: Record<MemberAction, string> = {
+  evict: "Remove a node permanently, and rotate the signing key, which ends all sessions and invitations.",
+  admit: "Take back a node that has left or was evicted, or merge the writes that it accepted before joining.",
+  leave:
+    "Let a node hand over its unreplicated data, and then leave until it is admitted again. " +
+    "If you use nginx, remove the node from its file first.",
+  drain: "Make a node's /healthz/region and /healthz/serving fail, while it keeps serving and replicating.",
+  undrain: "End a drain, so that load balancers send the node traffic again.",
+};
+const DRY_RUNS: Partial<Record<MemberAction, string>> = {
+  evict: "only list the pulls that would fail, and what would end",
+  admit: "only list what would be merged",
+  leave: "only list the pulls that would fail",
+  drain: "only list the pulls that would fail",
+};
+const KEEP_KEY = "keep the signing key, because the machine was destroyed";
+const EXAMPLES: readonly Example[] = [
+  ["meridian members --format json", "for scripts"],
+  ["meridian members invite us-1 --region us --host us.example.com", "add a node"],
+  ["meridian members evict ap-1", "when it is lost for good: nothing waits for it any more"],
+  ["meridian members admit ap-1 --dry-run", "review its writes before you merge them"],
+  ["meridian members leave ap-1", "before you decommission its machine; not needed for a restart"],
+  ["meridian members drain eu-1", "rehearse a failover, or prepare for maintenance"],
+  ["meridian members undrain eu-1", "after the maintenance"],
+];
+
 export function define(program: CliCommand, session: Session): void {
-  withInviteOptions(withNodeOptions(httpCommand(program, "members")))
-    .description(
-      "List every node: its status in the cluster, and whether the queried node reaches it. `evict NODE` removes one " +
-        "permanently and rotates the signing key, which ends all sessions and invitations. " +
-        "`admit NODE` readmits it or merges the writes it accepted before joining, " +
-        "`leave NODE` lets one hand over its unreplicated data, and then leave until it is admitted again; " +
-        "if you use nginx, remove the node from its file first. " +
-        "`drain NODE` makes its /healthz/region and /healthz/serving fail while it keeps serving and replicating, until `undrain NODE`. " +
-        "`invite NODE` prints the command with which a new machine joins.",
-    )
-    .addArgument(new Argument("[action]", "what to do").choices([...MEMBER_ACTIONS, "invite"]))
-    .argument("[node]", "the member's name")
-    .option("--dry-run", "only list the pulls that would fail and what would end, or with admit what would be merged")
-    .option("--keep-key", "with evict or invite --replace: keep the signing key, because the machine was destroyed")
-    .examples([
-      ["meridian members --format json", "for scripts"],
-      ["meridian members invite us-1 --region us --host us.example.com", "add a node"],
-      ["meridian members leave ap-1", "before you decommission its machine; not needed for a restart"],
-      ["meridian members drain eu-1", "rehearse a failover, or prepare for maintenance"],
-      ["meridian members evict ap-1", "when it is lost for good: nothing waits for it any more"],
-    ])
-    .action(async (action: MemberAction | "invite" | undefined, node: string | undefined, options: InviteOptions) => {
-      if (action !== "invite") expectNoInviteOptions(options);
-      expectKeepKeyApplies(action, options);
-      if (options.dryRun === true) {
-        if (action === "admit" && node !== undefined) return await reviewAdmission(node, options, session);
-        const removal = removalOf(action, node);
-        if (removal !== undefined) return await dryRun(removal, options, session);
-        throw new CliError({
-          exitCode: EXIT.usage,
-          what: "--dry-run works only with admit, drain, leave or evict, and a node",
-          where: "meridian members",
-          hint: "`meridian status` names the nodes that wait for admission",
-        });
-      }
-      if (action === "invite") return await invite(node, options, session);
-      if (action === undefined) return await list(options, session);
-      if (node !== undefined) return await change(action, node, options, session);
-      throw new CliError({
-        exitCode: EXIT.usage,
-        what: `\`members ${action}\` needs the name of a node`,
-        where: "meridian members",
-        hint: "`meridian members` lists them",
-      });
+  const members = withNodeOptions(httpCommand(program, "members")).description(
+    "List every node: its status in the cluster, and whether the queried node reaches it.",
+  );
+  // A subcommand's options may also come before its name. So `members` parses them all, and only their help is below.
+  const sharedCount = members.options.length;
+  withInviteOptions(members).option("--dry-run").option("--keep-key");
+  for (const option of members.options.slice(sharedCount)) option.hideHelp();
+  const subcommand = (name: string) => withNodeOptions(httpCommand(members, name)).argument("<node>", "its name");
+
+  withInviteOptions(subcommand("invite"))
+    .description("Print the command with which a new machine joins as this node.")
+    .option("--keep-key", `with --replace: ${KEEP_KEY}`)
+    .action(async (node: string) => await invite(node, optionsFor("invite", members), session));
+  for (const action of MEMBER_ACTIONS) {
+    const command = subcommand(action).description(DESCRIPTIONS[action]);
+    if (DRY_RUNS[action] !== undefined) command.option("--dry-run", DRY_RUNS[action]);
+    if (action === "evict") command.option("--keep-key", KEEP_KEY);
+    command.action(async (node: string) => {
+      const options = optionsFor(action, members);
+      if (options.dryRun !== true) return await change(action, node, options, session);
+      const removal = removalOf(action, node);
+      return await (removal === undefined
+        ? reviewAdmission(node, options, session)
+        : dryRun(removal, options, session));
     });
+  }
+  addExamples(members, EXAMPLES);
+  members.allowExcessArguments().action(async () => {
+    const [word] = members.args;
+    if (word === undefined) return await list(optionsFor(undefined, members), session);
+    throw usageError(`${word} is not a command of members`, `write one of invite, ${MEMBER_ACTIONS.join(", ")}`);
+  });
+}
+
+/** @throws {CliError} if an option belongs to another subcommand. */
+function optionsFor(action: MemberAction | "invite" | undefined, members: CliCommand): InviteOptions {
+  const options = members.opts<InviteOptions>();
+  if (action !== "invite") expectNoInviteOptions(options);
+  expectKeepKeyApplies(action, options);
+  const hasDryRun = action !== undefined && action !== "invite" && action in DRY_RUNS;
+  if (options.dryRun !== true || hasDryRun) return options;
+  throw usageError(
+    "--dry-run works only with admit, drain, leave or evict, and a node",
+    "`meridian status` names the nodes that wait for admission",
+  );
 }
 
 function expectKeepKeyApplies(action: string | undefined, { keepKey, replace }: InviteOptions): void {
@@ -123,9 +149,9 @@ function labelsOf({ zone, role, costClass, caKey }: MemberJson): string {
   return labels.filter((label) => label !== undefined).join(" ");
 }
 
-function removalOf(action: string | undefined, node: string | undefined): NodeRemoval | undefined {
+function removalOf(action: MemberAction, node: string): NodeRemoval | undefined {
   const isRemoval = action === "drain" || action === "leave" || action === "evict";
-  return isRemoval && node !== undefined ? { action, node } : undefined;
+  return isRemoval ? { action, node } : undefined;
 }
 
 async function dryRun({ action, node }: NodeRemoval, options: InviteOptions, session: Session): Promise<void> {
