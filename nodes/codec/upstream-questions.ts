@@ -1,7 +1,7 @@
 /** Messages of the Blobs service that relay a request to an upstream registry through a peer. */
 import type { UpstreamReply, UpstreamReply__Output } from "../../proto/gen/meridian/v1/UpstreamReply.ts";
 import type { UpstreamRequest, UpstreamRequest__Output } from "../../proto/gen/meridian/v1/UpstreamRequest.ts";
-import { UPSTREAM_FAILURES, UpstreamError } from "../../shared/cluster/upstream-error.ts";
+import { BLOCKED_PREFIX, UPSTREAM_FAILURES, UpstreamError } from "../../shared/cluster/upstream-error.ts";
 import { isJsonObject, type JsonObject, parseJson } from "../../shared/encoding/json.ts";
 import { MANIFEST_JSON_DEPTH_MAX } from "../../shared/limits.ts";
 import { isRepositoryName } from "../../shared/oci/reference.ts";
@@ -31,8 +31,8 @@ export function upstreamQueryFromMessage(message: UpstreamRequest__Output): Rela
 export function upstreamResultToMessage(result: UpstreamResult): UpstreamReply {
   const { digest, manifest, tags, referrers, catalog, failure } = result;
   if (failure !== undefined) {
-    const { kind, message, retryAfterMs } = failure;
-    return { failure: { kind, message, ...(retryAfterMs === undefined ? {} : { retryAfterMs }) } };
+    const { kind, message, retryAfterMs, isBlocked } = failure;
+    return { failure: { kind, message, isBlocked, ...(retryAfterMs === undefined ? {} : { retryAfterMs }) } };
   }
   if (manifest !== undefined) return { manifest };
   if (catalog !== undefined) return { catalog: { entries: [...catalog] } };
@@ -44,9 +44,13 @@ export function upstreamResultToMessage(result: UpstreamResult): UpstreamReply {
 export function upstreamResultFromMessage(message: UpstreamReply__Output): UpstreamResult {
   const { digest, manifest, tags, referrers, catalog, failure } = message;
   if (failure !== null) {
-    const kind = UPSTREAM_FAILURES.find((known) => known === failure.kind);
+    const kind = required(
+      UPSTREAM_FAILURES.find((known) => known === failure.kind),
+      "a failure is of an unknown kind",
+    );
     const waitMs = failure.retryAfterMs === undefined ? undefined : milliseconds(failure.retryAfterMs);
-    return { failure: new UpstreamError(required(kind, "a failure is of an unknown kind"), failure.message, waitMs) };
+    const isBlocked = failure.isBlocked ?? (kind === "denied" && failure.message.startsWith(BLOCKED_PREFIX));
+    return { failure: new UpstreamError(kind, failure.message, waitMs, isBlocked) };
   }
   if (manifest !== null) {
     const { mediaType } = manifest;

@@ -27,7 +27,7 @@ export type Pki = {
   ) => Promise<{ readonly certificate: string; readonly ca: string; readonly caKey: string }>;
   /** Returns a new certificate with the same key, names and lifetime, which also covers `sharedHost`. */
   readonly reissue: (node: NodeId, certificate: NodeCertificate, sharedHost?: string) => Promise<string>;
-  /** Has `issuer` reissue this node's certificate. @throws with the reason of a refusal. */
+  /** Has `issuer` reissue this node's certificate. @throws the reason of a refusal, such as `KeyRevokedError`. */
   readonly requestRenewal: (issuer: NodeId, address: string, signal: AbortSignal) => Promise<string>;
   /** Validates this node's new certificate, replaces the file atomically, and loads it. */
   readonly install: (certificate: string) => Promise<void>;

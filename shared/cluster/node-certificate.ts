@@ -18,6 +18,11 @@ export type NodeCertificate = {
   readonly expiryMs: number;
 };
 
+/** A member refuses to renew a certificate because its key is revoked. */
+export class KeyRevokedError extends Error {
+  override readonly name = "KeyRevokedError";
+}
+
 export function describeCertificate(certificate: X509Certificate): NodeCertificate {
   const { publicKey, serialNumber, validFromDate, validToDate } = certificate;
   return {

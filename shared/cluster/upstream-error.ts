@@ -11,21 +11,24 @@ export class UpstreamError extends Error {
   override readonly name = "UpstreamError";
   readonly kind: UpstreamFailure;
   readonly retryAfterMs: number | undefined;
+  /** The upstream is a Meridian, and its security gate denied the pull. */
+  readonly isBlocked: boolean;
 
-  constructor(kind: UpstreamFailure, message: string, retryAfterMs?: number) {
+  constructor(kind: UpstreamFailure, message: string, retryAfterMs?: number, isBlocked = false) {
     super(message);
     this.kind = kind;
     this.retryAfterMs = retryAfterMs;
+    this.isBlocked = isBlocked;
   }
 }
 
-const BLOCKED = "blocked by the security policy of ";
+/** Peers that run 0.5.0 or earlier recognise and report a blocked pull only by this beginning of the message. */
+export const BLOCKED_PREFIX = "blocked by the security policy of ";
 
-/** An upstream Meridian's security gate denied the pull. Marked in the message, as peers get only that and `kind`. */
 export function blockedError(server: string, why: string): UpstreamError {
-  return new UpstreamError("denied", `${BLOCKED}${server}: ${why}`);
+  return new UpstreamError("denied", `${BLOCKED_PREFIX}${server}: ${why}`, undefined, true);
 }
 
 export function isBlockedAtUpstream(error: unknown): boolean {
-  return error instanceof UpstreamError && error.kind === "denied" && error.message.startsWith(BLOCKED);
+  return error instanceof UpstreamError && error.isBlocked;
 }

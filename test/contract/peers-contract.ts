@@ -207,6 +207,7 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         [{ method: "referrers", subject: LAYER, isFollowing: true }, { referrers: [] }],
         [{ method: "tags" }, { failure: new UpstreamError("limited", "429", 1_500) }],
         [{ method: "tags" }, { failure: new UpstreamError("denied", "401") }],
+        [{ method: "tags" }, { failure: new UpstreamError("denied", "any wording", undefined, true) }],
         [{ method: "referrers", subject: LAYER }, { referrers: [{ digest: LAYER, annotations: { a: "b" } }] }],
       ];
       const asked: unknown[] = [];

@@ -2,9 +2,10 @@
  * Takes a node with `peers.tls.renew` out of service when its own certificate is revoked or invalid. Peers only close
  * the connections of such a node, so it would otherwise assume a partition, and accept pushes that never replicate.
  */
+
 import { isInCluster } from "../../../shared/cluster/member.ts";
+import { KeyRevokedError } from "../../../shared/cluster/node-certificate.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
-import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Pki } from "../../ports/pki.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -12,14 +13,13 @@ import type { HealthCheck } from "../health/health-checks.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { Workers } from "../runtime/worker.ts";
-import { revocationMessage } from "./member-keys.ts";
 import { requestRenewal } from "./renewal.ts";
 
 const PERIOD_MS = 3_000;
 
 type Deps = Pick<Ports, "clock" | "timers" | "certificateProblem"> & {
   readonly pki: Pki;
-  readonly metadata: Pick<Metadata, "self" | "fence">;
+  readonly metadata: Pick<Metadata, "fence">;
   readonly membership: Pick<Membership, "members">;
   readonly directory: Pick<PeerDirectory, "peer" | "reachable">;
   readonly workers: Pick<Workers, "every">;
@@ -50,10 +50,10 @@ export class CertificateHealth {
       .members()
       .filter((one) => !one.isSelf && isInCluster(one.status) && supports(one, "renewal"));
     const checks = peers.map(async (peer) => {
-      const response = await requestRenewal(this.#deps, peer, signal).catch(messageOf);
-      if (this.#revocation !== undefined || response !== revocationMessage(metadata.self.node)) return;
-      this.#revocation = response;
-      metadata.fence(new Error(response));
+      const outcome = await requestRenewal(this.#deps, peer, signal).catch((cause: unknown) => cause);
+      if (this.#revocation !== undefined || !(outcome instanceof KeyRevokedError)) return;
+      this.#revocation = outcome.message;
+      metadata.fence(outcome);
     });
     await Promise.all(checks);
   }

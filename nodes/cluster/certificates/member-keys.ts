@@ -58,8 +58,3 @@ export class MemberKeys {
     await this.#metadata.transact(this.#metadata.self.node, async (transaction) => await this.put(transaction, key));
   }
 }
-
-/** Part of the peer protocol: a replaced node recognises its revocation by this text. */
-export function revocationMessage(node: string): string {
-  return `${node} was replaced by a machine with a newer key`;
-}

@@ -10,7 +10,12 @@
  */
 import type { CertificateJson } from "../../../shared/api/cluster.ts";
 import { CA_KEY_FEATURE, type ClusterMember, isInCluster } from "../../../shared/cluster/member.ts";
-import { BACKDATE_MS, lifetimeMsOf, type NodeCertificate } from "../../../shared/cluster/node-certificate.ts";
+import {
+  BACKDATE_MS,
+  KeyRevokedError,
+  lifetimeMsOf,
+  type NodeCertificate,
+} from "../../../shared/cluster/node-certificate.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { hostnameOf } from "../../../shared/host-port.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
@@ -23,7 +28,7 @@ import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { NewNode } from "../replication/new-node.ts";
 import { withTimeout } from "../runtime/deadline.ts";
 import type { Workers } from "../runtime/worker.ts";
-import { type MemberKeys, revocationMessage } from "./member-keys.ts";
+import type { MemberKeys } from "./member-keys.ts";
 
 const POLL_MS = 1_000;
 const REQUEST_TIMEOUT_MS = 10_000;
@@ -77,7 +82,8 @@ export class Renewal {
     const member = membership.members().find(({ node }) => node === certificate.node);
     if (member === undefined) throw new Error(`${certificate.node} is not a member`);
     const { node, status, isSelf } = member;
-    if (memberKeys.isRevoked(certificate)) throw new Error(revocationMessage(node));
+    if (memberKeys.isRevoked(certificate))
+      throw new KeyRevokedError(`${node} was replaced by a machine with a newer key`);
     if (!isInCluster(status)) throw new Error(`${node} ${status === "left" ? "has left" : "was evicted"}`);
     // A node that has lost its data knows no revocations yet. It may need its own certificate to catch up.
     if (!newNode.isWaiting) await memberKeys.recordIfNew(certificate);

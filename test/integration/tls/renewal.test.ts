@@ -2,7 +2,7 @@ import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import { text } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
-import { connect } from "node:tls";
+import { connect, createServer } from "node:tls";
 import { expect, test, vi } from "vitest";
 import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
 import { Renewal } from "../../../nodes/cluster/certificates/renewal.ts";
@@ -10,11 +10,14 @@ import { createKey } from "../../../nodes/platform/tls/ca.ts";
 import { saveCertificate } from "../../../nodes/platform/tls/certificate-directory.ts";
 import type { TlsMaterial } from "../../../nodes/ports/tls.ts";
 import { PeerTls, RENEWAL_ALPN } from "../../../nodes/rpc/tls/peer-tls.ts";
+import { renewalClient } from "../../../nodes/rpc/tls/renewal-protocol.ts";
+import { parseNodeId } from "../../../shared/cluster/identity.ts";
 import { describeCertificate, lifetimeMsOf } from "../../../shared/cluster/node-certificate.ts";
 import { parseHostPort } from "../../../shared/host-port.ts";
 import { eventually } from "../../support/eventually.ts";
 import { requestWith } from "../../support/fixtures/certificates.ts";
 import { index, layer } from "../../support/fixtures/oci-fixtures.ts";
+import { reservedPort } from "../../support/reserved-port.ts";
 import { effort } from "../../support/runner/effort.ts";
 import {
   AUTHORIZATION,
@@ -31,8 +34,12 @@ import {
 
 const LIFETIME_MS = effort(30_000, 120_000);
 
-async function renewAt(issuer: Machine, { cert, key, ca }: TlsMaterial): Promise<string> {
-  return await text(connect({ ...parseHostPort(issuer.peer), cert, key, ca, ALPNProtocols: [RENEWAL_ALPN] }));
+async function renewAt(
+  issuer: Machine,
+  { cert, key, ca }: TlsMaterial,
+  protocol = "meridian-renew/1",
+): Promise<string> {
+  return await text(connect({ ...parseHostPort(issuer.peer), cert, key, ca, ALPNProtocols: [protocol] }));
 }
 
 async function peerPortAccepts(at: Machine, material: TlsMaterial): Promise<boolean> {
@@ -91,6 +98,7 @@ test("a replaced machine loses its connections, and can neither connect nor rene
   await eventually(async () => !(await reaches(eu, old)) && !(await reaches(old, eu)));
   expect(await peerPortAccepts(eu, old.files)).toBe(false);
   expect(await renewAt(eu, old.files)).toBe("us-1 was replaced by a machine with a newer key");
+  expect(await renewAt(eu, old.files, RENEWAL_ALPN)).toMatch(/^revoked\nus-1 /);
   expect(await renewAt(eu, replacement.files)).toContain("BEGIN CERTIFICATE");
   // Times of issue are whole seconds.
   await eventually(async () => await peerPortAccepts(eu, await eu.issueByHand("us-1")));
@@ -123,6 +131,51 @@ test("a replaced machine learns of it from a member that takes four seconds to r
   await redeem(eu, await invite(eu, "us-1 --replace"));
 
   await expect.poll(async () => await healthOf(old)).toMatch(/^503 .*was replaced/s);
+});
+
+test("a replaced machine learns of it by the code of the refusal, whatever the wording", async () => {
+  // oxlint-disable-next-line typescript/unbound-method -- called with its instance
+  const { reissue } = Renewal.prototype;
+  using _ = vi.spyOn(Renewal.prototype, "reissue").mockImplementation(async function (this: Renewal, certificate) {
+    return await reissue.call(this, certificate).catch((cause: Error) => {
+      throw Object.assign(cause, { message: "another wording" });
+    });
+  });
+  const eu = await startFounder();
+  const old = await enroll(eu, "us-1");
+
+  await redeem(eu, await invite(eu, "us-1 --replace"));
+
+  await expect.poll(async () => await healthOf(old)).toMatch(/^503 .*another wording/s);
+  expect(await renewAt(eu, old.files)).toBe("us-1 was replaced by a machine with a newer key");
+});
+
+test.each([
+  ["meridian-renew/1", "us-1 was replaced by a machine with a newer key", "KeyRevokedError"],
+  ["meridian-renew/1", "us-1 was evicted", "Error"],
+  ["meridian-renew/2", "refused\nus-1 was replaced by a machine with a newer key", "Error"],
+])("an issuer that speaks only %s and answers %j causes an error named %s", async (protocol, answer, name) => {
+  const eu = await startFounder();
+  const { cert, key } = await eu.issueByHand("ap-1");
+  await using issuer = createServer({ cert, key, ALPNProtocols: [protocol] }, (socket) => socket.end(answer));
+  const port = await reservedPort();
+  await once(issuer.listen(port, "127.0.0.1"), "listening");
+  const files = await eu.issueByHand("us-1");
+  const tls = new PeerTls({ current: () => files, onChange: () => undefined }, new SimTelemetry());
+  const requestRenewal = renewalClient({
+    connectTls: async (target) => {
+      const socket = tls.connect({ ...target, accepts: () => true });
+      await once(socket, "secureConnect");
+      return socket;
+    },
+  });
+
+  await expect(
+    requestRenewal(parseNodeId("ap-1"), `127.0.0.1:${port}`, new AbortController().signal),
+  ).rejects.toMatchObject({
+    name,
+    message: answer.split("\n").at(-1),
+  });
 });
 
 test("evict revokes the key of a machine that has redeemed its token but never connected", async () => {

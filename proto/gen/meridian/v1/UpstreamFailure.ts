@@ -5,12 +5,16 @@ export interface UpstreamFailure {
   'kind'?: (string);
   'message'?: (string);
   'retryAfterMs'?: (number | string);
+  'isBlocked'?: (boolean);
   '_retryAfterMs'?: "retryAfterMs";
+  '_isBlocked'?: "isBlocked";
 }
 
 export interface UpstreamFailure__Output {
   'kind': (string);
   'message': (string);
   'retryAfterMs'?: (number);
+  'isBlocked'?: (boolean);
   '_retryAfterMs'?: "retryAfterMs";
+  '_isBlocked'?: "isBlocked";
 }
