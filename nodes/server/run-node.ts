@@ -51,6 +51,7 @@ import { expectKnownCluster, readSeeds, updateJoinFile } from "./join-file.ts";
 import { loadJwksFiles } from "./jwks-files.ts";
 import { openGrpc } from "./open-grpc.ts";
 import { openOutbound, openWebhooks } from "./open-outbound.ts";
+import { reportViolations } from "./report-violations.ts";
 import { expectUsableAccounts, NO_PEERS } from "./rescue.ts";
 import { warnAboutRuntime } from "./runtime-warnings.ts";
 import { StartError } from "./start-error.ts";
@@ -149,6 +150,8 @@ function lostPortRace({ listen }: NodeConfig, cause: unknown): boolean {
 async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup: CleanupSteps): Promise<RunningNode> {
   const metrics = new Metrics();
   const { clock = systemClock, telemetry = telemetryOf(deps.log, metrics), ...timeouts } = deps.overrides;
+  const stopReporting = reportViolations(telemetry);
+  cleanup.push(stopReporting);
   const certificates = await openCertificates(config, telemetry);
   cleanup.push(certificates.close);
   const data = await explainOpenFailure(config.data, openDataDirectory(config.data, telemetry));
@@ -215,6 +218,7 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
       await data.close();
       await watchdog.stop();
       certificates.close();
+      stopReporting();
       metrics.close();
     },
   };

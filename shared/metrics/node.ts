@@ -32,6 +32,9 @@ export const NODE_METRICS = {
     "Manifests that a worker has examined, by reason: changes, sweep or pending.",
     ["worker", "source"],
   ),
+  meridian_invariant_violations_total: counter(
+    "Internal checks that failed. Each is a bug, and is logged with its stack.",
+  ),
   meridian_event_loop_lag_seconds: gauge("Event loop delay, 99th percentile of the last interval."),
   meridian_memory_returned_bytes_total: counter("Memory returned to the system."),
 } as const satisfies MetricTable;

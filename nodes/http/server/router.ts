@@ -25,8 +25,11 @@ export class Router {
   readonly #withRepository: RouteTable;
   /** The routes outside `/v2`, by method and fastify's pattern. */
   readonly #routes: ReadonlyMap<string, Route>;
+  readonly #unknownPath: () => RegistryError;
 
-  constructor(routes: readonly Route[]) {
+  /** `unknownPath` returns the error for a path that no route has. */
+  constructor(routes: readonly Route[], unknownPath = noSuchEndpoint) {
+    this.#unknownPath = unknownPath;
     const { oci = [], others = [] } = Object.groupBy(routes, ({ path }) =>
       path.startsWith(OCI_PREFIX) ? "oci" : "others",
     );
@@ -61,14 +64,19 @@ export class Router {
       const found = this.#oci.match(target);
       const route = found?.routes.find((candidate) => candidate.method === method);
       if (found !== undefined && route !== undefined) return { route, target, params: found.params };
-      throw noRoute(found?.routes.map((other) => other.method) ?? []);
+      throw this.#noRoute(found?.routes.map((other) => other.method) ?? []);
     }
     const route = this.#routes.get(`${method} ${request.routeOptions.url ?? ""}`);
     if (route === undefined) {
-      throw noRoute(METHODS.filter((other) => isJsonObject(server.findRoute({ method: other, url }))));
+      throw this.#noRoute(METHODS.filter((other) => isJsonObject(server.findRoute({ method: other, url }))));
     }
     const values = Object.entries(params ?? {}).map(([name, value]) => [name, String(value)] as const);
     return { route, target, params: new Map(values) };
+  }
+
+  #noRoute(allowed: readonly string[]): RegistryError {
+    if (allowed.length === 0) return this.#unknownPath();
+    return new HttpError("UNSUPPORTED", { allowed }, { headers: { Allow: allowed.join(", ") } });
   }
 
   #canonicalPath(target: Target): string {
@@ -85,7 +93,6 @@ function patternOf({ path }: Route): string {
   return path.replaceAll(PARAM, ":$1");
 }
 
-function noRoute(allowed: readonly string[]): RegistryError {
-  if (allowed.length > 0) return new HttpError("UNSUPPORTED", { allowed }, { headers: { Allow: allowed.join(", ") } });
+function noSuchEndpoint(): RegistryError {
   return new RegistryError("UNSUPPORTED", undefined, { status: 404, message: "no such endpoint" });
 }

@@ -40,7 +40,7 @@ import { CoalescingRequest } from "../request/coalescing-request.ts";
 import { Forwarder, type MutualTls } from "../request/forwarder.ts";
 import { RequestSources } from "../request/request-source.ts";
 import { ROUTES } from "../routes.ts";
-import { OPS_ROUTES } from "../site/health.ts";
+import { OPS_ROUTES, opsPortError } from "../site/health.ts";
 import { collectOpenApi } from "../site/open-api.ts";
 import type { SsoSettings } from "../sso/settings.ts";
 import { manageTls } from "../tls/manage-tls.ts";
@@ -215,7 +215,7 @@ async function open(
   deps: HttpDeps,
 ): Promise<OpenListener> {
   const { timers, telemetry, tls, headersTimeoutMs: handshakeTimeoutMs = HEADERS_TIMEOUT_MS } = deps;
-  const router = new Router(listener === "registry" ? ROUTES : OPS_ROUTES);
+  const router = listener === "registry" ? new Router(ROUTES) : new Router(OPS_ROUTES, opsPortError);
   const mirror =
     listener === "registry" ? { port: deps.listen.mirror?.port, hosts: deps.mirrorHosts ?? [] } : undefined;
   const sources = new RequestSources(deps.trustedProxies ?? [], deps.mutualTls, mirror);

@@ -8,6 +8,7 @@
  */
 
 import { REACH_CHECK_PATH, REACHES_MEMBER_HEADER } from "../../../shared/cluster/reach-check.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
 import { allowsReadiness, allowsServing, type Health, type HealthCheck } from "../../cluster/health/health-checks.ts";
 import { type Call, getAndHead, type HandlerDeps, type Route } from "../request/call.ts";
 import { causeOfReply } from "../response/failure-cause.ts";
@@ -35,6 +36,13 @@ export const OPS_ROUTES: readonly Route[] = [
   { method: "GET", path: "/startupz", access: "none", handle: startupz },
   { method: "GET", path: "/metrics", access: "none", handle: metricsPage },
 ];
+
+/** Answers any other path on the ops port. Clients would take "no such endpoint" for the sign of an older release. */
+export function opsPortError(): RegistryError {
+  const message = "this is the node's ops port, which serves only health checks and metrics";
+  const hint = "use the port of listen.registry, 5000 by default";
+  return new RegistryError("UNSUPPORTED", { hint }, { status: 404, message });
+}
 
 function livez(): Reply {
   return textReply(200, "ok\n");
