@@ -38,6 +38,9 @@ test("the console says which pulls a plan, a drain, a rollback and a delete make
     "pulls of eu-only/** get 403 in us: eu-only/api",
   );
 
+  await page.goto("#/vulnerabilities");
+  expect(await shown("No node has a scanner")).toContain("this cluster scans no images");
+
   await page.goto("#/repositories/app:live");
   const vulnerabilities = page.getByRole("region", { name: "Vulnerabilities" });
   await vulnerabilities.getByText("The security policy allows pulls").waitFor();

@@ -22,6 +22,12 @@
 <Card title="Affected images" hint={results.value ? searchedText(results.value) : ""}>
   <Loaded query={results}>
     {#snippet children(page)}
+      {#if page.hasScanner === false}
+        <p class="note warn">
+          No node has a scanner, so this cluster scans no images. Set <code>scanner</code> in a node's configuration, as
+          docs/scanning.md describes.
+        </p>
+      {/if}
       {#each [...searchWarnings(page), ...pullWarnings(page)] as caveat (caveat)}
         <p class="note warn caveat">{caveat}.</p>
       {/each}

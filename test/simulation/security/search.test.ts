@@ -66,7 +66,12 @@ test("a node without a scanner follows rescans, and in a cut also copies, delete
   const digest = await pushImage(eu);
   await world.runFor(5_000);
   const query = { id: "cve-2099-2" };
-  expect(await search(ap, query)).toMatchObject({ images: [], coverage: { images: 1, unscanned: 0 }, isStale: false });
+  expect(await search(ap, query)).toMatchObject({
+    images: [],
+    coverage: { images: 1, unscanned: 0 },
+    isStale: false,
+    hasScanner: true,
+  });
 
   scanners.eu.advisories.push("CVE-2099-2");
   await cluster.apply({});

@@ -14,6 +14,7 @@ import { askLastPulls, type LastPulls, type LastPullsDeps } from "../../../clust
 import { type FindingQuery, matches, mayMatch } from "../../../cluster/scanning/finding-filter.ts";
 import { ENTRY_FLAGS } from "../../../cluster/scanning/index-entries.ts";
 import { listedFindings } from "../../../cluster/scanning/packed-findings.ts";
+import { hasScanner } from "../../../cluster/scanning/scan-owner.ts";
 import { ScanReader } from "../../../cluster/scanning/scan-reader.ts";
 import { bestResult } from "../../../cluster/scanning/shared-results.ts";
 import type { VulnerabilityIndex } from "../../../cluster/scanning/vulnerability-index.ts";
@@ -59,8 +60,8 @@ export class SearchVulnerabilities {
 
   /** Reads only local metadata. */
   async run(search: VulnerabilitySearch, signal: AbortSignal): Promise<VulnerabilitiesJson> {
-    const { metadata, clusterView } = this.#deps;
-    const isStale = clusterView.stalenessMs() > STALE_MS;
+    const { metadata, membership, clusterView } = this.#deps;
+    const state = { isStale: clusterView.stalenessMs() > STALE_MS, hasScanner: membership.members().some(hasScanner) };
     const { candidates, ...searchInfo } = await this.#findCandidates(search, signal);
     const images: AffectedImageJson[] = [];
     const readers = new Map<string, ScanReader>();
@@ -70,12 +71,12 @@ export class SearchVulnerabilities {
       const reader = readers.getOrInsertComputed(image.repo, () => new ScanReader(metadata.reader, image.repo));
       const found = await this.#describe(reader, image, search);
       if (at === search.limit + FALSE_POSITIVES_MAX || (found !== undefined && images.length === search.limit)) {
-        return { images, ...searchInfo, isStale, ...(last === undefined ? {} : { next: last }) };
+        return { images, ...searchInfo, ...state, ...(last === undefined ? {} : { next: last }) };
       }
       if (found !== undefined) images.push(found);
       last = formatManifestName(image);
     }
-    return { images, ...searchInfo, isStale };
+    return { images, ...searchInfo, ...state };
   }
 
   /** Adds last pull times. An index pull counts for all its platforms, as runtimes with a cached image skip those. */
