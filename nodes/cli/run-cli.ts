@@ -1,4 +1,5 @@
 /** Runs a command line and returns its exit code. Whatever a command throws is explained to the user here. */
+
 import { CommanderError } from "commander";
 import { redactTokens } from "../../shared/cluster/invitation-token.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
@@ -7,6 +8,7 @@ import { COMMANDS, type CommandEntry } from "./commands.ts";
 import { COMPLETE_COMMAND, completions } from "./complete.ts";
 import { CliCommand } from "./options.ts";
 import { EXIT, type ExitCode, exitCodeOf, isUserError, type UserError, usageError } from "./terminal/cli-error.ts";
+import { manualPath } from "./terminal/manual.ts";
 import { getEnv, isColourful, type Session } from "./terminal/session.ts";
 import { safeText } from "./terminal/table.ts";
 
@@ -74,6 +76,8 @@ Examples:
 
 Exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 denied, 5 conflict or precondition,
   6 only some regions, 7 timed out, 8 unreachable.
+
+The manual is in ${manualPath("docs/")}
 `;
 
 /** Shows the help for no arguments or `--help`. Any other first argument is an unknown command. */

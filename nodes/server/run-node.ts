@@ -14,7 +14,7 @@ import { PEER_CONNECTIONS_MAX } from "../../shared/limits.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import { VERSION } from "../../shared/version.ts";
 import { isReady } from "../cluster/health/health-checks.ts";
-import { type HttpDeps, startHttp } from "../http/server/server.ts";
+import { type Http, type HttpDeps, startHttp } from "../http/server/server.ts";
 import { createNode, type Node, type RunConfig } from "../node.ts";
 import { type DataDirectory, openDataDirectory } from "../platform/data-directory/data-directory.ts";
 import { type OpenedBlobStore, openBlobStore } from "../platform/data-directory/open-blob-store.ts";
@@ -200,12 +200,7 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
 
   return {
     self,
-    addresses: {
-      registry: formatHostPort(http.registryAddress),
-      peer: peers?.address ?? "none",
-      ops: formatHostPort(http.opsAddress),
-      ...(config.listen.mirror && { mirror: formatHostPort(config.listen.mirror) }),
-    },
+    addresses: addressesOf(config, http, peers?.address),
     config,
     needsRestart,
     stop: async () => {
@@ -221,6 +216,15 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
       stopReporting();
       metrics.close();
     },
+  };
+}
+
+function addressesOf({ listen }: RunConfig, http: Http, peer = "none"): RunningNode["addresses"] {
+  return {
+    registry: formatHostPort(http.registryAddress),
+    peer,
+    ops: formatHostPort(http.opsAddress),
+    ...(listen.mirror && { mirror: formatHostPort(listen.mirror) }),
   };
 }
 

@@ -51,7 +51,7 @@ function linkName(...ends: readonly string[]): string {
 }
 
 function cutAlert({ ends, relay }: CutLink, { node, gc }: ClusterJson): Alert {
-  const isCollectionWaiting = ends.includes(node) && ends.some((end) => gc?.waitingFor.includes(end));
+  const isCollectionWaiting = ends.includes(node) && ends.some((end) => gc?.waitingFor.includes(end) === true);
   const collection = isCollectionWaiting ? ", but garbage collection waits for the link" : "";
   return warning("link-cut", `the direct link between ${linkName(...ends)} is down`, {
     cause: `pulls and copies take a detour through ${relay}${collection}`,

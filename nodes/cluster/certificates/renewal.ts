@@ -82,8 +82,9 @@ export class Renewal {
     const member = membership.members().find(({ node }) => node === certificate.node);
     if (member === undefined) throw new Error(`${certificate.node} is not a member`);
     const { node, status, isSelf } = member;
-    if (memberKeys.isRevoked(certificate))
+    if (memberKeys.isRevoked(certificate)) {
       throw new KeyRevokedError(`${node} was replaced by a machine with a newer key`);
+    }
     if (!isInCluster(status)) throw new Error(`${node} ${status === "left" ? "has left" : "was evicted"}`);
     // A node that has lost its data knows no revocations yet. It may need its own certificate to catch up.
     if (!newNode.isWaiting) await memberKeys.recordIfNew(certificate);

@@ -137,8 +137,9 @@ test("a replaced machine learns of it by the code of the refusal, whatever the w
   // oxlint-disable-next-line typescript/unbound-method -- called with its instance
   const { reissue } = Renewal.prototype;
   using _ = vi.spyOn(Renewal.prototype, "reissue").mockImplementation(async function (this: Renewal, certificate) {
-    return await reissue.call(this, certificate).catch((cause: Error) => {
-      throw Object.assign(cause, { message: "another wording" });
+    return await reissue.call(this, certificate).catch((cause: unknown) => {
+      if (cause instanceof Error) cause.message = "another wording";
+      throw cause;
     });
   });
   const eu = await startFounder();

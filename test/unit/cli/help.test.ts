@@ -4,8 +4,8 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { describe, expect, test } from "vitest";
-
 import { COMMANDS } from "../../../nodes/cli/commands.ts";
+import { manualPath } from "../../../nodes/cli/terminal/manual.ts";
 import { parseDuration } from "../../../shared/units.ts";
 import { type } from "../../support/clients/cli-session.ts";
 
@@ -112,6 +112,13 @@ test.each([
   ["--version", "version"],
 ])("meridian %s is the same as meridian %s", async (alias, words) => {
   expect(await type(alias.split(" "))).toEqual(await type(words.split(" ")));
+});
+
+test("--help and a hint name pages of the manual by a path that works in any directory", async () => {
+  const docs = fileURLToPath(new URL("../../../docs/", import.meta.url));
+
+  expect((await type(["--help"])).out).toContain(`The manual is in ${docs}\n`);
+  expect(manualPath("docs/policy.md")).toBe(`${docs}policy.md`);
 });
 
 describe("completion", () => {

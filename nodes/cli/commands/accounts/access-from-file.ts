@@ -1,4 +1,5 @@
 /** `access export`, `access plan` and `access apply`. */
+
 import { buffer } from "node:stream/consumers";
 import { pluralize, safeText } from "../../../../shared/format.ts";
 import { PROBLEMS_MAX } from "../../../../shared/yaml/check-value.ts";
@@ -13,6 +14,7 @@ import type { CliCommand, ServerOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { manualPath } from "../../terminal/manual.ts";
 import { printResult, warn } from "../../terminal/output.ts";
 import { confirm } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -100,7 +102,7 @@ function planText({ changes, prunable }: Plan): string {
 
 function invalidFile(name: string, mistakes: readonly Diagnostic[]): CliError {
   const lines = mistakes.map((mistake) => safeText(formatDiagnostic(name, mistake)));
-  return refusal("the access file is not valid", "docs/accounts.md describes the format", lines);
+  return refusal("the access file is not valid", `${manualPath("docs/accounts.md")} describes the format`, lines);
 }
 
 function refusal(what: string, hint: string, lines: readonly string[] = []): CliError {

@@ -5,6 +5,7 @@ import { deltaMissesText } from "../../../../shared/status/delta-text.ts";
 import type { CliCommand, ServerOptions } from "../../options.ts";
 import { printCall } from "../../remote/find-server.ts";
 import { usageError } from "../../terminal/cli-error.ts";
+import { manualPath } from "../../terminal/manual.ts";
 import { note } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { alignRight, formatTable, safeText } from "../../terminal/table.ts";
@@ -42,7 +43,10 @@ async function remove(edge: string, options: ServerOptions, session: Session): P
 }
 
 function edgesText({ edges, unanswered }: EdgesJson): string {
-  const table = edges.length === 0 ? "no edge has reported; docs/edges.md shows how to add one\n" : edgesTable(edges);
+  const table =
+    edges.length === 0
+      ? `no edge has reported; ${manualPath("docs/edges.md")} shows how to add one\n`
+      : edgesTable(edges);
   const alerts = [
     ...(unanswered.length === 0 ? [] : [`${unanswered.join(", ")} did not answer, and may have newer reports`]),
     ...edges.flatMap(({ name, problem }) => (problem === undefined ? [] : [`${name}: ${problem}`])),

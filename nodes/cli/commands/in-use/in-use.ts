@@ -10,6 +10,7 @@ import {
 import { findServer, printCall } from "../../remote/find-server.ts";
 import { explainOldNode } from "../../remote/in-use-lists.ts";
 import { usageError } from "../../terminal/cli-error.ts";
+import { manualPath } from "../../terminal/manual.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { alignRight, formatLines, formatTable, safeText } from "../../terminal/table.ts";
@@ -70,7 +71,9 @@ export function define(program: CliCommand, session: Session): void {
 async function show(list: string | undefined, options: ServerOptions, session: Session): Promise<void> {
   if (list === undefined) {
     await printCall(session, options, [IN_USE_API.lists, { query: {} }], ({ lists }) =>
-      lists.length === 0 ? "there is no list; docs/images-in-use.md shows how to report one\n" : listsText(lists, []),
+      lists.length === 0
+        ? `there is no list; ${manualPath("docs/images-in-use.md")} shows how to report one\n`
+        : listsText(lists, []),
     );
     return;
   }

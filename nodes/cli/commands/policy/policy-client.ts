@@ -19,6 +19,7 @@ import type { ServerOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { manualPath } from "../../terminal/manual.ts";
 import { createCountLine } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 
@@ -69,7 +70,7 @@ export class PolicyClient {
     const lines = read.mistakes.map((mistake) => formatDiagnostic(file === "-" ? "stdin" : file, mistake));
     throw refusal(
       `the policy is not valid; nothing was changed\n${lines.join("\n")}`,
-      "docs/policy.md describes the format",
+      `${manualPath("docs/policy.md")} describes the format`,
     );
   }
 

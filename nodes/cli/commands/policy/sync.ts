@@ -3,6 +3,7 @@ import { subjectOf } from "../../../../shared/status/sync-problems.ts";
 import { type CliCommand, httpCommand, type ServerOptions, serverCommand, withNodeOptions } from "../../options.ts";
 import { findServer, printCall } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { manualPath } from "../../terminal/manual.ts";
 import { printResult } from "../../terminal/output.ts";
 import { createCountLine } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -52,7 +53,9 @@ export function define(program: CliCommand, session: Session): void {
 }
 
 function syncText({ rules, unanswered }: SyncJson): string {
-  if (rules.length === 0) return "nothing is followed or exported; docs/edges.md shows how to add a rule\n";
+  if (rules.length === 0) {
+    return `nothing is followed or exported; ${manualPath("docs/edges.md")} shows how to add a rule\n`;
+  }
   const alerts = [
     ...(unanswered.length === 0 ? [] : [`left out, because they did not answer: ${unanswered.join(", ")}`]),
     ...rules.flatMap(alertsOf),

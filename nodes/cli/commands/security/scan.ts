@@ -21,6 +21,7 @@ import {
 } from "../../options.ts";
 import { findImageWithApi } from "../../remote/find-server.ts";
 import { CliError, type CliFailure, EXIT } from "../../terminal/cli-error.ts";
+import { manualPath } from "../../terminal/manual.ts";
 import { note, printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
@@ -99,7 +100,7 @@ function failureOf(result: ScanJson, { failOn, timeout }: ScanOptions): CliFailu
       return {
         exitCode: EXIT.failed,
         what: `the scan failed: ${reasonOf(result)}`,
-        hint: "it is retried automatically, or at once with --again; see docs/scanning.md",
+        hint: `it is retried automatically, or at once with --again; see ${manualPath("docs/scanning.md")}`,
       };
     default:
       return failOn === undefined ? undefined : thresholdFailureOf(result, failOn);

@@ -14,6 +14,7 @@ import { findServer } from "../../remote/find-server.ts";
 import { explainOldNode, readLists } from "../../remote/in-use-lists.ts";
 import { type ManagementClient, readAllPages } from "../../remote/management-client.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { manualPath } from "../../terminal/manual.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
@@ -65,7 +66,7 @@ async function search(options: SearchOptions, session: Session): Promise<void> {
     throw new CliError({ exitCode: EXIT.partial, what: "the answer is incomplete", hint });
   }
   if (value.coverage?.images === value.coverage?.unscanned) {
-    const hint = "check --match and your permissions, and that a node has a scanner: see docs/scanning.md";
+    const hint = `check --match and your permissions, and that a node has a scanner: see ${manualPath("docs/scanning.md")}`;
     throw new CliError({
       exitCode: EXIT.failed,
       what: "there is no scanned image to search",
@@ -82,7 +83,7 @@ async function reportedLists(client: ManagementClient, session: Session): Promis
     if (isSilent) warn(session, `${list} is no longer reported, and may be outdated`);
   }
   if (lists.some(({ images }) => images.length > 0)) return lists;
-  const hint = "see docs/images-in-use.md, and check your permissions";
+  const hint = `see ${manualPath("docs/images-in-use.md")}, and check your permissions`;
   throw new CliError({ exitCode: EXIT.failed, what: "no image that you may pull is reported as in use", hint });
 }
 
@@ -99,13 +100,14 @@ function onlyInUse(images: readonly AffectedImageJson[], lists: readonly InUseDe
 
 /** Merges the pages. A warning on any page applies to the entire result. */
 function mergePages(pages: readonly VulnerabilitiesJson[]): VulnerabilitiesJson {
-  const coverage = pages[0]?.coverage;
+  const { coverage, hasScanner } = pages[0] ?? {};
   const times = pages.flatMap((page) => page.pullsCompleteSince ?? []);
   const pullsCompleteSince = times.toSorted().at(-1);
   const pullsMissingFrom = [...new Set(pages.flatMap((page) => page.pullsMissingFrom ?? []))];
   return {
     images: pages.flatMap(({ images }) => images),
     ...(coverage === undefined ? {} : { coverage }),
+    ...(hasScanner === undefined ? {} : { hasScanner }),
     isIndexing: pages.some(({ isIndexing }) => isIndexing),
     isStale: pages.some(({ isStale }) => isStale),
     ...(pullsCompleteSince === undefined ? {} : { pullsCompleteSince }),

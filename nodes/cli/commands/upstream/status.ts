@@ -3,6 +3,7 @@ import { formatSize } from "../../../../shared/format.ts";
 import { upstreamName } from "../../../../shared/policy/sections/upstreams.ts";
 import { type CliCommand, type ServerOptions, serverCommand } from "../../options.ts";
 import { printCall } from "../../remote/find-server.ts";
+import { manualPath } from "../../terminal/manual.ts";
 import type { Session } from "../../terminal/session.ts";
 import { alignRight, formatTable, safeText } from "../../terminal/table.ts";
 
@@ -23,7 +24,9 @@ export function defineStatus(parent: CliCommand, session: Session): void {
 }
 
 function statusText({ upstreams, nodes, unanswered }: UpstreamsJson): string {
-  if (upstreams.length === 0) return "the policy has no upstreams; docs/upstreams.md shows how to add one\n";
+  if (upstreams.length === 0) {
+    return `the policy has no upstreams; ${manualPath("docs/upstreams.md")} shows how to add one\n`;
+  }
   const starts = nodes
     .filter((_, at) => at === 0 || at === nodes.length - 1)
     .map(({ node, since }) => `${since} (${node})`);
