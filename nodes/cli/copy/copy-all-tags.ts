@@ -179,6 +179,7 @@ export class AllTagsCopy {
     const stopped = limit === undefined ? {} : { left, retryAfterMs: limit.waitMs };
     const unknown = this.#referrersUnknown;
     const referrers = { ...this.#referrers, ...(unknown.length === 0 ? {} : { unknown }) };
+    note(this.#session, this.#options.quiet, "untagged images, if any, are left behind; copy those by digest");
     warnOfUncopiedReferrers(this.#session, this.#referrers.left);
     await printResult(this.#session, this.#options.format, {
       value: { ...totals, referrers, images, failures, withoutTags: this.#withoutTags, ...stopped },
@@ -229,8 +230,8 @@ function warnOfOvertaken(session: Session, repo: string, tags: readonly string[]
   );
 }
 
-export function warnOfUncopiedReferrers(session: Session, count: number): void {
-  if (count > 0) warn(session, `signatures, SBOMs or other attachments left behind: ${count}; --referrers copies them`);
+export function warnOfUncopiedReferrers(session: Session, count: number, how = "--referrers"): void {
+  if (count > 0) warn(session, `signatures, SBOMs or other attachments left behind: ${count}; ${how} copies them`);
 }
 
 export function invalidName(name: string): CliError {

@@ -1,13 +1,13 @@
 /** Copies images, and what is attached to them, from one repository to another. */
 
-import { isCosignTag, isDigestTag, keepsEntries } from "../../../shared/oci/cosign-tags.ts";
+import { isCosignTag, isDigestTag } from "../../../shared/oci/cosign-tags.ts";
 import { type Digest, parseDigest } from "../../../shared/oci/digest.ts";
 import { parseTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import { UnreachableError } from "../../platform/registry-client/http/network-failure.ts";
 import { RateLimitError } from "../../platform/registry-client/http/rate-limit.ts";
 import { listAsReferrer, type Repository } from "../../platform/registry-client/referrers.ts";
 import { byDigest, byTag } from "../../platform/registry-client/registry-client.ts";
-import type { ImageReader, ImageWriter } from "../images/image.ts";
+import type { AttachmentRef, ImageReader, ImageWriter } from "../images/image.ts";
 import { forPlatform } from "../images/platform.ts";
 import { closureOf, manifestIn, type Transferred, transferImage } from "../images/transfer.ts";
 import { imageIn, type RegistryImage, readFromRegistry, writeToRegistry } from "../remote/registry-image.ts";
@@ -16,7 +16,8 @@ import { EXIT, exitCodeOf, ignoreErrors, isUserError, type UserError } from "../
 import { warn } from "../terminal/output.ts";
 import { createProgress } from "../terminal/progress.ts";
 import type { Session } from "../terminal/session.ts";
-import { type AttachmentRef, isReferrersList } from "./attachments.ts";
+import { AttachmentCopy, type ReferrerCounts, wouldLoseSignatures } from "./attachment-copy.ts";
+import { isReferrersList } from "./attachments.ts";
 import type { TargetTag } from "./repush-newer-tags.ts";
 import { SourceImages } from "./source-images.ts";
 
@@ -29,9 +30,6 @@ export type CopySettings = {
 };
 
 export type CopiedTag = { readonly digest: Digest; readonly outcome: "copied" | "replaced" | "skipped" };
-
-/** Counts of copied and uncopied attachments. `unknown` lists repositories whose attachments could not be listed. */
-export type ReferrerCounts = { readonly copied: number; readonly left: number; readonly unknown?: readonly string[] };
 
 /** False for timeouts, connection errors and rate limits, after which the next image would fail too. */
 export function isPerImageError(cause: unknown): cause is UserError {
@@ -46,14 +44,10 @@ export class RepositoryCopy {
   readonly #session: Session;
   readonly #images: SourceImages;
   readonly #prefetched = new Set<Digest>();
-  /** Images whose attachments were already processed. */
-  readonly #visited = new Set<Digest>();
-  readonly #copied = new Set<Digest>();
-  readonly #uncopied = new Set<Digest>();
+  readonly #attachments: AttachmentCopy;
   /** The target's tags before the copy. `#previousMs` is the last handled tag's push time; infinite after a push. */
   #initialTags: ReadonlyMap<string, TargetTag> | undefined;
   #previousMs = 0;
-  #hasWarnedOfAttachments = false;
 
   constructor(source: Repository, target: Repository, settings: CopySettings, session: Session) {
     this.source = source;
@@ -61,13 +55,19 @@ export class RepositoryCopy {
     this.#settings = settings;
     this.#session = session;
     this.#images = new SourceImages(source, target, session.signal);
+    this.#attachments = new AttachmentCopy(
+      this.#images,
+      {
+        has: async (ref) => (await this.#digestAtTarget(ref)) === ref.digest,
+        add: async ({ tag }, attachment) => (await this.#copyIfMissing(attachment, tag)) !== "skipped",
+      },
+      session,
+    );
     target.client.intendPush(target.repo);
   }
 
   get referrers(): ReferrerCounts {
-    const { client, repo } = this.source;
-    const unknown = this.#hasWarnedOfAttachments ? { unknown: [`${client.host}/${repo}`] } : {};
-    return { copied: this.#copied.size, left: this.#uncopied.size, ...unknown };
+    return this.#attachments.counts;
   }
 
   /** Sorts the tags that are missing at the target first, so that the rate limit is not spent on the others. */
@@ -133,11 +133,11 @@ export class RepositoryCopy {
     const manifest = manifestIn(original.root);
     if (await isReferrersList(tag, original, signal)) {
       // Copy the referrers but not their index: the target maintains its own, which may have other entries.
-      const before = this.#copied.size;
+      const before = this.referrers.copied;
       for (const child of [...manifest.children, ...manifest.others]) {
-        await this.#copyAttachment({ digest: child.digest });
+        await this.#attachments.copy({ digest: child.digest });
       }
-      return { digest, outcome: this.#copied.size > before ? "copied" : "skipped" };
+      return { digest, outcome: this.referrers.copied > before ? "copied" : "skipped" };
     }
     const image = isCosignTag(tag) ? original : await forPlatform(original, this.#settings.platform, signal);
     return { digest: image.root.digest, outcome: await this.#copyIfMissing(image, tag) };
@@ -196,57 +196,15 @@ export class RepositoryCopy {
   }
 
   async #handleAttachments(image: ImageReader): Promise<void> {
-    if (this.#visited.has(image.root.digest)) return;
-    this.#visited.add(image.root.digest);
-    if (this.#settings.referrers === true) {
-      for (const attachment of await this.#images.attachmentsOf(image)) {
-        await this.#copyAttachment(attachment);
-      }
-      const refusal = this.source.client.referrersRefusal(this.source.repo);
-      if (refusal !== undefined) {
-        this.#warnOfAttachments(`its referrers API answered with ${refusal}, so only those under tags were looked for`);
-      }
-    } else if (!this.#hasWarnedOfAttachments) {
-      // The image has been copied; a registry that cannot list attachments does not turn that into a failure.
-      await this.#countUncopied(image).catch((cause: unknown) => {
-        if (!isUserError(cause)) throw cause;
-        this.#warnOfAttachments(cause.message);
-      });
-    }
-  }
-
-  #warnOfAttachments(reason: string): void {
-    if (this.#hasWarnedOfAttachments) return;
-    this.#hasWarnedOfAttachments = true;
-    const { client, repo } = this.source;
-    warn(
-      this.#session,
-      `cannot tell whether ${client.host}/${repo} has more signatures or other attachments: ${reason}`,
-    );
-  }
-
-  async #countUncopied(image: ImageReader): Promise<void> {
-    for (const attachment of await this.#images.attachmentsOf(image)) {
-      if ((await this.#digestAtTarget(attachment)) !== attachment.digest) this.#uncopied.add(attachment.digest);
-    }
-  }
-
-  async #copyAttachment({ digest, tag }: AttachmentRef): Promise<void> {
-    const name = imageIn(this.source, { digest });
-    const attachment = await ignoreErrors([EXIT.notFound], this.#images.byDigest(digest));
-    if (attachment === undefined) warn(this.#session, `${name.fullName} is listed as a referrer, but has been deleted`);
-    else if ((await this.#copyIfMissing(attachment, tag)) !== "skipped") this.#copied.add(digest);
+    if (this.#settings.referrers === true) await this.#attachments.copyAllOf(image);
+    else await this.#attachments.countLeftOf(image);
   }
 
   async #wouldLoseSignatures({ root }: ImageReader, tag: Tag | undefined): Promise<boolean> {
     if (tag === undefined || !isCosignTag(tag)) return false;
     const name = imageIn(this.target, { tag });
-    if (keepsEntries((await readFromRegistry(name, this.#session.signal, "inspect")).root, root)) return false;
-    warn(
-      this.#session,
-      `${name.fullName} is kept: it has entries that the source lacks. Remove that tag to replace it`,
-    );
-    return true;
+    const existing = await readFromRegistry(name, this.#session.signal, "inspect");
+    return wouldLoseSignatures(name.fullName, existing.root, root, this.#session);
   }
 
   async #digestAtTarget(
@@ -258,13 +216,20 @@ export class RepositoryCopy {
     return await client.findAtTarget(repo, reference, this.#session.signal, purpose);
   }
 
-  async #transfer(image: ImageReader, name: RegistryImage): Promise<Transferred> {
+  #mountSourceOf(digest: Digest): RepositoryName | undefined {
     const { source, target } = this;
+    if (source.client.host === target.client.host) return source.repo;
+    // Two Meridians may be one cluster. If they are not, the target answers the mount by starting an upload.
+    const mayBeOneCluster = source.client.isMeridian && target.client.isMeridian;
+    return this.#settings.blobLocations?.get(digest) ?? (mayBeOneCluster ? source.repo : undefined);
+  }
+
+  async #transfer(image: ImageReader, name: RegistryImage): Promise<Transferred> {
+    const { target } = this;
     const { blobLocations, quiet } = this.#settings;
     const putBlob: ImageWriter["putBlob"] = async (offer, signal) => {
       const { digest } = offer.descriptor;
-      const mountFrom = source.client.host === target.client.host ? source.repo : blobLocations?.get(digest);
-      const arrival = await target.client.putBlob(target.repo, offer, mountFrom, signal);
+      const arrival = await target.client.putBlob(target.repo, offer, () => this.#mountSourceOf(digest), signal);
       blobLocations?.set(digest, target.repo);
       return arrival;
     };
@@ -275,7 +240,7 @@ export class RepositoryCopy {
       progress,
       this.#session.signal,
     );
-    this.#uncopied.delete(image.root.digest);
+    this.#attachments.noteArrived(image.root.digest);
     return transferred;
   }
 }

@@ -8,28 +8,45 @@
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import type { ManifestContent } from "../../platform/registry-client/content.ts";
-import type { Repository } from "../../platform/registry-client/referrers.ts";
+import { listReferrers, type Repository } from "../../platform/registry-client/referrers.ts";
 import { byDigest, byTag } from "../../platform/registry-client/registry-client.ts";
-import type { ImageReader } from "../images/image.ts";
+import type { AttachmentFinder, AttachmentRef, ImageReader } from "../images/image.ts";
 import { readerOf } from "../remote/registry-image.ts";
 import { EXIT, hasExitCode, ignoreErrors } from "../terminal/cli-error.ts";
-import { type AttachmentRef, attachmentsOf } from "./attachments.ts";
+import type { AttachmentSource } from "./attachment-copy.ts";
+import { attachmentsOf } from "./attachments.ts";
 import { rebuildReferrersList } from "./rebuild-referrers-list.ts";
 
 /** Errors with which a target may withhold a manifest, as for a security gate. Harbor's maps to `conflict`. */
 const UNREADABLE = [EXIT.notFound, EXIT.denied, EXIT.conflict];
 
-export class SourceImages {
+export class SourceImages implements AttachmentSource {
   readonly #source: Repository;
-  readonly #target: Repository;
+  readonly #target: Repository | undefined;
+  readonly #purpose: "read" | "inspect";
   readonly #signal: AbortSignal;
   readonly #manifests = new Map<Digest, Promise<ManifestContent>>();
   readonly #attachments = new Map<Digest, Promise<readonly AttachmentRef[]>>();
 
-  constructor(source: Repository, target: Repository, signal: AbortSignal) {
+  /** `target` is absent in a pull. With the purpose `inspect`, a Meridian lists attachments without its upstream. */
+  constructor(
+    source: Repository,
+    target: Repository | undefined,
+    signal: AbortSignal,
+    purpose: "read" | "inspect" = "read",
+  ) {
+    this.#purpose = purpose;
     this.#source = source;
     this.#target = target;
     this.#signal = signal;
+  }
+
+  get name(): string {
+    return `${this.#source.client.host}/${this.#source.repo}`;
+  }
+
+  refusal(): string | undefined {
+    return this.#source.client.referrersRefusal(this.#source.repo);
   }
 
   async byTag(tag: Tag): Promise<ImageReader> {
@@ -46,13 +63,19 @@ export class SourceImages {
   }
 
   async attachmentsOf(image: ImageReader): Promise<readonly AttachmentRef[]> {
+    const { client, repo } = this.#source;
+    const purpose = this.#purpose;
     const findTag = async (tag: Tag): Promise<ManifestContent | undefined> => {
-      const found = await this.#source.client.find(this.#source.repo, byTag(tag), this.#signal, "read");
-      return found === undefined ? undefined : await this.#manifestByTag(tag, found.digest);
+      const digest = await finder.digestOf(tag, this.#signal);
+      return digest === undefined ? undefined : await this.#manifestByTag(tag, digest);
+    };
+    const finder: AttachmentFinder = {
+      referrersOf: async (subject, signal) => await listReferrers({ client, repo, purpose }, subject, findTag, signal),
+      digestOf: async (tag, signal) => (await client.find(repo, byTag(tag), signal, purpose))?.digest,
     };
     return await this.#attachments.getOrInsertComputed(
       image.root.digest,
-      async () => await attachmentsOf(this.#source, image, findTag, this.#signal),
+      async () => await attachmentsOf(finder, image, this.#signal),
     );
   }
 
@@ -86,7 +109,7 @@ export class SourceImages {
   }
 
   async #readAtTarget(digest: Digest): Promise<ManifestContent | undefined> {
-    if (this.#isSourceUnmetered) return undefined;
+    if (this.#isSourceUnmetered || this.#target === undefined) return undefined;
     const { client, repo } = this.#target;
     const found = await ignoreErrors(UNREADABLE, client.find(repo, byDigest(digest), this.#signal)).catch(
       (cause: unknown) => {
@@ -101,7 +124,7 @@ export class SourceImages {
 
   async #rebuiltList(tag: Tag, digest: Digest): Promise<ManifestContent | undefined> {
     const subject = tag.replace("-", ":");
-    if (!isDigest(subject)) return undefined;
+    if (!isDigest(subject) || this.#target === undefined) return undefined;
     const entries = await ignoreErrors(
       UNREADABLE,
       this.#target.client.referrers(this.#target.repo, subject, this.#signal),

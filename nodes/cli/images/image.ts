@@ -3,6 +3,8 @@
  * Docker archives and generated images.
  */
 import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { Tag } from "../../../shared/oci/reference.ts";
 import type { BlobArrival, BlobToUpload, ManifestContent } from "../../platform/registry-client/content.ts";
 
 export type ImageReader = {
@@ -19,6 +21,8 @@ export type ImageReader = {
   readonly has?: (descriptor: SupportedDescriptor, signal: AbortSignal) => Promise<boolean>;
   /** Whether a part of an unknown media type is stored as a manifest. Absent if the source has no such parts. */
   readonly holdsAsManifest?: (descriptor: SupportedDescriptor, signal: AbortSignal) => Promise<boolean>;
+  /** Set by an OCI layout, which may hold attachments beside the image. */
+  readonly attachments?: AttachmentFinder & { readonly byDigest: (digest: Digest) => Promise<ImageReader> };
   readonly close: () => Promise<void>;
 };
 
@@ -31,3 +35,22 @@ export type ImageWriter = {
   /** Called instead of `name` after a failure. Leaves nothing half-written. */
   readonly discard: () => Promise<void>;
 };
+
+/** A signature, an SBOM or an attestation: a referrer of `subject`, or what one of cosign's tags names. */
+export type AttachmentRef = { readonly digest: Digest; readonly tag?: Tag; readonly subject?: Digest };
+
+export type AttachmentFinder = {
+  readonly referrersOf: (subject: Digest, signal: AbortSignal) => Promise<readonly Digest[]>;
+  readonly digestOf: (tag: Tag, signal: AbortSignal) => Promise<Digest | undefined>;
+};
+
+export type AttachmentStore = {
+  /** The repository or the layout, for messages. */
+  readonly name: string;
+  /** Returns what is stored under the attachment's tag, or under its digest if it has no tag. */
+  readonly find: (ref: AttachmentRef) => Promise<ManifestContent | undefined>;
+  readonly writerFor: (ref: AttachmentRef) => ImageWriter;
+};
+
+/** Writes to a directory or an archive. Attachments must be written before the image, whose `name` ends an archive. */
+export type LayoutWriter = ImageWriter & { readonly attachments: AttachmentStore };

@@ -44,6 +44,11 @@ export function parseTargetName(text: string): FileLocation {
   throw usage(text, "is not a valid image destination", "write oci:DIR or docker-archive:FILE, or oci-archive:FILE");
 }
 
+/** Whether `text` names a layout or an archive. `oci:5000/app` is an image at the host `oci`. */
+export function isFileLocation(text: string): boolean {
+  return parseLocation(text) !== undefined && !/^[^:]+:\d+\//.test(text);
+}
+
 function parseLocation(text: string): FileLocation | undefined {
   const kind = KINDS.find((prefix) => text.startsWith(`${prefix}:`) && text !== `${prefix}:`);
   return kind === undefined ? undefined : { kind, ...splitReference(text.slice(kind.length + 1)) };

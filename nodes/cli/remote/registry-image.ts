@@ -16,8 +16,8 @@ import type { HttpSender } from "../../platform/registry-client/client.ts";
 import type { ManifestContent } from "../../platform/registry-client/content.ts";
 import { putManifest, type Repository } from "../../platform/registry-client/referrers.ts";
 import { byDigest, byTag, RegistryClient } from "../../platform/registry-client/registry-client.ts";
-import type { ImageReader, ImageWriter } from "../images/image.ts";
-import { CliError, EXIT } from "../terminal/cli-error.ts";
+import type { AttachmentStore, ImageReader, ImageWriter } from "../images/image.ts";
+import { CliError, EXIT, ignoreErrors } from "../terminal/cli-error.ts";
 import type { Session } from "../terminal/session.ts";
 import { type HttpSettings, httpClientFor, resolveServer } from "./connect.ts";
 
@@ -135,6 +135,18 @@ export function writeToRegistry({
       await putManifest({ client, repo }, tag === undefined ? reference : byTag(tag), root, signal);
     },
     discard: async () => await Promise.resolve(),
+  };
+}
+
+export function attachmentsInRegistry({ client, repo }: Repository, signal: AbortSignal): AttachmentStore {
+  return {
+    name: `${client.host}/${repo}`,
+    find: async ({ digest, tag }) =>
+      await ignoreErrors(
+        [EXIT.notFound],
+        client.manifest(repo, tag === undefined ? byDigest(digest) : byTag(tag), signal),
+      ),
+    writerFor: (ref) => writeToRegistry(imageIn({ client, repo }, ref)),
   };
 }
 

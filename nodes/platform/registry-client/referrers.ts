@@ -24,12 +24,12 @@ export function referrersTag(subject: Digest, suffix = ""): Tag {
 type FindTag = (tag: Tag) => Promise<ManifestContent | undefined>;
 
 export async function listReferrers(
-  { client, repo }: Repository,
+  { client, repo, purpose = "pull" }: Repository & { readonly purpose?: "pull" | "read" | "inspect" },
   subject: Digest,
   findTag: FindTag,
   signal: AbortSignal,
 ): Promise<readonly Digest[]> {
-  const listed = await client.referrers(repo, subject, signal);
+  const listed = await client.referrers(repo, subject, signal, { purpose });
   const entries = listed ?? entriesOf(await findTag(referrersTag(subject)), subject) ?? [];
   const digests = entries.map(({ digest }) => String(digest));
   if (digests.every(isDigest)) return digests;

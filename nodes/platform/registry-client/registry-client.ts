@@ -34,7 +34,7 @@ import { isMetered } from "./http/rate-limit.ts";
 import { failureOf } from "./http/response-failure.ts";
 import { listNames, readPage } from "./listing.ts";
 import { FAILURE_KINDS, RemoteError, unlessRemoteFails } from "./remote-error.ts";
-import { uploadBlob } from "./upload.ts";
+import { type MountSource, uploadBlob } from "./upload.ts";
 
 /** Statuses that mean "no referrers API". The specification requires 404; older registries also send the others. */
 const UNKNOWN_ROUTE_STATUSES = [400, 404, 405, 406, 501];
@@ -275,7 +275,7 @@ export class RegistryClient {
   async putBlob(
     repo: RepositoryName,
     offer: BlobToUpload,
-    from: RepositoryName | undefined,
+    from: MountSource | undefined,
     signal: AbortSignal,
   ): Promise<BlobArrival> {
     this.intendPush(repo);
@@ -335,13 +335,17 @@ export class RegistryClient {
     repo: RepositoryName,
     subject: Digest,
     signal: AbortSignal,
-    entriesMax = Number.POSITIVE_INFINITY,
+    {
+      entriesMax = Number.POSITIVE_INFINITY,
+      purpose = "pull",
+    }: { readonly entriesMax?: number; readonly purpose?: Purpose } = {},
   ): Promise<readonly JsonObject[] | undefined> {
     const url = this.#url(repo, `referrers/${subject}`);
+    const headers = PURPOSE_HEADERS[purpose];
     // Once the API is known to exist, only 400 and 404 are tolerated: Quay sends them for an unknown subject.
     const hasApi = this.#isMeridian || this.#withReferrersApi.has(repo);
     const missing = hasApi ? [400, 404] : [...UNKNOWN_ROUTE_STATUSES, REFUSED_ROUTE_STATUS];
-    const first = await this.#request(repo, { method: "GET", url }, [200, ...missing], signal);
+    const first = await this.#request(repo, { method: "GET", url, headers }, [200, ...missing], signal);
     if (first.status !== 200 || isWebPage(first)) {
       first.discard();
       if (hasApi && isWebPage(first)) throw protocolFailure(url, "the response is a web page, not a list of referrers");
@@ -365,7 +369,7 @@ export class RegistryClient {
       if (visited.has(page.next.href)) throw protocolFailure(url, "the list's pagination loops");
       visited.add(page.next.href);
       page = await readPage(
-        await this.#request(repo, { method: "GET", url: page.next }, [200], signal),
+        await this.#request(repo, { method: "GET", url: page.next, headers }, [200], signal),
         "manifests",
         addEntry,
       );

@@ -32,10 +32,13 @@ const TOO_LARGE = 413;
 /** nginx's default `client_max_body_size`. */
 const COMMON_LIMIT_BYTES = 2 ** 20;
 
+/** Names a repository to mount from. It is called after the first response, which tells what registry this is. */
+export type MountSource = () => RepositoryName | undefined;
+
 type Upload = BlobToUpload & {
   /** The URL of the repository's `blobs/` path. */
   readonly blobs: URL;
-  readonly from: RepositoryName | undefined;
+  readonly from: MountSource | undefined;
   readonly expect: CheckedSend;
   readonly limit: BodyLimit;
 };
@@ -106,7 +109,8 @@ async function blobExists({ blobs, descriptor, expect }: Upload): Promise<boolea
   return response.status === 200 && !isWebPage(response);
 }
 
-async function startOrMount({ blobs, descriptor, from, expect }: Upload): Promise<HttpResponse> {
+async function startOrMount({ blobs, descriptor, from: mountSource, expect }: Upload): Promise<HttpResponse> {
+  const from = mountSource?.();
   const request = { method: "POST", url: new URL("uploads/", blobs), isRepeatable: true } as const;
   if (from !== undefined) {
     const url = new URL(`?${new URLSearchParams({ mount: descriptor.digest, from }).toString()}`, request.url);

@@ -83,7 +83,7 @@ export class HttpExportTargets implements ExportTargets {
     // Forget the mount source until this succeeds, so that a retry does not repeat a failing mount.
     this.#mountSources.delete(key);
     const offer = { descriptor: { digest, size }, open };
-    await this.#withClient(target, async (client) => await client.putBlob(target.remote, offer, from, signal));
+    await this.#withClient(target, async (client) => await client.putBlob(target.remote, offer, () => from, signal));
     this.#mountSources.set(key, target.remote);
   }
 

@@ -150,7 +150,7 @@ export class HttpUpstreams implements Upstreams {
     signal: AbortSignal,
   ): Promise<readonly JsonObject[] | undefined> {
     const list = async () => ({
-      entries: await this.#listClient(source).referrers(source.remote, subject, signal, REFERRERS_MAX),
+      entries: await this.#listClient(source).referrers(source.remote, subject, signal, { entriesMax: REFERRERS_MAX }),
     });
     const found = await withUpstreamErrors(source, list());
     if (found === undefined) throw new UpstreamError("invalid", "the list of referrers breaks off");

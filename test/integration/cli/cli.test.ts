@@ -133,6 +133,7 @@ describe("push", () => {
       blobs: 4,
       bytes: expect.any(Number),
       external: 0,
+      referrers: { copied: 0, left: 0 },
     });
   });
 });

@@ -136,6 +136,27 @@ describe("a gate that requires a cosign signature", needs("cosign"), () => {
   });
 
   test.each(["bundle", "tag"])(
+    "an index signed with a %s passes another cluster's gate after a layout",
+    async (format) => {
+      await using site = await GatedCluster.create();
+      const node = await site.add("site");
+      await site.apply({
+        security: [{ match: "**", signedBy: [await readFile(join(cluster.folder, "trusted.pub"), "utf8")] }],
+      });
+      const child = await push(`carried-${format}`);
+      const [signed, layout] = [index([child]), `oci:${join(site.folder, "disk")}`];
+      await eu.client.pushManifest("prod/app", signed.digest, signed);
+      await sign(signed, "trusted", format === "bundle");
+      await cluster.type(`pull --referrers ${eu.registry}/prod/app@${signed.digest} ${layout}`);
+
+      await site.type(`push ${layout} ${node.registry}/app:v1`);
+      expect(await site.pull(node, "app:v1")).toContain("no cosign signature");
+      await site.type(`push --referrers ${layout} ${node.registry}/app:v1`);
+      expect(await site.pull(node, "app:v1")).toBe("pulled");
+    },
+  );
+
+  test.each(["bundle", "tag"])(
     "as a %s, an immutable image takes more signatures and keeps the trusted",
     async (format) => {
       const signed = await push(`release-${format}`);

@@ -5,6 +5,7 @@ import { reservedPort } from "../../support/reserved-port.ts";
 import { GatedCluster } from "../../support/security/gated-cluster.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
+import type { ConfiguredNode } from "../../support/servers/configured-node.ts";
 import { startRoundRobin } from "../../support/servers/round-robin.ts";
 
 test("behind a load balancer, the gate judges the signature that promote has just copied", async () => {
@@ -37,3 +38,19 @@ test("behind a load balancer, the gate judges the signature that promote has jus
   wire.heal();
   expect({ exitCode, err }).toEqual({ exitCode: 0, err: expect.stringContaining("referrers: 1 copied") });
 }, 120_000);
+
+test("between two addresses of one cluster, promote sends no layer, and to another cluster it sends all", async () => {
+  await using cluster = await GatedCluster.create();
+  const [eu, us, apart] = [await cluster.add("eu"), await cluster.add("us"), await cluster.add("ap", { join: [] })];
+  const [build, parts] = alpineWithMusl("build");
+  await eu.client.pushManifest("staging", "v1", build, parts);
+  await expect.poll(async () => (await us.client.getManifest("staging", "v1")).status).toBe(200);
+  const arrivalsAt = async ({ registry }: ConfiguredNode) => {
+    const { err } = await cluster.type(`promote ${eu.registry}/staging:v1 ${registry}/prod:v1`);
+    return err.match(/\b(?:mounted|sent)\b/g);
+  };
+
+  expect(await arrivalsAt(us)).toEqual(["mounted", "mounted"]);
+  expect(await arrivalsAt(apart)).toEqual(["sent", "sent"]);
+  expect([await cluster.pull(us, "prod:v1"), await cluster.pull(apart, "prod:v1")]).toEqual(["pulled", "pulled"]);
+});

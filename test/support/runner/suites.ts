@@ -25,7 +25,7 @@ const BASIC = [
   "integration/lab/{front,link-proxy}",
   "integration/node/twin",
   "integration/rpc/rpc",
-  "integration/security/gate",
+  "integration/security/{gate,pending-scan}",
   "integration/storage/{released-data,s3-credentials}",
   "integration/tls/{chains,https-listener}",
   "integration/tunnel/strangers",

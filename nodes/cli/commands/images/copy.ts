@@ -1,13 +1,13 @@
-import { AllTagsCopy, warnOfUncopiedReferrers } from "../../copy/copy-all-tags.ts";
+import { AllTagsCopy } from "../../copy/copy-all-tags.ts";
 import { type CopySettings, RepositoryCopy } from "../../copy/repository-copy.ts";
 import { forPlatform } from "../../images/platform.ts";
+import { isFileLocation, shellWord } from "../../images/source-name.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { httpClientFor } from "../../remote/connect.ts";
 import { findImage, type RegistryImage, readFromRegistry } from "../../remote/registry-image.ts";
-import { CliError, EXIT } from "../../terminal/cli-error.ts";
-import { note } from "../../terminal/output.ts";
+import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
 import type { Session } from "../../terminal/session.ts";
-import { printTransferred } from "./print-transferred.ts";
+import { noteReferrers, printTransferred } from "./print-transferred.ts";
 
 type CopyOptions = OutputOptions & HttpOptions & CopySettings & { readonly allTags?: true };
 
@@ -26,6 +26,7 @@ export function define(program: CliCommand, session: Session): void {
       ["meridian copy --all-tags old.example.com/app 127.0.0.1:5001/app", "a whole repository"],
     ])
     .action(async (sourceName: string, targetName: string, options: CopyOptions) => {
+      refuseFiles(sourceName, targetName, options);
       const { signal } = session;
       const http = httpClientFor(options, session);
       const source = await findImage(sourceName, options, session, http);
@@ -35,17 +36,35 @@ export function define(program: CliCommand, session: Session): void {
         for (const image of [source, target]) expectRepository(image);
         const all = new AllTagsCopy(options, session);
         await all.copy(copy, await Array.fromAsync(source.client.tags(source.repo, signal)));
-        note(session, options.quiet, "untagged images, if any, are left behind; copy those by digest");
         await all.report();
         return;
       }
 
       const reader = await forPlatform(await readFromRegistry(source, signal), options.platform, signal);
       const transferred = { ...(await copy.copyImage(reader, target)), referrers: copy.referrers };
-      if (options.referrers === true) note(session, options.quiet, `referrers: ${copy.referrers.copied} copied`);
-      warnOfUncopiedReferrers(session, copy.referrers.left);
+      noteReferrers(session, options, copy.referrers);
       await printTransferred(session, options, { target, root: reader.root, transferred });
     });
+}
+
+/** `oci:disk` is also a valid name of an image, so copying to it would create the repository `oci`. */
+function refuseFiles(source: string, target: string, { referrers, platform }: CopyOptions): void {
+  const file = [source, target].find(isFileLocation);
+  if (file === undefined) return;
+  const flags = [
+    ...(referrers === true ? ["--referrers"] : []),
+    ...(platform === undefined ? [] : ["--platform", platform]),
+  ];
+  const words = [
+    file === source ? "push" : "pull",
+    ...flags,
+    source,
+    isFileLocation(source) && isFileLocation(target) ? "IMAGE" : target,
+  ];
+  throw usageError(
+    `${JSON.stringify(file)} names a directory or an archive, and copy works between registries`,
+    `meridian ${words.map(shellWord).join(" ")}; for a repository of that name, write HOST/${file}`,
+  );
 }
 
 function expectRepository({ hasReference, fullName, client, repo }: RegistryImage): void {

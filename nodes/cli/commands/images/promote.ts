@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { safeText } from "../../../../shared/format.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
+import { isTag } from "../../../../shared/oci/reference.ts";
 import { RepositoryCopy } from "../../copy/repository-copy.ts";
 import {
   type CliCommand,
@@ -39,6 +40,10 @@ export function define(program: CliCommand, session: Session): void {
     .waitOptions("longest time to wait for a pending scan", SCAN_WAIT_MS_DEFAULT)
     .examples([["meridian promote staging/app:build-17 prod/app:v1", "exits with 4 if the policy blocks it"]])
     .action(async (sourceName: string, targetName: string, options: Options) => {
+      if (isTag(targetName)) {
+        const hint = `write REPOSITORY:${targetName}, or ${targetName}:TAG if that is the repository`;
+        throw usageError("the target needs a repository and a tag", hint);
+      }
       const { signal } = session;
       const http = httpClientFor({ ...options, timeout: IDLE_MS_DEFAULT }, session);
       const source = await findImage(sourceName, options, session, http);

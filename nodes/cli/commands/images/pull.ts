@@ -1,7 +1,9 @@
 import { formatPlatform } from "../../../../shared/oci/descriptor.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
 import { platformDistance } from "../../../../shared/oci/platform-match.ts";
-import type { ImageReader, ImageWriter } from "../../images/image.ts";
+import { AttachmentCopy, targetIn } from "../../copy/attachment-copy.ts";
+import { SourceImages } from "../../copy/source-images.ts";
+import type { ImageReader, LayoutWriter } from "../../images/image.ts";
 import { configuredPlatform, forPlatform, hostPlatform, parsePlatform } from "../../images/platform.ts";
 import { type FileLocation, parseTargetName } from "../../images/source-name.ts";
 import { transferImage } from "../../images/transfer.ts";
@@ -9,12 +11,13 @@ import { createArchive } from "../../images/write/archive-writer.ts";
 import { createOciLayout } from "../../images/write/layout-writer.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { findImage, nameWithDigest, type RegistryImage, readFromRegistry } from "../../remote/registry-image.ts";
+import { usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { createProgress } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
-import { noteExternal } from "./print-transferred.ts";
+import { noteExternal, noteReferrers } from "./print-transferred.ts";
 
-type PullOptions = OutputOptions & HttpOptions & { readonly platform?: string };
+type PullOptions = OutputOptions & HttpOptions & { readonly platform?: string; readonly referrers?: true };
 
 export function define(program: CliCommand, session: Session): void {
   httpCommand(program, "pull <image> <target>")
@@ -23,9 +26,11 @@ export function define(program: CliCommand, session: Session): void {
       "--platform <os/arch>",
       "only this platform of a multi-platform image; default for a Docker archive: this machine's",
     )
+    .option("--referrers", "also pull signatures, SBOMs and other attachments, including cosign's tags")
     .examples([
       ["meridian pull 127.0.0.1:5003/hello:v1 oci:./hello", "all of it; a second pull adds what is new"],
       ["meridian pull 127.0.0.1:5003/hello:v1 docker-archive:hello.tar", "then: docker load -i hello.tar"],
+      ["meridian pull --referrers 127.0.0.1:5003/hello:v1 oci:./hello", "with its signatures"],
       ["meridian pull --platform linux/arm64 127.0.0.1:5003/hello:v1 oci:./arm", "one platform only"],
     ])
     .action(async (image: string, target: string, options: PullOptions) => {
@@ -40,19 +45,42 @@ async function pull(
   session: Session,
 ): Promise<void> {
   const { signal } = session;
+  const isDockerArchive = location.kind === "docker-archive";
+  if (isDockerArchive && options.referrers === true) {
+    throw usageError("a Docker archive cannot hold attachments", "pull to oci:DIR or oci-archive:FILE instead");
+  }
   const original = await readFromRegistry(source, signal);
-  const isForThisMachine = location.kind === "docker-archive" && options.platform === undefined;
+  const isForThisMachine = isDockerArchive && options.platform === undefined;
   const reader = isForThisMachine
     ? await forThisMachine(original, options, session)
     : await forPlatform(original, options.platform, signal);
 
   const writer = await openTarget(location, source);
+  // A pull without --referrers only counts attachments, which must not make a cache or an edge wait for its upstream.
+  const images = new SourceImages(source, undefined, signal, options.referrers === true ? "read" : "inspect");
+  const attachments = new AttachmentCopy(images, targetIn(writer.attachments, options.quiet, session), session);
+  try {
+    if (options.referrers === true) await attachments.copyAllOf(reader);
+  } catch (cause) {
+    await writer.discard();
+    throw cause;
+  }
   const transferred = await transferImage(reader, writer, createProgress(session, options.quiet), signal);
+  if (options.referrers !== true) await attachments.countLeftOf(reader);
 
+  const referrers = attachments.counts;
+  noteReferrers(session, options, referrers, isDockerArchive ? "--referrers with oci-archive:FILE" : "--referrers");
   noteExternal(session, options.quiet, transferred);
   const { digest, mediaType } = reader.root;
   const target = `${location.kind}:${location.path}`;
-  const value = { image: nameWithDigest(source, original.root.digest), target, digest, mediaType, ...transferred };
+  const value = {
+    image: nameWithDigest(source, original.root.digest),
+    target,
+    digest,
+    mediaType,
+    ...transferred,
+    referrers,
+  };
   await printResult(session, options.format, { value, text: `${target}@${digest}\n` });
 }
 
@@ -73,7 +101,7 @@ async function forThisMachine(original: ImageReader, { quiet }: PullOptions, ses
   return reader;
 }
 
-async function openTarget(location: FileLocation, { name }: RegistryImage): Promise<ImageWriter> {
+async function openTarget(location: FileLocation, { name }: RegistryImage): Promise<LayoutWriter> {
   if (location.kind === "oci") return await createOciLayout(location.path, location.reference ?? name.tag);
   if (location.kind === "oci-archive") {
     return await createArchive({ ...location, reference: location.reference ?? name.tag });

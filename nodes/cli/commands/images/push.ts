@@ -1,3 +1,5 @@
+import { AttachmentCopy, type ReferrerCounts, targetIn } from "../../copy/attachment-copy.ts";
+import { attachmentsOf } from "../../copy/attachments.ts";
 import type { ImageReader } from "../../images/image.ts";
 import { forPlatform } from "../../images/platform.ts";
 import { openImage } from "../../images/read/open-image.ts";
@@ -5,13 +7,13 @@ import { sampleImage } from "../../images/sample-image.ts";
 import { parseSourceName } from "../../images/source-name.ts";
 import { transferImage } from "../../images/transfer.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
-import { findImage, writeToRegistry } from "../../remote/registry-image.ts";
+import { attachmentsInRegistry, findImage, type RegistryImage, writeToRegistry } from "../../remote/registry-image.ts";
 import { warn } from "../../terminal/output.ts";
 import { createProgress } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
-import { printTransferred } from "./print-transferred.ts";
+import { noteReferrers, printTransferred } from "./print-transferred.ts";
 
-type PushOptions = OutputOptions & HttpOptions & { readonly platform?: string };
+type PushOptions = OutputOptions & HttpOptions & { readonly platform?: string; readonly referrers?: true };
 
 export function define(program: CliCommand, session: Session): void {
   httpCommand(program, "push <source> <image>")
@@ -19,10 +21,12 @@ export function define(program: CliCommand, session: Session): void {
       "Push an image, and print its exact name. SOURCE is a path, oci:DIR, oci-archive:FILE, docker-archive:FILE, - for standard input, or sample:NAME. Archives may be compressed with gzip or zstd.",
     )
     .option("--platform <os/arch>", "only this platform of a multi-platform image")
+    .option("--referrers", "also push signatures, SBOMs and other attachments, including cosign's tags")
     .examples([
       ["meridian push sample:hello 127.0.0.1:5001/hello:v1", "made in memory, for two platforms"],
       ["meridian push sample:big:64MiB 127.0.0.1:5001/big:v1", "with a layer of that size"],
       ["meridian push oci:./app 127.0.0.1:5001/shop/api:1.9", "a directory in OCI layout; oci:./app:NAME picks one"],
+      ["meridian push --referrers oci:./app 127.0.0.1:5001/shop/api:1.9", "with the signatures in that layout"],
       ["meridian push docker-archive:app.tar 127.0.0.1:5001/app:1", "what docker save wrote"],
       ["docker save app:1 | meridian push - 127.0.0.1:5001/app:1", "the same, from a pipe"],
     ])
@@ -31,12 +35,33 @@ export function define(program: CliCommand, session: Session): void {
       const reader = await openSource(source, options, session);
       try {
         const progress = createProgress(session, options.quiet);
-        const transferred = await transferImage(reader, writeToRegistry(target), progress, session.signal);
+        const pushed = await transferImage(reader, writeToRegistry(target), progress, session.signal);
+        const referrers = await handleAttachments({ name: source, reader }, target, options, session);
+        const transferred = { ...pushed, referrers };
+        noteReferrers(session, options, referrers);
         await printTransferred(session, options, { target, root: reader.root, transferred });
       } finally {
         await reader.close();
       }
     });
+}
+
+async function handleAttachments(
+  { name, reader }: { readonly name: string; readonly reader: ImageReader },
+  target: RegistryImage,
+  { referrers, quiet }: PushOptions,
+  session: Session,
+): Promise<ReferrerCounts> {
+  const { signal } = session;
+  const layout = reader.attachments;
+  if (layout === undefined) return { copied: 0, left: 0 };
+  const copy = new AttachmentCopy(
+    { name, byDigest: layout.byDigest, attachmentsOf: async (image) => await attachmentsOf(layout, image, signal) },
+    targetIn(attachmentsInRegistry(target, signal), quiet, session),
+    session,
+  );
+  await (referrers === true ? copy.copyAllOf(reader) : copy.countLeftOf(reader));
+  return copy.counts;
 }
 
 async function openSource(text: string, { platform }: PushOptions, session: Session): Promise<ImageReader> {

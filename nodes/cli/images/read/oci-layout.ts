@@ -1,6 +1,9 @@
 /**
  * Reads an OCI layout: `oci-layout`, `index.json` and `blobs/<algorithm>/<hex>`. File names come only from parsed
  * digests. Source: image-spec, "Image Layout".
+ *
+ * A layout has no list of referrers. As in oras-go's `content/oci`, each has an entry in `index.json`, and is found by
+ * the `subject` in its manifest. A cosign tag is the name of an entry.
  */
 
 import { isJsonArray, isJsonObject } from "../../../../shared/encoding/json.ts";
@@ -12,11 +15,12 @@ import {
   parseDescriptor,
   type SupportedDescriptor,
 } from "../../../../shared/oci/descriptor.ts";
-import { digestOf, hasDigest } from "../../../../shared/oci/digest.ts";
+import { type Digest, digestOf, hasDigest } from "../../../../shared/oci/digest.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
-import { OCI_IMAGE_INDEX } from "../../../../shared/oci/media-types.ts";
+import { readManifest as tryParseManifest } from "../../../../shared/oci/manifest.ts";
+import { isManifestMediaType, OCI_IMAGE_INDEX } from "../../../../shared/oci/media-types.ts";
 import type { ManifestContent } from "../../../platform/registry-client/content.ts";
-import type { ImageReader } from "../image.ts";
+import type { AttachmentRef, ImageReader } from "../image.ts";
 import { damagedError } from "../image-failure.ts";
 import { verifyStream } from "../verify-stream.ts";
 import { blobName, type ImageFiles, readBytes, readJsonObject } from "./image-files.ts";
@@ -25,8 +29,8 @@ import type { ImageChoice } from "./pick-image.ts";
 export const REF_NAME = "org.opencontainers.image.ref.name";
 /** Where containerd and Docker put the full name; they keep only the tag in {@link REF_NAME}. */
 export const FULL_NAME = "io.containerd.image.name";
-/** Marks an entry that containerd exported as an attachment of another. */
-const SUBJECT = "io.containerd.manifest.subject";
+/** Marks an entry as an attachment of another, as in containerd's exports. It is no image to choose from. */
+export const SUBJECT = "io.containerd.manifest.subject";
 
 /** @throws {CliError} */
 export async function expectLayout(files: ImageFiles): Promise<void> {
@@ -77,9 +81,48 @@ async function entriesOf(files: ImageFiles): Promise<readonly SupportedDescripto
   }
 }
 
-function readerOf(files: ImageFiles, root: ManifestContent): ImageReader {
+/** Returns the manifest that has the attachment's tag, or its digest if it has no tag. */
+export async function findInLayout(files: ImageFiles, ref: AttachmentRef): Promise<ManifestContent | undefined> {
+  const entries = (await files.has("index.json")) ? await entriesOf(files) : [];
+  const entry = entries.find((each) => (ref.tag === undefined ? each.digest === ref.digest : hasTag(each, ref.tag)));
+  return entry === undefined ? undefined : await readManifest(files, entry);
+}
+
+function hasTag(entry: SupportedDescriptor, tag: string): boolean {
+  return namesOf(entry).some((name) => name === tag || name.endsWith(`:${tag}`));
+}
+
+/** Reads the manifests of all entries once, at the first question. */
+function attachmentsIn(files: ImageFiles): NonNullable<ImageReader["attachments"]> {
+  const readEntry = async (entry: SupportedDescriptor) => {
+    const content = await readManifest(files, entry);
+    return { entry, content, subject: tryParseManifest(content.bytes, content.mediaType)?.subject?.digest };
+  };
+  const readAll = async () => {
+    const entries = (await entriesOf(files)).filter(({ mediaType }) => isManifestMediaType(mediaType));
+    return await Array.fromAsync(entries, readEntry);
+  };
+  let reading: ReturnType<typeof readAll> | undefined;
+  const listed = async () => await (reading ??= readAll());
+  const attachments = {
+    referrersOf: async (digest: Digest) => {
+      const referrers = (await listed()).filter(({ subject }) => subject === digest);
+      return [...new Set(referrers.map(({ entry }) => entry.digest))];
+    },
+    digestOf: async (tag: string) => (await listed()).find(({ entry }) => hasTag(entry, tag))?.entry.digest,
+    byDigest: async (digest: Digest): Promise<ImageReader> => {
+      const found = (await listed()).find(({ entry }) => entry.digest === digest);
+      if (found === undefined) throw damagedError(files.path, `index.json does not list ${digest}`);
+      return readerOf(files, found.content, attachments);
+    },
+  };
+  return attachments;
+}
+
+function readerOf(files: ImageFiles, root: ManifestContent, attachments = attachmentsIn(files)): ImageReader {
   return {
     root,
+    attachments,
     manifest: async (descriptor) => await readManifest(files, descriptor),
     blob: (descriptor, signal) => readBlob(files, descriptor, signal),
     has: async ({ digest }) => await files.has(blobName(digest)),

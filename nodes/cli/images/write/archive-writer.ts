@@ -14,28 +14,29 @@ import type { BlobToUpload, ManifestContent } from "../../../platform/registry-c
 import { tempPathOf } from "../../shared-file.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { withFileFailure } from "../../terminal/file-failure.ts";
-import type { ImageWriter } from "../image.ts";
+import type { AttachmentStore, LayoutWriter } from "../image.ts";
 import { blobName } from "../read/image-files.ts";
 import { FULL_NAME, REF_NAME } from "../read/oci-layout.ts";
 import type { FileLocation } from "../source-name.ts";
 import { manifestIn } from "../transfer.ts";
-import { INDEX_HEADER, indexEntry, LAYOUT_MARKER } from "./layout-writer.ts";
+import { attachmentAnnotations, INDEX_HEADER, indexEntry, LAYOUT_MARKER } from "./layout-writer.ts";
 
 /** `location.reference` becomes the name of the image. @throws {CliError} */
-export async function createArchive(location: FileLocation): Promise<ImageWriter> {
+export async function createArchive(location: FileLocation): Promise<LayoutWriter> {
   const { path } = location;
   refuseExisting(path);
   const tempPath = tempPathOf(path);
   return new ArchiveWriter(location, tempPath, await withFileFailure(path, open(tempPath, "wx", 0o644)));
 }
 
-class ArchiveWriter implements ImageWriter {
+class ArchiveWriter implements LayoutWriter {
   readonly #location: FileLocation;
   readonly #tempPath: string;
   readonly #file: FileHandle;
   readonly #tar = pack();
   readonly #saved: Promise<void>;
   readonly #written = new Set<string>();
+  readonly #attachmentEntries: JsonObject[] = [];
   /** Serializes concurrent `putBlob` calls, because an archive is a single stream. */
   readonly #mutex = new Mutex();
 
@@ -46,6 +47,23 @@ class ArchiveWriter implements ImageWriter {
     this.#saved = withFileFailure(location.path, file.writeFile(Readable.from(this.#tar)));
     // Avoid an unhandled rejection: the next method call awaits this promise and throws its error.
     this.#saved.catch(() => undefined);
+  }
+
+  get attachments(): AttachmentStore {
+    return {
+      name: `${this.#location.kind}:${this.#location.path}`,
+      // An archive is always a new file.
+      find: async () => await Promise.resolve(undefined),
+      writerFor: (ref) => ({
+        putBlob: async (offer) => await this.putBlob(offer),
+        putManifest: async (content) => await this.putManifest(content),
+        name: async (root) => {
+          await this.putManifest(root);
+          this.#attachmentEntries.push(indexEntry(root, attachmentAnnotations(ref)));
+        },
+        discard: async () => await this.discard(),
+      }),
+    };
   }
 
   async putBlob(offer: BlobToUpload): Promise<"stored"> {
@@ -65,7 +83,7 @@ class ArchiveWriter implements ImageWriter {
     await this.#appendJson("oci-layout", LAYOUT_MARKER);
     await this.#appendJson("index.json", {
       ...INDEX_HEADER,
-      manifests: [indexEntry(root, annotationsFor(this.#location))],
+      manifests: [indexEntry(root, annotationsFor(this.#location)), ...this.#attachmentEntries],
     });
     this.#tar.finalize();
     await this.#saved;

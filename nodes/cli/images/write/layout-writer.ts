@@ -12,10 +12,10 @@ import type { BlobArrival, BlobToUpload, ManifestContent } from "../../../platfo
 import { replaceFile, withFileLock } from "../../shared-file.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { withFileFailure } from "../../terminal/file-failure.ts";
-import type { ImageWriter } from "../image.ts";
+import type { AttachmentRef, ImageWriter, LayoutWriter } from "../image.ts";
 import { directoryFiles } from "../read/directory-files.ts";
 import { blobName, readJsonObject } from "../read/image-files.ts";
-import { expectLayout, REF_NAME } from "../read/oci-layout.ts";
+import { expectLayout, findInLayout, REF_NAME, SUBJECT } from "../read/oci-layout.ts";
 
 export const LAYOUT_MARKER = { imageLayoutVersion: "1.0.0" } as const;
 export const INDEX_HEADER = { schemaVersion: 2, mediaType: OCI_IMAGE_INDEX } as const;
@@ -27,8 +27,12 @@ export function indexEntry(
   return { mediaType, digest, size: bytes.length, annotations };
 }
 
+export function attachmentAnnotations({ tag, subject }: AttachmentRef): JsonObject {
+  return { [REF_NAME]: tag, [SUBJECT]: subject };
+}
+
 /** Creates the layout if it is missing. The new image replaces one of the same `reference`. @throws {CliError} */
-export async function createOciLayout(directory: string, reference: string | undefined): Promise<ImageWriter> {
+export async function createOciLayout(directory: string, reference: string | undefined): Promise<LayoutWriter> {
   const withIndexLock = async (update: () => Promise<void>): Promise<void> =>
     await withFileFailure(directory, withFileLock(join(directory, "index.json"), update));
   const putManifest = async ({ digest, bytes }: ManifestContent): Promise<void> =>
@@ -36,15 +40,23 @@ export async function createOciLayout(directory: string, reference: string | und
 
   await withFileFailure(directory, makeDirectories(directory));
   await withIndexLock(async () => await prepare(directory));
-  return {
+  const writerWith = (annotations: JsonObject | undefined): ImageWriter => ({
     putBlob: async (offer) => await withFileFailure(directory, storeBlob(directory, offer)),
     putManifest,
     name: async (root) => {
       await putManifest(root);
-      await withIndexLock(async () => await addToIndex(directory, root, reference));
+      await withIndexLock(async () => await addToIndex(directory, root, annotations));
     },
     // There is nothing to undo: unreferenced complete blobs are harmless, and the next attempt reuses them.
     discard: async () => await Promise.resolve(),
+  });
+  return {
+    ...writerWith(reference === undefined ? undefined : { [REF_NAME]: reference }),
+    attachments: {
+      name: `oci:${directory}`,
+      find: async (ref) => await findInLayout(directoryFiles(directory), ref),
+      writerFor: (ref) => writerWith(attachmentAnnotations(ref)),
+    },
   };
 }
 
@@ -68,7 +80,8 @@ async function storeBlob(directory: string, { descriptor, open }: BlobToUpload):
 }
 
 /** Keeps the rest of the file, including fields that this program does not know. */
-async function addToIndex(directory: string, root: ManifestContent, reference: string | undefined): Promise<void> {
+async function addToIndex(directory: string, root: ManifestContent, added: JsonObject | undefined): Promise<void> {
+  const reference = added?.[REF_NAME];
   const files = directoryFiles(directory);
   const index = (await files.has("index.json")) ? await readJsonObject(files, "index.json") : {};
   const entries = isJsonArray(index["manifests"]) ? index["manifests"].filter(isJsonObject) : [];
@@ -76,6 +89,6 @@ async function addToIndex(directory: string, root: ManifestContent, reference: s
     const name = isJsonObject(annotations) ? annotations[REF_NAME] : undefined;
     return name !== reference || (name === undefined && digest !== root.digest);
   });
-  const manifests = [...others, indexEntry(root, reference === undefined ? undefined : { [REF_NAME]: reference })];
+  const manifests = [...others, indexEntry(root, added)];
   await replaceFile(join(directory, "index.json"), JSON.stringify({ ...INDEX_HEADER, ...index, manifests }));
 }
