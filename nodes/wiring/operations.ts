@@ -21,6 +21,7 @@ import { PullBlob } from "../registry/blobs/pull-blob.ts";
 import { pushBlob } from "../registry/blobs/push-blob.ts";
 import { Catalog } from "../registry/browse/catalog.ts";
 import { InspectImage } from "../registry/browse/inspect-image.ts";
+import { PrefixUsage } from "../registry/browse/prefix-usage.ts";
 import { Search } from "../registry/browse/search.ts";
 import { SortedTags } from "../registry/browse/sorted-tags.ts";
 import { summarizeScan } from "../registry/browse/summarize-scan.ts";
@@ -338,6 +339,7 @@ function listings(parts: Parts) {
       totals: new TotalsCache({ ...runtime, metadata }),
       pulls: new RepositoryPulls({ ...runtime, ...members, pulls }),
     }),
+    prefixUsage: new PrefixUsage({ ...runtime, metadata }),
     listUntaggedImages: bind(listUntaggedImages, { metadata }),
     sortedTags: new SortedTags({ ...runtime, ...members, reader, pulls, datedTags }),
     summarizeScan: bind(summarizeScan, { ...runtime, describeScan: security.describeScan }),

@@ -29,6 +29,22 @@ export const NodeUsageSchema = Type.Object({
 });
 export type NodeUsageJson = Static<typeof NodeUsageSchema>;
 
+const TOTAL_FIELDS = {
+  repositories: count("The number of repositories."),
+  sizeBytes: count("Their manifests and blobs, each digest once, as a quota counts them."),
+};
+const MatchedSchema = Type.Object(
+  {
+    at: text("When the count began."),
+    ...TOTAL_FIELDS,
+    prefixes: listOf(
+      Type.Object({ prefix: text("A name up to the glob's first path component with a wildcard."), ...TOTAL_FIELDS }),
+      "The ten largest.",
+    ),
+  },
+  { description: "The repositories that `match` selects and the caller may pull. Absent until they are counted." },
+);
+
 const UsageSchema = Type.Object({
   nodes: listOf(Type.Object({ node: Type.String(), ...NodeUsageSchema.properties }), "Every member, by name."),
   repositories: listOf(
@@ -41,9 +57,13 @@ const UsageSchema = Type.Object({
     "The ten largest that the caller may pull.",
   ),
   isCounting: flag("Some repositories have no size yet, so the list may change. Retry later."),
+  match: optionalText("The glob of the request. Older nodes ignore the glob, and leave this out."),
+  matched: Type.Optional(MatchedSchema),
 });
 export type UsageJson = Static<typeof UsageSchema>;
 
+const QuerySchema = Type.Object({ match: optionalText("A glob that selects repositories, and asks for `matched`.") });
+
 export const USAGE_API = {
-  get: { method: "GET", path: "/usage", response: UsageSchema },
+  get: { method: "GET", path: "/usage", query: QuerySchema, response: UsageSchema },
 } as const;

@@ -26,7 +26,10 @@ export function additionsOf(file: AccessFile, state: AccessState): readonly Acce
 
 export function removalsOf(file: AccessFile, state: AccessState): readonly AccessChange[] {
   const changes: AccessChange[] = [];
-  for (const grant of missingGrants(state.grants, grantsIn(file))) changes.push({ action: "revoke", ...grant });
+  const spared = sparedRobots(file, state);
+  for (const grant of missingGrants(state.grants, grantsIn(file))) {
+    if (!spared.has(grant.who)) changes.push({ action: "revoke", ...grant });
+  }
   const wanted = new Map(Object.entries(file.groups ?? {}));
   for (const [group, members] of state.groups) {
     const kept = wanted.get(group);
@@ -38,6 +41,16 @@ export function removalsOf(file: AccessFile, state: AccessState): readonly Acces
     }
   }
   return changes;
+}
+
+/** Returns the team robots whose grants `teamRobots: keep` protects. A robot that the file names has only its grants. */
+export function sparedRobots({ teamRobots, grants = [] }: AccessFile, state: AccessState): ReadonlySet<string> {
+  if (teamRobots !== "keep") return new Set();
+  return teamRobotsIn(state.grants, state).difference(new Set(grants.map(({ to }) => to)));
+}
+
+export function teamRobotsIn(grants: readonly GrantJson[], { accounts }: AccessState): ReadonlySet<string> {
+  return new Set(grants.map(({ who }) => who).filter((who) => accounts.get(who)?.within !== undefined));
 }
 
 export function describeChange(change: AccessChange): string {
@@ -59,7 +72,7 @@ export async function sendChange(api: ManagementClient, change: AccessChange, si
   }
 }
 
-function grantsIn({ grants = [] }: AccessFile): readonly GrantJson[] {
+export function grantsIn({ grants = [] }: AccessFile): readonly GrantJson[] {
   return grants.map(({ to, allow, match }) => ({ who: to, rights: [...new Set(allow)], match }));
 }
 

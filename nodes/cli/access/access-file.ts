@@ -2,8 +2,11 @@
 import { type Static, Type } from "typebox";
 import { Document, visit } from "yaml";
 import { PERMISSIONS } from "../../../shared/auth/caller.ts";
+import { isJsonArray, isJsonObject } from "../../../shared/encoding/json.ts";
 import { repositoryGlobField } from "../../../shared/glob/glob.ts";
+import { checkValue } from "../../../shared/yaml/check-value.ts";
 import { closedObject } from "../../../shared/yaml/fields.ts";
+import { parseYaml, type YamlResult } from "../../../shared/yaml/read-yaml.ts";
 import type { AccessState } from "./access-state.ts";
 
 const GRANT = closedObject({
@@ -13,11 +16,26 @@ const GRANT = closedObject({
 });
 export type FileGrant = Static<typeof GRANT>;
 
-export const ACCESS_FILE = closedObject({
+const ACCESS_FILE = closedObject({
   groups: Type.Optional(Type.Record(Type.String(), Type.Array(Type.String()))),
   grants: Type.Optional(Type.Array(GRANT)),
+  teamRobots: Type.Optional(Type.Enum(["keep"])),
 });
 export type AccessFile = Static<typeof ACCESS_FILE>;
+
+/** `allow` may be a list, or `pull,push` as on the command line. */
+export function readAccessFile(source: Uint8Array | string): YamlResult<AccessFile> {
+  const document = parseYaml(source);
+  if (document.kind === "invalid") return document;
+  const grants = isJsonObject(document.value) ? document.value["grants"] : undefined;
+  for (const grant of isJsonArray(grants) ? grants : []) {
+    if (!isJsonObject(grant) || typeof grant["allow"] !== "string") continue;
+    Object.assign(grant, { allow: grant["allow"].split(",").map((word) => word.trim()) });
+  }
+  const checked = checkValue(ACCESS_FILE, document.value ?? {});
+  if (checked.kind === "valid") return { ...document, value: checked.value };
+  return { kind: "invalid", mistakes: checked.problems.map(document.locate) };
+}
 
 /** Sorts the entries, so that every node exports the same text. */
 export function accessFileOf({ groups, grants }: AccessState): AccessFile {

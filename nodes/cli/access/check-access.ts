@@ -40,6 +40,13 @@ export function* unknownGroups({ groups = {}, grants = [] }: AccessFile, state: 
   }
 }
 
+/** Finds the grants that `accessProblems` lets pass only because they are in force. Call it on a file without problems. */
+export function* outdatedGrants({ grants = [] }: AccessFile, state: AccessState): Generator<Problem> {
+  for (const [at, grant] of grants.entries()) {
+    for (const [key, message] of grantProblems(grant, state)) yield { path: ["grants", at, key], message };
+  }
+}
+
 /** Whether the caller is still an administrator after pruning. No other account is known to be able to log in. */
 export function keepsCaller({ groups = {}, grants = [] }: AccessFile, state: AccessState): boolean {
   const { caller } = state;

@@ -20,6 +20,10 @@ export const COUNT_WAIT_MS = 3_000;
 const QUICK_COUNT_MS = 500;
 const REUSE_FACTOR = 20;
 
+export function reuseMsOf(tookMs: number): number {
+  return tookMs > QUICK_COUNT_MS ? REUSE_FACTOR * tookMs : 0;
+}
+
 export class UsageCounter {
   readonly #deps: GcDeps;
   #last: NodeUsageJson = {};
@@ -50,8 +54,7 @@ export class UsageCounter {
       this.#deps.telemetry.log("warn", "could not count the stored bytes", { problem: messageOf(cause) });
       this.#last = { ...this.#last, note: "its count failed; see its log" };
     }
-    const tookMs = clock.monotonicMs() - startedMs;
-    if (tookMs > QUICK_COUNT_MS) this.#reuseUntilMs = clock.monotonicMs() + REUSE_FACTOR * tookMs;
+    this.#reuseUntilMs = clock.monotonicMs() + reuseMsOf(clock.monotonicMs() - startedMs);
     this.#counting = undefined;
     return this.#last;
   }

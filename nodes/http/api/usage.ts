@@ -1,13 +1,25 @@
 import { USAGE_API } from "../../../shared/api/usage.ts";
+import { compileGlob } from "../../../shared/glob/glob.ts";
+import { expectValidGlob } from "../../registry/accounts/refusals.ts";
 import type { Route } from "../request/call.ts";
+import { defined } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
 
 export const USAGE_ROUTE: Route = apiRoute(USAGE_API.get, {
   access: "observe",
-  summary: "Stored bytes of every node by kind, and the largest repositories that the caller may pull",
-  handle: async ({ caller, signal }, { operations: { catalog, collectEverywhere }, scans }) => {
+  summary: "Stored bytes of every node by kind, and the largest repositories and prefixes that the caller may pull",
+  handle: async ({ caller, query: { match }, signal }, { operations, scans }) => {
+    const { catalog, collectEverywhere, prefixUsage } = operations;
+    if (match !== undefined) expectValidGlob(match, "match");
+    const glob = compileGlob(match ?? "**");
+    const shown = { mayList: (name: string): boolean => glob.matches(name) && caller.mayList(name) };
     const all = await scans.run("", async () => await catalog.all());
-    const [nodes, largest] = await Promise.all([collectEverywhere.usage(signal), catalog.largest(all, caller)]);
-    return { nodes, ...largest };
+    const names = all.map(({ name }) => name).filter(shown.mayList);
+    const [nodes, largest, matched] = await Promise.all([
+      collectEverywhere.usage(signal),
+      catalog.largest(all, shown),
+      match === undefined ? undefined : prefixUsage.read(names, glob, caller),
+    ]);
+    return { nodes, ...largest, ...defined({ match, matched }) };
   },
 });

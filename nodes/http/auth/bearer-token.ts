@@ -1,6 +1,7 @@
 /**
  * The registry's own tokens: JWTs signed with the cluster's replicated key, so that every node accepts them. The claim
- * `crane` marks a go-containerregistry client, and `write` identifies the replicated write that stored an SSO login.
+ * `crane` marks a go-containerregistry client, `push` a request for that permission, and `write` identifies the replicated
+ * write that stored an SSO login.
  */
 
 import { Type } from "typebox";
@@ -14,14 +15,15 @@ const CLAIMS = Type.Object({
   cred: Type.String(),
   access: Type.Optional(Type.Array(ScopeSchema)),
   crane: Type.Optional(Type.Boolean()),
+  push: Type.Optional(Type.Boolean()),
   write: Type.Optional(Type.Object({ version: Type.String(), atMs: Type.Number() })),
 });
 
 export type { TokenContext };
 
 export async function signToken(login: Login, context: TokenContext): Promise<string> {
-  const { name: sub, credentialId: cred, scopes: access, isFromCrane: crane, write } = login;
-  return signJwt({ sub, cred, access, crane, write }, login.expiresMs, context);
+  const { name: sub, credentialId: cred, scopes: access, isFromCrane: crane, isForPush: push, write } = login;
+  return signJwt({ sub, cred, access, crane, push, write }, login.expiresMs, context);
 }
 
 export async function verifyToken(token: string, context: TokenContext): Promise<Login | undefined> {
@@ -29,6 +31,6 @@ export async function verifyToken(token: string, context: TokenContext): Promise
   if (verified === undefined) return undefined;
   const { claims, keyId, expiresMs } = verified;
   if (!Check(CLAIMS, claims)) return undefined;
-  const { sub: name, cred: credentialId, access: scopes, crane: isFromCrane, write } = claims;
-  return { name, credentialId, expiresMs, keyId, scopes, isFromCrane, write };
+  const { sub: name, cred: credentialId, access: scopes, crane: isFromCrane, push: isForPush, write } = claims;
+  return { name, credentialId, expiresMs, keyId, scopes, isFromCrane, isForPush, write };
 }

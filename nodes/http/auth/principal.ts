@@ -16,6 +16,8 @@ export type Login = {
   readonly scopes?: readonly Scope[] | undefined;
   /** Set on a bearer token that a go-containerregistry client requested: see `oci/pusher.ts`. */
   readonly isFromCrane?: boolean | undefined;
+  /** Set on a bearer token that was requested with `push`, even if that was not granted: see `oci/denied-head.ts`. */
+  readonly isForPush?: boolean | undefined;
   /** For single sign-on: the replicated write that recorded the login. */
   readonly write?: LoginWrite | undefined;
 };

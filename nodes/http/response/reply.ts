@@ -96,10 +96,15 @@ export function withHeaders(reply: Reply, headers: Headers): Reply {
 
 const WARNING_LENGTH_MAX = 512;
 
-/** Adds to the reply's warnings. The text may be another server's, so it is truncated and sanitized for a quoted string. */
+/** The text may be a client's or another server's, so it is truncated and sanitized for a quoted string. */
+export function formatWarning(text: string): string {
+  return `299 - "${text.slice(0, WARNING_LENGTH_MAX).replaceAll(/[^ -~]|["\\]/g, "'")}"`;
+}
+
+/** Adds to the reply's warnings. */
 export function withWarning(reply: Reply, text: string | undefined): Reply {
   if (text === undefined) return reply;
-  const warning = `299 - "${text.slice(0, WARNING_LENGTH_MAX).replaceAll(/[^ -~]|["\\]/g, "'")}"`;
+  const warning = formatWarning(text);
   const earlier = reply.headers["Warning"];
   return withHeaders(reply, { Warning: earlier === undefined ? warning : `${earlier}, ${warning}` });
 }

@@ -30,6 +30,7 @@ import type { Principal } from "../auth/principal.ts";
 import { UnauthorizedError } from "../auth/unauthorized-error.ts";
 import { forwardToNamedNode } from "../forward/forward-command.ts";
 import { forwardIfBehind } from "../forward/forward-read.ts";
+import { authorizeHead } from "../oci/denied-head.ts";
 import type { Call, HandlerDeps, Route } from "../request/call.ts";
 import { challengeHeader } from "../request/challenge.ts";
 import { CoalescingRequest } from "../request/coalescing-request.ts";
@@ -224,7 +225,8 @@ export class RequestPipeline {
     if (route.schema !== undefined && route.method !== "GET") expectSameOrigin({ headers, source });
     // A repository in the query or the body is known, and authorized, only after parsing.
     if (route.image === undefined) {
-      authorize(caller, route.access, params.get("name"));
+      if (route.method === "HEAD") authorizeHead({ route, caller, params, headers });
+      else authorize(caller, route.access, params.get("name"));
       if (!this.responder.isClosing && this.fastPath.tryRespond(exchange, routed, caller)) return;
     }
     expectWriteAllowed(route, this.#deps.handlerDeps.operations.restrictions);

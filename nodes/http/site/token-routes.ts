@@ -80,7 +80,9 @@ async function issueToken(
   const scopes = requested.length === 0 ? undefined : grantScopes(requested, principal, aliasesOf);
   const lifetimeMs = Math.max(TOKEN_LIFETIME_MS_MIN, Math.min(LIFETIME_MS, login.expiresMs - context.nowMs));
   const isFromCrane = isCrane(headers) ? true : undefined;
-  const token = await signToken({ ...login, scopes, isFromCrane, expiresMs: context.nowMs + lifetimeMs }, context);
+  const isForPush = requested.some((scope) => /[:,]push(?:,|$)/.test(scope)) ? true : undefined;
+  const expiresMs = context.nowMs + lifetimeMs;
+  const token = await signToken({ ...login, scopes, isFromCrane, isForPush, expiresMs }, context);
   await operations.accounts.loginReplication.wait();
   const issued = {
     token,

@@ -14,7 +14,7 @@ import type { TotalsCache } from "./totals-cache.ts";
 /** After this timeout, a page is returned with the statistics known so far, and counting continues. */
 const STATS_TIMEOUT_MS = 250;
 const PREVIEW_NAMES = 3;
-const LARGEST_LISTED = 10;
+export const LARGEST_LISTED = 10;
 
 type CatalogDeps = {
   readonly lists: Lists;

@@ -60,17 +60,35 @@ export async function countBytes(
   isWanted: (repo: RepositoryName) => boolean,
   signal: AbortSignal,
 ): Promise<number> {
+  const bytes = await countBytesByGroup(store, (repo) => (isWanted(repo) ? [""] : []), signal);
+  return bytes.get("") ?? 0;
+}
+
+/** Like `countBytes`, for several groups of repositories in one pass. A digest counts once in each group. */
+export async function countBytesByGroup(
+  store: Store,
+  groupsOf: (repo: RepositoryName) => readonly string[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, number>> {
+  const isWanted = (repo: RepositoryName): boolean => groupsOf(repo).length > 0;
   const counted = new FingerprintSet();
-  let bytes = 0;
+  const bytes = new Map<string, number>();
+  // The set hashes a scope weakly: names such as `an` and `c0` would collide, which decimal numbers do not.
+  const scopes = new Map<string, string>();
+  const add = (group: string, parts: readonly QuotaPart[]): void => {
+    const scope = scopes.getOrInsert(group, String(scopes.size));
+    for (const { digest, size } of parts) {
+      if (!counted.has(digest, scope)) bytes.set(group, (bytes.get(group) ?? 0) + size);
+      counted.add(digest, scope);
+    }
+  };
   let after: ManifestName | undefined;
   do {
     signal.throwIfAborted();
     const { names, next } = await manifestsAfter(store, after, { isWanted });
     for (const batch of batchesOf(names)) {
-      for (const { digest, size } of (await storedParts(store, batch)).flat()) {
-        if (!counted.has(digest)) bytes += size;
-        counted.add(digest);
-      }
+      const parts = await storedParts(store, batch);
+      for (const [at, { repo }] of batch.entries()) for (const group of groupsOf(repo)) add(group, parts[at] ?? []);
     }
     after = next;
   } while (after !== undefined);

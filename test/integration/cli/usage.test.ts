@@ -1,4 +1,6 @@
+import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
+import { createServer } from "node:http";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { type } from "../../support/clients/cli-session.ts";
@@ -77,6 +79,49 @@ test("an account sees the nodes, and only the repositories that it may pull", as
   expect(jsonOf(await robot.api("GET", "usage"))).toMatchObject({
     nodes: [{ stored: { trashBytes: 0 } }],
     repositories: [{ name: "team/app" }],
+  });
+  await node.admin.api("GET", "usage?match=**");
+  const total = { repositories: 1, sizeBytes: sizeOf(image({}), EMPTY) };
+  expect(jsonOf(await robot.api("GET", "usage?match=**"))).toMatchObject({
+    matched: { ...total, prefixes: [{ prefix: "team", ...total }] },
+  });
+});
+
+test("prefixes count a shared layer once, and a glob shows the level below", async () => {
+  await using node = await startConfiguredNode({ data: await newFolder() });
+  const { client, registry } = node;
+  const [base, one, two] = [layer("base", 3_000), layer("one", 2_000), layer("two", 2_000)];
+  const layers = { "an/1": base, "an/2": base, "an/3": base, "c0/eu/1": one, "c0/eu/2": two, "c0/us": base };
+  for (const [repo, blob] of Object.entries(layers)) {
+    await client.pushManifest(repo, "v1", image({ layers: [blob] }), [EMPTY, blob]);
+  }
+  const bytesOf = (...blobs: Content[]) => sizeOf(EMPTY, ...blobs, ...blobs.map((blob) => image({ layers: [blob] })));
+  const usage = async (glob: string) => await type(["usage", glob, "--server", registry]);
+
+  expect((await usageAt(registry)).matched).toMatchObject({
+    sizeBytes: bytesOf(base, one, two),
+    prefixes: [
+      { prefix: "c0", repositories: 3, sizeBytes: bytesOf(base, one, two) },
+      { prefix: "an", repositories: 3, sizeBytes: bytesOf(base) },
+    ],
+  });
+  const { out } = await usage("c0/**");
+  expect(out).toMatch(/\nc0\/eu +\S+ +2\nc0\/us +\S+ +1\n\S+ in 3 repositories, with each layer once/);
+  expect(out).not.toContain("an/1");
+  expect((await usage("absent/**")).out).toContain("no repository that you may pull in absent/**");
+  expect(await usage("an,c0")).toMatchObject({ exitCode: 1, err: expect.stringContaining('write "{an,c0}"') });
+});
+
+test("a node that ignores globs is an error only if a glob was given", async () => {
+  await using old = createServer((_, response) => response.end('{"nodes":[],"repositories":[],"isCounting":false}'));
+  await once(old.listen(0, "127.0.0.1"), "listening");
+  const address = old.address();
+  const server = ["--server", `http://127.0.0.1:${typeof address === "object" ? address?.port : ""}`];
+
+  expect(await type(["usage", ...server])).toMatchObject({ exitCode: 0, out: expect.not.stringContaining("prefix") });
+  expect(await type(["usage", "a/**", ...server])).toMatchObject({
+    exitCode: 1,
+    err: expect.stringContaining("too old"),
   });
 });
 

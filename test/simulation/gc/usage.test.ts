@@ -1,6 +1,10 @@
 import { expect, test } from "vitest";
 import type { Disk } from "../../../nodes/ports/disk.ts";
+import { PrefixUsage } from "../../../nodes/registry/browse/prefix-usage.ts";
+import { compileGlob } from "../../../shared/glob/glob.ts";
+import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { StoredNode } from "../../support/simulated/stored-node.ts";
 
 async function usageOf(cluster: SimCluster) {
   return await cluster.at("eu-1").run(async ({ collectEverywhere }) => await collectEverywhere.usage(SIGNAL));
@@ -63,4 +67,22 @@ test("a count that fails says so", async () => {
   const cluster = await startWith(async () => await Promise.reject(new Error("EIO")));
 
   expect(await usageOf(cluster)).toEqual([{ node: "eu-1", note: "its count failed; see its log" }]);
+});
+
+test("a slow count of prefixes is reused, but not once the caller has lost one of its repositories", async () => {
+  const { world, metadata, timers } = await StoredNode.started();
+  let nowMs = 0;
+  // Each reading is a second later, so that every count is slow.
+  const clock = { wallMs: () => 0, monotonicMs: () => (nowMs += 1_000) };
+  const usage = new PrefixUsage({ clock, timers, metadata, workers: { signal: SIGNAL } });
+  const prefixesFor = async (...permitted: string[]) => {
+    const caller = { name: "ci", mayList: (name: string) => permitted.includes(name) };
+    const names = permitted.map((name) => parseRepositoryName(name));
+    const totals = await world.run(usage.read(names, compileGlob("**"), caller));
+    return totals?.prefixes.map(({ prefix }) => prefix);
+  };
+
+  expect(await prefixesFor("a/app", "b/app")).toEqual(["a", "b"]);
+  expect(await prefixesFor("a/app", "b/app", "c/app")).toEqual(["a", "b"]);
+  expect(await prefixesFor("a/app")).toEqual(["a"]);
 });

@@ -3,12 +3,21 @@
 import { buffer } from "node:stream/consumers";
 import { pluralize, safeText } from "../../../../shared/format.ts";
 import { PROBLEMS_MAX } from "../../../../shared/yaml/check-value.ts";
-import { type Diagnostic, formatDiagnostic } from "../../../../shared/yaml/problem.ts";
-import { readYaml } from "../../../../shared/yaml/read-yaml.ts";
-import { type AccessChange, additionsOf, describeChange, removalsOf, sendChange } from "../../access/access-changes.ts";
-import { ACCESS_FILE, accessFileOf, formatAccessFile } from "../../access/access-file.ts";
-import { readAccessState } from "../../access/access-state.ts";
-import { accessProblems, keepsCaller, unknownGroups } from "../../access/check-access.ts";
+import { type Diagnostic, formatDiagnostic, type Problem } from "../../../../shared/yaml/problem.ts";
+import {
+  type AccessChange,
+  additionsOf,
+  describeChange,
+  grantsIn,
+  removalsOf,
+  sendChange,
+  sparedRobots,
+  teamRobotsIn,
+} from "../../access/access-changes.ts";
+import { type AccessFile, accessFileOf, formatAccessFile, readAccessFile } from "../../access/access-file.ts";
+import { type AccessState, readAccessState } from "../../access/access-state.ts";
+import { accessProblems, keepsCaller, outdatedGrants, unknownGroups } from "../../access/check-access.ts";
+import { grantWarnings, permissionsOf } from "../../access/grant-warnings.ts";
 import { readYamlSource } from "../../config/read-source.ts";
 import type { CliCommand, ServerOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
@@ -22,10 +31,16 @@ import { formatLines } from "../../terminal/table.ts";
 import { apiCommand } from "./api-command.ts";
 
 const PRUNE_HELP = "also remove the groups, members and grants that the file lacks";
+const CHANGES_PER_PROGRESS_LINE = 100;
 
 type Options = ServerOptions & { readonly prune?: true; readonly yes?: true };
-/** `prunable` has the removals that are left out for lack of `--prune`. */
-type Plan = { readonly changes: readonly AccessChange[]; readonly prunable: readonly AccessChange[] };
+type Plan = {
+  readonly changes: readonly AccessChange[];
+  /** The removals that are left out for lack of `--prune`. */
+  readonly prunable: readonly AccessChange[];
+  /** With `--prune`, the team robots that keep grants which the file lacks, and those that lose some. */
+  readonly teamRobots?: { readonly spared: readonly string[]; readonly cutOff: readonly string[] };
+};
 
 export function defineFileCommands(access: CliCommand, session: Session): void {
   apiCommand(access, "export", "Print the local groups and all grants as an access file.").action(
@@ -59,6 +74,9 @@ async function applyFile(file: string, options: Options, session: Session): Prom
   if (value.changes.length > 0) await confirm(session, `Apply ${count}?`, options.yes);
 
   for (const [done, change] of value.changes.entries()) {
+    if (done > 0 && done % CHANGES_PER_PROGRESS_LINE === 0 && options.quiet !== true) {
+      session.err.write(`${done.toLocaleString("en")} of ${count} applied\n`);
+    }
     await sendChange(api, change, session.signal).catch((cause: unknown) => {
       warn(session, `stopped at "${describeChange(change)}", after ${done} of ${count}; another run does the rest`);
       throw cause;
@@ -69,11 +87,14 @@ async function applyFile(file: string, options: Options, session: Session): Prom
 
 async function planFile(api: ManagementClient, file: string, options: Options, session: Session): Promise<Plan> {
   const name = file === "-" ? "stdin" : file;
-  const document = readYaml(file === "-" ? await buffer(session.input) : await readYamlSource(file), ACCESS_FILE);
+  const document = readAccessFile(file === "-" ? await buffer(session.input) : await readYamlSource(file));
   if (document.kind === "invalid") throw invalidFile(name, document.mistakes);
   const { value, locate } = document;
   // A command that failed earlier in a pipeline must not remove every grant.
-  if (Object.keys(value).length === 0) throw refusal(`${name} is empty`, "to have no grants, write grants: []");
+  if (value.groups === undefined && value.grants === undefined) {
+    const what = value.teamRobots === undefined ? "is empty" : "has neither groups nor grants";
+    throw refusal(`${name} ${what}`, "to have no grants, write grants: []");
+  }
 
   const state = await readAccessState(api, session.signal);
   const isPruning = options.prune === true;
@@ -85,19 +106,51 @@ async function planFile(api: ManagementClient, file: string, options: Options, s
       "keep that grant, or apply the file as an administrator who stays",
     );
   }
-  for (const problem of unknownGroups(value, state)) warn(session, formatDiagnostic(name, locate(problem)));
+  const warnings = await warningsOf(api, { file: value, state, isPruning }, session.signal);
+  for (const problem of warnings) warn(session, safeText(formatDiagnostic(name, locate(problem))));
 
   // Additions come first, so that a permission that moves to a group is never missing.
   const [additions, removals] = [additionsOf(value, state), removalsOf(value, state)];
-  return isPruning
-    ? { changes: [...additions, ...removals], prunable: [] }
-    : { changes: additions, prunable: removals };
+  if (!isPruning) return { changes: additions, prunable: removals };
+  const cutOff = teamRobotsIn(
+    removals.filter((change) => "who" in change),
+    state,
+  );
+  const teamRobots = { spared: [...sparedRobots(value, state)].toSorted(), cutOff: [...cutOff].toSorted() };
+  return { changes: [...additions, ...removals], prunable: [], teamRobots };
 }
 
-function planText({ changes, prunable }: Plan): string {
-  const kept =
-    prunable.length === 0 ? [] : [`not in the file, and kept without --prune: ${pluralize(prunable.length, "entry")}`];
-  return formatLines([...changes.map(describeChange), ...kept]);
+async function warningsOf(
+  api: ManagementClient,
+  { file, state, isPruning }: { readonly file: AccessFile; readonly state: AccessState; readonly isPruning: boolean },
+  signal: AbortSignal,
+): Promise<readonly Problem[]> {
+  const groupsByMember = new Map<string, string[]>();
+  for (const [group, members] of [...Object.entries(file.groups ?? {}), ...(isPruning ? [] : state.groups)]) {
+    for (const member of members) groupsByMember.getOrInsert(member, []).push(group);
+  }
+  const grants = grantsIn(file);
+  const permissions = permissionsOf([...grants, ...(isPruning ? [] : state.grants)], groupsByMember);
+  const warnings = await grantWarnings(api, grants, { permissions, accounts: [...state.accounts.values()] }, signal);
+  return [
+    ...unknownGroups(file, state),
+    ...outdatedGrants(file, state),
+    ...warnings.flatMap((all, at) => all.map((why) => ({ path: ["grants", at], message: `may not work: ${why}` }))),
+  ];
+}
+
+function planText({ changes, prunable, teamRobots }: Plan): string {
+  const { spared = [], cutOff = [] } = teamRobots ?? {};
+  const lines = changes.map(describeChange);
+  if (prunable.length > 0) {
+    lines.push(`not in the file, and kept without --prune: ${pluralize(prunable.length, "entry")}`);
+  }
+  if (spared.length > 0) lines.push(`team robots that keep their grants: ${spared.join(", ")}`);
+  if (cutOff.length > 0) {
+    lines.push(`! team robots that lose grants: ${cutOff.join(", ")}`);
+    lines.push("  `teamRobots: keep` in the file spares the robots that it does not name");
+  }
+  return formatLines(lines);
 }
 
 function invalidFile(name: string, mistakes: readonly Diagnostic[]): CliError {

@@ -3,7 +3,7 @@ import { ACCOUNTS_API, type GrantJson } from "../../../../shared/api/accounts.ts
 import { grantName } from "../../../../shared/auth/account.ts";
 import { PERMISSIONS, type Permission } from "../../../../shared/auth/caller.ts";
 import { granteeOf, groupIn } from "../../../../shared/auth/group.ts";
-import { Permissions } from "../../../../shared/auth/permissions.ts";
+import { grantWarnings, ifAvailable, permissionsOf } from "../../access/grant-warnings.ts";
 import type { CliCommand, ServerOptions } from "../../options.ts";
 import { findServer, printCall } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
@@ -70,18 +70,17 @@ function defineChange(access: CliCommand, session: Session, action: "grant" | "r
     .argument("<permissions>", PERMISSIONS_HELP, parsePermissions)
     .argument("<glob>", "* stays within one path component, ** crosses them")
     .action(async (who: string, rights: Permission[], match: string, options: ServerOptions) => {
-      const call = [ACCOUNTS_API[action], { json: { who, rights, match } }] as const;
-      const { changed, grants, warning } = await printCall(session, options, call, (outcome) =>
-        grantsTable(outcome.grants),
-      );
+      const [server, json] = [await findServer(options, session), { who, rights, match }];
+      const value = await server.request(ACCOUNTS_API[action], { json }, session.signal);
+      const { changed, grants, warning } = value;
+      await printResult(session, options.format, { value, text: grantsTable(grants) });
       if (warning !== undefined) warn(session, safeText(warning));
-      const resulting = new Permissions(
-        grants.flatMap((grant) => grant.rights.map((right) => ({ ...grant, right }))),
-        [],
-        new Map([[who, grants.flatMap((grant) => groupIn(grant.who) ?? [])]]),
-      );
-      if (action === "grant" && rights.includes("push") && resulting.findCovering(who, "pull", match) === undefined) {
-        warn(session, `${who} may not pull there, and most clients need that for a push`);
+      const resulting = permissionsOf(grants, new Map([[who, grants.flatMap((grant) => groupIn(grant.who) ?? [])]]));
+      if (action === "grant") {
+        const listed = await ifAvailable(server.request(ACCOUNTS_API.robots, {}, session.signal));
+        const context = { permissions: resulting, accounts: listed?.robots ?? [] };
+        const warnings = await grantWarnings(server, [json], context, session.signal);
+        for (const text of warnings.flat()) warn(session, safeText(text));
       }
       for (const right of action === "revoke" ? rights : []) {
         const other = resulting.findCovering(who, right, match);

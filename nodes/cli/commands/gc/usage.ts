@@ -1,5 +1,5 @@
 import { USAGE_API, type UsageJson } from "../../../../shared/api/usage.ts";
-import { formatAge, formatSize } from "../../../../shared/format.ts";
+import { formatAge, formatSize, pluralize } from "../../../../shared/format.ts";
 import {
   describeLeftovers,
   STORED_COLUMNS,
@@ -7,27 +7,38 @@ import {
   untaggedShare,
 } from "../../../../shared/status/usage-text.ts";
 import type { CliCommand, ServerOptions } from "../../options.ts";
-import { printCall } from "../../remote/find-server.ts";
+import { findServer } from "../../remote/find-server.ts";
+import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { alignRight, formatLines, formatTable } from "../../terminal/table.ts";
 import { apiCommand } from "../accounts/api-command.ts";
 
 const NODE_COLUMNS = ["NODE", ...STORED_COLUMNS.map(({ label }) => alignRight(label.toUpperCase())), "COUNTED"];
+const PREFIX_COLUMNS = ["LARGEST PREFIXES", ...["SIZE", "REPOSITORIES"].map(alignRight)];
 const REPOSITORY_COLUMNS = ["LARGEST REPOSITORIES", ...["SIZE", "UNTAGGED", "SHARE"].map(alignRight), "COUNTED"];
 
 export function define(program: CliCommand, session: Session): void {
-  apiCommand(program, "usage", "Show each node's stored bytes by kind, and the largest repositories that you may pull.")
+  apiCommand(
+    program,
+    "usage",
+    "Show each node's bytes by kind, and the largest prefixes and repositories that you may pull.",
+  )
+    .argument("[glob]", "only the repositories that match")
     .examples([
       ["meridian usage", "what fills the disks"],
+      ["meridian usage 'team-a/**'", "what is largest within a team"],
       ["meridian usage --format json", "exact bytes and times"],
     ])
-    .action(async (options: ServerOptions) => {
-      await printCall(
-        session,
-        options,
-        [USAGE_API.get, {}],
-        (usage) => `${nodesText(usage)}\n${repositoriesText(usage)}`,
-      );
+    .action(async (glob: string | undefined, options: ServerOptions) => {
+      const server = await findServer(options, session);
+      const value = await server.request(USAGE_API.get, { query: { match: glob ?? "**" } }, session.signal);
+      if (glob !== undefined && value.match === undefined) {
+        const what = `${server.host} is too old to show the usage of a glob`;
+        throw new CliError({ exitCode: EXIT.failed, what, hint: "upgrade it, or leave the glob out" });
+      }
+      const text = `${nodesText(value)}\n${prefixesText(value)}${repositoriesText(value, glob)}`;
+      await printResult(session, options.format, { value, text });
     });
 }
 
@@ -48,7 +59,15 @@ function nodesText({ nodes }: UsageJson): string {
   return `${formatTable(NODE_COLUMNS, rows)}\n${formatLines(notes)}`;
 }
 
-function repositoriesText({ repositories, isCounting }: UsageJson): string {
+function prefixesText({ match, matched }: UsageJson): string {
+  if (match === undefined || matched?.repositories === 0) return "";
+  if (matched === undefined) return "! the prefixes are not counted yet; ask again soon\n\n";
+  const rows = matched.prefixes.map((one) => [one.prefix, formatSize(one.sizeBytes), String(one.repositories)]);
+  const total = `${formatSize(matched.sizeBytes)} in ${pluralize(matched.repositories, "repository")}`;
+  return `${formatTable(PREFIX_COLUMNS, rows)}${total}, with each layer once; counted ${ageOf(matched)}\n\n`;
+}
+
+function repositoriesText({ repositories, isCounting }: UsageJson, glob: string | undefined): string {
   const rows = repositories.map((one) => [
     one.name,
     formatSize(one.sizeBytes),
@@ -57,7 +76,8 @@ function repositoriesText({ repositories, isCounting }: UsageJson): string {
     ageOf(one),
   ]);
   const counting = "! not all repositories are counted yet; ask again soon\n";
-  if (rows.length === 0) return isCounting ? counting : "there is no repository that you may pull\n";
+  const none = `there is no repository that you may pull${glob === undefined ? "" : ` in ${glob}`}\n`;
+  if (rows.length === 0) return isCounting ? counting : none;
   return formatTable(REPOSITORY_COLUMNS, rows) + (isCounting ? counting : "");
 }
 
