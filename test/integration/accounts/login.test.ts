@@ -224,11 +224,13 @@ test("the commands manage accounts and rights, each change is audited, and no se
   const token = (await run("robot add ci --expires 30d")).out.trim();
 
   expect(await statusIn(eu, basic("ci", token))).toBe(200);
+  // Failed logins are recorded on a timer, so their entries may stand anywhere.
   expect(
-    (await run("audit -n 6")).out
+    (await run("audit -n 20")).out
       .trim()
       .split("\n")
-      .slice(1)
+      .filter((row) => !row.includes(" login.fail "))
+      .slice(1, 7)
       .map((row) => row.split(/ +/).slice(2).join(" ")),
   ).toEqual([
     "admin robot.add ci -",
