@@ -8,7 +8,7 @@ import { copyUsedCheckout, secretsIn } from "../../support/deploy/used-checkout.
 import { needs } from "../../support/runner/requirements.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
 
-const SHIPPED = ["nodes", "shared", "proto", "cluster-sim/lab", "deploy"];
+const SHIPPED = ["nodes", "shared", "proto", "cluster-sim/lab", "deploy", "docs"];
 const BUILD_MS_MAX = 300_000;
 const BUILT = /^nodes\/(?:console\/)?dist\//;
 

@@ -3,7 +3,7 @@ import { cp, mkdir, symlink, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { PROJECT } from "./programs.ts";
 
-const DIRECTORIES = [".ci", "cluster-sim", "deploy", "nodes", "proto", "shared"];
+const DIRECTORIES = [".ci", "cluster-sim", "deploy", "docs", "nodes", "proto", "shared"];
 const FILES = [".gitignore", ".npmrc", "CHANGELOG.md", "LICENSE", "package.json", "package-lock.json", "tsconfig.json"];
 const SECRETS = [
   ".env",
@@ -18,6 +18,7 @@ const SECRETS = [
   "deploy/helm/meridian/my-values.yaml",
   "deploy/helm/meridian/templates/tls.key",
   "deploy/systemd/environment",
+  "docs/.env",
   "nodes/cli/data/first-node",
   "nodes/cli/certs/ca.key",
   "nodes/console/.env.local",
