@@ -9,6 +9,10 @@ import { SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
 export const REPO = parseRepositoryName("prod/app");
 
+const UPSTREAM = "https://upstream.test";
+/** Makes `REPO` a cache of an upstream. */
+export const CACHING: PolicyDocument = { upstreams: [{ prefix: "prod", url: UPSTREAM }] };
+
 export type Rule = Omit<NonNullable<PolicyDocument["security"]>[number], "match">;
 /** A manifest with its blobs. */
 export type Pushed = readonly [manifest: Content, parts: readonly Content[]];
@@ -19,15 +23,20 @@ export class GatedNode {
   readonly #scans = new Map<string, Scan>();
   readonly member = this.#cluster.at("eu-1");
 
-  static async start(rule: Rule): Promise<GatedNode> {
+  static async start(rule: Rule, policy: PolicyDocument = {}): Promise<GatedNode> {
     const node = new GatedNode();
     await node.#cluster.startAll({ scanner: scannerOf(node.#scans), config: { scanner: { trivy: {} } } });
-    await node.#cluster.apply({ security: [{ match: "**", ...rule }] });
+    await node.#cluster.apply({ ...policy, security: [{ match: "**", ...rule }] });
     return node;
   }
 
   async upload({ bytes }: Content): Promise<void> {
     await this.member.upload(REPO, bytes);
+  }
+
+  async delete({ digest }: Content): Promise<void> {
+    const blob = { repo: REPO, digest: parseDigest(digest), actor: "test" };
+    await this.member.run(async ({ deleteBlob }) => await deleteBlob(blob, SIGNAL));
   }
 
   /** Pushes, and waits for the scan. */
@@ -38,6 +47,19 @@ export class GatedNode {
     const precondition = { oneOf: undefined, noneOf: undefined };
     const request = { ...name, bytes, contentType: undefined, precondition, actor: "test" };
     await this.member.run(async ({ pushManifest }) => await pushManifest.run(request, SIGNAL));
+    await this.#cluster.world.runFor(3_000);
+  }
+
+  /** Pulls from the upstream, and waits for the scan. */
+  async cache([manifest, parts]: Pushed, scan: Scan = "clean"): Promise<void> {
+    this.#scans.set(manifest.digest, scan);
+    this.#cluster.upstreams.at(UPSTREAM).publish(
+      "app",
+      manifest.bytes,
+      parts.map(({ bytes }) => bytes),
+    );
+    await this.pullManifest(manifest);
+    for (const part of parts) await this.pullBlob(part);
     await this.#cluster.world.runFor(3_000);
   }
 
