@@ -264,8 +264,8 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "keep the old connections to a peer that is dialled again",
     breaks: "I20 bounds",
     file: "nodes/cluster/membership/redialed-link.ts",
-    correct: "if (this.#replaced.delete(attempt)) attempt.monitor.link.close()",
-    wrong: "this.#replaced.delete(attempt)",
+    correct: "attempt.monitor.link.close();",
+    wrong: "",
     scenario: "cuts",
   },
   {
