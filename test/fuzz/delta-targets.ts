@@ -1,4 +1,5 @@
 /** Pushers control a gzip stream, and a hub controls a delta and the tokens in it. */
+import { setImmediate } from "node:timers/promises";
 import { gzipSync } from "node:zlib";
 import { gzipToTokens, tokensToGzip } from "../../nodes/protocol/delta/gzip-tokens.ts";
 import { DeltaError } from "../../shared/cluster/delta-job.ts";
@@ -36,6 +37,10 @@ export const DELTA_TARGETS: readonly FuzzTarget[] = [
     name: "delta",
     dictionary: [],
     bytesMax: 1_024,
-    run: async (delta) => void (await unlessRefused(runCodec("decode", BASE, delta))),
+    run: async (delta) => {
+      await unlessRefused(runCodec("decode", BASE, delta));
+      // zlib frees the buffers of a failed call only in a later turn of the event loop, which the fuzzer never takes.
+      await setImmediate();
+    },
   },
 ];

@@ -14,7 +14,7 @@
   import Time from "../ui/time.svelte";
 
   const { isAdmin }: { isAdmin: boolean } = $props();
-  const query = new Query(() => call(USAGE_API.get, {}), 15_000);
+  const query = new Query(() => call(USAGE_API.get, { query: {} }), 15_000);
 </script>
 
 <Loaded {query}>
