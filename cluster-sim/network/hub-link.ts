@@ -26,6 +26,8 @@ export type DeltaServer = Pick<Node["operations"]["serveDeltas"], "status" | "op
 export class HubLink {
   /** Those that have reached a node. */
   readonly requests: (HubRequest & { readonly node: string })[] = [];
+  /** Of all bodies that have reached the edge. */
+  carriedBytes = 0;
   roundTripMs = 40;
   /** Of each body. */
   bytesPerMs = 50_000;
@@ -77,7 +79,10 @@ export class HubLink {
       if (stalledMs > 0) await sleepWithTimer(after, stalledMs, connection.signal);
       for (; next.done !== true; next = await connection.receive(items.next())) {
         const { value } = next;
-        if (value instanceof Uint8Array) await sleepWithTimer(after, value.length / this.bytesPerMs, connection.signal);
+        if (value instanceof Uint8Array) {
+          await sleepWithTimer(after, value.length / this.bytesPerMs, connection.signal);
+          this.carriedBytes += value.length;
+        }
         yield value;
       }
     } finally {

@@ -27,7 +27,7 @@ export const SYNC_METRICS = {
     ["cause"],
   ),
   meridian_delta_saved_bytes_total: counter(
-    "Bytes of the layers that this edge has rebuilt, less those of their deltas.",
+    "Bytes of the layers that this edge has rebuilt, less their deltas and what it downloaded of them.",
   ),
   meridian_edge_reports_total: counter("Reports of edges that this node has accepted."),
 } as const satisfies MetricTable;

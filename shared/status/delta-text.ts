@@ -4,7 +4,7 @@ const CAUSES: ReadonlyMap<string, string> = new Map<DeltaMiss, string>([
   ["unsuitable", "the layers differ too much, or are not ordinary gzip"],
   ["unavailable", "the hub lacks the base or scratch space, or the edge has no account"],
   ["timeout", "the hub did not compute them in time"],
-  ["overtaken", "the plain download was faster"],
+  ["overtaken", "a pull's download was faster"],
   ["no-space", "the edge lacks scratch space"],
   ["failed", "an error, which the edge's log names"],
 ]);

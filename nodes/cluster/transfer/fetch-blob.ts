@@ -217,7 +217,11 @@ export class FetchBlob {
     return this.#transfers.get(digest)?.target.receivedBytes ?? 0;
   }
 
-  /** Returns the bytes of a blob that have come from an upstream so far, in a running or an interrupted download. */
+  isDownloading(from: UpstreamRepository, digest: Digest): boolean {
+    return this.#downloadsOf(from, digest).length > 0;
+  }
+
+  /** Returns the first bytes of a blob that have come from an upstream so far, in a running or an interrupted download. */
   downloadedBytes(from: UpstreamRepository, digest: Digest): number {
     const running = this.#downloadsOf(from, digest).map(({ target }) => target.receivedBytes);
     return Math.max(this.partials.sizeOf(digest), ...running);

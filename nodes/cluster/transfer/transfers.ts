@@ -26,7 +26,7 @@ import { PeerPools } from "./pool/peer-pools.ts";
 import { Residency } from "./residency.ts";
 import { BackgroundFetches } from "./upstream/background-fetches.ts";
 import { CachedBlobs } from "./upstream/cached-blobs.ts";
-import { DeltaPriority } from "./upstream/delta-priority.ts";
+import { DeltaRaces } from "./upstream/delta-races.ts";
 import { Downloads } from "./upstream/downloads.ts";
 import { Fetchers } from "./upstream/fetchers.ts";
 
@@ -57,7 +57,7 @@ export type Transfers = {
   readonly pools: PeerPools;
   readonly pacer: Pacer; // Gives client reads priority over background copies.
   readonly followers: GatewayOverrides; // Per-digest gateway overrides, for blobs replicated during their upload.
-  readonly deltaPriority: DeltaPriority;
+  readonly deltaRaces: DeltaRaces;
   readonly cachedBlobs: CachedBlobs;
   readonly fetchers: Fetchers;
   readonly holderCache: HolderCache;
@@ -76,8 +76,8 @@ export function createTransfers(deps: TransfersDeps): Transfers {
   const upstream = { cachedBlobs, fetchers, holderCache, backgroundFetches: new BackgroundFetches(deps) };
   const limiter = new BandwidthLimiter({ ...deps, self: deps.metadata.self });
   const pools = new PeerPools({ ...deps, self: deps.metadata.self });
-  const deltaPriority = new DeltaPriority(deps);
-  const downloads = new Downloads({ ...deps, limiter, deltaPriority });
+  const deltaRaces = new DeltaRaces(deps);
+  const downloads = new Downloads({ ...deps, limiter, deltaRaces });
   const traffic = new TrafficCounter(deps.clock);
   const neighbourBlobs = new NeighbourBlobs({ ...deps, ring });
   const sources = { ...upstream, neighbourBlobs, pools, downloads };
@@ -96,7 +96,7 @@ export function createTransfers(deps: TransfersDeps): Transfers {
     pools,
     pacer,
     followers,
-    deltaPriority,
+    deltaRaces,
     cachedBlobs,
     fetchers,
     holderCache,

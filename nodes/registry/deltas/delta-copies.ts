@@ -13,6 +13,7 @@ import { messageOf } from "../../../shared/oci/errors.ts";
 import type { UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
 import { detach, unlessAborted } from "../../cluster/runtime/deadline.ts";
 import type { FetchBlob } from "../../cluster/transfer/fetch-blob.ts";
+import type { DeltaRace, DeltaRaces } from "../../cluster/transfer/upstream/delta-races.ts";
 import { recordVerification } from "../../cluster/transfer/upstream/sent-marks.ts";
 import { commitCopy } from "../../cluster/transfer/verified-copy.ts";
 import type { Staging } from "../../ports/staging.ts";
@@ -32,6 +33,7 @@ type Deps = DeltaDownloadDeps & {
   readonly blobs: Blobs;
   readonly fetchBlob: Pick<FetchBlob, "finishFromStore">;
   readonly deltaJobs: DeltaJobs;
+  readonly deltaRaces: Pick<DeltaRaces, "begin">;
   readonly telemetry: Telemetry;
   readonly layerBytesMin: number;
 };
@@ -45,7 +47,7 @@ type WantedLayer = {
   readonly expectHubReachable: () => Promise<unknown>;
 };
 
-type Outcome = { readonly savedBytes: number } | DeltaMiss;
+type Outcome = { readonly deltaBytes: number } | DeltaMiss;
 
 export class DeltaCopies {
   readonly tally: DeltaTally;
@@ -74,17 +76,19 @@ export class DeltaCopies {
   }
 
   async #tryCopy(wanted: WantedLayer, signal: AbortSignal): Promise<void> {
-    const { fetchBlob, telemetry } = this.#deps;
-    const { digest } = wanted.layer;
+    const { fetchBlob, deltaRaces, telemetry } = this.#deps;
+    const { digest, size } = wanted.layer;
     if (this.#failed.has(digest) || (await this.#isStored(digest))) return;
     const bases = await wanted.findBases();
     if (bases.length === 0) return;
-    this.#awaitedBytes += wanted.layer.size;
+    this.#awaitedBytes += size;
+    const missingBytes = size - fetchBlob.downloadedBytes(wanted.from, digest);
+    using race = deltaRaces.begin(digest);
     using stored = this.#abortWhenStored(digest);
     try {
-      const outcome = await this.#copy(wanted, bases, AbortSignal.any([signal, stored.signal]));
+      const outcome = await this.#copy({ ...wanted, race }, bases, AbortSignal.any([signal, stored.signal]));
       if (typeof outcome === "string") return this.tally.addMiss(outcome);
-      this.tally.addRebuilt(outcome.savedBytes);
+      this.tally.addRebuilt(Math.max(0, missingBytes - race.downloadedBytes - outcome.deltaBytes));
       await recordVerification(this.#deps, wanted.from.rule, digest, signal);
       await fetchBlob.finishFromStore(wanted.from, digest);
     } catch (cause) {
@@ -95,7 +99,7 @@ export class DeltaCopies {
       this.tally.addMiss(missOf(cause));
       telemetry.log("warn", "a delta has failed; downloading the whole layer", { digest, problem: messageOf(cause) });
     } finally {
-      this.#awaitedBytes -= wanted.layer.size;
+      this.#awaitedBytes -= size;
     }
   }
 
@@ -115,7 +119,11 @@ export class DeltaCopies {
     return (await this.#deps.blobs.readableSize(digest)) !== undefined;
   }
 
-  async #copy(wanted: WantedLayer, bases: readonly SizedBlob[], signal: AbortSignal): Promise<Outcome> {
+  async #copy(
+    wanted: WantedLayer & { readonly race: DeltaRace },
+    bases: readonly SizedBlob[],
+    signal: AbortSignal,
+  ): Promise<Outcome> {
     const awaitedBytes = (): number => this.#awaitedBytes;
     const misses: DeltaMiss[] = [];
     for (const base of bases) {
@@ -130,7 +138,7 @@ export class DeltaCopies {
   }
 
   async #rebuild({ from, layer }: WantedLayer, base: Digest, delta: Staging, signal: AbortSignal): Promise<Outcome> {
-    const { blobs, deltaJobs, fetchBlob, metadata } = this.#deps;
+    const { blobs, deltaJobs, metadata } = this.#deps;
     const { digest, size } = layer;
     const expectStillWanted = async (): Promise<void> => {
       if (!(await metadata.reader.linksBlob(from.repo, digest))) throw new Error("its image was deleted");
@@ -139,12 +147,11 @@ export class DeltaCopies {
     try {
       const input = { size: delta.size(), read: delta.read.bind(delta) };
       await deltaJobs.run("decode", { base, input, layerBytes: size, output, outputBytesMax: size }, signal);
-      const savedBytes = Math.max(0, size - fetchBlob.downloadedBytes(from, digest) - delta.size());
       if (await this.#isStored(digest)) return "overtaken";
       const copy = { staging: output, digest, senders: [], onVerified: expectStillWanted };
       const isStored = output.size() === size && (await commitCopy(this.#deps, copy));
       if (!isStored) throw new DeltaError("the result does not match the layer's digest");
-      return { savedBytes };
+      return { deltaBytes: delta.size() };
     } finally {
       await output.discard();
     }

@@ -9,7 +9,7 @@ import type { UpstreamRepository } from "../../../shared/policy/sections/upstrea
 import { IdleTimeout } from "../../cluster/runtime/idle-timeout.ts";
 import type { FetchBlob } from "../../cluster/transfer/fetch-blob.ts";
 import type { BandwidthLimiter } from "../../cluster/transfer/outbound/bandwidth-limiter.ts";
-import type { DeltaPriority } from "../../cluster/transfer/upstream/delta-priority.ts";
+import type { DeltaRace } from "../../cluster/transfer/upstream/delta-races.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { IncomingBytes } from "../../storage/blobs/incoming-bytes.ts";
@@ -22,23 +22,18 @@ const POLL = { firstMs: 500, maxMs: 15_000, shareOfWait: 0.1 };
 /** Failed requests in a row, none of which brought a byte. */
 const FAILURES_MAX = 4;
 const RETRY = { firstMs: 1_000 };
-/**
- * A delta goes before the plain download only while its rest is at most this share of the download's rest. On a lossy
- * link, the download's parallel connections are about four times as fast as the delta's single one.
- */
-const PRIORITY_SHARE_MAX = 0.25;
 
 export type DeltaDownloadDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly upstreamAccess: Pick<UpstreamAccess, "deltaStatus" | "readDelta">;
   readonly limiter: Pick<BandwidthLimiter, "download">;
-  readonly fetchBlob: Pick<FetchBlob, "partials" | "downloadedBytes">;
-  readonly deltaPriority: Pick<DeltaPriority, "renew" | "release">;
+  readonly fetchBlob: Pick<FetchBlob, "partials" | "downloadedBytes" | "isDownloading">;
 };
 
 type WantedDelta = {
   readonly from: UpstreamRepository;
   readonly layer: SizedBlob;
   readonly base: Digest;
+  readonly race: DeltaRace;
   /** The size of all layers whose deltas this edge awaits. They share the hub's queue, and would share the link. */
   readonly awaitedBytes: () => number;
   /** Throws if the hub answers no other request either. */
@@ -104,7 +99,7 @@ export class DeltaDownload implements AsyncDisposable {
   }
 
   async #attempt(outer: AbortSignal): Promise<IncomingBytes | DeltaMiss | "pending" | "retry"> {
-    const { upstreamAccess, deltaPriority, telemetry } = this.#deps;
+    const { upstreamAccess, telemetry } = this.#deps;
     const { from, layer, base } = this.#wanted;
     const stalled = new AbortController();
     const idleTimeout = new IdleTimeout(this.#deps, BLOB_FETCH_LAST_STALL_MS, () => stalled.abort());
@@ -119,7 +114,7 @@ export class DeltaDownload implements AsyncDisposable {
         telemetry.log("info", "the hub has no delta", { layer: layer.digest, base, state: status.state });
         return status.state;
       }
-      if (status.size - (this.#staged?.file.size() ?? 0) >= this.#missingLayerBytes()) return "overtaken";
+      if (!this.#mayWin(status.size)) return "overtaken";
       return await this.#receive(status, idleTimeout, signal);
     } catch (cause) {
       outer.throwIfAborted();
@@ -132,22 +127,27 @@ export class DeltaDownload implements AsyncDisposable {
       return "retry";
     } finally {
       idleTimeout.cancel();
-      deltaPriority.release(layer.digest);
     }
   }
 
-  #missingLayerBytes(): number {
+  /** Beside a running download, the delta gets half of the link. */
+  #mayWin(deltaBytes: number): boolean {
+    const { fetchBlob } = this.#deps;
     const { from, layer } = this.#wanted;
-    return layer.size - this.#deps.fetchBlob.downloadedBytes(from, layer.digest);
+    const missingOfDelta = deltaBytes - (this.#staged?.file.size() ?? 0);
+    const missingOfLayer = layer.size - fetchBlob.downloadedBytes(from, layer.digest);
+    const linkShare = fetchBlob.isDownloading(from, layer.digest) ? 0.5 : 1;
+    return missingOfDelta < linkShare * missingOfLayer;
   }
 
   async #receive(delta: SizedBlob, idleTimeout: IdleTimeout, signal: AbortSignal): Promise<IncomingBytes> {
-    const { upstreamAccess, limiter, fetchBlob, deltaPriority } = this.#deps;
-    const { from, layer, base } = this.#wanted;
+    const { upstreamAccess, limiter, fetchBlob, clock } = this.#deps;
+    const { from, layer, base, race } = this.#wanted;
     if (delta.size > DELTA_SHARE_MAX * layer.size) throw new DeltaError("the delta is too large");
     this.#staged ??= { ...delta, file: await fetchBlob.partials.stage(delta.digest, delta.size, false) };
     const { file, digest, size } = this.#staged;
 
+    race.deltaActiveAtMs = clock.monotonicMs();
     const chunks = upstreamAccess.readDelta(from, { layer: layer.digest, base, digest, offset: file.size() }, signal);
     for await (const chunk of limiter.download(chunks, signal)) {
       idleTimeout.pause();
@@ -155,7 +155,7 @@ export class DeltaDownload implements AsyncDisposable {
       await file.append(chunk);
       if (file.size() === size) break;
       if (chunk.length > 0) this.#failures = 0;
-      if (size - file.size() <= PRIORITY_SHARE_MAX * this.#missingLayerBytes()) deltaPriority.renew(layer.digest);
+      race.deltaActiveAtMs = clock.monotonicMs();
       idleTimeout.reset();
     }
     if ((await file.digest(algorithmOf(digest))) !== digest) throw new DeltaError("the delta is damaged");

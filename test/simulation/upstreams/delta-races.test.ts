@@ -56,13 +56,11 @@ test.for([0, 1_000])("a pull %i ms after the push gets bytes all along, and ends
   const bytes = await world.run(pull());
 
   expect(bytes.equals(LAYER.bytes)).toBe(true);
-  // With an equal share of the link, the delta would take twice its time.
-  expect(world.nowMs - (arrivals[0] ?? 0)).toBeLessThan(COMPUTE_MS + 1.5 * DELTA_MS);
+  // With half of the link, the delta takes twice its time.
+  expect(world.nowMs - (arrivals[0] ?? 0)).toBeLessThan(COMPUTE_MS + 2.2 * DELTA_MS);
   expect(Math.max(...arrivals.slice(1).map((atMs, at) => atMs - (arrivals[at] ?? 0)))).toBeLessThan(2_000);
   await world.runFor(2_000);
   expect((await statusAt(edge)).state).toBe("current");
-  const savedShare = edge.telemetry.read("meridian_delta_saved_bytes_total") / bytes.length;
-  expect(savedShare).toSatisfy((share: number) => share > 0.75 && share < 0.88);
   await expectNothingLeft(edge, hub);
 });
 
@@ -106,27 +104,47 @@ test("a delta that falls silent costs a pull only the time of its bytes", async 
   const tookMs = await scene.edge.pull(repo, LAYER.bytes);
 
   expect(scene.offsets.length).toBeGreaterThan(1);
-  expect(tookMs).toBeLessThan(PLAIN_MS + scene.offsets.length * (1_000 + (10 * KIB) / BYTES_PER_MS));
+  expect(tookMs).toBeLessThan(PLAIN_MS + (scene.offsets.length * 10 * KIB) / BYTES_PER_MS + 1_000);
 });
 
-test("a large delta does not slow a download that has a faster connection", async () => {
-  const scene = await following([BASE]);
-  const layer = layerOf("app", 2, 2_000, 2_000);
-  scene.link.bytesPerMs = 4 * BYTES_PER_MS;
-  tamper(scene, async function* slowly(chunks) {
-    for await (const chunk of chunks) {
-      for (let at = 0; at < chunk.length; at += 4 * KIB) {
-        await scene.world.delay((4 * KIB) / BYTES_PER_MS);
-        yield chunk.subarray(at, at + 4 * KIB);
-      }
-    }
-  });
-  await scene.release("v2", [layer], 1_000);
+test.for([
+  { ownKib: 1_400, share: "under", offsets: [0], misses: [] },
+  { ownKib: 2_200, share: "over", offsets: [], misses: ["overtaken"] },
+])("a delta of $share half of what a running download lacks: requests $offsets", async ({ ownKib, ...expected }) => {
+  const { world, edge, release, offsets } = await onSlowLink();
+  const layer = layerOf("app", 2, 2_000, ownKib);
+  await release("v2", [layer], 1_000);
 
-  const tookMs = await scene.edge.pull(repo, layer.bytes);
+  const tookMs = await edge.pull(repo, layer.bytes);
 
-  expect(scene.offsets).toEqual([0]);
-  expect(tookMs).toBeLessThan((1.1 * layer.bytes.length) / scene.link.bytesPerMs);
+  await world.runFor(2_000);
+  expect(expected).toMatchObject({ offsets, misses: missesOf(edge) });
+  expect(tookMs).toBeLessThan(layer.bytes.length / BYTES_PER_MS + 1_000);
+});
+
+test("a download in ranges asks for one at a time while the delta arrives, and what it fetched is not saved", async () => {
+  const { world, edge, link, codec, release } = await following([layerOf("app", 1, 12_000)]);
+  const layer = layerOf("app", 2, 12_000, 1_000);
+  const requestedMs = { readRange: [] as number[], readDelta: [] as number[] };
+  link.onRequest = ({ call }) => {
+    if (call === "readRange" || call === "readDelta") requestedMs[call].push(world.nowMs);
+    return undefined;
+  };
+  link.bytesPerMs = 100;
+  codec.delayMs = 2_000;
+  const carriedBefore = link.carriedBytes;
+  await release("v2", [layer], 1_000);
+
+  await edge.pull(repo, layer.bytes);
+
+  const [deltaMs = 0] = requestedMs.readDelta;
+  const later = requestedMs.readRange.filter((atMs) => atMs > deltaMs + 1_000);
+  const gapsMs = later.slice(1).map((atMs, at) => atMs - (later[at] ?? 0));
+  expect(requestedMs.readRange.length - later.length).toBeGreaterThan(2);
+  expect(gapsMs.length).toBeGreaterThan(1);
+  expect(Math.min(...gapsMs)).toBeGreaterThan((128 * KIB) / link.bytesPerMs);
+  const savedBytes = edge.telemetry.read("meridian_delta_saved_bytes_total");
+  expect(Math.abs(layer.bytes.length - savedBytes - (link.carriedBytes - carriedBefore))).toBeLessThan(32 * KIB);
 });
 
 test("a client that got wrong bytes from the download gets an error, not the rest of the rebuilt layer", async () => {

@@ -53,6 +53,8 @@ export type PieceReadOptions = {
   readonly isClientPaced?: boolean;
   /** The bandwidth limit that the source applies to all background reads together, if there is one now. */
   readonly limitBytesPerSecond?: () => number | undefined;
+  /** While it returns true, the read requests a piece only when it has no other. */
+  readonly isSerial?: () => boolean;
   readonly open: (
     span: ByteSpan,
     via: PooledRead & { readonly isBackground: boolean },
@@ -71,6 +73,7 @@ type Read = {
   readonly window: PieceWindow;
   readonly open: PieceReadOptions["open"];
   readonly limitBytesPerSecond: PieceReadOptions["limitBytesPerSecond"];
+  readonly isSerial: PieceReadOptions["isSerial"];
   readonly requests: Set<PieceRequest>;
   isBackground: boolean;
   readonly isClientPaced: boolean;
@@ -110,7 +113,7 @@ export class PieceReader {
 
   /** Starts a read immediately. It ends with the iteration of its chunks, or when `signal` aborts. */
   read(
-    { span, isBackground, isClientPaced = false, limitBytesPerSecond, open }: PieceReadOptions,
+    { span, isBackground, isClientPaced = false, limitBytesPerSecond, isSerial, open }: PieceReadOptions,
     signal: AbortSignal,
   ): PieceRead {
     const { start, end: firstEnd } = span ?? { start: 0, end: this.#firstPieceBytes() };
@@ -120,6 +123,7 @@ export class PieceReader {
       window,
       open,
       limitBytesPerSecond,
+      isSerial,
       isBackground,
       requests: new Set(),
       isClientPaced,
@@ -208,6 +212,7 @@ export class PieceReader {
     const [first] = reads;
     if (first === undefined) return;
     const { isBackground } = first;
+    const parallel = reads.filter(({ isSerial }) => isSerial?.() !== true);
     for (const connection of this.pool.usable()) {
       const recentBytes = Math.round(connection.recentBytes(nowMs, this.pool.latencyMs));
       const pieceBytes = Math.min(Math.max(recentBytes, PIECE_BYTES.min), PIECE_BYTES.max);
@@ -215,10 +220,10 @@ export class PieceReader {
       const pendingBytesMin = connection.number === 0 ? PENDING_BYTES_MIN : PIECE_BYTES.min;
       while (connection.pendingBytes(isBackground) < Math.max(pendingBytesMin, PENDING_PERIODS * recentBytes)) {
         if (this.#isAtLimit(first)) return this.#keepAlive(reads, PIECE_BYTES.min);
-        const [read] = reads
+        const [read] = parallel
           .filter((one) => one.window.unrequestedBytes > 0 && this.#freeWindowBytes(one) >= PIECE_BYTES.min)
           .toSorted((left, right) => left.window.reservedBytes - right.window.reservedBytes);
-        if (read === undefined) return;
+        if (read === undefined) return this.#keepAlive(reads, GUARANTEED.pieceBytes);
         const unrequestedBytes = reads.reduce((sum, { window }) => sum + window.unrequestedBytes, 0);
         if (wouldFinishLast(this.pool, connection, { pieceBytes, unrequestedBytes, isBackground }, nowMs)) break;
         this.#request(read, read.window.nextPiece(Math.min(pieceBytes, this.#freeWindowBytes(read))), connection);

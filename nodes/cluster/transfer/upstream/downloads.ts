@@ -20,7 +20,7 @@ import type { BandwidthLimiter } from "../outbound/bandwidth-limiter.ts";
 import { ConnectionPool } from "../pool/connection-pool.ts";
 import { PieceReader, type PieceReadOptions } from "../pool/piece-reader.ts";
 import type { CachedBlob } from "./cached-blobs.ts";
-import type { DeltaPriority } from "./delta-priority.ts";
+import type { DeltaRaces } from "./delta-races.ts";
 
 /** A smaller download is not split: that would not make up for the round trip of the one-byte request. */
 const SPLIT_BYTES_MIN = 4 * 1024 * 1024;
@@ -42,7 +42,7 @@ invariant(
 export type DownloadsDeps = Pick<Ports, "clock" | "timers"> & {
   readonly upstreamAccess: Pick<UpstreamAccess, "readBlob" | "readRange" | "isMeridian" | "hubRoundTripMs">;
   readonly limiter: Pick<BandwidthLimiter, "download">;
-  readonly deltaPriority: Pick<DeltaPriority, "throttle">;
+  readonly deltaRaces: Pick<DeltaRaces, "count" | "isDeltaArriving">;
   readonly upstreamBandwidth?: string | undefined;
   readonly maxConnections?: number | undefined;
 };
@@ -106,7 +106,7 @@ export class Downloads {
   }
 
   async *#pieces({ from, digest, size }: CachedBlob, start: number, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const { upstreamAccess } = this.#deps;
+    const { upstreamAccess, deltaRaces } = this.#deps;
     // Drop the byte: only a request from offset 0 makes a hub's node fetch and store a layer that it does not have.
     await Array.fromAsync(upstreamAccess.readRange(from, { digest, size, span: { start, end: start + 1 } }, signal));
     yield new Uint8Array();
@@ -117,6 +117,8 @@ export class Downloads {
       // The hub ignores priority. This only keeps throttled pieces from being reissued as slow.
       isBackground: limit !== undefined,
       limitBytesPerSecond: () => limit,
+      // Connections share a slow link equally, and the delta has only one.
+      isSerial: () => deltaRaces.isDeltaArriving(digest),
       open: (span, { connection }, abort) =>
         this.#throttle(digest, upstreamAccess.readRange(from, { digest, size, span, connection }, abort), abort),
     };
@@ -124,7 +126,7 @@ export class Downloads {
   }
 
   #throttle(digest: Digest, chunks: AsyncIterable<Uint8Array>, signal: AbortSignal): AsyncIterable<Uint8Array> {
-    const { deltaPriority, limiter } = this.#deps;
-    return deltaPriority.throttle(digest, limiter.download(chunks, signal), signal);
+    const { deltaRaces, limiter } = this.#deps;
+    return deltaRaces.count(digest, limiter.download(chunks, signal));
   }
 }
