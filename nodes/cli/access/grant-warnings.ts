@@ -38,7 +38,7 @@ export async function grantWarnings(
   return grants.map(({ who, rights, match }) => {
     const warnings: string[] = [];
     const correction = corrections.get(match);
-    if (correction !== undefined) warnings.push(`"${match}" matches no repository; did you mean "${correction}"?`);
+    if (correction !== undefined) warnings.push(noMatchWarning(match, correction));
     if (expired.some(({ name }) => name === who)) {
       warnings.push(`the token of ${who} has expired; meridian robot renew ${who} replaces it`);
     }
@@ -54,6 +54,15 @@ export async function grantWarnings(
 
 export async function ifAvailable<Value>(read: Promise<Value>): Promise<Value | undefined> {
   return await ignoreErrors([EXIT.failed, EXIT.notFound, EXIT.denied, EXIT.unreachable], read);
+}
+
+/** A name that is spelled differently may be another team's, so it is not offered as the one to grant. */
+function noMatchWarning(glob: string, correction: string): string {
+  const components = new Set(glob.split("/"));
+  const isRespelled = correction.split("/").some((part) => !part.includes("*") && !components.has(part));
+  return isRespelled
+    ? `"${glob}" matches no repository yet; check its spelling, since "${correction}" exists`
+    : `"${glob}" matches no repository; did you mean "${correction}"?`;
 }
 
 /** A glob that resembles no name needs no correction: it is for repositories that the first push will create. */

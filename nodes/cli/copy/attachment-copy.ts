@@ -36,6 +36,7 @@ export class AttachmentCopy {
   readonly #copied = new Set<Digest>();
   readonly #uncopied = new Set<Digest>();
   #hasWarned = false;
+  #hasWarnedOfIndex = false;
 
   constructor(source: AttachmentSource, target: AttachmentTarget, session: Session) {
     this.#source = source;
@@ -52,6 +53,7 @@ export class AttachmentCopy {
   async copyAllOf(image: ImageReader): Promise<void> {
     if (this.#visited.has(image.root.digest)) return;
     this.#visited.add(image.root.digest);
+    if (image.isPartOfIndex === true) this.#warnOfIndex();
     for (const ref of await this.#source.attachmentsOf(image)) await this.copy(ref);
     const refusal = this.#source.refusal?.();
     if (refusal === undefined) return;
@@ -86,6 +88,12 @@ export class AttachmentCopy {
   /** Records that an image has reached the target, as an attachment does that is copied under its own tag. */
   noteArrived(digest: Digest): void {
     this.#uncopied.delete(digest);
+  }
+
+  #warnOfIndex(): void {
+    if (this.#hasWarnedOfIndex) return;
+    this.#hasWarnedOfIndex = true;
+    warn(this.#session, "one platform takes only its own signatures and attachments; those of the index stay behind");
   }
 
   #warnOfUnknown(reason: string): void {

@@ -21,6 +21,8 @@ export type ImageReader = {
   readonly has?: (descriptor: SupportedDescriptor, signal: AbortSignal) => Promise<boolean>;
   /** Whether a part of an unknown media type is stored as a manifest. Absent if the source has no such parts. */
   readonly holdsAsManifest?: (descriptor: SupportedDescriptor, signal: AbortSignal) => Promise<boolean>;
+  /** Set if the image is one platform of the index that the user has named. */
+  readonly isPartOfIndex?: true;
   /** Set by an OCI layout, which may hold attachments beside the image. */
   readonly attachments?: AttachmentFinder & { readonly byDigest: (digest: Digest) => Promise<ImageReader> };
   readonly close: () => Promise<void>;

@@ -37,7 +37,7 @@ export async function forPlatform(
   if (candidates.length === 0 && manifestIn(reader.root).kind !== "index") return reader;
   const distance = (candidate: Candidate): number => platformDistance(wanted, candidate.platform);
   const [best] = candidates.filter((each) => distance(each) < Infinity).toSorted((a, b) => distance(a) - distance(b));
-  if (best !== undefined) return await best.open();
+  if (best !== undefined) return { ...(await best.open()), isPartOfIndex: true };
 
   const known = [...new Set(candidates.map((candidate) => formatPlatform(candidate.platform)))];
   throw new CliError({

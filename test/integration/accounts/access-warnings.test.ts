@@ -40,7 +40,7 @@ test("--prune names the team robots that it cuts off, and teamRobots: keep spare
 test.for([
   ["pull payments", '"payments" matches no repository; did you mean "payments/**"?'],
   ["pull payments/*", 'did you mean "payments/**"?'],
-  ["pull paymnets/**", 'did you mean "payments/**"?'],
+  ["pull paymnets/**", 'matches no repository yet; check its spelling, since "payments/**" exists'],
   ["pull 127.0.0.1/new/**", 'did you mean "new/**"?'],
   ["push payments/**", "ci may not pull there"],
   ["pull,push hub/**", "nobody can push to hub/**"],

@@ -1,6 +1,7 @@
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
+import { type } from "../../support/clients/cli-session.ts";
 import type { Reply } from "../../support/clients/registry-client.ts";
 import { run } from "../../support/deploy/programs.ts";
 import { digestOf, EMPTY, image, layer } from "../../support/fixtures/oci-fixtures.ts";
@@ -63,6 +64,12 @@ test("an anonymous HEAD is still challenged, and a GET is still denied", async (
     expect(reply).toMatchObject({ status: 401, headers: { "www-authenticate": expect.stringContaining("Bearer") } });
   }
   expect((await node.as(`Bearer ${await ci.token(scope)}`).get(`/v2/other/app/${BLOB}`)).status).toBe(403);
+});
+
+test("meridian shows why a HEAD is denied", async () => {
+  const words = ["copy", "--all-tags", `${node.registry}/team/app`, `${node.registry}/taem/app`];
+
+  expect((await type(words, { environment: env })).err).toContain("lacks the pull permission");
 });
 
 test("crane shows why a push or a pull is denied, and needs no pull for a push", needs("crane"), async () => {

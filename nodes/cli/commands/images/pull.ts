@@ -11,11 +11,14 @@ import { createArchive } from "../../images/write/archive-writer.ts";
 import { createOciLayout } from "../../images/write/layout-writer.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { findImage, nameWithDigest, type RegistryImage, readFromRegistry } from "../../remote/registry-image.ts";
-import { usageError } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { createProgress } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 import { noteExternal, noteReferrers } from "./print-transferred.ts";
+
+/** The image has arrived by then, so a slow or rate-limited registry must not keep the user waiting for a warning. */
+const COUNT_TIMEOUT_MS = 5_000;
 
 type PullOptions = OutputOptions & HttpOptions & { readonly platform?: string; readonly referrers?: true };
 
@@ -57,7 +60,9 @@ async function pull(
 
   const writer = await openTarget(location, source);
   // A pull without --referrers only counts attachments, which must not make a cache or an edge wait for its upstream.
-  const images = new SourceImages(source, undefined, signal, options.referrers === true ? "read" : "inspect");
+  const purpose = options.referrers === true ? "read" : "inspect";
+  const lookups = new AbortController();
+  const images = new SourceImages(source, undefined, AbortSignal.any([signal, lookups.signal]), purpose);
   const attachments = new AttachmentCopy(images, targetIn(writer.attachments, options.quiet, session), session);
   try {
     if (options.referrers === true) await attachments.copyAllOf(reader);
@@ -66,7 +71,10 @@ async function pull(
     throw cause;
   }
   const transferred = await transferImage(reader, writer, createProgress(session, options.quiet), signal);
-  if (options.referrers !== true) await attachments.countLeftOf(reader);
+  if (options.referrers !== true) {
+    const timer = setTimeout(() => lookups.abort(countTimeoutError()), COUNT_TIMEOUT_MS);
+    await attachments.countLeftOf(reader).finally(() => clearTimeout(timer));
+  }
 
   const referrers = attachments.counts;
   noteReferrers(session, options, referrers, isDockerArchive ? "--referrers with oci-archive:FILE" : "--referrers");
@@ -82,6 +90,11 @@ async function pull(
     referrers,
   };
   await printResult(session, options.format, { value, text: `${target}@${digest}\n` });
+}
+
+function countTimeoutError(): CliError {
+  const what = `no answer within ${COUNT_TIMEOUT_MS / 1000} s`;
+  return new CliError({ exitCode: EXIT.timedOut, what, hint: "pull with --referrers" });
 }
 
 /** Selects the host's platform. Like `docker pull`, only warns if a single-platform image does not match. */

@@ -35,8 +35,13 @@ export function define(program: CliCommand, session: Session): void {
       const reader = await openSource(source, options, session);
       try {
         const progress = createProgress(session, options.quiet);
-        const pushed = await transferImage(reader, writeToRegistry(target), progress, session.signal);
+        const writer = writeToRegistry(target);
+        // The tag moves after the attachments have arrived, because a gate would block the image without its signature.
+        const tagsLast = options.referrers === true;
+        const imageWriter = tagsLast ? { ...writer, name: writer.putManifest } : writer;
+        const pushed = await transferImage(reader, imageWriter, progress, session.signal);
         const referrers = await handleAttachments({ name: source, reader }, target, options, session);
+        if (tagsLast) await writer.name(reader.root, session.signal);
         const transferred = { ...pushed, referrers };
         noteReferrers(session, options, referrers);
         await printTransferred(session, options, { target, root: reader.root, transferred });

@@ -96,6 +96,9 @@ async function readOciError(response: HttpResponse): Promise<OciError> {
 function messageFor(response: HttpResponse): string {
   const { host } = response.url;
   if (isKnownButUnreachable(response)) return `${host} knows it, but cannot reach a node that has it`;
+  // A denied HEAD has its reason in this header.
+  const reason = response.status === 403 ? /^299 - "(.*)"$/.exec(response.header("warning") ?? "")?.[1] : undefined;
+  if (reason !== undefined) return `${host} answered 403: ${reason}`;
   return response.status === 404 ? `${host} does not know it` : `${host} answered ${response.status}`;
 }
 

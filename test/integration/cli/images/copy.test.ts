@@ -161,6 +161,27 @@ describe("pull and push", () => {
     });
   });
 
+  test("say that the signatures of an index stay behind when they take one platform", async () => {
+    const layout = `oci:${pathOf("one-platform")}`;
+    const warning = "those of the index stay behind";
+
+    expect(await errorsOf(`pull --referrers --platform amd64 ${host}/signed:1 ${layout}:amd64`)).toContain(warning);
+    expect(await errorsOf(`pull --referrers ${host}/signed:1 ${layout}:all`)).toBe("");
+    expect(await errorsOf(`push --referrers --platform amd64 ${layout}:all ${host}/one-platform:1`)).toContain(warning);
+  });
+
+  test("give up counting attachments at a registry that asks for long pauses", async () => {
+    await using busy = await startScriptedServer(({ url }) => {
+      if (url.pathname.endsWith("/manifests/1")) return { bytes: Buffer.from(index([]).bytes) };
+      return url.pathname === "/v2/" ? { json: {} } : { status: 429, headers: { "Retry-After": "20" } };
+    });
+
+    expect(await type(["pull", `${busy.host}/app:1`, `oci:${pathOf("busy")}`])).toMatchObject({
+      exitCode: 0,
+      err: expect.stringContaining("no answer within 5 s"),
+    });
+  });
+
   test("do not replace cosign signatures that only the target has", async () => {
     const [layout, own] = [`oci:${pathOf("resigned")}`, image({ layers: [layer("site")] })];
     await meridian(`copy ${host}/signed:1 ${host}/site:1`);
@@ -174,12 +195,13 @@ describe("pull and push", () => {
     await expectSigned("site/unchanged");
   });
 
-  test("fail with --referrers, and warn without, if a layout has lost an attachment", async () => {
+  test("fail with --referrers before the tag moves, and warn without, if a layout has lost an attachment", async () => {
     const line = `push oci:${pathOf("lost")} ${host}/lost:1`;
     await meridian(`pull --referrers ${host}/signed:1 oci:${pathOf("lost")}`);
     await rm(pathOf(`lost/blobs/${SBOM.digest.replace(":", "/")}`));
 
     await expect(meridian(`${line} --referrers`)).rejects.toThrow(SBOM.digest.slice("sha256:".length));
+    expect((await node.client.getManifest("lost", "1")).status).toBe(404);
     expect(await type(line.split(" "))).toMatchObject({ exitCode: 0, err: expect.stringContaining("cannot tell") });
   });
 
