@@ -108,8 +108,9 @@ test("prefixes count a shared layer once, and a glob shows the level below", asy
   const { out } = await usage("c0/**");
   expect(out).toMatch(/\nc0\/eu +\S+ +2\nc0\/us +\S+ +1\n\S+ in 3 repositories, with each layer once/);
   expect(out).not.toContain("an/1");
-  expect((await usage("absent/**")).out).toContain("no repository that you may pull in absent/**");
-  expect(await usage("an,c0")).toMatchObject({ exitCode: 1, err: expect.stringContaining('write "{an,c0}"') });
+  expect((await usage("absent/**")).out).toContain("no repository that you may pull in absent/**\n");
+  expect((await usage("absent")).out).toContain("for all below a prefix, write 'absent/**'");
+  expect(await usage("an,c0")).toMatchObject({ exitCode: 2, err: expect.stringContaining('write "{an,c0}"') });
 });
 
 test("a node that ignores globs is an error only if a glob was given", async () => {

@@ -1,5 +1,7 @@
 import { USAGE_API, type UsageJson } from "../../../../shared/api/usage.ts";
 import { formatAge, formatSize, pluralize } from "../../../../shared/format.ts";
+import { globProblem } from "../../../../shared/glob/syntax.ts";
+import { isRepositoryName } from "../../../../shared/oci/reference.ts";
 import {
   describeLeftovers,
   STORED_COLUMNS,
@@ -8,7 +10,7 @@ import {
 } from "../../../../shared/status/usage-text.ts";
 import type { CliCommand, ServerOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
-import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { alignRight, formatLines, formatTable } from "../../terminal/table.ts";
@@ -31,6 +33,8 @@ export function define(program: CliCommand, session: Session): void {
       ["meridian usage --format json", "exact bytes and times"],
     ])
     .action(async (glob: string | undefined, options: ServerOptions) => {
+      const problem = glob === undefined ? undefined : globProblem(glob, "repository");
+      if (problem !== undefined) throw usageError(`the glob ${problem}`);
       const server = await findServer(options, session);
       const value = await server.request(USAGE_API.get, { query: { match: glob ?? "**" } }, session.signal);
       if (glob !== undefined && value.match === undefined) {
@@ -76,7 +80,8 @@ function repositoriesText({ repositories, isCounting }: UsageJson, glob: string 
     ageOf(one),
   ]);
   const counting = "! not all repositories are counted yet; ask again soon\n";
-  const none = `there is no repository that you may pull${glob === undefined ? "" : ` in ${glob}`}\n`;
+  const hint = glob !== undefined && isRepositoryName(glob) ? `; for all below a prefix, write '${glob}/**'` : "";
+  const none = `there is no repository that you may pull${glob === undefined ? "" : ` in ${glob}`}${hint}\n`;
   if (rows.length === 0) return isCounting ? counting : none;
   return formatTable(REPOSITORY_COLUMNS, rows) + (isCounting ? counting : "");
 }
