@@ -125,7 +125,7 @@ test.for([
 test("a download in ranges asks for one at a time while the delta arrives, and what it fetched is not saved", async () => {
   const { world, edge, link, codec, release } = await following([layerOf("app", 1, 12_000)]);
   const layer = layerOf("app", 2, 12_000, 1_000);
-  const requestedMs = { readRange: [] as number[], readDelta: [] as number[] };
+  const requestedMs: Record<"readRange" | "readDelta", number[]> = { readRange: [], readDelta: [] };
   link.onRequest = ({ call }) => {
     if (call === "readRange" || call === "readDelta") requestedMs[call].push(world.nowMs);
     return undefined;

@@ -34,7 +34,7 @@ export function define(program: CliCommand, session: Session): void {
     ])
     .action(async (glob: string | undefined, options: ServerOptions) => {
       const problem = glob === undefined ? undefined : globProblem(glob, "repository");
-      if (problem !== undefined) throw usageError(`the glob ${problem}`);
+      if (problem !== undefined) throw usageError(`the glob ${problem}`, "write a glob such as 'team-a/**'");
       const server = await findServer(options, session);
       const value = await server.request(USAGE_API.get, { query: { match: glob ?? "**" } }, session.signal);
       if (glob !== undefined && value.match === undefined) {
