@@ -10,6 +10,7 @@
  *   had already is `deferred` once, for a random time in which the other side's move arrives.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import { isCosignTag, isDigestTag, keepsEntries } from "../../../shared/oci/cosign-tags.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
@@ -204,6 +205,7 @@ export class ImageExport {
         return;
       }
       await this.#assertReplaceable(tag, replaced, digest);
+      await this.#assertNoAwaitedMove(tag);
       if ((await localDigest()) !== digest) return;
     }
     try {
@@ -240,6 +242,15 @@ export class ImageExport {
     ) {
       throw new ExportFailure("invalid", `the tag ${tag} has entries there that it lacks here; remove it there`);
     }
+  }
+
+  /** A tag shows its previous image until the manifests of its new one have arrived, and the target may have that one. */
+  async #assertNoAwaitedMove(tag: Tag): Promise<void> {
+    const register = await this.#deps.metadata.reader.register({ kind: "tag", repo: this.#image.repo, tag });
+    const latest = targetOf(winnerOf(register));
+    if (latest === undefined || (await this.#graph.isDeleted(latest))) return;
+    if ((await this.#graph.awaitedBelow(latest)).length === 0) return;
+    throw new ExportFailure("unreachable", `the tag ${tag} has moved to ${latest}, which has not arrived here yet`);
   }
 
   async #putManifest(digest: Digest, reference: Reference): Promise<void> {

@@ -4,8 +4,11 @@ import { drawStory } from "../../../cluster-sim/stories/story.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { sampleSeeds } from "../../support/runner/effort.ts";
 
-/** In seed 109 a release arrives before its tag, and before the release that it replaces. */
-const SEEDS = [...new Set([109, ...sampleSeeds(2, 300)])];
+/**
+ * In seed 109 a release arrives before its tag, and before the release that it replaces. In the next two, an exporting
+ * node has the move of a tag, but not yet its manifest.
+ */
+const SEEDS = [...new Set([109, 106_013, 106_155, ...sampleSeeds(2, 300)])];
 
 test.for(SEEDS)("edges and an export follow a hub through faults (seed %i)", async (seed) => {
   const { findings, requests } = await runStory(drawStory({ seed, scenario: "edges", safetyMs: 12_000 }));
