@@ -1,5 +1,5 @@
 /** The version that `meridian version` prints and nodes advertise. A test compares it with package.json. */
-export const VERSION = "0.5.0";
+export const VERSION = "0.6.0";
 
 /** The Node that this release is tested with, and that its packages and its image contain. */
 export const NODE_VERSION = "26.15.1";
