@@ -71,7 +71,7 @@ async function upgrade(machines: Machines): Promise<void> {
     await shell(`rm -r /var/cache/meridian/node-*; cd /mnt/new; ${steps}`);
     await eventually(async () => (await shell("meridian status")).includes("2 of 2 nodes reachable"));
   }
-  await machines.eu.shell(await blockOf("upgrading.md", "meridian members"));
+  await machines.eu.shell(await blockOf("upgrading.md", "the column VERSION"));
 }
 
 async function goBack({ shell }: SystemdContainer): Promise<void> {
