@@ -45,7 +45,7 @@ clean-up:
     - simulation/gc/collection: a node that was offline
   A clock that jumps:
     - simulation/gc/clock-jumps: a clock that jumps a year ahead
-  "`gc reclaim` deletes":
+  "`gc reclaim` loses no layer":
     - simulation/bucket/reclaim: first has a member copy a layer
     - simulation/bucket/reclaim: keeps a needed layer
   "`usage` lists only":
@@ -113,10 +113,18 @@ edges:
     - simulation/upstreams/deltas: $cause ends in the plain download
     - e2e/upgrade-edges: a $edge edge gets no delta
 images-in-use:
+  Retention deletes neither:
+    - simulation/policy/in-use: spares a listed tag, a running digest
+    - kubernetes/in-use: retention deletes the unused sibling
+  The list's region stores:
+    - simulation/policy/in-use: stores %s whole, with its signature
+    - simulation/policy/in-use: stores nothing if it is never
   Empty input changes:
     - integration/cli/in-use: "%s changes nothing"
   A report that has only foreign:
+    - simulation/policy/in-use: does not let %s release the images
     - integration/accounts/in-use: a report of foreign images alone
+    - integration/accounts/in-use: a listed image stays when its host is no longer recognized
   You can still delete:
     - integration/cli/in-use: rm says where an image runs
     - integration/cli/in-use: the console says where an image runs
@@ -190,6 +198,9 @@ policy:
     - integration/cli/policy: a mistake gets its line
   A push that has met:
     - simulation/placement/availability: a signed image under a write concern
+  Of two pushes:
+    - simulation/region/claims: that all regions push at once has one winner
+    - simulation/region/seeds: clients that change node at each request
   Bandwidth limits:
     - simulation/blobs/transfers: ends for a blob as soon as a client waits
   A pull succeeds while:
@@ -201,7 +212,7 @@ policy:
   The mode:
     - simulation/placement/auto: three unpulled copies stop it
     - simulation/placement/auto: builds are not copied
-  Advice against:
+  When `traffic` suggests:
     - simulation/blobs/traffic: advice against eager names
 scanning:
   Each node enforces gates:
