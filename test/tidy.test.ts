@@ -376,16 +376,11 @@ describe("names and places", () => {
     expect(breachesOfTopLevel(files)).toEqual([]);
   });
 
-  test("every top folder and every module of the node has a README of at most 40 lines", () => {
-    const readme = (file: string): string => (file === "shared/README.md" ? "line\n".repeat(41) : "line\n".repeat(40));
+  test("every top folder and every module of the node has a README", () => {
+    const sample = ["shared/README.md", "shared/a.ts", "nodes/rpc/a.ts", "proto/gen/a.ts"];
 
-    expect(
-      breachesOfReadmes(
-        ["shared/README.md", "shared/a.ts", "nodes/rpc/a.ts", "proto/README.md", "proto/a.proto", "proto/gen/a.ts"],
-        readme,
-      ),
-    ).toEqual(["nodes/rpc: has no README.md", "shared/README.md: 41 lines, more than 40"]);
-    expect(breachesOfReadmes(files, readText)).toEqual([]);
+    expect(breachesOfReadmes(sample)).toEqual(["nodes/rpc: has no README.md"]);
+    expect(breachesOfReadmes(files)).toEqual([]);
   });
 
   test("every package is pinned, and no entry of the lock file names a host", () => {

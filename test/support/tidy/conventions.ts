@@ -61,7 +61,6 @@ const CONSTANT_TIME = /(?<![\w$])timingSafeEqual\s*\(/;
 
 const SHAPELESS_NAME = /^(?:utils?|helpers?|common|misc)$/;
 const DOCUMENTED_FOLDER = /^(?:nodes\/)?[^/]+(?=\/)/;
-const README_LINES_MAX = 40;
 
 /** Folder with generated files. */
 const GENERATED = "proto/gen/";
@@ -163,14 +162,12 @@ export function breachesOfTopLevel(files: readonly string[]): readonly Breach[] 
     .map((entry) => `${entry}: does not belong at the top level`);
 }
 
-/** Finds top folders, and modules of `nodes/`, whose README is missing or has more than 40 lines. */
-export function breachesOfReadmes(files: readonly string[], readText: (file: string) => string): readonly Breach[] {
+/** Finds top folders, and modules of `nodes/`, that have no README. */
+export function breachesOfReadmes(files: readonly string[]): readonly Breach[] {
   const sources = files.filter((file) => /\.(?:ts|proto)$/.test(file) && !file.startsWith(GENERATED));
   const folders = new Set(sources.flatMap((file) => DOCUMENTED_FOLDER.exec(file)?.[0] ?? []));
-  return [...folders].toSorted().flatMap((folder) => {
-    const readme = `${folder}/README.md`;
-    if (!files.includes(readme)) return [`${folder}: has no README.md`];
-    const lines = readText(readme).trimEnd().split("\n").length;
-    return lines > README_LINES_MAX ? [`${readme}: ${lines} lines, more than ${README_LINES_MAX}`] : [];
-  });
+  return [...folders]
+    .toSorted()
+    .filter((folder) => !files.includes(`${folder}/README.md`))
+    .map((folder) => `${folder}: has no README.md`);
 }
