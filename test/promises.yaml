@@ -152,13 +152,9 @@ on-call:
     - torture/power-cut: ${CYCLES} times, half of them
   A node that was offline:
     - simulation/gc/collection: a node that was offline
-  A member that has the new signing key:
-    - simulation/accounts/seeds: no ended credential
-    - integration/tls/removal: evict ends sessions
-    - e2e/guides/stolen-machine: after the guide
   A node automatically replaces:
     - simulation/placement/availability: a %s layer is replaced
-  An invited machine that has left:
+  A machine that joined by invitation:
     - integration/tls/removal: a machine that has left stays out
     - integration/tls/removal: a machine that has left returns
 one-name:
@@ -214,6 +210,23 @@ policy:
     - simulation/placement/auto: builds are not copied
   When `traffic` suggests:
     - simulation/blobs/traffic: advice against eager names
+production:
+  When a node dies:
+    - e2e/region.soak: serves every resident image at once
+  No push or pull fails:
+    - e2e/region.soak: during a rolling restart
+    - e2e/region.soak: while a node joins
+    - e2e/region.soak: while a node is drained
+    - e2e/region.soak: while a node leaves
+  A release whose push:
+    - simulation/placement/availability: a signed image under a write concern
+  A node whose bucket fails:
+    - integration/storage/s3: is red while its bucket, for %s
+    - integration/storage/s3: answers 503 while the server is dead
+  When many hosts pull:
+    - e2e/proxied-rollout: no host fails, and each layer enters the region once
+  On Kubernetes:
+    - kubernetes/manual: no pull and no push fails through a rolling upgrade
 scanning:
   Each node enforces gates:
     - simulation/security/gate: a blocked image is replicated
@@ -227,6 +240,15 @@ scanning:
   Blocked images are still:
     - simulation/security/gate: a blocked image is replicated
     - integration/security/cosign: as a %s, only the image's own signature
+stolen-machine:
+  After these steps:
+    - e2e/guides/stolen-machine: after the guide
+  With mutual TLS:
+    - simulation/accounts/seeds: no ended credential
+    - integration/tls/removal: evict ends sessions
+    - e2e/guides/stolen-machine: after the guide
+  A region on a bucket:
+    - e2e/region.soak: keeps every image when the destroyed node is evicted
 upgrading:
   Images, accounts:
     - e2e/upgrade: a cluster is upgraded node by node

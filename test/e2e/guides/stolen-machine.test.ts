@@ -73,10 +73,13 @@ async function createMachine(root: string, node: string, stack: AsyncDisposableS
   };
 }
 
-/** Types each block on us-1 or on all `members`, as its comment says. A pipe answers the prompts for passwords. */
-async function typeSection(members: readonly Machine[], firstPassword: string): Promise<void> {
-  const page = await readFile(join(PROJECT, "docs/on-call.md"), "utf8");
-  const blocks = codeBlocks(page.split("\n## ").find((section) => section.startsWith("A stolen machine")) ?? "");
+/**
+ * Types each block on us-1 or on all `members`, as its comment says. A pipe answers the prompts for passwords. The blocks
+ * marked `bash` need a bucket or a proxy, and `production.test.ts` types them.
+ */
+async function typeGuide(members: readonly Machine[], firstPassword: string): Promise<void> {
+  const page = await readFile(join(PROJECT, "docs/stolen-machine.md"), "utf8");
+  const blocks = codeBlocks(page).filter(({ language }) => language === "sh");
   for (const [index, { text: commands }] of blocks.entries()) {
     for (const machine of commands.startsWith("# on us-1") ? members.slice(0, 1) : members) {
       const password = index === 0 ? firstPassword : NEW_PASSWORD;
@@ -186,7 +189,7 @@ describe("a stolen machine", needs("linux"), () => {
       invitation: 200,
     });
 
-    await typeSection([us, ap], firstPassword);
+    await typeGuide([us, ap], firstPassword);
 
     for (const member of [us, ap]) {
       expect(await tryEveryWay(eu, member, credentials)).toEqual({
