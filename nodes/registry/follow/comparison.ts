@@ -99,6 +99,7 @@ export class Comparison {
     const isDue = (digest: Digest): boolean =>
       rule.platforms === undefined || isPeriodic || known.has(digest) || desired.has(digest);
     if (this.#followsUntagged()) await this.#addUntagged(images, listing.untagged.filter(isDue), rolledBack);
+    await this.#reconcileAttachments(images.keys().filter((digest) => !isHeld(digest)));
     await this.#desired.save(signal);
     return images;
   }
@@ -127,6 +128,24 @@ export class Comparison {
       if (names.size > 0) await this.#desired.save(this.scope.signal);
       return attachments;
     });
+  }
+
+  /**
+   * Puts the listed attachments of images that are still to be copied into the desired state, together with their tags.
+   * A copy looks for attachments only at its end, when the latest listing may be from an upstream node that lags.
+   */
+  async #reconcileAttachments(images: Iterable<Digest>): Promise<void> {
+    const { tags, referrers, versions } = this.scope.listing;
+    // Without versions, a later listing overwrites the desired state anyway.
+    if (versions === undefined) return;
+    const subjects = new Map<Tag | Digest, Digest | undefined>();
+    await forEachYielding(this.#deps.timers, images, (image) => {
+      for (const name of this.#attached.get(image) ?? []) {
+        if (!isDigest(name) && tags.has(name)) subjects.set(name, undefined);
+      }
+      for (const { digest } of referrers?.get(image) ?? []) if (versions.has(digest)) subjects.set(digest, image);
+    });
+    await this.#forEach(subjects.keys(), async (name) => await this.#reconcile(name, subjects.get(name)));
   }
 
   /** Reads the store, because the tombstones of unlisted names are not loaded. */

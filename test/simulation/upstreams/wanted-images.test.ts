@@ -248,6 +248,32 @@ test("a node that lacks only a rollback, a signature or a delete undoes none of 
   expect(await statusAt(edge)).toMatchObject({ state: "current" });
 });
 
+test.for(["tag", "referrer"])(
+  "a tag waits for its signature (a %s) after a failover, during the download, to a node that lacks both",
+  async (kind) => {
+    const hub = await SimCluster.start(["eu-1", "us-1"]);
+    const [eu, us, release] = [hub.at("eu-1"), hub.at("us-1"), large("signed")];
+    const old = await push(eu, "shop/app:stable", built("old"));
+    const digest = await push(eu, "shop/app", release);
+    const { link, pass, tags, holds } = await start(hub, { tags: "stable" });
+    await pass(10);
+    const heal = hub.isolate(us);
+    const signature: Built =
+      kind === "tag" ? new Signer().sign(digest) : [artifact(release[0], "application/spdx+json"), [EMPTY]];
+    await push(eu, kind === "tag" ? `shop/app:${signatureTag(digest)}` : "shop/app", signature);
+    await push(eu, "shop/app:stable", release);
+    await pass(2);
+
+    link.routeTo(us);
+    await pass(40);
+    expect([await holds(release), await tags()]).toEqual([true, { stable: old }]);
+
+    heal();
+    await pass(120);
+    expect([await holds(signature), await tags()]).toMatchObject([true, { stable: digest }]);
+  },
+);
+
 test("a deleted tag does not come back when a balancer sends only some questions to a node that is behind", async () => {
   const { hub, eu, link, old, pass, tags } = await withRelease(["eu-1", "us-1"]);
   const us = hub.at("us-1");
