@@ -60,7 +60,9 @@ export async function runHosts(
   rollout: Rollout,
   meanwhile?: () => Promise<void>,
 ): Promise<RolloutOutcome> {
-  const running = run(program, [
+  // containerd 2.1 offers a post-quantum key exchange, which Go omits for a module that older releases can build.
+  const env = { ...process.env, GODEBUG: "tlsmlkem=1" };
+  const flags = [
     `-registry=${rollout.registry}`,
     `-repository=${rollout.repository}`,
     `-tag=${rollout.tag}`,
@@ -70,7 +72,8 @@ export async function runHosts(
     `-spread=${rollout.spreadSeconds}s`,
     `-nat=${rollout.isBehindNat === true}`,
     `-repeat=${meanwhile !== undefined}`,
-  ]);
+  ];
+  const running = run(program, flags, { env });
   using child = running.child;
   if (child.stdin === null || child.stdout === null) throw new Error(`${program} did not start`);
   await Promise.race([once(child.stdout, "data"), running]);
