@@ -86,6 +86,7 @@ import { measureFirstPull, PULLS, SMALL_LAYERS } from "./wan/first-pull.ts";
 import { measureLargeLayer } from "./wan/large-layer.ts";
 import { measureLayeredImage } from "./wan/layered-image.ts";
 import { cellsWithoutPanel, pullChartOf, savePanel } from "./wan/pull-chart.ts";
+import { measureRealPulls } from "./wan/real-pulls.ts";
 import { measureS3Holder } from "./wan/s3-holder.ts";
 import { measureTunnel, TUNNEL_PULLS } from "./wan/tunnel.ts";
 
@@ -105,6 +106,7 @@ const WAN_CELLS = {
   ...Object.fromEntries(COPIES.map((copy) => [copy.cell, async () => await measureEagerCopy(copy)])),
   [SMALL_LAYERS.cell]: async () => await measureFirstPull(SMALL_LAYERS),
   ...Object.fromEntries(TUNNEL_PULLS.map((pull) => [pull.cell, async () => await measureTunnel(pull)])),
+  "wan-real": measureRealPulls,
   "wan-detour": measureDetour,
   "wan-s3": measureS3Holder,
   "wan-backlog": measureBacklog,

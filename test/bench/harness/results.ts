@@ -53,6 +53,8 @@ export type WanResult = {
   /** What was measured and compared. */
   readonly about: string;
   readonly rounds: number;
+  /** Rows of a cell that measures several things. The first names the columns. */
+  readonly table?: readonly (readonly string[])[];
   readonly figures: readonly { readonly name: string; readonly value: Spread }[];
   readonly against: readonly Pick<Against, "name" | "ratio">[];
   readonly judgements: readonly Judgement[];
@@ -185,13 +187,27 @@ export function linesOf({ cell, entries, against, judgements }: CellResult): rea
   return [cell, ...rows, ...judgements.map(lineOf)];
 }
 
-export function linesOfWan({ cell, about, rounds, figures, against, judgements }: WanResult): readonly string[] {
+export function linesOfWan({
+  cell,
+  about,
+  rounds,
+  table = [],
+  figures,
+  against,
+  judgements,
+}: WanResult): readonly string[] {
   const ratios = against.map(({ name, ratio }) => ({ name: `times as fast as ${name}`, value: ratio }));
   return [
     `${cell}: ${about}; rounds: ${rounds}`,
+    ...linesOfTable(table),
     ...[...figures, ...ratios].map(({ name, value }) => `  ${name.padEnd(52)}${textOf(value)}`),
     ...judgements.map(lineOf),
   ];
+}
+
+function linesOfTable(rows: readonly (readonly string[])[]): readonly string[] {
+  const widthOf = (column: number): number => Math.max(...rows.map((row) => row[column]?.length ?? 0));
+  return rows.map((row) => `  ${row.map((text, column) => text.padEnd(widthOf(column))).join("  ")}`.trimEnd());
 }
 
 /** `name value target pass`, tab-separated. */

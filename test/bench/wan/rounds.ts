@@ -17,11 +17,15 @@ export async function timed(work: () => Promise<unknown>): Promise<number> {
   return elapsedMs();
 }
 
+export function roundCount(): number {
+  return Math.min(ROUNDS_MAX, Math.ceil(positive("ROUNDS", ROUNDS_DEFAULT)));
+}
+
 /** Prints each round as it ends. */
 export async function inRounds<Times extends object>(
   measure: (round: number) => Promise<Times>,
 ): Promise<readonly Times[]> {
-  const length = Math.min(ROUNDS_MAX, Math.ceil(positive("ROUNDS", ROUNDS_DEFAULT)));
+  const length = roundCount();
   return await Array.fromAsync({ length }, async (_, round) => {
     const times = await measure(round);
     const values = Object.entries(times).map(([name, value]) => `${name} ${figure(Number(value))}`);

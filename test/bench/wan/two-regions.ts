@@ -2,7 +2,6 @@
 import { addressOf as listenerOf } from "../../../cluster-sim/lab/link-proxy.ts";
 import { WAN } from "../../../cluster-sim/lab/network.ts";
 import type { TestAuthority } from "../../support/fixtures/certificates.ts";
-import { applyPolicy } from "../../support/fixtures/lazy-policy.ts";
 import type { S3Server } from "../../support/servers/s3-server.ts";
 import { startRelay } from "../../support/upstreams/relay.ts";
 import { type LinkedNodes, startLinkedNodes } from "../../support/wan/linked-nodes.ts";
@@ -11,6 +10,7 @@ import type { LinkShape, WanLink } from "../../support/wan/wan-link.ts";
 import { type ServerPool, withServerPool } from "../harness/contestants.ts";
 import { type Address, headerOf } from "../harness/exchange.ts";
 import { nameProfiles } from "../harness/profiles.ts";
+import { callApi, createAdmin } from "./admin.ts";
 import { expectServed, type Image, pushLikeDocker } from "./images.ts";
 import { addressOf, LINK_BYTES_PER_SECOND, openWanLink } from "./link.ts";
 import { startClock } from "./rounds.ts";
@@ -23,10 +23,10 @@ export type TwoRegions = {
   readonly pool: ServerPool;
   readonly authority: TestAuthority;
   readonly roundTripMs: number;
-  /** The registries of the first node in eu and in the far region. Clients use plain HTTP. */
+  /** The registries of the first node in eu and in the far region. With `isSecure`, they log in as `admin`. */
   readonly source: Address;
   readonly target: Address;
-  /** Watches the target. */
+  /** Watches the target. With `isSecure` its calls are refused, because it does not share the nodes' accounts. */
   readonly watch: StoreWatch;
 };
 
@@ -38,6 +38,8 @@ type Layout = {
   /** Keeps the proxy even as root, for nodes that must reach other servers on loopback. */
   readonly isOnLoopback?: boolean;
   readonly hasTunnels?: boolean;
+  /** Whether clients need TLS and a login. */
+  readonly isSecure?: boolean;
   /** Stores the blobs of eu. */
   readonly s3?: S3Server;
 };
@@ -54,7 +56,15 @@ export function policyOf(...alsoEager: readonly string[]): string {
 }
 
 export async function inTwoRegions<Result>(
-  { far, nodesEach = 1, shape = labShapeTo(far), isOnLoopback = false, hasTunnels = false, s3 }: Layout,
+  {
+    far,
+    nodesEach = 1,
+    shape = labShapeTo(far),
+    isOnLoopback = false,
+    hasTunnels = false,
+    isSecure = false,
+    s3,
+  }: Layout,
   work: (regions: TwoRegions) => Promise<Result>,
 ): Promise<Result> {
   return await withServerPool(async (pool) => {
@@ -62,20 +72,25 @@ export async function inTwoRegions<Result>(
     // The S3 server listens on loopback, which a namespace does not share.
     await using relay =
       s3 && (await startRelay({ host: link.source.gateway, port: 0 }, addressOf(new URL(s3.config.endpoint).host)));
-    const keys = relay && { storage: { driver: "s3", s3: { ...s3.config, endpoint: `http://${listenerOf(relay)}` } } };
+    const storage = relay && { driver: "s3", s3: { ...s3.config, endpoint: `http://${listenerOf(relay)}` } };
+    const admin = isSecure ? await createAdmin(pool.folder) : undefined;
+    const auth = admin && { adminPasswordFile: admin.passwordFile };
+    const shared = { hasTunnel: hasTunnels, hasTls: isSecure };
     const plans = Array.from({ length: nodesEach }, (_, index) => [
-      { name: `eu-${index + 1}`, region: "eu", site: link.source, keys, hasTunnel: hasTunnels },
-      { name: `${far}-${index + 1}`, region: far, site: link.target, hasTunnel: hasTunnels },
+      { name: `eu-${index + 1}`, region: "eu", site: link.source, keys: { auth, storage }, ...shared },
+      { name: `${far}-${index + 1}`, region: far, site: link.target, keys: { auth }, ...shared },
     ]);
     await using cluster = await startLinkedNodes(link, pool.folder, plans.flat());
     const { authority, nodes, node } = cluster;
+    const login = admin && { isTls: true, authorization: admin.authorization };
+    const source = { ...addressOf(node("eu").registry), ...login };
+    const target = { ...addressOf(node(far).registry), ...login };
 
     for (const { pid, name } of nodes) nameProfiles(pid, name);
-    await applyPolicy(node("eu").registry, policyOf());
+    await callApi(source, authority, { method: "PUT", path: "policies", json: { text: policyOf() } });
     for (const { peer } of nodes) await expectMutualTls(peer, authority);
     using watch = new StoreWatch(node(far).peer, await authority.issue(WATCHER));
-    await watch.have([]);
-    const [source, target] = [addressOf(node("eu").registry), addressOf(node(far).registry)];
+    if (!isSecure) await watch.have([]);
     return await work({ cluster, link, far, pool, authority, roundTripMs: shape.roundTripMs, source, target, watch });
   });
 }

@@ -6,13 +6,16 @@ import { PROJECT, run } from "../deploy/programs.ts";
 export const BUILD_MS_MAX = 900_000;
 
 /** Kept between runs, so that Go links it only after a change. */
-const PROGRAM = join(PROJECT, ".cache", "containerd-client");
+export const CONTAINERD_CLIENT = join(PROJECT, ".cache", "containerd-client");
 
 export async function buildContainerdClient(): Promise<void> {
-  await run("go", ["build", "-buildvcs=false", "-o", PROGRAM], { cwd: import.meta.dirname, env: { CGO_ENABLED: "0" } });
+  await run("go", ["build", "-buildvcs=false", "-o", CONTAINERD_CLIENT], {
+    cwd: import.meta.dirname,
+    env: { CGO_ENABLED: "0" },
+  });
 }
 
 /** Returns the digest of the image that was pushed or pulled. `main.go` has the usage. */
 export async function containerdClient(...words: readonly string[]): Promise<string> {
-  return (await run(PROGRAM, words)).stdout.trim();
+  return (await run(CONTAINERD_CLIENT, words)).stdout.trim();
 }

@@ -4,15 +4,21 @@ import { promisify } from "node:util";
 
 export const PROJECT = join(import.meta.dirname, "../../..");
 
-export type RunOptions = { readonly input?: string; readonly cwd?: string; readonly env?: NodeJS.ProcessEnv };
+export type RunOptions = {
+  readonly input?: string;
+  readonly cwd?: string;
+  readonly env?: NodeJS.ProcessEnv;
+  readonly timeoutMs?: number;
+};
 
 /** Runs a program, by default in the project's root. `env` adds to the environment. @throws unless it succeeds. */
 export async function run(
   program: string,
   words: readonly string[],
-  { input, cwd = PROJECT, env }: RunOptions = {},
+  { input, cwd = PROJECT, env, timeoutMs = 0 }: RunOptions = {},
 ): Promise<{ readonly stdout: string; readonly stderr: string }> {
-  const running = promisify(execFile)(program, words, { cwd, env: { ...process.env, ...env }, maxBuffer: 2 ** 26 });
+  const options = { cwd, env: { ...process.env, ...env }, maxBuffer: 2 ** 26, timeout: timeoutMs };
+  const running = promisify(execFile)(program, words, options);
   running.child.stdin?.end(input);
   return await running;
 }

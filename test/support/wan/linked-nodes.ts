@@ -1,4 +1,4 @@
-/** Real nodes at the sites of a link, with mutual TLS between them. Clients use plain HTTP. */
+/** Real nodes at the sites of a link, with mutual TLS between them. By default clients use plain HTTP. */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { anyPorts } from "../../../cluster-sim/lab/free-ports.ts";
@@ -23,6 +23,8 @@ type NodePlan = {
   readonly program?: string | undefined;
   /** Whether the other site reaches it by a tunnel through nginx, instead of at its peer port. */
   readonly hasTunnel?: boolean;
+  /** Whether its clients use TLS. */
+  readonly hasTls?: boolean;
   /** Further keys of its configuration. */
   readonly keys?: object | undefined;
 };
@@ -61,11 +63,12 @@ export async function startLinkedNodes(
   });
 
   const configured = await Array.fromAsync(placed, async (plan) => {
-    const { name, region, site, program = MERIDIAN, keys, listen, ingress } = plan;
+    const { name, region, site, program = MERIDIAN, hasTls = false, keys, listen, ingress } = plan;
     const routes = placed
       .filter((other) => other.name !== name)
       .map((other) => [other.name, other.site === site ? other.listen.peer : other.exposed] as const);
     const data = join(folder, name);
+    const certificates = await authority.configure(name);
     const config = {
       node: name,
       region,
@@ -75,7 +78,8 @@ export async function startLinkedNodes(
       insecure: true,
       join: routes.map(([, address]) => address),
       routes: routes.filter(([, address]) => isPeerAddress(address)).map((pair) => pair.join("=")),
-      peers: { ...(await authority.configure(name)).peers, ...(ingress && { tunnel: true }) },
+      ...(hasTls && { tls: certificates.tls }),
+      peers: { ...certificates.peers, ...(ingress && { tunnel: true }) },
       ...(ingress && { advertise: { registry: ingress.url } }),
       log: { level: "error" },
       ...keys,
