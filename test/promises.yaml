@@ -252,11 +252,16 @@ stolen-machine:
 upgrading:
   Images, accounts:
     - e2e/upgrade: a cluster is upgraded node by node
+    - e2e/upgrade-region: then serves every acknowledged push at every node, and
+  Behind HAProxy, these steps:
+    - e2e/upgrade-region: is upgraded node by node
+    - e2e/upgrade-region: goes back node by node
   Exports and edges:
     - e2e/upgrade: a cluster is upgraded node by node
     - e2e/upgrade-edges: an upgraded edge of a
   A node that goes back:
     - e2e/upgrade: a cluster is upgraded node by node
+    - e2e/upgrade-region: then serves every acknowledged push at every node, also
   A node that cannot obey:
     - simulation/policy/added-keys: an old node that comes later is kept out
     - simulation/policy/added-keys: a node that learns the policy after

@@ -27,6 +27,7 @@ export class DeployedRegion implements AsyncDisposable {
   /** The registry's port of each node. Its peer port and ops port are the next two. */
   readonly #ports = new Map<string, number>();
   readonly #processes = new Map<string, Daemon>();
+  readonly #edges = new Set<string>();
   #haproxy: Daemon | undefined;
   #hasBucket = false;
 
@@ -69,17 +70,16 @@ export class DeployedRegion implements AsyncDisposable {
   }
 
   /** Runs `meridian` as the administrator, at a node's own address. */
-  async admin(line: string, node = FIRST): Promise<string> {
+  async admin(line: string, node = FIRST, program = "meridian"): Promise<string> {
     const environment = { DOCKER_CONFIG: "admin", MERIDIAN_SERVER: `https://${this.registryOf(node)}` };
-    return await this.shell(`meridian ${line}`, environment);
+    return await this.shell(`${program} ${line}`, environment);
   }
 
   /** Sets up a node, of the region that its name begins with, and starts it. The first must be eu-1. */
   async add(node: string, program = "meridian"): Promise<void> {
-    const port = 5000 + 10 * this.#ports.size;
+    const port = this.#assignPort(node);
     const place = `--region ${node.slice(0, node.indexOf("-"))} --host 127.0.0.1`;
     const files = `--dir ${node} --ports ${port},${port + 1},${port + 2}`;
-    this.#ports.set(node, port);
     if (node === FIRST) {
       await this.shell(`${program} init ${place} --shared ${NAME} ${files}`);
     } else {
@@ -95,11 +95,28 @@ export class DeployedRegion implements AsyncDisposable {
     await this.admin(`login 127.0.0.1:${port} -u admin --password-stdin < ${PASSWORD_FILE}`, node);
   }
 
-  /** Resolves when the node passes the load balancer's health check. */
-  async start(node: string, program = "meridian"): Promise<void> {
+  /** Starts an edge without TLS or accounts, which follows everything through the load balancer. */
+  async addEdge(node: string, authFile: string, program = "meridian"): Promise<void> {
+    const port = this.#assignPort(node);
+    const config = {
+      node,
+      data: `${node}/data`,
+      listen: { registry: `127.0.0.1:${port}`, ops: `127.0.0.1:${port + 2}` },
+      follow: { url: `https://${NAME}`, match: "**" },
+      upstreamAuthFile: join(this.machine.folder, authFile),
+    };
+    await this.shell(`mkdir ${node}`);
+    await this.write(`${node}/config.yaml`, JSON.stringify(config));
+    this.#edges.add(node);
+    await this.start(node, program);
+  }
+
+  /** Resolves when the node passes a health check, by default that of the load balancer. */
+  async start(node: string, program = "meridian", check = "healthz/region"): Promise<void> {
     const command = `${program} serve --config ${node}/config.yaml`;
-    this.#processes.set(node, this.machine.daemon(node, command, S3_ENVIRONMENT));
-    await this.until(async () => (await this.opsPage(node, "healthz/region")) === "ok\n");
+    const environment = this.#edges.has(node) ? { NODE_EXTRA_CA_CERTS: `${FIRST}/ca.crt` } : S3_ENVIRONMENT;
+    this.#processes.set(node, this.machine.daemon(node, command, environment));
+    await this.until(async () => (await this.opsPage(node, check)) === "ok\n");
   }
 
   async stop(node: string, signal: "SIGTERM" | "SIGKILL" = "SIGTERM"): Promise<void> {
@@ -114,14 +131,14 @@ export class DeployedRegion implements AsyncDisposable {
   }
 
   /** Generates HAProxy's file, and starts it, or reloads it as its service does: the old process ends its requests. */
-  async loadHaproxy(): Promise<void> {
-    await this.#generate("haproxy");
+  async loadHaproxy(program = "meridian"): Promise<void> {
+    await this.#generate("haproxy", program);
     if (this.#haproxy === undefined) this.#haproxy = this.machine.daemon("haproxy", "haproxy -W -f haproxy.conf");
     else this.#haproxy.signal("SIGUSR2");
   }
 
   async startNginx(): Promise<void> {
-    await this.#generate("nginx");
+    await this.#generate("nginx", "meridian");
     await this.write("nginx.main", nginxMainFile("include nginx.conf;"));
     this.machine.daemon("nginx", `nginx -p ${this.machine.folder} -e stderr -c nginx.main`);
   }
@@ -152,11 +169,17 @@ export class DeployedRegion implements AsyncDisposable {
     await this.#remove();
   }
 
-  async #generate(proxy: "haproxy" | "nginx"): Promise<void> {
+  #assignPort(node: string): number {
+    const port = 5000 + 10 * this.#ports.size;
+    this.#ports.set(node, port);
+    return port;
+  }
+
+  async #generate(proxy: "haproxy" | "nginx", program: string): Promise<void> {
     const { folder } = this.machine;
     await this.shell(`[ -e front.pem ] || meridian cert create-server proxy --dir ${FIRST} --host ${NAME}
       cat ${FIRST}/proxy.crt ${FIRST}/proxy.key > front.pem`);
     const options = `--listen ${FRONT}:443 --region eu --cert ${folder}/front.pem --registry-ca ${folder}/${FIRST}/ca.crt`;
-    await this.admin(`config front ${proxy} ${options} > ${proxy}.conf`);
+    await this.admin(`config front ${proxy} ${options} > ${proxy}.conf`, FIRST, program);
   }
 }

@@ -31,7 +31,7 @@ export async function startBucket(machine: PrivateMachine): Promise<void> {
 }
 
 export async function listLayers(machine: PrivateMachine): Promise<readonly LayerObject[]> {
-  const xml = await machine.shell(`${CURL} '${ENDPOINT}/${BUCKET}?list-type=2'`);
+  const xml = await machine.shell(`${CURL} '${ENDPOINT}/${BUCKET}?list-type=2&max-keys=10000'`);
   invariant(xml.includes("<IsTruncated>false<"), "the objects fit one page");
   const matches = xml.matchAll(/<Key>[^<]*\/([^/<]+)\/blobs\/sha256\/..\/(\w+)<\/Key>.*?<Size>(\d+)</g);
   return Array.from(matches, ([, node = "", hex = "", size]) => ({ node, hex, size: Number(size) }));
