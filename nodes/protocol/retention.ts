@@ -88,10 +88,13 @@ export type Expired = {
 
 type ExpiredTag = Extract<Expired, { readonly kind: "tag" }>;
 
+/** `isListed`: a list of images in use names the manifest or one of its parents, and keeps it until that ends. */
+type Unreachable = KeepTerms & { readonly sinceMs: number; readonly isListed?: true };
+
 export type RetentionDecision = {
   readonly expired: readonly Expired[];
   /** The manifests that no remaining tag reaches and that a rule will delete, with the time they became unreachable. */
-  readonly unreachable: ReadonlyMap<Digest, KeepTerms & { readonly sinceMs: number }>;
+  readonly unreachable: ReadonlyMap<Digest, Unreachable>;
 };
 
 export function decideRetention(
@@ -100,7 +103,8 @@ export function decideRetention(
   pulls: PullFacts,
   ages: Ages,
 ): RetentionDecision {
-  const isInUse = usageCheck(facts, pulls, ages);
+  const listed = listedImages(facts);
+  const isInUse = usageCheck(facts, listed, pulls, ages);
   // A push inferred from a HEAD keeps its own tag and displaces no other: looking up old tags must not expire new ones.
   const renewed = withSkippedPushes(facts, pulls);
   const candidates = expiredTags(policy, facts, ages);
@@ -114,7 +118,7 @@ export function decideRetention(
     expired.push(candidate);
   }
 
-  const unreachable = new Map<Digest, KeepTerms & { readonly sinceMs: number }>();
+  const unreachable = new Map<Digest, Unreachable>();
   if (!mayDeleteManifests(policy.retention, facts.repo)) return { expired, unreachable };
 
   const expiring = tagsOf(expired);
@@ -127,7 +131,8 @@ export function decideRetention(
     const parentTerms = parents.map((parent) => unreachable.get(parent));
     const terms = [...ownTermsOf(manifest), ...parentTerms].reduce(longerTerms);
     if (terms?.rule.untaggedMs === undefined) continue;
-    unreachable.set(digest, { ...terms, sinceMs });
+    const isListed = listed.has(digest) || parentTerms.some((parent) => parent?.isListed === true);
+    unreachable.set(digest, { ...terms, sinceMs, ...(isListed && { isListed }) });
 
     if (!ages.hasAge(sinceMs, terms.rule.untaggedMs)) continue;
     if (isInUse(digest, terms.pulledForMs)) continue;
@@ -142,10 +147,11 @@ export function decideRetention(
 /** Returns a check of whether a name is leased, or may have been pulled within the last `pulledForMs`. */
 function usageCheck(
   facts: RepositoryFacts,
+  listed: ReadonlySet<Tag | Digest>,
   pulls: PullFacts,
   ages: Ages,
 ): (name: Tag | Digest, pulledForMs: number) => boolean {
-  const leased = leasedManifests(facts, pulls, ages).union(listedImages(facts));
+  const leased = leasedManifests(facts, pulls, ages).union(listed);
   const usedWithin = new Map<number, ReadonlySet<Tag | Digest>>();
   return (name, pulledForMs) => {
     if (leased.has(name)) return true;

@@ -216,9 +216,9 @@ export async function planRetention(
       });
     }
     const deletedNow = new Set(expired.flatMap(({ kind, digest }) => (kind === "manifest" ? digest : [])));
-    for (const [digest, { rule }] of unreachable) {
+    for (const [digest, { rule, isListed }] of unreachable) {
       const totals = rules.get(rule);
-      if (totals !== undefined && !deletedNow.has(digest)) totals.manifestsLater += 1;
+      if (totals !== undefined && isListed !== true && !deletedNow.has(digest)) totals.manifestsLater += 1;
     }
   }
   return { rules: [...rules.values()], deletes, ...(waitingFor === undefined ? {} : { waitingFor }) };

@@ -62,6 +62,25 @@ describe("retention", () => {
     expect([await owner.present(all), await owner.tags()]).toEqual([[], ["latest"]]);
   });
 
+  test("plans no later delete for a running image whose tag has moved, nor for its platforms", async () => {
+    const { owner } = await startRegions({ retention: [{ match: "**", untagged: "1d" }] });
+    const platform = named("platform");
+    const running = named("running", [platform]);
+    await owner.push(platform);
+    for (const one of [named("unused"), running, named("newest")]) await owner.push(one, "latest");
+    const plannedLater = async () => {
+      const plan = await owner.member.run(
+        async ({ retention, applyPolicy }) => await retention.plan(applyPolicy.current(), SIGNAL),
+      );
+      return plan.rules.map(({ manifestsLater }) => manifestsLater);
+    };
+    expect(await plannedLater()).toEqual([3]);
+
+    await report(owner.member, `:latest ${running.digest}`);
+
+    expect(await plannedLater()).toEqual([1]);
+  });
+
   test("spares an image that is reported while it works through a repository", async () => {
     const { cluster, owner } = await startRegions({});
     for (let build = 0; build < 400; build += 1) await owner.push(named("same"), `b${build}`);

@@ -81,7 +81,7 @@ export const PLACEMENT_BUGS = [
     name: "let retention ignore the images in use",
     breaks: "images in use stay",
     file: "nodes/protocol/retention.ts",
-    correct: ".union(listedImages(facts));",
+    correct: ".union(listed);",
     wrong: ";",
     scenario: "in-use",
   },
