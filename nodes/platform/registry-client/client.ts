@@ -19,6 +19,7 @@ import {
   SERVER_ERROR_STATUSES,
 } from "./http/message.ts";
 import { exhaustedWindowMs } from "./http/rate-limit.ts";
+import { readOciError } from "./http/response-failure.ts";
 import { Transport, type TransportOptions } from "./http/transport.ts";
 
 export type HttpClientOptions = TransportOptions & {
@@ -75,15 +76,21 @@ export class RegistryHttpClient {
       if (!shouldRetry(request, response, attempt) || attempt >= attemptsMax) return response;
       const waitMs = retryAfterMs(response) ?? exhaustedWindowMs(response) ?? backoffMs(RETRY, attempt);
       if (waitMs > Math.max(WAIT_MS_MAX, this.#options.idleMs)) return response;
+      await this.#reportRetry(response, waitMs);
       response.discard();
-
-      const reason = `${response.url.host} answered ${response.status}`;
-      if (!this.#reportedRetries.has(reason)) {
-        this.#options.onNotice?.(`${reason}; trying again in ${formatDuration(waitMs)}`);
-      }
-      this.#reportedRetries.add(reason);
       await sleep(waitMs, undefined, { signal });
     }
+  }
+
+  /** Reports each status of a host once. A node's reason is included, because a write concern can wait for minutes. */
+  async #reportRetry(response: HttpResponse, waitMs: number): Promise<void> {
+    const { onNotice } = this.#options;
+    const answer = `${response.url.host} answered ${response.status}`;
+    if (onNotice === undefined || this.#reportedRetries.has(answer)) return;
+    this.#reportedRetries.add(answer);
+    const error = isFromMeridian(response) ? await readOciError(response) : undefined;
+    const reason = error?.code === undefined ? "" : `: ${error.message}`;
+    onNotice(`${answer}${reason}; trying again in ${formatDuration(waitMs)}`);
   }
 
   async #followRedirects(first: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {

@@ -94,6 +94,19 @@ describe("a server that is busy", () => {
     ]);
   });
 
+  test("has its reason shown, if it is a node that gives one", async () => {
+    const waits: string[] = [];
+    const statuses = [503, 503, 201];
+    const url = await serve((_, response) => {
+      response.writeHead(statuses.shift() ?? 500, { "retry-after": "0", "meridian-node": "eu-1" });
+      response.end(JSON.stringify({ errors: [{ code: "UNAVAILABLE", message: "write concern not met" }] }));
+    });
+
+    (await http(5_000, waits).send({ method: "PUT", url }, NEVER)).discard();
+
+    expect(waits).toEqual([`${url.host} answered 503: write concern not met; trying again in 0ms`]);
+  });
+
   test("is asked a limited number of times, and the last answer is reported", async () => {
     let asked = 0;
     const url = await serve((_, response) => {

@@ -81,7 +81,8 @@ function isKnownButUnreachable({ status, header }: HttpResponse): boolean {
   return status === 404 && header("warning")?.includes("known here") === true;
 }
 
-async function readOciError(response: HttpResponse): Promise<OciError> {
+/** Consumes the body. `code` is absent if the body is no OCI error. */
+export async function readOciError(response: HttpResponse): Promise<OciError> {
   const fallback = { code: undefined, message: messageFor(response), detail: undefined };
   try {
     const document = parseJson(await response.bytes(ERROR_BYTES_MAX), MANIFEST_JSON_DEPTH_MAX);
