@@ -56,11 +56,7 @@ export function reportSecrets({ node, stage, removal, caKey }: Report, options: 
   }
   if (removal.rotationProblem === undefined) note(session, options.quiet, ROTATION[stage]);
   for (const gap of gapsOf(node, removal)) warn(session, safeText(gap));
-  note(
-    session,
-    options.quiet,
-    `${node} also knew these; if it was stolen, follow "A stolen machine" in the on-call guide:`,
-  );
+  note(session, options.quiet, `${node} also knew these; if it was stolen, follow docs/stolen-machine.md:`);
   for (const secret of secretsOf(removal)) note(session, options.quiet, `  ${secret}`);
   note(session, options.quiet, `afterwards take a new backup: a cluster restored from an earlier one trusts ${node}`);
 }
