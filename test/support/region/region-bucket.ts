@@ -22,7 +22,9 @@ export type LayerObject = { readonly node: string; readonly hex: string; readonl
 export async function startBucket(machine: PrivateMachine): Promise<void> {
   await mkdir(join(machine.folder, "weed"));
   await writeFile(join(machine.folder, "weed/s3.json"), S3_IDENTITIES);
-  machine.daemon("weed", `env -C weed weed ${weedArguments(PORTS).join(" ")}`);
+  // SeaweedFS's parts meet at sockets in /tmp that are named by their ports, so each server needs a /tmp of its own.
+  const start = `mount --bind weed /tmp; cd /tmp; exec weed ${weedArguments(PORTS).join(" ")}`;
+  machine.daemon("weed", `unshare --mount sh -ec '${start}'`);
   // The second write to a new bucket takes over 10 s, which would fail a node's health check.
   await machine.shell(`curl -fs --retry 120 --retry-delay 1 --retry-all-errors ${ENDPOINT}/healthz
     ${CURL} -X PUT ${ENDPOINT}/${BUCKET}; head -c 300000 /dev/zero > weed/sample
