@@ -211,7 +211,10 @@ policy:
   When `traffic` suggests:
     - simulation/blobs/traffic: advice against eager names
 production:
+  The steps above:
+    - e2e/guides/production: follows from the guide
   When a node dies:
+    - e2e/guides/production: serves a release through the proxy after
     - e2e/region.soak: serves every resident image at once
   No push or pull fails:
     - e2e/region.soak: during a rolling restart
@@ -248,6 +251,7 @@ stolen-machine:
     - integration/tls/removal: evict ends sessions
     - e2e/guides/stolen-machine: after the guide
   A region on a bucket:
+    - e2e/guides/production: keeps its images through the guide
     - e2e/region.soak: keeps every image when the destroyed node is evicted
 upgrading:
   Images, accounts:

@@ -1,6 +1,7 @@
 /**
  * A machine with Meridian installed, on which `--systemd` can run. Its /etc, users and /var are private. systemd does not
- * run there: `systemctl enable --now` starts the unit's command with the unit's user, capabilities and writable paths.
+ * run there: `systemctl enable --now` starts the unit's command with the unit's user, capabilities, environment file
+ * and writable paths. `restart` and `kill` work too, but nothing restarts a node that has exited.
  */
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -12,9 +13,19 @@ const ENVIRONMENT = "export PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin; u
 const PROGRAMS = {
   sudo: 'exec "$@"',
   systemctl: `echo "$*" >> /run/systemctl.log
-    case $1 in enable) [ ! -e /run/refuse-start ]; echo > /run/start ;; esac`,
+    await() { tries=0; until "$@"; do [ $((tries += 1)) -lt 1200 ]; sleep 0.1; done; }
+    stop() { [ ! -e /run/service.pid ] || kill -$1 $(cat /run/service.pid); await [ ! -e /run/service.pid ]; }
+    notified=/var/cache/meridian/notified
+    case $1 in
+      enable) [ ! -e /run/refuse-start ]; echo > /run/start ;;
+      restart) stop TERM; rm -f $notified; echo > /run/start; await [ -e $notified ] ;;
+      kill) stop $3 ;;
+    esac`,
+  supervisor:
+    "while :; do setpriv --pdeathsig KILL unshare --mount /usr/local/bin/service || :; rm -f /run/service.pid; done",
   "systemd-notify": 'echo "$*" > "$NOTIFY_SOCKET"',
   service: `read -r line < /run/start
+    echo $$ > /run/service.pid
     setting() { sed -n "s/^$1=//p" /etc/systemd/system/meridian.service /etc/systemd/system/meridian.service.d/* | tail -1; }
     user=$(setting User)
     install -d -o $user /var/lib/meridian /var/cache/meridian
@@ -25,10 +36,10 @@ const PROGRAMS = {
     umask $(setting UMask)
     exec setpriv --reuid $user --regid $user --clear-groups --inh-caps $caps --ambient-caps $caps --pdeathsig KILL \\
       env -i PATH=/usr/local/bin:/usr/bin:/bin XDG_CACHE_HOME=/var/cache NOTIFY_SOCKET=/var/cache/meridian/notified \\
-      $(setting ExecStart)`,
+      AWS_EC2_METADATA_DISABLED=true $(cat $(setting EnvironmentFile | sed s/^-//) 2>/dev/null) $(setting ExecStart)`,
 };
 
-export type ServiceMachine = Pick<PrivateMachine, "pid" | "shell">;
+export type ServiceMachine = Pick<PrivateMachine, "pid" | "shell" | "daemon">;
 
 export async function startServiceMachine(folder: string, stack: AsyncDisposableStack): Promise<ServiceMachine> {
   await mkdir(join(folder, "bin"), { recursive: true });
@@ -45,6 +56,10 @@ export async function startServiceMachine(folder: string, stack: AsyncDisposable
     mount -t overlay -o lowerdir=/etc,upperdir=$PWD/upper,workdir=$PWD/work none /etc
     for path in /run /var/lib /var/cache /var/log; do mount -t tmpfs -o mode=755 none $path; done
     mkfifo /run/start`);
-  machine.daemon("service", "unshare --mount /usr/local/bin/service");
-  return { pid: machine.pid, shell: async (script: string) => await machine.shell(`${ENVIRONMENT}; ${script}`) };
+  machine.daemon("service", "/usr/local/bin/supervisor");
+  return {
+    pid: machine.pid,
+    daemon: (...words) => machine.daemon(...words),
+    shell: async (script: string) => await machine.shell(`${ENVIRONMENT}; ${script}`),
+  };
 }
