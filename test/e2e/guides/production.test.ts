@@ -142,7 +142,8 @@ describe("the recommended set-up", OPTIONS, () => {
 
   test("accepts the policy that the guide shows for Kubernetes", async () => {
     const values = codeBlocks(await readPage("production")).find(({ text }) => text.startsWith("policy:"));
-    await writeFile(join(shared, "chart-policy.json"), JSON.stringify(parse(values?.text ?? "").policy));
+    const { policy }: { policy: unknown } = parse(values?.text ?? "");
+    await writeFile(join(shared, "chart-policy.json"), JSON.stringify(policy));
 
     const printed = await typeOn("eu-1", "meridian policy test prod/app:v2 chart-policy.json");
 
