@@ -337,7 +337,10 @@ describe("Harbor", () => {
       (step) => `/api/v1/sso/${step}`,
     );
     const joining = ["/api/v1/invitations/check", "/api/v1/invitations/redeem"];
-    expect(open.map(({ path }) => path)).toEqual([...joining, "/api/v1/wait", "/api/v1/sessions", ...sso, "/token"]);
+    // The handler of a report admits only administrators, and the one account that they have named for the list.
+    const report = "/api/v1/in-use/<list>";
+    const expected = [...joining, "/api/v1/wait", report, "/api/v1/sessions", ...sso, "/token"];
+    expect(open.map(({ path }) => path)).toEqual(expected);
   });
 
   test("CVE-2025-30086: a list cannot be filtered or sorted by a field that the client names", async ({
