@@ -1,6 +1,6 @@
-/** Prints a line as each kind of test ends, records how long each file took, and says how to repeat the run. */
+/** Prints each failure and the end of each kind of test, records how long each file took, and says how to repeat the run. */
 import process from "node:process";
-import type { Reporter, TestModule, TestSpecification } from "vitest/node";
+import type { Reporter, TestCase, TestModule, TestSpecification } from "vitest/node";
 import { IS_SOAK } from "./effort.ts";
 import { type FileTime, LAST_RUN, writeSeconds } from "./file-seconds.ts";
 import type { Suite } from "./suites.ts";
@@ -28,10 +28,18 @@ export class ProgressReporter implements Reporter {
     process.stdout.write(`${files.length} files; to run the same samples again: ${this.#replay}\n`);
   }
 
+  /** Vitest prints errors only when the whole run ends, so an interrupted run would lose them. */
+  onTestCaseResult(test: TestCase): void {
+    const { state, errors } = test.result();
+    if (state !== "failed") return;
+    process.stdout.write(`${elapsed()}  failed: ${test.module.relativeModuleId} > ${test.fullName}\n`);
+    for (const { stack, message } of errors) process.stdout.write(`${stack ?? message}\n`);
+  }
+
   onTestModuleEnd({ project: { name } }: TestModule): void {
     const left = (this.#filesLeft.get(name) ?? 0) - 1;
     this.#filesLeft.set(name, left);
-    if (left === 0) process.stdout.write(`${process.uptime().toFixed(0).padStart(5)} s  ${name} ended\n`);
+    if (left === 0) process.stdout.write(`${elapsed()}  ${name} ended\n`);
   }
 
   onTestRunEnd(modules: readonly TestModule[]): void {
@@ -40,6 +48,10 @@ export class ProgressReporter implements Reporter {
     const failed = modules.filter((module) => !module.ok()).map(({ relativeModuleId }) => relativeModuleId);
     if (failed.length > 0) process.stdout.write(`Replay: ${this.#replay} FILES="${failed.join(" ")}"\n`);
   }
+}
+
+function elapsed(): string {
+  return `${process.uptime().toFixed(0).padStart(5)} s`;
 }
 
 function timeOf(module: TestModule): FileTime {
