@@ -20,7 +20,7 @@ import { nameProfiles } from "./harness/profiles.ts";
 import { SkippedCell } from "./harness/report.ts";
 import type { WanResult } from "./harness/results.ts";
 import { type TlsVariant, tlsVariants } from "./harness/tls-variants.ts";
-import { positive } from "./harness/variables.ts";
+import { chosenNames, positive } from "./harness/variables.ts";
 import { pushBlob, pushManifest, uniqueBlob, uniqueConfig, uniqueManifest } from "./pushes.ts";
 import { lineOfRollout, type RolloutSample, resultsOfRollouts } from "./rollout-results.ts";
 
@@ -71,17 +71,15 @@ async function reportIdleMemory(targets: readonly Target[], say: (line: string) 
 async function startTargets(pool: ServerPool, clusters: AsyncDisposableStack): Promise<readonly Target[]> {
   const given = await peersOf(process.env["TLS_PEERS"] ?? "");
   const known = [...OWN_TARGETS, DOCKER_REGISTRY, ...given.map(({ name }) => name)];
-  const chosen = process.env["AT"]?.split(",") ?? known;
-  const unknown = chosen.find((name) => !known.includes(name));
-  if (unknown !== undefined) throw new Error(`AT: \`${unknown}\` is none of ${known.join(", ")}`);
+  const names = chosenNames("AT", known) ?? known;
 
   const own: Target[] = [];
-  const roles = OWN_TARGETS.filter((role) => chosen.includes(role));
+  const roles = OWN_TARGETS.filter((role) => names.includes(role));
   if (roles.length > 0) {
     for (const variant of tlsVariants()) own.push(...(await startOwn(pool, clusters, variant)));
   }
-  const peers = given.filter(({ name }) => chosen.includes(name));
-  if (chosen.includes(DOCKER_REGISTRY)) peers.push(await startDockerRegistry(pool));
+  const peers = given.filter(({ name }) => names.includes(name));
+  if (names.includes(DOCKER_REGISTRY)) peers.push(await startDockerRegistry(pool));
   return [
     // The variants of a role follow each other, so that they meet the same state of the machine.
     ...roles.flatMap((role) => own.filter((target) => target.role === role)),

@@ -1,11 +1,11 @@
 /** Servers with TLS and accounts. Every request carries a bearer token, as those of real clients do. */
-import { randomUUID, sign, X509Certificate } from "node:crypto";
-import { writeFile } from "node:fs/promises";
+import { sign, X509Certificate } from "node:crypto";
 import { join } from "node:path";
 import process from "node:process";
 
 import { basicAuthorization } from "../../../nodes/platform/registry-client/http/message.ts";
 import { requestWith, TestAuthority } from "../../support/fixtures/certificates.ts";
+import { createAdmin } from "./admin.ts";
 import {
   type BenchServer,
   DOCKER_REGISTRY,
@@ -81,14 +81,13 @@ async function startWithAccounts(
   { name, threads }: TlsVariant,
   authority?: TestAuthority,
 ): Promise<BenchServer> {
-  const [adminPasswordFile, password] = [join(pool.folder, `${name}-password`), randomUUID()];
-  await writeFile(adminPasswordFile, password, { mode: 0o600 });
+  const admin = await createAdmin(join(pool.folder, `${name}-password`));
   const files = await authority?.configure(name);
   const secure = files === undefined ? {} : { ...files, tls: { ...files.tls, threads } };
-  const node = await pool.startNode(name, [], { ...secure, auth: { adminPasswordFile } });
+  const node = await pool.startNode(name, [], { ...secure, auth: { adminPasswordFile: admin.passwordFile } });
 
   const origin = `${authority === undefined ? "http" : "https"}://${node.address.host}:${node.address.port}`;
-  const headers = { authorization: basicAuthorization("admin", password) };
+  const headers = { authorization: admin.authorization };
   const reply = await requestWith(
     { ca: authority?.ca ?? "" },
     `${origin}/token?scope=repository:${REPOSITORY}:pull,push`,
@@ -100,9 +99,8 @@ async function startWithAccounts(
 }
 
 async function startWithRobot(pool: ServerPool, name: string, groups: number): Promise<BenchServer> {
-  const [adminPasswordFile, password] = [join(pool.folder, `${name}-password`), randomUUID()];
-  await writeFile(adminPasswordFile, password, { mode: 0o600 });
-  const node = await pool.startNode(name, [], { auth: { adminPasswordFile } });
+  const admin = await createAdmin(join(pool.folder, `${name}-password`));
+  const node = await pool.startNode(name, [], { auth: { adminPasswordFile: admin.passwordFile } });
   const call = async (path: string, authorization: string, json?: object): Promise<{ readonly token: string }> => {
     const sent = json === undefined ? {} : { method: "POST", body: JSON.stringify(json) };
     const reply = await fetch(`http://${node.address.host}:${node.address.port}${path}`, {
@@ -114,8 +112,7 @@ async function startWithRobot(pool: ServerPool, name: string, groups: number): P
     const answer: { readonly token: string } = JSON.parse(text);
     return answer;
   };
-  const post = async (path: string, json: object) =>
-    await call(`/api/v1/${path}`, basicAuthorization("admin", password), json);
+  const post = async (path: string, json: object) => await call(`/api/v1/${path}`, admin.authorization, json);
 
   const robot = basicAuthorization("reader", (await post("robots", { name: "reader" })).token);
   let who = "reader";

@@ -7,16 +7,21 @@ export function positive(name: string, otherwise: number): number {
   throw new Error(`${name}: \`${process.env[name]}\` is no number above 0`);
 }
 
-/** Returns those of `all` that the variable names, separated by commas. @throws when it has another name. */
+/** Returns the names in the variable, separated by commas, if it is set. @throws when one is not `known`. */
+export function chosenNames(variable: string, known: readonly string[]): readonly string[] | undefined {
+  const names = process.env[variable]?.split(",");
+  const unknown = names?.find((name) => !known.includes(name));
+  if (unknown !== undefined) throw new Error(`${variable}: \`${unknown}\` is not one of ${known.join(", ")}`);
+  return names;
+}
+
+/** Returns those of `all` that the variable names. @throws as `chosenNames` does. */
 export function chosen<Item extends { readonly name: string }>(
   variable: string,
   all: readonly Item[],
   otherwise = all,
 ): readonly Item[] {
-  const words = process.env[variable]?.split(",");
-  if (words === undefined) return otherwise;
-  const names = all.map(({ name }) => name);
-  const unknown = words.find((word) => !names.includes(word));
-  if (unknown !== undefined) throw new Error(`${variable}: \`${unknown}\` is not one of ${names.join(", ")}`);
-  return all.filter(({ name }) => words.includes(name));
+  const known = all.map(({ name }) => name);
+  const names = chosenNames(variable, known);
+  return names === undefined ? otherwise : all.filter(({ name }) => names.includes(name));
 }

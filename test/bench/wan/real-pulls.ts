@@ -12,10 +12,10 @@ import { basicAuthorization } from "../../../nodes/platform/registry-client/http
 import { POOL_IDLE_MS } from "../../../shared/limits.ts";
 import { eventually } from "../../support/eventually.ts";
 import { requestWith } from "../../support/fixtures/certificates.ts";
+import { addRobot, type Robot } from "../harness/admin.ts";
 import { pause } from "../harness/contestants.ts";
 import { figure, type WanResult } from "../harness/results.ts";
 import { chosen } from "../harness/variables.ts";
-import { addRobot, type Robot } from "./admin.ts";
 import { bytesOf } from "./images.ts";
 import { describeLink, longLink } from "./link.ts";
 import { prepareClients, type RealClient } from "./real-clients.ts";

@@ -1,4 +1,5 @@
 /** Nodes in eu and in one far region, with a link between the regions and mutual TLS between the nodes. */
+import { join } from "node:path";
 import { addressOf as listenerOf } from "../../../cluster-sim/lab/link-proxy.ts";
 import { WAN } from "../../../cluster-sim/lab/network.ts";
 import type { TestAuthority } from "../../support/fixtures/certificates.ts";
@@ -7,10 +8,10 @@ import { startRelay } from "../../support/upstreams/relay.ts";
 import { type LinkedNodes, startLinkedNodes } from "../../support/wan/linked-nodes.ts";
 import { openProxyLink } from "../../support/wan/proxy-link.ts";
 import type { LinkShape, WanLink } from "../../support/wan/wan-link.ts";
+import { callApi, createAdmin } from "../harness/admin.ts";
 import { type ServerPool, withServerPool } from "../harness/contestants.ts";
 import { type Address, headerOf } from "../harness/exchange.ts";
 import { nameProfiles } from "../harness/profiles.ts";
-import { callApi, createAdmin } from "./admin.ts";
 import { expectServed, type Image, pushLikeDocker } from "./images.ts";
 import { addressOf, LINK_BYTES_PER_SECOND, openWanLink } from "./link.ts";
 import { startClock } from "./rounds.ts";
@@ -73,7 +74,7 @@ export async function inTwoRegions<Result>(
     await using relay =
       s3 && (await startRelay({ host: link.source.gateway, port: 0 }, addressOf(new URL(s3.config.endpoint).host)));
     const storage = relay && { driver: "s3", s3: { ...s3.config, endpoint: `http://${listenerOf(relay)}` } };
-    const admin = isSecure ? await createAdmin(pool.folder) : undefined;
+    const admin = isSecure ? await createAdmin(join(pool.folder, "admin-password")) : undefined;
     const auth = admin && { adminPasswordFile: admin.passwordFile };
     const shared = { hasTunnel: hasTunnels, hasTls: isSecure };
     const plans = Array.from({ length: nodesEach }, (_, index) => [

@@ -1,10 +1,9 @@
 /** What an administrator does before a cell begins, at nodes with accounts or without. */
 import { randomUUID } from "node:crypto";
 import { writeFile } from "node:fs/promises";
-import { join } from "node:path";
 import { basicAuthorization } from "../../../nodes/platform/registry-client/http/message.ts";
 import { requestWith, type TestAuthority } from "../../support/fixtures/certificates.ts";
-import type { Address } from "../harness/exchange.ts";
+import type { Address } from "./exchange.ts";
 
 const ROBOT = "host";
 
@@ -14,9 +13,9 @@ type ApiCall = { readonly method: "POST" | "PUT"; readonly path: string; readonl
 
 /** Writes a file for `auth.adminPasswordFile`. */
 export async function createAdmin(
-  folder: string,
+  passwordFile: string,
 ): Promise<{ readonly passwordFile: string; readonly authorization: string }> {
-  const [passwordFile, password] = [join(folder, "admin-password"), randomUUID()];
+  const password = randomUUID();
   await writeFile(passwordFile, password, { mode: 0o600 });
   return { passwordFile, authorization: basicAuthorization("admin", password) };
 }
