@@ -40,3 +40,17 @@ test("verify names the node and the tag that differ, says who wrote what, and fa
       err: expect.stringContaining("us-1 and eu-1 differ, and replication lag does not explain it"),
     });
 });
+
+test("verify does not wait for a member that is down, and does not claim that a longer timeout would", async () => {
+  await using cluster = await startTestCluster("verify");
+  const { eu, us } = cluster;
+  const verify = ["verify", "--server", `${eu.client.host}:${eu.client.port}`, "--timeout", "2m"];
+  await eventually(async () => (await type(verify)).exitCode === 0, WITHIN_MS);
+
+  await us.stop();
+  const { exitCode, err } = await type(verify);
+
+  expect(exitCode).toBe(6);
+  expect(err).toContain("not compared: us-1 (unreachable)\n");
+  expect(err).toContain("repeat the command when meridian status reaches every member");
+});

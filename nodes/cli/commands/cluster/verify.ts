@@ -144,8 +144,13 @@ function incompleteError(host: string, what: string, hint: string): CliError {
 }
 
 function notComparedError(host: string, nodes: readonly NodeJson[], timeoutMs: number): CliError {
-  const what = `not compared: ${nodes.map(({ node, verdict }) => `${node} (${verdict})`).join(", ")} after ${formatDuration(timeoutMs)}`;
-  return incompleteError(host, what, "meridian lag shows what is still replicating; a longer --timeout waits for it");
+  const what = `not compared: ${nodes.map(({ node, verdict }) => `${node} (${verdict})`).join(", ")}`;
+  // The timeout covers only replication lag. The node does not wait for a member that it cannot reach.
+  if (nodes.every(({ verdict }) => verdict === "unreachable")) {
+    return incompleteError(host, what, "repeat the command when meridian status reaches every member");
+  }
+  const hint = "meridian lag shows what is still replicating; a longer --timeout waits for it";
+  return incompleteError(host, `${what} after ${formatDuration(timeoutMs)}`, hint);
 }
 
 function neverAnsweredError(host: string, addresses: readonly string[]): CliError {
