@@ -22,14 +22,16 @@ const folder = join(homedir(), "in-use");
 await mkdir(folder);
 const shell = await WalkThrough.begin(folder);
 const guide = await readFile(join(PROJECT, "docs/images-in-use.md"), "utf8");
+const cronJob = await readFile(join(PROJECT, "deploy/in-use.yaml"), "utf8");
 
 function fileInGuide(name: string): string {
   const [, text = ""] = new RegExp(`^ {3}# ${name}\n(.*?)^ {3}\`\`\``, "ms").exec(guide) ?? [];
   return text.replaceAll(/^ {3}/gm, "");
 }
 
-async function startNode(region: string, address: string, number: number): Promise<void> {
-  const { auth }: { auth: object } = parse(fileInGuide("oidc.yaml"));
+const { auth: OIDC_RULES }: { auth: object } = parse(fileInGuide("oidc.yaml"));
+
+async function startNode(region: string, address: string, number: number, auth = OIDC_RULES): Promise<void> {
   const config = {
     node: `${region}-1`,
     region,
@@ -46,6 +48,10 @@ async function startNode(region: string, address: string, number: number): Promi
   );
   const logIn = async () => await shell.type(`meridian login ${address} -u admin --password-stdin <password`);
   await vi.waitFor(logIn, SOON);
+}
+
+async function stopNode(region: string): Promise<void> {
+  await shell.type(`pid=$(<${region}.pid); kill $pid; while [[ -e /proc/$pid/exe ]]; do sleep 0.2; done`);
 }
 
 /** A later flag overrides an earlier one. */
@@ -72,6 +78,19 @@ async function runningImageOf(pod: string): Promise<string> {
   return await shell.type(`
     kubectl wait pod ${pod} -n shop --for=condition=Ready --timeout=90s >/dev/null
     kubectl get pod ${pod} -n shop -o 'jsonpath={..imageID}'`);
+}
+
+/** Takes steps 3 to 5 of the guide with this text of `in-use.yaml`, and returns the job's log. */
+async function reportByCronJob(manifests: string): Promise<string> {
+  await writeFile(join(folder, "in-use.yaml"), manifests);
+  return await shell.type(`
+    meridian access grant reporter pull '**'; meridian in-use allow prod-us reporter
+    sed -e 's|example.com/meridian:VERSION|${IMAGE}|; s|us.registry.example.com|${US}|' \\
+      -e 's|value: ""|value: /var/run/registry/ca.crt|' in-use.yaml | kubectl apply -f -
+    kubectl create configmap registry-ca -n meridian-in-use --from-file certs/ca.crt
+    kubectl create job first --from cronjob/report -n meridian-in-use
+    kubectl wait job first -n meridian-in-use --for=condition=Complete --timeout=90s
+    kubectl logs job/first -n meridian-in-use`);
 }
 
 const tags = async () => (await shell.type(`meridian tags ${US}/shop/web`)).match(/^v\d/gm)?.toSorted();
@@ -127,14 +146,7 @@ test("a pod pulls by its service account once kubelets may request the audience,
 test("the CronJob reports the pod, and its region then stores the image whole", async () => {
   expect(await shell.type(`meridian replication ${US}/shop/web:v1`)).not.toMatch(/^us .*resident/m);
 
-  const log = await shell.type(`
-    meridian access grant reporter pull '**'; meridian in-use allow prod-us reporter
-    sed -e 's|example.com/meridian:VERSION|${IMAGE}|; s|us.registry.example.com|${US}|' \\
-      -e 's|value: ""|value: /var/run/registry/ca.crt|' deploy/in-use.yaml | kubectl apply -f -
-    kubectl create configmap registry-ca -n meridian-in-use --from-file certs/ca.crt
-    kubectl create job first --from cronjob/report -n meridian-in-use
-    kubectl wait job first -n meridian-in-use --for=condition=Complete --timeout=90s
-    kubectl logs job/first -n meridian-in-use`);
+  const log = await reportByCronJob(cronJob);
 
   expect(log).toMatch(/prod-us in us: 1 ours, 0 missing, \d+ foreign/);
   const list = async (): Promise<unknown> => JSON.parse(await shell.type("meridian in-use prod-us --format json"));
@@ -158,8 +170,8 @@ test("retention deletes the unused sibling, and spares the running tag", async (
 });
 
 test("with the other region stopped and the machine's copy removed, a new pod starts", async () => {
+  await stopNode("eu");
   await shell.type(`
-    pid=$(<eu.pid); kill $pid; while [[ -e /proc/$pid/exe ]]; do sleep 0.2; done
     layer=$(docker inspect localhost/web:v1 --format '{{index .RootFS.Layers 0}}')
     ctr -n k8s.io snapshots info $layer >/dev/null
     kubectl delete pod web -n shop >/dev/null`);
@@ -173,4 +185,17 @@ test("with the other region stopped and the machine's copy removed, a new pod st
   await startPod("replacement");
 
   expect(await runningImageOf("replacement")).toBe(running);
+});
+
+test("at a node without OIDC rules, the CronJob reports as a robot", async () => {
+  const [, commands = "", secret = ""] =
+    /^### With a robot instead.*?```bash\n(.*?)```.*?`(- secret: .*?)`/ms.exec(guide) ?? [];
+  await shell.type("kubectl delete namespace meridian-in-use; meridian in-use rm prod-us");
+  await stopNode("us");
+  await startNode("us", US, 2, {});
+  await shell.type(commands);
+
+  const log = await reportByCronJob(cronJob.replace(/- serviceAccountToken:(?:\n.*){3}/, secret));
+
+  expect(log).toMatch(/prod-us in us: 1 ours, 0 missing, \d+ foreign/);
 });
