@@ -1,15 +1,19 @@
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import { InvalidArgumentError } from "commander";
+import { parse } from "yaml";
 import { isNodeId } from "../../../shared/cluster/identity.ts";
 import { isCertifiableHost } from "../../../shared/cluster/invitation-token.ts";
+import { decodeText } from "../../../shared/encoding/text.ts";
 import { formatHostPort, hostnameOf, originOf, parseHostPort } from "../../../shared/host-port.ts";
 import { createCa, issueNodeCertificate } from "../../platform/tls/ca.ts";
 import { FIRST_NODE_MARKER } from "../../server/join-file.ts";
 import { loadConfig } from "../config/load-config.ts";
 import type { CliCommand } from "../options.ts";
-import { usageError } from "../terminal/cli-error.ts";
+import { CliError, EXIT, usageError } from "../terminal/cli-error.ts";
 import { warn } from "../terminal/output.ts";
 import { readNewPassword } from "../terminal/password.ts";
 import type { Session } from "../terminal/session.ts";
@@ -17,6 +21,7 @@ import { finishSetup } from "./finish-setup.ts";
 import { clientTlsOf, configText, expectFreePorts, listenersFor } from "./node-config.ts";
 import { publicCertificateFiles } from "./public-certificate.ts";
 import { ensureServiceUser } from "./service-user.ts";
+import { checkSettings, readSettings, type SettingsFile, withSettings } from "./settings-file.ts";
 import { createDirectories, createFiles, expectAbsent, expectNoData, WORLD_READABLE } from "./setup-files.ts";
 import { type Layout, layoutOf, type SetupOptions, withSetupOptions } from "./setup-options.ts";
 import { expectInstallable } from "./systemd.ts";
@@ -43,6 +48,10 @@ export function define(program: CliCommand, session: Session): void {
   withSetupOptions(command)
     .examples([
       ["meridian init --region eu --host eu.example.com --systemd", "as root, on a server"],
+      [
+        "meridian init --region eu --host eu.example.com --systemd --settings eu.yaml",
+        "with a bucket or other settings",
+      ],
       ["meridian init --region eu --host 127.0.0.1 --dir eu", "a trial on this machine"],
     ])
     .action(async (options: InitOptions) => {
@@ -61,11 +70,14 @@ async function createFirstNode(layout: Layout, options: InitOptions, session: Se
   const auth = { initialPasswordFile: passwordFile };
   const peerMode = options.tunnel && "tunnel";
   const config = configText(layout, { node, region, host, sharedUrl: shared, listen, hasCaKey: true, peerMode, auth });
+  const settings = options.settings === undefined ? undefined : await readSettings(options.settings, "init");
   // The configuration is written last. If it is there, only the service can be missing.
   if (layout.isService && (await isSetUp(layout, { ...options, node }))) {
+    if (settings !== undefined) await expectSettingsApplied(configFile, settings);
     warn(session, `${node} is already set up, so its keys and password stay as they are`);
     return;
   }
+  const checked = settings && (await checkSettings(config, settings, layout.isService));
 
   const password = options.passwordStdin === true ? await readNewPassword(session, true) : randomBytes(18).toHex();
   const ca = await createCa(3650);
@@ -79,11 +91,11 @@ async function createFirstNode(layout: Layout, options: InitOptions, session: Se
     { path: layout.caFile, text: ca.cert, mode: WORLD_READABLE },
     { path: layout.certFile, text: cert, mode: WORLD_READABLE },
     { path: layout.joinFile, text: "", mode: WORLD_READABLE },
-    { path: configFile, text: config },
+    { path: configFile, text: withSettings(config, settings) },
   ];
   expectAbsent(files.map(({ path }) => path).toReversed());
   await expectNoData(layout);
-  await expectFreePorts(listen);
+  await expectFreePorts(checked?.listen ?? listen);
 
   const user = layout.isService ? await ensureServiceUser() : undefined;
   await createDirectories(layout, user);
@@ -110,6 +122,18 @@ async function isSetUp(
     [ports?.peer, listen.peer.port],
     [ports?.ops, listen.ops.port],
   ].every(([asked, found]) => asked === undefined || asked === found);
+}
+
+/** A repeated run changes no file, so it must not succeed as if it had applied new settings. */
+async function expectSettingsApplied(configFile: string, settings: SettingsFile): Promise<void> {
+  const text = decodeText(await readFile(configFile));
+  if (isDeepStrictEqual(parse(withSettings(text, settings)), parse(text))) return;
+  throw new CliError({
+    exitCode: EXIT.conflict,
+    what: `the configuration differs from ${settings.path}, and is not overwritten`,
+    where: configFile,
+    hint: "make the change in the configuration itself, and run systemctl restart meridian",
+  });
 }
 
 function parseName(text: string): string {

@@ -64,7 +64,6 @@ const KEY_LABEL = "Invitation: ";
 export function define(program: CliCommand, session: Session): void {
   withSetupOptions(program.command("join"))
     .argument("<token...>", "from meridian members invite; - reads standard input")
-    .option("--settings <file>", "further keys for the node's configuration, such as its region's bucket and webhooks")
     .description(
       "Set up a node that joins a cluster. A node that is already set up gets a new key and certificate, and keeps its data.",
     )
@@ -73,11 +72,11 @@ export function define(program: CliCommand, session: Session): void {
       ["meridian join TOKEN --systemd --settings eu.yaml", "with the settings of its region"],
       ["meridian join - --dir us --ports 5002,7002,9002 < token", "a second node on this machine"],
     ])
-    .action(async (words: readonly string[], options: SetupOptions & { readonly settings?: string }) => {
+    .action(async (words: readonly string[], options: SetupOptions) => {
       const token = await readToken(words.join(" "), session);
       const layout = layoutOf(options);
       if (layout.isService) await expectInstallable(layout);
-      const settings = options.settings === undefined ? undefined : await readSettings(options.settings);
+      const settings = options.settings === undefined ? undefined : await readSettings(options.settings, "join");
       const neighbours = await enroll(token, layout, settings, session);
       await warnOfDifferences(layout, neighbours, session);
       await finishSetup(layout, options, session);

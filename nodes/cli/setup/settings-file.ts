@@ -1,4 +1,4 @@
-/** The file of `join --settings`: further keys for the configuration that `join` writes. */
+/** The file of `--settings`: further keys for the configuration that `init` or `join` writes. */
 import { homedir } from "node:os";
 import { isAbsolute } from "node:path";
 import { isDeepStrictEqual } from "node:util";
@@ -17,24 +17,43 @@ import { readYamlSource } from "../config/read-source.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import { HIDDEN } from "./service-runtime.ts";
 
-export type SettingsFile = Pick<YamlDocument<JsonObject>, "value" | "locate"> & { readonly path: string };
+type SetupCommand = "init" | "join";
 
-/** The keys that must match the node's certificate, files and checked ports, and where `join` takes them from. */
-const RESERVED_KEYS: readonly (readonly [RegExp, string])[] = [
-  [/^(?:node|region|cluster|advertise\.peer|auth\.required)$/, "the invitation"],
+export type SettingsFile = Pick<YamlDocument<JsonObject>, "value" | "locate"> & {
+  readonly path: string;
+  readonly command: SetupCommand;
+};
+
+type KeySources = readonly (readonly [keys: RegExp, source: string])[];
+
+const SHARED_OPTIONS: KeySources = [
   [/^(?:joinFile|peers\.tls\.(?:ca|cert|key)File)$/, "--dir"],
   [/^data$/, "--data"],
   [/^listen\.(?:registry|peer)$/, "--ports"],
   [/^tls\.\w+File$/, "--cert and --key"],
 ];
 
+/** The keys that must match the node's certificate, files and checked ports, and where each command takes them from. */
+const RESERVED_KEYS: Readonly<Record<SetupCommand, KeySources>> = {
+  init: [
+    [/^node$/, "--node"],
+    [/^region$/, "--region"],
+    [/^advertise\.peer$/, "--host"],
+    [/^advertise\.shared$/, "--shared"],
+    [/^(?:auth\.initialPasswordFile|peers\.tls\.caKeyFile)$/, "--dir"],
+    ...SHARED_OPTIONS,
+  ],
+  join: [[/^(?:node|region|cluster|advertise\.peer|auth\.required)$/, "the invitation"], ...SHARED_OPTIONS],
+};
+
 /** @throws {CliError} unless the file is a YAML mapping. Its keys are checked by `checkSettings`. */
-export async function readSettings(path: string): Promise<SettingsFile> {
+export async function readSettings(path: string, command: SetupCommand): Promise<SettingsFile> {
   const document = parseYaml(await readYamlSource(path));
-  if (document.kind === "invalid") throw settingsError(path, document.mistakes);
+  if (document.kind === "invalid") throw settingsError({ path, command }, document.mistakes);
   const value = expandHome(normalize(CONFIG_SCHEMA, document.value ?? {}), homedir);
-  if (isJsonObject(value)) return { path, value, locate: document.locate };
-  throw settingsError(path, [{ line: undefined, message: "the document must be a mapping of keys to values" }]);
+  if (isJsonObject(value)) return { path, command, value, locate: document.locate };
+  const message = "the document must be a mapping of keys to values";
+  throw settingsError({ path, command }, [{ line: undefined, message }]);
 }
 
 /** Returns the configuration `text` with the keys of `settings`. A list is replaced; other keys and comments stay. */
@@ -57,27 +76,27 @@ export function withSettings(text: string, settings: SettingsFile | undefined): 
 export async function checkSettings(text: string, settings: SettingsFile, isService: boolean): Promise<NodeConfig> {
   const parsed = parseNodeConfig(parse(withSettings(text, settings)));
   const problems = [
-    ...reservedKeyProblems(parse(text), settings.value),
-    ...(parsed.kind === "invalid" ? parsed.problems : await fileProblems(settings.value, isService)),
+    ...reservedKeyProblems(parse(text), settings),
+    ...(parsed.kind === "invalid" ? parsed.problems : await fileProblems(settings, isService)),
   ];
   if (parsed.kind === "valid" && problems.length === 0) return parsed.config;
-  throw settingsError(settings.path, problems.map(settings.locate));
+  throw settingsError(settings, problems.map(settings.locate));
 }
 
-function reservedKeyProblems(written: unknown, settings: JsonObject): readonly Problem[] {
+function reservedKeyProblems(written: unknown, settings: SettingsFile): readonly Problem[] {
   return leavesOf(CONFIG_SCHEMA).flatMap(({ path }) => {
-    const source = sourceOf(path);
-    const value = valueAt(settings, path);
+    const source = sourceOf(path, settings.command);
+    const value = valueAt(settings.value, path);
     if (source === undefined || value === undefined || isDeepStrictEqual(value, valueAt(written, path))) return [];
     return { path, message: `comes from ${source}; remove it here` };
   });
 }
 
 /** A node refuses to start without the files that its configuration names, and may start in any directory. */
-async function fileProblems(settings: JsonObject, isService: boolean): Promise<readonly Problem[]> {
+async function fileProblems(settings: SettingsFile, isService: boolean): Promise<readonly Problem[]> {
   const problems: Problem[] = [];
-  for (const [path, file] of filesIn(settings, [])) {
-    if (sourceOf(path) !== undefined) continue;
+  for (const [path, file] of filesIn(settings.value, [])) {
+    if (sourceOf(path, settings.command) !== undefined) continue;
     const report = (message: string): void => void problems.push({ path, message });
     if (!isAbsolute(file)) report("must be an absolute path");
     else if (isService && HIDDEN.test(file)) report("is in a home or temporary directory, hidden from the service");
@@ -92,16 +111,19 @@ function* filesIn(value: unknown, path: KeyPath): Generator<readonly [KeyPath, s
   if (isJsonObject(value)) for (const [key, inner] of Object.entries(value)) yield* filesIn(inner, [...path, key]);
 }
 
-function sourceOf(path: KeyPath): string | undefined {
-  return RESERVED_KEYS.find(([pattern]) => pattern.test(path.join(".")))?.[1];
+function sourceOf(path: KeyPath, command: SetupCommand): string | undefined {
+  return RESERVED_KEYS[command].find(([pattern]) => pattern.test(path.join(".")))?.[1];
 }
 
-function settingsError(path: string, mistakes: readonly Diagnostic[]): CliError {
+function settingsError(
+  { path, command }: Pick<SettingsFile, "path" | "command">,
+  mistakes: readonly Diagnostic[],
+): CliError {
   const lines = mistakes.map((mistake) => `\n  ${formatDiagnostic(path, mistake)}`);
   return new CliError({
     exitCode: EXIT.usage,
     what: `the settings cannot be used${lines.join("")}`,
     where: undefined,
-    hint: "correct the file and repeat the command; the token is still valid",
+    hint: `correct the file and repeat the command${command === "join" ? "; the token is still valid" : ""}`,
   });
 }

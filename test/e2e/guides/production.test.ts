@@ -140,6 +140,18 @@ describe("the recommended set-up", OPTIONS, () => {
     await expect.poll(async () => await typeOn("eu-1", "meridian status"), SOON).not.toMatch(/^!/m);
   });
 
+  test("can repeat init with the same settings, but refuses others", async () => {
+    const init = "meridian init --region eu --host eu-1.example.com --settings";
+    const before = await typeOn("eu-1", "cat /etc/meridian/config.yaml");
+
+    const same = await typeOn("eu-1", `${init} eu.yaml --systemd 2>&1`);
+    const other = await typeOn("eu-1", `${init} us.yaml --systemd 2>&1 || echo "exit $?"`);
+
+    expect(same).toContain("node eu-1 in region eu is running");
+    expect(other).toMatch(/the configuration differs from us\.yaml.*exit 5$/ms);
+    expect(await typeOn("eu-1", "cat /etc/meridian/config.yaml")).toBe(before);
+  });
+
   test("accepts the policy that the guide shows for Kubernetes", async () => {
     const values = codeBlocks(await readPage("production")).find(({ text }) => text.startsWith("policy:"));
     const { policy }: { policy: unknown } = parse(values?.text ?? "");

@@ -17,7 +17,7 @@ const PROGRAMS = {
     stop() { [ ! -e /run/service.pid ] || kill -$1 $(cat /run/service.pid); await [ ! -e /run/service.pid ]; }
     notified=/var/cache/meridian/notified
     case $1 in
-      enable) [ ! -e /run/refuse-start ]; echo > /run/start ;;
+      enable) [ ! -e /run/refuse-start ]; [ -e /run/service.pid ] || echo > /run/start ;;
       restart) stop TERM; rm -f $notified; echo > /run/start; await [ -e $notified ] ;;
       kill) stop $3 ;;
     esac`,

@@ -1,4 +1,4 @@
-/** What `join` and `status` say about the settings of a region, and `join --settings`. */
+/** What `join` and `status` say about the settings of a region, and `--settings` of `init` and `join`. */
 import { existsSync } from "node:fs";
 import { appendFile, writeFile } from "node:fs/promises";
 import { expect, test } from "vitest";
@@ -129,10 +129,53 @@ test("a bad settings file is refused with its line, and leaves no file and the t
   expect(await (await newMachine()).join(token)).toMatchObject(DONE);
 });
 
+test("init takes the settings too, and the cluster's name, and its node agrees with one that joins", async () => {
+  const [first, second] = [await newMachine(), await newMachine()];
+  const file = first.at("../settings.yaml");
+  await writeFile(file, `${SETTINGS}cluster: acme\nregion: eu\n`);
+
+  expect(await first.init(`--settings ${file}`)).toMatchObject({ exitCode: 0, err: "" });
+  await first.start();
+  await first.ready();
+  const { out: token } = await first.run("members invite eu-2 --region eu --host 127.0.0.1");
+  await writeFile(file, SETTINGS);
+  const joined = await second.run(
+    `join - --dir ${second.at()} --ports ${second.ports.join()} --settings ${file}`,
+    token,
+  );
+
+  expect(joined).toMatchObject({ exitCode: 0, err: "" });
+  expect(parse(await first.read("config.yaml"))).toMatchObject({ ...parse(SETTINGS), peers: { tls: { renew: true } } });
+  expect((await first.run("status")).out).toContain("cluster acme, seen from eu-1");
+});
+
+test("init refuses a bad settings file with its line, and writes nothing", async () => {
+  const machine = await newMachine();
+  const file = machine.at("../settings.yaml");
+
+  for (const [settings, mistake] of [
+    ["storage:\n  driver: s3", ":2: storage.driver is s3, which needs storage.s3.bucket"],
+    ["node: eu-2", ":1: node comes from --node"],
+    ["region: us", ":1: region comes from --region"],
+    ["advertise: { peer: other.test:7000 }", ":1: advertise.peer comes from --host"],
+    ["advertise: { shared: https://other.test }", ":1: advertise.shared comes from --shared"],
+    ["auth: { initialPasswordFile: /dev/null }", ":1: auth.initialPasswordFile comes from --dir"],
+    ["peers: { tls: { caKeyFile: /dev/null } }", ":1: peers.tls.caKeyFile comes from --dir"],
+    ["data: /srv", ":1: data comes from --data"],
+  ] as const) {
+    await writeFile(file, settings);
+    const refused = await machine.init(`--settings ${file}`);
+
+    expect(refused).toEqual(refusal(2, `${file}${mistake}`));
+    expect(refused.err).not.toContain("token");
+  }
+  expect(existsSync(machine.at())).toBe(false);
+});
+
 test("with --systemd, the settings must not name a file that the service cannot see", async () => {
   const file = (await newMachine()).at("../settings.yaml");
   await writeFile(file, "upstreamAuthFile: /home/alice/auth.json");
-  const settings = await readSettings(file);
+  const settings = await readSettings(file, "join");
 
   await expect(checkSettings("node: eu-2", settings, true)).rejects.toThrow("hidden from the service");
   await expect(checkSettings("node: eu-2", settings, false)).rejects.toThrow("cannot be read");
