@@ -9,6 +9,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { type Manifest, mediaTypeByShape, readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { type AskMembersDeps, askMembers, askPeer, type PeerCall } from "../../cluster/membership/ask-members.ts";
+import { formerMembers } from "../../cluster/membership/other-members.ts";
 import type { PeerDirectory } from "../../cluster/membership/peer-directory.ts";
 import type { FetchContent } from "../../cluster/replication/fetch-content.ts";
 import type { LastLink, LastValues } from "../../ports/last-values.ts";
@@ -148,7 +149,9 @@ export class DeletedContent {
   /** Names the members that do not answer, or did not earlier. Content that was not found may still exist on one of them. */
   async unreachable(): Promise<readonly string[]> {
     this.#unreachable ??= this.#findUnreachable();
-    return [...new Set(await this.#unreachable).union(this.#silent)];
+    const silent = new Set(await this.#unreachable).union(this.#silent);
+    // A node that has just left and stopped still counts as reachable, and is asked, but will never answer.
+    return [...silent.difference(formerMembers(this.#deps.membership))];
   }
 
   async #findUnreachable(): Promise<readonly string[]> {
