@@ -33,7 +33,10 @@ export class ProgressReporter implements Reporter {
     const { state, errors } = test.result();
     if (state !== "failed") return;
     process.stdout.write(`${elapsed()}  failed: ${test.module.relativeModuleId} > ${test.fullName}\n`);
-    for (const { stack, message } of errors) process.stdout.write(`${stack ?? message}\n`);
+    for (const { stack, message, diff } of errors) {
+      process.stdout.write(`${stack ?? message}\n`);
+      if (diff !== undefined) process.stdout.write(`${diff}\n`);
+    }
   }
 
   onTestModuleEnd({ project: { name } }: TestModule): void {
