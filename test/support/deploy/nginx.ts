@@ -11,5 +11,7 @@ export function nginxMainFile(http: string): string {
   const temporary = TEMPORARY_FOLDERS.map((name) => `${name}_temp_path nginx-${name};`).join(" ");
   // The default group of some builds does not exist on Debian. Without root, nginx ignores `user`.
   const main = `user root; error_log stderr; daemon off; master_process off; pid nginx.pid; ${NGINX_EVENTS}`;
-  return `${main} http { access_log off; ${temporary}\n${http} }`;
+  // Before 1.23.4, nginx offers TLS 1.3 only if the main configuration says so, as Debian's does.
+  const protocols = "ssl_protocols TLSv1.2 TLSv1.3;";
+  return `${main} http { access_log off; ${protocols} ${temporary}\n${http} }`;
 }
