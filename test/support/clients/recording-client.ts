@@ -98,11 +98,12 @@ export class RecordingClient {
   ): Promise<boolean> {
     const beganMs = performance.now();
     const answer = await this.#acknowledgement(target, asked);
-    const endedMs = performance.now();
-    if (answer === undefined) return false;
+    const told = { client: this.name, node: target.name, key, beganMs, endedMs: performance.now() };
+    if (answer === "unknown") this.#history.push({ ...told, kind: "miss", isAfter: false, isPassedOn: false });
+    if (answer === "unknown" || answer === undefined) return false;
     const token = answer.headers.get("meridian-version");
     if (token === null) return true;
-    this.#history.push({ client: this.name, node: target.name, key, beganMs, endedMs, token, kind: "write", value });
+    this.#history.push({ ...told, token, kind: "write", value });
     this.#remember(token);
     return true;
   }
@@ -114,15 +115,18 @@ export class RecordingClient {
     return (await this.#acknowledgement(target, asked)) !== undefined;
   }
 
-  /** Sends a write. Returns `undefined` unless it succeeds. A node that is up may only refuse to delete what it lacks. */
-  async #acknowledgement(target: Target, asked: Asked): Promise<Response | undefined> {
+  /**
+   * Sends a write. Returns `undefined` if it fails. A node that is up may only refuse to delete what it lacks, which
+   * returns "unknown".
+   */
+  async #acknowledgement(target: Target, asked: Asked): Promise<Response | "unknown" | undefined> {
     const answer = await this.#ask(target, asked);
     // A node that is killed may break off its answer.
     const body = await answer?.text().catch(() => "");
     if (answer === undefined || answer.ok) return answer;
-    const isFair = (asked.method === "DELETE" && answer.status === 404) || !target.isUp();
+    if (asked.method === "DELETE" && isUnknown(answer.status, body ?? "")) return "unknown";
     const what = (): string => `${target.name} refused ${asked.method} ${asked.path}: ${answer.status} ${body}`;
-    this.#findings.expect(isFair, "I21 availability", what);
+    this.#findings.expect(!target.isUp(), "I21 availability", what);
     return undefined;
   }
 
@@ -162,6 +166,11 @@ type Asked = {
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: Buffer<ArrayBuffer>;
 };
+
+/** The 404 becomes a 503 while a member that may have the tag is silent: see docs/reference/deadlines.md. */
+function isUnknown(status: number, body: string): boolean {
+  return status === 404 || (status === 503 && body.includes("which may have this manifest"));
+}
 
 function keyOf(repo: string, tag: string): TagKey {
   return { kind: "tag", repo: parseRepositoryName(repo), tag: parseTag(tag) };
