@@ -190,7 +190,7 @@ test("with the other region stopped and the machine's copy removed, a new pod st
 test("at a node without OIDC rules, the CronJob reports as a robot", async () => {
   const [, commands = "", secret = ""] =
     /^### With a robot instead.*?```bash\n(.*?)```.*?`(- secret: .*?)`/ms.exec(guide) ?? [];
-  await shell.type("kubectl delete namespace meridian-in-use; meridian in-use rm prod-us");
+  await shell.type("kubectl delete namespace meridian-in-use; meridian in-use rm prod-us; meridian user rm reporter");
   await stopNode("us");
   await startNode("us", US, 2, {});
   await shell.type(commands);
