@@ -71,7 +71,7 @@ export function* renewalAlerts(members: readonly MemberJson[]): Iterable<Alert> 
   for (const { node, certificates = [] } of members) {
     for (const { caKeyProblem: cause } of certificates) {
       if (cause === undefined) continue;
-      const advice = "copy ca.key there from a saved directory or another member";
+      const advice = "copy ca.key there from a saved directory or another member, but never a key that was stolen";
       yield warning("ca-key-unusable", `${node} cannot use the CA's key to issue certificates`, {
         node,
         cause,
@@ -89,7 +89,8 @@ export function* renewalAlerts(members: readonly MemberJson[]): Iterable<Alert> 
     !isJoining &&
     !members.some((member) => member.caKey === true && !isFormerMember(member))
   ) {
-    const advice = "restore ca.key to a member and set its peers.tls.caKeyFile, or replace the CA";
+    const advice =
+      "restore ca.key to a member (never a key that was stolen) and set its peers.tls.caKeyFile, or replace the CA";
     yield warning("no-ca-key", "no member has the CA's key, so no certificate is renewed", { advice });
   }
   for (const { node, expires, problem: cause } of renewing) {

@@ -141,7 +141,7 @@ export class Steps {
     const { node, region } = responderOf(response) ?? {};
     if (response.status === 404) {
       const what = `${this.#base.host} is the ops port of ${node}`;
-      const hint = "send clients to the port of listen.registry, 5000 by default";
+      const hint = "send clients to the port of listen.registry: usually 5000, or 443 with systemd";
       throw new CliError({ exitCode: EXIT.failed, what, where: displayUrl(response.url), hint });
     }
     return `${node} in region ${region} answers`;

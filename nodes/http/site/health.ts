@@ -40,7 +40,7 @@ export const OPS_ROUTES: readonly Route[] = [
 /** Answers any other path on the ops port. Clients would take "no such endpoint" for the sign of an older release. */
 export function opsPortError(): RegistryError {
   const message = "this is the node's ops port, which serves only health checks and metrics";
-  const hint = "use the port of listen.registry, 5000 by default";
+  const hint = "use the port of listen.registry: usually 5000, or 443 with systemd";
   return new RegistryError("UNSUPPORTED", { hint }, { status: 404, message });
 }
 

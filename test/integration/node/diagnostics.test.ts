@@ -19,7 +19,7 @@ test("a command that is given the ops port names it, and advises no upgrade", as
     const { exitCode, err } = await type(words);
 
     expect(exitCode).toBe(3);
-    expect(err).toMatch(/this is the node's ops port.*use the port of listen\.registry/s);
+    expect(err).toMatch(/this is the node's ops port.*use the port of listen\.registry.*443/s);
     expect(err).not.toContain("upgrade");
   }
 });

@@ -17,6 +17,7 @@ test("a node starts without its ca.key, warns, and uses the file as soon as it i
 
   await expect.poll(async () => await certificateAlertsAt(eu)).toContain(`no such file: ${file}`);
   expect(await certificateAlertsAt(eu)).toContain("no member has the CA's key");
+  expect((await certificateAlertsAt(eu)).match(/never a key that was stolen/g)).toHaveLength(2);
   expect(eu.logged.filter((line) => line.startsWith("cannot use the CA's key"))).toHaveLength(1);
   expect((await eu.request("/healthz/region")).statusCode).toBe(200);
   await rename(`${file}.saved`, file);
