@@ -187,12 +187,15 @@ test("with the other region stopped and the machine's copy removed, a new pod st
   expect(await runningImageOf("replacement")).toBe(running);
 });
 
-test("at a node without OIDC rules, the CronJob reports as a robot", async () => {
+test("without OIDC rules, the CronJob reports as a robot", async () => {
   const [, commands = "", secret = ""] =
     /^### With a robot instead.*?```bash\n(.*?)```.*?`(- secret: .*?)`/ms.exec(guide) ?? [];
-  await shell.type("kubectl delete namespace meridian-in-use; meridian in-use rm prod-us; meridian user rm reporter");
+  await shell.type("kubectl delete namespace meridian-in-use; meridian in-use rm prod-us");
   await stopNode("us");
+  await startNode("eu", EU, 1, {});
   await startNode("us", US, 2, {});
+  // The rule of either node takes the name, also while that node is down.
+  await expect.poll(async () => await shell.type("meridian user list"), SOON).not.toContain("reporter");
   await shell.type(commands);
 
   const log = await reportByCronJob(cronJob.replace(/- serviceAccountToken:(?:\n.*){3}/, secret));
