@@ -174,7 +174,7 @@ export const BLOB_MEMORY_BYTES_MAX = 64 * MIB;
 
 /** Versions of the protocol between nodes that this one speaks; two nodes need one in common. */
 export const PROTOCOL_VERSION_MIN = 1;
-export const PROTOCOL_VERSION_MAX = 7;
+export const PROTOCOL_VERSION_MAX = 8;
 
 /** How long a handshake or a search for holders still accepts an answer, after its caller has stopped waiting. */
 export const LATE_ANSWER_MS_MAX = 15_000;

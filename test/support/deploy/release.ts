@@ -5,6 +5,8 @@ import { join } from "node:path";
 import { PROJECT, run } from "./programs.ts";
 
 export const LAST_RELEASE = { commit: "e2267764", version: "0.5.0" } as const;
+/** The last one whose nodes record no owner of a prefix, and set an immutable tag before its write concern is met. */
+export const RELEASE_0_6 = { commit: "39bb0035", version: "0.6.0" } as const;
 /** The last one without deltas, and whose systemd service downloads Node. */
 export const RELEASE_0_4 = { commit: "a2939892", version: "0.4.0" } as const;
 /** The last one without traffic counts, reports of edges and pulls in pieces. */
