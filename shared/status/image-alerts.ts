@@ -51,7 +51,8 @@ export function* conflictAlerts(page: ConflictsJson | undefined): Iterable<Alert
   const prefix = next === undefined ? "" : "more than ";
   if (conflicts.length > 0) {
     const summary = `${overruledDeletes.length === 0 ? prefix : ""}${pluralize(conflicts.length, "tag conflict")}`;
-    const advice = "push again, or roll back, to choose which of the concurrent pushes stays";
+    const advice =
+      "meridian conflicts lists the digests; choose one with meridian rollback IMAGE:TAG --to DIGEST, as an administrator if the tag is immutable";
     yield warning("tag-conflicts", summary, { advice, images: imagesOf(conflicts) });
   }
   if (overruledDeletes.length === 0) return;

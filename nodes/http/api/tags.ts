@@ -12,11 +12,12 @@ export const TAG_ROUTES: readonly Route[] = [
     access: "push",
     summary: "Point a tag back at an earlier manifest, or restore a deleted tag",
     handle: async (call, { operations }) => {
-      const { json, actor, signal } = call;
+      const { json, actor, caller, signal } = call;
       const repo = parseRepositoryName(pathParam(call, "name"));
       const tag = parseTag(pathParam(call, "tag"));
       const to = json.to === undefined ? undefined : parseDigest(json.to);
-      const { from, digest, warning } = await operations.rollbackTag({ repo, tag, to, actor }, signal);
+      const request = { repo, tag, to, actor, mayResolveConflict: caller.isClusterAdmin() };
+      const { from, digest, warning } = await operations.rollbackTag(request, signal);
       return { name: repo, tag, to: digest, ...defined({ from, warning }) };
     },
   }),

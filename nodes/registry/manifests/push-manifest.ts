@@ -54,9 +54,13 @@ export type PushManifestRequest = {
   readonly bytes: Uint8Array;
   readonly precondition: Precondition;
   readonly actor: string;
+  /** Lets an immutable tag move to a digest that lost its conflict. Only an administrator's rollback sets it. */
+  readonly mayResolveConflict?: boolean | undefined;
   /** Adds writes that commit or fail together with the push. */
   readonly beforeWrite?: (transaction: Transaction) => Promise<void>;
 };
+
+type ManifestWrite = IncomingManifest & Pick<PushManifestRequest, "bytes" | "tags" | "mayResolveConflict">;
 
 type CommittedManifest = CommittedPush & {
   /** The digest in the manifest's `subject` field. That manifest need not exist. */
@@ -124,7 +128,7 @@ export class PushManifest {
    *   immutable tag or a full quota.
    */
   async commit(request: PushManifestRequest, signal: AbortSignal): Promise<CommittedManifest> {
-    const { repo, reference, bytes, actor } = request;
+    const { repo, reference, bytes, actor, mayResolveConflict } = request;
     expectPushable(this.#deps.policy.current(), repo);
     this.#deps.residency.expectAllowed(repo);
     const manifest = parseManifest(bytes, request.contentType);
@@ -142,7 +146,8 @@ export class PushManifest {
       await expectSignaturesKept(transaction);
       expectPushable(this.#deps.policy.current(), repo);
       if (request.beforeWrite !== undefined) await request.beforeWrite(transaction);
-      return await this.write(transaction, { repo, digest, manifest, bytes, tags }, atPeers, this.#deps.allowSparse);
+      const incoming = { repo, digest, manifest, bytes, tags, mayResolveConflict };
+      return await this.write(transaction, incoming, atPeers, this.#deps.allowSparse);
     };
     const written = [
       { kind: "manifest", repo, digest } as const,
@@ -162,12 +167,12 @@ export class PushManifest {
   /** Checks and writes a manifest and its tags. Returns the absent parts. */
   async write(
     transaction: Transaction,
-    { repo, digest, manifest, bytes, tags }: IncomingManifest & Pick<PushManifestRequest, "bytes" | "tags">,
+    { repo, digest, manifest, bytes, tags, mayResolveConflict }: ManifestWrite,
     atPeers: RemoteBlobs,
     allowSparse: boolean,
   ): Promise<readonly Digest[]> {
     const policy = this.#deps.policy.current();
-    for (const tag of tags) await expectTagWritable(transaction, policy, { repo, tag }, digest);
+    for (const tag of tags) await expectTagWritable(transaction, policy, { repo, tag, mayResolveConflict }, digest);
     const absent = await expectParts(transaction, { repo, digest, manifest }, atPeers, allowSparse);
     if (this.#deps.allowSparse && absent.length > 0) {
       expectNoOutdatedMembers(this.#deps.members, "accept a sparse manifest");

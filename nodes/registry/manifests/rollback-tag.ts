@@ -20,6 +20,8 @@ export type RollbackRequest = TagName & {
   /** Any manifest of the repository; by default, the one that the tag pointed to before. */
   readonly to: Digest | undefined;
   readonly actor: string;
+  /** Whether the actor may choose between the digests of an immutable tag that is in conflict. */
+  readonly mayResolveConflict?: boolean;
 };
 
 export type RolledBack = {
@@ -43,7 +45,7 @@ type RollbackTagDeps = SyncBarrierDeps & {
  */
 export async function rollbackTag(
   deps: RollbackTagDeps,
-  { repo, tag, to, actor }: RollbackRequest,
+  { repo, tag, to, actor, mayResolveConflict }: RollbackRequest,
   signal: AbortSignal,
 ): Promise<RolledBack> {
   const { reader, policy, gate } = deps;
@@ -67,7 +69,7 @@ export async function rollbackTag(
   const detail = from === undefined ? `to ${target}` : `from ${from} to ${target}`;
   const beforeWrite = async (transaction: Transaction): Promise<void> =>
     await deps.auditLog.append(transaction, { action: "image.rollback", subject: `${repo}:${tag}`, detail });
-  const push = { repo, contentType: manifest.mediaType, bytes: manifest.bytes, actor, beforeWrite };
+  const push = { repo, contentType: manifest.mediaType, bytes: manifest.bytes, actor, beforeWrite, mayResolveConflict };
   // A push by tag uses sha256, so a manifest with another algorithm is pushed by digest.
   const request: PushManifestRequest =
     algorithmOf(target) === "sha256"

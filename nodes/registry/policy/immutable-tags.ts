@@ -1,6 +1,6 @@
 /** Refuses writes that would change what an immutable tag serves. Both checks belong in the writing transaction. */
 
-import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
+import { hasConflict, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, TagName } from "../../../shared/oci/reference.ts";
@@ -11,11 +11,16 @@ import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { pendingDelete } from "../../storage/registers/pending-deletes.ts";
 
+type TagWrite = TagName & {
+  /** Allows a move to a digest that lost the tag's conflict. Any write ends the conflict, so that works only once. */
+  readonly mayResolveConflict?: boolean | undefined;
+};
+
 /** `target` is the tag's new digest, or `undefined` for a delete. @throws {RegistryError} `DENIED` */
 export async function expectTagWritable(
   reader: MetadataReader,
   policy: Policy,
-  { repo, tag }: TagName,
+  { repo, tag, mayResolveConflict }: TagWrite,
   target: Digest | undefined,
 ): Promise<void> {
   expectPolicyKnown(policy);
@@ -23,7 +28,14 @@ export async function expectTagWritable(
   const current = rule === undefined ? undefined : await protectedDigest(reader, { repo, tag });
   if (rule === undefined || current === undefined || current === target) return;
   if (target === undefined) throw immutableRefusal(rule, { repo, tag }, "it cannot be deleted");
-  throw immutableRefusal(rule, { repo, tag }, `it points to ${current} and cannot be moved`, "push under another tag");
+
+  const register = await reader.register({ kind: "tag", repo, tag });
+  const hasLost = hasConflict(register) && register.versions.some((version) => targetOf(version) === target);
+  if (hasLost && mayResolveConflict === true) return;
+  const hint = hasLost
+    ? `this image lost a conflict; an administrator can choose it with meridian rollback ${repo}:${tag} --to ${target}`
+    : "push under another tag";
+  throw immutableRefusal(rule, { repo, tag }, `it points to ${current} and cannot be moved`, hint);
 }
 
 /** Returns the protected digest. A deleted manifest counts while add-wins may still restore it. */

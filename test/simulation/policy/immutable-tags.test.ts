@@ -33,3 +33,28 @@ test("when both sides of a cut create it, all regions agree on one, and list the
   await owner.push(b, "v1");
   expect(await owner.conflicts()).toEqual([]);
 });
+
+test.each([
+  ["lost", a, b],
+  ["won", b, a],
+])("an administrator may choose the digest that %s a conflict, once, and no third one", async (_, chosen, rejected) => {
+  const { cluster, owner, other, all } = await startRegions(POLICY);
+  const third = named("third");
+  await owner.push(third, "latest");
+  const heal = cluster.isolate(other.member);
+  await owner.push(a, "v1");
+  await other.push(b, "v1");
+  heal();
+  await cluster.world.runFor(15_000);
+  const refused = { code: "DENIED", status: 403 };
+
+  await expect(owner.rollBack("v1", a, { isAdmin: false })).rejects.toMatchObject(refused);
+  await expect(owner.rollBack("v1", third, { isAdmin: true })).rejects.toMatchObject(refused);
+  await owner.rollBack("v1", chosen, { isAdmin: true });
+  // No time has passed, so the other region has to catch up before it decides.
+  await expect(other.rollBack("v1", rejected, { isAdmin: true })).rejects.toMatchObject(refused);
+  await other.rollBack("v1", chosen, { isAdmin: true });
+  await cluster.world.runFor(5_000);
+
+  for (const region of all) expect([await region.resolve("v1"), await region.conflicts()]).toEqual([chosen.digest, []]);
+});

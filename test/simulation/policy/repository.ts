@@ -53,6 +53,11 @@ export class Repository {
     return !isFound;
   }
 
+  async rollBack(tag: string, { digest }: Content, { isAdmin }: { readonly isAdmin: boolean }): Promise<void> {
+    const request = { repo, tag: parseTag(tag), to: parseDigest(digest), actor, mayResolveConflict: isAdmin };
+    await this.member.run(async ({ rollbackTag }) => await rollbackTag(request, SIGNAL));
+  }
+
   async remove(reference: string): Promise<void> {
     await this.member.run(
       async ({ deleteManifest }) => await deleteManifest({ repo, reference: parseReference(reference), actor }),

@@ -17,7 +17,7 @@ export function define(program: CliCommand, session: Session): void {
     .description("List the tags that were moved concurrently, and the deletes that lost against a tag.")
     .examples([
       ["meridian conflicts", "after a partition has healed"],
-      ["meridian tag shop/api@sha256:5cc7c8a97e51 v1", "resolves one, in favour of this digest"],
+      ["meridian rollback shop/api:v1 --to sha256:5cc7c8a97e51", "resolves one, in favour of this digest"],
       ["meridian tag shop/api:v1 v1", "accepts that a delete was overruled"],
     ])
     .action(async (options: ServerOptions) => {

@@ -21,7 +21,10 @@ export function define(program: CliCommand, session: Session): void {
     .option("--to <digest>", "go to this manifest; the short form that meridian history prints will do", digestArgument)
     .examples([
       ["meridian rollback 127.0.0.1:5001/hello:stable", "undo the last move"],
-      ["meridian rollback 127.0.0.1:5001/hello:stable --to sha256:…", "go further back"],
+      [
+        "meridian rollback 127.0.0.1:5001/hello:stable --to sha256:…",
+        "go further back, or choose one side of a conflict",
+      ],
     ])
     .action(async (text: string, options: RollbackOptions) => {
       const { client, image } = await findImageWithApi(text, options, session);
