@@ -48,12 +48,12 @@ test.each([
   await cluster.world.runFor(15_000);
   const refused = { code: "DENIED", status: 403 };
 
-  await expect(owner.rollBack("v1", a, { isAdmin: false })).rejects.toMatchObject(refused);
-  await expect(owner.rollBack("v1", third, { isAdmin: true })).rejects.toMatchObject(refused);
-  await owner.rollBack("v1", chosen, { isAdmin: true });
+  await expect(owner.choose("v1", a, { isAdmin: false })).rejects.toMatchObject(refused);
+  await expect(owner.choose("v1", third, { isAdmin: true })).rejects.toMatchObject(refused);
+  await owner.choose("v1", chosen, { isAdmin: true });
   // No time has passed, so the other region has to catch up before it decides.
-  await expect(other.rollBack("v1", rejected, { isAdmin: true })).rejects.toMatchObject(refused);
-  await other.rollBack("v1", chosen, { isAdmin: true });
+  await expect(other.choose("v1", rejected, { isAdmin: true })).rejects.toMatchObject(refused);
+  await other.choose("v1", chosen, { isAdmin: true });
   await cluster.world.runFor(5_000);
 
   for (const region of all) expect([await region.resolve("v1"), await region.conflicts()]).toEqual([chosen.digest, []]);

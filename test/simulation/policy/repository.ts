@@ -53,7 +53,7 @@ export class Repository {
     return !isFound;
   }
 
-  async rollBack(tag: string, { digest }: Content, { isAdmin }: { readonly isAdmin: boolean }): Promise<void> {
+  async choose(tag: string, { digest }: Content, { isAdmin }: { readonly isAdmin: boolean }): Promise<void> {
     const request = { repo, tag: parseTag(tag), to: parseDigest(digest), actor, mayResolveConflict: isAdmin };
     await this.member.run(async ({ rollbackTag }) => await rollbackTag(request, SIGNAL));
   }
