@@ -7,6 +7,7 @@ import { nearestTo } from "../../shared/yaml/nearest.ts";
 import { COMMANDS, type CommandEntry } from "./commands.ts";
 import { COMPLETE_COMMAND, completions } from "./complete.ts";
 import { CliCommand } from "./options.ts";
+import { warnOfRepeatedOptions } from "./repeated-options.ts";
 import { EXIT, type ExitCode, exitCodeOf, isUserError, type UserError, usageError } from "./terminal/cli-error.ts";
 import { manualPath } from "./terminal/manual.ts";
 import { getEnv, isColourful, type Session } from "./terminal/session.ts";
@@ -64,6 +65,7 @@ async function programFor(entry: CommandEntry | undefined, session: Session): Pr
   }
   const { define } = await entry.load();
   define(program, session);
+  warnOfRepeatedOptions(program, session);
   return program;
 }
 

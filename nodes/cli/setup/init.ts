@@ -21,7 +21,7 @@ import { finishSetup } from "./finish-setup.ts";
 import { clientTlsOf, configText, expectFreePorts, listenersFor } from "./node-config.ts";
 import { publicCertificateFiles } from "./public-certificate.ts";
 import { ensureServiceUser } from "./service-user.ts";
-import { checkSettings, readSettings, type SettingsFile, withSettings } from "./settings-file.ts";
+import { checkSettings, readSettings, type SettingsFile, warnOfOtherAddress, withSettings } from "./settings-file.ts";
 import { createDirectories, createFiles, expectAbsent, expectNoData, WORLD_READABLE } from "./setup-files.ts";
 import { type Layout, layoutOf, type SetupOptions, withSetupOptions } from "./setup-options.ts";
 import { expectInstallable } from "./systemd.ts";
@@ -77,6 +77,7 @@ async function createFirstNode(layout: Layout, options: InitOptions, session: Se
     warn(session, `${node} is already set up, so its keys and password stay as they are`);
     return;
   }
+  warnOfOtherAddress(config, settings, session);
   const checked = settings && (await checkSettings(config, settings, layout.isService));
 
   const password = options.passwordStdin === true ? await readNewPassword(session, true) : randomBytes(18).toHex();

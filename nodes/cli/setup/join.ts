@@ -43,7 +43,7 @@ import {
 } from "./node-config.ts";
 import { publicCertificateFiles } from "./public-certificate.ts";
 import { ensureServiceUser } from "./service-user.ts";
-import { checkSettings, readSettings, type SettingsFile, withSettings } from "./settings-file.ts";
+import { checkSettings, readSettings, type SettingsFile, warnOfOtherAddress, withSettings } from "./settings-file.ts";
 import {
   commitFile,
   createDirectories,
@@ -106,6 +106,7 @@ async function enroll(
   const newText = (issued: Pick<NodeSettings, "cluster" | "sharedUrl" | "hasCaKey">): string =>
     configText(layout, { ...token, ...issued, listen, auth: { required: true } });
   const existingText = existing && (await existingConfigText(layout));
+  warnOfOtherAddress(existingText ?? newText({ hasCaKey: false }), settings, session);
   const check = async (sharedUrl?: string): Promise<NodeConfig | undefined> =>
     settings &&
     (await checkSettings(existingText ?? newText({ sharedUrl, hasCaKey: false }), settings, layout.isService));

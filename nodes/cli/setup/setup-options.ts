@@ -13,7 +13,7 @@ export type SetupOptions = OutputOptions & {
   readonly ports?: Ports;
   readonly cert?: string;
   readonly key?: string;
-  readonly settings?: string;
+  readonly settings?: readonly string[];
   readonly systemd?: true;
 };
 
@@ -34,7 +34,11 @@ export function withSetupOptions(command: CliCommand): CliCommand {
     .option("--ports <ports>", "registry, peers, ops; else 5000,7000,9000, or 443,7000,9000 with --systemd", parsePorts)
     .option("--cert <file>", "a public certificate for clients, such as certbot's fullchain.pem")
     .option("--key <file>", "the private key of --cert")
-    .option("--settings <file>", "further keys for the node's configuration, such as its region's bucket and webhooks")
+    .option(
+      "--settings <file>",
+      "further keys for the node's configuration, such as its region's bucket; may be repeated, and later files win",
+      (path, earlier: readonly string[] = []) => [...earlier, path],
+    )
     .option("--systemd", "install and start the service; needs root");
 }
 

@@ -175,8 +175,53 @@ test("init refuses a bad settings file with its line, and writes nothing", async
 test("with --systemd, the settings must not name a file that the service cannot see", async () => {
   const file = (await newMachine()).at("../settings.yaml");
   await writeFile(file, "upstreamAuthFile: /home/alice/auth.json");
-  const settings = await readSettings(file, "join");
+  const settings = await readSettings([file], "join");
 
   await expect(checkSettings("node: eu-2", settings, true)).rejects.toThrow("hidden from the service");
   await expect(checkSettings("node: eu-2", settings, false)).rejects.toThrow("cannot be read");
+});
+
+test("later settings files win key by key: sections are merged, a list is replaced, and null drops a key", async () => {
+  const machine = await newMachine();
+  const [common, eu] = [machine.at("../common.yaml"), machine.at("../eu.yaml")];
+  await writeFile(
+    common,
+    "refuseDeletes: true\ntrustedProxies: [10.0.0.1]\ngc: { grace: 2h, trash: 3d }\nreadOnly: true\nstorage: { driver: s3 }",
+  );
+  await writeFile(eu, "trustedProxies: [10.1.0.5]\ngc: { trash: 9d }\nreadOnly: null\nstorage: null");
+
+  expect(await machine.init(`--settings ${common} --settings ${eu}`)).toMatchObject({ exitCode: 0, err: "" });
+
+  const { refuseDeletes, trustedProxies, gc, readOnly, storage } = parse(await machine.read("config.yaml"));
+  expect({ refuseDeletes, trustedProxies, gc, readOnly, storage }).toEqual({
+    refuseDeletes: true,
+    trustedProxies: ["10.1.0.5"],
+    gc: { grace: "2h", trash: "9d" },
+  });
+});
+
+test("a mistake in several settings files is reported in the file whose value counts", async () => {
+  const machine = await newMachine();
+  const [common, eu] = [machine.at("../common.yaml"), machine.at("../eu.yaml")];
+  await writeFile(common, "gc:\n  grace: soon\n  trash: 3d\nstorage:\n  driver: s3");
+  await writeFile(eu, "gc: { trash: late }\nstorage: { s3: { bucket: layers } }");
+
+  const { exitCode, err } = await machine.init(`--settings ${common} --settings ${eu}`);
+
+  expect(exitCode).toBe(2);
+  expect(err.match(/\S+:\d+: \S+/g)?.toSorted()).toEqual([`${common}:2: gc.grace`, `${eu}:1: gc.trash`]);
+  expect(existsSync(machine.at())).toBe(false);
+});
+
+test("join warns of another node's advertise.registry, beside the keys that it refuses and without them", async () => {
+  const { first, second, joinWith } = await invited();
+  const theirs = `https://127.0.0.1:${first.ports[0]}`;
+  const warning = `advertise.registry is ${theirs}, but this node is at https://127.0.0.1:${second.ports[0]}`;
+
+  const refused = await joinWith(await first.read("config.yaml"));
+  const joined = await joinWith(`${SETTINGS}advertise: { registry: "${theirs}" }`);
+
+  expect(refused).toMatchObject({ exitCode: 2, err: expect.stringContaining(warning) });
+  expect(joined).toMatchObject({ exitCode: 0, err: expect.stringContaining(warning) });
+  expect(parse(await second.read("config.yaml"))).toMatchObject({ advertise: { registry: theirs } });
 });

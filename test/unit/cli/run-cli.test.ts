@@ -149,3 +149,28 @@ describe("version", () => {
     expect((await type(["version", "--format", "yaml"])).out).toBe(`version: ${VERSION}\nnode: ${process.version}\n`);
   });
 });
+
+describe("an option that is given twice", () => {
+  test("keeps its last value, and warns once without showing a value", async () => {
+    const { exitCode, out, err } = await type("version --format table --format yaml --format=json".split(" "));
+
+    expect({ exitCode, err }).toEqual({
+      exitCode: 0,
+      err: "warning: --format is given more than once, and only the last one counts\n",
+    });
+    expect(JSON.parse(out)).toMatchObject({ version: VERSION });
+  });
+
+  test.each([
+    [`wait ${NOBODY}/a:1 --regions eu --regions us`, true],
+    [`policy show --server ${NOBODY} --server ${NOBODY}`, true],
+    [`policy show --server ${NOBODY} -q -q`, false],
+    [`events --server ${NOBODY} --type image.pushed --type tag.moved`, false],
+    [`upstream warm a --server ${NOBODY} --platform linux/amd64 --platform linux/arm64`, false],
+  ])("warns only if it takes a single value: %s", async (line, isWarned) => {
+    const { exitCode, err } = await type([...line.split(" "), "--unknown"]);
+
+    expect({ exitCode, isWarned: err.includes("more than once") }).toEqual({ exitCode: 2, isWarned });
+    expect(err).toContain("unknown option '--unknown'");
+  });
+});
