@@ -1,5 +1,7 @@
 /** Process entry point: sets up streams, signals and the exit code, and runs the CLI. */
+import { openSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
+import { WriteStream } from "node:tty";
 
 import { runCli } from "./cli/run-cli.ts";
 import { EXIT } from "./cli/terminal/cli-error.ts";
@@ -26,6 +28,14 @@ function sinkOf(stream: NodeJS.WriteStream): Sink {
   };
 }
 
+function openTerminal(): Sink | undefined {
+  try {
+    return sinkOf(new WriteStream(openSync("/dev/tty", "r+")));
+  } catch {
+    return undefined;
+  }
+}
+
 async function flush(stream: NodeJS.WriteStream): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<undefined>();
   stream.write("", () => resolve(undefined));
@@ -49,6 +59,7 @@ const session: Session = {
   out: sinkOf(process.stdout),
   err: sinkOf(process.stderr),
   input: process.stdin,
+  openTerminal,
   environment: process.env,
   signal: stopSignal(),
 };

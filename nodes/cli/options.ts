@@ -13,6 +13,7 @@ export const IDLE_MS_DEFAULT = 60_000;
 export type OutputOptions = { readonly format: OutputFormat; readonly quiet?: true };
 export type HttpOptions = { readonly plainHttp?: true; readonly caFile?: string; readonly timeout: number };
 export type ServerOptions = OutputOptions & HttpOptions & { readonly server?: string; readonly node?: string };
+export type ConfirmOptions = ServerOptions & { readonly yes?: true };
 export type Example = readonly [command: string, what: string];
 
 export class CliCommand extends Command {
@@ -24,6 +25,11 @@ export class CliCommand extends Command {
 
   examples(lines: readonly Example[]): this {
     return this.addHelpText("after", examples(lines));
+  }
+
+  /** Adds `--yes`, for a command that calls `confirm`. */
+  yesOption(description = "skip the confirmation prompt"): this {
+    return this.option("-y, --yes", description);
   }
 
   /** Adds the HTTP options of a command whose `--timeout` limits a wait, instead of an idle connection. */

@@ -26,7 +26,15 @@ const LOST_HISTORY: Loss = {
   detail: "it has changes that the node no longer knows, as after a wipe or a restore, or in another cluster",
 };
 
-export async function pruneSnapshots(directory: BackupDirectory, keep: number, signal: AbortSignal): Promise<Pruned> {
+/** Called before snapshots are removed. If it throws, nothing is. */
+export type ConfirmRemoval = (snapshots: readonly string[]) => Promise<void>;
+
+export async function pruneSnapshots(
+  directory: BackupDirectory,
+  keep: number,
+  signal: AbortSignal,
+  confirmRemoval?: ConfirmRemoval,
+): Promise<Pruned> {
   const [kept, removed]: [string[], string[]] = [[], []];
   const retained: Retained[] = [];
   for (const name of (await directory.names()).toReversed()) {
@@ -42,6 +50,7 @@ export async function pruneSnapshots(directory: BackupDirectory, keep: number, s
       if (loss !== undefined) retained.push({ snapshot: name, ...loss });
     }
   }
+  if (removed.length > 0) await confirmRemoval?.(removed);
   await directory.removeSnapshots(removed);
   if (retained.every(({ reason }) => reason !== "damaged")) await directory.removeUnusedBlobs();
   return { removed, retained };

@@ -11,7 +11,7 @@ import { CliError, EXIT, hasExitCode, ignoreErrors } from "../terminal/cli-error
 import type { TransferProgress } from "../terminal/progress.ts";
 import { type BackupDirectory, sizeOf, verifyFile } from "./backup-directory.ts";
 import { forEachBlob, withProgress } from "./blob-copying.ts";
-import { type Pruned, pruneSnapshots } from "./prune-snapshots.ts";
+import { type ConfirmRemoval, type Pruned, pruneSnapshots } from "./prune-snapshots.ts";
 import { absentBlobs, type Gaps, gapsOf } from "./snapshot-gaps.ts";
 
 const RENEW_EVERY_MS = BACKUP_LEASE_MS / 5;
@@ -22,6 +22,7 @@ type BackupRun = BackupFlags & {
   readonly client: ManagementClient;
   readonly directory: BackupDirectory;
   readonly progress: TransferProgress;
+  readonly confirmRemoval: ConfirmRemoval;
   readonly signal: AbortSignal;
 };
 
@@ -54,7 +55,10 @@ export async function takeBackup(run: BackupRun): Promise<BackupResult> {
   await expectSameNode(directory, source);
 
   const written = await writeSnapshot({ ...run, client }, source);
-  const pruned = keep === undefined ? { removed: [], retained: [] } : await pruneSnapshots(directory, keep, signal);
+  const pruned =
+    keep === undefined
+      ? { removed: [], retained: [] }
+      : await pruneSnapshots(directory, keep, signal, run.confirmRemoval);
   return { ...written, ...pruned };
 }
 

@@ -1,6 +1,7 @@
 /** `meridian service`. */
 import { type CliCommand, type OutputOptions, withOutputOptions } from "../options.ts";
 import { printResult } from "../terminal/output.ts";
+import { confirm } from "../terminal/prompt.ts";
 import type { Session } from "../terminal/session.ts";
 import { expectInstalled, removeService, UNIT, updateService } from "./systemd.ts";
 
@@ -22,9 +23,11 @@ export function define(program: CliCommand, session: Session): void {
     });
   withOutputOptions(service.command("remove"))
     .description("Stop the node, and remove its unit with all drop-ins. The configuration, keys and data stay.")
+    .yesOption()
     .examples([["meridian service remove", "before npm uninstall"]])
-    .action(async ({ format }: OutputOptions) => {
+    .action(async ({ format, yes }: OutputOptions & { readonly yes?: true }) => {
       await expectInstalled();
+      await confirm(session, `Stop the node, and delete ${UNIT} with all its drop-ins, including your own?`, yes);
       await removeService();
       const text = "the service is removed; its configuration, keys and data are kept\n";
       await printResult(session, format, { value: { unit: UNIT }, text });

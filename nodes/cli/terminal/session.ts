@@ -15,6 +15,8 @@ export type Session = {
   /** Everything else: progress, notes, warnings, errors. */
   readonly err: Sink;
   readonly input: NodeJS.ReadableStream & { readonly isTTY?: boolean | undefined };
+  /** Returns the controlling terminal, which no redirection affects, or `undefined` if the process has none. */
+  readonly openTerminal?: () => Sink | undefined;
   readonly environment: Readonly<Record<string, string | undefined>>;
   /** Aborts when the user interrupts the command. */
   readonly signal: AbortSignal;

@@ -115,6 +115,26 @@ test("a plan names an upstream that it removes", async () => {
   expect(out).toContain("pulls of mirror/** get 404 unless the image is cached");
 });
 
+test("a person is shown what evict and admit would do, also with --quiet, and a no changes nothing", async () => {
+  const decline = async (line: string) =>
+    await type([...line.split(" "), "--server", eu.registry, "-q", "--format=json"], {
+      isTerminal: true,
+      input: "n\n",
+    });
+
+  expect(await decline("members evict ap-1")).toEqual({
+    exitCode: 1,
+    out: "",
+    err: expect.stringMatching(/pulls of not-us.*Evict ap-1\? \[y\/N] /s),
+  });
+  expect(await decline("members admit ap-1")).toMatchObject({
+    exitCode: 1,
+    err: expect.stringContaining("Admit ap-1"),
+  });
+  expect((await cluster.type("status")).out).toContain("3 of 3 nodes");
+  expect((await decline("members evict nobody --yes")).exitCode).toBe(3);
+});
+
 test.for(["evict", "leave"])("%s names the pulls that other regions refuse", async (action) => {
   const { exitCode, err } = await cluster.type(`members ${action} ap-1${action === "evict" ? " --dry-run" : ""}`);
 

@@ -45,6 +45,7 @@ export type RequirementName =
   | "cosign"
   | "crane"
   | "curl"
+  | "script"
   | "go"
   | "currentgo"
   | "haproxy"
@@ -185,6 +186,11 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
     requiredBy: "REQUIRE_TOOLS",
     remedy: "apt-get install curl",
     probe: () => probeProgram("curl", ["--version"], "curl does not run"),
+  },
+  script: {
+    requiredBy: "REQUIRE_TOOLS",
+    remedy: "apt-get install bsdutils",
+    probe: () => probeProgram("script", ["--version"], "script is not that of util-linux"),
   },
   go: {
     requiredBy: "REQUIRE_TOOLS",

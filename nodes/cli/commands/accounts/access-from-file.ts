@@ -25,7 +25,7 @@ import type { ManagementClient } from "../../remote/management-client.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { manualPath } from "../../terminal/manual.ts";
 import { printResult, warn } from "../../terminal/output.ts";
-import { confirm } from "../../terminal/prompt.ts";
+import { confirm, willAsk } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatLines } from "../../terminal/table.ts";
 import { apiCommand } from "./api-command.ts";
@@ -60,7 +60,7 @@ export function defineFileCommands(access: CliCommand, session: Session): void {
 
   apiCommand(access, "apply <file>", "Add the groups and grants of an access file. `-` reads standard input.")
     .option("--prune", PRUNE_HELP)
-    .option("-y, --yes", "skip the confirmation prompt")
+    .yesOption()
     .action(async (file: string, options: Options) => await applyFile(file, options, session));
 }
 
@@ -70,8 +70,9 @@ async function applyFile(file: string, options: Options, session: Session): Prom
   const api = server.at((await server.cluster(session.signal)).node);
   const value = await planFile(api, file, options, session);
   const count = pluralize(value.changes.length, "change");
-  if (options.quiet !== true) session.err.write(planText(value));
-  if (value.changes.length > 0) await confirm(session, `Apply ${count}?`, options.yes);
+  const isConfirmed = options.yes === true || value.changes.length === 0;
+  const showsPlan = options.quiet !== true || willAsk(session, isConfirmed);
+  await confirm(session, `Apply ${count}?`, isConfirmed, showsPlan ? planText(value) : "");
 
   for (const [done, change] of value.changes.entries()) {
     if (done > 0 && done % CHANGES_PER_PROGRESS_LINE === 0 && options.quiet !== true) {

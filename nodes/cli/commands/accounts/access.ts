@@ -4,10 +4,11 @@ import { grantName } from "../../../../shared/auth/account.ts";
 import { PERMISSIONS, type Permission } from "../../../../shared/auth/caller.ts";
 import { granteeOf, groupIn } from "../../../../shared/auth/group.ts";
 import { grantWarnings, ifAvailable, permissionsOf } from "../../access/grant-warnings.ts";
-import type { CliCommand, ServerOptions } from "../../options.ts";
+import type { CliCommand, ConfirmOptions, ServerOptions } from "../../options.ts";
 import { findServer, printCall } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult, warn } from "../../terminal/output.ts";
+import { confirm } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
 import { defineFileCommands } from "./access-from-file.ts";
@@ -47,9 +48,12 @@ export function define(program: CliCommand, session: Session): void {
     access,
     "rotate-key",
     "Rotate the key that signs bearer tokens. Sessions end, and a running pull may fail.",
-  ).action(async (options: ServerOptions) => {
-    await printCall(session, options, [ACCOUNTS_API.rotateKey, {}], () => "replaced the signing key\n");
-  });
+  )
+    .yesOption()
+    .action(async (options: ConfirmOptions) => {
+      await confirm(session, "End all sessions, by replacing the signing key?", options.yes);
+      await printCall(session, options, [ACCOUNTS_API.rotateKey, {}], () => "replaced the signing key\n");
+    });
   addExamples(access, [
     ["meridian access grant alice pull,push 'team-a/**'", "quote the glob"],
     ["meridian access grant group:team-a pull 'team-a/**'", "for all members of a group"],

@@ -1,6 +1,7 @@
 import { ACCOUNTS_API } from "../../../../shared/api/accounts.ts";
-import { type CliCommand, type Example, type ServerOptions, serverCommand } from "../../options.ts";
+import { type CliCommand, type ConfirmOptions, type Example, serverCommand } from "../../options.ts";
 import { printCall } from "../../remote/find-server.ts";
+import { confirm } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 
 /** Adds a subcommand that talks to a node. */
@@ -18,10 +19,15 @@ export function addExamples(parent: CliCommand, lines: readonly Example[]): void
 
 export function defineRemove(parent: CliCommand, session: Session): void {
   const kind = parent.name();
-  apiCommand(parent, "rm <name>", `Remove a ${kind}, with its grants and tokens.`).action(
-    async (name: string, options: ServerOptions) => {
+  apiCommand(parent, "rm <name>", `Remove a ${kind}, with its grants and tokens.`)
+    .yesOption()
+    .action(async (name: string, options: ConfirmOptions) => {
+      await confirm(
+        session,
+        `Remove the ${kind} ${name}, with its grants and tokens? This cannot be undone.`,
+        options.yes,
+      );
       const endpoint = kind === "user" ? ACCOUNTS_API.removeUser : ACCOUNTS_API.removeRobot;
       await printCall(session, options, [endpoint, { params: { account: name } }], () => `removed ${name}\n`);
-    },
-  );
+    });
 }

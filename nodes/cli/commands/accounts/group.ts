@@ -1,7 +1,8 @@
 import { GROUPS_API } from "../../../../shared/api/groups.ts";
-import type { CliCommand, ServerOptions } from "../../options.ts";
+import type { CliCommand, ConfirmOptions, ServerOptions } from "../../options.ts";
 import { printCall } from "../../remote/find-server.ts";
 import { warn } from "../../terminal/output.ts";
+import { confirm } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
 import { addExamples, apiCommand } from "./api-command.ts";
@@ -34,21 +35,24 @@ export function define(program: CliCommand, session: Session): void {
     parent,
     "rm <group> [accounts...]",
     "Remove accounts from a group. Without accounts, remove the group and its grants.",
-  ).action(async (group: string, members: string[], options: ServerOptions) => {
-    if (members.length === 0) {
-      const text = `removed the group ${group} and its grants\n`;
-      await printCall(session, options, [GROUPS_API.remove, { json: { group } }], () => text);
-      return;
-    }
-    const call = [GROUPS_API.removeMembers, { json: { group, members } }] as const;
-    const outcome = await printCall(
-      session,
-      options,
-      call,
-      ({ changed }) => `removed ${namesOf(changed)} from ${group}\n`,
-    );
-    for (const name of members) if (!outcome.changed.includes(name)) warn(session, `${name} was not in ${group}`);
-  });
+  )
+    .yesOption("do not ask before removing the group")
+    .action(async (group: string, members: string[], options: ConfirmOptions) => {
+      if (members.length === 0) {
+        await confirm(session, `Remove the group ${group}, with its grants? This cannot be undone.`, options.yes);
+        const text = `removed the group ${group} and its grants\n`;
+        await printCall(session, options, [GROUPS_API.remove, { json: { group } }], () => text);
+        return;
+      }
+      const call = [GROUPS_API.removeMembers, { json: { group, members } }] as const;
+      const outcome = await printCall(
+        session,
+        options,
+        call,
+        ({ changed }) => `removed ${namesOf(changed)} from ${group}\n`,
+      );
+      for (const name of members) if (!outcome.changed.includes(name)) warn(session, `${name} was not in ${group}`);
+    });
 
   addExamples(parent, [
     ["meridian group add team-a alice bob", "then grant permissions to group:team-a"],

@@ -1,8 +1,9 @@
 import { Option } from "commander";
 import { ACCOUNTS_API, ROBOT_LIFETIME_MS_DEFAULT, ROBOT_OVERLAP_MS_DEFAULT } from "../../../../shared/api/accounts.ts";
-import { type CliCommand, durationOf, type ServerOptions } from "../../options.ts";
+import { type CliCommand, type ConfirmOptions, durationOf, type ServerOptions } from "../../options.ts";
 import { printCall } from "../../remote/find-server.ts";
 import { note } from "../../terminal/output.ts";
+import { confirm } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { formatTable, safeText } from "../../terminal/table.ts";
 import { addExamples, apiCommand, defineRemove } from "./api-command.ts";
@@ -59,7 +60,9 @@ function defineRenew(robot: CliCommand, session: Session): void {
         .argParser((text) => (text === "0" ? 0 : durationOf(text)))
         .default(ROBOT_OVERLAP_MS_DEFAULT, "24h"),
     )
-    .action(async (name: string, options: ServerOptions & { readonly expires: number; readonly overlap: number }) => {
+    .yesOption("do not ask before --overlap 0")
+    .action(async (name: string, options: ConfirmOptions & { readonly expires: number; readonly overlap: number }) => {
+      if (options.overlap === 0) await confirm(session, `Revoke all tokens of ${name} now?`, options.yes);
       const json = { expiresInMs: options.expires, overlapMs: options.overlap };
       const call = [ACCOUNTS_API.renewRobot, { params: { account: name }, json }] as const;
       const { expires = "", overlapEnds } = await printCall(session, options, call, tokenLine);

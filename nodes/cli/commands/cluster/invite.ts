@@ -2,7 +2,7 @@
 import { INVITATIONS_API } from "../../../../shared/api/invitations.ts";
 import { PEER_MODES } from "../../../../shared/cluster/invitation-token.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
-import { type CliCommand, durationOf, type ServerOptions } from "../../options.ts";
+import { type CliCommand, type ConfirmOptions, durationOf } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
@@ -10,7 +10,7 @@ import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
 import { reportSecrets } from "./removed-secrets.ts";
 
-export type InviteOptions = ServerOptions & {
+export type InviteOptions = ConfirmOptions & {
   readonly region?: string;
   readonly host?: string;
   readonly expires?: number;

@@ -14,6 +14,7 @@ import type { ManagementClient } from "../../remote/management-client.ts";
 import { CliError, EXIT, exitCodeOf, isUserError, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { createCountLine } from "../../terminal/progress.ts";
+import { capturePlan, confirm, willAsk } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { type Column, formatTable } from "../../terminal/table.ts";
 import { addExamples } from "../accounts/api-command.ts";
@@ -54,6 +55,11 @@ const DRY_RUNS: Partial<Record<MemberAction, string>> = {
   leave: "only list the pulls that would fail",
   drain: "only list the pulls that would fail",
 };
+/** The actions that cannot be undone. */
+const QUESTIONS: Partial<Record<MemberAction, (node: string) => string>> = {
+  evict: (node) => `Evict ${node}?`,
+  admit: (node) => `Admit ${node}, and merge its changes? They can replace tags, even immutable ones.`,
+};
 const KEEP_KEY = "keep the signing key, because the machine was destroyed";
 const EXAMPLES: readonly Example[] = [
   ["meridian members --format json", "for scripts"],
@@ -71,7 +77,7 @@ export function define(program: CliCommand, session: Session): void {
   );
   // A subcommand's options may also come before its name. So `members` parses them all, and only their help is below.
   const sharedCount = members.options.length;
-  withInviteOptions(members).option("--dry-run").option("--keep-key");
+  withInviteOptions(members).option("--dry-run").option("--keep-key").yesOption();
   for (const option of members.options.slice(sharedCount)) option.hideHelp();
   const subcommand = (name: string) => withNodeOptions(httpCommand(members, name)).argument("<node>", "its name");
 
@@ -83,13 +89,12 @@ export function define(program: CliCommand, session: Session): void {
     const command = subcommand(action).description(DESCRIPTIONS[action]);
     if (DRY_RUNS[action] !== undefined) command.option("--dry-run", DRY_RUNS[action]);
     if (action === "evict") command.option("--keep-key", KEEP_KEY);
+    if (QUESTIONS[action] !== undefined) command.yesOption();
     command.action(async (node: string) => {
       const options = optionsFor(action, members);
-      if (options.dryRun !== true) return await change(action, node, options, session);
-      const removal = removalOf(action, node);
-      return await (removal === undefined
-        ? reviewAdmission(node, options, session)
-        : dryRun(removal, options, session));
+      if (options.dryRun === true) return await preview(action, node, options, session);
+      await confirmChange(action, node, options, session);
+      await change(action, node, options, session);
     });
   }
   addExamples(members, EXAMPLES);
@@ -154,6 +159,30 @@ function removalOf(action: MemberAction, node: string): NodeRemoval | undefined 
   return isRemoval ? { action, node } : undefined;
 }
 
+async function confirmChange(
+  action: MemberAction,
+  node: string,
+  options: InviteOptions,
+  session: Session,
+): Promise<void> {
+  const question = QUESTIONS[action]?.(node);
+  if (question === undefined || !willAsk(session, options.yes)) return;
+  const { quiet: _, ...shown } = { ...options, format: "table" as const };
+  const plan = await capturePlan(session, async (captured) => {
+    await preview(action, node, shown, captured).catch((cause: unknown) => {
+      // A failed preview must not block the change, which may be urgent.
+      if (!isUserError(cause)) throw cause;
+      warn(captured, `cannot tell what this would do: ${cause.message}`);
+    });
+  });
+  await confirm(session, question, options.yes, plan);
+}
+
+async function preview(action: MemberAction, node: string, options: InviteOptions, session: Session): Promise<void> {
+  const removal = removalOf(action, node);
+  await (removal === undefined ? reviewAdmission(node, options, session) : dryRun(removal, options, session));
+}
+
 async function dryRun({ action, node }: NodeRemoval, options: InviteOptions, session: Session): Promise<void> {
   const client = await findServer(options, session);
   if (action === "leave") noteNginx(node, options, session);
@@ -162,7 +191,7 @@ async function dryRun({ action, node }: NodeRemoval, options: InviteOptions, ses
   await printResult(session, options.format, { value: { node, ...found.json, removal }, text: "" });
   if (action === "evict") reportSecrets({ node, stage: "planned", removal }, options, session);
   warnOfFailingPulls(found, session);
-  note(session, options.quiet, "nothing was changed");
+  if (options.dryRun === true) note(session, options.quiet, "nothing was changed");
 }
 
 async function change(action: MemberAction, node: string, options: InviteOptions, session: Session): Promise<void> {
@@ -245,7 +274,7 @@ async function leave(
 
 const ADMISSION_COLUMNS = ["TIME", "BY", "ACTION", "SUBJECT", "DETAIL"].map((title) => ({ title }));
 
-async function reviewAdmission(node: string, options: ServerOptions, session: Session): Promise<void> {
+async function reviewAdmission(node: string, options: InviteOptions, session: Session): Promise<void> {
   const client = await findServer(options, session);
   const value = await client.request(CLUSTER_API.reviewAdmission, { query: { node } }, session.signal);
   const rows = value.changes.map(({ time = "", actor = "", action, subject, detail = "" }) => [
@@ -257,5 +286,6 @@ async function reviewAdmission(node: string, options: ServerOptions, session: Se
   ]);
   const rest = value.count > rows.length ? `and ${value.count - rows.length} more\n` : "";
   await printResult(session, options.format, { value, text: formatTable(ADMISSION_COLUMNS, rows) + rest });
+  if (options.dryRun !== true) return;
   note(session, options.quiet, "nothing was admitted; admitted changes can replace tags, even immutable ones");
 }

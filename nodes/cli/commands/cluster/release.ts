@@ -1,7 +1,8 @@
 import { CLUSTER_API } from "../../../../shared/api/cluster.ts";
 
-import { type CliCommand, httpCommand, type ServerOptions, withNodeOptions } from "../../options.ts";
+import { type CliCommand, type ConfirmOptions, httpCommand, withNodeOptions } from "../../options.ts";
 import { printCall } from "../../remote/find-server.ts";
+import { confirm } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 
 export function define(program: CliCommand, session: Session): void {
@@ -10,8 +11,10 @@ export function define(program: CliCommand, session: Session): void {
       "Merge the changes of an origin that one node holds back, once you know why it does. Repeat on every node that lists it.",
     )
     .argument("<origin>", "as meridian status shows it")
+    .yesOption()
     .examples([["meridian release 01a00cc2937126aa --node us-1", "on us-1 only"]])
-    .action(async (origin: string, options: ServerOptions) => {
+    .action(async (origin: string, options: ConfirmOptions) => {
+      await confirm(session, `Merge the changes of ${origin}? This cannot be undone.`, options.yes);
       const call = [CLUSTER_API.release, { json: { origin } }] as const;
       await printCall(session, options, call, (done) => `${done.node} merges the changes of ${done.origin} again\n`);
     });

@@ -22,7 +22,7 @@ export function definePurge(gc: CliCommand, timeoutMs: number, session: Session)
     .description("Remove a deleted image, or all of them, from every node now. It can no longer be undeleted.")
     .argument("[image]", "NAME@DIGEST of a deleted manifest, or of an upload that no manifest names")
     .option("--trash", "all deleted images, abandoned uploads and other garbage")
-    .option("-y, --yes", "skip the confirmation prompt")
+    .yesOption()
     .examples([
       ["meridian gc purge 127.0.0.1:5001/app@sha256:…", "a leaked secret, after meridian rm"],
       ["meridian gc purge --trash", "a full disk; exit code 6 unless every node confirms"],

@@ -6,7 +6,7 @@ import { findServer } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import { createCountLine } from "../../terminal/progress.ts";
-import { confirm, isInteractive } from "../../terminal/prompt.ts";
+import { confirm, willAsk } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { alignRight, formatTable, safeText } from "../../terminal/table.ts";
 
@@ -31,16 +31,17 @@ export function defineReclaim(gc: CliCommand, timeoutMs: number, session: Sessio
 
       let result = await request({ dryRun: true });
       const { found, unknown } = result;
-      const isConfirmed = options.yes === true || isInteractive(session);
-      if (unknown.count > 0) {
-        session.err.write(
-          `! unknown objects: ${unknown.count} (${formatSize(unknown.bytes)}). They may be garbage, or pushes to ${safeText(node)} that never replicated; to save those, admit it with its disk first.\n`,
-        );
-      }
+      const isConfirmed = options.yes === true || willAsk(session, options.yes);
+      const warning =
+        unknown.count === 0
+          ? ""
+          : `! unknown objects: ${unknown.count} (${formatSize(unknown.bytes)}). They may be garbage, or pushes to ${safeText(node)} that never replicated; to save those, admit it with its disk first.\n`;
       if (options.dryRun !== true && result.problems.length === 0) {
         const question = `Delete ${formatSize(found.bytes)} of ${safeText(node)} from the bucket? This cannot be undone.`;
-        await confirm(session, question, options.yes);
+        await confirm(session, question, options.yes, warning);
         result = await request({ deleteUnknown: isConfirmed && unknown.count > 0 });
+      } else {
+        session.err.write(warning);
       }
       await printResult(session, options.format, { value: result, text: resultText(result) });
       if (result.problems.length === 0) return;

@@ -13,7 +13,7 @@ import { readLists } from "../../remote/in-use-lists.ts";
 import { isUnknownRoute } from "../../remote/management-client.ts";
 import { CliError, EXIT, ignoreErrors, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
-import { confirm, isInteractive } from "../../terminal/prompt.ts";
+import { confirm, willAsk } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
 import { tagsOfManifest } from "../tags/provenance.ts";
@@ -34,7 +34,10 @@ export function define(program: CliCommand, session: Session): void {
   httpCommand(program, "rm <image>")
     .description("Remove a tag, or a manifest (by its digest) with every tag that points to it, in all regions.")
     .option("--all", "remove the whole repository; asks first, and a script needs --yes")
-    .option("-y, --yes", "do not ask before removing other tags or an image in use, breaking an index, or --all")
+    .option(
+      "-y, --yes",
+      "do not ask before removing other tags or an image in use, breaking an index, at another registry, or --all",
+    )
     .examples([
       ["meridian rm 127.0.0.1:5001/hello:v1", "the tag; the manifest stays, and its other tags"],
       ["meridian rm 127.0.0.1:5001/hello@sha256:…", "the manifest and all its tags"],
@@ -56,12 +59,14 @@ export function define(program: CliCommand, session: Session): void {
         : knownUses(managed, reference.digest, session.signal));
       const { tags, indexes = [], signs } = uses;
       const effects = effectsOf(image, uses);
-      const lists = await listsOfImage(managed, session.signal);
+      const isMeridian = await ignoreErrors([EXIT.denied], image.client.checkIsMeridian(image.repo, session.signal));
+      const lists = isMeridian === true ? await listsOfImage(managed, session.signal) : [];
       const concerns = [
         ...(lists.length === 0 ? [] : [`It is in use in ${describeLists(lists)}.`]),
         ...(effects.length === 0 ? [] : [`Removing the manifest ${effects.join(", and ")}.`]),
+        ...(isMeridian === false ? [`${image.host} is no Meridian, so meridian undelete cannot undo this.`] : []),
       ];
-      if (concerns.length > 0) await confirm(session, safeText(`${concerns.join(" ")} Go on?`), options.yes);
+      if (concerns.length > 0) await confirm(session, `${concerns.join(" ")} Go on?`, options.yes);
       const removal = await removeManifest(image, reference, session.signal);
       const named = tags === undefined || tags.length === 0 ? "" : `: ${safeText(tags.join(", "))}`;
       if (removal === "absent") {
@@ -96,7 +101,6 @@ export function define(program: CliCommand, session: Session): void {
 
 /** Returns no list if the registry cannot tell, which must not prevent a delete. */
 async function listsOfImage({ client, image }: ImageWithApi, signal: AbortSignal): Promise<readonly InUseListJson[]> {
-  if ((await ignoreErrors([EXIT.denied], image.client.checkIsMeridian(image.repo, signal))) !== true) return [];
   const call = { query: { image: formatForApi(image.name) }, attemptsMax: 1 };
   return (await ignoreErrors(Object.values(EXIT), client.request(IN_USE_API.lists, call, signal)))?.lists ?? [];
 }
@@ -168,7 +172,7 @@ async function removeRepository({ client, image }: ImageWithApi, options: RmOpti
   const inUse = lists.length === 0 ? "" : `, some in use in ${safeText(describeLists(lists))}`;
   if (options.yes !== true) {
     const found = await remove({ dryRun: "true" });
-    if (!isInteractive(session)) {
+    if (!willAsk(session, options.yes)) {
       const what = `this would remove ${countsOf(found)}${inUse}, and there is no terminal to ask on`;
       throw new CliError({ exitCode: EXIT.usage, what, where, hint: "add --yes" });
     }

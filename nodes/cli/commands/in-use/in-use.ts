@@ -2,6 +2,7 @@ import { IN_USE_API, type InUseListJson, type InUseReportedJson } from "../../..
 import { formatAge, pluralize } from "../../../../shared/format.ts";
 import {
   type CliCommand,
+  type ConfirmOptions,
   type ServerOptions,
   withHttpOptions,
   withOutputOptions,
@@ -12,6 +13,7 @@ import { explainOldNode } from "../../remote/in-use-lists.ts";
 import { usageError } from "../../terminal/cli-error.ts";
 import { manualPath } from "../../terminal/manual.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
+import { confirm } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 import { alignRight, formatLines, formatTable, safeText } from "../../terminal/table.ts";
 import { addExamples, apiCommand } from "../accounts/api-command.ts";
@@ -46,12 +48,13 @@ export function define(program: CliCommand, session: Session): void {
     const call = [IN_USE_API.allow, { params: { list }, json: { account } }] as const;
     await explainOldNode(printCall(session, options, call, () => formatLines([`${account} may report ${list}`])));
   });
-  apiCommand(inUse, "rm <list>", "Remove a list. Retention may then delete its images.").action(
-    async (list: string, options: ServerOptions) => {
+  apiCommand(inUse, "rm <list>", "Remove a list. Retention may then delete its images.")
+    .yesOption()
+    .action(async (list: string, options: ConfirmOptions) => {
+      await confirm(session, `Remove the list ${list}? Retention may then delete its images.`, options.yes);
       const call = [IN_USE_API.remove, { params: { list } }] as const;
       await explainOldNode(printCall(session, options, call, () => formatLines([`removed ${list}`])));
-    },
-  );
+    });
   withServerOption(withHttpOptions(withOutputOptions(inUse.command("show [list]", { isDefault: true }))))
     .description(
       "Show each list and whether its region could start all of it if it were cut off, or the images of one.",

@@ -5,14 +5,15 @@ import { BackupDirectory } from "../../backup/backup-directory.ts";
 import { backupFailure } from "../../backup/backup-failure.ts";
 import { describeGaps, describeImage } from "../../backup/snapshot-gaps.ts";
 import { type BackupFlags, type BackupResult, takeBackup } from "../../backup/take-backup.ts";
-import { type CliCommand, httpCommand, type ServerOptions, withNodeOptions } from "../../options.ts";
+import { type CliCommand, type ConfirmOptions, httpCommand, withNodeOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
-import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, exitCodeOf, isUserError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { createProgress } from "../../terminal/progress.ts";
+import { confirm } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
 
-type BackupOptions = ServerOptions & BackupFlags;
+type BackupOptions = ConfirmOptions & BackupFlags;
 
 export function define(program: CliCommand, session: Session): void {
   withNodeOptions(httpCommand(program, "backup"))
@@ -31,6 +32,7 @@ export function define(program: CliCommand, session: Session): void {
       "afterwards remove all but this many snapshots, except those that no later one replaces",
       parseCount,
     )
+    .yesOption("do not ask before --keep removes snapshots")
     .examples([
       ["meridian backup /backups/eu-1 --node eu-1", "what that node holds"],
       ["meridian backup /backups/all --all --keep 7", "every image; a week of daily runs"],
@@ -46,6 +48,10 @@ async function backup(dir: string, options: BackupOptions, session: Session): Pr
     client,
     directory: new BackupDirectory(dir),
     progress,
+    confirmRemoval: async (snapshots) => {
+      progress.end();
+      await confirmRemoval(snapshots, options, session);
+    },
     signal: session.signal,
   })
     .catch((cause: unknown) => {
@@ -71,6 +77,15 @@ async function backup(dir: string, options: BackupOptions, session: Session): Pr
   for (const warning of warningsOf(result, dir, options)) warn(session, warning);
   const problem = problemOf({ ...result, incomplete });
   if (problem !== undefined) throw new CliError({ exitCode: EXIT.partial, where: dir, ...problem });
+}
+
+async function confirmRemoval(snapshots: readonly string[], { yes }: BackupOptions, session: Session): Promise<void> {
+  const question = `Remove ${snapshots.join(", ")} for good, with the deleted images that no other snapshot has?`;
+  await confirm(session, question, yes).catch((cause: unknown) => {
+    if (!isUserError(cause)) throw cause;
+    const what = "the new snapshot was written, but removing older ones was not confirmed";
+    throw new CliError({ exitCode: exitCodeOf(cause), what, hint: cause.hint });
+  });
 }
 
 function* warningsOf(

@@ -1,15 +1,14 @@
 import { POLICIES_API, type PolicyAppliedJson } from "../../../../shared/api/policies.ts";
-import { type CliCommand, type ServerOptions, serverCommand } from "../../options.ts";
+import { type CliCommand, type ConfirmOptions, serverCommand } from "../../options.ts";
 import { withRetryHint } from "../../remote/retry-hint.ts";
-import { note, printResult } from "../../terminal/output.ts";
-import { confirm } from "../../terminal/prompt.ts";
+import { printResult } from "../../terminal/output.ts";
+import { confirm, willAsk } from "../../terminal/prompt.ts";
 import type { Session } from "../../terminal/session.ts";
-import { safeText } from "../../terminal/table.ts";
+import { formatLines, safeText } from "../../terminal/table.ts";
 import { policyPlanText, removedText } from "./plan.ts";
 import { PolicyClient, selectorOf } from "./policy-client.ts";
 import { warningsText } from "./warnings.ts";
 
-type ApplyOptions = ServerOptions & { readonly yes?: true };
 type PolicyChange = {
   readonly text: string | undefined;
   readonly question: string;
@@ -19,9 +18,9 @@ type PolicyChange = {
 export function defineApply(parent: CliCommand, session: Session): void {
   serverCommand(parent, "apply <file>")
     .description("Replace the policy in all regions, which also resolves a conflict. `-` reads standard input.")
-    .option("-y, --yes", "skip the confirmation prompt")
+    .yesOption()
     .examples([["meridian policy apply policy.yaml", "shows the plan, and asks first"]])
-    .action(async (file: string, options: ApplyOptions) => {
+    .action(async (file: string, options: ConfirmOptions) => {
       const client = await PolicyClient.open(options, session);
       const text = await client.readDraft(file);
       const json = { text, ifRevision: client.state.revision };
@@ -33,12 +32,12 @@ export function defineApply(parent: CliCommand, session: Session): void {
 export function defineRollback(parent: CliCommand, session: Session): void {
   serverCommand(parent, "rollback [version]")
     .description("Apply an earlier version again, as a new version. What was deleted meanwhile stays deleted.")
-    .option("-y, --yes", "skip the confirmation prompt")
+    .yesOption()
     .examples([
       ["meridian policy rollback", "to the previous version"],
       ["meridian policy rollback 3", "to one that meridian policy history lists"],
     ])
-    .action(async (selector: string | undefined, options: ApplyOptions) => {
+    .action(async (selector: string | undefined, options: ConfirmOptions) => {
       const client = await PolicyClient.open(options, session);
       const earlier = await client.version(selector ?? "previous");
       const { text, version } = earlier;
@@ -54,19 +53,20 @@ export function defineRollback(parent: CliCommand, session: Session): void {
 async function confirmAndApply(
   client: PolicyClient,
   { text, question, send }: PolicyChange,
-  options: ApplyOptions,
+  options: ConfirmOptions,
   session: Session,
 ): Promise<void> {
-  if (options.quiet !== true) session.err.write(`${policyPlanText(await client.plan(text))}\n`);
-  for (const loser of client.state.conflicts) {
-    note(session, options.quiet, `this also replaces the conflicting version ${safeText(selectorOf(loser))}`);
-  }
-  await confirm(session, question, options.yes);
+  const showsPlan = options.quiet !== true || willAsk(session, options.yes);
+  const replaced = client.state.conflicts.map(
+    (loser) => `this also replaces the conflicting version ${selectorOf(loser)}`,
+  );
+  const plan = showsPlan ? `${policyPlanText(await client.plan(text))}\n${formatLines(replaced)}` : "";
+  await confirm(session, question, options.yes, plan);
 
   const value = await send();
   const outcome = value.changed ? "applied" : "is in force already";
   await printResult(session, options.format, { value, text: `policy version ${value.version} ${outcome}\n` });
-  if (options.quiet === true) session.err.write([...warningsText(value), ...removedText(value)].join(""));
+  if (!showsPlan) session.err.write([...warningsText(value), ...removedText(value)].join(""));
   if (value.pending.length > 0) {
     session.err.write(`! not confirmed by ${safeText(value.pending.join(", "))}: it applies there once it arrives\n`);
   }

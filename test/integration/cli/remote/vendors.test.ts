@@ -208,6 +208,14 @@ describe("rm", () => {
     expect(vendor.tagsOf("app")).toEqual(["a", "b"]);
   });
 
+  test("of a tag asks first, because another registry has no undelete", async () => {
+    const { vendor, run } = await start(HARBOR);
+    vendor.store("app", "a", app);
+
+    expect(await run("rm THERE/app:a", { isTerminal: true, input: "n\n" })).toMatchObject(saying(1, "cannot undo"));
+    expect(vendor.tagsOf("app")).toEqual(["a"]);
+  });
+
   test("of a digest asks first, whatever another registry's own API says of its tags", async () => {
     const { vendor, run } = await start({
       ...HARBOR,
