@@ -412,7 +412,8 @@ class Run {
     this.#isHealed = true;
     for (const host of this.#hosts.values()) await this.#world.run(this.#look(host));
     const watched = { world: this.#world, hosts: [...this.#hosts.values()], oracle: this.#oracle };
-    await this.#world.run(checkTagHistories({ ...watched, findings: this.#findings, hasLost: this.#hasLost }));
+    const judges = { findings: this.#findings, convergence: this.#convergence };
+    await this.#world.run(checkTagHistories({ ...watched, ...judges, hasLost: this.#hasLost }));
     await this.#stopAll();
     return agreedAfterMs;
   }
