@@ -56,6 +56,7 @@ import { WatchInUse } from "../cluster/in-use/watch-in-use.ts";
 import { ActivePushes } from "../cluster/leaving/active-pushes.ts";
 import { Departures } from "../cluster/leaving/departures.ts";
 import { Drain } from "../cluster/membership/drain.ts";
+import { KnownSeeds } from "../cluster/membership/known-seeds.ts";
 import { Membership } from "../cluster/membership/membership.ts";
 import { PeerDirectory } from "../cluster/membership/peer-directory.ts";
 import { discoverSeeds } from "../cluster/membership/seed-discovery.ts";
@@ -241,12 +242,14 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
     fence: (cause) => metadata.fence(cause),
     accepts: (info, address) => untrustedNodes.checkPeer(info, address),
     isShutOut: (node): boolean => isAuthenticated && membership.isEvicted(node),
+    isRedundantSeed: (seed): boolean => knownSeeds.isRedundant(seed),
   });
   for (const source of [policy, inUse]) source.onChange(() => directory.updateHandshake(ownInfo()));
   const upgraded = await openUpgradeState(metadata, tunables.isUpgraded);
   const features = [...upgraded, ...configuredFeatures(config)];
   const memberInfo = { ownInfo, labels, features };
   const membership = await Membership.open({ ...runtime, ...memberInfo, metadata, directory, routes, isAuthenticated });
+  const knownSeeds = await KnownSeeds.open({ ...runtime, metadata, directory, membership, join, routes });
   const members = await openMembers(lower, directory, membership);
 
   discoverSeeds({ ...runtime, ...members, ownInfo, join, routes, peers });

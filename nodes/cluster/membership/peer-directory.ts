@@ -64,6 +64,8 @@ export type PeerDirectoryDeps = Pick<Ports, "clock" | "timers" | "random" | "tel
   readonly accepts?: (info: NodeInfo, address: PeerAddress) => boolean;
   /** Keeps a node out of `reachable`, so that no data is taken from it. A seed is dialled even after its eviction. */
   readonly isShutOut?: (node: NodeId) => boolean;
+  /** Keeps an unreachable seed out of `peers` and `seeds`, so that nothing waits for it. It is still dialled. */
+  readonly isRedundantSeed?: (seed: Peer) => boolean;
 };
 
 /** Round-trip times are rounded down to this step, so that jitter does not reorder the peers. */
@@ -133,12 +135,13 @@ export class PeerDirectory {
 
   /** Returns the seeds in the order of the configuration, then the learned addresses. */
   peers(): readonly Peer[] {
-    return this.#toPeers(this.#reachability.members());
+    return this.#toPeers(this.#reachability.members()).filter((peer) => !this.#isRedundantSeed(peer));
   }
 
   /** Returns the peers whose addresses the configuration names, even those that are now reached at another. */
   seeds(): readonly Peer[] {
-    return this.#toPeers([...new Set(this.#deps.join)].flatMap((address) => this.#viewOf(address) ?? []));
+    const views = [...new Set(this.#deps.join)].flatMap((address) => this.#viewOf(address) ?? []);
+    return this.#toPeers(views).filter((peer) => !this.#isRedundantSeed(peer));
   }
 
   /** Returns each reachable node once: those in this node's region first, then the nearest. */
@@ -158,6 +161,11 @@ export class PeerDirectory {
   peer(node: NodeId): Peer | undefined {
     const named = this.#toPeers(this.#reachability.membersNamed(node));
     return named.find((member) => isReachable(member)) ?? named[0];
+  }
+
+  /** False for an address that leads to this node itself. */
+  isDialled(address: PeerAddress): boolean {
+    return this.#links.has(address);
   }
 
   /** Returns the nodes that keep calling this one, but do not answer at their own address. */
@@ -250,6 +258,12 @@ export class PeerDirectory {
   /** Reports that others know this node's name under another origin. */
   reportDuplicate(): void {
     this.#dispatch({ kind: "name-conflict", nowMs: this.#nowMs() });
+  }
+
+  #isRedundantSeed(peer: Peer): boolean {
+    const { join, isRedundantSeed } = this.#deps;
+    if (peer.reachability !== "unreachable" || !join.includes(peer.address)) return false;
+    return !this.#memberAddresses.includes(peer.address) && isRedundantSeed?.(peer) === true;
   }
 
   #toPeers(views: readonly AddressView<NodeInfo>[]): readonly Peer[] {

@@ -31,6 +31,12 @@ export class NodeState {
     return row === undefined ? undefined : Buffer.from(row).toString();
   }
 
+  /** Returns the name of the node that last answered at a seed; `undefined` if the row is absent or damaged. */
+  async nodeAtSeed(seed: string): Promise<string | undefined> {
+    const row = await unlessDamaged(this.#view.get(keys.SEEDS.row(seed)));
+    return row === undefined ? undefined : Buffer.from(row).toString();
+  }
+
   async scrub(): Promise<ScrubRow> {
     const row = await this.#view.get(keys.SCRUB);
     return row === undefined ? NO_SCRUB : decodeScrub(row);

@@ -94,6 +94,8 @@ export const SUSPECTED_LOSS: Key = "S";
 /** The highest reserved SWIM incarnation number. */
 export const INCARNATIONS: Key = "N";
 export const MEMBERS = table<[node: NodeId]>("n", 1);
+/** The name of the node that last answered at each seed. */
+export const SEEDS = table<[seed: string]>("&seed\0", 1, utf8);
 /** Whether the cluster was upgraded from a release without policies. */
 export const UPGRADE_STATE: Key = "L";
 export const LAST_READABLE_POLICY: Key = "Lpolicy\0";

@@ -248,6 +248,10 @@ export class Transaction extends MetadataReader {
     this.#deps.rows.put(keys.MEMBERS.row(news.node), encodeMemberUpdates([news]));
   }
 
+  putNodeAtSeed(seed: string, node: NodeId): void {
+    this.#deps.rows.put(keys.SEEDS.row(seed), Buffer.from(node));
+  }
+
   forgetMember(node: NodeId): void {
     this.#deps.rows.delete(keys.MEMBERS.row(node));
   }
