@@ -515,6 +515,7 @@ export type PeerCalls = {
   readonly auditLane: (lane: number, known: readonly bigint[], signal: AbortSignal) => AsyncIterable<LaneFrame>;
   /**
    * Returns which of `digests` are durable at the callee, those of manifests included, and pins them for `pinMs`.
+   * With `pinMs` the callee checks that the files exist, so 0 asks for that check alone, which is for blobs only.
    * `withSources` is for a caller that only reads: it adds what the callee can read below a neighbour's prefix.
    */
   // oxlint-disable-next-line eslint/max-params -- the last two are optional, and most callers pass neither

@@ -1,11 +1,17 @@
 /** Lists of the images that run on a platform, such as a Kubernetes cluster. */
 import { type Static, Type } from "typebox";
+import { PLATFORM_TEXT } from "../oci/platform-match.ts";
 import { count, flag, ImageQuerySchema, listOf, oneOf, optionalText, strictObject, text } from "./fields.ts";
 
 /** The most images of this registry in one list. */
 export const IN_USE_IMAGES_MAX = 5_000;
 /** A report also has foreign references, and may name an image both with and without its running digest. */
 export const REPORT_REFERENCES_MAX = 4 * IN_USE_IMAGES_MAX;
+
+const PlatformsSchema = Type.Array(Type.String({ pattern: PLATFORM_TEXT.source, maxLength: 64 }), {
+  maxItems: 32,
+  description: "What the machines run, such as `linux/amd64`. Absent if that is unknown.",
+});
 
 const NAME_FIELDS = {
   name: text("Repository."),
@@ -25,7 +31,7 @@ const InUseImageSchema = Type.Object({
   ...NAME_FIELDS,
   state: oneOf(
     ["stored", "remote", "unknown", "missing"],
-    "`stored`: the list's region has all of it, with its signatures. `remote`: a pull needs another region or an upstream. `unknown`: a node of the region did not answer, or cannot read its layers. `missing`: the registry does not have it.",
+    "`stored`: the list's region has all of it, with its signatures. `remote`: a pull needs another region or an upstream. `unknown`: a node of the region did not answer or cannot read its layers, or the region has only some platforms of an index and the report names none. `missing`: the registry does not have it.",
   ),
   digests: listOf(Type.String(), "The running manifest, the tag's present one, and their children at any depth."),
   ...MISSING_FIELDS,
@@ -35,6 +41,7 @@ export type InUseImageJson = Static<typeof InUseImageSchema>;
 const ListSchema = Type.Object({
   list: text("Its name."),
   region: optionalText("Absent before the first report."),
+  platforms: Type.Optional(PlatformsSchema),
   account: optionalText("The account that may report it. Administrators may report any list."),
   reportedAt: optionalText("The time of the last report, to within a minute."),
   ageMs: Type.Optional(count("The time since `reportedAt`.")),
@@ -70,6 +77,7 @@ export type InUseDetailJson = Static<typeof DetailSchema>;
 
 const ReportSchema = strictObject({
   region: text("The region from which the platform pulls."),
+  platforms: Type.Optional(PlatformsSchema),
   images: Type.Array(
     strictObject({
       reference: Type.String({ maxLength: 1024, description: "As the platform has it, with its host." }),
@@ -91,6 +99,9 @@ const ReportedSchema = Type.Object({
     denied: count("References that the account may not pull. They are not added, but stay if the list has them."),
   }),
   foreignHosts: listOf(Type.String(), "The first 20 hosts of the foreign references."),
+  unrecognized: Type.Optional(
+    listOf(Type.String(), "The first 20 references that are no name, or an image ID, if any."),
+  ),
   missing: listOf(MissingImageSchema, "By name."),
 });
 export type InUseReportedJson = Static<typeof ReportedSchema>;

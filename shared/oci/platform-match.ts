@@ -1,5 +1,8 @@
 /** Which images run on which platform, by the rules of containerd (the `Only` matcher of containerd/platforms). */
-import type { Platform } from "./descriptor.ts";
+import { type Descriptor, isRunnable, type Platform } from "./descriptor.ts";
+
+/** `OS/ARCH` or `OS/ARCH/VARIANT`. */
+export const PLATFORM_TEXT = /^[\w-]+\/[\w-]+(?:\/[\w.-]+)?$/;
 
 const ALIASES: ReadonlyMap<string, readonly [architecture: string, variant?: string]> = new Map([
   ["i386", ["386"]],
@@ -35,6 +38,21 @@ export function platformDistance(machine: Platform, image: Platform): number {
   const [ours, theirs] = [versionOf(wanted), versionOf(offered)];
   const distance = (ours.major - theirs.major) * 10 + ours.minor - theirs.minor;
   return family !== undefined && distance >= 0 && theirs.minor <= ours.minor + ARM9_MINOR_OFFSET ? distance : Infinity;
+}
+
+/** Returns the entries of an index that fit `machine` best: none if none runs there, and several in a tie. */
+export function bestFor<Entry extends Descriptor>(machine: Platform, entries: readonly Entry[]): readonly Entry[] {
+  const distances = entries.map(({ platform }) =>
+    isRunnable(platform) ? platformDistance(machine, platform) : Infinity,
+  );
+  const best = distances.reduce((least, distance) => Math.min(least, distance), Number.MAX_VALUE);
+  return entries.filter((_, at) => distances[at] === best);
+}
+
+/** `text` matches `PLATFORM_TEXT`. */
+export function splitPlatform(text: string): Platform {
+  const [os = "", architecture = "", variant] = text.split("/");
+  return { os, architecture, variant };
 }
 
 export function normalized(platform: Platform): Platform {

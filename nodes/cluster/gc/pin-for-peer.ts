@@ -16,6 +16,13 @@ export async function pinFound(
   return found.filter((_, index) => arePinned[index] === true);
 }
 
+/** Returns those of the found blobs whose files open. @throws {RegistryError} `UNAVAILABLE` if that is unknown. */
+export async function confirmFound({ blobs }: PinDeps, found: readonly BlobFound[]): Promise<readonly BlobFound[]> {
+  const confirmed = await blobs.confirmAll(found.map(({ digest }) => digest));
+  if (confirmed !== undefined) return found.filter(({ digest }) => confirmed.has(digest));
+  throw new RegistryError("UNAVAILABLE", undefined, { message: "this node cannot read a stored layer" });
+}
+
 /** Pins the blobs that `PeerCalls.keep` verified. An evicting peer passes `pinMs`, and needs a durable pin. */
 export async function pinVerified(
   deps: PinDeps,

@@ -33,6 +33,8 @@ export type ListContents = {
 
 export type LastReport = {
   readonly region: Region;
+  /** Those of the list's machines, sorted. Empty if they are unknown. */
+  readonly platforms: readonly string[];
   readonly foreign: number;
   readonly denied: number;
   readonly atMs: number;
@@ -68,8 +70,12 @@ export class InUseLists {
   }
 
   lastReport(list: string): LastReport | undefined {
-    const version = this.#reports.get(list)?.versions.find(({ value }) => value !== undefined);
-    return version?.value && { ...version.value, atMs: wallMsOf(version.hlc) };
+    const versions = this.#reports.get(list)?.versions.filter(({ value }) => value !== undefined) ?? [];
+    // The list unites the images of concurrent reports, so it needs the platforms of each.
+    const named = versions.map(({ value }) => value?.platforms ?? []);
+    const platforms = named.some(({ length }) => length === 0) ? [] : [...new Set(named.flat())].toSorted();
+    const [winner] = versions;
+    return winner?.value && { ...winner.value, platforms, atMs: wallMsOf(winner.hlc) };
   }
 
   isSilent(list: string, nowMs: number): boolean {

@@ -5,7 +5,7 @@ import { INDEX_DEPTH_MAX } from "../../../shared/limits.ts";
 import { ATTESTED, isRunnable, type Platform } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
-import { platformDistance } from "../../../shared/oci/platform-match.ts";
+import { bestFor } from "../../../shared/oci/platform-match.ts";
 import { isHub, type UpstreamRepository } from "../../../shared/policy/sections/upstreams.ts";
 import { EMPTY_JSON } from "../../../shared/security/content-kind.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
@@ -90,14 +90,7 @@ export async function manifestsIfComplete(
 /** Selects each platform's best-matching entries, their attestations, and all entries without a platform. */
 function childrenFor({ children }: Manifest, platforms: Selection["platforms"]): readonly Digest[] {
   if (platforms === undefined) return children.map(({ digest }) => digest);
-  const picked = new Set<string>();
-  for (const wanted of platforms) {
-    const distances = children.map(({ platform }) =>
-      isRunnable(platform) ? platformDistance(wanted, platform) : Infinity,
-    );
-    const best = distances.reduce((least, distance) => Math.min(least, distance), Number.MAX_VALUE);
-    for (const [at, { digest }] of children.entries()) if (distances[at] === best) picked.add(digest);
-  }
+  const picked = new Set<string>(platforms.flatMap((wanted) => bestFor(wanted, children)).map(({ digest }) => digest));
   const chosen = children.filter(({ digest, platform, annotations }) => {
     const image = isRunnable(platform) ? digest : annotations?.[ATTESTED];
     return image === undefined || picked.has(image);

@@ -8,69 +8,107 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { READ_CONCURRENCY, type ResolvedImage } from "../../cluster/in-use/resolve-listed.ts";
-import { queryBlobs } from "../../cluster/membership/ask-have.ts";
-import type { AskMembersDeps } from "../../cluster/membership/ask-members.ts";
-import { otherMembers } from "../../cluster/membership/other-members.ts";
 import type { ClusterView } from "../../cluster/status/cluster-view.ts";
-import type { Blobs } from "../../storage/blobs/blobs.ts";
-import { defectOf, type Images } from "../../storage/images/images.ts";
+import { defectOf } from "../../storage/images/images.ts";
 import type { RepositoryGraph } from "../../storage/images/repository-graph.ts";
-import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { describeMissing, nameFields } from "./describe-missing.ts";
+import { type HeldInRegionDeps, heldInRegion } from "./held-in-region.ts";
+import { type PlatformImage, platformImages } from "./platform-images.ts";
 
-const HAVE_TIMEOUT_MS = 3_000;
-
-export type CheckRegionDeps = AskMembersDeps & {
-  readonly metadata: Metadata;
-  readonly blobs: Pick<Blobs, "lost">;
-  readonly images: Images;
+export type CheckRegionDeps = HeldInRegionDeps & {
   readonly policy: PolicyView;
   readonly clusterView: Pick<ClusterView, "reports">;
 };
 
-type Query = { readonly region: Region; readonly host: string; readonly listed: readonly ResolvedImage[] };
+type Query = {
+  readonly region: Region;
+  readonly platforms: readonly string[];
+  readonly host: string;
+  readonly listed: readonly ResolvedImage[];
+};
 
-/** `obstacle` is why the image cannot be served whatever the region stores. */
-type Needs = { readonly digests: Set<Digest>; readonly blobs: Set<Digest>; obstacle?: string | undefined };
+type Needs = {
+  readonly image: ResolvedImage;
+  readonly digests: Set<Digest>;
+  readonly blobs: Set<Digest>;
+  /** `blobs` is `undefined` for a platform that the registry does not have whole. */
+  readonly platforms: (PlatformImage & { readonly blobs: ReadonlySet<Digest> | undefined })[];
+  /** Why the image cannot be served whatever the region stores. */
+  obstacle?: string | undefined;
+};
 
 export async function checkRegion(deps: CheckRegionDeps, query: Query, signal: AbortSignal): Promise<InUseImageJson[]> {
-  const { region, host, listed } = query;
+  const { region, platforms, host, listed } = query;
   const policy = deps.policy.current();
   const graphs = new Map<RepositoryName, RepositoryGraph>();
-  const checks = listed.map((image): Needs & { image: ResolvedImage } => ({
-    image,
-    digests: new Set(),
-    blobs: new Set(),
-  }));
+  const checks = listed.map((image): Needs => ({ image, digests: new Set(), blobs: new Set(), platforms: [] }));
   await forEachConcurrently(checks, READ_CONCURRENCY, async (check) => {
     signal.throwIfAborted();
     const { repo } = check.image;
     const graph = graphs.getOrInsertComputed(repo, () => deps.images.graphOf(repo));
-    await addNeeds(deps, graph, check.image, check);
+    await addNeeds(deps, graph, check);
+    await addPlatforms(deps, graph, platforms, check);
     if (bansRegion(policy, repo, region)) check.obstacle = `the policy does not allow it in ${region}`;
   });
-  const { held, silent } = await heldIn(deps, region, [...new Set(checks.flatMap(({ blobs }) => [...blobs]))], signal);
+  const wanted = checks.flatMap((check) => [check, ...check.platforms]).flatMap(({ blobs = [] }) => [...blobs]);
+  const { held, unsure } = await heldInRegion(deps, region, [...new Set(wanted)], signal);
   const outage = await findReadOutage(deps, region, signal);
 
-  return checks.map(({ image, digests, blobs, obstacle }): InUseImageJson => {
+  return checks.map((check): InUseImageJson => {
+    const { image, digests, blobs, obstacle } = check;
     const fields = { ...nameFields(image), digests: [...digests] };
     const missing = describeMissing(image, policy, host);
-    const absent = blobs.difference(held).size;
     if (missing !== undefined) return { ...fields, ...missing, state: "missing" };
     if (obstacle !== undefined) return { ...fields, state: "remote", reason: obstacle };
-    if (absent === 0 && outage !== undefined) return { ...fields, state: "unknown", reason: outage };
-    if (absent === 0) return { ...fields, state: "stored" };
-    if (silent.length > 0) return { ...fields, state: "unknown", reason: `no answer from ${silent.join(", ")}` };
+
+    const absent = blobs.difference(held).size;
+    const lacking = check.platforms.filter((platform) => platform.blobs?.isSubsetOf(held) !== true);
+    if (absent + lacking.length === 0) {
+      return outage === undefined ? { ...fields, state: "stored" } : { ...fields, state: "unknown", reason: outage };
+    }
+    if (unsure.length > 0) {
+      return { ...fields, state: "unknown", reason: outage ?? `no answer from ${unsure.join(", ")}, or its storage` };
+    }
+    if (absent === 0) return { ...fields, ...describeLacking(lacking, region) };
     return { ...fields, state: "remote", reason: `${absent} of ${blobs.size} blobs are not in ${region}` };
   });
 }
 
-async function addNeeds(
+function describeLacking(lacking: readonly PlatformImage[], region: Region): Pick<InUseImageJson, "state" | "reason"> {
+  const certain = lacking.find(({ isCertain }) => isCertain);
+  const problem = `${(certain ?? lacking[0])?.name} is not stored in ${region}`;
+  return certain === undefined
+    ? {
+        state: "unknown",
+        reason: `${problem}, and the report names no platform; see meridian in-use report --platform`,
+      }
+    : { state: "remote", reason: `${problem}; see meridian upstream warm --platform` };
+}
+
+async function addPlatforms(
   { metadata }: CheckRegionDeps,
   graph: RepositoryGraph,
-  { repo, manifests, index }: ResolvedImage,
+  platforms: readonly string[],
   needs: Needs,
 ): Promise<void> {
+  for (const digest of needs.image.manifests) {
+    const images = await platformImages(graph, digest, platforms);
+    if (images === undefined) needs.obstacle ??= `it has no image for ${platforms.join(" or ")}`;
+    for (const image of images ?? []) {
+      const contents = await graph.contentsOf(image.digest);
+      const blobs = contents.blobs.map((blob) => blob.digest);
+      const isWhole =
+        (await graph.linked(image.digest)) !== undefined &&
+        defectOf(contents) === undefined &&
+        (contents.cachedAtMs === undefined ||
+          (await metadata.reader.unverifiedAmong(needs.image.repo, blobs)).size === 0);
+      needs.platforms.push({ ...image, blobs: isWhole ? new Set(blobs) : undefined });
+    }
+  }
+}
+
+async function addNeeds({ metadata }: CheckRegionDeps, graph: RepositoryGraph, needs: Needs): Promise<void> {
+  const { repo, manifests, index } = needs.image;
   for (const digest of manifests) needs.digests.add(digest);
   for (const digest of needs.digests) {
     for (const child of await graph.childrenOf(digest)) needs.digests.add(child.digest);
@@ -87,7 +125,7 @@ async function addNeeds(
   }
 }
 
-/** A node answers from its index which blobs it has, even while its disk or bucket fails. */
+/** A file may open although reading it fails, which only a node's health shows. */
 async function findReadOutage(deps: CheckRegionDeps, region: Region, signal: AbortSignal): Promise<string | undefined> {
   const failing = (await deps.clusterView.reports(signal, "brief")).find(
     ({ report }) =>
@@ -95,22 +133,4 @@ async function findReadOutage(deps: CheckRegionDeps, region: Region, signal: Abo
       report.failing?.some(({ operation }) => operation === "read-layer") === true,
   );
   return failing && `${failing.node} ${describeInability("read-layer")}`;
-}
-
-async function heldIn(
-  { metadata, blobs, images, directory, membership, timers }: CheckRegionDeps,
-  region: Region,
-  digests: readonly Digest[],
-  signal: AbortSignal,
-): Promise<{ readonly held: ReadonlySet<Digest>; readonly silent: readonly string[] }> {
-  const held = new Set(region === metadata.self.region ? (await images.stored(digests)).difference(blobs.lost) : []);
-  const query = { digests: digests.filter((digest) => !held.has(digest)), timeoutMs: HAVE_TIMEOUT_MS };
-  const members = otherMembers(directory, membership).filter((member) => member.region === region);
-  const calls = members.map(async ({ node }) => {
-    const peer = directory.reachable().find(({ nodeInfo }) => nodeInfo.node === node);
-    const { found, failure } = await queryBlobs(timers, peer, query, signal);
-    for (const { digest } of found) held.add(digest);
-    return failure === undefined ? [] : [node];
-  });
-  return { held, silent: (await Promise.all(calls)).flat() };
 }

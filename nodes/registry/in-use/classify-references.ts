@@ -3,7 +3,8 @@ import type { InUseReportJson } from "../../../shared/api/in-use.ts";
 import type { ListedImage } from "../../../shared/crdt/in-use.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { type ImageName, ImageNameError, parseImageName } from "../../../shared/oci/image-name.ts";
+import type { ImageName } from "../../../shared/oci/image-name.ts";
+import { readImageName } from "../../../shared/oci/image-spelling.ts";
 import { isRepositoryName, parseTag, type RepositoryName } from "../../../shared/oci/reference.ts";
 import { type UpstreamRule, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { canonicalName, upstreamForHost } from "../../../shared/policy/upstream-names.ts";
@@ -19,9 +20,12 @@ export type ClassifiedReferences = {
   readonly own: readonly OwnReference[];
   /** What the foreign references would name if their hosts were this cluster's. */
   readonly namesakes: readonly OwnReference[];
+  /** What the references without a host would name if that host were left out by mistake. */
+  readonly hostless: readonly OwnReference[];
   /** Includes text that is no image name: one pod with a typo must not block the report. */
   readonly foreign: ReadonlySet<string>;
   readonly foreignHosts: ReadonlySet<string>;
+  readonly unrecognized: ReadonlySet<string>;
 };
 
 /**
@@ -36,12 +40,15 @@ export function classifyReferences(
   const hosts = new Set(ownHosts.map(normalizeHost));
   const own: OwnReference[] = [];
   const namesakes: OwnReference[] = [];
-  const [foreign, foreignHosts] = [new Set<string>(), new Set<string>()];
+  const hostless: OwnReference[] = [];
+  const [foreign, foreignHosts, unrecognized] = [new Set<string>(), new Set<string>(), new Set<string>()];
   for (const { reference, digest: running } of images) {
     if (running !== undefined && !isDigest(running)) {
       throw invalidReport(`${JSON.stringify(running)} is not a digest: sha256: and 64 digits of 0-9a-f`);
     }
-    const name = tryParse(reference);
+    const name = readImageName(reference);
+    if (name === undefined) unrecognized.add(reference);
+    else if (name.registry === undefined) hostless.push(...referencesTo(name.repo, name, running));
     const host = normalizeHost(name?.registry ?? DEFAULT_HOST);
     const repo = name && (hosts.has(host) ? canonicalName(upstreams, name.repo) : cachedName(upstreams, host, name));
     if (name !== undefined && repo !== undefined && isRepositoryName(repo)) {
@@ -54,7 +61,7 @@ export function classifyReferences(
     if (isRepositoryName(name.repo)) namesakes.push(...referencesTo(name.repo, name, running));
   }
   if (own.length + foreignHosts.size === 0) throw invalidReport("the report names no image");
-  return { own, namesakes, foreign, foreignHosts };
+  return { own, namesakes, hostless, foreign, foreignHosts, unrecognized };
 }
 
 function referencesTo(repo: RepositoryName, name: ImageName, running: Digest | undefined): readonly OwnReference[] {
@@ -84,13 +91,4 @@ function cachedName(upstreams: readonly UpstreamRule[], host: string, { repo }: 
 
 function normalizeHost(host: string): string {
   return host.toLowerCase().replace(/:(?:443|80)$/, "");
-}
-
-function tryParse(reference: string): ImageName | undefined {
-  try {
-    return parseImageName(reference);
-  } catch (cause) {
-    if (!(cause instanceof ImageNameError)) throw cause;
-    return undefined;
-  }
 }

@@ -7,7 +7,6 @@ import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts
 import type { InUseLists } from "../../cluster/in-use/in-use-lists.ts";
 import { type ResolvedImage, resolveListed } from "../../cluster/in-use/resolve-listed.ts";
 import type { WatchInUse } from "../../cluster/in-use/watch-in-use.ts";
-import type { Clock } from "../../ports/clock.ts";
 import { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { type CheckRegionDeps, checkRegion } from "./check-region.ts";
 import { describeMissing } from "./describe-missing.ts";
@@ -16,7 +15,6 @@ import { type ManageLists, unknownList } from "./manage-lists.ts";
 const ALERT_IMAGES_MAX = 10;
 
 type Deps = CheckRegionDeps & {
-  readonly clock: Clock;
   readonly inUse: InUseLists;
   readonly watchInUse: WatchInUse;
   readonly manageLists: ManageLists;
@@ -110,9 +108,11 @@ export class DescribeInUse {
   async #describe(list: string, viewer: Viewer, signal: AbortSignal): Promise<InUseDetailJson> {
     const listed = await this.#resolve(list, viewer);
     const summary = await this.#summarize(list, listed);
-    const region = this.#deps.inUse.lastReport(list)?.region;
+    const { region, platforms = [] } = this.#deps.inUse.lastReport(list) ?? {};
     const images =
-      region === undefined ? [] : await checkRegion(this.#deps, { region, host: viewer.host, listed }, signal);
+      region === undefined
+        ? []
+        : await checkRegion(this.#deps, { region, platforms, host: viewer.host, listed }, signal);
     const denied = this.#deniedIn(list, viewer);
     const stored = images.filter(({ state }) => state === "stored").length;
     const counts = { ...summary.counts, stored, ...(denied > 0 && { denied }) };
@@ -128,6 +128,7 @@ export class DescribeInUse {
       ...(account !== undefined && { account }),
       ...(report && {
         region: report.region,
+        ...(report.platforms.length > 0 && { platforms: [...report.platforms] }),
         reportedAt: new Date(report.atMs).toISOString(),
         ageMs: Math.max(0, Math.floor(nowMs - report.atMs)),
       }),

@@ -39,7 +39,7 @@ import type { ManageLists } from "./manage-lists.ts";
 const BARRIER_TIMEOUT_MS = 1_500;
 /** An unchanged report records its time at most this often. */
 const RENEWAL_MS = 60_000;
-const FOREIGN_HOSTS_MAX = 20;
+const EXAMPLES_MAX = 20;
 
 type Deps = MemberSources &
   SyncBarrierDeps & {
@@ -61,6 +61,7 @@ type NewList = {
   readonly list: string;
   readonly actor: string;
   readonly region: Region;
+  readonly platforms: readonly string[];
   readonly images: readonly ListedImage[];
   readonly foreign: number;
   /** The images that the reporter may not pull, and that the list lacks. */
@@ -89,14 +90,16 @@ export async function reportInUse(deps: Deps, report: InUseReport, signal: Abort
 
   const advertised = membership.members().flatMap(({ registry }) => URL.parse(registry)?.host ?? []);
   const hosts = [...report.hosts, ...advertised];
-  const { own, namesakes, foreign, foreignHosts } = classifyReferences(report.images, hosts, policy.upstreams);
-  const hostsToShow = [...foreignHosts].slice(0, FOREIGN_HOSTS_MAX);
+  const classified = classifyReferences(report.images, hosts, policy.upstreams);
+  const { namesakes, foreign, foreignHosts, unrecognized } = classified;
+  const mayPull = ({ repo }: ListedImage): boolean => caller.may("pull", repo);
+  const own = [...classified.own, ...(await existing(metadata, classified.hostless.filter(mayPull)))];
+  const hostsToShow = [...foreignHosts].slice(0, EXAMPLES_MAX);
   const isMirrored = ({ repo }: ListedImage): boolean => upstreamOf(policy.upstreams, repo) !== undefined;
   const listed = inUse.contents.get(list)?.images ?? [];
   // Any word is the name of an image at Docker Hub, so mirrored names do not show that the input is sound.
   const dropsAllPushed = own.every(isMirrored) && !listed.every(isMirrored);
   if (dropsAllPushed || (own.length === 0 && listed.length > 0)) throw nothingOfOurs(list, hostsToShow);
-  const mayPull = ({ repo }: ListedImage): boolean => caller.may("pull", repo);
   const denied = own.filter((image) => !mayPull(image));
   const images = distinctImages(
     await completed(metadata, [...own.filter(mayPull), ...stillListed(inUse, list, [...denied, ...namesakes])]),
@@ -108,6 +111,7 @@ export async function reportInUse(deps: Deps, report: InUseReport, signal: Abort
     list,
     actor: caller.name,
     region,
+    platforms: [...new Set(report.platforms)].toSorted(),
     images,
     foreign: foreign.size,
     denied: distinctImages(denied.filter((image) => !isListed(inUse, list, image))).length,
@@ -129,7 +133,20 @@ export async function reportInUse(deps: Deps, report: InUseReport, signal: Abort
     foreign: foreign.size,
     denied: distinctImages(denied).length,
   };
-  return { list, region, changed, counts, foreignHosts: hostsToShow, missing };
+  const examples = unrecognized.size > 0 && { unrecognized: [...unrecognized].slice(0, EXAMPLES_MAX) };
+  return { list, region, changed, counts, foreignHosts: hostsToShow, ...examples, missing };
+}
+
+/** Returns the references whose images are here. Of one that is pinned to a digest, the tag alone does not count. */
+async function existing(
+  { bulkReads }: Metadata,
+  references: readonly OwnReference[],
+): Promise<readonly OwnReference[]> {
+  const resolved = await resolveListed(new MetadataReader(bulkReads), references);
+  return references.filter(({ digest, isTagOptional }, at) => {
+    const manifests = resolved[at]?.manifests ?? [];
+    return isTagOptional ? manifests.some((one) => one === digest) : manifests.length > 0;
+  });
 }
 
 function parseRegion({ metadata, directory, membership }: Deps, text: string): Region {
@@ -194,20 +211,21 @@ async function completed(
  * report cannot take an image out of this one. So is an unchanged list, if such a report may be unknown here.
  */
 async function writeList({ metadata, inUse, clock }: Deps, next: NewList): Promise<boolean> {
-  const { list, region, images, foreign, denied } = next;
+  const { list, region, platforms, images, foreign, denied } = next;
   const [before, last] = [inUse.contents.get(list), inUse.lastReport(list)];
   const describe = (all: readonly ListedImage[]): string =>
     all.map((image) => `${formatListedImage(image)} ${image.index ?? ""}`).join();
   const isSameRegion = last?.region === region && [...(before?.regions ?? [])].every((one) => one === region);
   const isChanged = !isSameRegion || describe(before?.images ?? []) !== describe(images);
   const writesShards = isChanged || !next.isCaughtUp;
-  const hasSameCounts = last?.foreign === foreign && last.denied === denied;
-  if (!writesShards && hasSameCounts && Math.abs(clock.wallMs() - last.atMs) < RENEWAL_MS) return false;
+  const isSameSummary =
+    last?.foreign === foreign && last.denied === denied && last.platforms.join() === platforms.join();
+  if (!writesShards && isSameSummary && Math.abs(clock.wallMs() - last.atMs) < RENEWAL_MS) return false;
 
   await metadata.transact(next.actor, async (transaction) => {
     const renew = async <Value>(collection: Collection<Value>, name: string, value: Value): Promise<void> =>
       await transaction.set(documentKey(collection, name), documentValue(collection, value), undefined, true);
-    await renew(IN_USE_REPORTS, list, { region, foreign, denied });
+    await renew(IN_USE_REPORTS, list, { region, platforms: [...platforms], foreign, denied });
     if (!writesShards) return;
     const shards = splitIntoShards(list, images);
     for (const [name, inShard] of shards) await renew(IN_USE_SHARDS, name, { region, images: [...inShard] });

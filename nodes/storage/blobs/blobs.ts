@@ -227,6 +227,12 @@ export class Blobs {
     return confirmed;
   }
 
+  /** Like `confirm`, for blobs that have a row. Returns `undefined` if one is neither confirmed nor found to be lost. */
+  async confirmAll(digests: readonly Digest[]): Promise<ReadonlySet<Digest> | undefined> {
+    const confirmed = await this.confirm(digests);
+    return digests.every((digest) => confirmed.has(digest) || this.lost.has(digest)) ? confirmed : undefined;
+  }
+
   /** Returns a value that changes whenever the stored bytes are written or replaced; `undefined` if none can be read. */
   async stamp(digest: Digest): Promise<string | undefined> {
     const stamping = this.#state.store.stamp(digest);

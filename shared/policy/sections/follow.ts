@@ -1,14 +1,15 @@
 /** The `follow` rules of an upstream: what is copied from it before anybody pulls. See docs/reference/edges.md. */
+
 import { type Static, Type } from "typebox";
 import { repositoryGlobField, tagGlobField } from "../../glob/glob.ts";
 import { expandBraces } from "../../glob/syntax.ts";
 import type { Platform } from "../../oci/descriptor.ts";
+import { PLATFORM_TEXT, splitPlatform } from "../../oci/platform-match.ts";
 import { isRepositoryName, type RepositoryName } from "../../oci/reference.ts";
 import { checkedString, closedObject, durationField, millisecondsOf } from "../../yaml/fields.ts";
 import { parseRule, type Rule } from "../rule.ts";
 
 const DEFAULT_EVERY = "15m";
-const PLATFORM = /^[\w-]+\/[\w-]+(?:\/[\w.-]+)?$/;
 
 export const FOLLOW_RULE = closedObject({
   match: repositoryGlobField(),
@@ -18,7 +19,7 @@ export const FOLLOW_RULE = closedObject({
   ),
   platforms: Type.Optional(
     Type.Array(
-      checkedString((text) => PLATFORM.test(text), 'a platform such as "linux/amd64" or "linux/arm/v7"'),
+      checkedString((text) => PLATFORM_TEXT.test(text), 'a platform such as "linux/amd64" or "linux/arm/v7"'),
       { minItems: 1, description: "The platforms of an index to copy. Default: all." },
     ),
   ),
@@ -39,10 +40,7 @@ export function parseFollowRule(rule: Static<typeof FOLLOW_RULE>, index: number,
   const match = isOfDockerHub ? withLibrary(rule.match) : rule.match;
   return {
     ...parseRule({ ...rule, match }, index),
-    platforms: rule.platforms?.map((text) => {
-      const [os = "", architecture = "", variant] = text.split("/");
-      return { os, architecture, variant };
-    }),
+    platforms: rule.platforms?.map(splitPlatform),
     newest: rule.newest,
     everyMs: millisecondsOf(rule.every ?? DEFAULT_EVERY),
     prunes: rule.prune === true,

@@ -74,6 +74,7 @@ test("a report counts what is ours under each of the cluster's names, what is fo
     changed: true,
     counts: { ours: 3, missing: 1, foreign: 3, denied: 0 },
     foreignHosts: ["eu.example.com", "docker.io"],
+    unrecognized: ["NOT-A-NAME"],
     missing: [{ name: "team/app", tag: "typo", reason: "it was never pushed, or has not arrived at this node" }],
   });
   expect(await report(node.admin, "names", ...references.toReversed())).toMatchObject({ changed: false });
@@ -146,6 +147,23 @@ test("a listed image stays when its host is no longer recognized, but such a hos
   await report(node.admin, "moved", "old.example.com/team/app:v1", "old.example.com/team/app:v2", "/team/gone:v2");
 
   expect(await namesIn("moved")).toEqual(["team/app:v1", "team/gone:v2"]);
+});
+
+test("the node reads other spellings of a name, and a name without a host if the reporter may pull such an image", async () => {
+  const names = [
+    `docker://${SHARED}/team/app:v1`,
+    `${SHARED}./Team/App:multi`,
+    "team/app:v2",
+    "team/app:v3",
+    "other/app:v1",
+    V1.digest,
+  ];
+
+  expect(await report(await reporter("spelt", "pull team/**"), "spelt", ...names)).toMatchObject({
+    counts: { ours: 3, missing: 0, denied: 0 },
+    unrecognized: [V1.digest],
+  });
+  expect(await namesIn("spelt")).toEqual(["team/app:multi", "team/app:v1", "team/app:v2"]);
 });
 
 test("an image that is pinned to an unknown digest is missing, although its tag exists", async () => {
