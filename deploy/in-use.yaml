@@ -21,6 +21,8 @@ rules:
       verbs: [list],
     }
   - { apiGroups: [batch], resources: [cronjobs, jobs], verbs: [list] }
+  # For the platforms of the machines. Without this rule, give --platform.
+  - { apiGroups: [""], resources: [nodes], verbs: [list] }
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -119,6 +119,12 @@ images-in-use:
   The list's region stores:
     - simulation/policy/in-use: stores %s whole, with its signature
     - simulation/policy/in-use: stores nothing if it is never
+  A line that is no name:
+    - integration/cli/in-use: a report names each line that protects nothing
+  "`STARTS IF CUT OFF` is `yes` only":
+    - simulation/health/in-use: could not start an image whose layer has vanished
+    - simulation/health/in-use: is not said to be able to start its images
+    - simulation/health/in-use: with only arm64 starts on
   Empty input changes:
     - integration/cli/in-use: "%s changes nothing"
   A report that has only foreign:

@@ -152,6 +152,7 @@ test("the CronJob reports the pod, and its region then stores the image whole", 
   const list = async (): Promise<unknown> => JSON.parse(await shell.type("meridian in-use prod-us --format json"));
   await expect.poll(list, SOON).toMatchObject({
     account: "reporter",
+    platforms: [expect.stringMatching(/^linux\//)],
     canStart: "yes",
     images: [{ name: "shop/web", tag: "v1", digest: running.split("@")[1], state: "stored" }],
   });

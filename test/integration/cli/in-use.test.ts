@@ -62,6 +62,40 @@ test("a report of kubectl's JSON says what is ours, missing and foreign, and in-
   expect((await meridian("in-use web")).exitCode).toBe(3);
 });
 
+test("a report names each line that protects nothing, or perhaps too little", async () => {
+  await runFirstOf("lines");
+  const input = `${host}/lines:v1\nd720233ffcf5\n${host}/lines\n<none>:<none>\n`;
+
+  const { exitCode, err } = await meridian("in-use report lines --region eu --quiet", { input });
+
+  expect([exitCode, err.split("\n").slice(0, 3)]).toEqual([
+    0,
+    [
+      'warning: not the name of an image: "<none>:<none>"',
+      "warning: an image ID protects nothing, so report NAME@DIGEST in place of: d720233ffcf5",
+      `warning: read as :latest, because they have no tag or digest: ${host}/lines`,
+    ],
+  ]);
+});
+
+test("a list has the platforms of its last report: those given, and those of the nodes", async () => {
+  await runFirstOf("mixed");
+  const nodeInfo = { operatingSystem: "windows", architecture: "amd64" };
+  const input = JSON.stringify({ items: [{ kind: "Node", status: { nodeInfo } }, { image: `${host}/mixed:v1` }] });
+  const platformsAfter = async (flags: string) => {
+    const { exitCode } = await meridian(`in-use report mixed --region eu${flags}`, { input });
+    const { platforms }: { platforms: unknown } = JSON.parse((await meridian("in-use mixed --format json")).out);
+    return [exitCode, platforms];
+  };
+
+  expect(await platformsAfter(" --platform linux/arm/v7 --platform linux/amd64")).toEqual([
+    0,
+    ["linux/amd64", "linux/arm/v7", "windows/amd64"],
+  ]);
+  expect(await platformsAfter("")).toEqual([0, ["windows/amd64"]]);
+  expect(await platformsAfter(" --platform linux/")).toEqual([2, ["windows/amd64"]]);
+});
+
 const POD = JSON.stringify({ spec: { containers: [{ image: `${host}/kept:v2` }] } });
 
 test.each([
@@ -137,6 +171,23 @@ test("at a node without the routes, rm works and the other commands say that it 
   }
 });
 
+test("a node of 0.6.0 is sent the images again without their platforms", async () => {
+  const counts = { ours: 1, missing: 0, foreign: 0, denied: 0 };
+  await using old = await startScriptedServer(({ body }) =>
+    body.includes("platforms")
+      ? { status: 400, json: { errors: [{ code: "UNSUPPORTED", message: "platforms is not a known key" }] } }
+      : { status: 200, json: { list: "a", region: "eu", changed: true, counts, foreignHosts: [], missing: [] } },
+  );
+
+  const line = `in-use report a --region eu --platform linux/amd64 --server ${old.host}`;
+
+  expect(await meridian(line, { input: "app:v1\n" })).toEqual({
+    exitCode: 0,
+    out: "a in eu: 1 ours, 0 missing, 0 foreign; updated\n",
+    err: expect.stringContaining("too old to record platforms"),
+  });
+});
+
 test("the console says where an image runs, and works at a node without the routes", needs("chromium"), async () => {
   await runFirstOf("shop");
   await using browser = await launchBrowser();
@@ -161,7 +212,7 @@ test("the console says where an image runs, and works at a node without the rout
   await page.getByText("The tag v1 was deleted").waitFor();
 });
 
-test("in a pod, every page of each kind that the ClusterRole allows is read, and a refusal ends the report", async () => {
+test("in a pod, every page of each kind that the ClusterRole allows is read, and a refusal ends the report unless it is of the nodes", async () => {
   await meridian(`cert create-ca --dir ${folder.path}`);
   await meridian(`cert create-server api --host 127.0.0.1 --dir ${folder.path}`);
   await writeFile(join(folder.path, "token"), "secret");
@@ -175,7 +226,8 @@ test("in a pod, every page of each kind that the ClusterRole allows is read, and
   );
   await using api = createServer({ cert, key }, ({ url = "", headers }, response) => {
     const [, kind = "", next] = /(\w+)\?limit=\d+(?:&continue=(\w+))?$/.exec(url) ?? [];
-    const items = [{ spec: { containers: [{ image: next ?? kind }] } }];
+    const nodeInfo = { operatingSystem: "linux", architecture: "arm64" };
+    const items = [kind === "nodes" ? { status: { nodeInfo } } : { spec: { containers: [{ image: next ?? kind }] } }];
     response.writeHead(allowed.has(kind) && headers.authorization === "Bearer secret" ? 200 : 403, {
       connection: "close",
     });
@@ -186,11 +238,21 @@ test("in a pod, every page of each kind that the ClusterRole allows is read, and
   await once(api.listen(0, "127.0.0.1"), "listening");
   const { port }: { port: number } = Object(api.address());
   const environment = { KUBERNETES_SERVICE_HOST: "127.0.0.1", KUBERNETES_SERVICE_PORT: `${port}` };
-  const sink = { write: () => undefined, isTerminal: false, columns: 80 };
+  const written: unknown[] = [];
+  const sink = { write: (text: unknown) => void written.push(text), isTerminal: false, columns: 80 };
   const session = { out: sink, err: sink, input: new PassThrough(), environment, signal: new AbortController().signal };
   const read = async () => await readCluster({ timeout: 30_000 }, session, folder.path);
 
-  expect(new Set((await read()).map(({ reference }) => reference))).toEqual(new Set([...allowed, "more"]));
+  const all = await read();
+  allowed.delete("nodes");
+  const withoutNodes = await read();
+
+  expect(new Set(all.images().map(({ reference }) => reference))).toEqual(new Set([...allowed, "more"]));
+  expect([[...all.platforms], [...withoutNodes.platforms]]).toEqual([["linux/arm64"], []]);
+  expect([withoutNodes.images(), written]).toEqual([
+    all.images(),
+    [expect.stringContaining("403 instead of a list of nodes")],
+  ]);
   allowed.delete("cronjobs");
   await expect(read()).rejects.toThrow("403 instead of a list of apis/batch/v1/cronjobs");
 });

@@ -69,7 +69,7 @@ const NOT_BASIC = [
  * main tests of each area.
  */
 const SLOW = [
-  "containers/docker-build",
+  "containers/{docker-build,in-use-hosts}",
   "contract/s3",
   "e2e/{console,drills,follow,histories,long-link,npm-install,one-name,release-recipe,shared-name,sso}",
   "e2e/{current-containerd,deltas,proxied-rollout,rollout,thin-link,three-regions,traffic,upgrade-earlier,upgrade-edges}",

@@ -1,5 +1,12 @@
-import { IN_USE_API, type InUseListJson, type InUseReportedJson } from "../../../../shared/api/in-use.ts";
+import {
+  IN_USE_API,
+  type InUseListJson,
+  type InUseReportedJson,
+  type InUseReportJson,
+} from "../../../../shared/api/in-use.ts";
 import { formatAge, pluralize } from "../../../../shared/format.ts";
+import { formatPlatform } from "../../../../shared/oci/descriptor.ts";
+import { parsePlatform } from "../../images/platform.ts";
 import {
   type CliCommand,
   type ConfirmOptions,
@@ -10,7 +17,7 @@ import {
 } from "../../options.ts";
 import { findServer, printCall } from "../../remote/find-server.ts";
 import { explainOldNode } from "../../remote/in-use-lists.ts";
-import { usageError } from "../../terminal/cli-error.ts";
+import { isUserError, usageError } from "../../terminal/cli-error.ts";
 import { manualPath } from "../../terminal/manual.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { confirm } from "../../terminal/prompt.ts";
@@ -18,7 +25,7 @@ import type { Session } from "../../terminal/session.ts";
 import { alignRight, formatLines, formatTable, safeText } from "../../terminal/table.ts";
 import { addExamples, apiCommand } from "../accounts/api-command.ts";
 import { readCluster } from "./read-cluster.ts";
-import { distinctImages, readReport } from "./read-report.ts";
+import { noImageError, readReport } from "./read-report.ts";
 
 const WARNINGS_MAX = 20;
 const COUNT_COLUMNS = ["IMAGES", "STORED", "MISSING", "FOREIGN"].map(alignRight);
@@ -26,6 +33,7 @@ const LIST_COLUMNS = ["LIST", "REGION", "REPORTED", ...COUNT_COLUMNS, "STARTS IF
 
 type ReportOptions = ServerOptions & {
   readonly region: string;
+  readonly platform?: readonly string[];
   readonly inCluster?: true;
 };
 type Image = InUseReportedJson["missing"][number];
@@ -34,8 +42,17 @@ export function define(program: CliCommand, session: Session): void {
   const inUse = program
     .command("in-use")
     .description("Keep lists of the images that are running. Retention spares them, and their region stores them.");
-  apiCommand(inUse, "report <list> [file]", "Replace a list by kubectl's JSON, or by one image on each line.")
+  apiCommand(
+    inUse,
+    "report <list> [file]",
+    "Replace a list by the images in FILE: one on each line, or what kubectl, docker or ctr prints.",
+  )
     .requiredOption("--region <name>", "the region from which these images are pulled")
+    .option(
+      "--platform <os/arch>",
+      "what the machines run, besides Kubernetes' nodes in the input; may be repeated",
+      (text, earlier: readonly string[] | undefined) => [...(earlier ?? []), ...text.split(",")],
+    )
     .option("--in-cluster", "in a pod: read the workloads from Kubernetes, instead of FILE or standard input")
     .action(async (list: string, file: string | undefined, options: ReportOptions) => {
       await explainOldNode(report(list, file, options, session));
@@ -66,6 +83,7 @@ export function define(program: CliCommand, session: Session): void {
     ["meridian in-use", "could each region start its images if it were cut off?"],
     ["meridian in-use show prod-us", "each image of a list; `show` may be left out"],
     ["meridian in-use report prod-us --region us workloads.json", "from kubectl get … --all-namespaces -o json"],
+    ["meridian in-use report web-1 --region us --platform linux/amd64 running.txt", "from a Docker host"],
     ["meridian in-use allow prod-us reporter", "for the CronJob in deploy/in-use.yaml"],
     ["meridian in-use rm prod-us", "when the platform is gone"],
   ]);
@@ -118,10 +136,13 @@ function listsText(lists: readonly InUseListJson[], problems: readonly string[])
 async function report(list: string, file: string | undefined, options: ReportOptions, session: Session): Promise<void> {
   const { region, inCluster } = options;
   if (inCluster === true && file !== undefined) throw usageError("--in-cluster takes no file", "leave out one of them");
-  const found = await (inCluster === true ? readCluster(options, session) : readReport(file ?? "-", session));
-  const json = { region, images: distinctImages(found) };
-  const client = await findServer(options, session);
-  const value = await client.request(IN_USE_API.report, { params: { list }, json }, session.signal);
+  const given = (options.platform ?? []).map((text) => formatPlatform(parsePlatform(text)));
+  const findings = await (inCluster === true ? readCluster(options, session) : readReport(file ?? "-", session));
+  for (const warning of findings.warnings()) warn(session, warning);
+  const images = findings.images();
+  if (images.length === 0) throw noImageError();
+  const platforms = [...findings.platforms.union(new Set(given))];
+  const value = await send(list, { region, images, ...(platforms.length > 0 && { platforms }) }, options, session);
 
   const { ours, missing, foreign, denied } = value.counts;
   const counts = `${ours} ours, ${missing} missing, ${foreign} foreign`;
@@ -136,6 +157,23 @@ async function report(list: string, file: string | undefined, options: ReportOpt
   if (ours + missing + denied === 0) {
     warn(session, "no image has a host that the nodes advertise or mirror, so this list protects nothing");
   }
+}
+
+/** A node of 0.6.0 refuses a report that has platforms. */
+async function send(
+  list: string,
+  body: InUseReportJson,
+  options: ReportOptions,
+  session: Session,
+): Promise<InUseReportedJson> {
+  const client = await findServer(options, session);
+  const put = async (json: InUseReportJson): Promise<InUseReportedJson> =>
+    await client.request(IN_USE_API.report, { params: { list }, json }, session.signal);
+  return await put(body).catch(async (cause: unknown) => {
+    if (!isUserError(cause) || !cause.message.startsWith("platforms is not a known key")) throw cause;
+    warn(session, "this node is too old to record platforms, so the images are reported without them");
+    return await put({ region: body.region, images: body.images });
+  });
 }
 
 function nameOf({ name, tag }: Image): string {

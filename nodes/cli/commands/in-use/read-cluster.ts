@@ -8,13 +8,17 @@ import type { HttpOptions } from "../../options.ts";
 import { httpClientFor } from "../../remote/connect.ts";
 import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
 import { withFileFailure } from "../../terminal/file-failure.ts";
+import { warn } from "../../terminal/output.ts";
 import { getEnv, type Session } from "../../terminal/session.ts";
-import { imagesIn, type ReportedImage } from "./kubernetes-images.ts";
+import { Findings } from "./findings.ts";
+import { findInJson } from "./json-images.ts";
 import { nextPageOf } from "./read-report.ts";
 
 const SERVICE_ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount";
 const PAGE_ITEMS = 250;
 const PAGE_BYTES_MAX = 256 * 1024 * 1024;
+
+const NODES = "api/v1/nodes";
 
 /** The ClusterRole in deploy/in-use.yaml allows these. Controller revisions are what a rollback returns to. */
 const RESOURCES = [
@@ -27,14 +31,15 @@ const RESOURCES = [
   "apis/apps/v1/statefulsets",
   "apis/batch/v1/cronjobs",
   "apis/batch/v1/jobs",
+  NODES,
 ];
 
-/** @throws {UserError} unless it has read every page of every resource. */
+/** @throws {UserError} unless it has read every page of every kind of workload. */
 export async function readCluster(
   { timeout }: Pick<HttpOptions, "timeout">,
   session: Session,
   serviceAccount = SERVICE_ACCOUNT,
-): Promise<readonly ReportedImage[]> {
+): Promise<Findings> {
   const host = getEnv(session.environment, "KUBERNETES_SERVICE_HOST");
   if (host === undefined) throw usageError("--in-cluster works only in a pod", "elsewhere, pipe kubectl's JSON in");
   const port = Number(getEnv(session.environment, "KUBERNETES_SERVICE_PORT") ?? 443);
@@ -43,7 +48,7 @@ export async function readCluster(
   const headers = { authorization: `Bearer ${token.trim()}`, accept: "application/json" };
   const http = httpClientFor({ timeout, caFile: join(serviceAccount, "ca.crt") }, session, "none");
 
-  const pages: ReportedImage[][] = [];
+  const findings = new Findings();
   for (const resource of RESOURCES) {
     let next: string | undefined;
     do {
@@ -53,13 +58,18 @@ export async function readCluster(
       const text = new TextDecoder().decode(await response.bytes(PAGE_BYTES_MAX));
       const page = unlessInvalid((): unknown => JSON.parse(text));
       if (response.status !== 200 || !isJsonObject(page) || !isJsonArray(page["items"])) {
-        throw listError(resource, response.status);
+        if (resource !== NODES) throw listError(resource, response.status);
+        // The ClusterRole of release 0.6.0 lacks nodes. The platforms of some pages would mislead.
+        findings.platforms.clear();
+        const problem = `Kubernetes answered ${response.status} instead of a list of nodes, so their platforms are unknown`;
+        warn(session, `${problem}; allow it as deploy/in-use.yaml does, or give --platform`);
+        break;
       }
-      pages.push([...imagesIn(page)]);
+      findInJson(page, findings);
       next = nextPageOf(page);
     } while (next !== undefined);
   }
-  return pages.flat();
+  return findings;
 }
 
 function listError(resource: string, status: number): CliError {

@@ -3,19 +3,25 @@ import { constants } from "node:buffer";
 import { readFile } from "node:fs/promises";
 import { addAbortSignal, Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
+import { stripVTControlCharacters } from "node:util";
 import { isJsonObject } from "../../../../shared/encoding/json.ts";
 import { decodeText } from "../../../../shared/encoding/text.ts";
 import { unlessInvalid } from "../../../../shared/unless.ts";
 import { type CliError, usageError } from "../../terminal/cli-error.ts";
 import { withFileFailure } from "../../terminal/file-failure.ts";
 import type { Session } from "../../terminal/session.ts";
-import { imagesIn, type ReportedImage } from "./kubernetes-images.ts";
+import { Findings } from "./findings.ts";
+import { findInJson } from "./json-images.ts";
+import { findInLines } from "./line-images.ts";
 
-const REFERENCE = /^[\w[][\w.:/@[\]-]*$/;
+/** A line may also begin with a bracket: for an IPv6 address, or for a list as Go prints it. */
+const JSON_START = /^\s*(?:\{|\[\s*(?:[{"]|\]\s*$|$))/;
+/** Of Kubernetes' objects, and of a Compose file. */
+const YAML_KEY = /^(?:apiVersion|services):(?:\s|$)/m;
 const EXPECTED = "give it the output of kubectl get … -o json, or one image on each line";
 
 /** `file` is a path, or `-` for standard input. @throws {CliError} */
-export async function readReport(file: string, session: Session): Promise<readonly ReportedImage[]> {
+export async function readReport(file: string, session: Session): Promise<Findings> {
   if (file === "-" && session.input.isTTY === true) throw inputError("there is no input", EXPECTED);
   const bytes = await (file === "-"
     ? buffer(addAbortSignal(session.signal, Readable.from(session.input)))
@@ -23,34 +29,60 @@ export async function readReport(file: string, session: Session): Promise<readon
   if (bytes.length > constants.MAX_STRING_LENGTH) {
     throw inputError("the input is too large", "report from within the cluster, with --in-cluster");
   }
-  const text = decodeText(bytes);
-  return /^\s*(?:\{|\[\s*(?:[{\]]|$))/.test(text) ? imagesInJson(text) : imagesInLines(text);
+  return await findInText(decodeText(bytes));
 }
 
-/** Drops repeats, and a reference without a digest if it also comes with one, which includes its tag. */
-export function distinctImages(images: readonly ReportedImage[]): ReportedImage[] {
-  const running = new Set(images.filter(({ digest }) => digest !== undefined).map(({ reference }) => reference));
-  const needed = images.filter(({ reference, digest }) => digest !== undefined || !running.has(reference));
-  if (needed.length === 0) throw inputError("the input names no image", `${EXPECTED}; in-use rm removes a list`);
-  return [...new Map(needed.map((image) => [`${image.reference} ${image.digest}`, image])).values()];
-}
-
-function imagesInJson(text: string): readonly ReportedImage[] {
-  const json = unlessInvalid((): unknown => JSON.parse(text));
-  if (json === undefined) {
-    throw inputError("the input is truncated, or is not one JSON document", "check that kubectl has succeeded");
+/** @throws {CliError} */
+export async function findInText(text: string): Promise<Findings> {
+  const findings = new Findings();
+  if (JSON_START.test(text) || YAML_KEY.test(text)) {
+    for (const document of JSON_START.test(text) ? jsonDocuments(text) : await yamlDocuments(text)) {
+      if (nextPageOf(document) !== undefined) throw inputError("the input is one page of a longer list", EXPECTED);
+      findInJson(document, findings);
+    }
+    return findings;
   }
-  if (nextPageOf(json) !== undefined) throw inputError("the input is one page of a longer list", EXPECTED);
-  return [...imagesIn(json)];
+  const refusedLine = findInLines(stripVTControlCharacters(text), findings);
+  if (refusedLine !== undefined) throw inputError(`line ${refusedLine} is not the name of an image`, EXPECTED);
+  expectLastLine(text);
+  return findings;
 }
 
-function imagesInLines(text: string): readonly ReportedImage[] {
-  const lines = text.split("\n").map((line) => line.trim());
-  const isImage = (line: string): boolean => line !== "" && !line.startsWith("#");
-  const invalid = lines.findIndex((line) => isImage(line) && !REFERENCE.test(line));
-  if (invalid >= 0) throw inputError(`line ${invalid + 1} is not the name of an image`, EXPECTED);
-  if (lines.at(-1) !== "") throw inputError("the last line may be truncated", "end every line with a newline");
-  return lines.filter(isImage).map((reference) => ({ reference }));
+export function noImageError(): CliError {
+  return inputError("the input names no image", `${EXPECTED}; in-use rm removes a list`);
+}
+
+/** Several documents each begin on a line of their own, as after several commands, or with `docker ps --format json`. */
+function jsonDocuments(text: string): readonly unknown[] {
+  const documents =
+    unlessInvalid((): unknown[] => [JSON.parse(text)]) ??
+    unlessInvalid(() =>
+      text
+        .trim()
+        .split(/\n(?=[{[])/)
+        .map((part): unknown => JSON.parse(part)),
+    );
+  if (documents !== undefined) return documents;
+  throw inputError("the input is truncated, or is not JSON", "check that the command that wrote it has succeeded");
+}
+
+async function yamlDocuments(text: string): Promise<readonly unknown[]> {
+  const { parseAllDocuments } = await import("yaml");
+  expectLastLine(text);
+  // Without types, the tag 1.10 stays what it is.
+  return parseAllDocuments(text, { schema: "failsafe", logLevel: "error" }).map((document) => {
+    // The round trip fails for an alias that contains itself.
+    const json = unlessInvalid((): unknown => JSON.parse(JSON.stringify(document.toJS({ maxAliasCount: 10_000 }))));
+    // kubectl prints `kind` after the items.
+    const isCut = isJsonObject(json) && "items" in json && !("kind" in json);
+    if (json !== undefined && document.errors.length === 0 && !isCut) return json;
+    throw inputError("the input is truncated, or is not YAML", "check that the command that wrote it has succeeded");
+  });
+}
+
+function expectLastLine(text: string): void {
+  if (text.slice(text.lastIndexOf("\n") + 1).trim() === "") return;
+  throw inputError("the last line may be truncated", 'end every line with a newline, which is {"\\n"} in a jsonpath');
 }
 
 /** Returns the token with which Kubernetes continues a list. */

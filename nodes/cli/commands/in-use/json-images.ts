@@ -1,0 +1,102 @@
+/**
+ * Finds the images in Kubernetes' objects, a Compose file, or the JSON of a container tool. Custom workloads have no
+ * common schema, so every `image` counts at any depth, and so does a full name under any other key.
+ */
+import { isJsonArray, isJsonObject, type JsonObject } from "../../../../shared/encoding/json.ts";
+import { isFullImageName } from "../../../../shared/oci/image-spelling.ts";
+import type { Findings, NameParts } from "./findings.ts";
+
+type Found = readonly [text: string, parts?: NameParts];
+
+/** The lists of containers in a pod's spec, each with the list in its status. */
+const CONTAINER_LISTS: ReadonlyMap<string, string> = new Map([
+  ["containers", "containerStatuses"],
+  ["initContainers", "initContainerStatuses"],
+  ["ephemeralContainers", "ephemeralContainerStatuses"],
+]);
+
+/** `Repository` is of `docker images`, and the others beside `image` are of `inspect` and of operators. */
+const IMAGE_KEY = /^(?:[iI]mage(?:s|Name)?|[rR]epo(?:Tags|Digests)|Repository)$/;
+
+export function findInJson(json: unknown, findings: Findings): void {
+  const items = isJsonObject(json) && isJsonArray(json["items"]) ? json["items"] : json;
+  for (const item of isJsonArray(items) ? items : [items]) {
+    const { kind, status } = objectOf(item);
+    const { operatingSystem, architecture } = objectOf(objectOf(status)["nodeInfo"]);
+    if (isText(operatingSystem) && isText(architecture)) {
+      findings.platforms.add(`${operatingSystem}/${architecture}`);
+      continue;
+    }
+    const specified = [...imagesIn(item)];
+    // A run that refers to a template, as in Argo and Tekton, has its copy of that in the status.
+    const found = specified.length > 0 ? specified : [...imagesIn(objectOf(status))];
+    for (const [text, parts] of found) findings.add(text, parts);
+    if (isText(kind)) findings.kinds.set(kind, found.length > 0 || findings.kinds.get(kind) === true);
+  }
+}
+
+function* imagesIn(root: unknown): Generator<Found> {
+  const pending: {
+    readonly key: string;
+    readonly value: unknown;
+    readonly parent: JsonObject;
+    readonly status?: unknown;
+  }[] = [{ key: typeof root === "string" ? "image" : "", value: root, parent: {} }];
+  for (let next = pending.pop(); next !== undefined; next = pending.pop()) {
+    const { key, value, parent, status } = next;
+    if (isText(value)) {
+      if (IMAGE_KEY.test(key)) yield [value, versionIn(parent)];
+      else if (isFullImageName(value) && !value.includes("://")) yield [value];
+    } else if (isJsonArray(value)) {
+      for (const item of value) {
+        const { name, image } = objectOf(item);
+        // The variables and arguments of a pod's container may name images that it does not run.
+        if (CONTAINER_LISTS.has(key) && isText(image)) yield [image, { digest: runningDigest(status, key, name) }];
+        else pending.push({ key, value: item, parent: {} });
+      }
+    } else if (isJsonObject(value)) {
+      // An image volume, or a name in parts, as Helm charts and operators have it.
+      const name = /^images?$/.test(key) ? (value["reference"] ?? value["repository"] ?? value["name"]) : undefined;
+      if (isText(name)) yield [name, { registry: value["registry"], ...versionIn(value) }];
+      for (const [childKey, child] of childrenOf(value)) {
+        pending.push({
+          key: childKey,
+          value: child,
+          parent: value,
+          status: childKey === "spec" ? value["status"] : status,
+        });
+      }
+    }
+  }
+}
+
+function childrenOf(object: JsonObject): readonly (readonly [string, unknown])[] {
+  const entries = Object.entries(object);
+  // The rest of an inspected image has its parent's ID and its former names. `podman images` has the tags in `Names`.
+  if ("RepoDigests" in object) return entries.filter(([key]) => IMAGE_KEY.test(key) || key === "Names");
+  // The status of a Kubernetes object may repeat a spec that no longer applies.
+  return entries.filter(([key]) => key !== "metadata" && !(key === "status" && ("spec" in object || "kind" in object)));
+}
+
+function versionIn(object: JsonObject): NameParts {
+  return { tag: object["tag"] ?? object["Tag"], digest: object["digest"] ?? object["Digest"] ?? object["ImageDigest"] };
+}
+
+/**
+ * A runtime that has pulled the same content under several names reports any of them, so the repository is ignored.
+ * An `imageID` without a repository is the digest of the image's config, which names no manifest.
+ */
+function runningDigest(status: unknown, list: string, container: unknown): string | undefined {
+  const statuses = objectOf(status)[CONTAINER_LISTS.get(list) ?? ""];
+  const { imageID } =
+    (isJsonArray(statuses) ? statuses : []).map(objectOf).find(({ name }) => name === container) ?? {};
+  return isText(imageID) ? imageID.split("@")[1] : undefined;
+}
+
+function objectOf(value: unknown): JsonObject {
+  return isJsonObject(value) ? value : {};
+}
+
+function isText(value: unknown): value is string {
+  return typeof value === "string" && value !== "";
+}
