@@ -11,6 +11,7 @@ import { PULLS_WITHOUT_OWNER } from "./bucket/bucket-run.ts";
 import { LOSSES_JUDGED } from "./bucket/ledger.ts";
 import { DELTA_COUNTS } from "./edges/delta-faults.ts";
 import { FAULT_SHAPES } from "./faults/faults.ts";
+import { LAST_STEP_FAILURES, RELEASES_JUDGED } from "./immutable/immutable-run.ts";
 import { DELETES_JUDGED, LISTED_JUDGED } from "./in-use/in-use-run.ts";
 import { PROBES, type Probe } from "./model/probes.ts";
 import { PULLS_JUDGED } from "./pulls/pulls-run.ts";
@@ -122,6 +123,7 @@ function judgedIn({ settings }: Story): readonly string[] {
   if (settings.pullPlan !== undefined) return [PULLS_JUDGED];
   if (settings.inUseSteps !== undefined) return [DELETES_JUDGED, LISTED_JUDGED];
   if (settings.bucketPlan !== undefined) return [LOSSES_JUDGED, PULLS_WITHOUT_OWNER];
+  if (settings.immutableSteps !== undefined) return [RELEASES_JUDGED, LAST_STEP_FAILURES];
   return settings.regionSteps === undefined ? [] : [READS_JUDGED, RACES_JUDGED];
 }
 

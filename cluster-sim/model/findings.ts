@@ -25,6 +25,7 @@ export type Invariant =
   | "I27 pull availability"
   | "I28 regional visibility"
   | "I29 one winner"
+  | "I30 a release keeps its digest"
   | "counters agree"
   | "staleness as told"
   | "reports are true"

@@ -12,6 +12,7 @@ import type { AccountStep } from "./account-step.ts";
 import type { AutoStep } from "./auto-plan.ts";
 import { BUCKET_REGION, type BucketPlan } from "./bucket-plan.ts";
 import type { EdgePlan } from "./edge-plan.ts";
+import type { ImmutableStep } from "./immutable-plan.ts";
 import type { InUseStep } from "./in-use-plan.ts";
 import type { PullPlan } from "./pull-plan.ts";
 import { BALANCED_REGION, type RegionStep } from "./region-plan.ts";
@@ -48,6 +49,7 @@ export const SCENARIOS = [
   "in-use",
   "pulls",
   "region",
+  "immutable",
   "bucket",
   "sessions",
   "lite",
@@ -135,6 +137,8 @@ export type Settings = {
   readonly pullPlan?: PullPlan;
   /** The same for a run of `region/`. */
   readonly regionSteps?: readonly RegionStep[];
+  /** The same for a run of `immutable/`. */
+  readonly immutableSteps?: readonly ImmutableStep[];
   /** The whole run of the scenario `bucket`. */
   readonly bucketPlan?: BucketPlan;
   /** Whether the cluster counts as upgraded, so that without a policy blobs move only when they are pulled. */
@@ -177,6 +181,7 @@ const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   "in-use": [],
   pulls: [],
   region: [],
+  immutable: [],
   bucket: [],
   cuts: ["cut", "slow"],
   weather: ["weather", "stall", "reset", "cut"],
@@ -328,6 +333,7 @@ export function drawSettings(prng: Prng, scenario: Scenario, safetyMs: number): 
   if (scenario === "promotions") return { ...drawn, ...drawBuilds(prng.branch("builds"), safetyMs) };
   if (scenario === "pulls") return { ...drawn, ...drawRegions(prng.branch("regions"), count) };
   if (scenario === "region") return { ...drawn, ...drawNeighbours(prng.branch("neighbours")) };
+  if (scenario === "immutable") return { ...drawn, ...drawVoters(prng.branch("voters")) };
   if (scenario === "bucket") return { ...drawn, ...drawBucketRegion(prng.branch("bucket")) };
   if (scenario === "garbage") return { ...drawn, ...drawGarbage(prng.branch("garbage"), drawn) };
   if (scenario === "lifecycle") {
@@ -364,6 +370,15 @@ function drawNeighbours(prng: Prng): Partial<Settings> {
   const neighbours = Array.from({ length: prng.pick([2, 3, 3, 4]) }, () => BALANCED_REGION);
   const others = prng.pick<readonly RegionName[]>([[], ["us-east"], ["us-east"], ["us-east", "ap-south"]]);
   return { places: placesIn([...neighbours, ...others]), auditPeriodMs: ANTI_ENTROPY_PERIOD_MS };
+}
+
+/** Two to four regions, of which one or two have several nodes. The clocks differ by less than stops writes. */
+function drawVoters(prng: Prng): Partial<Settings> {
+  const all: readonly RegionName[] = ["us-east", "eu-west", "ap-south", "sa-east"];
+  const regions = all.slice(0, prng.pick([2, 3, 3, 3, 4]));
+  const neighbours = Array.from({ length: prng.integer(1, 2) }, () => prng.pick(regions));
+  const places = placesIn([...regions, ...neighbours]).map((place) => ({ ...place, aheadMs: prng.integer(-200, 200) }));
+  return { places, auditPeriodMs: ANTI_ENTROPY_PERIOD_MS };
 }
 
 /** Three or four nodes in the bucket's region, often one elsewhere, and short periods of collection. */

@@ -41,6 +41,7 @@ import { admitAgain, isBack } from "../faults/member-faults.ts";
 import { Bounds } from "../host/bounds.ts";
 import { Footprints } from "../host/footprint.ts";
 import { type HostDeps, type HostImage, NodeHost, ProcessGoneError, type Started } from "../host/node-host.ts";
+import { ImmutableRun } from "../immutable/immutable-run.ts";
 import { InUseRun } from "../in-use/in-use-run.ts";
 import { Findings } from "../model/findings.ts";
 import { Oracle } from "../model/oracle.ts";
@@ -94,6 +95,8 @@ function runOf(story: Story, telling: Telling): Pick<Run, "play" | "mistake"> {
   if (story.settings.edgePlan !== undefined) return new EdgesRun(story, story.settings.edgePlan, telling);
   if (story.settings.pullPlan !== undefined) return new PullsRun(story, story.settings.pullPlan, telling);
   if (story.settings.bucketPlan !== undefined) return new BucketRun(story, story.settings.bucketPlan, telling);
+  if (story.settings.immutableSteps !== undefined)
+    return new ImmutableRun(story, story.settings.immutableSteps, telling);
   if (story.settings.regionSteps !== undefined) return new RegionRun(story, story.settings.regionSteps, telling);
   return story.settings.upstreamSteps === undefined ? new Run(story, telling) : new UpstreamsRun(story, telling);
 }

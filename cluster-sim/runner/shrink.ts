@@ -97,6 +97,10 @@ class Shrinking {
       ...this.story,
       settings: { ...settings, regionSteps },
     }));
+    await this.#dropItems(settings.immutableSteps ?? [], (immutableSteps) => ({
+      ...this.story,
+      settings: { ...settings, immutableSteps },
+    }));
     const { edgePlan, pullPlan } = settings;
     if (pullPlan !== undefined) {
       await this.#dropItems(pullPlan.steps, (steps) => ({

@@ -13,6 +13,7 @@ import { planAccounts } from "../model/account-plan.ts";
 import { planAuto } from "../model/auto-plan.ts";
 import { planBucket } from "../model/bucket-plan.ts";
 import { planEdges } from "../model/edge-plan.ts";
+import { planImmutable } from "../model/immutable-plan.ts";
 import { planInUse } from "../model/in-use-plan.ts";
 import { planOperators, planRetries } from "../model/policies.ts";
 import { planPulls } from "../model/pull-plan.ts";
@@ -62,6 +63,10 @@ export function drawStory({ seed, scenario, safetyMs }: Drawing): Story {
   if (scenario === "region") {
     const regionSteps = planRegion(prng.branch("region"), settings.places, safetyMs);
     return { seed, settings: { ...settings, regionSteps }, faults: [], work: [] };
+  }
+  if (scenario === "immutable") {
+    const immutableSteps = planImmutable(prng.branch("immutable"), settings.places, safetyMs);
+    return { seed, settings: { ...settings, immutableSteps }, faults: [], work: [] };
   }
   if (scenario === "bucket") {
     const bucketPlan = planBucket(prng.branch("bucket"), settings.places, safetyMs);

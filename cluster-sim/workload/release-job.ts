@@ -47,14 +47,17 @@ export class ReleaseJobs {
 
   async #tag(step: Step, image: Image): Promise<void> {
     const { host, node, tag, signal } = step;
-    const { pullManifest, pushManifest, placement } = node.operations;
+    const { pullManifest, pushManifest } = node.operations;
     const reference = { kind: "tag", tag } as const;
     const { bytes, digest } = await pullManifest.run(repo, byDigest(image));
     if (!(await isSkipped(step, reference, digest))) {
-      // The two halves of a push, because the version is used up even if the write concern fails.
-      const committed = await pushManifest.commit(requestFor(reference, bytes), signal);
-      this.#checker.tagged(host, tag, image);
-      await placement.awaitWriteConcern(committed, signal);
+      try {
+        await pushManifest.run(requestFor(reference, bytes), signal);
+      } finally {
+        // The version is used up even if the write concern fails in its last step.
+        const isSet = host.node === node && (await node.operations.manifestTags.tagsAt(repo, digest)).includes(tag);
+        if (isSet) this.#checker.tagged(host, tag, image);
+      }
     }
     host.expectAlive(node);
     this.#checker.succeeded(host, tag, image);

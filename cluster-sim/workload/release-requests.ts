@@ -77,9 +77,9 @@ async function push({ node, signal }: Job, { digest, bytes }: Image, tags: reado
 
 async function promote(job: Job, image: Image): Promise<void> {
   const { host, node, tag, signal, releases } = job;
-  const { digest, token } = await push(job, image, [tag]);
+  const committed = await push(job, image, [tag]);
   const acknowledge = releases.promoting(host, tag, image);
-  await node.operations.placement.awaitWriteConcern({ repo, digest, tags: [tag], token }, signal);
+  await node.operations.pushManifest.finish(committed, signal);
   host.expectAlive(node);
   acknowledge();
 }

@@ -27,6 +27,7 @@ import type { Placement } from "./placement/placement.ts";
 import type { PullRecorder } from "./pulls/pull-recorder.ts";
 import { awaitWrites } from "./region/await-writes.ts";
 import type { ClaimTable } from "./region/claim-table.ts";
+import type { ReservationTable } from "./region/reservation-table.ts";
 import { historyCoverage } from "./replication/copy-histories.ts";
 import type { Replicate } from "./replication/replicate.ts";
 import type { ClusterView } from "./status/cluster-view.ts";
@@ -51,6 +52,7 @@ export type PeerServiceDeps = EarlyCopy & {
   readonly membership: Membership;
   readonly replicate: Replicate;
   readonly claimTable: Pick<ClaimTable, "claim">;
+  readonly reservationTable: Pick<ReservationTable, "reserve" | "ceilingMs">;
   readonly departures: Pick<Departures, "answer">;
   readonly pushes: Pick<ActivePushes, "noteFound">;
   readonly placement: Pick<Placement, "keepPromises" | "holdImage">;
@@ -97,6 +99,8 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     lookup: async (repo, reference) => await metadata.lookup(repo, reference),
     awaitWrites: async (writes, signal) => await awaitWrites(metadata, writes, signal),
     claimTags: (claim, signal) => deps.claimTable.claim(caller.node, claim, signal),
+    reserveTags: async (request, signal) => await deps.reservationTable.reserve({ nodeInfo: caller }, request, signal),
+    reservationCeiling: async () => await deps.reservationTable.ceilingMs(),
     lastValues: async (question) => await lastValues(metadata.reader, question),
     historyCoverage: async () => await historyCoverage(metadata),
     histories: async (question) => await readHistoriesPage(metadata.reader.view, question),

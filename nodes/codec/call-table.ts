@@ -102,6 +102,10 @@ import {
   claimFrameToMessage,
   claimFromMessage,
   claimToMessage,
+  reservationFromMessage,
+  reservationToMessage,
+  reservedFromMessage,
+  reservedToMessage,
   writesFromMessage,
   writesToMessage,
 } from "./region.ts";
@@ -194,6 +198,14 @@ const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = 
   claimTags: stream((proto: Proto) => proto.metadata.ClaimTags, {
     request: [claimToMessage, (message, signal) => [claimFromMessage(message), signal]],
     response: [claimFrameToMessage, claimFrameFromMessage],
+  }),
+  reserveTags: unary((proto: Proto) => proto.metadata.ReserveTags, "metadata", {
+    request: [reservationToMessage, (message, signal) => [reservationFromMessage(message), signal]],
+    response: [reservedToMessage, reservedFromMessage],
+  }),
+  reservationCeiling: unary((proto: Proto) => proto.metadata.ReservationCeiling, "metadata", {
+    request: [() => ({}), (_, signal) => [signal]],
+    response: [(untilMs) => ({ untilMs }), ({ untilMs }) => integer(untilMs)],
   }),
   lastValues: unary((proto: Proto) => proto.metadata.LastValues, "metadata", {
     request: [lastValuesQueryToMessage, (message, signal) => [lastValuesQueryFromMessage(message), signal]],

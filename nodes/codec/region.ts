@@ -1,11 +1,13 @@
-/** Messages that confirm writes within a region, and that claim immutable tags. */
+/** Messages that confirm writes within a region, and that claim and reserve immutable tags. */
 import type { AwaitWritesRequest, AwaitWritesRequest__Output } from "../../proto/gen/meridian/v1/AwaitWritesRequest.ts";
 import type { ClaimFrame__Output, ClaimFrame as ClaimFrameMessage } from "../../proto/gen/meridian/v1/ClaimFrame.ts";
 import type { ClaimRequest, ClaimRequest__Output } from "../../proto/gen/meridian/v1/ClaimRequest.ts";
+import type { ReserveTagsAnswer, ReserveTagsAnswer__Output } from "../../proto/gen/meridian/v1/ReserveTagsAnswer.ts";
+import type { ReserveTagsRequest, ReserveTagsRequest__Output } from "../../proto/gen/meridian/v1/ReserveTagsRequest.ts";
 import { isOrigin } from "../../shared/cluster/identity.ts";
 import { isTag } from "../../shared/oci/reference.ts";
-import type { Claim, ClaimFrame, Writes } from "../ports/region.ts";
-import { bytes, decodeDigest, integer, MalformedMessageError } from "./fields.ts";
+import type { Claim, ClaimFrame, Reservation, ReservationAnswer, Writes } from "../ports/region.ts";
+import { bytes, decodeDigest, integer, MalformedMessageError, required } from "./fields.ts";
 import { decodeRepository } from "./pulls.ts";
 
 export function writesToMessage({ head, manifests }: Writes): AwaitWritesRequest {
@@ -44,4 +46,26 @@ export function claimFrameToMessage(frame: ClaimFrame): ClaimFrameMessage {
 export function claimFrameFromMessage({ isGranted, changes }: ClaimFrame__Output): ClaimFrame {
   if (changes.length > 0) return { kind: "exists", changes: changes.map(bytes) };
   return { kind: isGranted ? "granted" : "waiting" };
+}
+
+export function reservationToMessage({ repo, tags, changes, ...rest }: Reservation): ReserveTagsRequest {
+  return { ...rest, claim: claimToMessage({ repo, tags }), changes: [...changes] };
+}
+
+export function reservationFromMessage(message: ReserveTagsRequest__Output): Reservation {
+  return {
+    ...claimFromMessage(required(message.claim, "a reservation names no tags")),
+    fromMs: integer(message.fromMs),
+    untilMs: integer(message.untilMs),
+    changes: message.changes.map(bytes),
+    isFromNeighbour: message.isFromNeighbour,
+  };
+}
+
+export function reservedToMessage({ rivalUntilMs, changes }: ReservationAnswer): ReserveTagsAnswer {
+  return { rivalUntilMs, changes: [...changes] };
+}
+
+export function reservedFromMessage({ rivalUntilMs, changes }: ReserveTagsAnswer__Output): ReservationAnswer {
+  return { rivalUntilMs: integer(rivalUntilMs), changes: changes.map(bytes) };
 }

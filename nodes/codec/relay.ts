@@ -24,6 +24,7 @@ import {
   leaseFromMessage,
   leaseToMessage,
 } from "./images.ts";
+import { reservationFromMessage, reservationToMessage, reservedFromMessage, reservedToMessage } from "./region.ts";
 
 export function nodesFromMessage({ nodes }: { readonly nodes: readonly string[] }): readonly NodeId[] {
   if (nodes.length <= MEMBERS_MAX && nodes.every(isNodeId)) return nodes;
@@ -49,6 +50,8 @@ export function forwardRequestToMessage(node: NodeId, call: ForwardedCall): Forw
       return { node, have: haveRequestToMessage(call) };
     case "hold":
       return { node, hold: holdRequestToMessage(call.request) };
+    case "reserveTags":
+      return { node, reserveTags: reservationToMessage(call.reservation) };
     case "describeImage":
       return {
         node,
@@ -62,10 +65,11 @@ export function forwardRequestToMessage(node: NodeId, call: ForwardedCall): Forw
 }
 
 export function forwardRequestFromMessage(message: ForwardRequest__Output): [NodeId, ForwardedCall] {
-  const { node, have, hold, describeImage: image, report } = message;
+  const { node, have, hold, reserveTags, describeImage: image, report } = message;
   if (!isNodeId(node)) throw new MalformedMessageError("a request names no node");
   if (have) return [node, { kind: "have", ...haveRequestFromMessage(have) }];
   if (hold) return [node, { kind: "hold", request: holdRequestFromMessage(hold) }];
+  if (reserveTags) return [node, { kind: "reserveTags", reservation: reservationFromMessage(reserveTags) }];
   if (image) {
     return [node, { kind: "describeImage", ...imageRequestFromMessage(image), lease: leaseFromMessage(image) }];
   }
@@ -73,16 +77,24 @@ export function forwardRequestFromMessage(message: ForwardRequest__Output): [Nod
   throw new MalformedMessageError("a request has no call to forward");
 }
 
-export function forwardAnswerToMessage({ found, isHeld, image, report }: ForwardedAnswer): ForwardAnswer {
+export function forwardAnswerToMessage({ found, isHeld, reserved, image, report }: ForwardedAnswer): ForwardAnswer {
   if (found !== undefined) return { have: { found: found.map(blobFoundToMessage) } };
   if (isHeld !== undefined) return { hold: { isHeld } };
+  if (reserved !== undefined) return { reserved: reservedToMessage(reserved) };
   if (image !== undefined) return { image: imageStateToMessage(image) };
   return report === undefined ? {} : { report: reportToMessage(report) };
 }
 
-export function forwardAnswerFromMessage({ have, hold, image, report }: ForwardAnswer__Output): ForwardedAnswer {
+export function forwardAnswerFromMessage({
+  have,
+  hold,
+  reserved,
+  image,
+  report,
+}: ForwardAnswer__Output): ForwardedAnswer {
   if (have) return { found: have.found.map(blobFoundFromMessage) };
   if (hold) return { isHeld: hold.isHeld };
+  if (reserved) return { reserved: reservedFromMessage(reserved) };
   if (image) return { image: imageStateFromMessage(image) };
   return report ? { report: reportFromMessage(report) } : {};
 }

@@ -36,7 +36,7 @@ import type { Reference, RepositoryName, Tag } from "../../shared/oci/reference.
 import type { HistoriesPage, HistoriesQuery, HistoryCoverage } from "./histories.ts";
 import type { LastValues, LastValuesQuery } from "./last-values.ts";
 import type { Offer, UploadNumber } from "./offers.ts";
-import type { Claim, ClaimFrame, Writes } from "./region.ts";
+import type { Claim, ClaimFrame, Reservation, ReservationAnswer, Writes } from "./region.ts";
 import type { RelayedQuery, UpstreamResult } from "./upstream-questions.ts";
 
 /** `host:port` of a peer listener. A seed may also be the URL of a region. */
@@ -428,6 +428,7 @@ export type ForwardedCall =
       readonly withSources?: boolean | undefined;
     }
   | { readonly kind: "hold"; readonly request: HoldRequest }
+  | { readonly kind: "reserveTags"; readonly reservation: Reservation }
   | {
       readonly kind: "describeImage";
       readonly repo: RepositoryName;
@@ -440,6 +441,7 @@ export type ForwardedCall =
 export type ForwardedAnswer = {
   readonly found?: readonly BlobFound[];
   readonly isHeld?: boolean;
+  readonly reserved?: ReservationAnswer;
   readonly image?: ImageState;
   readonly report?: NodeReport;
 };
@@ -489,6 +491,10 @@ export type PeerCalls = {
   readonly awaitWrites: (writes: Writes, signal: AbortSignal) => Promise<void>;
   /** Claims new immutable tags for as long as the stream is open. Since protocol 7. */
   readonly claimTags: (claim: Claim, signal: AbortSignal) => AsyncIterable<ClaimFrame>;
+  /** Reserves immutable tags in the callee's region, durably. Since protocol 8. */
+  readonly reserveTags: (reservation: Reservation, signal: AbortSignal) => Promise<ReservationAnswer>;
+  /** Returns the Unix time at which the callee's last reservation ends. Since protocol 8. */
+  readonly reservationCeiling: (signal: AbortSignal) => Promise<number>;
   /** Returns when clients last pulled each of at most `DIGESTS_PER_CALL_MAX` names from the callee. Since protocol 3. */
   readonly lastPulls: (
     repo: RepositoryName,

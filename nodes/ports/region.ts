@@ -21,3 +21,21 @@ export type ClaimFrame =
   | { readonly kind: "exists"; readonly changes: readonly Uint8Array[] }
   /** The last frame. The caller holds the other tags until the stream ends. */
   | { readonly kind: "granted" };
+
+/** Asks for the right to write immutable tags with a timestamp from `fromMs` to `untilMs`, both inclusive. */
+export type Reservation = Claim & {
+  readonly fromMs: number;
+  readonly untilMs: number;
+  /** The caller's registers of the tags, which the callee stores first. */
+  readonly changes: readonly Uint8Array[];
+  /** Set by the node that answers for its region. The callee then answers for itself alone. */
+  readonly isFromNeighbour: boolean;
+};
+
+/** The callee agrees if `rivalUntilMs` is 0 and there are no `changes`. */
+export type ReservationAnswer = {
+  /** The end of a reservation for another digest, if it reaches `fromMs`. */
+  readonly rivalUntilMs: number;
+  /** The callee's registers of the tags, if one has another digest that the caller does not know of. */
+  readonly changes: readonly Uint8Array[];
+};

@@ -66,6 +66,7 @@ import { deleteManifest } from "../registry/manifests/delete-manifest.ts";
 import { deleteRepository } from "../registry/manifests/delete-repository.ts";
 import { PullManifest } from "../registry/manifests/pull-manifest.ts";
 import { PushManifest } from "../registry/manifests/push-manifest.ts";
+import { type ReleaseTags, releaseTags } from "../registry/manifests/release-tags.ts";
 import { checkRepeatedPush } from "../registry/manifests/repeated-push.ts";
 import { rollbackTag } from "../registry/manifests/rollback-tag.ts";
 import { ApplyPolicy } from "../registry/policy/apply-policy.ts";
@@ -298,8 +299,24 @@ function imageWrites(parts: Parts) {
   const { refuseDeletes, allowSparse } = parts.config;
   const { metadata } = parts.storage;
   const { auditLog } = parts.accounts;
-  const writeDeps = { ...core, ...parts.region, quotas, placement, askPeers, residency: parts.transfers.residency };
-  const pushManifest = new PushManifest({ ...writeDeps, signatures, probeMiss, members, allowSparse });
+  const release: ReleaseTags = async (...request) => await releaseTags({ ...core, ...parts.region }, ...request);
+  const writeDeps = {
+    ...core,
+    ...parts.region,
+    releaseTags: release,
+    quotas,
+    placement,
+    askPeers,
+    residency: parts.transfers.residency,
+  };
+  const pushManifest = new PushManifest({
+    ...writeDeps,
+    pulls: parts.pulls,
+    signatures,
+    probeMiss,
+    members,
+    allowSparse,
+  });
   const deleteOrRefuse = refuseDeletes
     ? refuseDelete
     : visibleInRegion(parts.region, bind(deleteManifest, { signatures, policy, metadata, probeMiss, auditLog }));

@@ -41,6 +41,10 @@ import type { PullFrame as _meridian_v1_PullFrame, PullFrame__Output as _meridia
 import type { PullRequest as _meridian_v1_PullRequest, PullRequest__Output as _meridian_v1_PullRequest__Output } from './meridian/v1/PullRequest.ts';
 import type { RepositoryPullsAnswer as _meridian_v1_RepositoryPullsAnswer, RepositoryPullsAnswer__Output as _meridian_v1_RepositoryPullsAnswer__Output } from './meridian/v1/RepositoryPullsAnswer.ts';
 import type { RepositoryPullsRequest as _meridian_v1_RepositoryPullsRequest, RepositoryPullsRequest__Output as _meridian_v1_RepositoryPullsRequest__Output } from './meridian/v1/RepositoryPullsRequest.ts';
+import type { ReservationCeilingAnswer as _meridian_v1_ReservationCeilingAnswer, ReservationCeilingAnswer__Output as _meridian_v1_ReservationCeilingAnswer__Output } from './meridian/v1/ReservationCeilingAnswer.ts';
+import type { ReservationCeilingRequest as _meridian_v1_ReservationCeilingRequest, ReservationCeilingRequest__Output as _meridian_v1_ReservationCeilingRequest__Output } from './meridian/v1/ReservationCeilingRequest.ts';
+import type { ReserveTagsAnswer as _meridian_v1_ReserveTagsAnswer, ReserveTagsAnswer__Output as _meridian_v1_ReserveTagsAnswer__Output } from './meridian/v1/ReserveTagsAnswer.ts';
+import type { ReserveTagsRequest as _meridian_v1_ReserveTagsRequest, ReserveTagsRequest__Output as _meridian_v1_ReserveTagsRequest__Output } from './meridian/v1/ReserveTagsRequest.ts';
 import type { SubscriberFrame as _meridian_v1_SubscriberFrame, SubscriberFrame__Output as _meridian_v1_SubscriberFrame__Output } from './meridian/v1/SubscriberFrame.ts';
 import type { TrafficAnswer as _meridian_v1_TrafficAnswer, TrafficAnswer__Output as _meridian_v1_TrafficAnswer__Output } from './meridian/v1/TrafficAnswer.ts';
 import type { TrafficRequest as _meridian_v1_TrafficRequest, TrafficRequest__Output as _meridian_v1_TrafficRequest__Output } from './meridian/v1/TrafficRequest.ts';
@@ -97,6 +101,10 @@ export interface ProtoGrpcType {
       PullRequest: MessageTypeDefinition<_meridian_v1_PullRequest, _meridian_v1_PullRequest__Output>
       RepositoryPullsAnswer: MessageTypeDefinition<_meridian_v1_RepositoryPullsAnswer, _meridian_v1_RepositoryPullsAnswer__Output>
       RepositoryPullsRequest: MessageTypeDefinition<_meridian_v1_RepositoryPullsRequest, _meridian_v1_RepositoryPullsRequest__Output>
+      ReservationCeilingAnswer: MessageTypeDefinition<_meridian_v1_ReservationCeilingAnswer, _meridian_v1_ReservationCeilingAnswer__Output>
+      ReservationCeilingRequest: MessageTypeDefinition<_meridian_v1_ReservationCeilingRequest, _meridian_v1_ReservationCeilingRequest__Output>
+      ReserveTagsAnswer: MessageTypeDefinition<_meridian_v1_ReserveTagsAnswer, _meridian_v1_ReserveTagsAnswer__Output>
+      ReserveTagsRequest: MessageTypeDefinition<_meridian_v1_ReserveTagsRequest, _meridian_v1_ReserveTagsRequest__Output>
       SubscriberFrame: MessageTypeDefinition<_meridian_v1_SubscriberFrame, _meridian_v1_SubscriberFrame__Output>
       TrafficAnswer: MessageTypeDefinition<_meridian_v1_TrafficAnswer, _meridian_v1_TrafficAnswer__Output>
       TrafficRequest: MessageTypeDefinition<_meridian_v1_TrafficRequest, _meridian_v1_TrafficRequest__Output>

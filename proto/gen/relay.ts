@@ -91,6 +91,10 @@ import type { RelayClient as _meridian_v1_RelayClient, RelayDefinition as _merid
 import type { ReportRequest as _meridian_v1_ReportRequest, ReportRequest__Output as _meridian_v1_ReportRequest__Output } from './meridian/v1/ReportRequest.ts';
 import type { RepositoryPullsAnswer as _meridian_v1_RepositoryPullsAnswer, RepositoryPullsAnswer__Output as _meridian_v1_RepositoryPullsAnswer__Output } from './meridian/v1/RepositoryPullsAnswer.ts';
 import type { RepositoryPullsRequest as _meridian_v1_RepositoryPullsRequest, RepositoryPullsRequest__Output as _meridian_v1_RepositoryPullsRequest__Output } from './meridian/v1/RepositoryPullsRequest.ts';
+import type { ReservationCeilingAnswer as _meridian_v1_ReservationCeilingAnswer, ReservationCeilingAnswer__Output as _meridian_v1_ReservationCeilingAnswer__Output } from './meridian/v1/ReservationCeilingAnswer.ts';
+import type { ReservationCeilingRequest as _meridian_v1_ReservationCeilingRequest, ReservationCeilingRequest__Output as _meridian_v1_ReservationCeilingRequest__Output } from './meridian/v1/ReservationCeilingRequest.ts';
+import type { ReserveTagsAnswer as _meridian_v1_ReserveTagsAnswer, ReserveTagsAnswer__Output as _meridian_v1_ReserveTagsAnswer__Output } from './meridian/v1/ReserveTagsAnswer.ts';
+import type { ReserveTagsRequest as _meridian_v1_ReserveTagsRequest, ReserveTagsRequest__Output as _meridian_v1_ReserveTagsRequest__Output } from './meridian/v1/ReserveTagsRequest.ts';
 import type { SettleAnswer as _meridian_v1_SettleAnswer, SettleAnswer__Output as _meridian_v1_SettleAnswer__Output } from './meridian/v1/SettleAnswer.ts';
 import type { SettleRequest as _meridian_v1_SettleRequest, SettleRequest__Output as _meridian_v1_SettleRequest__Output } from './meridian/v1/SettleRequest.ts';
 import type { StoreCheckPage as _meridian_v1_StoreCheckPage, StoreCheckPage__Output as _meridian_v1_StoreCheckPage__Output } from './meridian/v1/StoreCheckPage.ts';
@@ -209,6 +213,10 @@ export interface ProtoGrpcType {
       ReportRequest: MessageTypeDefinition<_meridian_v1_ReportRequest, _meridian_v1_ReportRequest__Output>
       RepositoryPullsAnswer: MessageTypeDefinition<_meridian_v1_RepositoryPullsAnswer, _meridian_v1_RepositoryPullsAnswer__Output>
       RepositoryPullsRequest: MessageTypeDefinition<_meridian_v1_RepositoryPullsRequest, _meridian_v1_RepositoryPullsRequest__Output>
+      ReservationCeilingAnswer: MessageTypeDefinition<_meridian_v1_ReservationCeilingAnswer, _meridian_v1_ReservationCeilingAnswer__Output>
+      ReservationCeilingRequest: MessageTypeDefinition<_meridian_v1_ReservationCeilingRequest, _meridian_v1_ReservationCeilingRequest__Output>
+      ReserveTagsAnswer: MessageTypeDefinition<_meridian_v1_ReserveTagsAnswer, _meridian_v1_ReserveTagsAnswer__Output>
+      ReserveTagsRequest: MessageTypeDefinition<_meridian_v1_ReserveTagsRequest, _meridian_v1_ReserveTagsRequest__Output>
       SettleAnswer: MessageTypeDefinition<_meridian_v1_SettleAnswer, _meridian_v1_SettleAnswer__Output>
       SettleRequest: MessageTypeDefinition<_meridian_v1_SettleRequest, _meridian_v1_SettleRequest__Output>
       StoreCheckPage: MessageTypeDefinition<_meridian_v1_StoreCheckPage, _meridian_v1_StoreCheckPage__Output>

@@ -52,6 +52,16 @@ const RULE = Type.Object({
 });
 export type RuleJson = Static<typeof RULE>;
 
+const RELEASE_RULE = Type.Object({
+  immutable: RULE,
+  replication: Type.Optional(RULE),
+  required: count("Regions of the write concern. Without `replication`, no rule matches and it is 1."),
+  allowed: count("Regions that may hold the images."),
+  isSetLast: Type.Boolean({ description: "Whether a push that reaches too few regions leaves no tag." }),
+  isFinal: Type.Boolean({ description: "Whether a tag that got 201 keeps its digest through partitions." }),
+});
+export type ReleaseRuleJson = Static<typeof RELEASE_RULE>;
+
 const RULE_COVERAGE = Type.Object({
   section: Type.String(),
   rule: RULE,
@@ -203,6 +213,7 @@ export const PolicyPlanSchema = Type.Object({
   security: Type.Optional(GATE_PLAN),
   upstreams: Type.Optional(Type.Array(UpstreamSchema)),
   follow: Type.Optional(Type.Array(FOLLOW_PLAN)),
+  releases: optionalList(RELEASE_RULE, "Each immutable rule, with each replication rule that may apply to its tags."),
   coverage: COVERAGE,
   removedProtections: REMOVED_PROTECTIONS,
   warnings: WARNINGS,

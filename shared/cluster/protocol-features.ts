@@ -94,6 +94,9 @@ export const FIRST_PROTOCOL_WITH = {
   spares: 7,
   /** Passes a forwarded request of an upload on to its owner, if the sender asks for that. */
   uploadRelay: 7,
+
+  /** Sets the tags of a release last, and answers `reserveTags`, also as a relay, and `reservationCeiling`. */
+  reserveTags: 8,
 } as const;
 
 invariant(Math.max(...Object.values(FIRST_PROTOCOL_WITH)) <= PROTOCOL_VERSION_MAX, "this node has every feature");

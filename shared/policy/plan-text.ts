@@ -1,8 +1,15 @@
 /** Texts for `policy plan` results, shared by the CLI and the console. */
-import type { ExportPlanJson, PolicyPlanJson, RetentionPlanJson, RuleCoverageJson } from "../api/policies.ts";
+import type {
+  ExportPlanJson,
+  PolicyPlanJson,
+  ReleaseRuleJson,
+  RetentionPlanJson,
+  RuleCoverageJson,
+} from "../api/policies.ts";
 import { DEMAND_DAYS } from "../cluster/demand.ts";
 import { formatDuration, formatSize, pluralize } from "../format.ts";
 import { NOT_MEASURED } from "../status/throughput.ts";
+import { formatRule } from "./rule.ts";
 
 type DeletedTags = NonNullable<RetentionPlanJson["rules"][number]["ofKeptImages"]>;
 
@@ -21,6 +28,25 @@ export function describeCoverage({ repositories, tags, partial }: RuleCoverageJs
   const ofTags = tags === undefined ? "" : `${pluralize(tags, "tag")} in `;
   const amount = `${partial === true ? "at least " : ""}${ofTags}${pluralize(repositories, "repository")}`;
   return `covers ${amount}`;
+}
+
+/** Says whether an acknowledged tag of an immutable rule is final, and if not, what would make it so. */
+export function describeRelease({
+  immutable,
+  replication,
+  required,
+  allowed,
+  isSetLast,
+  isFinal,
+}: ReleaseRuleJson): string {
+  const under =
+    replication === undefined ? "without a replication rule" : `under replication ${formatRule(replication)}`;
+  const subject = `immutable ${formatRule(immutable)} ${under}`;
+  const regions = `${required} of ${pluralize(allowed, "region")}`;
+  if (isFinal) return `${subject}: an acknowledged tag keeps its digest (${regions} must agree)`;
+  if (allowed < 2) return `${subject}: one region decides alone`;
+  const remedy = `a write concern of ${Math.floor(allowed / 2) + 1} regions${required > 1 && !isSetLast ? " with onTimeout: fail" : ""}`;
+  return `${subject}: a partition can give a tag two digests; ${remedy} would prevent that`;
 }
 
 export function describeAuto(regions: readonly string[]): string {

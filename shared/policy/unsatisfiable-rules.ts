@@ -50,7 +50,7 @@ export function describeUnsatisfiable({ rule, scope, allowed }: UnsatisfiableRul
   return `replication ${formatRule(ruleJson(rule))} ${need}, but ${holders} can hold ${images}`;
 }
 
-function regionsAllowedFor({ neverRules }: Policy, scope: Glob, regions: readonly Region[]): readonly Region[] {
+export function regionsAllowedFor({ neverRules }: Policy, scope: Glob, regions: readonly Region[]): readonly Region[] {
   const barring = neverRules.filter(({ match }) => covers(match, scope));
   return regions.filter((region) => barring.every((rule) => modeInRule(rule, region) !== "never"));
 }

@@ -192,6 +192,27 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
       expect(asked).toEqual([writes, claim]);
     });
 
+    test("carries a reservation of tags, its answer, and the end of the last one", async () => {
+      const [changes, nowMs] = [[Uint8Array.of(1, 2, 3)], Date.UTC(2027, 0, 1)];
+      const claim = { repo: REPO, tags: [{ tag: parseTag("v1"), digest: LAYER }] };
+      const reservation = { ...claim, fromMs: nowMs, untilMs: nowMs + 2_000, changes, isFromNeighbour: true };
+      const answer = { rivalUntilMs: nowMs + 1, changes };
+      const asked: unknown[] = [];
+      const link = await linkTo({
+        reserveTags: async (request) => {
+          asked.push(request);
+          return answer;
+        },
+        reservationCeiling: async () => nowMs,
+      });
+
+      await pair.run(async () => {
+        expect(await link.reserveTags(reservation, NEVER)).toEqual(answer);
+        expect(await link.reservationCeiling(NEVER)).toBe(nowMs);
+      });
+      expect(asked).toEqual([reservation]);
+    });
+
     test("carries questions for an upstream, and each kind of answer", async () => {
       const [target, tag] = [{ repo: REPO, url: "https://upstream.test/hub" }, parseTag("v1")];
       const exchanges: readonly (readonly [UpstreamQuery, UpstreamResult])[] = [

@@ -41,6 +41,8 @@ function forwardingLink(relay: PeerLink, node: NodeId): PeerLink {
     have: async (...[repo, digests, signal, pinMs, withSources]) =>
       (await forward({ kind: "have", repo, digests, pinMs, withSources }, signal)).found ?? unreachable(),
     hold: async (request, signal) => (await forward({ kind: "hold", request }, signal)).isHeld ?? unreachable(),
+    reserveTags: async (reservation, signal) =>
+      (await forward({ kind: "reserveTags", reservation }, signal)).reserved ?? unreachable(),
     report: async (signal, detail) => (await forward({ kind: "report", detail }, signal)).report ?? unreachable(),
     describeImage: async (repo, reference, signal, lease) =>
       (await forward({ kind: "describeImage", repo, reference, lease }, signal)).image ?? unreachable(),

@@ -39,6 +39,8 @@ async function perform(link: PeerLink, call: ForwardedCall, signal: AbortSignal)
       return { found: await link.have(call.repo, call.digests, signal, call.pinMs, call.withSources) };
     case "hold":
       return { isHeld: await link.hold(call.request, signal) };
+    case "reserveTags":
+      return { reserved: await link.reserveTags(call.reservation, signal) };
     case "describeImage":
       return { image: await link.describeImage(call.repo, call.reference, signal, call.lease) };
     case "report":

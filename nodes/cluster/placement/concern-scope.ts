@@ -10,6 +10,7 @@
 
 import type { Region } from "../../../shared/cluster/identity.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
+import type { Manifest } from "../../../shared/oci/manifest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import { hasWriteConcern, possibleRules, ruleFor } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
@@ -29,7 +30,8 @@ export type ConcernScopeDeps = AttachmentsDeps & {
   readonly policy: Pick<PolicyView, "current">;
 };
 
-export type TaggedManifest = ManifestName & { readonly tags: readonly Tag[] };
+/** `manifest` is needed only before its commit. */
+export type TaggedManifest = ManifestName & { readonly tags: readonly Tag[]; readonly manifest?: Manifest };
 
 export type ConcernScope = ManifestName & {
   readonly rules: readonly ReplicationRule[];
@@ -39,14 +41,15 @@ export type ConcernScope = ManifestName & {
   readonly authors: readonly { readonly region: Region }[];
 };
 
-export async function scopeOf(deps: ConcernScopeDeps, { repo, digest, tags }: TaggedManifest): Promise<ConcernScope> {
+export async function scopeOf(deps: ConcernScopeDeps, pushed: TaggedManifest): Promise<ConcernScope> {
+  const { repo, digest, tags } = pushed;
   const policy = deps.policy.current();
   const unattached = { repo, digest, rules: rulesOf(policy, { repo, tags }), subjects: [], authors: [deps.self] };
   if (!hasWriteConcern(policy, repo)) return unattached;
 
   const graph = deps.images.graphOf(repo);
   const hasOwnTag = tags.some((tag) => subjectOfTag(tag) === undefined);
-  const manifest = (await graph.linked(digest))?.manifest;
+  const manifest = pushed.manifest ?? (await graph.linked(digest))?.manifest;
   const subjectDigest = manifest?.artifactType === BUILDKIT_ATTESTATION ? undefined : manifest?.subject?.digest;
   // Ignore cosign tags on a normally tagged image: any pusher could add one to make it depend on another image.
   const candidates = [subjectDigest, ...(hasOwnTag ? [] : tags.map(subjectOfTag))];

@@ -19,6 +19,7 @@ import type { RequestDeadline } from "../runtime/request-deadline.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import { type AttachmentHold, coveredAttachments, digestsOf } from "./attachments.ts";
+import type { TaggedManifest } from "./concern-scope.ts";
 import { CopyQueue } from "./copy-queue.ts";
 import { DiskBudget } from "./disk-budget.ts";
 import { HoldImage } from "./hold-image.ts";
@@ -31,7 +32,14 @@ import { fillRegion } from "./region-fill.ts";
 import { queueRepairs } from "./repair-jobs.ts";
 import { ResidentEvents } from "./resident-events.ts";
 import { StoreReport } from "./store-report.ts";
-import { awaitWriteConcern, type CommittedPush, type WriteConcernDeps } from "./write-concern.ts";
+import {
+  awaitReleaseCopies,
+  awaitWriteConcern,
+  type CommittedPush,
+  type ReleaseConcern,
+  releaseConcernOf,
+  type WriteConcernDeps,
+} from "./write-concern.ts";
 
 export type PlacementDeps = Pick<Ports, "disk" | "clock" | "timers" | "telemetry"> & {
   readonly feed: ImageFeed;
@@ -79,7 +87,7 @@ export class Placement {
     // A write concern and `wait` also count the members that are reached on a detour.
     const concernDeps = { ...shared, directory: deps.paths, holdImage: this.holdImage };
     this.metConcerns = new MetConcerns(concernDeps);
-    this.#deps = { ...concernDeps, metConcerns: this.metConcerns };
+    this.#deps = { ...concernDeps, metConcerns: this.metConcerns, lateCopies: new Set() };
     deps.workers.add({ name: "queue-repairs", work: async () => this.#watchBlobs(), waitForWork: async () => {} });
   }
 
@@ -100,9 +108,17 @@ export class Placement {
   async awaitWriteConcern(
     push: CommittedPush,
     signal: AbortSignal,
-    deadline?: RequestDeadline,
+    deadline?: Pick<RequestDeadline, "allow" | "leftMs">,
   ): Promise<string | undefined> {
     return await awaitWriteConcern(this.#deps, push, signal, deadline);
+  }
+
+  async releaseConcernOf(push: TaggedManifest): Promise<ReleaseConcern | undefined> {
+    return await releaseConcernOf(this.#deps, push);
+  }
+
+  async awaitReleaseCopies(push: CommittedPush, concern: ReleaseConcern, signal: AbortSignal): Promise<void> {
+    await awaitReleaseCopies(this.#deps, push, concern, signal);
   }
 
   /** Returns the attachments that count for a write concern and for `meridian wait`. */

@@ -1,6 +1,7 @@
 /**
  * Delays the response to a push until enough regions store the image and its attachments. The push is committed
- * before that and is not rolled back: other regions may have served it already.
+ * before that and is not rolled back: other regions may have served it already. A release therefore waits twice, first
+ * without its tags: see `registry/manifests/release-tags.ts`.
  *
  * Only as many regions are asked as are needed, because these transfers bypass bandwidth limits. Those that keep the
  * image anyway come first. Another is asked for each that fails, and one more when half of the time has passed.
@@ -9,8 +10,10 @@
 import type { Region } from "../../../shared/cluster/identity.ts";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { formatDuration } from "../../../shared/format.ts";
+import { InvariantError } from "../../../shared/invariant.ts";
 import { RESPONSE_DEADLINE_MS } from "../../../shared/limits.ts";
 import { retryableError } from "../../../shared/oci/errors.ts";
+import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { WriteConcern } from "../../../shared/policy/sections/replication.ts";
 import type { HoldRequest } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
@@ -18,6 +21,7 @@ import { describeUnserved, type Part } from "../../storage/images/direct-parts.t
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import { pause } from "../runtime/deadline.ts";
 import type { RequestDeadline } from "../runtime/request-deadline.ts";
+import type { Workers } from "../runtime/worker.ts";
 import {
   type ConcernScope,
   type ConcernScopeDeps,
@@ -30,15 +34,24 @@ import type { PlacementMap } from "./placement-map.ts";
 import { fillRegion, type RegionFillDeps } from "./region-fill.ts";
 
 const RETRY_PAUSE_MS = 250;
+/** How long, and for how many images at once, the copies of a failed release go on. */
+const LATE_COPY_MS = 5 * 60 * 1000;
+const LATE_COPIES_MAX = 32;
 
 export type WriteConcernDeps = RegionFillDeps &
   ConcernScopeDeps & {
     readonly map: Pick<PlacementMap, "targetsByRules">;
     readonly metConcerns: Pick<MetConcerns, "record">;
     readonly telemetry: Telemetry;
+    readonly workers: Pick<Workers, "begin" | "signal">;
+    /** The `repo@digest` of each failed release whose copies go on. */
+    readonly lateCopies: Set<string>;
   };
 
 export type CommittedPush = TaggedManifest & { readonly token: CausalToken | undefined };
+
+/** The strictest of a release's write concerns that can fail, and the regions that may count for it. */
+export type ReleaseConcern = Omit<WriteConcern, "onTimeout"> & { readonly allowed: readonly Region[] };
 
 type Outcome = {
   readonly held: readonly Region[];
@@ -57,7 +70,7 @@ export async function awaitWriteConcern(
   deps: WriteConcernDeps,
   push: CommittedPush,
   signal: AbortSignal,
-  deadline?: RequestDeadline,
+  deadline?: Pick<RequestDeadline, "allow" | "leftMs">,
 ): Promise<string | undefined> {
   const scope = await scopeOf(deps, push);
   const concerns = scope.rules.map(({ writeConcern }) => writeConcern).filter(({ regions }) => regions > 1);
@@ -70,7 +83,7 @@ export async function awaitWriteConcern(
   if (allowedMs > RESPONSE_DEADLINE_MS) deadline?.allow(allowedMs);
   const timeoutMs = Math.min(allowedMs, deadline?.leftMs ?? allowedMs);
   const outcome = await replicate(deps, { ...scope, token: push.token }, { regions: required, timeoutMs }, signal);
-  const { held, defect, hasAttachments = false, omissions = [] } = outcome;
+  const { held, omissions = [] } = outcome;
   deps.metConcerns.record(push, held.length);
   const unmet = concerns.filter(({ regions }) => held.length < regions);
   if (unmet.length === 0) {
@@ -82,22 +95,87 @@ export async function awaitWriteConcern(
 
   const isFailed = unmet.some(({ onTimeout }) => onTimeout === "fail");
   deps.telemetry.count("meridian_write_concern_total", { result: isFailed ? "failed" : "degraded" });
-  const reached = `${held.length} of ${required} regions (${held.length === 0 ? "none" : held.join(", ")})`;
-  const what = hasAttachments ? "the image with its attachments" : "the image";
-  const message =
-    defect === undefined
-      ? `write concern not met: ${what} is in ${reached} after ${formatDuration(timeoutMs)}; it stays visible and replication continues`
-      : `write concern not met: the image cannot be pulled, because ${defect}`;
+  const sequel = outcome.defect === undefined ? "; it stays visible and replication continues" : "";
+  const message = describeUnmet(outcome, { regions: required, timeoutMs }) + sequel;
   if (!isFailed) return message;
   const detail = { digest: push.digest, required, regions: held };
   throw retryableError(message, detail);
+}
+
+/** Returns `undefined` unless the push is a release: it has an immutable tag, and a write concern that can fail. */
+export async function releaseConcernOf(
+  deps: WriteConcernDeps,
+  push: TaggedManifest,
+): Promise<ReleaseConcern | undefined> {
+  const { immutable } = deps.policy.current();
+  if (push.tags.every((tag) => firstMatch(immutable, push.repo, tag) === undefined)) return undefined;
+  const scope = await scopeOf(deps, push);
+  const concerns = scope.rules.map(({ writeConcern }) => writeConcern).filter(({ regions }) => regions > 1);
+  const failing = concerns.filter(({ onTimeout }) => onTimeout === "fail");
+  if (failing.length === 0) return undefined;
+  return {
+    regions: Math.max(...failing.map(({ regions }) => regions)),
+    timeoutMs: Math.max(...concerns.map(({ timeoutMs }) => timeoutMs)),
+    allowed: deps.map.targetsByRules(scope, scope.rules).allowed,
+  };
+}
+
+/**
+ * Waits until enough regions hold a release that has no tag yet, by the rules of the tags that it is to get.
+ * @throws {RegistryError} `UNAVAILABLE` at the timeout.
+ */
+export async function awaitReleaseCopies(
+  deps: WriteConcernDeps,
+  push: CommittedPush,
+  concern: ReleaseConcern,
+  signal: AbortSignal,
+): Promise<void> {
+  const scope = { ...(await scopeOf(deps, push)), token: push.token };
+  const outcome = await replicate(deps, scope, concern, signal);
+  if (outcome.held.length >= concern.regions) return;
+  deps.telemetry.count("meridian_write_concern_total", { result: "failed" });
+  if (outcome.defect === undefined) continueCopies(deps, scope, concern.regions);
+  const detail = { digest: push.digest, required: concern.regions, regions: outcome.held, tagMayExist: false };
+  throw retryableError(`${describeUnmet(outcome, concern)}; no tag was set`, detail);
+}
+
+/** Lets a retry find the copies further along. Nothing else may copy the image, because the rules go by its tags. */
+function continueCopies(
+  deps: WriteConcernDeps,
+  push: ConcernScope & Pick<CommittedPush, "token">,
+  regions: number,
+): void {
+  const { lateCopies, workers, telemetry } = deps;
+  const name = `${push.repo}@${push.digest}`;
+  if (lateCopies.has(name) || lateCopies.size >= LATE_COPIES_MAX) return;
+  lateCopies.add(name);
+  workers.begin(async () => {
+    try {
+      await replicate(deps, push, { regions, timeoutMs: LATE_COPY_MS, isUrgent: false }, workers.signal);
+    } catch (cause) {
+      if (cause instanceof InvariantError) throw cause;
+      telemetry.log("debug", "the copies of a failed release have stopped", { image: name, error: cause });
+    } finally {
+      lateCopies.delete(name);
+    }
+  });
+}
+
+function describeUnmet(
+  { held, defect, hasAttachments = false }: Outcome,
+  { regions: required, timeoutMs }: Omit<WriteConcern, "onTimeout">,
+): string {
+  if (defect !== undefined) return `write concern not met: the image cannot be pulled, because ${defect}`;
+  const reached = `${held.length} of ${required} regions (${held.length === 0 ? "none" : held.join(", ")})`;
+  const what = hasAttachments ? "the image with its attachments" : "the image";
+  return `write concern not met: ${what} is in ${reached} after ${formatDuration(timeoutMs)}`;
 }
 
 /** Returns the regions that hold the image, as soon as there are enough or the timeout expires. */
 async function replicate(
   deps: WriteConcernDeps,
   push: ConcernScope & Pick<CommittedPush, "token">,
-  { regions: required, timeoutMs }: Omit<WriteConcern, "onTimeout">,
+  { regions: required, timeoutMs, isUrgent = true }: Omit<WriteConcern, "onTimeout"> & { readonly isUrgent?: boolean },
   signal: AbortSignal,
 ): Promise<Outcome> {
   const { timers } = deps;
@@ -129,7 +207,8 @@ async function replicate(
 
     const { requests, omissions } = await holdRequestsFor(deps, push, { parts, token: push.token }, doneSignal);
     const delays = [...candidates.slice(0, required).map(() => 0), timeoutMs / 2];
-    await Promise.all(delays.map(async (delayMs) => await fillOneRegion(requests, delayMs)));
+    const holds = requests.map((request) => ({ ...request, isUrgent }));
+    await Promise.all(delays.map(async (delayMs) => await fillOneRegion(holds, delayMs)));
     return { held: held.toSorted(), hasAttachments: requests.length > 1, omissions };
   } finally {
     deadline.cancel();

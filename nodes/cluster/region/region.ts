@@ -3,6 +3,7 @@ import { ClaimTags } from "./claim-tags.ts";
 import { NeighbourAcks } from "./neighbour-acks.ts";
 import { NeighbourCatchUp } from "./neighbour-catch-up.ts";
 import { RegionChecks } from "./region-checks.ts";
+import { ReservationTable } from "./reservation-table.ts";
 
 type Deps = ConstructorParameters<typeof NeighbourCatchUp>[0] &
   Omit<ConstructorParameters<typeof ClaimTags>[0], "claimTable">;
@@ -13,16 +14,19 @@ export type RegionParts = {
   readonly neighbourAcks: NeighbourAcks;
   readonly neighbourCatchUp: NeighbourCatchUp;
   readonly regionChecks: RegionChecks;
+  readonly reservationTable: ReservationTable;
 };
 
 /** Builds the parts by which the nodes behind a load balancer act as one registry. */
 export function createRegion(deps: Deps): RegionParts {
   const claimTable = new ClaimTable(deps);
+  const neighbourCatchUp = new NeighbourCatchUp(deps);
   return {
     claimTable,
     claimTags: new ClaimTags({ ...deps, claimTable }),
     neighbourAcks: new NeighbourAcks(deps),
-    neighbourCatchUp: new NeighbourCatchUp(deps),
+    neighbourCatchUp,
     regionChecks: new RegionChecks(deps.clock),
+    reservationTable: new ReservationTable({ ...deps, neighbourCatchUp }),
   };
 }

@@ -19,6 +19,10 @@ export function guardStandalone(service: PeerService, newNode: NewNode): PeerSer
       pull: (have, signal) => afterCatchUp(() => calls.pull(have, signal), signal),
       auditLane: (lane, known, signal) => afterCatchUp(() => calls.auditLane(lane, known, signal), signal),
       claimTags: (claim, signal) => afterCatchUp(() => calls.claimTags(claim, signal), signal),
+      reserveTags: async (reservation, signal) => {
+        await newNode.awaitSharing(caller.node, signal);
+        return await calls.reserveTags(reservation, signal);
+      },
       lookup: async (repo, reference, signal) => {
         await newNode.awaitSharing(caller.node, signal);
         return await calls.lookup(repo, reference, signal);

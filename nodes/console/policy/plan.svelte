@@ -9,6 +9,7 @@
     describeDeletedTags,
     describeEstimate,
     describeExport,
+    describeRelease,
   } from "../../../shared/policy/plan-text.ts";
   import Card from "../ui/card.svelte";
   import { shorten } from "../ui/format.ts";
@@ -76,6 +77,9 @@
       {/each}
     </details>
   {/if}
+  {#each plan.releases ?? [] as one}
+    <p class="footer">For {describeRelease(one)}.</p>
+  {/each}
   {#if plan.security}
     <GatePlan plan={plan.security} />
   {/if}

@@ -7,6 +7,7 @@ import {
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { usesAuto } from "../../../shared/policy/evaluate.ts";
 import { explainPolicy, withAddedCopies } from "../../../shared/policy/explain.ts";
+import { releaseRules } from "../../../shared/policy/release-rules.ts";
 import { upstreamJson } from "../../../shared/policy/sections/upstreams.ts";
 import type { PolicyVersion } from "../../../shared/policy/stored-policy.ts";
 import { targetsOf } from "../../protocol/image-targets.ts";
@@ -64,6 +65,7 @@ export const POLICY_ROUTES: readonly Route[] = [
       const follow = await operations.planFollow(policy, signal);
       const refused = await operations.refusedPulls.warningsOf(operations.policy.current(), policy);
       const removedProtections = operations.applyPolicy.removedBy(policy);
+      const releases = releaseRules(policy, operations.placement.map.ring.regions);
       const autoRegions = regions.map(({ region }) => region).filter((region) => usesAuto(policy, region));
       return {
         images,
@@ -74,6 +76,7 @@ export const POLICY_ROUTES: readonly Route[] = [
         quotas,
         ...defined({ exports, security }),
         ...(policy.upstreams.length === 0 ? {} : { upstreams: policy.upstreams.map(upstreamJson) }),
+        ...(releases.length === 0 ? {} : { releases }),
         ...(follow.length === 0 ? {} : { follow }),
         ...(coverage.length === 0 ? {} : { coverage }),
         removedProtections,

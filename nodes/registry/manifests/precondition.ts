@@ -6,7 +6,6 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import type { Transaction } from "../../storage/writer/transaction.ts";
 
 /** Digests to compare with the one that the reference names now; `any` matches whatever exists. */
 type DigestSet = "any" | readonly string[];
@@ -17,13 +16,13 @@ type Target = { readonly repo: RepositoryName; readonly reference: Reference };
 
 /** `pushed` is the reference's digest after the write. @throws {RegistryError} `DENIED` (412) on a mismatch. */
 export async function expectPrecondition(
-  transaction: Transaction,
+  reader: MetadataReader,
   image: Target,
   { oneOf, noneOf }: Precondition,
   pushed?: Digest,
 ): Promise<void> {
   if (oneOf === undefined && noneOf === undefined) return;
-  const current = await currentDigest(transaction, image);
+  const current = await currentDigest(reader, image);
   if ((oneOf === undefined || matches(oneOf, current)) && (noneOf === undefined || !matches(noneOf, current))) return;
   throw new RegistryError(
     "DENIED",

@@ -3,25 +3,22 @@
  * or on a reachable peer, so that an acknowledged image can be pulled. Peers are queried beforehand, because a
  * transaction must not wait for the network. Local parts are checked inside the write transaction, so that no delete
  * can intervene. `allowSparse` lifts the rule for parts that the repository does not have.
+ *
+ * The tags of a release, mutable ones too, are left out of that transaction, and set once enough regions hold the image.
  */
 
 import { hlcOf, wallMsOf } from "../../../shared/crdt/hlc.ts";
-import { repeatedMove } from "../../../shared/crdt/register.ts";
 import { ABSENT_PARTS_MAX, linkValue } from "../../../shared/crdt/sparse.ts";
 import { isSupported } from "../../../shared/oci/descriptor.ts";
 import { algorithmOf, type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { type Manifest, parseManifest, readManifest } from "../../../shared/oci/manifest.ts";
-import type { Reference, RepositoryName, Tag, TagName } from "../../../shared/oci/reference.ts";
+import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
-import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
+import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import { mayDeleteManifests } from "../../../shared/policy/sections/retention.ts";
-import {
-  expectNoOutdatedMembers,
-  type MemberSources,
-  outdatedMembers,
-} from "../../cluster/membership/outdated-members.ts";
+import { expectNoOutdatedMembers } from "../../cluster/membership/outdated-members.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
 import type { CommittedPush } from "../../cluster/placement/write-concern.ts";
 import type { ClaimTags } from "../../cluster/region/claim-tags.ts";
@@ -33,16 +30,16 @@ import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import { findWrongSize } from "../../storage/images/wrong-size.ts";
-import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { linkStateOf } from "../blobs/blob-link-state.ts";
-import { expectTagWritable } from "../policy/immutable-tags.ts";
 import type { Quotas } from "../policy/quotas.ts";
-import type { SignatureGuard } from "../policy/signature-guard.ts";
 import { expectPushable } from "../policy/upstream-prefixes.ts";
 import { type LocatePartsDeps, locateParts } from "./locate-parts.ts";
 import { expectParts, hasBlob, type IncomingManifest, type RemoteBlobs, sparseChildren } from "./manifest-parts.ts";
 import { expectPrecondition, type Precondition } from "./precondition.ts";
+import { type PendingRelease, type PushReleaseDeps, releaseOf } from "./push-release.ts";
+import type { ReleaseTags } from "./release-tags.ts";
+import { expectTagsWritable, writeTags } from "./write-tags.ts";
 
 export type PushManifestRequest = {
   readonly repo: RepositoryName;
@@ -63,6 +60,8 @@ export type PushManifestRequest = {
 type ManifestWrite = IncomingManifest & Pick<PushManifestRequest, "bytes" | "tags" | "mayResolveConflict">;
 
 type CommittedManifest = CommittedPush & {
+  /** Present if the tags have not been set yet. */
+  readonly release: PendingRelease | undefined;
   /** The digest in the manifest's `subject` field. That manifest need not exist. */
   readonly subject: string | undefined;
   /** Why a pull of the manifest may fail. */
@@ -79,19 +78,17 @@ export type QueuedPush = (
   commit: (request: PushManifestRequest) => Promise<CommittedManifest>,
 ) => Promise<CommittedManifest>;
 
-export type PushManifestDeps = LocatePartsDeps & {
-  readonly metadata: Metadata;
-  readonly blobs: Pick<Blobs, "confirm" | "expectSpaceForManifest">;
-  readonly signatures: Pick<SignatureGuard, "prepare">;
-  readonly policy: Pick<PolicyView, "current">;
-  readonly quotas: Pick<Quotas, "reserve">;
-  readonly placement: Pick<Placement, "awaitWriteConcern">;
-  readonly residency: Pick<Residency, "expectAllowed">;
-  readonly probeMiss: Pick<ProbeMiss, "manifest">;
-  readonly claimTags: Pick<ClaimTags, "around">;
-  readonly neighbourAcks: Pick<NeighbourAcks, "wait">;
-  readonly members: MemberSources;
-};
+export type PushManifestDeps = LocatePartsDeps &
+  PushReleaseDeps & {
+    readonly blobs: Pick<Blobs, "confirm" | "expectSpaceForManifest">;
+    readonly quotas: Pick<Quotas, "reserve">;
+    readonly placement: Pick<Placement, "releaseConcernOf">;
+    readonly residency: Pick<Residency, "expectAllowed">;
+    readonly probeMiss: Pick<ProbeMiss, "manifest">;
+    readonly claimTags: Pick<ClaimTags, "around">;
+    readonly releaseTags: ReleaseTags;
+    readonly neighbourAcks: Pick<NeighbourAcks, "wait">;
+  };
 
 const CHILD_FRESH_MS = 60_000;
 
@@ -104,7 +101,8 @@ export class PushManifest {
 
   /**
    * Resolves when the push may be acknowledged.
-   * @throws {RegistryError} as `commit` does; `UNAVAILABLE` when the write concern is not met, which undoes nothing.
+   * @throws {RegistryError} as `commit` does; `UNAVAILABLE` when the write concern is not met, which undoes nothing;
+   *   for a release, as `releaseTags` does.
    */
   async run(request: PushManifestRequest, signal: AbortSignal): Promise<PushedManifest> {
     return await this.runQueued(async (commit) => await commit(request), signal);
@@ -113,7 +111,19 @@ export class PushManifest {
   /** Like `run`, but releases the queue slot and the manifest's bytes before it waits for other nodes. */
   async runQueued(push: QueuedPush, signal: AbortSignal, deadline?: RequestDeadline): Promise<PushedManifest> {
     const committed = await push(async (request) => await this.commit(request, signal));
+    return await this.finish(committed, signal, deadline);
+  }
+
+  /** The second half of `run`. */
+  async finish(committed: CommittedManifest, signal: AbortSignal, deadline?: RequestDeadline): Promise<PushedManifest> {
     const { placement, neighbourAcks } = this.#deps;
+    if (committed.release !== undefined) {
+      const release = releaseOf(this.#deps, committed, committed.release, signal);
+      const { token, warning } = await this.#deps.releaseTags(release, signal, deadline);
+      const visible = neighbourAcks.wait([{ repo: committed.repo, digest: committed.digest }]);
+      await (deadline?.waitFor(visible) ?? visible);
+      return { ...committed, release: undefined, token, degraded: warning };
+    }
     const visible = neighbourAcks.wait([{ repo: committed.repo, digest: committed.digest }]);
     const degraded = await placement.awaitWriteConcern(committed, signal, deadline);
     await (deadline?.waitFor(visible) ?? visible);
@@ -121,7 +131,7 @@ export class PushManifest {
   }
 
   /**
-   * The first half of `run`: durable on this node when it resolves, whatever the write concern.
+   * The first half of `run`: durable on this node when it resolves, whatever the write concern. A release has no tags yet.
    * @throws {RegistryError} `MANIFEST_INVALID`; `DIGEST_INVALID` when the bytes are not what the reference says;
    *   `MANIFEST_BLOB_UNKNOWN` for each part that no node stores; `UNAVAILABLE` when a known child's bytes are
    *   unreachable, or a silent member may have a part; `DENIED` (412) when the precondition fails, and (403) for an
@@ -137,6 +147,8 @@ export class PushManifest {
     const atPeers = await locateParts(this.#deps, { repo, digest, manifest }, signal);
     const tags = reference.kind === "tag" ? [reference.tag, ...request.tags] : request.tags;
     await this.fetchImmutableTags(repo, tags);
+    const concern = await this.#deps.placement.releaseConcernOf({ repo, digest, tags, manifest });
+    const tagsNow = concern === undefined ? tags : [];
     const moves = tags.map((tag) => ({ kind: "tag", tag, to: manifest }) as const);
     const expectSignaturesKept = await this.#deps.signatures.prepare(repo, moves);
     using _ = await this.#deps.quotas.reserve({ repo, digest, size: bytes.length, manifest }, atPeers);
@@ -145,15 +157,17 @@ export class PushManifest {
       await expectPrecondition(transaction, request, request.precondition, digest);
       await expectSignaturesKept(transaction);
       expectPushable(this.#deps.policy.current(), repo);
-      if (request.beforeWrite !== undefined) await request.beforeWrite(transaction);
-      const incoming = { repo, digest, manifest, bytes, tags, mayResolveConflict };
+      if (concern === undefined) await request.beforeWrite?.(transaction);
+      else
+        await expectTagsWritable(transaction, this.#deps.policy.current(), { repo, digest, tags, mayResolveConflict });
+      const incoming = { repo, digest, manifest, bytes, tags: tagsNow, mayResolveConflict };
       return await this.write(transaction, incoming, atPeers, this.#deps.allowSparse);
     };
     const written = [
       { kind: "manifest", repo, digest } as const,
       ...tags.map((tag) => ({ kind: "tag", repo, tag }) as const),
     ];
-    const claim = { repo, tags: tags.map((tag) => ({ tag, digest })) };
+    const claim = { repo, tags: tagsNow.map((tag) => ({ tag, digest })) };
     const transact = async () => await this.#deps.metadata.transact(actor, push, written);
     const { token, result: absent } = await this.#deps.claimTags.around(claim, transact, signal);
     const wrongSize = await findWrongSize(this.#deps.metadata.reader, repo, manifest, atPeers);
@@ -161,7 +175,9 @@ export class PushManifest {
     if (absent.length > 0) {
       warnings.push(`sparse manifest: the repository lacks ${absent.length} of its parts, such as ${absent[0]}`);
     }
-    return { repo, digest, tags, subject: manifest.subject?.digest, token, warnings };
+    const { bytes: _bytes, ...rest } = request;
+    const release = concern && { ...rest, concern };
+    return { repo, digest, tags, subject: manifest.subject?.digest, token, warnings, release };
   }
 
   /** Checks and writes a manifest and its tags. Returns the absent parts. */
@@ -172,7 +188,7 @@ export class PushManifest {
     allowSparse: boolean,
   ): Promise<readonly Digest[]> {
     const policy = this.#deps.policy.current();
-    for (const tag of tags) await expectTagWritable(transaction, policy, { repo, tag, mayResolveConflict }, digest);
+    await expectTagsWritable(transaction, policy, { repo, digest, tags, mayResolveConflict });
     const absent = await expectParts(transaction, { repo, digest, manifest }, atPeers, allowSparse);
     if (this.#deps.allowSparse && absent.length > 0) {
       expectNoOutdatedMembers(this.#deps.members, "accept a sparse manifest");
@@ -185,16 +201,8 @@ export class PushManifest {
     await transaction.set({ kind: "manifest", repo, digest }, value, bytes, true);
     if (securityRulesFor(policy, repo).length > 0) await inheritScanResult(transaction, { repo, digest });
     await rewriteChildren(transaction, { repo, digest, manifest }, policy);
-    for (const tag of tags) await this.#writeTag(transaction, { repo, tag }, digest);
+    await writeTags(this.#deps.members, transaction, { repo, digest, tags });
     return absent;
-  }
-
-  async #writeTag(transaction: Transaction, name: TagName, digest: Digest): Promise<void> {
-    const key = { kind: "tag", ...name } as const;
-    const repeats = repeatedMove(await transaction.register(key), digest);
-    // Mark a repeated push only if all members support that: older ones would show the mark as part of the actor.
-    const isMarked = repeats !== undefined && outdatedMembers(this.#deps.members, "repeats").length === 0;
-    await transaction.set(key, { kind: "tag", digest, ...(isMarked ? { repeats } : {}) }, undefined, true);
   }
 
   /** Looks up locally unknown immutable tags at peers, because another region may just have created them. */

@@ -41,7 +41,7 @@ type RollbackTagDeps = SyncBarrierDeps & {
 /**
  * Also restores a deleted tag.
  * @throws {RegistryError} `MANIFEST_UNKNOWN` if there is no earlier manifest or the history has a gap; any error of a
- * conditional push. After `UNAVAILABLE` for the write concern, the tag has moved.
+ * conditional push. After `UNAVAILABLE` for the write concern, the tag has moved, unless it is that of a release.
  */
 export async function rollbackTag(
   deps: RollbackTagDeps,
@@ -100,7 +100,7 @@ async function pushRollback(
   try {
     return await deps.pushManifest.runQueued(async (commit) => {
       const committed = await commit(request);
-      move.isCommitted = true;
+      move.isCommitted = committed.release === undefined;
       return committed;
     }, signal);
   } catch (cause) {

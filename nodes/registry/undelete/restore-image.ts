@@ -2,6 +2,9 @@
  * Restores one image with its tags and attachments, in one transaction. A restore is a push whose bytes come from the
  * cluster: the nodes that hold the parts pin them, and each manifest passes the checks of a push, quotas included.
  * Restore marks tell retention when the image was first pushed, so that an old image does not count as the newest.
+ *
+ * If one of the tags makes it a release, the regions agree to that tag before the transaction, and the copies follow it.
+ * An image that was restored without its tags would no longer count as deleted, so a retry would not bring them back.
  */
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { sameDot, winnerOf } from "../../../shared/crdt/register.ts";
@@ -9,18 +12,21 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { AuditLog } from "../../cluster/accounts/audit-log.ts";
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
+import type { ReleaseConcern } from "../../cluster/placement/write-concern.ts";
 import type { ClaimTags } from "../../cluster/region/claim-tags.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import { markRestored, restoreTag } from "../../storage/images/restore-marks.ts";
-import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { Metadata, Recorded } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { linkStateOf } from "../blobs/blob-link-state.ts";
 import type { RemoteBlob } from "../consistency/ask-peers.ts";
 import { describeTags } from "../manifests/audit-detail.ts";
 import type { PushManifest } from "../manifests/push-manifest.ts";
+import type { ConcernDeadline, Released, ReleaseTags } from "../manifests/release-tags.ts";
 import type { Quotas } from "../policy/quotas.ts";
 import { upstreamPrefixOf } from "../policy/upstream-prefixes.ts";
 import type { DeletedImages, FormerTag } from "./deleted-images.ts";
@@ -28,13 +34,14 @@ import { type MissingPart, type PlannedManifest, planRestore, type RestorePlan }
 import { type SkippedTag, selectRestorableTags } from "./restorable-tags.ts";
 
 export type RestoreDeps = MemberSources & {
+  readonly claimTags: Pick<ClaimTags, "around">;
+  readonly releaseTags: ReleaseTags;
   readonly metadata: Metadata;
   readonly auditLog: Pick<AuditLog, "append">;
   readonly policy: Pick<PolicyView, "current">;
   readonly quotas: Pick<Quotas, "reserve">;
   readonly pushManifest: Pick<PushManifest, "write" | "fetchImmutableTags">;
-  readonly claimTags: Pick<ClaimTags, "around">;
-  readonly placement: Pick<Placement, "awaitWriteConcern">;
+  readonly placement: Pick<Placement, "awaitWriteConcern" | "releaseConcernOf">;
 };
 
 export type Undeleted = {
@@ -47,6 +54,8 @@ export type Undeleted = {
   readonly warnings: readonly string[];
   readonly token: CausalToken | undefined;
 };
+
+type Written = Pick<Undeleted, "tags" | "manifests" | "blobs" | "skippedTags">;
 
 type RestoreRequest = {
   readonly digest: Digest;
@@ -71,7 +80,7 @@ export async function restoreImage(
   deleted: DeletedImages,
   wanted: RestoreRequest,
 ): Promise<Undeleted> {
-  const { repo, reader, signal } = deleted.content;
+  const { repo, signal } = deleted.content;
   const { digest } = wanted;
   const restore = await planWithAttachments(deleted, wanted);
   await deps.pushManifest.fetchImmutableTags(repo, [...restore.tags.keys()]);
@@ -80,22 +89,60 @@ export async function restoreImage(
     reservations.use(await deps.quotas.reserve({ ...one, repo, size: one.bytes.length }));
   }
 
-  const transact = async () =>
-    await deps.metadata.transact(wanted.actor, async (transaction) => await write(deps, transaction, restore));
-  const { result, token } = await deps.claimTags.around({ repo, tags: [...restore.tags.values()] }, transact, signal);
+  const { result, token, warning } = await commit(deps, restore, signal);
   const warnings = new Set(restore.warnings);
   if (result.manifests.length > 0 && upstreamPrefixOf(deps.policy.current(), repo) !== undefined) {
     warnings.add("it now counts as pushed below an upstream's prefix; copy it to another name, then remove it");
   }
-  for (const one of new Set([digest, ...result.manifests])) {
-    const tags = await reader.tagsAt(repo, one);
-    const warning = await deps.placement.awaitWriteConcern({ repo, digest: one, tags, token }, signal);
-    if (warning === undefined) continue;
-    warnings.add(warning);
-    // Stop at the first unmet write concern: each further manifest would wait for the same timeout.
-    break;
-  }
+  if (warning !== undefined) warnings.add(warning);
   return { ...result, digest, token, warnings: [...warnings] };
+}
+
+/** Writes the restore, and waits for its write concern. */
+async function commit(deps: RestoreDeps, restore: Restore, signal: AbortSignal): Promise<Released<Written>> {
+  const { metadata, placement, policy } = deps;
+  const { repo, actor } = restore;
+  const tags = [...restore.tags.values()];
+  const decide = async (transaction: Transaction) => await write(deps, transaction, restore);
+  const awaitConcern = async ({ result, token }: Recorded<Written>, deadline?: ConcernDeadline) => {
+    for (const digest of new Set([restore.digest, ...result.manifests])) {
+      const push = { repo, digest, tags: await metadata.reader.tagsAt(repo, digest), token };
+      const warning = await placement.awaitWriteConcern(push, signal, deadline);
+      // Stop at the first unmet write concern: each further manifest would wait for the same timeout.
+      if (warning !== undefined) return warning;
+    }
+    return undefined;
+  };
+  const targets = async () => {
+    const { restorable } = await selectRestorableTags(deps, metadata.reader, restore, tags);
+    return restorable.filter(({ tag }) => firstMatch(policy.current().immutable, repo, tag) !== undefined);
+  };
+
+  const concern = await strictestConcern(deps, restore, tags);
+  if (concern !== undefined) {
+    return await deps.releaseTags({ repo, actor, concern, prepare: async () => decide, targets, awaitConcern }, signal);
+  }
+  const committed = await deps.claimTags.around(
+    { repo, tags },
+    async () => await metadata.transact(actor, decide),
+    signal,
+  );
+  return { ...committed, warning: await awaitConcern(committed) };
+}
+
+/** The tags may belong to several manifests, such as an image and its signature. */
+async function strictestConcern(
+  { placement }: RestoreDeps,
+  { repo, manifests }: Restore,
+  tags: readonly FormerTag[],
+): Promise<ReleaseConcern | undefined> {
+  let strictest: ReleaseConcern | undefined;
+  for (const { digest, manifest } of manifests.values()) {
+    const own = tags.filter((one) => one.digest === digest).map(({ tag }) => tag);
+    const concern = await placement.releaseConcernOf({ repo, digest, manifest, tags: own });
+    if (concern !== undefined && concern.regions > (strictest?.regions ?? 0)) strictest = concern;
+  }
+  return strictest;
 }
 
 /** Plans and pins the image and the attachments that were deleted with or after it, and collects their tags. */
@@ -132,11 +179,7 @@ async function planWithAttachments(deleted: DeletedImages, wanted: RestoreReques
   return restore;
 }
 
-async function write(
-  deps: RestoreDeps,
-  transaction: Transaction,
-  restore: Restore,
-): Promise<Pick<Undeleted, "tags" | "manifests" | "blobs" | "skippedTags">> {
+async function write(deps: RestoreDeps, transaction: Transaction, restore: Restore): Promise<Written> {
   const { repo } = restore;
   const manifests = await stillDeleted(transaction, restore);
   const { blobs, held } = await relinkBlobs(deps, transaction, restore);

@@ -2,6 +2,7 @@
 const REGION = "nodes/cluster/region";
 const STALE_READ = { breaks: "I28 regional visibility", scenario: "region" } as const;
 const TWO_WINNERS = { breaks: "I29 one winner", scenario: "region" } as const;
+const REPLACED = { breaks: "I30 a release keeps its digest", scenario: "immutable" } as const;
 
 export const REGION_BUGS = [
   {
@@ -24,5 +25,12 @@ export const REGION_BUGS = [
     correct: "(await absentTags(metadata, claim)).length === 0",
     wrong: "true",
     ...TWO_WINNERS,
+  },
+  {
+    name: "set the tag of a release first",
+    file: "nodes/registry/manifests/push-manifest.ts",
+    correct: "const tagsNow = concern === undefined ? tags : [];",
+    wrong: "const tagsNow = tags;",
+    ...REPLACED,
   },
 ] as const;

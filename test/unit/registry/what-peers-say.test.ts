@@ -30,7 +30,8 @@ import { imageOf, indexOf, REPO } from "./regions.ts";
 const residency = { allows: () => true, expectAllowed: () => undefined, isBarred: async () => false };
 const signatures = { prepare: async () => async () => {} };
 const policy = { current: () => DEFAULT_POLICY };
-const placement = { awaitWriteConcern: async () => await Promise.resolve(undefined) };
+const noConcern = async () => await Promise.resolve(undefined);
+const placement = { awaitWriteConcern: noConcern, releaseConcernOf: noConcern, awaitReleaseCopies: noConcern };
 const quotas = { reserve: async () => undefined };
 const NEVER = new AbortController().signal;
 const digest = digestOf(Buffer.from("hello"));
@@ -83,6 +84,8 @@ const ALONE = {
 };
 const PUSHING = {
   ...ALONE,
+  releaseTags: async () => await Promise.reject(new Error("no push is a release")),
+  pulls: { recordWait: () => undefined },
   signatures,
   blobs: NO_FILES,
   policy,

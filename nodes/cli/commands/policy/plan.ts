@@ -14,6 +14,7 @@ import {
   describeCoverage,
   describeEstimate,
   describeExport,
+  describeRelease,
 } from "../../../../shared/policy/plan-text.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
 import { type CliCommand, type ServerOptions, serverCommand } from "../../options.ts";
@@ -55,6 +56,7 @@ export function policyPlanText(plan: PolicyPlanJson): string {
   return [
     formatTable(COLUMNS, rows),
     ...(plan.coverage === undefined ? [] : [plan.coverage.map(coverageLine).join("")]),
+    ...(plan.releases === undefined ? [] : [formatLines(plan.releases.map(describeRelease))]),
     ...(plan.autoRegions === undefined ? [] : [`${safeText(describeAuto(plan.autoRegions))}\n`]),
     ...(plan.upstreams === undefined ? [] : [plan.upstreams.map(upstreamLine).join("")]),
     ...(plan.follow === undefined ? [] : [plan.follow.map(followText).join("")]),

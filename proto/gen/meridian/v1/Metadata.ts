@@ -30,6 +30,10 @@ import type { PullFrame as _meridian_v1_PullFrame, PullFrame__Output as _meridia
 import type { PullRequest as _meridian_v1_PullRequest, PullRequest__Output as _meridian_v1_PullRequest__Output } from '../../meridian/v1/PullRequest.ts';
 import type { RepositoryPullsAnswer as _meridian_v1_RepositoryPullsAnswer, RepositoryPullsAnswer__Output as _meridian_v1_RepositoryPullsAnswer__Output } from '../../meridian/v1/RepositoryPullsAnswer.ts';
 import type { RepositoryPullsRequest as _meridian_v1_RepositoryPullsRequest, RepositoryPullsRequest__Output as _meridian_v1_RepositoryPullsRequest__Output } from '../../meridian/v1/RepositoryPullsRequest.ts';
+import type { ReservationCeilingAnswer as _meridian_v1_ReservationCeilingAnswer, ReservationCeilingAnswer__Output as _meridian_v1_ReservationCeilingAnswer__Output } from '../../meridian/v1/ReservationCeilingAnswer.ts';
+import type { ReservationCeilingRequest as _meridian_v1_ReservationCeilingRequest, ReservationCeilingRequest__Output as _meridian_v1_ReservationCeilingRequest__Output } from '../../meridian/v1/ReservationCeilingRequest.ts';
+import type { ReserveTagsAnswer as _meridian_v1_ReserveTagsAnswer, ReserveTagsAnswer__Output as _meridian_v1_ReserveTagsAnswer__Output } from '../../meridian/v1/ReserveTagsAnswer.ts';
+import type { ReserveTagsRequest as _meridian_v1_ReserveTagsRequest, ReserveTagsRequest__Output as _meridian_v1_ReserveTagsRequest__Output } from '../../meridian/v1/ReserveTagsRequest.ts';
 import type { SubscriberFrame as _meridian_v1_SubscriberFrame, SubscriberFrame__Output as _meridian_v1_SubscriberFrame__Output } from '../../meridian/v1/SubscriberFrame.ts';
 import type { TrafficAnswer as _meridian_v1_TrafficAnswer, TrafficAnswer__Output as _meridian_v1_TrafficAnswer__Output } from '../../meridian/v1/TrafficAnswer.ts';
 import type { TrafficRequest as _meridian_v1_TrafficRequest, TrafficRequest__Output as _meridian_v1_TrafficRequest__Output } from '../../meridian/v1/TrafficRequest.ts';
@@ -154,6 +158,24 @@ export interface MetadataClient extends grpc.Client {
   repositoryPulls(argument: _meridian_v1_RepositoryPullsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_RepositoryPullsAnswer__Output>): grpc.ClientUnaryCall;
   repositoryPulls(argument: _meridian_v1_RepositoryPullsRequest, callback: grpc.requestCallback<_meridian_v1_RepositoryPullsAnswer__Output>): grpc.ClientUnaryCall;
   
+  ReservationCeiling(argument: _meridian_v1_ReservationCeilingRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ReservationCeilingAnswer__Output>): grpc.ClientUnaryCall;
+  ReservationCeiling(argument: _meridian_v1_ReservationCeilingRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_ReservationCeilingAnswer__Output>): grpc.ClientUnaryCall;
+  ReservationCeiling(argument: _meridian_v1_ReservationCeilingRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ReservationCeilingAnswer__Output>): grpc.ClientUnaryCall;
+  ReservationCeiling(argument: _meridian_v1_ReservationCeilingRequest, callback: grpc.requestCallback<_meridian_v1_ReservationCeilingAnswer__Output>): grpc.ClientUnaryCall;
+  reservationCeiling(argument: _meridian_v1_ReservationCeilingRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ReservationCeilingAnswer__Output>): grpc.ClientUnaryCall;
+  reservationCeiling(argument: _meridian_v1_ReservationCeilingRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_ReservationCeilingAnswer__Output>): grpc.ClientUnaryCall;
+  reservationCeiling(argument: _meridian_v1_ReservationCeilingRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ReservationCeilingAnswer__Output>): grpc.ClientUnaryCall;
+  reservationCeiling(argument: _meridian_v1_ReservationCeilingRequest, callback: grpc.requestCallback<_meridian_v1_ReservationCeilingAnswer__Output>): grpc.ClientUnaryCall;
+  
+  ReserveTags(argument: _meridian_v1_ReserveTagsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ReserveTagsAnswer__Output>): grpc.ClientUnaryCall;
+  ReserveTags(argument: _meridian_v1_ReserveTagsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_ReserveTagsAnswer__Output>): grpc.ClientUnaryCall;
+  ReserveTags(argument: _meridian_v1_ReserveTagsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ReserveTagsAnswer__Output>): grpc.ClientUnaryCall;
+  ReserveTags(argument: _meridian_v1_ReserveTagsRequest, callback: grpc.requestCallback<_meridian_v1_ReserveTagsAnswer__Output>): grpc.ClientUnaryCall;
+  reserveTags(argument: _meridian_v1_ReserveTagsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ReserveTagsAnswer__Output>): grpc.ClientUnaryCall;
+  reserveTags(argument: _meridian_v1_ReserveTagsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_ReserveTagsAnswer__Output>): grpc.ClientUnaryCall;
+  reserveTags(argument: _meridian_v1_ReserveTagsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ReserveTagsAnswer__Output>): grpc.ClientUnaryCall;
+  reserveTags(argument: _meridian_v1_ReserveTagsRequest, callback: grpc.requestCallback<_meridian_v1_ReserveTagsAnswer__Output>): grpc.ClientUnaryCall;
+  
   Traffic(argument: _meridian_v1_TrafficRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_TrafficAnswer__Output>): grpc.ClientUnaryCall;
   Traffic(argument: _meridian_v1_TrafficRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_TrafficAnswer__Output>): grpc.ClientUnaryCall;
   Traffic(argument: _meridian_v1_TrafficRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_TrafficAnswer__Output>): grpc.ClientUnaryCall;
@@ -196,6 +218,10 @@ export interface MetadataHandlers extends grpc.UntypedServiceImplementation {
   
   RepositoryPulls: grpc.handleUnaryCall<_meridian_v1_RepositoryPullsRequest__Output, _meridian_v1_RepositoryPullsAnswer>;
   
+  ReservationCeiling: grpc.handleUnaryCall<_meridian_v1_ReservationCeilingRequest__Output, _meridian_v1_ReservationCeilingAnswer>;
+  
+  ReserveTags: grpc.handleUnaryCall<_meridian_v1_ReserveTagsRequest__Output, _meridian_v1_ReserveTagsAnswer>;
+  
   Traffic: grpc.handleUnaryCall<_meridian_v1_TrafficRequest__Output, _meridian_v1_TrafficAnswer>;
   
 }
@@ -216,5 +242,7 @@ export interface MetadataDefinition extends grpc.ServiceDefinition {
   Pull: MethodDefinition<_meridian_v1_PullRequest, _meridian_v1_PullFrame, _meridian_v1_PullRequest__Output, _meridian_v1_PullFrame__Output>
   Replicate: MethodDefinition<_meridian_v1_SubscriberFrame, _meridian_v1_PublisherFrame, _meridian_v1_SubscriberFrame__Output, _meridian_v1_PublisherFrame__Output>
   RepositoryPulls: MethodDefinition<_meridian_v1_RepositoryPullsRequest, _meridian_v1_RepositoryPullsAnswer, _meridian_v1_RepositoryPullsRequest__Output, _meridian_v1_RepositoryPullsAnswer__Output>
+  ReservationCeiling: MethodDefinition<_meridian_v1_ReservationCeilingRequest, _meridian_v1_ReservationCeilingAnswer, _meridian_v1_ReservationCeilingRequest__Output, _meridian_v1_ReservationCeilingAnswer__Output>
+  ReserveTags: MethodDefinition<_meridian_v1_ReserveTagsRequest, _meridian_v1_ReserveTagsAnswer, _meridian_v1_ReserveTagsRequest__Output, _meridian_v1_ReserveTagsAnswer__Output>
   Traffic: MethodDefinition<_meridian_v1_TrafficRequest, _meridian_v1_TrafficAnswer, _meridian_v1_TrafficRequest__Output, _meridian_v1_TrafficAnswer__Output>
 }

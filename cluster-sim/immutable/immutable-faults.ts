@@ -1,0 +1,97 @@
+/** Causes the faults of the scenario `immutable`. It leaves out what the promise excludes: a region that is split within. */
+import { CATCH_UP_MS_MAX } from "../../nodes/cluster/region/neighbour-catch-up.ts";
+import type { Region } from "../../shared/cluster/identity.ts";
+import { unreachable } from "../../shared/invariant.ts";
+import type { NodeHost } from "../host/node-host.ts";
+import { WELL } from "../host/storage-fault.ts";
+import type { ImmutableFault } from "../model/immutable-plan.ts";
+import type { StepRun } from "../steps/step-run.ts";
+
+const SLOW_SYNC_MS = 2_500;
+
+type Link = readonly [NodeHost, NodeHost];
+
+export class ImmutableFaults {
+  readonly #deps: StepRun["deps"];
+  readonly #hosts: readonly NodeHost[];
+  /** The regions in which a node is down, or has not caught up with its neighbours since. */
+  readonly #impaired = new Set<Region>();
+  /** The links of each cut that lasts. */
+  readonly #cuts = new Set<readonly Link[]>();
+
+  constructor(deps: StepRun["deps"], hosts: readonly NodeHost[]) {
+    this.#deps = deps;
+    this.#hosts = hosts;
+  }
+
+  async cause(fault: ImmutableFault, host: NodeHost): Promise<void> {
+    const { world } = this.#deps;
+    const region = this.#hosts.filter((one) => one.region === host.region);
+    const others = this.#hosts.filter((one) => one.region !== host.region);
+    if (fault.kind === "partition") {
+      return await this.#cut(
+        region.flatMap((one) => others.map((other): Link => [one, other])),
+        fault.forMs,
+      );
+    }
+    if (fault.kind === "cut") {
+      return await this.#cut(
+        others.filter(({ name }) => name === fault.other).map((other) => [host, other]),
+        fault.forMs,
+      );
+    }
+    if (fault.kind === "clock") {
+      host.clock.shift(fault.shiftMs);
+      await world.delay(fault.forMs);
+      return host.clock.shift(-fault.shiftMs);
+    }
+
+    if (this.#impaired.has(host.region)) return;
+    this.#impaired.add(host.region);
+    const end = await impair(fault.kind, host, region);
+    await world.delay(fault.forMs);
+    await end();
+    if (region.length > 1) await world.delay(CATCH_UP_MS_MAX);
+    this.#impaired.delete(host.region);
+  }
+
+  async #cut(links: readonly Link[], forMs: number): Promise<void> {
+    const { network, world } = this.#deps;
+    this.#cuts.add(links);
+    for (const [left, right] of links) network.cut(left.name, right.name);
+    await world.delay(forMs);
+    this.#cuts.delete(links);
+    const lasting = [...this.#cuts].flat();
+    for (const [left, right] of links) {
+      if (!lasting.some((link) => link.includes(left) && link.includes(right))) network.heal(left.name, right.name);
+    }
+  }
+}
+
+/** Returns the function that ends the fault. A pause or a slow disk strikes the whole region, or it would split it. */
+async function impair(
+  kind: Exclude<ImmutableFault["kind"], "partition" | "cut" | "clock">,
+  host: NodeHost,
+  region: readonly NodeHost[],
+): Promise<() => Promise<unknown>> {
+  switch (kind) {
+    case "stop":
+      await host.stop();
+      return async () => await host.start();
+    case "exit":
+    case "power":
+      host.kill(kind);
+      return async () => await host.start();
+    case "region power":
+      for (const one of region) one.kill("power");
+      return async () => await Promise.all(region.map(async (one) => await one.start()));
+    case "pause":
+      for (const one of region) one.pause();
+      return async () => await Promise.all(region.map(async (one) => one.resume()));
+    case "slow disk":
+      for (const one of region) one.fallIll({ ...WELL, syncMs: SLOW_SYNC_MS });
+      return async () => await Promise.all(region.map(async (one) => await one.recover()));
+    default:
+      return unreachable(kind);
+  }
+}

@@ -1,0 +1,175 @@
+/** One run of the scenario `immutable`, which checks I30 by what the clients got. Each contest has a repository of its own. */
+
+import { readMark } from "../../nodes/storage/metadata/node-marks.ts";
+import type { Operations } from "../../nodes/wiring/operations.ts";
+import { winnerOf } from "../../shared/crdt/register.ts";
+import { isJsonObject } from "../../shared/encoding/json.ts";
+import { type Digest, digestOf } from "../../shared/oci/digest.ts";
+import { RegistryError } from "../../shared/oci/errors.ts";
+import { parseRepositoryName, parseTag, type RepositoryName } from "../../shared/oci/reference.ts";
+import { type NodeHost, ProcessGoneError } from "../host/node-host.ts";
+import { type Image, imageOf } from "../model/images.ts";
+import type { ImmutableStep, Stage } from "../model/immutable-plan.ts";
+import type { RunOutcome, Telling } from "../report/outcome.ts";
+import { StepRun } from "../steps/step-run.ts";
+import type { Story } from "../stories/story.ts";
+import { ImmutableFaults } from "./immutable-faults.ts";
+
+/** Counts the tags that got 201 while the faults lasted, and to which another build was pushed too. */
+export const RELEASES_JUDGED = "releases judged";
+/** Counts the pushes whose 503 came after the commit. */
+export const LAST_STEP_FAILURES = "failures in the last step";
+
+const INVARIANT = "I30 a release keeps its digest";
+const SETTLE_MS = 3_000;
+const HEALED_MS = 20_000;
+const AIM_POLL_MS = 20;
+const AIM_MS_MAX = 2_000;
+const IMAGE_AFTER_FAULTS = 3;
+const tag = parseTag("v1");
+const actor = "client";
+const { signal } = new AbortController();
+
+type Result = "acknowledged" | "no tag" | "tag may exist";
+type Push = { readonly digest: Digest; readonly result: Result };
+
+export class ImmutableRun {
+  readonly #run: StepRun;
+  readonly #steps: readonly ImmutableStep[];
+  readonly #hosts: readonly NodeHost[];
+  readonly #faults: ImmutableFaults;
+  readonly #pushes = new Map<RepositoryName, Push[]>();
+
+  constructor(story: Story, steps: readonly ImmutableStep[], telling: Telling) {
+    this.#run = new StepRun(story, telling);
+    this.#steps = steps;
+    this.#hosts = this.#run.createCluster();
+    this.#faults = new ImmutableFaults(this.#run.deps, this.#hosts);
+  }
+
+  mistake(what: string, cause: unknown): void {
+    this.#run.mistake(what, cause);
+  }
+
+  async play(): Promise<RunOutcome> {
+    return await this.#run.outcomeOf(this.#phases());
+  }
+
+  async #phases(): Promise<void> {
+    const { world } = this.#run.deps;
+    await Promise.all(this.#hosts.map(async (host) => await host.start()));
+    await world.delay(SETTLE_MS);
+    const majority = Math.floor(new Set(this.#hosts.map(({ region }) => region)).size / 2) + 1;
+    const replication = [{ match: "**", tags: "v*", writeConcern: { regions: majority, timeout: "4s" } }];
+    const text = JSON.stringify({ replication, immutable: [{ match: "**" }] });
+    await this.#hosts[0]?.ask(async ({ operations }) => await operations.applyPolicy.run({ text, actor: "operator" }));
+    await world.delay(SETTLE_MS);
+
+    await Promise.all(await this.#run.begin(this.#steps, async (step) => await this.#perform(step)));
+    await world.delay(HEALED_MS);
+    await Promise.all(this.#pushes.entries().map(async ([repo, pushes]) => await this.#judge(repo, pushes)));
+    if (this.#run.isClean()) await Promise.all(this.#hosts.map(async (host) => await host.stop()));
+  }
+
+  async #perform(step: ImmutableStep): Promise<void> {
+    this.#run.deps.note("step", JSON.stringify(step));
+    const host = this.#hosts.find(({ name }) => name === step.node);
+    if (host?.node === undefined) return;
+    const repo = parseRepositoryName(`prod/app-${step.contest}`);
+    const image = imageOf(step.image, "small");
+    const [result] = await Promise.all([this.#push(host, repo, image), this.#aim(step, host, repo)]);
+    this.#pushes.getOrInsert(repo, []).push({ digest: image.digest, result });
+  }
+
+  /** Causes the step's fault once the push has reached its stage. A push that is refused before that causes none. */
+  async #aim({ aimed, image }: ImmutableStep, pusher: NodeHost, repo: RepositoryName): Promise<void> {
+    const { world } = this.#run.deps;
+    const victim = this.#hosts.find(({ name }) => name === aimed?.node);
+    if (aimed === undefined || victim === undefined) return;
+    const progress = async () =>
+      await pusher.ask(
+        async ({ operations }) => await progressOf(operations, aimed.stage, repo, imageOf(image, "small")),
+      );
+    try {
+      const [before, endMs] = [await progress(), world.nowMs + AIM_MS_MAX];
+      while (aimed.stage !== "request" && (await progress()) === before) {
+        if (world.nowMs > endMs) return;
+        await world.delay(AIM_POLL_MS);
+      }
+    } catch (cause) {
+      if (cause instanceof ProcessGoneError) return;
+      throw cause;
+    }
+    await world.delay(aimed.delayMs);
+    this.#run.count(`faults after the ${aimed.stage}`);
+    this.#run.deps.note("fault", JSON.stringify(aimed));
+    await this.#faults.cause(aimed, victim);
+  }
+
+  async #push(host: NodeHost, repo: RepositoryName, { name, blobs, bytes }: Image): Promise<Result> {
+    const { count, deps } = this.#run;
+    const precondition = { oneOf: undefined, noneOf: undefined };
+    const request = { repo, reference: { kind: "tag", tag }, tags: [], bytes, contentType: undefined } as const;
+    try {
+      await host.ask(async (node) => {
+        const { pushBlob, pushManifest } = node.operations;
+        for (const blob of blobs) await pushBlob({ repo, digest: digestOf(blob), body: once(blob), actor }, signal);
+        await pushManifest.run({ ...request, precondition, actor }, signal);
+        host.expectAlive(node);
+      });
+      deps.note(host.name, `${repo}: ${name} is acknowledged`);
+      return "acknowledged";
+    } catch (cause) {
+      if (cause instanceof ProcessGoneError) return "tag may exist";
+      if (!(cause instanceof RegistryError)) throw cause;
+      deps.note(host.name, `${repo}: ${name} gets ${cause.status}: ${cause.message}`);
+      if (!isJsonObject(cause.detail) || cause.detail["tagMayExist"] !== true) return "no tag";
+      count(LAST_STEP_FAILURES);
+      return "tag may exist";
+    }
+  }
+
+  async #judge(repo: RepositoryName, pushes: readonly Push[]): Promise<void> {
+    const { findings, count } = this.#run;
+    const acknowledged = new Set(pushes.filter(({ result }) => result === "acknowledged").map(({ digest }) => digest));
+    const shown = new Set<Digest | undefined>();
+    for (const host of this.#hosts) {
+      const digest = await host.ask(async ({ operations }) => await resolve(operations, repo));
+      shown.add(digest);
+      for (const released of acknowledged) {
+        const finding = (): string => `${repo}:${tag} got 201 for ${released}, and is ${digest} at ${host.name}`;
+        findings.expect(digest === released, INVARIANT, finding);
+      }
+      const isAllowed = digest === undefined || pushes.some((one) => one.digest === digest && one.result !== "no tag");
+      findings.expect(isAllowed, INVARIANT, () => `a push that failed has left ${repo}:${tag} at ${host.name}`);
+    }
+    findings.expect(shown.size === 1, "I1 convergence", () => `${repo}:${tag} is ${[...shown].join(" or ")}`);
+    if (acknowledged.size > 0 && pushes.some(({ digest }) => !acknowledged.has(digest))) count(RELEASES_JUDGED);
+
+    const host = this.#hosts[pushes.length % this.#hosts.length];
+    if (!shown.has(undefined) || host === undefined) return;
+    count("unused tags released");
+    const result = await this.#push(host, repo, imageOf(IMAGE_AFTER_FAULTS, "small"));
+    findings.expect(result === "acknowledged", INVARIANT, () => `${repo}:${tag} is unused, and cannot be released`);
+  }
+}
+
+/** Returns a value that changes when a push reaches the stage at this node. */
+async function progressOf({ manifestTags: reader }: Operations, stage: Stage, repo: RepositoryName, { digest }: Image) {
+  if (stage === "reservation") return await readMark({ reader }, "reserved");
+  const key = stage === "tag" ? ({ kind: "tag", repo, tag } as const) : ({ kind: "manifest", repo, digest } as const);
+  return winnerOf(await reader.register(key))?.hlc;
+}
+
+async function resolve({ pullManifest }: Operations, repo: RepositoryName): Promise<Digest | undefined> {
+  try {
+    return (await pullManifest.run(repo, { kind: "tag", tag })).digest;
+  } catch (cause) {
+    if (cause instanceof RegistryError && cause.status === 404) return undefined;
+    throw cause;
+  }
+}
+
+async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
+  yield bytes;
+}

@@ -1,0 +1,181 @@
+/**
+ * A region's side of the reservations that `release-tags.ts` explains. The node that is asked answers for its region: it
+ * repeats the request at each neighbour that it reaches, so it does not matter which node the next pusher asks.
+ *
+ * Reservations are kept in memory. One row, the *ceiling*, durably holds the latest end of any of them. Whatever a node
+ * has forgotten, by a restart or for lack of room, counts as a rival's reservation of every tag until that end. This
+ * delays a release by one lease at most, and leaves no rows to expire.
+ */
+import { LRUCache } from "lru-cache";
+import { decodeChange } from "../../../shared/crdt/change.ts";
+import { isCovered, type Register, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
+import { CLOCK_QUARANTINE_MS } from "../../../shared/limits.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { retryableError } from "../../../shared/oci/errors.ts";
+import type { Tag } from "../../../shared/oci/reference.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { Reservation, ReservationAnswer } from "../../ports/region.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { putMark, readMark } from "../../storage/metadata/node-marks.ts";
+import { writeIfPossible } from "../../storage/metadata/saved-state.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
+import { askPeer, type PeerCall } from "../membership/ask-members.ts";
+import type { PeerDirectory } from "../membership/peer-directory.ts";
+import { type ChangeSender, commitReceived } from "../replication/commit-received.ts";
+import { unlessAborted } from "../runtime/deadline.ts";
+import type { Workers } from "../runtime/worker.ts";
+import { NEIGHBOUR_WAIT_MS } from "./neighbour-acks.ts";
+import type { NeighbourCatchUp } from "./neighbour-catch-up.ts";
+import { tagChanges } from "./tag-changes.ts";
+
+export const LEASE_MS_MAX = 16_000;
+export const RESERVED_TAGS_MAX = 10_000;
+/** A stored ceiling this far ahead dates from a wrong clock, and would block every release. */
+const CEILING_AHEAD_MS_MAX = 60 * 60 * 1000;
+
+type Deps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
+  readonly metadata: Metadata;
+  readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly workers: Pick<Workers, "add">;
+  readonly neighbourCatchUp: Pick<NeighbourCatchUp, "hadNeighbours" | "wait">;
+};
+
+/** The latest reservation of a tag. `rivalUntilMs` is the end of the last one for another digest. */
+type Entry = { readonly digest: Digest; readonly untilMs: number; readonly rivalUntilMs: number };
+
+export class ReservationTable {
+  readonly #deps: Deps;
+  readonly #entries = new LRUCache<string, Entry>({
+    maxSize: RESERVED_TAGS_MAX,
+    sizeCalculation: () => 1,
+    noDisposeOnSet: true,
+    dispose: ({ untilMs }) => this.#forgetUntil(untilMs),
+  });
+  readonly #caughtUp = Promise.withResolvers<undefined>();
+  #forgottenUntilMs = 0;
+  /** `undefined` until the row has been read. */
+  #ceilingMs: number | undefined;
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+    if (!deps.neighbourCatchUp.hadNeighbours) this.#caughtUp.resolve(undefined);
+    else deps.workers.add({ name: "reservations", work: this.#catchUp.bind(this), waitForWork: async () => {} });
+  }
+
+  /** Answers `PeerCalls.reserveTags`. @throws {RegistryError} `UNAVAILABLE` if this node cannot agree to anything now. */
+  async reserve(sender: ChangeSender, reservation: Reservation, signal: AbortSignal): Promise<ReservationAnswer> {
+    if (reservation.isFromNeighbour) return await this.#reserveHere(sender, reservation);
+    await unlessAborted(this.#caughtUp.promise, signal);
+    const [own, others] = await Promise.all([
+      this.#reserveHere(sender, reservation),
+      this.#askNeighbours(async (link, deadline) => {
+        return await link.reserveTags({ ...reservation, isFromNeighbour: true }, deadline);
+      }, signal),
+    ]);
+    signal.throwIfAborted();
+    const answers = [own, ...others];
+    return {
+      rivalUntilMs: Math.max(...answers.map(({ rivalUntilMs }) => rivalUntilMs)),
+      changes: answers.find(({ changes }) => changes.length > 0)?.changes ?? [],
+    };
+  }
+
+  /** Answers `PeerCalls.reservationCeiling`. */
+  async ceilingMs(): Promise<number> {
+    const stored = this.#ceilingMs ?? (await readMark(this.#deps.metadata, "reserved")) ?? 0;
+    if (this.#ceilingMs === undefined) {
+      this.#ceilingMs = stored > this.#deps.clock.wallMs() + CEILING_AHEAD_MS_MAX ? 0 : stored;
+      this.#forgetUntil(this.#ceilingMs);
+    }
+    return this.#ceilingMs;
+  }
+
+  async #reserveHere(sender: ChangeSender, reservation: Reservation): Promise<ReservationAnswer> {
+    const { metadata, clock } = this.#deps;
+    if (reservation.untilMs > clock.wallMs() + LEASE_MS_MAX + CLOCK_QUARANTINE_MS) {
+      throw retryableError(`the clock of ${sender.nodeInfo.node} is too far ahead of this node's`);
+    }
+    const known = new Map<Tag, Register>();
+    for (const { key, register } of reservation.changes.map((bytes) => decodeChange(bytes))) {
+      if (key.kind === "tag") known.set(key.tag, register);
+    }
+    if (!(await this.#holds(reservation, known))) {
+      await commitReceived(this.#deps, sender, { kind: "live", changes: reservation.changes });
+      if (!(await this.#holds(reservation, known))) throw retryableError("this node cannot store the tags");
+    }
+    await this.ceilingMs();
+    // One transaction reads the tags and reserves them, so no rival's tag can arrive in between.
+    const decide = async (transaction: Transaction) => await this.#decide(transaction, reservation, known);
+    return (await metadata.transact(metadata.self.node, decide)).result;
+  }
+
+  async #holds({ repo }: Reservation, registers: ReadonlyMap<Tag, Register>): Promise<boolean> {
+    for (const [tag, { versions }] of registers) {
+      const { context } = await this.#deps.metadata.reader.register({ kind: "tag", repo, tag });
+      if (!versions.every(({ dot }) => isCovered(dot, context))) return false;
+    }
+    return true;
+  }
+
+  /** `known` are the pusher's registers. A rival that it knows of is for its own transaction to judge. */
+  async #decide(
+    transaction: Transaction,
+    { repo, tags, fromMs, untilMs }: Reservation,
+    known: ReadonlyMap<Tag, Register>,
+  ): Promise<ReservationAnswer> {
+    for (const { tag, digest } of tags) {
+      const winner = winnerOf(await transaction.register({ kind: "tag", repo, tag }));
+      if (winner === undefined || targetOf(winner) === digest) continue;
+      if (isCovered(winner.dot, known.get(tag)?.context ?? new Map())) continue;
+      return { rivalUntilMs: 0, changes: await tagChanges(transaction, { repo, tags }) };
+    }
+
+    const entries = new Map<string, Entry>();
+    for (const { tag, digest } of tags) {
+      const last = this.#entries.get(`${repo}:${tag}`);
+      const rivalUntilMs = (last?.digest === digest ? last.rivalUntilMs : last?.untilMs) ?? 0;
+      entries.set(`${repo}:${tag}`, { digest, untilMs: Math.max(untilMs, last?.untilMs ?? 0), rivalUntilMs });
+    }
+    const rivalUntilMs = Math.max(this.#forgottenUntilMs, ...entries.values().map((entry) => entry.rivalUntilMs));
+    if (rivalUntilMs >= fromMs) return { rivalUntilMs, changes: [] };
+
+    for (const [name, entry] of entries) this.#entries.set(name, entry);
+    this.#raiseCeiling(transaction, untilMs);
+    return { rivalUntilMs: 0, changes: [] };
+  }
+
+  /** Takes over what the neighbours have reserved while this node was down, because they may be the next to stop. */
+  async #catchUp(signal: AbortSignal): Promise<"done"> {
+    const { metadata, neighbourCatchUp } = this.#deps;
+    await unlessAborted(neighbourCatchUp.wait(), signal);
+    const ceilings = await this.#askNeighbours(
+      async (link, deadline) => await link.reservationCeiling(deadline),
+      signal,
+    );
+    const latestMs = Math.max(0, ...ceilings);
+    this.#forgetUntil(latestMs);
+    this.#caughtUp.resolve(undefined);
+    if (latestMs <= (await this.ceilingMs())) return "done";
+    await writeIfPossible(metadata, async (transaction) => this.#raiseCeiling(transaction, latestMs));
+    return "done";
+  }
+
+  /** Leaves out a neighbour that does not answer, because a release must not need every node of a region. */
+  async #askNeighbours<Answer>(call: PeerCall<Answer>, signal: AbortSignal): Promise<readonly Answer[]> {
+    const { directory, metadata } = this.#deps;
+    const options = { needs: "reserveTags", timeoutMs: NEIGHBOUR_WAIT_MS, signal } as const;
+    const neighbours = directory.reachable().filter(({ nodeInfo }) => nodeInfo.region === metadata.self.region);
+    const results = await Promise.all(neighbours.map(async (peer) => await askPeer(this.#deps, peer, options, call)));
+    return results.flatMap((result) => (result.failure === undefined ? [result.answer] : []));
+  }
+
+  /** Writes the row even if it is unchanged: the batch that last raised it may have failed. */
+  #raiseCeiling(transaction: Transaction, untilMs: number): void {
+    this.#ceilingMs = Math.max(this.#ceilingMs ?? 0, untilMs);
+    putMark(transaction, "reserved", this.#ceilingMs);
+  }
+
+  #forgetUntil(untilMs: number): void {
+    this.#forgottenUntilMs = Math.max(this.#forgottenUntilMs, untilMs);
+  }
+}

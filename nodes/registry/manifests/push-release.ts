@@ -1,0 +1,91 @@
+/** The second half of a push that is a release: waits for the copies of its untagged manifest, and then sets its tags. */
+import { retryableError } from "../../../shared/oci/errors.ts";
+import type { Manifest } from "../../../shared/oci/manifest.ts";
+import type { Reference } from "../../../shared/oci/reference.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { firstMatch } from "../../../shared/policy/rule.ts";
+import { mayDeleteManifests } from "../../../shared/policy/sections/retention.ts";
+import type { MemberSources } from "../../cluster/membership/outdated-members.ts";
+import type { Placement } from "../../cluster/placement/placement.ts";
+import type { CommittedPush, ReleaseConcern } from "../../cluster/placement/write-concern.ts";
+import type { PullRecorder } from "../../cluster/pulls/pull-recorder.ts";
+import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
+import type { SignatureGuard } from "../policy/signature-guard.ts";
+import { expectPushable } from "../policy/upstream-prefixes.ts";
+import { expectPrecondition, type Precondition } from "./precondition.ts";
+import type { Release } from "./release-tags.ts";
+import { expectTagsWritable, writeTags } from "./write-tags.ts";
+
+export type PushReleaseDeps = {
+  readonly metadata: Metadata;
+  readonly members: MemberSources;
+  readonly policy: Pick<PolicyView, "current">;
+  readonly signatures: Pick<SignatureGuard, "prepare">;
+  readonly placement: Pick<Placement, "awaitWriteConcern" | "awaitReleaseCopies">;
+  readonly pulls: Pick<PullRecorder, "recordWait">;
+};
+
+/** The rest of the push's request, without the manifest's bytes, which would stay in memory during the wait. */
+export type PendingRelease = {
+  readonly concern: ReleaseConcern;
+  readonly actor: string;
+  readonly reference: Reference;
+  readonly precondition: Precondition;
+  readonly mayResolveConflict?: boolean | undefined;
+  readonly beforeWrite?: (transaction: Transaction) => Promise<void>;
+};
+
+export function releaseOf(
+  { metadata, members, placement, policy, pulls, signatures }: PushReleaseDeps,
+  push: CommittedPush,
+  { actor, concern, reference, precondition, mayResolveConflict, beforeWrite }: PendingRelease,
+  signal: AbortSignal,
+): Release<void> {
+  const { repo, digest, tags } = push;
+  const expectTaggable = async (reader: MetadataReader): Promise<void> => {
+    // A condition on the digest was about the manifest, which the first transaction has written.
+    if (reference.kind === "tag") await expectPrecondition(reader, { repo, reference }, precondition, digest);
+    await expectTagsWritable(reader, policy.current(), { ...push, mayResolveConflict });
+  };
+  return {
+    repo,
+    actor,
+    concern,
+    prepare: async (timeoutMs) => {
+      // The lease keeps retention from the untagged image, during the wait and until a retry.
+      if (mayDeleteManifests(policy.current().retention, repo)) pulls.recordWait(repo, digest);
+      await placement.awaitReleaseCopies(push, { ...concern, timeoutMs }, signal);
+      const to = await expectComplete(metadata.reader, push);
+      const moves = tags.map((tag) => ({ kind: "tag", tag, to }) as const);
+      const expectSignaturesKept = await signatures.prepare(repo, moves);
+      return async (transaction) => {
+        await expectTaggable(transaction);
+        await expectSignaturesKept(transaction);
+        expectPushable(policy.current(), repo);
+        await expectComplete(transaction, push);
+        await beforeWrite?.(transaction);
+        await writeTags(members, transaction, push);
+      };
+    },
+    targets: async () => {
+      await expectTaggable(metadata.reader);
+      const immutable = tags.filter((tag) => firstMatch(policy.current().immutable, repo, tag) !== undefined);
+      return immutable.map((tag) => ({ tag, digest }));
+    },
+    awaitConcern: async ({ token }, deadline) =>
+      await placement.awaitWriteConcern({ ...push, token }, signal, deadline),
+  };
+}
+
+/** @throws {RegistryError} `UNAVAILABLE` if the manifest or a part of it has been deleted meanwhile. */
+async function expectComplete(reader: MetadataReader, { repo, digest }: CommittedPush): Promise<Manifest> {
+  const graph = new RepositoryGraph(reader.view, repo);
+  const manifest = (await graph.linked(digest))?.manifest;
+  const parts = await Array.fromAsync(graph.partsOf(digest));
+  if (manifest !== undefined && parts.every(({ state }) => state === "linked")) return manifest;
+  const message = `${digest} or a part of it was deleted just now; no tag was set`;
+  throw retryableError(message, { digest, tagMayExist: false });
+}

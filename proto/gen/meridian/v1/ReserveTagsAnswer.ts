@@ -1,0 +1,13 @@
+// Original file: proto/meridian/v1/metadata.proto
+
+import type { Long } from '@grpc/proto-loader';
+
+export interface ReserveTagsAnswer {
+  'rivalUntilMs'?: (number | string | Long);
+  'changes'?: (Buffer | Uint8Array | string)[];
+}
+
+export interface ReserveTagsAnswer__Output {
+  'rivalUntilMs': (string);
+  'changes': (Buffer)[];
+}
