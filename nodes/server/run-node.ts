@@ -154,7 +154,8 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
   cleanup.push(stopReporting);
   const certificates = await openCertificates(config, telemetry);
   cleanup.push(certificates.close);
-  const data = await explainOpenFailure(config.data, openDataDirectory(config.data, telemetry));
+  const opening = openDataDirectory(config.data, telemetry, "serve", `${config.cluster}/${config.node}`);
+  const data = await explainOpenFailure(config.data, opening);
   cleanup.push(data.close);
   const store = await explainOpenFailure(config.data, openBlobStore(config, data.disk, telemetry, config.isRescue));
   cleanup.push(store.close);

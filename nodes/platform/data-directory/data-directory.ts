@@ -24,7 +24,7 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import { JournaledKv, type JournaledKvDeps } from "../../storage/kv/journaled-kv.ts";
 import { ReserveFiles } from "../blobs/reserve-files.ts";
 import { DataDirectoryError } from "../files/data-directory-error.ts";
-import { makeDurableDirectory } from "../files/directories.ts";
+import { listIfExists, makeDurableDirectory } from "../files/directories.ts";
 import { withDiskErrors } from "../files/disk-failure.ts";
 import { stampAt } from "../files/file-stamp.ts";
 import { readJson, writeJson } from "../files/json-files.ts";
@@ -38,6 +38,7 @@ import { FileDisk } from "./file-disk.ts";
 import { readFormat, upgrade } from "./format.ts";
 import { LEGACY_SPARES, legacySpares, migrateJournalLinks, removeLegacyCopy } from "./legacy-copies.ts";
 import { restrictMetadata } from "./restrict-metadata.ts";
+import { claimVolume, expectOwnVolume } from "./volume-owner.ts";
 
 export type DataDirectory = {
   readonly disk: FileDisk;
@@ -61,11 +62,15 @@ type StoreDeps = Required<Pick<JournaledKvDeps, "reserve" | "telemetry" | "isUse
   readonly unreadable: Notifier;
 };
 
-/** Opens the data directory, creating it with owner-only permissions if needed. @throws {DataDirectoryError} */
+/**
+ * Opens the data directory, creating it with owner-only permissions if needed. `nodeName` is `CLUSTER/NODE`.
+ * @throws {DataDirectoryError}
+ */
 export async function openDataDirectory(
   path: string,
   telemetry: Telemetry,
   purpose: "serve" | "restore" = "serve",
+  nodeName?: string,
 ): Promise<DataDirectory> {
   const root = resolve(path);
   await makeRoot(root);
@@ -75,17 +80,19 @@ export async function openDataDirectory(
         `a restore into ${root} has not finished; wait for it, or empty the directory and restore again`,
       );
     }
-    return await lockAndOpen(root, telemetry);
+    return await lockAndOpen(root, telemetry, nodeName);
   } catch (cause) {
     if (!(cause instanceof Error) || !PERMISSION_ERRORS.has(codeOf(cause) ?? "")) throw cause;
     throw new DataDirectoryError(`cannot use the data directory ${root}: ${cause.message}; ${CHOWN_HINT}`, { cause });
   }
 }
 
-async function lockAndOpen(root: string, telemetry: Telemetry): Promise<DataDirectory> {
+async function lockAndOpen(root: string, telemetry: Telemetry, nodeName: string | undefined): Promise<DataDirectory> {
   const format = await readFormat(root);
   const hasLegacySpares = (await stampAt(join(root, LEGACY_SPARES))) !== undefined;
   const isUsed = format !== undefined || hasLegacySpares;
+  if (!isUsed) await expectNoBackup(root);
+  if (!isUsed && nodeName !== undefined) await expectOwnVolume(root, nodeName);
   const reserve = await ReserveFiles.open(root);
   const unreadable = new Notifier();
   const openKv = async (): Promise<JournaledKv> => await openStore(root, { reserve, telemetry, isUsed, unreadable });
@@ -107,6 +114,7 @@ async function lockAndOpen(root: string, telemetry: Telemetry): Promise<DataDire
     await upgrade(root, format, kv, telemetry);
     if (hasLegacySpares) await removeLegacyCopy(root, LEGACY_SPARES);
     const disk = await FileDisk.open(root, reserve);
+    if (nodeName !== undefined) await claimVolume(root, nodeName);
     return {
       kv,
       disk,
@@ -118,6 +126,15 @@ async function lockAndOpen(root: string, telemetry: Telemetry): Promise<DataDire
     await kv.close();
     throw cause;
   }
+}
+
+/** A backup has its layers where a node has, so a node would adopt them, and then collect them as garbage. */
+async function expectNoBackup(root: string): Promise<void> {
+  const files = (await listIfExists(join(root, "snapshots"))) ?? [];
+  if (!files.some((file) => file.endsWith(".metadata"))) return;
+  throw new DataDirectoryError(
+    `${root} is a backup, which a node cannot serve directly; make a data directory from it with meridian restore ${root} --data DIRECTORY`,
+  );
 }
 
 async function makeRoot(root: string): Promise<void> {
