@@ -25,6 +25,9 @@ backup:
     - integration/backup/backup: an interrupted run leaves
   If the node has lost data:
     - integration/backup/keep: the last snapshot before a wipe stays
+  If two nodes with the same name:
+    - integration/backup/shared-directory: nodes of two clusters with the same names
+    - integration/backup/shared-directory: a restored twin and its original
   A backup can be restored:
     - integration/storage/s3: shares its backup format
     - integration/storage/s3: is backed up, and restored into another bucket

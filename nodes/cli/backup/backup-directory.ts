@@ -4,9 +4,12 @@
  *   snapshots/NAME.json       the snapshot's description; written last, which commits the snapshot atomically
  *   snapshots/NAME.metadata   its metadata (`storage/backup/metadata-dump.ts`)
  *   blobs/sha256/ab/ab12…     blobs, as in a data directory
+ *   .lock/, .lock-holder      the lock of a run, and the random ID of the run that took it last
  */
-import { open, readdir, rm, stat } from "node:fs/promises";
+import { randomUUID } from "node:crypto";
+import { open, readdir, readFile, rm, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
+import { lock } from "proper-lockfile";
 import { type Static, Type } from "typebox";
 import { Check } from "typebox/schema";
 import { BackupSchema } from "../../../shared/api/backups.ts";
@@ -29,6 +32,7 @@ import { hashStream } from "../images/verify-stream.ts";
 import { CliError, EXIT, ignoreErrors } from "../terminal/cli-error.ts";
 
 const READ_BYTES = 1024 * 1024;
+const LOCK_HOLDER = ".lock-holder";
 const DESCRIPTION = /^\d{8}T\d{9}Z\.json$/;
 
 const DigestSchema = Type.Refine(Type.Unsafe<Digest>({ type: "string" }), isDigest);
@@ -47,8 +51,10 @@ const SnapshotSchema = Type.Object({
   behind: Type.Optional(Type.Array(Type.String())),
   /** The last snapshot before each time that the node lost changes, e.g. after a disk wipe. */
   forgotten: Type.Optional(Type.Array(Type.String())),
+  /** The name of the first snapshot of each origin that has written to the directory, even if it has been removed. */
+  firstSnapshots: Type.Optional(Type.Record(Type.String(), Type.String())),
 });
-type Snapshot = Static<typeof SnapshotSchema>;
+export type Snapshot = Static<typeof SnapshotSchema>;
 
 export type OpenSnapshot = Snapshot & {
   readonly images: DumpedImages;
@@ -59,6 +65,7 @@ export type OpenSnapshot = Snapshot & {
 export class BackupDirectory {
   readonly root: string;
   readonly #snapshots: string;
+  #lockId: string | undefined;
 
   constructor(root: string) {
     this.root = root;
@@ -74,6 +81,28 @@ export class BackupDirectory {
       throw new CliError({ exitCode: EXIT.conflict, what, where: this.root, hint: "choose a new or empty directory" });
     }
     await makeDurableDirectory(this.#snapshots);
+  }
+
+  /** Excludes concurrent runs, because one run's pruning would remove the blobs that another has just copied. */
+  async lock(): Promise<AsyncDisposable> {
+    await using cleanup = new AsyncDisposableStack();
+    const release = await lock(this.root, { lockfilePath: join(this.root, ".lock") }).catch((cause: unknown) => {
+      if (codeOf(cause) !== "ELOCKED") throw cause;
+      throw lockError(this.root, "wait for it; the lock of a killed run expires after ten seconds");
+    });
+    cleanup.defer(release);
+    this.#lockId = randomUUID();
+    await writeAtomically(this.root, LOCK_HOLDER, Buffer.from(this.#lockId));
+    return cleanup.move();
+  }
+
+  /** The lock expires by the clock, so another run takes it if this one stalls, or if its machine's clock is ahead. */
+  async #expectLockHeld(): Promise<void> {
+    if (this.#lockId === undefined || (await readFile(join(this.root, LOCK_HOLDER), "utf8")) === this.#lockId) return;
+    throw lockError(
+      this.root,
+      "run one backup at a time, and check the clocks of the machines that share the directory",
+    );
   }
 
   /** Lists the snapshots, the oldest first. */
@@ -153,6 +182,7 @@ export class BackupDirectory {
   }
 
   async commit(name: string, snapshot: Snapshot): Promise<void> {
+    await this.#expectLockHeld();
     await writeJson(this.#snapshots, `${name}.json`, { ...snapshot, checksum: checksumOf(snapshot) });
   }
 
@@ -162,7 +192,7 @@ export class BackupDirectory {
     // Sorted, so that a description is removed before its metadata.
     for (const file of (await readdir(this.#snapshots)).toSorted()) {
       const [name = ""] = file.split(".");
-      if (DESCRIPTION.test(`${name}.json`) && !kept.includes(name)) await rm(join(this.#snapshots, file));
+      if (DESCRIPTION.test(`${name}.json`) && !kept.includes(name)) await this.#remove(join(this.#snapshots, file));
     }
     await syncDirectory(this.#snapshots);
   }
@@ -175,13 +205,27 @@ export class BackupDirectory {
     const blobs = join(this.root, "blobs");
     await makeDurableDirectory(blobs);
     for (const file of await readdir(blobs, { recursive: true })) {
-      if (/\/[0-9a-f]{64,}(\.new)?$/.test(file) && !needed.has(basename(file))) await rm(join(blobs, file));
+      if (/\/[0-9a-f]{64,}(\.new)?$/.test(file) && !needed.has(basename(file))) await this.#remove(join(blobs, file));
     }
+  }
+
+  async #remove(path: string): Promise<void> {
+    await this.#expectLockHeld();
+    await rm(path);
   }
 
   #metadataPath(name: string): string {
     return join(this.#snapshots, `${name}.metadata`);
   }
+}
+
+function lockError(root: string, hint: string): CliError {
+  return new CliError({
+    exitCode: EXIT.conflict,
+    what: "another backup is writing to the directory",
+    where: root,
+    hint,
+  });
 }
 
 export function damagedError(path: string, cause: string, remedy = "use another snapshot or another copy"): CliError {

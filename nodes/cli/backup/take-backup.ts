@@ -1,15 +1,12 @@
 /** Adds a snapshot of a running node to a backup directory. `registry/backup/backups.ts` says why it is consistent. */
-import { join } from "node:path";
-import { lock } from "proper-lockfile";
 import { BACKUP_LEASE_MS, BACKUPS_API, type BackupJson } from "../../../shared/api/backups.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { codeOf } from "../../platform/system/system-error.ts";
 import type { DumpedImages } from "../../storage/backup/dumped-images.ts";
 import { verifyStream } from "../images/verify-stream.ts";
 import type { ManagementClient } from "../remote/management-client.ts";
 import { CliError, EXIT, hasExitCode, ignoreErrors } from "../terminal/cli-error.ts";
 import type { TransferProgress } from "../terminal/progress.ts";
-import { type BackupDirectory, sizeOf, verifyFile } from "./backup-directory.ts";
+import { type BackupDirectory, type Snapshot, sizeOf, verifyFile } from "./backup-directory.ts";
 import { forEachBlob, withProgress } from "./blob-copying.ts";
 import { type ConfirmRemoval, type Pruned, pruneSnapshots } from "./prune-snapshots.ts";
 import { absentBlobs, type Gaps, gapsOf } from "./snapshot-gaps.ts";
@@ -51,14 +48,13 @@ export async function takeBackup(run: BackupRun): Promise<BackupResult> {
   cleanup.use(holdLease(client, source.id, signal));
   directory.expectReadable(source);
   await directory.create();
-  cleanup.defer(await lockDirectory(directory.root));
+  cleanup.use(await directory.lock());
   await expectSameNode(directory, source);
 
   const written = await writeSnapshot({ ...run, client }, source);
-  const pruned =
-    keep === undefined
-      ? { removed: [], retained: [] }
-      : await pruneSnapshots(directory, keep, signal, run.confirmRemoval);
+  if (keep === undefined) return { ...written, removed: [], retained: [] };
+  const isAlone = await reachesNoPeer(client, signal);
+  const pruned = await pruneSnapshots(directory, keep, signal, { isAlone, confirmRemoval: run.confirmRemoval });
   return { ...written, ...pruned };
 }
 
@@ -73,7 +69,9 @@ async function writeSnapshot(run: BackupRun, source: BackupJson): Promise<Writte
   const { region, metadata, images, elsewhere, fetched, missing, files, gaps } = second ?? first;
 
   const forgotten = await snapshotsWithLostChanges(directory, images);
-  const facts = { all, forgotten, ...caughtUp, ...(region === undefined ? {} : { region }) };
+  const origin = await images.origin();
+  const firstSnapshots = { ...(origin && { [origin]: name }), ...(await lastDescription(directory))?.firstSnapshots };
+  const facts = { all, forgotten, firstSnapshots, ...caughtUp, ...(region === undefined ? {} : { region }) };
   await directory.commit(name, { source, metadata, fetched: [...fetched], missing, ...facts });
   return {
     snapshot: name,
@@ -187,25 +185,14 @@ function holdLease(client: ManagementClient, id: string, signal: AbortSignal): A
   };
 }
 
-/** Excludes concurrent runs, because one run's pruning would remove the blobs that another has just copied. */
-async function lockDirectory(root: string): Promise<() => Promise<void>> {
-  try {
-    return await lock(root, { lockfilePath: join(root, ".lock") });
-  } catch (cause) {
-    if (codeOf(cause) !== "ELOCKED") throw cause;
-    const hint = "wait for it; the lock of a killed run expires after ten seconds";
-    throw new CliError({
-      exitCode: EXIT.conflict,
-      what: "another backup is writing to the directory",
-      where: root,
-      hint,
-    });
-  }
+async function reachesNoPeer(client: ManagementClient, signal: AbortSignal): Promise<boolean> {
+  const { members } = await client.cluster(signal);
+  return members.every(({ self, reachability }) => self || reachability !== "reachable");
 }
 
 /** Behind a load balancer, addresses the node that the directory's earlier snapshots came from. */
 async function clientForSourceNode({ client, directory, signal }: BackupRun): Promise<ManagementClient> {
-  const before = client.node === undefined ? await lastSource(directory) : undefined;
+  const before = client.node === undefined ? (await lastDescription(directory))?.source : undefined;
   if (before === undefined) return client;
   const { cluster, members } = await client.cluster(signal);
   const isNodeAddress = members.filter(({ registry = "" }) => URL.parse(registry)?.host === client.host).length === 1;
@@ -213,14 +200,14 @@ async function clientForSourceNode({ client, directory, signal }: BackupRun): Pr
   return isMember && !isNodeAddress ? client.at(before.node) : client;
 }
 
-async function lastSource(directory: BackupDirectory): Promise<BackupJson | undefined> {
-  let source: BackupJson | undefined;
-  for (const name of (await directory.names()).toReversed()) source ??= (await directory.describe(name))?.source;
-  return source;
+async function lastDescription(directory: BackupDirectory): Promise<Snapshot | undefined> {
+  let last: Snapshot | undefined;
+  for (const name of (await directory.names()).toReversed()) last ??= await directory.describe(name);
+  return last;
 }
 
 async function expectSameNode(directory: BackupDirectory, { cluster, node }: BackupJson): Promise<void> {
-  const before = await lastSource(directory);
+  const before = (await lastDescription(directory))?.source;
   if (before === undefined || (before.cluster === cluster && before.node === node)) return;
   throw new CliError({
     exitCode: EXIT.conflict,

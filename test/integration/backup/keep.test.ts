@@ -19,7 +19,8 @@ async function snapshotsIn(dir: string): Promise<readonly string[]> {
 test("the last snapshot before a wipe stays, run after run, until it is given up", async () => {
   const dir = newFolder();
   await using node = await startConfiguredNode({ data: newFolder() });
-  await backup(node, dir);
+  await pushImage(node.client, "v0");
+  const { snapshot: first } = await backup(node, dir);
   await pushImage(node.client, "v1");
   const { snapshot } = await backup(node, dir);
   await using wiped = await startConfiguredNode({ data: newFolder() });
@@ -30,13 +31,13 @@ test("the last snapshot before a wipe stays, run after run, until it is given up
       exitCode: 6,
       err: expect.stringContaining(`delete ${description}`),
     });
-    expect(await snapshotsIn(dir)).toEqual([snapshot, LATEST]);
+    expect(await snapshotsIn(dir)).toEqual([first, snapshot, LATEST]);
     await pushImage(wiped.client, tag);
   }
   expect((await type(["restore", dir, "--data", newFolder()])).err).toContain(`--snapshot ${snapshot}`);
   await restore(dir, "--snapshot", snapshot);
 
-  await rm(description);
+  for (const name of [first, snapshot]) await rm(join(dir, "snapshots", `${name}.json`));
   await backup(wiped, dir, ...KEEP);
   expect(await readdir(join(dir, "snapshots"))).toHaveLength(2);
   await expect(stat(join(dir, fileOf("v1")))).rejects.toThrow("ENOENT");
@@ -55,10 +56,12 @@ test("a snapshot with layers stays while later ones have only the image's metada
   await Promise.all([eu.stop(), us.stop()]);
   await using restored = await startConfiguredNode({ data: withoutLayers });
 
-  expect(await tryBackup(restored, dir, ...KEEP)).toMatchObject({
-    exitCode: 0,
-    err: expect.stringContaining(`parts of ${REPO}:v1`),
-  });
+  for (let run = 0; run < 2; run += 1) {
+    expect(await tryBackup(restored, dir, ...KEEP)).toMatchObject({
+      exitCode: 0,
+      err: expect.stringContaining(`parts of ${REPO}:v1`),
+    });
+  }
   expect(await snapshotsIn(dir)).toEqual([snapshot, LATEST]);
 });
 

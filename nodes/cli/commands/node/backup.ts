@@ -118,7 +118,13 @@ function problemOf({ incomplete, behind = [], retained }: BackupResult): { what:
       hint: "check meridian status and run it again; evict a member that is gone for good",
     };
   }
-  const unexpected = retained.find(({ reason }) => reason !== "content");
+  if (retained.some(({ reason }) => reason === "shared")) {
+    return {
+      what: "the new snapshot was written, but two nodes of this name use the directory, and a restore may take the wrong one",
+      hint: "give each node a directory of its own; when the other's snapshots are no longer needed, delete them as the warnings say",
+    };
+  }
+  const unexpected = retained.find(({ reason }) => reason === "history" || reason === "damaged");
   if (unexpected === undefined) return undefined;
   const { snapshot, reason } = unexpected;
   const remedy =
