@@ -8,13 +8,13 @@ import { AccountClient, ADMIN_PASSWORD, basic, tokenIn } from "../integration/ac
 import { type } from "../support/clients/cli-session.ts";
 import { RegistryClient } from "../support/clients/registry-client.ts";
 import { PROJECT } from "../support/deploy/programs.ts";
-import { LAST_RELEASE, RELEASE_0_3, RELEASE_0_4, unpackRelease } from "../support/deploy/release.ts";
+import { LAST_RELEASE, RELEASE_0_3, RELEASE_0_4, RELEASE_0_5, unpackRelease } from "../support/deploy/release.ts";
 import { eventually } from "../support/eventually.ts";
 import type { Content } from "../support/fixtures/oci-fixtures.ts";
 import { reservedPort } from "../support/reserved-port.ts";
 import type { WanLink } from "../support/wan/wan-link.ts";
 
-type Version = "0.3.0" | "0.4.0" | "released" | "current";
+type Version = keyof typeof RELEASES | "current";
 type Listed = readonly { readonly tag?: string; readonly digest: string }[];
 type Options = {
   readonly deltas?: boolean;
@@ -44,7 +44,7 @@ type Pair = {
 export const REPO = "shop/app";
 export const PATIENCE_MS = 90_000;
 
-const RELEASES = { "0.3.0": RELEASE_0_3, "0.4.0": RELEASE_0_4, released: LAST_RELEASE };
+const RELEASES = { "0.3.0": RELEASE_0_3, "0.4.0": RELEASE_0_4, "0.5.0": RELEASE_0_5, released: LAST_RELEASE };
 const programs = new Map<string, Promise<string>>();
 
 async function programOf(root: string, version: Version): Promise<string> {

@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { totalSize } from "../../shared/collections/total-size.ts";
-import { LAST_RELEASE, unpackRelease } from "../support/deploy/release.ts";
+import { RELEASE_0_5, unpackRelease } from "../support/deploy/release.ts";
 import { DeployedRegion } from "../support/region/deployed-region.ts";
 import { Pipelines } from "../support/region/pipelines.ts";
 import { type LayerObject, listLayers } from "../support/region/region-bucket.ts";
@@ -127,7 +127,7 @@ for (const { store, programs } of STORES) {
     });
   });
 
-  describe(`neighbours of the last release on ${store}`, {
+  describe(`neighbours of release 0.5.0 on ${store}`, {
     ...needs(...programs, "history"),
     timeout: TIMEOUT_MS,
   }, () => {
@@ -135,7 +135,7 @@ for (const { store, programs } of STORES) {
 
     test("cause no timeout and no failure", async () => {
       region = await DeployedRegion.create();
-      const released = await unpackRelease(LAST_RELEASE.commit, join(region.machine.folder, "release"));
+      const released = await unpackRelease(RELEASE_0_5.commit, join(region.machine.folder, "release"));
       await deploy({ store, programOf: (node) => (node === "eu-2" ? undefined : released) });
 
       await releaseSix();

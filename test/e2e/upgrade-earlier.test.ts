@@ -1,6 +1,6 @@
 /** Upgrades from the two releases before the last, and in a soak from every earlier one. */
 import { test } from "vitest";
-import { RELEASE_0_3, RELEASE_0_4 } from "../support/deploy/release.ts";
+import { RELEASE_0_3, RELEASE_0_4, RELEASE_0_5 } from "../support/deploy/release.ts";
 import { reservedPort } from "../support/reserved-port.ts";
 import { effort, IS_SOAK } from "../support/runner/effort.ts";
 import { needs } from "../support/runner/requirements.ts";
@@ -8,7 +8,13 @@ import { withWrittenFiles } from "./cluster-setup.ts";
 import { expectUpgradeFrom, POLICY, type Release } from "./cluster-upgrade.ts";
 
 // The cache doubles the pushes and pulls.
-const RECENT: Release = { ...RELEASE_0_4, caches: IS_SOAK, syncs: true, reports: true, allowsDowngrade: true };
+const RECENT: readonly Release[] = [RELEASE_0_4, RELEASE_0_5].map((release) => ({
+  ...release,
+  caches: IS_SOAK,
+  syncs: true,
+  reports: true,
+  allowsDowngrade: true,
+}));
 /** The latest release that cannot read every policy. */
 const TOO_OLD: Release = {
   ...RELEASE_0_3,
@@ -45,7 +51,7 @@ const EARLIER: readonly Release[] = [
   },
 ];
 
-test.for(effort([TOO_OLD, RECENT], [...EARLIER, TOO_OLD, RECENT]))(
+test.for(effort(RECENT, [...EARLIER, TOO_OLD, ...RECENT]))(
   "a cluster of release $version is upgraded node by node under pushes and pulls, and loses nothing",
   { ...needs("history"), timeout: 900_000 },
   async (release) => {

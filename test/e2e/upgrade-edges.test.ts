@@ -44,6 +44,8 @@ async function blobDownloads(ops: string): Promise<readonly string[]> {
 test.for([
   { edge: "released", hub: "current", timeoutMs: PATIENCE_MS, waited: { exitCode: 0 } },
   { edge: "current", hub: "released", timeoutMs: PATIENCE_MS, waited: { exitCode: 0 } },
+  { edge: "0.5.0", hub: "current", timeoutMs: PATIENCE_MS, waited: { exitCode: 0 } },
+  { edge: "current", hub: "0.5.0", timeoutMs: PATIENCE_MS, waited: { exitCode: 0 } },
   { edge: "0.4.0", hub: "current", timeoutMs: PATIENCE_MS, waited: { exitCode: 0 } },
   { edge: "current", hub: "0.4.0", timeoutMs: PATIENCE_MS, waited: { exitCode: 0 } },
   // These pairs have no reports, which must not pass for a finished rollout.

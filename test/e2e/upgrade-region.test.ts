@@ -1,12 +1,12 @@
 /**
- * Three nodes on one bucket behind HAProxy, a second region and an edge go from the last release to this checkout and
+ * Three nodes on one bucket behind HAProxy, a second region and an edge go from release 0.5.0 to this checkout and
  * back, by the manual's commands, while crane pushes and pulls. The tests are the stages of one run.
  */
 import { dirname, join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, type TestContext, test } from "vitest";
 import { VERSION } from "../../shared/version.ts";
 import { PROJECT } from "../support/deploy/programs.ts";
-import { LAST_RELEASE, unpackRelease } from "../support/deploy/release.ts";
+import { RELEASE_0_5, unpackRelease } from "../support/deploy/release.ts";
 import { blockOf } from "../support/deploy/typed-guides.ts";
 import { DeployedRegion, NAME } from "../support/region/deployed-region.ts";
 import { type LoadResult, PacedClients } from "../support/region/paced-clients.ts";
@@ -17,7 +17,7 @@ const TIMEOUT_MS = 1_800_000;
 const OPTIONS = { ...needs("history", "mounts", "curl", "haproxy", "crane", "seaweedfs"), timeout: TIMEOUT_MS };
 const CURRENT = join(PROJECT, "nodes/cli/meridian");
 const GUIDE = "upgrading.md";
-const RELEASE_PAGE = `releases/from-${LAST_RELEASE.version}.md`;
+const RELEASE_PAGE = `releases/from-${RELEASE_0_5.version}.md`;
 const EU = ["eu-1", "eu-2", "eu-3"];
 const MEMBERS = [...EU, "us-1"];
 const EDGE = "edge-1";
@@ -121,7 +121,7 @@ describe("a region on one bucket behind HAProxy, with a second region and an edg
 
   beforeAll(async () => {
     region = await DeployedRegion.create({ gc: { grace: "30s", interval: "10s" } });
-    released = await unpackRelease(LAST_RELEASE.commit, join(region.machine.folder, "release"));
+    released = await unpackRelease(RELEASE_0_5.commit, join(region.machine.folder, "release"));
     await region.addBucket();
     for (const node of MEMBERS) await region.add(node, released);
     await region.loadHaproxy(released);
@@ -193,7 +193,7 @@ describe("a region on one bucket behind HAProxy, with a second region and an edg
       await restart("eu-3", released, async () => await clients.pull(NAME, local));
       await restart("us-1", released);
       await restartEdge(released);
-      await expectVersions(LAST_RELEASE.version, released);
+      await expectVersions(RELEASE_0_5.version, released);
     });
 
     await expectNoFailure(result, context);

@@ -1,11 +1,11 @@
-/** The last release, installed by its own guide, moves to today's chart and values. Each test goes on from the one before. */
+/** Release 0.5.0, installed by its own guide, moves to today's chart and values. Each test goes on from the one before. */
 import { readFile } from "node:fs/promises";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { beforeAll, expect, test } from "vitest";
 
 import { PROJECT, run } from "../support/deploy/programs.ts";
-import { LAST_RELEASE, unpackRelease } from "../support/deploy/release.ts";
+import { RELEASE_0_5, unpackRelease } from "../support/deploy/release.ts";
 import { Traffic } from "./traffic.ts";
 import { WalkThrough } from "./walk-through.ts";
 
@@ -22,18 +22,18 @@ let traffic: Traffic;
 
 beforeAll(async () => {
   await run("make", ["--old-file=console", "--old-file=bundle", "image", `IMAGE=${IMAGE}:next`]);
-  await unpackRelease(LAST_RELEASE.commit, join(homedir(), "release"));
+  await unpackRelease(RELEASE_0_5.commit, join(homedir(), "release"));
   await manual.type(`
     IMAGE=${IMAGE} VERSION=next
     # The release's sources, with today's Node and packages.
     printf 'FROM %s\\nCOPY . /app/release\\nENTRYPOINT %s\\n' $IMAGE:next '["node", "/app/release/nodes/bundle/start.mjs"]' >release/Dockerfile
     rm release/{node_modules,sources.tar}
-    docker build --tag $IMAGE:${LAST_RELEASE.version} release
-    docker save $IMAGE:{next,${LAST_RELEASE.version}} | ctr -n k8s.io images import -`);
+    docker build --tag $IMAGE:${RELEASE_0_5.version} release
+    docker save $IMAGE:{next,${RELEASE_0_5.version}} | ctr -n k8s.io images import -`);
 });
 
-test("the last release starts by its own guide", async () => {
-  const { stdout: page } = await run("git", ["show", `${LAST_RELEASE.commit}:docs/kubernetes.md`]);
+test("release 0.5.0 starts by its own guide", async () => {
+  const { stdout: page } = await run("git", ["show", `${RELEASE_0_5.commit}:docs/kubernetes.md`]);
   const additions = Object.fromEntries(["eu", "us"].map((name) => [`${name}.yaml`, HOSTS.replaceAll("REGION", name)]));
   await manual.type("ln -sfn release/deploy deploy");
 

@@ -6,7 +6,7 @@ import { NODE_VERSION, VERSION } from "../../../shared/version.ts";
 import { bareDebianImage, debianImage } from "../../support/deploy/debian-image.ts";
 import { PrivateMachine } from "../../support/deploy/private-machine.ts";
 import { PROJECT, run } from "../../support/deploy/programs.ts";
-import { LAST_RELEASE, unpackRelease } from "../../support/deploy/release.ts";
+import { RELEASE_0_5, unpackRelease } from "../../support/deploy/release.ts";
 import { bootContainer, type SystemdContainer } from "../../support/deploy/systemd-container.ts";
 import { blockOf, typeOn } from "../../support/deploy/typed-guides.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -76,10 +76,10 @@ async function type({ shell }: SystemdContainer, folder: string, page: string, w
   return await shell(`cd /mnt/${folder}; ${await commandsOf(page, words)}`);
 }
 
-/** Packs the last release into `shared/released`, and returns the disk of a machine whose npm can install it. */
-async function packLastRelease(folder: string): Promise<readonly string[]> {
+/** Packs release 0.5.0 into `shared/released`, and returns the disk of a machine whose npm can install it. */
+async function packOldRelease(folder: string): Promise<readonly string[]> {
   const [released, packed] = [join(folder, "released"), join(folder, "shared/released")];
-  await unpackRelease(LAST_RELEASE.commit, released);
+  await unpackRelease(RELEASE_0_5.commit, released);
   // A released package has a console. Which one does not matter here.
   await cp(join(PROJECT, "nodes/console/dist"), join(released, "nodes/console/dist"), { recursive: true });
   await mkdir(packed);
@@ -97,7 +97,7 @@ describe("a server", OPTIONS, () => {
     site.defer(remove);
     await run("deploy/packages/build", [join(path, "shared/first"), OLDER_NODE, "1", ARCH]);
     await run("deploy/packages/build", [join(path, "shared/second"), NODE_VERSION, "2", ARCH]);
-    npmImage = await packLastRelease(path);
+    npmImage = await packOldRelease(path);
     host = site.use(await PrivateMachine.start(path));
     await host.shell("ip link add switch up type bridge");
   }, TIMEOUT_MS);
@@ -172,29 +172,26 @@ describe("a server", OPTIONS, () => {
     { setup: "by init", setUp: initAndPush },
     { setup: "by hand", setUp: setUpByHandAndPush },
   ])("that was set up $setup", ({ setUp }) => {
-    test.for(["/usr/local", "/usr"])(
-      "moves from the last release in npm's %s to the .deb, and back",
-      async (prefix) => {
-        await using stack = new AsyncDisposableStack();
-        const eu = await boot(stack, npmImage);
-        await eu.shell(`npm config set prefix ${prefix}`);
-        await type(eu, "released", "reference/deployment.md", "./meridian-*.tgz");
-        const image = await setUp(eu);
-        const underNpm = [`${prefix}/lib/node_modules/meridian`, OLDER_NODE, image];
-        expect(await serviceOf(eu)).toEqual(underNpm);
+    test.for(["/usr/local", "/usr"])("moves from release 0.5.0 in npm's %s to the .deb, and back", async (prefix) => {
+      await using stack = new AsyncDisposableStack();
+      const eu = await boot(stack, npmImage);
+      await eu.shell(`npm config set prefix ${prefix}`);
+      await type(eu, "released", "reference/deployment.md", "./meridian-*.tgz");
+      const image = await setUp(eu);
+      const underNpm = [`${prefix}/lib/node_modules/meridian`, OLDER_NODE, image];
+      expect(await serviceOf(eu)).toEqual(underNpm);
 
-        await type(eu, "second", "reference/deployment.md", "npm uninstall");
-        expect(await eu.shell("dpkg --verify meridian; meridian version")).toBe(`${VERSION}\n`);
-        expect(await serviceOf(eu)).toEqual(["/usr/lib/meridian", NODE_VERSION, image]);
+      await type(eu, "second", "reference/deployment.md", "npm uninstall");
+      expect(await eu.shell("dpkg --verify meridian; meridian version")).toBe(`${VERSION}\n`);
+      expect(await serviceOf(eu)).toEqual(["/usr/lib/meridian", NODE_VERSION, image]);
 
-        await type(eu, "released", "releases/from-0.5.0.md", "apt remove");
-        await type(eu, "released", "releases/from-0.5.0.md", "npm install");
-        await eu.shell("apt-get purge --yes meridian; systemctl restart meridian");
-        expect(await serviceOf(eu)).toEqual(underNpm);
-      },
-    );
+      await type(eu, "released", "releases/from-0.5.0.md", "apt remove");
+      await type(eu, "released", "releases/from-0.5.0.md", "npm install");
+      await eu.shell("apt-get purge --yes meridian; systemctl restart meridian");
+      expect(await serviceOf(eu)).toEqual(underNpm);
+    });
 
-    test("goes back from the tarball to the last release", async () => {
+    test("goes back from the tarball to release 0.5.0", async () => {
       await using stack = new AsyncDisposableStack();
       const eu = await boot(stack, npmImage);
       await type(eu, "second", "reference/deployment.md", "tar.gz");

@@ -1,12 +1,14 @@
 /** Earlier releases as real programs, from the git history. A test that uses one declares `needs("history")`. */
 import { existsSync } from "node:fs";
-import { mkdir, symlink, writeFile } from "node:fs/promises";
+import { mkdir, readFile, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { PROJECT, run } from "./programs.ts";
 
-export const LAST_RELEASE = { commit: "e2267764", version: "0.5.0" } as const;
 /** The last one whose nodes record no owner of a prefix, and set an immutable tag before its write concern is met. */
 export const RELEASE_0_6 = { commit: "39bb0035", version: "0.6.0" } as const;
+export const LAST_RELEASE = RELEASE_0_6;
+/** The last one without a .deb, tunnels, lists of images in use, and layers that neighbours share in a bucket. */
+export const RELEASE_0_5 = { commit: "e2267764", version: "0.5.0" } as const;
 /** The last one without deltas, and whose systemd service downloads Node. */
 export const RELEASE_0_4 = { commit: "a2939892", version: "0.4.0" } as const;
 /** The last one without traffic counts, reports of edges and pulls in pieces. */
@@ -26,7 +28,9 @@ export async function unpackRelease(commit: string, folder: string, version?: st
   await run("tar", ["-xf", archive, "-C", folder]);
   await symlink(join(PROJECT, "node_modules"), join(folder, "node_modules"));
   if (version !== undefined) {
-    await writeFile(join(folder, "shared/version.ts"), `export const VERSION = "${version}";\n`);
+    const file = join(folder, "shared/version.ts");
+    const source = await readFile(file, "utf8");
+    await writeFile(file, source.replace(/^export const VERSION\b.*/m, `export const VERSION = "${version}";`));
   }
   // As released: a bundle also starts in half the time.
   const build = join(folder, "nodes/bundle/build.ts");
