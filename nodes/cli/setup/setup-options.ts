@@ -37,7 +37,7 @@ export function withSetupOptions(command: CliCommand): CliCommand {
     .option(
       "--settings <file>",
       "further keys for the node's configuration, such as its region's bucket; may be repeated, and later files win",
-      (path, earlier: readonly string[] = []) => [...earlier, path],
+      (path, earlier: readonly string[] | undefined) => [...(earlier ?? []), path],
     )
     .option("--systemd", "install and start the service; needs root");
 }

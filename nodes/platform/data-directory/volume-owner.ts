@@ -31,7 +31,8 @@ export async function claimVolume(root: string, name: string): Promise<void> {
   await writeJson(blobs, FILE, { owner: name }).catch(() => undefined);
 }
 
-async function ownerOf(blobs: string): Promise<unknown> {
+async function ownerOf(blobs: string): Promise<string | undefined> {
   const record = await readJson(blobs, FILE);
-  return typeof record === "object" ? record["owner"] : undefined;
+  const owner = typeof record === "object" ? record["owner"] : undefined;
+  return typeof owner === "string" ? owner : undefined;
 }

@@ -98,7 +98,8 @@ test("a run is refused while another has the directory, and one whose lock was t
   const snapshot = await pushAndBackUp(node, dir, "v1");
   const directory = new BackupDirectory(dir);
   const description = await directory.open(snapshot);
-  await using _lock = await directory.lock();
+  await using cleanup = new AsyncDisposableStack();
+  cleanup.use(await directory.lock());
   expect(await tryBackup(node, dir, "--keep", "1")).toMatchObject({ exitCode: 5, out: "" });
 
   await writeFile(join(dir, ".lock-holder"), "a run whose clock made the lock look expired");
