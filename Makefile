@@ -46,8 +46,8 @@ setup: $(INSTALLED) ## bring the pinned Node and the packages of the lock file i
 run: console bundle ## run one node on loopback with its data in ./data
 	@nodes/cli/meridian serve
 
-demo: console bundle ## run three regions with wide-area latency, sample images and a prompt; EMPTY=1 pushes no images, DETACH=1 returns when they are ready, SECURE=1 adds TLS and accounts, FRONT=1 a load balancer for each region's clients, SCAN=1 scans with trivy
-	@nodes/cli/meridian lab up $(if $(filter 1,$(EMPTY)),,--samples) $(if $(filter 1,$(DETACH)),--detach) $(if $(filter 1,$(SECURE)),--secure) $(if $(filter 1,$(FRONT)),--front) $(if $(filter 1,$(SCAN)),--scan)
+demo: console bundle ## run three regions with wide-area latency, sample images and a prompt; REGIONS=eu,us chooses others, EMPTY=1 pushes no images, DETACH=1 returns when they are ready, SECURE=1 adds TLS and accounts, FRONT=1 a load balancer for each region's clients, SCAN=1 scans with trivy
+	@nodes/cli/meridian lab up $(if $(REGIONS),--regions $(REGIONS)) $(if $(filter 1,$(EMPTY)),,--samples) $(if $(filter 1,$(DETACH)),--detach) $(if $(filter 1,$(SECURE)),--secure) $(if $(filter 1,$(FRONT)),--front) $(if $(filter 1,$(SCAN)),--scan)
 
 test: console bundle ## run the tests that need no root and no other program; FILES=… picks from all tests, SAMPLE=n replays a run
 	@MERIDIAN_SUITE=basic MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(FILES)

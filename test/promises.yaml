@@ -239,6 +239,12 @@ production:
     - e2e/proxied-rollout: no host fails, and each layer enters the region once
   On Kubernetes:
     - kubernetes/manual: no pull and no push fails through a rolling upgrade
+region-outage:
+  "`status` and the metrics name":
+    - simulation/placement/unmet-concerns: status and the gauge name exactly the rules
+  You can apply a policy:
+    - e2e/guides/region-outage: a hotfix is released
+    - simulation/membership/known-seeds: blocks no policy
 scanning:
   Each node enforces gates:
     - simulation/security/gate: a blocked image is replicated

@@ -58,6 +58,21 @@ tests:
           - exp_labels: { source: eu, target: ap, severity: critical }
             exp_annotations: { summary: "Region eu reaches no node of ap." }
 
+  - name: pushes fail their write concern for longer than a restart takes
+    interval: 1m
+    input_series:
+      - { series: 'meridian_write_concern_failing{instance="eu-1", rule="1"}', values: "1x10" }
+      - { series: 'meridian_write_concern_failing{instance="eu-2", rule="1"}', values: "1x10" }
+      - { series: 'meridian_write_concern_failing{instance="eu-1", rule="2"}', values: "1 stale" }
+    alert_rule_test:
+      - { alertname: MeridianWriteConcernFailing, eval_time: 1m, exp_alerts: [] }
+      - alertname: MeridianWriteConcernFailing
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { rule: "1", severity: critical }
+            exp_annotations:
+              summary: "Pushes under replication rule 1 fail: bring a region back, or lower its write concern."
+
   - name: a link passes no layers
     interval: 1m
     input_series:

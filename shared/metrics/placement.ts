@@ -18,6 +18,10 @@ export const PLACEMENT_METRICS = {
     "Bytes of blobs that this node copied because they were uploaded elsewhere, without waiting for a manifest.",
   ),
   meridian_placement_paused: gauge("1 while this node pauses copying because its disk is nearly full."),
+  meridian_write_concern_failing: gauge(
+    "1 while this node reaches too few regions for the write concern of the replication rule with this number, so that its pushes fail; otherwise absent.",
+    ["rule"],
+  ),
   meridian_write_concern_total: counter("Pushes that waited for other regions, by result: met, degraded or failed.", [
     "result",
   ]),

@@ -42,6 +42,24 @@ export function writeConcernLost(
   );
 }
 
+/** `allowed` are the reachable regions that may hold the images, and `unreachable` the others that may. */
+export type UnmetConcern = UnsatisfiableRule & { readonly unreachable: readonly Region[] };
+
+/** Returns the rules whose pushes fail while only `reachable`, of all `regions` that store blobs, can be reached. */
+export function unmetConcerns(
+  policy: Policy,
+  regions: readonly Region[],
+  reachable: readonly Region[],
+): readonly UnmetConcern[] {
+  const canFail = ({ writeConcern }: ReplicationRule): boolean =>
+    writeConcern.regions > 1 && writeConcern.onTimeout === "fail";
+  if (!policy.replication.some(canFail)) return [];
+  const others = regions.filter((region) => !reachable.includes(region));
+  return unsatisfiableRules(policy, reachable)
+    .filter(({ rule }) => canFail(rule))
+    .map((unmet) => ({ ...unmet, unreachable: regionsAllowedFor(policy, unmet.scope, others) }));
+}
+
 export function describeUnsatisfiable({ rule, scope, allowed }: UnsatisfiableRule): string {
   const { regions } = rule.writeConcern;
   const need = regions > 1 ? `has a write concern of ${regions} regions` : "needs a region";

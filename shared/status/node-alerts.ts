@@ -59,6 +59,19 @@ export function* policyAlerts(cluster: ClusterJson): Iterable<Alert> {
   });
 }
 
+export function* writeConcernAlerts({ node, failingWriteConcerns = [] }: ClusterJson): Iterable<Alert> {
+  for (const { rule, required, reachable, unreachable } of failingWriteConcerns) {
+    const missing = unreachable.join(", ");
+    const reach = reachable.length === 0 ? `none of ${missing}` : `${reachable.join(", ")} but not ${missing}`;
+    const lower = `, or lower the rule's writeConcern.regions to ${reachable.length} with meridian policy apply until then`;
+    yield critical("write-concern-failing", `pushes under replication ${rule} fail`, {
+      node,
+      cause: `its write concern needs ${required} regions, and ${node} reaches ${reach}`,
+      advice: `bring back ${missing}${reachable.length === 0 ? "" : lower}`,
+    });
+  }
+}
+
 export function* workAlerts(cluster: ClusterJson): Iterable<Alert> {
   const { node, workers = [], webhooks = [], scrub, gc } = cluster;
   // A webhook whose endpoint fails has an alert of its own, and so has renewal.

@@ -32,6 +32,7 @@ import { fillRegion } from "./region-fill.ts";
 import { queueRepairs } from "./repair-jobs.ts";
 import { ResidentEvents } from "./resident-events.ts";
 import { StoreReport } from "./store-report.ts";
+import { UnmetConcerns } from "./unmet-concerns.ts";
 import {
   awaitReleaseCopies,
   awaitWriteConcern,
@@ -62,6 +63,7 @@ export class Placement {
   readonly reconciler: Reconciler;
   readonly holdImage: HoldImage;
   readonly metConcerns: MetConcerns;
+  readonly unmetConcerns: UnmetConcerns;
   readonly keepPromises: KeepPromises;
   readonly queue: CopyQueue;
   readonly budget: DiskBudget;
@@ -82,6 +84,7 @@ export class Placement {
     const shared = { ...deps, self, images: this.images, map: this.map, queue: this.queue };
     const residentEvents = new ResidentEvents(shared);
     this.holdImage = new HoldImage({ ...deps, residentEvents });
+    this.unmetConcerns = new UnmetConcerns(shared);
     this.keepPromises = new KeepPromises(shared);
     this.reconciler = new Reconciler({ ...shared, budget: this.budget });
     // A write concern and `wait` also count the members that are reached on a detour.

@@ -1,9 +1,10 @@
-/** Builds the alerts of `meridian status` on an unreadable or unsatisfiable policy, and on invalid stored globs. */
+/** Builds the alerts of `meridian status` on an unreadable policy, rules that cannot be met, and invalid globs. */
 
-import type { ClusterJson } from "../../../shared/api/cluster.ts";
+import type { ClusterJson, FailingWriteConcernJson } from "../../../shared/api/cluster.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { globProblem } from "../../../shared/glob/syntax.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { formatRule, ruleJson } from "../../../shared/policy/rule.ts";
 import {
   describeUnsatisfiable,
   type UnsatisfiableRule,
@@ -15,7 +16,7 @@ import type { Placement } from "../../cluster/placement/placement.ts";
 type PolicyAlertsDeps = {
   readonly policy: Pick<PolicyView, "current" | "unreadable" | "refusedGlobs">;
   readonly accounts: Pick<Accounts, "directory">;
-  readonly placement: Pick<Placement, "map">;
+  readonly placement: Pick<Placement, "map" | "unmetConcerns">;
   readonly config: Pick<NodeConfig, "webhooks">;
 };
 
@@ -31,7 +32,9 @@ export class PolicyAlerts {
   }
 
   /** Only administrators get the details, which quote the policy and the grants. */
-  run(isAdmin: boolean): Pick<ClusterJson, "policyUnreadable" | "unsatisfiableRules" | "refusedGlobs"> {
+  run(
+    isAdmin: boolean,
+  ): Pick<ClusterJson, "policyUnreadable" | "unsatisfiableRules" | "failingWriteConcerns" | "refusedGlobs"> {
     const unreadable = this.#deps.policy.unreadable();
     const refusedGlobs = isAdmin ? this.#refusedGlobs() : [];
     const unsatisfiable = this.#unsatisfiableRules().map((one) =>
@@ -39,7 +42,9 @@ export class PolicyAlerts {
         ? describeUnsatisfiable(one)
         : `replication rule ${one.rule.number} needs more regions than can hold its images`,
     );
+    const failingWriteConcerns = this.#failingWriteConcerns(isAdmin);
     return {
+      ...(failingWriteConcerns.length === 0 ? {} : { failingWriteConcerns }),
       ...(unsatisfiable.length === 0 ? {} : { unsatisfiableRules: [...new Set(unsatisfiable)] }),
       ...(unreadable === undefined
         ? {}
@@ -54,6 +59,17 @@ export class PolicyAlerts {
       this.#unsatisfiable = { version, rules: unsatisfiableRules(this.#deps.policy.current(), ring.regions) };
     }
     return this.#unsatisfiable.rules;
+  }
+
+  /** Leaves out the rules that are unsatisfiable even with every region, which have their own alert. */
+  #failingWriteConcerns(isAdmin: boolean): FailingWriteConcernJson[] {
+    return this.#deps.placement.unmetConcerns.list().flatMap(({ rule, scope, allowed, unreachable }) => {
+      const required = rule.writeConcern.regions;
+      if (allowed.length + unreachable.length < required) return [];
+      const part = scope.pattern === rule.match.pattern ? "" : ` to ${scope.pattern}`;
+      const name = isAdmin ? `${formatRule(ruleJson(rule))}${part}` : `rule ${rule.number}`;
+      return { rule: name, required, reachable: [...allowed], unreachable: [...unreachable] };
+    });
   }
 
   #refusedGlobs(): string[] {

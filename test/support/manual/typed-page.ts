@@ -63,7 +63,9 @@ export async function typePage(page: string, { demo = "", cwd }: Start = {}): Pr
 }
 
 async function startDemo(command: string, env: Environment): Promise<Demo> {
-  const flags = Array.from(command.matchAll(/(\w+)=1/g), ([, name = ""]) => `--${name.toLowerCase()}`);
+  const flags = Array.from(command.matchAll(/(\w+)=(\S+)/g), ([, name = "", value]) =>
+    value === "1" ? `--${name.toLowerCase()}` : `--${name.toLowerCase()}=${value}`,
+  );
   const { stdout, stderr } = await run(
     "meridian",
     ["lab", "up", "--detach", "--samples", "--port-base", "0", ...flags],

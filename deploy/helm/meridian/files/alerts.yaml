@@ -27,6 +27,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Region {{ $labels.source }} reaches no node of {{ $labels.target }}."
+      - alert: MeridianWriteConcernFailing
+        expr: count by (rule) (meridian_write_concern_failing == 1)
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Pushes under replication rule {{ $labels.rule }} fail: bring a region back, or lower its write concern."
       - alert: MeridianLinkStalled
         expr: meridian_peer_link_stalled == 1
         for: 2m

@@ -63,6 +63,14 @@ test.each<[string, Partial<ClusterJson>]>([
     { members: [EU, { ...US, brokenLinks: [{ node: "ap-1", stalled: false, relays: ["eu-1"] }] }] },
   ],
   ["the direct link to us-1 is down", { members: [EU, { ...US, reachability: "unreachable", via: "ap-1" }] }],
+  [
+    "pushes under replication rule 1 (prod/**) fail: its write concern needs 2 regions, and eu-1 reaches eu but not us; bring back us, or lower the rule's writeConcern.regions to 1",
+    { failingWriteConcerns: [{ rule: "rule 1 (prod/**)", required: 2, reachable: ["eu"], unreachable: ["us"] }] },
+  ],
+  [
+    "eu-1 reaches none of ap, us; bring back ap, us",
+    { failingWriteConcerns: [{ rule: "rule 1", required: 2, reachable: [], unreachable: ["ap", "us"] }] },
+  ],
   ["us-1 did not report its state in time", { members: [EU, SILENT] }],
   ["eu-1 has left the cluster", { members: [{ ...EU, status: "left" }, US] }],
 ])("an alert says: %s", (sentence, fields) => {
