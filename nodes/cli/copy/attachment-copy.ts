@@ -49,12 +49,22 @@ export class AttachmentCopy {
     return { copied: this.#copied.size, left: this.#uncopied.size, ...unknown };
   }
 
+  async hasAnyToCopy(image: ImageReader): Promise<boolean> {
+    return !this.#visited.has(image.root.digest) && (await this.#source.attachmentsOf(image)).length > 0;
+  }
+
   /** Copies the attachments of the image and of its platforms, and their attachments in turn. */
   async copyAllOf(image: ImageReader): Promise<void> {
     if (this.#visited.has(image.root.digest)) return;
     this.#visited.add(image.root.digest);
     if (image.isPartOfIndex === true) this.#warnOfIndex();
-    for (const ref of await this.#source.attachmentsOf(image)) await this.copy(ref);
+    try {
+      for (const ref of await this.#source.attachmentsOf(image)) await this.copy(ref);
+    } catch (cause) {
+      // Otherwise the image's next tag would be set without them.
+      this.#visited.delete(image.root.digest);
+      throw cause;
+    }
     const refusal = this.#source.refusal?.();
     if (refusal === undefined) return;
     this.#warnOfUnknown(`its referrers API answered with ${refusal}, so only those under tags were looked for`);

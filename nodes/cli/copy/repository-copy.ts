@@ -9,15 +9,15 @@ import { listAsReferrer, type Repository } from "../../platform/registry-client/
 import { byDigest, byTag } from "../../platform/registry-client/registry-client.ts";
 import type { AttachmentRef, ImageReader, ImageWriter } from "../images/image.ts";
 import { forPlatform } from "../images/platform.ts";
-import { closureOf, manifestIn, type Transferred, transferImage } from "../images/transfer.ts";
+import { closureOf, manifestIn, type Transferred } from "../images/transfer.ts";
 import { imageIn, type RegistryImage, readFromRegistry, writeToRegistry } from "../remote/registry-image.ts";
 import { readTagStates } from "../remote/tag-states.ts";
 import { EXIT, exitCodeOf, ignoreErrors, isUserError, type UserError } from "../terminal/cli-error.ts";
 import { warn } from "../terminal/output.ts";
-import { createProgress } from "../terminal/progress.ts";
 import type { Session } from "../terminal/session.ts";
 import { AttachmentCopy, type ReferrerCounts, wouldLoseSignatures } from "./attachment-copy.ts";
 import { isReferrersList } from "./attachments.ts";
+import { copyWithAttachments, type TagGuard } from "./copy-with-attachments.ts";
 import type { TargetTag } from "./repush-newer-tags.ts";
 import { SourceImages } from "./source-images.ts";
 
@@ -88,9 +88,9 @@ export class RepositoryCopy {
     return [...(this.#initialTags?.values() ?? [])].filter(({ tag }) => !written.has(tag) && !isCosignTag(tag));
   }
 
-  async copyImage(image: ImageReader, name: RegistryImage): Promise<Transferred> {
-    const transferred = await this.#transfer(image, name);
-    await this.#handleAttachments(image);
+  async copyImage(image: ImageReader, name: RegistryImage, guard?: TagGuard): Promise<Transferred> {
+    const transferred = await this.#transfer(image, name, guard);
+    if (this.#settings.referrers !== true) await this.#attachments.countLeftOf(image);
     return transferred;
   }
 
@@ -167,7 +167,9 @@ export class RepositoryCopy {
       if (isSkipped) await this.#keepOrder(image, tag);
       else this.#previousMs = Infinity;
     }
-    await this.#handleAttachments(image);
+    if (this.#settings.referrers !== true) await this.#attachments.countLeftOf(image);
+    // An image that is there already may have got new attachments.
+    else if (isSkipped) await this.#attachments.copyAllOf(image);
     if (isSkipped) return "skipped";
     return existing === undefined ? "copied" : "replaced";
   }
@@ -195,11 +197,6 @@ export class RepositoryCopy {
     this.#previousMs = isInOrder ? atMs : Infinity;
   }
 
-  async #handleAttachments(image: ImageReader): Promise<void> {
-    if (this.#settings.referrers === true) await this.#attachments.copyAllOf(image);
-    else await this.#attachments.countLeftOf(image);
-  }
-
   async #wouldLoseSignatures({ root }: ImageReader, tag: Tag | undefined): Promise<boolean> {
     if (tag === undefined || !isCosignTag(tag)) return false;
     const name = imageIn(this.target, { tag });
@@ -224,22 +221,18 @@ export class RepositoryCopy {
     return this.#settings.blobLocations?.get(digest) ?? (mayBeOneCluster ? source.repo : undefined);
   }
 
-  async #transfer(image: ImageReader, name: RegistryImage): Promise<Transferred> {
+  async #transfer(image: ImageReader, name: RegistryImage, guard?: TagGuard): Promise<Transferred> {
     const { target } = this;
-    const { blobLocations, quiet } = this.#settings;
+    const { blobLocations, quiet, referrers } = this.#settings;
     const putBlob: ImageWriter["putBlob"] = async (offer, signal) => {
       const { digest } = offer.descriptor;
       const arrival = await target.client.putBlob(target.repo, offer, () => this.#mountSourceOf(digest), signal);
       blobLocations?.set(digest, target.repo);
       return arrival;
     };
-    const progress = createProgress(this.#session, quiet);
-    const transferred = await transferImage(
-      image,
-      { ...writeToRegistry(name), putBlob },
-      progress,
-      this.#session.signal,
-    );
+    const writer = { ...writeToRegistry(name), putBlob };
+    const attachments = referrers === true ? this.#attachments : undefined;
+    const transferred = await copyWithAttachments({ image, writer, attachments, quiet, guard }, this.#session);
     this.#attachments.noteArrived(image.root.digest);
     return transferred;
   }

@@ -54,5 +54,5 @@ export type AttachmentStore = {
   readonly writerFor: (ref: AttachmentRef) => ImageWriter;
 };
 
-/** Writes to a directory or an archive. Attachments must be written before the image, whose `name` ends an archive. */
+/** Writes to a directory or an archive. Attachments must be written before the image's `name`, which ends an archive. */
 export type LayoutWriter = ImageWriter & { readonly attachments: AttachmentStore };

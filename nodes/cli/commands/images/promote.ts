@@ -18,7 +18,6 @@ import {
   nameWithDigest,
   type RegistryImage,
   readFromRegistry,
-  writeToRegistry,
 } from "../../remote/registry-image.ts";
 import { withRetryHint } from "../../remote/retry-hint.ts";
 import { WrittenVersions } from "../../remote/written-versions.ts";
@@ -56,15 +55,14 @@ export function define(program: CliCommand, session: Session): void {
       const copy = new RepositoryCopy(source, target, { ...options, referrers: true }, session);
       const reader = await readFromRegistry(source, signal);
       const { root } = reader;
-      const copied = await copy.copyImage(reader, imageIn(target, { digest: root.digest }));
-      const transferred = { ...copied, referrers: copy.referrers };
-      note(session, options.quiet, `referrers: ${copy.referrers.copied} copied`);
-
       const readGate = async () => await readGateDecision(target, root.digest, signal, { minVersion: written.token() });
-      expectAdmitted(await decisionAfterScan(readGate, options, session), target, root.digest, session);
-
       const hint = `the tag may have moved; to repeat it with the same image: meridian promote ${nameWithDigest(source, root.digest)} ${targetName}`;
-      await withRetryHint(hint, writeToRegistry(target).name(root, signal));
+      const copied = await copy.copyImage(reader, target, async (setTag) => {
+        note(session, options.quiet, `referrers: ${copy.referrers.copied} copied`);
+        expectAdmitted(await decisionAfterScan(readGate, options, session), target, root.digest, session);
+        await withRetryHint(hint, setTag());
+      });
+      const transferred = { ...copied, referrers: copy.referrers };
       await printTransferred(session, options, { target, root, transferred });
     });
 }

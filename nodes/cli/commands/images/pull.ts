@@ -2,18 +2,17 @@ import { formatPlatform } from "../../../../shared/oci/descriptor.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
 import { platformDistance } from "../../../../shared/oci/platform-match.ts";
 import { AttachmentCopy, targetIn } from "../../copy/attachment-copy.ts";
+import { copyWithAttachments } from "../../copy/copy-with-attachments.ts";
 import { SourceImages } from "../../copy/source-images.ts";
 import type { ImageReader, LayoutWriter } from "../../images/image.ts";
 import { configuredPlatform, forPlatform, hostPlatform, parsePlatform } from "../../images/platform.ts";
 import { type FileLocation, parseTargetName } from "../../images/source-name.ts";
-import { transferImage } from "../../images/transfer.ts";
 import { createArchive } from "../../images/write/archive-writer.ts";
 import { createOciLayout } from "../../images/write/layout-writer.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { findImage, nameWithDigest, type RegistryImage, readFromRegistry } from "../../remote/registry-image.ts";
 import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
-import { createProgress } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 import { noteExternal, noteReferrers } from "./print-transferred.ts";
 
@@ -64,13 +63,10 @@ async function pull(
   const lookups = new AbortController();
   const images = new SourceImages(source, undefined, AbortSignal.any([signal, lookups.signal]), purpose);
   const attachments = new AttachmentCopy(images, targetIn(writer.attachments, options.quiet, session), session);
-  try {
-    if (options.referrers === true) await attachments.copyAllOf(reader);
-  } catch (cause) {
-    await writer.discard();
-    throw cause;
-  }
-  const transferred = await transferImage(reader, writer, createProgress(session, options.quiet), signal);
+  const transferred = await copyWithAttachments(
+    { image: reader, writer, attachments: options.referrers === true ? attachments : undefined, quiet: options.quiet },
+    session,
+  );
   if (options.referrers !== true) {
     const timer = setTimeout(() => lookups.abort(countTimeoutError()), COUNT_TIMEOUT_MS);
     await attachments.countLeftOf(reader).finally(() => clearTimeout(timer));

@@ -1,15 +1,14 @@
-import { AttachmentCopy, type ReferrerCounts, targetIn } from "../../copy/attachment-copy.ts";
+import { AttachmentCopy, targetIn } from "../../copy/attachment-copy.ts";
 import { attachmentsOf } from "../../copy/attachments.ts";
+import { copyWithAttachments } from "../../copy/copy-with-attachments.ts";
 import type { ImageReader } from "../../images/image.ts";
 import { forPlatform } from "../../images/platform.ts";
 import { openImage } from "../../images/read/open-image.ts";
 import { sampleImage } from "../../images/sample-image.ts";
 import { parseSourceName } from "../../images/source-name.ts";
-import { transferImage } from "../../images/transfer.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { attachmentsInRegistry, findImage, type RegistryImage, writeToRegistry } from "../../remote/registry-image.ts";
 import { warn } from "../../terminal/output.ts";
-import { createProgress } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
 import { noteReferrers, printTransferred } from "./print-transferred.ts";
 
@@ -34,14 +33,12 @@ export function define(program: CliCommand, session: Session): void {
       const target = await findImage(image, options, session);
       const reader = await openSource(source, options, session);
       try {
-        const progress = createProgress(session, options.quiet);
-        const writer = writeToRegistry(target);
-        // The tag moves after the attachments have arrived, because a gate would block the image without its signature.
-        const tagsLast = options.referrers === true;
-        const imageWriter = tagsLast ? { ...writer, name: writer.putManifest } : writer;
-        const pushed = await transferImage(reader, imageWriter, progress, session.signal);
-        const referrers = await handleAttachments({ name: source, reader }, target, options, session);
-        if (tagsLast) await writer.name(reader.root, session.signal);
+        const inLayout = attachmentCopyOf({ name: source, reader }, target, options, session);
+        const attachments = options.referrers === true ? inLayout : undefined;
+        const copy = { image: reader, writer: writeToRegistry(target), attachments, quiet: options.quiet };
+        const pushed = await copyWithAttachments(copy, session);
+        if (options.referrers !== true) await inLayout?.countLeftOf(reader);
+        const referrers = inLayout?.counts ?? { copied: 0, left: 0 };
         const transferred = { ...pushed, referrers };
         noteReferrers(session, options, referrers);
         await printTransferred(session, options, { target, root: reader.root, transferred });
@@ -51,22 +48,21 @@ export function define(program: CliCommand, session: Session): void {
     });
 }
 
-async function handleAttachments(
+/** Returns `undefined` unless the source is an OCI layout, which alone can hold attachments. */
+function attachmentCopyOf(
   { name, reader }: { readonly name: string; readonly reader: ImageReader },
   target: RegistryImage,
-  { referrers, quiet }: PushOptions,
+  { quiet }: PushOptions,
   session: Session,
-): Promise<ReferrerCounts> {
+): AttachmentCopy | undefined {
   const { signal } = session;
   const layout = reader.attachments;
-  if (layout === undefined) return { copied: 0, left: 0 };
-  const copy = new AttachmentCopy(
+  if (layout === undefined) return undefined;
+  return new AttachmentCopy(
     { name, byDigest: layout.byDigest, attachmentsOf: async (image) => await attachmentsOf(layout, image, signal) },
     targetIn(attachmentsInRegistry(target, signal), quiet, session),
     session,
   );
-  await (referrers === true ? copy.copyAllOf(reader) : copy.countLeftOf(reader));
-  return copy.counts;
 }
 
 async function openSource(text: string, { platform }: PushOptions, session: Session): Promise<ImageReader> {
