@@ -6,7 +6,7 @@ import { PROJECT, run } from "./programs.ts";
 
 /** The last one whose nodes record no owner of a prefix, and set an immutable tag before its write concern is met. */
 export const RELEASE_0_6 = { commit: "39bb0035", version: "0.6.0" } as const;
-export const LAST_RELEASE = RELEASE_0_6;
+export const LAST_RELEASE = { commit: "39bb0035", version: "0.6.0" } as const;
 /** The last one without a .deb, tunnels, lists of images in use, and layers that neighbours share in a bucket. */
 export const RELEASE_0_5 = { commit: "e2267764", version: "0.5.0" } as const;
 /** The last one without deltas, and whose systemd service downloads Node. */
