@@ -11,6 +11,7 @@ import { temporaryFolder } from "../../support/temporary-folder.ts";
 import { startTestNode } from "../../support/test-node.ts";
 
 const LAUNCHER = join(import.meta.dirname, "../../../nodes/cli/meridian");
+const PTY_PROGRAM = "script";
 const IMMUTABLE = 'immutable: [{ match: "prod/**", tags: "v*" }]\n';
 const QUESTION = "Apply this policy? [y/N] ";
 const DECLINE = { isTerminal: true, input: "n\n" };
@@ -33,7 +34,10 @@ async function isProtected(): Promise<boolean> {
 function onTerminal(line: string) {
   const env = { ...process.env, ...environment, SHELL: "/bin/bash" };
   const command = `set -o pipefail; ${line.replace("apply", `'${LAUNCHER}' policy apply retention.yaml`)}`;
-  const child = spawn("script", ["--quiet", "--return", "--command", command, "/dev/null"], { cwd: folder.path, env });
+  const child = spawn(PTY_PROGRAM, ["--quiet", "--return", "--command", command, "/dev/null"], {
+    cwd: folder.path,
+    env,
+  });
   onTestFinished(() => void child.kill());
   const closed = once(child, "close");
   let screen = "";
@@ -50,7 +54,7 @@ function onTerminal(line: string) {
   };
 }
 
-describe("on a terminal, with the output redirected", needs("script"), () => {
+describe("on a terminal, with the output redirected", needs(PTY_PROGRAM), () => {
   beforeEach(async () => {
     expect((await meridian("policy apply -", { input: IMMUTABLE })).exitCode).toBe(0);
   });
