@@ -64,11 +64,12 @@ export function planImmutable(prng: Prng, sites: readonly Site[], safetyMs: numb
 }
 
 function drawFault(prng: Prng, { name, region }: Site, sites: readonly Site[]): ImmutableFault {
+  const kind = prng.pick(FAULTS);
   return {
-    kind: prng.pick(FAULTS),
+    kind,
     node: name,
     other: prng.pick(sites.filter((site) => site.region !== region)).name,
-    forMs: prng.pick([300, 1_500, 5_000, 10_000]),
+    forMs: prng.pick(kind === "partition" ? [1_500, 8_000, 12_000] : [300, 1_500, 5_000]),
     shiftMs: prng.pick([-4_000, -400, 400, 4_000]),
   };
 }
