@@ -206,6 +206,12 @@ policy:
   Of two pushes:
     - simulation/region/claims: that all regions push at once has one winner
     - simulation/region/seeds: clients that change node at each request
+  An immutable tag that got 201:
+    - simulation/region/releases: that got 201 is not replaced
+    - simulation/region/release-seeds: a release keeps its digest
+  A release that reaches:
+    - simulation/region/releases: that reaches too few regions sets none
+    - e2e/immutable-releases: a client releases, fails while its region is cut off
   Bandwidth limits:
     - simulation/blobs/transfers: ends for a blob as soon as a client waits
   A pull succeeds while:

@@ -5,11 +5,11 @@ import type {
   ReleaseRuleJson,
   RetentionPlanJson,
   RuleCoverageJson,
+  RuleJson,
 } from "../api/policies.ts";
 import { DEMAND_DAYS } from "../cluster/demand.ts";
 import { formatDuration, formatSize, pluralize } from "../format.ts";
 import { NOT_MEASURED } from "../status/throughput.ts";
-import { formatRule } from "./rule.ts";
 
 type DeletedTags = NonNullable<RetentionPlanJson["rules"][number]["ofKeptImages"]>;
 
@@ -31,14 +31,10 @@ export function describeCoverage({ repositories, tags, partial }: RuleCoverageJs
 }
 
 /** Says whether an acknowledged tag of an immutable rule is final, and if not, what would make it so. */
-export function describeRelease({
-  immutable,
-  replication,
-  required,
-  allowed,
-  isSetLast,
-  isFinal,
-}: ReleaseRuleJson): string {
+export function describeRelease(
+  { immutable, replication, required, allowed, isSetLast, isFinal }: ReleaseRuleJson,
+  formatRule: (rule: RuleJson) => string,
+): string {
   const under =
     replication === undefined ? "without a replication rule" : `under replication ${formatRule(replication)}`;
   const subject = `immutable ${formatRule(immutable)} ${under}`;

@@ -78,7 +78,7 @@
     </details>
   {/if}
   {#each plan.releases ?? [] as one}
-    <p class="footer">For {describeRelease(one)}.</p>
+    <p class="footer">For {describeRelease(one, ({ number, match }) => `rule ${number} (${match})`)}.</p>
   {/each}
   {#if plan.security}
     <GatePlan plan={plan.security} />

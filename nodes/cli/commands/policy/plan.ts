@@ -56,7 +56,7 @@ export function policyPlanText(plan: PolicyPlanJson): string {
   return [
     formatTable(COLUMNS, rows),
     ...(plan.coverage === undefined ? [] : [plan.coverage.map(coverageLine).join("")]),
-    ...(plan.releases === undefined ? [] : [formatLines(plan.releases.map(describeRelease))]),
+    ...(plan.releases === undefined ? [] : [formatLines(plan.releases.map((one) => describeRelease(one, formatRule)))]),
     ...(plan.autoRegions === undefined ? [] : [`${safeText(describeAuto(plan.autoRegions))}\n`]),
     ...(plan.upstreams === undefined ? [] : [plan.upstreams.map(upstreamLine).join("")]),
     ...(plan.follow === undefined ? [] : [plan.follow.map(followText).join("")]),

@@ -4,6 +4,7 @@ import { describeRelease } from "../../../../shared/policy/plan-text.ts";
 import type { PolicyDocument } from "../../../../shared/policy/policy.ts";
 import { readPolicy } from "../../../../shared/policy/read-policy.ts";
 import { releaseRules } from "../../../../shared/policy/release-rules.ts";
+import { formatRule } from "../../../../shared/policy/rule.ts";
 
 const REGIONS = ["eu", "us", "ap", "sa"].map(parseRegion);
 const match = "prod/**";
@@ -13,7 +14,7 @@ function linesOf(replication: NonNullable<PolicyDocument["replication"]>, region
   const regions = REGIONS.slice(0, regionCount);
   const parsed = readPolicy(JSON.stringify({ replication, immutable: [{ match, tags: "v*" }] }), regions);
   if (parsed.kind === "invalid") throw new Error(JSON.stringify(parsed.mistakes));
-  return releaseRules(parsed.value, regions).map((one) => describeRelease(one).replace(`${SUBJECT} `, ""));
+  return releaseRules(parsed.value, regions).map((one) => describeRelease(one, formatRule).replace(`${SUBJECT} `, ""));
 }
 
 test("a tag is final under a write concern of a majority, and not under one of half the regions", () => {
