@@ -70,7 +70,13 @@ describe("a client releases, fails while its region is cut off, and then release
   });
 
   test("skopeo", { ...needs("skopeo"), ...SLOWLY }, async () => {
-    const options = ["copy", "--insecure-policy", "--src-tls-verify=false", "--dest-tls-verify=false"];
+    const options = [
+      "copy",
+      "--preserve-digests",
+      "--insecure-policy",
+      "--src-tls-verify=false",
+      "--dest-tls-verify=false",
+    ];
     const push: Push = async (source, target) =>
       await program("skopeo", ...options, `docker://${source}`, `docker://${target}`);
 
