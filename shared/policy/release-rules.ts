@@ -14,10 +14,8 @@ import { regionsAllowedFor } from "./unsatisfiable-rules.ts";
 export function releaseRules(policy: Policy, regions: readonly Region[]): ReleaseRuleJson[] {
   return policy.immutable.flatMap((immutable) => {
     const overlapping = [...policy.replication, DEFAULT_RULE].filter((rule) => overlaps(rule, immutable));
-    const applicable = overlapping.slice(
-      0,
-      overlapping.findIndex((rule) => includes(rule, immutable)) + 1 || undefined,
-    );
+    const last = overlapping.findIndex((rule) => includes(rule, immutable));
+    const applicable = last < 0 ? overlapping : overlapping.slice(0, last + 1);
     return applicable.map((rule) => {
       const { regions: required, onTimeout } = rule.writeConcern;
       const allowed = Math.min(

@@ -130,10 +130,10 @@ async function reserveAndCommit<Result>(
       const claim = { repo, tags: await steps.targets() };
       return await deps.claimTags.around(claim, async () => await attempt(deps, steps, leaseMs, write), signal);
     } catch (cause) {
-      if (signal.aborted && cause === signal.reason) break;
+      if (cause === signal.reason) break;
       if (!(cause instanceof AttemptError)) throw cause;
       if (cause.votes === undefined) leaseMs = Math.min(2 * leaseMs, LEASE_MS_MAX);
-      else if (!signal.aborted) agreed = cause.votes.agreed;
+      else if (cause.votes.agreed.length > agreed.length) agreed = cause.votes.agreed;
       await pause(deps.timers, backoffMs(deps, cause.votes?.refusals ?? []), signal);
     }
   }
@@ -201,9 +201,9 @@ async function confirm(deps: ReleaseDeps, steps: Steps, committed: Committed<unk
     const request = { repo, tags, fromMs: writtenMs, untilMs: writtenMs, changes, isFromNeighbour: false };
     const votes = await askRegions(deps, concern, request, signal);
     if (votes.agreed.length >= concern.regions) return;
-    if (!signal.aborted) agreed = votes.agreed;
+    if (votes.agreed.length > agreed.length) agreed = votes.agreed;
     await pause(deps.timers, backoffMs(deps, votes.refusals), signal);
-    if (votes.refusals.length === 0 || signal.aborted) continue;
+    if (votes.refusals.length === 0) continue;
     ({ writtenMs } = await reserveAndCommit(deps, { ...steps, targets }, rewrite));
   }
   throw notAgreed(concern, agreed, "have confirmed the tag");

@@ -69,8 +69,7 @@ async function reserve(
   caller: Member,
   member: Member,
   digest: typeof A,
-  [fromMs = 0, untilMs = 0]: number[],
-  tags = [v1],
+  { window: [fromMs = 0, untilMs = 0], tags = [v1] }: { window: number[]; tags?: (typeof v1)[] },
 ) {
   const claim = { repo, tags: tags.map((tag) => ({ tag, digest })) };
   const reservation = { ...claim, fromMs, untilMs, changes: [], isFromNeighbour: false };
@@ -124,7 +123,7 @@ describe("a release", () => {
 
     await putAnd(cluster, eu, async () => {
       rivalUntilMs = eu.clock.wallMs() + 2 * LEASE_MS;
-      expect(await reserve(eu, us, B, [rivalUntilMs - LEASE_MS, rivalUntilMs])).toEqual(AGREED);
+      expect(await reserve(eu, us, B, { window: [rivalUntilMs - LEASE_MS, rivalUntilMs] })).toEqual(AGREED);
     });
 
     const written = await cluster.world.run(tagAt(eu));
@@ -151,7 +150,7 @@ describe("a release", () => {
   test("waits for a dead pusher only until its window ends", async () => {
     const { cluster, eu, us } = await start(["eu-1", "us-1"]);
     const nowMs = eu.clock.wallMs();
-    await cluster.world.run(reserve(eu, us, B, [nowMs, nowMs + LEASE_MS]));
+    await cluster.world.run(reserve(eu, us, B, { window: [nowMs, nowMs + LEASE_MS] }));
 
     await push(eu, "app:v1", FIRST);
 
@@ -248,15 +247,7 @@ describe("a region", () => {
     const { cluster, eu, us } = await start(["eu-1", "us-1", "us-2"]);
     const baseMs = eu.clock.wallMs() + 60_000;
     const ask = async (member: Member, digest: typeof A, window: number[], tags = [v1]) =>
-      await cluster.world.run(
-        reserve(
-          eu,
-          member,
-          digest,
-          window.map((ms) => baseMs + ms),
-          tags,
-        ),
-      );
+      await cluster.world.run(reserve(eu, member, digest, { window: window.map((ms) => baseMs + ms), tags }));
     const blocked = { rivalUntilMs: baseMs + 100, changes: [] };
     return { cluster, eu, first: us, second: cluster.at("us-2"), ask, blocked };
   }
