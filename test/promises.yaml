@@ -211,7 +211,7 @@ policy:
     - simulation/region/release-seeds: a release keeps its digest
   A release that reaches:
     - simulation/region/releases: that reaches too few regions sets none
-    - e2e/immutable-releases: a client releases, fails while its region is cut off
+    - e2e/immutable-releases: crane
   Bandwidth limits:
     - simulation/blobs/transfers: ends for a blob as soon as a client waits
   A pull succeeds while:

@@ -1,5 +1,4 @@
 /** Causes the faults of the scenario `immutable`. It leaves out what the promise excludes: a region that is split within. */
-import { CATCH_UP_MS_MAX } from "../../nodes/cluster/region/neighbour-catch-up.ts";
 import type { Region } from "../../shared/cluster/identity.ts";
 import { unreachable } from "../../shared/invariant.ts";
 import type { NodeHost } from "../host/node-host.ts";
@@ -7,6 +6,8 @@ import { WELL } from "../host/storage-fault.ts";
 import type { ImmutableFault } from "../model/immutable-plan.ts";
 import type { StepRun } from "../steps/step-run.ts";
 
+/** The longest that a started node waits for its neighbours. */
+const CATCH_UP_MS = 3_000;
 const SLOW_SYNC_MS = 2_500;
 
 type Link = readonly [NodeHost, NodeHost];
@@ -51,7 +52,7 @@ export class ImmutableFaults {
     const end = await impair(fault.kind, host, region);
     await world.delay(fault.forMs);
     await end();
-    if (region.length > 1) await world.delay(CATCH_UP_MS_MAX);
+    if (region.length > 1) await world.delay(CATCH_UP_MS);
     this.#impaired.delete(host.region);
   }
 

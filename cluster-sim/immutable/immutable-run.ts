@@ -1,6 +1,6 @@
 /** One run of the scenario `immutable`, which checks I30 by what the clients got. Each contest has a repository of its own. */
 
-import { readMark } from "../../nodes/storage/metadata/node-marks.ts";
+import type { Node } from "../../nodes/node.ts";
 import type { Operations } from "../../nodes/wiring/operations.ts";
 import { winnerOf } from "../../shared/crdt/register.ts";
 import { isJsonObject } from "../../shared/encoding/json.ts";
@@ -87,9 +87,7 @@ export class ImmutableRun {
     const victim = this.#hosts.find(({ name }) => name === aimed?.node);
     if (aimed === undefined || victim === undefined) return;
     const progress = async () =>
-      await pusher.ask(
-        async ({ operations }) => await progressOf(operations, aimed.stage, repo, imageOf(image, "small")),
-      );
+      await pusher.ask(async (node) => await progressOf(node, aimed.stage, repo, imageOf(image, "small")));
     try {
       const [before, endMs] = [await progress(), world.nowMs + AIM_MS_MAX];
       while (aimed.stage !== "request" && (await progress()) === before) {
@@ -155,10 +153,10 @@ export class ImmutableRun {
 }
 
 /** Returns a value that changes when a push reaches the stage at this node. */
-async function progressOf({ manifestTags: reader }: Operations, stage: Stage, repo: RepositoryName, { digest }: Image) {
-  if (stage === "reservation") return await readMark({ reader }, "reserved");
+async function progressOf(node: Node, stage: Stage, repo: RepositoryName, { digest }: Image) {
+  if (stage === "reservation") return await node.peerService(node.self).reservationCeiling(signal);
   const key = stage === "tag" ? ({ kind: "tag", repo, tag } as const) : ({ kind: "manifest", repo, digest } as const);
-  return winnerOf(await reader.register(key))?.hlc;
+  return winnerOf(await node.operations.manifestTags.register(key))?.hlc;
 }
 
 async function resolve({ pullManifest }: Operations, repo: RepositoryName): Promise<Digest | undefined> {

@@ -95,8 +95,9 @@ function runOf(story: Story, telling: Telling): Pick<Run, "play" | "mistake"> {
   if (story.settings.edgePlan !== undefined) return new EdgesRun(story, story.settings.edgePlan, telling);
   if (story.settings.pullPlan !== undefined) return new PullsRun(story, story.settings.pullPlan, telling);
   if (story.settings.bucketPlan !== undefined) return new BucketRun(story, story.settings.bucketPlan, telling);
-  if (story.settings.immutableSteps !== undefined)
+  if (story.settings.immutableSteps !== undefined) {
     return new ImmutableRun(story, story.settings.immutableSteps, telling);
+  }
   if (story.settings.regionSteps !== undefined) return new RegionRun(story, story.settings.regionSteps, telling);
   return story.settings.upstreamSteps === undefined ? new Run(story, telling) : new UpstreamsRun(story, telling);
 }

@@ -97,10 +97,7 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     replicate: (acks, signal) => replicate.publish(caller, acks, signal),
     pull: (have, signal) => replicate.servePull(have, signal),
     lookup: async (repo, reference) => await metadata.lookup(repo, reference),
-    awaitWrites: async (writes, signal) => await awaitWrites(metadata, writes, signal),
-    claimTags: (claim, signal) => deps.claimTable.claim(caller.node, claim, signal),
-    reserveTags: async (request, signal) => await deps.reservationTable.reserve({ nodeInfo: caller }, request, signal),
-    reservationCeiling: async () => await deps.reservationTable.ceilingMs(),
+    ...regionHandlers(deps, caller),
     lastValues: async (question) => await lastValues(metadata.reader, question),
     historyCoverage: async () => await historyCoverage(metadata),
     histories: async (question) => await readHistoriesPage(metadata.reader.view, question),
@@ -152,5 +149,17 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     chooseFetcher: async (digest, proposed) => await Promise.resolve(fetchers.choose(digest, proposed)),
     askUpstream: async (question, signal) => await deps.upstreamAccess.relayForPeer(caller.region, question, signal),
     reserveBandwidth: async (target) => await Promise.resolve(limiter.reserve(target)),
+  };
+}
+
+function regionHandlers(
+  { metadata, claimTable, reservationTable }: PeerServiceDeps,
+  caller: NodeInfo,
+): Pick<PeerCalls, "awaitWrites" | "claimTags" | "reserveTags" | "reservationCeiling"> {
+  return {
+    awaitWrites: async (writes, signal) => await awaitWrites(metadata, writes, signal),
+    claimTags: (claim, signal) => claimTable.claim(caller.node, claim, signal),
+    reserveTags: async (request, signal) => await reservationTable.reserve({ nodeInfo: caller }, request, signal),
+    reservationCeiling: async () => await reservationTable.ceilingMs(),
   };
 }

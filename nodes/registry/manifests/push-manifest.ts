@@ -156,10 +156,10 @@ export class PushManifest {
     const push = async (transaction: Transaction): Promise<readonly Digest[]> => {
       await expectPrecondition(transaction, request, request.precondition, digest);
       await expectSignaturesKept(transaction);
-      expectPushable(this.#deps.policy.current(), repo);
+      const policy = this.#deps.policy.current();
+      expectPushable(policy, repo);
       if (concern === undefined) await request.beforeWrite?.(transaction);
-      else
-        await expectTagsWritable(transaction, this.#deps.policy.current(), { repo, digest, tags, mayResolveConflict });
+      else await expectTagsWritable(transaction, policy, { repo, digest, tags, mayResolveConflict });
       const incoming = { repo, digest, manifest, bytes, tags: tagsNow, mayResolveConflict };
       return await this.write(transaction, incoming, atPeers, this.#deps.allowSparse);
     };

@@ -33,8 +33,7 @@ import type { Ports } from "../../ports/ports.ts";
 import type { Claim, TagTarget } from "../../ports/region.ts";
 import type { Recorded } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import * as keys from "../../storage/schema/keys.ts";
-import { readHlc } from "../../storage/writer/committed-state.ts";
+import { latestTimestamp } from "../../storage/registers/pending-deletes.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 
@@ -152,7 +151,7 @@ async function attempt<Result>(
   const claim = { repo, tags: await targets() };
   const known = await winnersOf(metadata.reader, claim);
   const changes = await tagChanges(metadata.reader, claim);
-  const fromMs = Math.floor(Math.max(clock.wallMs(), wallMsOf(await readHlc(metadata.reader.view, keys.CLOCK))));
+  const fromMs = Math.floor(Math.max(clock.wallMs(), wallMsOf(await latestTimestamp(metadata.reader.view))));
   const untilMs = fromMs + leaseMs;
   const votes = await askRegions(deps, concern, { ...claim, fromMs, untilMs, changes, isFromNeighbour: false }, signal);
   if (votes.agreed.length < concern.regions) throw new AttemptError(votes);
