@@ -9,6 +9,7 @@ import path from "node:path";
 import process from "node:process";
 import { PULLS_WITHOUT_OWNER } from "./bucket/bucket-run.ts";
 import { LOSSES_JUDGED } from "./bucket/ledger.ts";
+import { MISTAKES_MADE } from "./bucket/mistakes.ts";
 import { DELTA_COUNTS } from "./edges/delta-faults.ts";
 import { FAULT_SHAPES } from "./faults/faults.ts";
 import { LAST_STEP_FAILURES, RELEASES_JUDGED } from "./immutable/immutable-run.ts";
@@ -122,8 +123,8 @@ function msOf(duration: number | undefined): string {
 function judgedIn({ settings }: Story): readonly string[] {
   if (settings.pullPlan !== undefined) return [PULLS_JUDGED];
   if (settings.inUseSteps !== undefined) return [DELETES_JUDGED, LISTED_JUDGED];
-  if (settings.bucketPlan !== undefined) return [LOSSES_JUDGED, PULLS_WITHOUT_OWNER];
   if (settings.immutableSteps !== undefined) return [RELEASES_JUDGED, LAST_STEP_FAILURES];
+  if (settings.bucketPlan !== undefined) return [LOSSES_JUDGED, PULLS_WITHOUT_OWNER, MISTAKES_MADE];
   return settings.regionSteps === undefined ? [] : [READS_JUDGED, RACES_JUDGED];
 }
 

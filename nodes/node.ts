@@ -17,9 +17,12 @@ import type { Metadata } from "./storage/metadata/metadata.ts";
 import { createOperations, type Operations } from "./wiring/operations.ts";
 import { type Advertised, openParts, type Parts, type RunConfig, type Tunables } from "./wiring/parts.ts";
 
+/** For the simulator's backups. */
+export { dumpMetadata, loadDump, rowsOfDump } from "./storage/backup/metadata-dump.ts";
 /** The production key-value store, exported so that the simulator can run it on simulated files. */
 export type { RecoveryReport } from "./storage/kv/journal-recovery.ts";
 export { JournaledKv } from "./storage/kv/journaled-kv.ts";
+export { DATA_FORMAT } from "./storage/repair/upgrades.ts";
 
 export type { Advertised, Health, RunConfig, Tunables };
 

@@ -31,6 +31,9 @@ backup:
   A backup can be restored:
     - integration/storage/s3: shares its backup format
     - integration/storage/s3: is backed up, and restored into another bucket
+  A restored copy deletes nothing:
+    - integration/storage/s3-ownership: a restore beside the running node
+    - simulation/bucket/ownership: is not confirmed by other restored nodes
   The directory that you saved:
     - integration/tls/saved-directory: the directory of init restores
     - integration/tls/saved-directory: an expired certificate is renewed

@@ -13,6 +13,7 @@ import { StepRun } from "../steps/step-run.ts";
 import type { Story } from "../stories/story.ts";
 import { BucketFaults } from "./bucket-faults.ts";
 import { Ledger, type LedgerDeps } from "./ledger.ts";
+import { makeMistake } from "./mistakes.ts";
 import { Operator } from "./operator.ts";
 import type { PushedImage } from "./pushed-image.ts";
 import { differencesFromPolicy, unreclaimed } from "./settled-bucket.ts";
@@ -38,6 +39,7 @@ export class BucketRun {
     const bucket = new SimBucket(run.deps.world);
     bucket.faults.latencyMs = plan.latencyMs;
     bucket.faults.refusesCopies = plan.refusesCopies;
+    bucket.faults.ignoresConditions = plan.ignoresConditions;
     const hosts = run.createCluster({
       bucketOf: (node) => {
         const storage = plan.storage[node];
@@ -86,8 +88,9 @@ export class BucketRun {
     if (host === undefined) return;
     if ("other" in step) return await this.#faults.strikeNode(step, host);
     if ("returnsWith" in step) return await this.#operator.perform(step, host);
-    if (step.kind === "backup") return this.#operator.backUp(host);
+    if ("runsMs" in step) return await makeMistake(this.#deps, step, this.#operator.restorable.get(host.name));
     if (step.kind === "policy") return await host.ask(async (node) => await apply(node, step.rule));
+    if (!("number" in step)) return await this.#operator.backUp(host, step.kind);
 
     const owed = [...this.#ledger.owed];
     const image = step.kind === "push" ? await this.#ledger.push(host, step.number) : owed[step.number % owed.length];
@@ -208,6 +211,8 @@ export class BucketRun {
       await admitAgain(run.deps.world, hosts);
     }
     await this.#ledger.members()[0]?.ask(async (node) => await apply(node, plan.rule));
+    // As `verify` does, which finds what a rehearsal has added.
+    for (const host of this.#ledger.members()) await run.attempt("listing", async () => await host.ask(listStore));
     await this.#cleanUp();
     await this.#outlastLeases();
   }
@@ -255,6 +260,7 @@ export class BucketRun {
       if ((await host?.ask(async (node) => await image.isListed(node))) !== true) continue;
       await this.#run.attempt("delete", async () => await host?.ask(async (node) => await image.delete(node)));
     }
+    for (const member of ledger.members()) await this.#operator.collectUnknown(member);
     for (const former of unreclaimed(this.#deps, ledger)) await this.#operator.reclaim(former, true);
   }
 
@@ -266,6 +272,10 @@ export class BucketRun {
     for (const host of hosts) host.resume();
     await run.deps.world.delay(SETTLE_MS);
   }
+}
+
+async function listStore(node: Node): Promise<void> {
+  await node.peerService(node.self).checkStore({ after: undefined, isDeep: false }, signal);
 }
 
 async function apply({ operations }: Node, { mode, ...counts }: BucketRule): Promise<void> {

@@ -13,6 +13,9 @@ import { PushedImage } from "./pushed-image.ts";
 /** Counts the `resident` images whose node was lost. */
 export const LOSSES_JUDGED = "losses judged";
 
+/** The name under which a restored twin uses the bucket. It may add blobs, and nothing else. */
+export const REHEARSAL = "rehearsal";
+
 export type LedgerDeps = {
   readonly run: StepRun;
   readonly plan: BucketPlan;
@@ -126,6 +129,11 @@ export class Ledger {
     const prefix = prefixOf(owner?.name ?? "");
     const { kind, digest } = describePath(key.slice(prefix.length));
     if (kind !== "marker") run.deps.note(client, `${operation} ${prefix}${kind} ${digest?.slice(7, 15)}`);
+    if (client === REHEARSAL && operation !== "delete" && kind === "blob" && digest !== undefined) {
+      const isOverwrite = this.#deps.bucket.digestKept(prefix, digest) === digest;
+      // The owner may store the same blob between the rehearsal's look and its write.
+      return run.count(isOverwrite ? "objects written twice" : "objects added by a rehearsal");
+    }
     const isReclaim = operation === "delete" && kind !== "marker" && owner !== undefined && this.former.has(owner.name);
     run.findings.expect(
       client === prefix || isReclaim,

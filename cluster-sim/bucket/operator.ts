@@ -1,11 +1,13 @@
 /** Takes members away, one at a time, and does what an operator does then: evict, reclaim, restore and admit. */
 import type { Node } from "../../nodes/node.ts";
+import { DATA_FORMAT, dumpMetadata, loadDump, rowsOfDump } from "../../nodes/node.ts";
 import type { NodeId } from "../../shared/cluster/identity.ts";
 import { Mutex } from "../../shared/collections/mutex.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
 import { admitAgain } from "../faults/member-faults.ts";
 import { type HostImage, type NodeHost, ProcessGoneError } from "../host/node-host.ts";
 import type { Episode } from "../model/bucket-plan.ts";
+import { SimKv } from "../ports/sim-kv.ts";
 import type { BucketFaults } from "./bucket-faults.ts";
 import type { Ledger, LedgerDeps } from "./ledger.ts";
 
@@ -21,6 +23,8 @@ type OperatorDeps = LedgerDeps & {
 };
 
 export class Operator {
+  /** The latest backup of each node, as `meridian restore` leaves it. */
+  readonly restorable = new Map<NodeId, HostImage>();
   readonly #deps: OperatorDeps;
   readonly #episodes = new Mutex();
   readonly #backups = new Map<NodeId, HostImage>();
@@ -30,8 +34,21 @@ export class Operator {
     this.#deps = deps;
   }
 
-  backUp(host: NodeHost): void {
-    if (!host.isGone) this.#backups.set(host.name, host.image());
+  /** Unlike a volume snapshot, a backup gives a data directory that knows that it was restored. */
+  async backUp(host: NodeHost, kind: "backup" | "volume snapshot"): Promise<void> {
+    if (host.isGone) return;
+    const image = host.image();
+    const backups = kind === "backup" ? [this.#backups, this.restorable] : [this.#backups];
+    const saved = kind === "backup" ? await restoredFrom(image) : image;
+    for (const images of backups) images.set(host.name, saved);
+  }
+
+  /** Follows the advice of `status` for a prefix that may have had a second writer. Nothing else needs a claim. */
+  async collectUnknown(host: NodeHost): Promise<void> {
+    await this.#atAny([host], "look for unknown objects", async ({ operations: { prefixOwner } }) => {
+      if (!prefixOwner.alerts().some(({ kind }) => kind === "unknown-objects")) return;
+      await prefixOwner.claim({ isDryRun: false, deletesUnknown: true });
+    });
   }
 
   async perform(episode: Episode, host: NodeHost): Promise<void> {
@@ -132,6 +149,13 @@ export class Operator {
       return false;
     }
   }
+}
+
+async function restoredFrom(image: HostImage): Promise<HostImage> {
+  const [saved, restored] = [new SimKv(), new SimKv()];
+  saved.restore(image.store.rows);
+  await loadDump(restored, rowsOfDump(dumpMetadata(saved)), DATA_FORMAT, { blobs: new Map(), prefix: "used" });
+  return { ...image, store: { ...image.store, rows: restored.image() } };
 }
 
 function ignoreRefusal(cause: unknown): void {

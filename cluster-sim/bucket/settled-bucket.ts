@@ -24,6 +24,10 @@ export function differencesFromPolicy(deps: LedgerDeps, ledger: Ledger): readonl
     const garbage = [...deleted].filter((layer) => bucket.digestKept(prefixOf(name), layer) !== undefined);
     return garbage.map((layer) => `${name} keeps ${layer}, which nothing needs`);
   });
+  for (const { name, node } of ledger.members()) {
+    const { state, reason } = node?.operations.gc.state() ?? { state: "down" };
+    if (state !== "on") differences.push(`${name} does not collect: ${reason ?? state}`);
+  }
   for (const { name } of unreclaimed(deps, ledger)) differences.push(`objects of ${name} are not reclaimed`);
   const copiesMin = rule.mode === "eager" ? Math.min(rule.copies, inRegion.length) : 0;
   for (const layer of needed) {

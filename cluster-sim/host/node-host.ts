@@ -44,8 +44,13 @@ export class ProcessGoneError extends Error {
   override readonly name = "ProcessGoneError";
 }
 
-/** Unless the bucket `isShared`, the node knows only its own prefix. */
-type BucketAccess = { readonly bucket: SimBucket; readonly isShared: boolean; readonly hasDiskCache: boolean };
+/** Unless the bucket `isShared`, the node knows only its own prefix. `name` is that of its `BucketClient`. */
+type BucketAccess = {
+  readonly bucket: SimBucket;
+  readonly isShared: boolean;
+  readonly hasDiskCache: boolean;
+  readonly name?: string;
+};
 
 export type HostDeps = {
   readonly world: World;
@@ -340,10 +345,10 @@ export class NodeHost {
   #bucketPorts(isDead: () => boolean) {
     const access = this.#deps.bucketOf?.(this.name);
     if (access === undefined) return {};
-    const client = { prefix: prefixOf(this.name), directory: this.#directory, isDead };
-    const { blobStore, sharedBucket } = access.bucket.connect(client);
+    const client = { prefix: prefixOf(this.name), name: access.name, directory: this.#directory, isDead };
+    const { blobStore, ownPrefix, sharedBucket } = access.bucket.connect(client);
     const diskCache = access.hasDiskCache ? new SimDiskCache() : undefined;
-    return { blobStore, diskCache, sharedBucket: access.isShared ? sharedBucket : undefined };
+    return { blobStore, diskCache, ownPrefix, sharedBucket: access.isShared ? sharedBucket : undefined };
   }
 
   #advertised(): Advertised {

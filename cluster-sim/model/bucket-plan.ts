@@ -44,12 +44,20 @@ export type Episode = {
   readonly returnsWith: "nothing" | "a backup" | "never";
 };
 
+/** A node outside the cluster runs for a while on the prefix of `node`, and deletes all that it can. */
+export type Mistake = {
+  readonly kind: "second cluster" | "rehearsal";
+  readonly node: NodeId;
+  readonly runsMs: number;
+};
+
 export type BucketStep = { readonly atMs: number } & (
   | ClientRequest
   | RegionFault
   | BucketFault
   | Episode
-  | { readonly kind: "backup"; readonly node: NodeId }
+  | Mistake
+  | { readonly kind: "backup" | "volume snapshot"; readonly node: NodeId }
   | { readonly kind: "policy"; readonly node: NodeId; readonly rule: BucketRule }
 );
 
@@ -58,6 +66,7 @@ export type BucketPlan = {
   readonly hasDiskCache: boolean;
   readonly latencyMs: number;
   readonly refusesCopies: boolean;
+  readonly ignoresConditions: boolean;
   /** In force at the beginning, and again at the end. */
   readonly rule: BucketRule;
   readonly steps: readonly BucketStep[];
@@ -71,12 +80,14 @@ export function planBucket(prng: Prng, sites: readonly Site[], safetyMs: number)
     ...planRequests(prng.branch("requests"), sites, safetyMs),
     ...planFaults(prng.branch("faults"), sites, safetyMs),
     ...planOperator(prng.branch("operator"), sites, safetyMs),
+    ...planMistakes(prng.branch("mistakes"), sites, safetyMs),
   ];
   return {
     storage: Object.fromEntries(sites.map((site) => [site.name, storageOf(site)])),
     hasDiskCache: prng.chance(0.7),
     latencyMs: prng.pick([2, 30, 120]),
     refusesCopies: prng.chance(0.25),
+    ignoresConditions: prng.branch("conditions").chance(0.3),
     rule: drawRule(prng, sites),
     steps: steps.toSorted((left, right) => left.atMs - right.atMs),
   };
@@ -111,10 +122,11 @@ function planFaults(prng: Prng, sites: readonly Site[], safetyMs: number): reado
 function planOperator(prng: Prng, sites: readonly Site[], safetyMs: number): readonly BucketStep[] {
   const steps: BucketStep[] = [];
   const inRegion = sites.filter(({ region }) => region === BUCKET_REGION);
+  const backups = prng.branch("backups");
   for (let atMs = prng.integer(2_000, 12_000); atMs < safetyMs; atMs += prng.integer(12_000, 30_000)) {
     const node = prng.pick(inRegion).name;
     steps.push(
-      { kind: "backup", node, atMs: Math.max(0, atMs - prng.integer(0, 20_000)) },
+      { kind: backups.pick(["backup", "volume snapshot"]), node, atMs: Math.max(0, atMs - prng.integer(0, 20_000)) },
       {
         kind: prng.pick(LOSSES),
         atMs,
@@ -128,6 +140,19 @@ function planOperator(prng: Prng, sites: readonly Site[], safetyMs: number): rea
   }
   for (let atMs = prng.integer(0, 2 * safetyMs); atMs < safetyMs; atMs += prng.integer(1_000, safetyMs)) {
     steps.push({ kind: "policy", atMs, node: prng.pick(sites).name, rule: drawRule(prng, sites) });
+  }
+  return steps;
+}
+
+function planMistakes(prng: Prng, sites: readonly Site[], safetyMs: number): readonly BucketStep[] {
+  const steps: BucketStep[] = [];
+  for (let atMs = prng.integer(2_000, safetyMs); atMs < safetyMs; atMs += prng.integer(20_000, 2 * safetyMs)) {
+    const node = prng.pick(sites).name;
+    const kind = prng.pick(["second cluster", "rehearsal"] as const);
+    // Long enough, at times, for the listing that a node makes a minute after its start.
+    const runsMs = prng.pick([15_000, 30_000, 80_000]);
+    if (kind === "rehearsal") steps.push({ kind: "backup", node, atMs: prng.integer(0, atMs) });
+    steps.push({ kind, node, atMs, runsMs });
   }
   return steps;
 }

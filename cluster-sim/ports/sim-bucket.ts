@@ -3,14 +3,17 @@
  * access to the prefixes of the others. Unlike a file, an object that is removed cannot be read to its end.
  */
 import type { BlobStore, StoredBlob } from "../../nodes/ports/blob-store.ts";
+import type { OwnPrefix, StoredOwner } from "../../nodes/ports/own-prefix.ts";
 import type { PrefixObject, SharedBucket } from "../../nodes/ports/shared-bucket.ts";
+import { parseOwnerRecord } from "../../shared/cluster/owner-record.ts";
 import { BlobStoreUnavailableError } from "../../shared/disk-errors.ts";
 import { algorithmOf, type Digest, digestOf, hexOf, isDigest } from "../../shared/oci/digest.ts";
 import { SimFile } from "./sim-file.ts";
 
-type BucketOperation = "head" | "get" | "put" | "copy" | "delete" | "list" | "abort";
+/** `owner` reads the record of who owns a prefix. */
+type BucketOperation = "head" | "get" | "put" | "copy" | "delete" | "list" | "abort" | "owner";
 
-/** `client` is the prefix of the node that sent the request. */
+/** `client` is the name of the sender, which is its prefix by default. */
 export type BucketRequest = { readonly client: string; readonly operation: BucketOperation; readonly key: string };
 
 export type BucketFaults = {
@@ -21,6 +24,8 @@ export type BucketFaults = {
   /** The server has no server-side copy. */
   refusesCopies: boolean;
   refusesDeletes: boolean;
+  /** The server has no conditional writes. */
+  ignoresConditions: boolean;
   /** Each node's credentials are limited to its own prefix. */
   isOwnPrefixOnly: boolean;
   /** Decides for each request whether it fails without effect, or takes effect and loses its answer. */
@@ -31,12 +36,21 @@ export type BucketFaults = {
 export type BucketClient = {
   /** Ends in a slash. */
   readonly prefix: string;
+  /** Tells apart the clients of one prefix. */
+  readonly name?: string | undefined;
   /** Whether the data directory records that the marker was written. The blob store sets it. */
   readonly directory: { isMarked: boolean };
   readonly isDead?: () => boolean;
 };
 
+type BucketPorts = {
+  readonly blobStore: BlobStore;
+  readonly ownPrefix: OwnPrefix;
+  readonly sharedBucket: SharedBucket;
+};
+
 const MARKER_PATH = "meridian-store";
+const OWNER_PATH = "meridian-owner";
 const NONCE_PATH = "meridian-nonce-";
 
 /** Returns the prefix of a node of the default cluster. */
@@ -53,7 +67,8 @@ function quarantinePathOf(digest: Digest): string {
 }
 
 export function describePath(path: string): Pick<PrefixObject, "kind" | "digest"> {
-  if (path === MARKER_PATH || path.startsWith(NONCE_PATH)) return { kind: "marker", digest: undefined };
+  const isMarker = path === MARKER_PATH || path === OWNER_PATH || path.startsWith(NONCE_PATH);
+  if (isMarker) return { kind: "marker", digest: undefined };
   const words = path.split(/[/-]/);
   const digest = `${words[1]}:${words.at(-1)}`;
   if (isDigest(digest) && path === blobPathOf(digest)) return { kind: "blob", digest };
@@ -68,6 +83,7 @@ export class SimBucket {
     outage: undefined,
     refusesCopies: false,
     refusesDeletes: false,
+    ignoresConditions: false,
     isOwnPrefixOnly: false,
     strike: () => undefined,
   };
@@ -86,16 +102,18 @@ export class SimBucket {
   }
 
   /** Returns the ports of one process. */
-  connect(client: BucketClient): { readonly blobStore: BlobStore; readonly sharedBucket: SharedBucket } {
+  connect(client: BucketClient): BucketPorts {
     let isConnected = false;
     const connect = async (): Promise<void> => {
       if (isConnected) return;
       if (client.directory.isMarked) await this.#expectMarker(client);
-      else await this.#put(client, MARKER_PATH, new SimFile());
+      else if (!(await this.#hasMarker(client))) await this.#put(client, MARKER_PATH, new SimFile());
       client.directory.isMarked = true;
       isConnected = true;
     };
-    return { blobStore: this.#blobStore(client, connect), sharedBucket: this.#sharedBucket(client, connect) };
+    const blobStore = this.#blobStore(client, connect);
+    const ownPrefix = this.#ownPrefix(client, connect, blobStore);
+    return { blobStore, ownPrefix, sharedBucket: this.#sharedBucket(client, connect) };
   }
 
   /** The objects below `prefix`, in the order of their paths. */
@@ -125,6 +143,11 @@ export class SimBucket {
     this.#store(key, new SimFile(bytes));
   }
 
+  /** Removes an object behind the nodes' back. */
+  remove(key: string): void {
+    this.#objects.delete(key);
+  }
+
   /** Flips a bit of a blob. Returns whether there was one. */
   corrupt(prefix: string, digest: Digest): boolean {
     const key = prefix + blobPathOf(digest);
@@ -144,8 +167,10 @@ export class SimBucket {
     const find = async (digest: Digest): Promise<StoredBlob | undefined> => {
       const found = await this.#open(client, prefix + blobPathOf(digest));
       if (found !== undefined) return found;
-      await connect();
-      await this.#expectMarker(client);
+      if (!(await this.#hasMarker(client))) {
+        await connect();
+        await this.#expectMarker(client);
+      }
       return await this.#open(client, prefix + blobPathOf(digest));
     };
     const remove = async (digest: Digest): Promise<void> => {
@@ -181,6 +206,46 @@ export class SimBucket {
     };
   }
 
+  #ownPrefix(client: BucketClient, connect: () => Promise<void>, { blobs }: BlobStore): OwnPrefix {
+    const key = client.prefix + OWNER_PATH;
+    return {
+      location: `s3://${this.name}/${client.prefix}`,
+      wasUsed: client.directory.isMarked,
+      blobs,
+      readOwner: async () => {
+        const found = await this.#readOwner(client, client.prefix);
+        if (found !== undefined || !client.directory.isMarked) return found;
+        await this.#expectMarker(client);
+        return await this.#readOwner(client, client.prefix);
+      },
+      hasConditionalWrites: async () => await Promise.resolve(!this.faults.ignoresConditions),
+      writeOwner: async (record, expected) => {
+        const isExpected = (): boolean =>
+          this.faults.ignoresConditions || this.#objects.get(key)?.stamp === expected?.version;
+        const isWritten = await this.#put(
+          client,
+          OWNER_PATH,
+          new SimFile(Buffer.from(JSON.stringify(record))),
+          isExpected,
+        );
+        if (isWritten) await connect();
+        return isWritten;
+      },
+    };
+  }
+
+  async #readOwner(client: BucketClient, prefix: string): Promise<StoredOwner | undefined> {
+    const key = prefix + OWNER_PATH;
+    const object = await this.#request(client, "owner", key, () => {
+      this.#expectAllowed(client, key);
+      return this.#visible(client, key);
+    });
+    if (object === undefined) return undefined;
+    const reading = object.file.read({ start: 0, end: object.file.size }, async () => {});
+    const chunks = await Array.fromAsync(reading, (chunk) => Buffer.from(chunk));
+    return { record: parseOwnerRecord(Buffer.concat(chunks)), version: object.stamp };
+  }
+
   #sharedBucket(client: BucketClient, connect: () => Promise<void>): SharedBucket {
     const list = async (prefix: string): Promise<readonly PrefixObject[]> => await this.#list(client, prefix);
     return {
@@ -191,6 +256,7 @@ export class SimBucket {
         await this.#put(client, NONCE_PATH + nonce, new SimFile());
       },
       hasNonce: async (prefix, nonce) => (await this.#open(client, prefix + NONCE_PATH + nonce)) !== undefined,
+      readOwner: async (prefix) => (await this.#readOwner(client, prefix))?.record,
       stat: async (prefix, digest) => (await this.#open(client, prefix + blobPathOf(digest)))?.size,
       open: async (prefix, digest) => await this.#open(client, prefix + blobPathOf(digest)),
       copyFrom: async (prefix, digest) => {
@@ -215,8 +281,12 @@ export class SimBucket {
     };
   }
 
+  async #hasMarker(client: BucketClient): Promise<boolean> {
+    return (await this.#open(client, client.prefix + MARKER_PATH)) !== undefined;
+  }
+
   async #expectMarker(client: BucketClient): Promise<void> {
-    if ((await this.#open(client, client.prefix + MARKER_PATH)) !== undefined) return;
+    if (await this.#hasMarker(client)) return;
     throw new BlobStoreUnavailableError("the bucket lacks this node's marker");
   }
 
@@ -242,12 +312,15 @@ export class SimBucket {
     });
   }
 
-  async #put(client: BucketClient, path: string, file: SimFile): Promise<void> {
+  /** Returns false if the condition has failed. */
+  async #put(client: BucketClient, path: string, file: SimFile, condition = (): boolean => true): Promise<boolean> {
     const key = client.prefix + path;
-    await this.#request(client, "put", key, (request) => {
+    return await this.#request(client, "put", key, (request) => {
       if (this.faults.outage === "starting") throw new BlobStoreUnavailableError("S3 put failed (404 NoSuchBucket)");
+      if (!condition()) return false;
       this.onWrite(request);
       this.#store(key, file);
+      return true;
     });
   }
 
@@ -281,7 +354,7 @@ export class SimBucket {
       await this.#delay(this.faults.latencyMs / 2);
       if (client.isDead?.() === true) throw new Error("the process that made this call has died");
     };
-    const request = { client: client.prefix, operation, key };
+    const request = { client: client.name ?? client.prefix, operation, key };
     await travel();
     this.requests.push(request);
     const fault = this.faults.outage === "down" ? "refused" : this.faults.strike(request);

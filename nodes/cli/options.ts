@@ -85,7 +85,7 @@ export function withNodeOptions<Cmd extends Command>(command: Cmd): Cmd {
   );
 }
 
-function nodeOf(text: string): string {
+export function nodeOf(text: string): string {
   if (isNodeId(text)) return text;
   throw new InvalidArgumentError("Write the name of a node, as meridian members lists it.");
 }

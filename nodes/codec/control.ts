@@ -6,7 +6,12 @@ import type { NodeReport__Output, NodeReport as NodeReportMessage } from "../../
 import type { PlacementReport__Output } from "../../proto/gen/meridian/v1/PlacementReport.ts";
 import type { WebhookStatus__Output } from "../../proto/gen/meridian/v1/WebhookStatus.ts";
 import type { WebhookStatusJson } from "../../shared/api/events.ts";
-import { parseCertificates, parseSyncReports, parseUpstreamReports } from "../../shared/api/peer-reports.ts";
+import {
+  parseAlerts,
+  parseCertificates,
+  parseSyncReports,
+  parseUpstreamReports,
+} from "../../shared/api/peer-reports.ts";
 import { type DomainReport, isDomainReport } from "../../shared/auth/trust-domain.ts";
 import { isClusterId, isNodeId, isOrigin, isRegion } from "../../shared/cluster/identity.ts";
 import { findInbound } from "../../shared/cluster/inbound.ts";
@@ -75,6 +80,9 @@ export function reportToMessage(report: NodeReport): NodeReportMessage {
     isImpaired: report.isImpaired === true,
     streamsBlobs: report.streamsBlobs === true,
     reachesCaller: report.reachesCaller === true,
+    reachedNonce: report.reachedNonce ?? "",
+    isRestored: report.isRestored === true,
+    alertsJson: report.alerts === undefined ? "" : JSON.stringify(report.alerts),
     uploadingTo: [...report.uploadingTo],
     uptimeMs,
     repositories,
@@ -129,6 +137,11 @@ export function reportFromMessage(message: NodeReport__Output): NodeReport {
     ...(message.isImpaired ? { isImpaired: true } : {}),
     ...(message.streamsBlobs ? { streamsBlobs: true } : {}),
     ...(message.reachesCaller ? { reachesCaller: true } : {}),
+    ...(message.reachedNonce === "" ? {} : { reachedNonce: message.reachedNonce }),
+    ...(message.isRestored ? { isRestored: true } : {}),
+    ...(message.alertsJson === ""
+      ? {}
+      : { alerts: required(parseAlerts(message.alertsJson), "a report's alerts are malformed") }),
     uploadingTo: message.uploadingTo,
     writeRefusal: message.writeRefusal === "" ? undefined : message.writeRefusal,
     ...(failing.length === 0 ? {} : { failing }),

@@ -9,6 +9,7 @@
 
 import type { UnadmittedJson } from "../../shared/api/admission.ts";
 import type {
+  AlertJson,
   BrokenLinkJson,
   CertificateJson,
   FailingOperationJson,
@@ -302,6 +303,12 @@ export type NodeReport = {
   readonly isImpaired?: true;
   /** Only in a brief report: whether the node can reach the caller. */
   readonly reachesCaller?: true;
+  /** With `reachesCaller`: the nonce of the process that answers under the caller's name. Absent before protocol 8. */
+  readonly reachedNonce?: string;
+  /** Its data comes from a backup, and no member has accepted it yet. Absent before protocol 8. */
+  readonly isRestored?: true;
+  /** Conditions that need an operator, in the node's own words. Absent if there are none, and before protocol 8. */
+  readonly alerts?: readonly AlertJson[];
   /** Repositories to which clients are uploading at the node. Empty before protocol 3. */
   readonly uploadingTo: readonly string[];
   /** Why the node refuses pushes. Absent in protocol version 1. */

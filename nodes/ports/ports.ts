@@ -8,6 +8,7 @@ import type { DiskCache } from "./disk-cache.ts";
 import type { ExportTargets } from "./export-targets.ts";
 import type { HttpGet } from "./http-get.ts";
 import type { Kv } from "./kv.ts";
+import type { OwnPrefix } from "./own-prefix.ts";
 import type { NodeInfo, Peers } from "./peers.ts";
 import type { Pki } from "./pki.ts";
 import type { Random } from "./random.ts";
@@ -30,6 +31,8 @@ export type Ports = {
   readonly blobStore?: BlobStore;
   /** Set only with a remote `blobStore`. */
   readonly diskCache?: DiskCache | undefined;
+  /** Says who owns the prefix of a remote `blobStore`. */
+  readonly ownPrefix?: OwnPrefix | undefined;
   /** The bucket of a remote `blobStore`. Its failures do not count in health checks. */
   readonly sharedBucket?: SharedBucket | undefined;
   /** Lists the certificates in use; needed only with TLS. */

@@ -3,6 +3,7 @@
  *
  * Any call may throw `BlobStoreUnavailableError`. What the credentials may not read counts as absent.
  */
+import type { OwnerRecord } from "../../shared/cluster/owner-record.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { FirstRead, StoredBlob } from "./blob-store.ts";
 
@@ -10,7 +11,7 @@ export type PrefixObject = {
   /** The key without the prefix. */
   readonly path: string;
   readonly size: number;
-  /** `marker` is the marker or a nonce. `other` is anything that no node writes. */
+  /** `marker` is the marker, the owner's record or a nonce. `other` is anything that no node writes. */
   readonly kind: "blob" | "quarantined" | "marker" | "other";
   /** Set for `blob` and `quarantined`. */
   readonly digest: Digest | undefined;
@@ -24,6 +25,8 @@ export type SharedBucket = {
   /** Stores a nonce below this node's prefix, durably. */
   readonly putNonce: (nonce: string) => Promise<void>;
   readonly hasNonce: (prefix: string, nonce: string) => Promise<boolean>;
+  /** Returns the record of who owns `prefix`. Throws if the credentials may not read it. */
+  readonly readOwner: (prefix: string) => Promise<OwnerRecord | undefined>;
   /** Returns the size of a blob below `prefix`. A server that is still starting finds none, so that proves nothing. */
   readonly stat: (prefix: string, digest: Digest) => Promise<number | undefined>;
   /** Opens a blob below `prefix`. Its bytes are not verified. */

@@ -229,8 +229,8 @@ function addressesOf({ listen }: RunConfig, http: Http, peer = "none"): RunningN
   };
 }
 
-function storePorts({ blobStore, diskCache, sharedBucket, onFailed }: OpenedBlobStore) {
-  return { blobStore, diskCache, sharedBucket, onBlobStoreFailed: onFailed };
+function storePorts({ blobStore, diskCache, ownPrefix, sharedBucket, onFailed }: OpenedBlobStore) {
+  return { blobStore, diskCache, ownPrefix, sharedBucket, onBlobStoreFailed: onFailed };
 }
 
 function certificatePorts(

@@ -223,6 +223,7 @@ function clusterOperations(parts: Parts) {
     collectEverywhere: new CollectEverywhere({ ...runtime, ...members, gc }),
     purge: config.refuseDeletes ? refuseDelete : bind(purge, { ...core, accounts, gc }),
     reclaim: config.refuseDeletes ? refuseDelete : bind(reclaim, { ...core, accounts, gc }),
+    prefixOwner: members.prefixOwner,
     describeScrub: bind(describeScrub, { ...storage, scrubBlobs: parts.scrubBlobs }),
     describeFreshness: bind(describeFreshness, { clusterView, startCatchUp, ...unapplied }),
     releaseOrigin: new ReleaseOrigin(storage),

@@ -22,7 +22,9 @@ import { UntrustedNodes } from "../cluster/admission/untrusted-nodes.ts";
 import { AntiEntropy } from "../cluster/anti-entropy/anti-entropy.ts";
 import { VerifyState } from "../cluster/anti-entropy/verify-state.ts";
 import { BucketNeighbours } from "../cluster/bucket/bucket-neighbours.ts";
+import { PeerAcceptance } from "../cluster/bucket/peer-acceptance.ts";
 import { PrefixLocks } from "../cluster/bucket/prefix-locks.ts";
+import { PrefixOwner } from "../cluster/bucket/prefix-owner.ts";
 import { Copies } from "../cluster/census/copies.ts";
 import { CaKeyCheck } from "../cluster/certificates/ca-key-check.ts";
 import { CertificateHealth } from "../cluster/certificates/certificate-health.ts";
@@ -111,6 +113,7 @@ import { SignatureGuard } from "../registry/policy/signature-guard.ts";
 import { Security } from "../registry/security/security.ts";
 import { UpstreamCache } from "../registry/upstreams/upstream-cache.ts";
 import { Blobs } from "../storage/blobs/blobs.ts";
+import { PrefixOwnership } from "../storage/bucket/prefix-ownership.ts";
 import { DocumentView } from "../storage/documents/document-view.ts";
 import { Metadata, type MetadataDeps } from "../storage/metadata/metadata.ts";
 import { trackIn } from "../storage/outcomes/track.ts";
@@ -171,7 +174,10 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
     });
   }
   const openedMs = clock.monotonicMs();
+  const { ownPrefix } = ports;
+  const ownership = ownPrefix && (await PrefixOwnership.open({ clock, random, telemetry, metadata, ownPrefix }));
   const blobs = await Blobs.open({
+    ownership,
     disk,
     blobStore,
     diskCache,
@@ -293,14 +299,17 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
   };
 }
 
-/** Builds what tells how each member can be reached: directly, on a detour, or through its prefix in the bucket. */
+/** Builds what tells how each member can be reached (directly, on a detour, or in the bucket), and who owns this prefix. */
 async function openMembers(
   { ports, runtime, storage }: Awaited<ReturnType<typeof openStorage>>,
   directory: PeerDirectory,
   membership: Membership,
 ) {
   const deps = { ...runtime, directory, membership, metadata: storage.metadata, sharedBucket: ports.sharedBucket };
-  return { directory, membership, paths: new Paths(deps), bucketNeighbours: await BucketNeighbours.open(deps) };
+  const bucketNeighbours = await BucketNeighbours.open({ ...deps, ownership: storage.blobs.ownership });
+  const acceptance = await PeerAcceptance.open(deps);
+  const prefixOwner = new PrefixOwner({ ...deps, blobs: storage.blobs, ownPrefix: ports.ownPrefix, acceptance });
+  return { directory, membership, paths: new Paths(deps), bucketNeighbours, acceptance, prefixOwner };
 }
 
 /** Builds accounts, blob transfers, placement and the other background work driven by replicated metadata. */

@@ -14,6 +14,15 @@ import { WorkerSchema } from "./workers.ts";
 const ExpiringRobotSchema = Type.Object({ name: Type.String(), expires: Type.String(), expired: Type.Boolean() });
 export type ExpiringRobotJson = Static<typeof ExpiringRobotSchema>;
 
+export const AlertSchema = Type.Object({
+  severity: oneOf(["critical", "warning"], "`critical`: clients or data are affected now."),
+  kind: text("A stable identifier for scripts."),
+  summary: text("What is wrong."),
+  cause: optionalText("Why."),
+  advice: optionalText("What to do."),
+});
+export type AlertJson = Static<typeof AlertSchema>;
+
 export const CertificateSchema = Type.Object({
   listener: Type.Enum(["registry", "peer"]),
   role: Type.Enum(["leaf", "ca", "optional-ca"], {
@@ -93,6 +102,7 @@ export const MemberSchema = Type.Object({
   failing: Type.Optional(
     Type.Array(FailingOperationSchema, { description: "Operations that clients need, and that fail there, if any." }),
   ),
+  alerts: optionalList(AlertSchema, "Further conditions there that need an operator, if any."),
   readOnly: Type.Optional(Type.Boolean({ description: "True if it is configured to refuse clients' writes." })),
   caKey: Type.Optional(Type.Boolean({ description: "True if it has the CA's key." })),
   inbound: Type.Optional(

@@ -2,6 +2,7 @@
 
 import { type Static, Type } from "typebox";
 import { Check } from "typebox/schema";
+import { ClaimRequestSchema, ClaimResultSchema } from "./claim.ts";
 import { count, listOf, optionalText, text } from "./fields.ts";
 import { PurgeRequestSchema, PurgeResultSchema } from "./purge.ts";
 import { ReclaimRequestSchema, ReclaimResultSchema } from "./reclaim.ts";
@@ -114,4 +115,5 @@ export const GC_API = {
   why: { method: "GET", path: "/gc/why", query: GcWhyQuerySchema, response: GcWhySchema },
   purge: { method: "POST", path: "/gc/purge", body: PurgeRequestSchema, response: PurgeResultSchema },
   reclaim: { method: "POST", path: "/gc/reclaim", body: ReclaimRequestSchema, response: ReclaimResultSchema },
+  claim: { method: "POST", path: "/gc/claim", body: ClaimRequestSchema, response: ClaimResultSchema },
 } as const;

@@ -2,7 +2,7 @@
 import { Type } from "typebox";
 import { Check } from "typebox/schema";
 import { tryParseJson } from "../encoding/try-parse-json.ts";
-import { type CertificateJson, CertificateSchema } from "./cluster.ts";
+import { type AlertJson, AlertSchema, type CertificateJson, CertificateSchema } from "./cluster.ts";
 import { type SyncReport, SyncReportsSchema } from "./sync.ts";
 import { type UpstreamReport, UpstreamReportsSchema } from "./upstreams.ts";
 
@@ -16,6 +16,11 @@ export function parseUpstreamReports(json: string): readonly UpstreamReport[] | 
 export function parseSyncReports(json: string): readonly SyncReport[] | undefined {
   const reports = tryParseJson(Buffer.from(json));
   return Check(SyncReportsSchema, reports) ? reports : undefined;
+}
+
+export function parseAlerts(json: string): readonly AlertJson[] | undefined {
+  const alerts = tryParseJson(Buffer.from(json));
+  return Check(Type.Array(AlertSchema), alerts) ? alerts : undefined;
 }
 
 export function parseCertificates(json: string): readonly CertificateJson[] | undefined {

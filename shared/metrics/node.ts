@@ -17,7 +17,7 @@ export const NODE_METRICS = {
     "result",
   ]),
   meridian_writes_held: gauge(
-    "1 while this node accepts no writes for a temporary reason: identity, name, clock, disk, leaving, membership (it was evicted), peers (the cluster is full) or reclaim (its objects are being deleted).",
+    "1 while this node accepts no writes for a temporary reason: identity, name, clock, disk, leaving, membership (it was evicted), peers (the cluster is full), reclaim (its objects are being deleted) or prefix (another node owns its prefix in the bucket).",
     ["reason"],
   ),
   meridian_writes_limited_total: counter("Writes refused by this node's rate limit."),

@@ -92,7 +92,7 @@ function* brokenLinkAlerts({ node, brokenLinks = [] }: MemberJson): Iterable<Ale
 }
 
 /** Alerts from a member's own health report. */
-function* reportAlerts({ node, writeRefusal: cause, failing = [], drained }: MemberJson): Iterable<Alert> {
+function* reportAlerts({ node, writeRefusal: cause, failing = [], alerts = [], drained }: MemberJson): Iterable<Alert> {
   if (cause !== undefined) yield critical("refuses-pushes", `${node} refuses pushes`, { node, cause });
   for (const { operation, reason, needsRestart } of failing) {
     // Skip the failure if the alert above already reports it.
@@ -100,6 +100,7 @@ function* reportAlerts({ node, writeRefusal: cause, failing = [], drained }: Mem
     const restart = needsRestart ? { advice: "remove that cause; it needs a restart" } : {};
     yield critical("operation-failing", `${node} ${describeInability(operation)}`, { node, cause: reason, ...restart });
   }
+  for (const alert of alerts) yield { ...alert, node };
   const advice = `meridian members undrain ${node} sends it traffic again`;
   if (drained === true) yield warning("drained", `${node} is drained`, { node, advice });
 }

@@ -17,7 +17,7 @@ import { type S3Fault, SLOW_DOWN, startFaultyS3 } from "../support/servers/fault
 import { S3Server } from "../support/servers/s3-server.ts";
 import { blobStoreContract, putBlob } from "./blob-store-contract.ts";
 import { contentOf } from "./disk-contract.ts";
-import { sharedBucketContract } from "./shared-bucket-contract.ts";
+import { RECORD, sharedBucketContract } from "./shared-bucket-contract.ts";
 
 const MIB = 2 ** 20;
 const SMALL = noise(MIB, "small");
@@ -87,7 +87,32 @@ describe("S3", needs("seaweedfs"), () => {
     const made = open();
     const plant = async (path: string, Body: Uint8Array) =>
       await server.client.putObject({ Bucket: server.config.bucket, Key: made.prefix + path, Body });
-    return { ...made, shared: made.store.shared, plant };
+    return { ...made, shared: made.store.shared, ownPrefix: made.store.ownPrefix, plant };
+  });
+
+  test.for([
+    ["does not know conditions", { status: 501, code: "NotImplemented" }, false],
+    ["fails every condition", { status: 412, code: "PreconditionFailed" }, true],
+  ] as const)("writes the owner's record on a server that %s", async ([, refusal, hasConditions]) => {
+    const { store } = await openBehind(({ headers }) =>
+      "if-match" in headers || "if-none-match" in headers ? refusal : undefined,
+    );
+    const { readOwner, writeOwner, hasConditionalWrites } = store.ownPrefix;
+    const renewed = { ...RECORD, renewal: 2 };
+
+    expect([await writeOwner(RECORD, undefined), await writeOwner(renewed, undefined)]).toEqual([true, false]);
+    expect(await writeOwner(renewed, await readOwner())).toBe(true);
+
+    expect([(await readOwner())?.record, await hasConditionalWrites()]).toEqual([renewed, hasConditions]);
+    store.close();
+  });
+
+  test("knows that it has written the owner's record although the answer was lost", async () => {
+    const faults: S3Fault[] = ["lose-answer"];
+    const { store } = await openBehind(({ name }) => (name === "put" ? faults.shift() : undefined));
+
+    expect([await store.ownPrefix.writeOwner(RECORD, undefined), faults]).toEqual([true, []]);
+    store.close();
   });
 
   test("stores and quarantines a large blob without copying parts, and despite an error in a 200", async () => {

@@ -1,4 +1,5 @@
 import { beforeEach, describe, expect, test } from "vitest";
+import type { OwnPrefix } from "../../nodes/ports/own-prefix.ts";
 import type { SharedBucket } from "../../nodes/ports/shared-bucket.ts";
 import { BlobStoreUnavailableError } from "../../shared/disk-errors.ts";
 import { digestOf, hexOf } from "../../shared/oci/digest.ts";
@@ -7,6 +8,7 @@ import { collect, contentOf } from "./disk-contract.ts";
 
 export type NodeOnBucket = Required<BlobStoreUnderTest> & {
   readonly shared: SharedBucket;
+  readonly ownPrefix: OwnPrefix;
   /** Stores an object below the node's prefix, as no node would. */
   readonly plant: (path: string, bytes: Uint8Array) => Promise<unknown>;
 };
@@ -14,6 +16,7 @@ export type NodeOnBucket = Required<BlobStoreUnderTest> & {
 const HELLO = Buffer.from("hello, world");
 const DIGEST = digestOf(HELLO);
 const PATH = `blobs/sha256/${hexOf(DIGEST).slice(0, 2)}/${hexOf(DIGEST)}`;
+export const RECORD = { id: "a", formerIds: [], holder: "b", renewal: 1, isChallenged: false, keepsUnknown: false };
 const WHOLE = { start: 0, end: HELLO.length };
 
 /** Each call of `open` gives another node on the same bucket. */
@@ -111,6 +114,33 @@ export function sharedBucketContract(name: string, open: () => NodeOnBucket): vo
       await reader.shared.abortUploads(prefix);
 
       expect([await owner.store.stat(DIGEST), await reader.store.stat(DIGEST)]).toEqual([undefined, HELLO.length]);
+    });
+
+    test("writes the owner's record only in place of the one that the writer has read", async () => {
+      const { readOwner, writeOwner, hasConditionalWrites } = owner.ownPrefix;
+      expect([await readOwner(), await Array.fromAsync(reader.shared.list(prefix))]).toEqual([undefined, []]);
+      const second = { ...RECORD, renewal: 2 };
+      const third = { ...RECORD, renewal: 3 };
+
+      expect([await writeOwner(RECORD, undefined), await writeOwner(third, undefined)]).toEqual([true, false]);
+      const first = await readOwner();
+      expect([await writeOwner(second, first), await writeOwner(third, first)]).toEqual([true, false]);
+
+      expect([await reader.shared.readOwner(prefix), await hasConditionalWrites()]).toEqual([second, true]);
+    });
+
+    test("takes a record that it cannot parse for another cluster's", async () => {
+      await owner.plant("meridian-owner", HELLO);
+
+      expect((await owner.ownPrefix.readOwner())?.record).toMatchObject({ id: "unreadable", keepsUnknown: true });
+    });
+
+    test("takes a missing record for an outage once the node's marker is gone", async () => {
+      await owner.ownPrefix.writeOwner(RECORD, undefined);
+
+      for (const path of ["meridian-owner", "meridian-store"]) await reader.shared.remove(prefix, path);
+
+      await expect(owner.ownPrefix.readOwner()).rejects.toThrow(BlobStoreUnavailableError);
     });
 
     test("takes a missing blob for an outage once the node's marker is gone", async () => {

@@ -8,10 +8,11 @@ const bucket = new SimBucket();
 
 function open(): NodeOnBucket {
   const prefix = `${randomUUID()}/`;
-  const { blobStore, sharedBucket } = bucket.connect({ prefix, directory: { isMarked: false } });
+  const { blobStore, ownPrefix, sharedBucket } = bucket.connect({ prefix, directory: { isMarked: false } });
   return {
     store: blobStore,
     shared: sharedBucket,
+    ownPrefix,
     disk: new SimDisk(),
     damage: async (digest, bytes) => bucket.store(prefix + blobPathOf(digest), bytes),
     plant: async (path, bytes) => bucket.store(prefix + path, bytes),

@@ -10,11 +10,13 @@ import { algorithmOf, type Digest } from "../../../shared/oci/digest.ts";
 import { openDataDirectory, RESTORE_MARKER } from "../../platform/data-directory/data-directory.ts";
 import { openBlobStore } from "../../platform/data-directory/open-blob-store.ts";
 import { listIfExists, makeDurableDirectory, syncDirectory } from "../../platform/files/directories.ts";
+import { systemClock } from "../../platform/system/system-clock.ts";
 import type { BlobStore } from "../../ports/blob-store.ts";
 import type { StagingArea } from "../../ports/staging.ts";
-import type { Telemetry } from "../../ports/telemetry.ts";
 import { FIRST_NODE_MARKER } from "../../server/join-file.ts";
 import { loadDump } from "../../storage/backup/metadata-dump.ts";
+import { hasValidBlob } from "../../storage/bucket/guarded-store.ts";
+import { NO_TELEMETRY } from "../no-telemetry.ts";
 import { CliError, EXIT, ignoreErrors } from "../terminal/cli-error.ts";
 import type { TransferProgress } from "../terminal/progress.ts";
 import {
@@ -27,11 +29,11 @@ import {
 } from "./backup-directory.ts";
 import { forEachBlob, withProgress } from "./blob-copying.ts";
 import { restoreCertificate } from "./restore-certificate.ts";
+import { inspectPrefix } from "./restore-prefix.ts";
 import { revivedAccess } from "./revived-access.ts";
 import { type Gaps, gapsOf } from "./snapshot-gaps.ts";
 
 const DAMAGED_BLOB_HINT = "add --partial to restore the other images, or use another copy";
-const NO_TELEMETRY: Telemetry = { log() {}, count() {}, set() {}, observe() {} };
 
 type RestoreRun = {
   readonly directory: BackupDirectory;
@@ -57,6 +59,8 @@ export type RestoreResult = Gaps & {
   readonly behind: readonly string[];
   /** Earlier snapshots in the directory with changes that are missing from this one. */
   readonly forgotten: readonly string[];
+  /** The node's location in a bucket, if another node has used it. The restored node does not own it yet. */
+  readonly usedPrefix?: string;
 };
 
 export async function restoreBackup(run: RestoreRun, chosen: string | undefined): Promise<RestoreResult> {
@@ -75,7 +79,7 @@ export async function restoreBackup(run: RestoreRun, chosen: string | undefined)
 
   const hadBlobsDirectory = (await listIfExists(join(data, "blobs"))) !== undefined;
   await markTarget(data);
-  const sizes = await restoreContents(run, name, snapshot).catch(async (cause: unknown) => {
+  const { sizes, usedPrefix } = await restoreContents(run, name, snapshot).catch(async (cause: unknown) => {
     const created = [...(await contentsOf(data)), ...(hadBlobsDirectory ? [] : ["blobs"])];
     for (const entry of created) {
       if (entry !== RESTORE_MARKER) await rm(join(data, entry), { recursive: true, force: true });
@@ -99,6 +103,7 @@ export async function restoreBackup(run: RestoreRun, chosen: string | undefined)
     ...(await gapsOf(images, sizes, region)),
     behind,
     forgotten: (await directory.names()).filter((other) => forgotten.includes(other)),
+    ...(usedPrefix !== undefined && { usedPrefix }),
   };
 }
 
@@ -149,37 +154,44 @@ async function contentsOf(data: string): Promise<readonly string[]> {
   return [...(await entries(".")), ...(await entries("blobs"))].filter((entry) => entry !== "blobs");
 }
 
-/** Returns the sizes of the restored blobs. */
+/** `sizes` are those of the restored blobs. */
 async function restoreContents(
   run: RestoreRun,
   name: string,
   snapshot: OpenSnapshot,
-): Promise<ReadonlyMap<Digest, number>> {
+): Promise<{ readonly sizes: ReadonlyMap<Digest, number>; readonly usedPrefix: string | undefined }> {
   const { directory, target } = run;
   await using cleanup = new AsyncDisposableStack();
   const { disk, kv, close } = await openDataDirectory(target.data, NO_TELEMETRY, "restore");
   cleanup.defer(close);
   const store = await openBlobStore(target, disk, NO_TELEMETRY);
   cleanup.defer(store.close);
+  const { blobStore, ownPrefix } = store;
+  const prefix = ownPrefix && (await inspectPrefix(ownPrefix, snapshot.images.reader));
+  const put: BlobStore["put"] = async (digest, staging) => {
+    if (prefix !== "used" || !(await hasValidBlob(blobStore, digest, systemClock))) {
+      await blobStore.put(digest, staging);
+    }
+  };
 
   const sizes = new Map<Digest, number>();
   await forEachBlob(snapshot.files, async (digest) => {
     try {
-      sizes.set(digest, await restoreBlob(run, disk, store.blobStore, digest));
+      sizes.set(digest, await restoreBlob(run, disk, put, digest));
     } catch (cause) {
       run.signal.throwIfAborted();
       // Re-hash the backup's file, so that a write error at the target is not mistaken for a corrupt backup.
       if (!run.isPartial || (await verifyFile(directory.blobPath(digest), digest)) === undefined) throw cause;
     }
   });
-  await loadDump(kv, directory.rows(name), snapshot.source.dataFormat, sizes);
-  return sizes;
+  await loadDump(kv, directory.rows(name), snapshot.source.dataFormat, { blobs: sizes, prefix: prefix ?? "used" });
+  return { sizes, usedPrefix: prefix === "used" ? ownPrefix?.location : undefined };
 }
 
 async function restoreBlob(
   { directory, progress, signal }: RestoreRun,
   disk: StagingArea,
-  store: BlobStore,
+  put: BlobStore["put"],
   digest: Digest,
 ): Promise<number> {
   const path = directory.blobPath(digest);
@@ -193,7 +205,7 @@ async function restoreBlob(
     }
     const actual = await staging.digest(algorithmOf(digest));
     if (actual !== digest) throw damagedError(path, `the blob ${digest} does not match its digest`, DAMAGED_BLOB_HINT);
-    await store.put(digest, staging);
+    await put(digest, staging);
     return size;
   } finally {
     await staging.discard();

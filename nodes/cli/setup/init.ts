@@ -25,6 +25,7 @@ import { checkSettings, readSettings, type SettingsFile, warnOfOtherAddress, wit
 import { createDirectories, createFiles, expectAbsent, expectNoData, WORLD_READABLE } from "./setup-files.ts";
 import { type Layout, layoutOf, type SetupOptions, withSetupOptions } from "./setup-options.ts";
 import { expectInstallable } from "./systemd.ts";
+import { expectUnusedPrefix } from "./unused-prefix.ts";
 
 type InitOptions = SetupOptions & {
   readonly region: string;
@@ -97,6 +98,7 @@ async function createFirstNode(layout: Layout, options: InitOptions, session: Se
   expectAbsent(files.map(({ path }) => path).toReversed());
   await expectNoData(layout);
   await expectFreePorts(checked?.listen ?? listen);
+  if (checked !== undefined) await expectUnusedPrefix(checked, layout.isService, session);
 
   const user = layout.isService ? await ensureServiceUser() : undefined;
   await createDirectories(layout, user);

@@ -20,6 +20,13 @@ const ENVIRONMENT_FILE = "/etc/meridian/environment";
 
 type SavedNode = { readonly layout: Layout; readonly config: NodeConfig };
 
+/** Returns the service's variables. Also sets them in this process, where the S3 client reads its credentials. */
+export async function loadServiceEnvironment(): Promise<NodeJS.Dict<string>> {
+  const variables = existsSync(ENVIRONMENT_FILE) ? parseEnv(await readFile(ENVIRONMENT_FILE, "utf8")) : {};
+  for (const [name, value] of Object.entries(variables)) process.env[name] ??= value;
+  return variables;
+}
+
 /** Reads the configuration as the service will. @throws {CliError} if the service could not start afterwards. */
 export async function prepareService(path: string | undefined, { environment }: Session): Promise<SavedNode> {
   await expectSystemd();
@@ -29,10 +36,7 @@ export async function prepareService(path: string | undefined, { environment }: 
     const hint = `copy the node's saved directory to ${dir} first, or name its configuration with --config`;
     throw new CliError({ exitCode: EXIT.notFound, what: "the configuration is missing", where: configFile, hint });
   }
-  const variables = existsSync(ENVIRONMENT_FILE) ? parseEnv(await readFile(ENVIRONMENT_FILE, "utf8")) : {};
-  // The S3 client reads its credentials from the process's environment.
-  for (const [name, value] of Object.entries(variables)) process.env[name] ??= value;
-  const { config } = await loadConfig(configFile, variables);
+  const { config } = await loadConfig(configFile, await loadServiceEnvironment());
   const layout = { ...layoutOf({ dir, systemd: true }), configFile, data: dataOf(config) };
   await expectInstallable(layout);
   await expectFreePorts(

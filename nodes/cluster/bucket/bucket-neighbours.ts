@@ -13,6 +13,7 @@ import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { SharedBucket } from "../../ports/shared-bucket.ts";
+import type { PrefixOwnership } from "../../storage/bucket/prefix-ownership.ts";
 import { DocumentView } from "../../storage/documents/document-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { readState, saveState, writeIfPossible } from "../../storage/metadata/saved-state.ts";
@@ -39,6 +40,7 @@ export type BucketNeighbour = {
 
 export type BucketNeighboursDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "sharedBucket"> & {
   readonly metadata: Metadata;
+  readonly ownership: Pick<PrefixOwnership, "isOwner"> | undefined;
   readonly directory: Pick<PeerDirectory, "peers" | "onChanged">;
   readonly membership: Pick<Membership, "members" | "membersByAddress" | "onChanged">;
   readonly workers: Workers;
@@ -214,6 +216,7 @@ export class BucketNeighbours {
     if (isCurrent && known.nonce === this.#ownNonce) return;
     this.#newNonce ??= Buffer.from(random.bytes(NONCE_BYTES)).toString("hex");
     const nonce = isCurrent ? known.nonce : this.#newNonce;
+    if ((await this.#deps.ownership?.isOwner()) === false) return;
     // Stored once in each process, in case the bucket has lost it.
     await bucket.putNonce(nonce);
     if (!isCurrent) {

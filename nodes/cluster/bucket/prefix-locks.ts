@@ -23,6 +23,7 @@ import { expectNoOutdatedMembers, type MemberSources } from "../membership/outda
 import { Notifier } from "../runtime/notifier.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { BucketNeighbour, BucketNeighbours } from "./bucket-neighbours.ts";
+import type { PrefixOwner } from "./prefix-owner.ts";
 
 /** How long after locking a delete may begin. The rest of the lease is for requests that are slow to arrive. */
 export const DELETE_WINDOW_MS = 60_000;
@@ -38,6 +39,7 @@ type PrefixLocksDeps = Pick<Ports, "clock" | "timers"> &
     readonly blobs: Pick<Blobs, "auditRemote">;
     readonly membership: Pick<Membership, "expectAdmissible">;
     readonly bucketNeighbours: Pick<BucketNeighbours, "bucket" | "all">;
+    readonly prefixOwner: Pick<PrefixOwner, "expectOwnCluster">;
     readonly workers: Workers;
   };
 
@@ -95,6 +97,7 @@ export class PrefixLocks {
     };
     expectNoOutdatedMembers(this.#deps, `delete the objects of ${node}`, "reclaim");
     this.expectUnused({ node, prefix });
+    await this.#deps.prefixOwner.expectOwnCluster(prefix);
 
     const deadlineMs = clock.monotonicMs() + DELETE_WINDOW_MS;
     await write(true);

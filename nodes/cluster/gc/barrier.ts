@@ -45,7 +45,7 @@ export function removalState(deps: GcDeps): GcState {
   if (metadata.writeGate.reason("leaving") !== undefined || formerMembers(membership).has(metadata.self.node)) {
     return waitingState("this node is leaving, or is no longer a member");
   }
-  const problem = localProblem(deps);
+  const problem = localProblem(deps) ?? deps.blobs.ownership?.deleteRefusal;
   return problem === undefined ? ENABLED_STATE : waitingState(problem);
 }
 

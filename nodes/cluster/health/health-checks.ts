@@ -45,8 +45,15 @@ type HealthSources = {
   readonly departures: Pick<Departures, "isLeaving">;
 };
 
-/** Write blocks ("holds") caused by peers' reports. Readiness ignores them, or a node could stall another's rollout. */
-const PEER_CAUSED_BLOCKS: ReadonlySet<HoldName> = new Set(["name", "clock", "membership", "peers", "reclaim"]);
+/** Write blocks ("holds") caused by other nodes. Readiness ignores them, or a node could stall another's rollout. */
+const PEER_CAUSED_BLOCKS: ReadonlySet<HoldName> = new Set([
+  "name",
+  "clock",
+  "membership",
+  "peers",
+  "reclaim",
+  "prefix",
+]);
 
 /** Two conditions only warn: no free space for uploads (pulls still work), and having evicted all other members. */
 export function healthChecks({
@@ -118,6 +125,7 @@ const WRITE_CHECKS: ReadonlySet<string> = new Set<HoldName | "writes" | CheckedO
   "clock",
   "disk",
   "peers",
+  "prefix",
 ]);
 
 export function allowsServing({ name, isPassing }: HealthCheck): boolean {

@@ -166,5 +166,6 @@ export class KeepPromises {
 /** Reports whether others may rely on this node to keep anything: it is not fenced, leaving, or being reclaimed. */
 export function canKeepData(metadata: Pick<Metadata, "fenceReason" | "writeGate">): boolean {
   const { writeGate } = metadata;
-  return (metadata.fenceReason() ?? writeGate.reason("leaving") ?? writeGate.reason("reclaim")) === undefined;
+  const hold = writeGate.reason("leaving") ?? writeGate.reason("reclaim") ?? writeGate.reason("prefix");
+  return (metadata.fenceReason() ?? hold) === undefined;
 }

@@ -61,6 +61,11 @@ export class FirstCatchUp {
     return this.#targets.values().some((report) => this.#scope.phaseOf(report) === "ready");
   }
 
+  /** Whether any peer has reported that its data comes from a backup. */
+  hasSeenRestoredPeer(): boolean {
+    return this.#targets.values().some(({ isRestored }) => isRestored === true);
+  }
+
   /** Whether there are peers, and all have reported that they are still catching up. */
   areAllPending(): boolean {
     const peers = this.#peers();

@@ -21,6 +21,7 @@ import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { putMark, readMark } from "../../storage/metadata/node-marks.ts";
 import { writeIfPossible } from "../../storage/metadata/saved-state.ts";
+import type { PeerAcceptance } from "../bucket/peer-acceptance.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { pause } from "../runtime/deadline.ts";
@@ -46,6 +47,7 @@ type NewNodeDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly policy: Pick<PolicyView, "current" | "onChange">;
   readonly directory: PeerDirectory;
   readonly membership: Membership;
+  readonly acceptance: Pick<PeerAcceptance, "inheritMark">;
   readonly workers: Workers;
 };
 
@@ -210,6 +212,7 @@ export class NewNode {
       if (sources === undefined || sources.length === 0) return "idle";
       await restoreImmutableTags(this.#deps, standaloneSinceMs);
     } else if (!catchUp.areAllPending()) return "idle";
+    if (catchUp.hasSeenRestoredPeer()) await this.#deps.acceptance.inheritMark();
     await storeMarks(this.#deps.metadata, {});
     this.#catchUp = undefined;
     this.#standaloneSinceMs = undefined;

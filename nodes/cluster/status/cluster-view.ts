@@ -21,6 +21,8 @@ import type { Ports } from "../../ports/ports.ts";
 import type { LinkState } from "../../protocol/reachability/reachability-io.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { PeerAcceptance } from "../bucket/peer-acceptance.ts";
+import type { PrefixOwner } from "../bucket/prefix-owner.ts";
 import { type SmallBlobsDeps, spreadSmallBlobs } from "../bucket/small-blobs.ts";
 import type { Events } from "../events/events.ts";
 import type { LateEvents } from "../events/late-events.ts";
@@ -35,7 +37,7 @@ import { askReport } from "../membership/ask-report.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
-import type { PeerDirectory } from "../membership/peer-directory.ts";
+import { isReachable, type PeerDirectory } from "../membership/peer-directory.ts";
 import type { OutdatedPeer } from "../membership/too-old-peers.ts";
 import type { Paths } from "../paths/paths.ts";
 import type { Placement } from "../placement/placement.ts";
@@ -66,6 +68,8 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> &
   readonly paths: Pick<Paths, "reachable" | "brokenLinks">;
   readonly membership: Pick<Membership, "members" | "membersByAddress">;
   readonly bucketNeighbours: SmallBlobsDeps["bucketNeighbours"];
+  readonly prefixOwner: Pick<PrefixOwner, "alerts">;
+  readonly acceptance: Pick<PeerAcceptance, "isRestored">;
   readonly serveBlobs: FindReadersDeps["serveBlobs"];
   readonly replicate: Replicate;
   readonly pools: Pick<PeerPools, "throughputFrom">;
@@ -163,8 +167,10 @@ export class ClusterView {
     const certificates = this.#deps.certificates?.() ?? [];
     const unlisted = this.loadBalancers.unlisted();
     const brokenLinks = this.#deps.paths.brokenLinks();
+    const alerts = this.#deps.prefixOwner.alerts();
     return {
       ...this.briefReport(undefined),
+      ...(alerts.length > 0 ? { alerts } : {}),
       ...(unlisted.length > 0 ? { unlisted } : {}),
       ...(brokenLinks.length > 0 ? { brokenLinks } : {}),
       ...(certificates.length > 0 ? { certificates } : {}),
@@ -185,17 +191,20 @@ export class ClusterView {
     const sync = this.#deps.sync.reports();
     const undialable = directory.undialable();
     const failing = watchOutcomes.report();
+    const called = caller === undefined ? undefined : directory.peer(caller);
+    const lacksStorage = (watchDisk.shortage ?? metadata.writeGate.reason("prefix")) !== undefined;
     return {
       nodeInfo: ownInfo(),
       held: metadata.versionVector(),
       parked,
       isLeaving: metadata.writeGate.reason("leaving") !== undefined,
-      refusesBlobs: metadata.fenceReason() !== undefined || watchDisk.shortage !== undefined,
-      ...(metadata.fenceReason() === undefined && watchDisk.shortage !== undefined ? { streamsBlobs: true } : {}),
+      refusesBlobs: metadata.fenceReason() !== undefined || lacksStorage,
+      ...(metadata.fenceReason() === undefined && lacksStorage ? { streamsBlobs: true } : {}),
       isCatchingUp: newNode.isWaiting,
       ...(newNode.standaloneSinceMs === undefined ? {} : { soloSinceMs: newNode.standaloneSinceMs }),
       ...(impairments.isImpaired || this.#deps.isolation.checks().length > 0 ? { isImpaired: true } : {}),
-      ...(caller !== undefined && directory.peer(caller)?.reachability === "reachable" ? { reachesCaller: true } : {}),
+      ...(called !== undefined && isReachable(called) && { reachesCaller: true, reachedNonce: called.nodeInfo.nonce }),
+      ...(this.#deps.acceptance.isRestored ? { isRestored: true } : {}),
       uploadingTo: this.#deps.pushes.repositories(),
       writeRefusal:
         writeRefusal(this.#deps) ??

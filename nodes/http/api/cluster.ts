@@ -159,6 +159,7 @@ function memberJson(
     ...defined({
       writeRefusal: report?.writeRefusal,
       failing: report?.failing?.slice(),
+      alerts: report?.alerts?.slice(),
       readOnly: member.readOnly,
       caKey: member.caKey,
       inbound: member.inbound,

@@ -44,6 +44,14 @@ export const GC_ROUTES: readonly Route[] = [
       return await operations.reclaim({ node, isDryRun, deletesUnknown, actor }, signal, onProgress);
     },
   }),
+  apiRoute(GC_API.claim, {
+    access: "manage",
+    summary: "Make this node the owner of its prefix in the bucket",
+    handle: async ({ json }, { operations }) => {
+      const { dryRun: isDryRun = false, deleteUnknown: deletesUnknown = false } = json;
+      return await operations.prefixOwner.claim({ isDryRun, deletesUnknown });
+    },
+  }),
 ];
 
 function purgeTargetOf({ image, trash = false }: PurgeRequestJson): PurgeTarget {

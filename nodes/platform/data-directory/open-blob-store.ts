@@ -5,13 +5,14 @@
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { NodeConfig } from "../../../shared/config/config.ts";
-import { diskCacheBytesOf } from "../../../shared/config/sections/s3.ts";
+import { diskCacheBytesOf, locationOf, nodePrefixOf } from "../../../shared/config/sections/s3.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { BlobStore } from "../../ports/blob-store.ts";
 import type { DiskCache } from "../../ports/disk-cache.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
+import { OWNER_POLL_MS } from "../../storage/bucket/prefix-ownership.ts";
 import { DataDirectoryError } from "../files/data-directory-error.ts";
 import { withDiskErrors } from "../files/disk-failure.ts";
 import { readJson, writeJson } from "../files/json-files.ts";
@@ -28,6 +29,7 @@ export type BlobStoreConfig = Pick<NodeConfig, "data" | "cluster" | "node" | "st
 export type OpenedBlobStore = {
   readonly blobStore: BlobStore;
   readonly diskCache?: DiskCache | undefined;
+  readonly ownPrefix?: Ports["ownPrefix"];
   readonly sharedBucket?: Ports["sharedBucket"];
   readonly onFailed?: Ports["onBlobStoreFailed"];
   /** Fails all further S3 requests, so that shutdown does not wait for an unreachable bucket. */
@@ -48,8 +50,8 @@ export async function openBlobStore(
     return { blobStore: isReadOnly ? readOnlyBlobStore(files) : files, close: async () => undefined };
   }
 
-  const prefix = `${[s3.prefix, config.cluster, config.node].filter((part) => part !== "").join("/")}/`;
-  const location = `s3://${s3.bucket}/${prefix}`;
+  const prefix = nodePrefixOf(s3, config);
+  const location = locationOf(s3, prefix);
   // On first use the store writes a marker object to the bucket. With `isMarked`, it only checks that marker.
   const isMarked = (await checkRecordedLocation(config.data, location)) || isReadOnly;
   const onMarked = async (): Promise<void> =>
@@ -71,7 +73,10 @@ export async function openBlobStore(
     failure.listener();
   };
   const stopping = new AbortController();
-  const maintaining = maintain(bucket, migrating, { log: telemetry.log, onFailed }, stopping.signal);
+  let maintaining: Promise<void> | undefined;
+  const startMaintenance = (isOwner: () => Promise<boolean>): void => {
+    maintaining = maintain(bucket, migrating, { log: telemetry.log, onFailed, isOwner }, stopping.signal);
+  };
   const disconnect = (): void => {
     stopping.abort();
     bucket.close();
@@ -79,6 +84,7 @@ export async function openBlobStore(
   return {
     blobStore: migrating ?? bucket,
     diskCache,
+    ownPrefix: { ...bucket.ownPrefix, startMaintenance },
     sharedBucket: bucket.shared,
     onFailed: (listener) => {
       failure.listener = listener;
@@ -110,21 +116,30 @@ async function isEmpty(store: BlobStore): Promise<boolean> {
   return true;
 }
 
-/** Migrates local blobs to S3, then periodically aborts abandoned multipart uploads, until `signal` aborts. */
+type MaintenanceDeps = Pick<Telemetry, "log"> & {
+  readonly onFailed: () => void;
+  readonly isOwner: () => Promise<boolean>;
+};
+
+/**
+ * Migrates local blobs to S3, then periodically aborts abandoned multipart uploads, until `signal` aborts. Both wait
+ * until the node owns its prefix: another owner would collect the blobs, and the uploads may be that one's.
+ */
 async function maintain(
   bucket: S3BlobStore,
   migrating: MigratingBlobStore | undefined,
-  { log, onFailed }: Pick<Telemetry, "log"> & { readonly onFailed: () => void },
+  { log, onFailed, isOwner }: MaintenanceDeps,
   signal: AbortSignal,
 ): Promise<void> {
   let unfinished = migrating;
   for (;;) {
     try {
+      while (!(await isOwner())) await sleep(OWNER_POLL_MS, undefined, { signal });
       await bucket.connect();
       if (unfinished !== undefined) log("info", "moved the blobs on disk to S3", await unfinished.migrate(signal));
       unfinished = undefined;
       await sleep(CLEANUP_INTERVAL_MS, undefined, { signal });
-      const uploads = await bucket.abortAbandoned();
+      const uploads = (await isOwner()) ? await bucket.abortAbandoned() : 0;
       if (uploads > 0) log("info", "aborted abandoned multipart uploads", { uploads });
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;

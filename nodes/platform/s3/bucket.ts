@@ -24,7 +24,7 @@ const LOG_INTERVAL_MS = 10_000;
 
 export type IdleTimeouts = { readonly usualMs: number; readonly slowMs: number };
 export type ObjectName = { readonly Bucket: string; readonly Key: string };
-type Operation = "head" | "get" | "put" | "copy" | "delete" | "list" | "multipart" | "presign";
+type Operation = "head" | "get" | "put" | "copy" | "delete" | "list" | "multipart" | "presign" | "owner";
 
 export class Bucket {
   readonly name: string;
@@ -136,7 +136,7 @@ export function ignoreMissingRange(cause: unknown): undefined {
   if (statusOf(cause) !== 416) ignoreNotFound(cause);
 }
 
-function statusOf(cause: unknown): number | undefined {
+export function statusOf(cause: unknown): number | undefined {
   return cause instanceof S3ServiceException ? cause.$metadata.httpStatusCode : undefined;
 }
 

@@ -1,9 +1,12 @@
 /** Opens, lists and deletes objects, below any prefix. */
 import { GetObjectCommand, type S3 } from "@aws-sdk/client-s3";
 import { getSignedUrl } from "@aws-sdk/s3-request-presigner";
+import type { S3Config } from "../../../shared/config/sections/s3.ts";
 import type { FirstRead, StoredBlob } from "../../ports/blob-store.ts";
-import { type Bucket, ignoreNotFound, type ObjectName } from "./bucket.ts";
+import type { Telemetry } from "../../ports/telemetry.ts";
+import { Bucket, ignoreNotFound, type ObjectName } from "./bucket.ts";
 import { Download, type ObjectHead } from "./download.ts";
+import { describePath } from "./prefix-layout.ts";
 import { readObject } from "./read-object.ts";
 
 const PRESIGN_MINUTES_MAX = 20;
@@ -49,6 +52,19 @@ export async function* listObjects(
     }
     token = page.IsTruncated === true ? page.NextContinuationToken : undefined;
   } while (token !== undefined);
+}
+
+/** Whether any node has written below `prefix`. Has a client of its own, for a command that opens no blob store. */
+export async function isPrefixInUse(config: S3Config, prefix: string, telemetry: Telemetry): Promise<boolean> {
+  const bucket = new Bucket(config, telemetry);
+  try {
+    for await (const { key } of listObjects(bucket, prefix, undefined)) {
+      if (describePath(key.slice(prefix.length)).kind !== "other") return true;
+    }
+    return false;
+  } finally {
+    bucket.close();
+  }
 }
 
 /** Returns false after a 404, which some servers send for a missing object, and others while they start. */

@@ -4,6 +4,7 @@
  *   blobs/sha256/ab/ab12…     committed blobs, named by digest
  *   quarantine/sha256-ab12…   blobs that failed digest verification
  *   meridian-store            a marker, written before the first blob
+ *   meridian-owner            says which node of which cluster owns the prefix
  *   meridian-nonce-12ab…      shows the node's neighbours that they have the same bucket
  */
 import { algorithmOf, type Digest, hexOf, isDigest } from "../../../shared/oci/digest.ts";
@@ -11,6 +12,7 @@ import type { PrefixObject } from "../../ports/shared-bucket.ts";
 import { relativeBlobPath } from "../blobs/blob-directories.ts";
 
 export const MARKER_PATH = "meridian-store";
+export const OWNER_PATH = "meridian-owner";
 
 export function noncePath(nonce: string): string {
   return `meridian-nonce-${nonce}`;
@@ -21,7 +23,8 @@ export function quarantinePath(digest: Digest): string {
 }
 
 export function describePath(path: string): Pick<PrefixObject, "kind" | "digest"> {
-  if (path === MARKER_PATH || path.startsWith(noncePath(""))) return { kind: "marker", digest: undefined };
+  const isMarker = path === MARKER_PATH || path === OWNER_PATH || path.startsWith(noncePath(""));
+  if (isMarker) return { kind: "marker", digest: undefined };
   const [, algorithm, ...rest] = path.split(/[/-]/);
   const digest = `${algorithm}:${rest.at(-1)}`;
   if (isDigest(digest) && relativeBlobPath(digest) === path) return { kind: "blob", digest };

@@ -4,9 +4,11 @@
  * A server that is still starting, or is not the one that has the blobs, answers 404 for everything. So a 404 counts
  * as a missing blob only while the marker is there, and as an outage otherwise.
  */
-import type { S3Config } from "../../../shared/config/sections/s3.ts";
+import type { OwnerRecord } from "../../../shared/cluster/owner-record.ts";
+import { locationOf, type S3Config } from "../../../shared/config/sections/s3.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import type { BlobStore, FirstRead, StoredBlob, StreamingPut } from "../../ports/blob-store.ts";
+import type { OwnPrefix, StoredOwner } from "../../ports/own-prefix.ts";
 import type { Staging } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { inMemory } from "../../storage/blobs/blob-cache.ts";
@@ -16,10 +18,13 @@ import { Bucket, ignoreNotFound, type ObjectName } from "./bucket.ts";
 import { headOf, type ObjectHead } from "./download.ts";
 import { type MultipartUpload, ObjectWriter } from "./object-writer.ts";
 import { deleteObject, listObjects, openObject } from "./objects.ts";
+import { readOwnerObject, refusesToReplace, writeOwnerObject } from "./owner-object.ts";
 import type { ObjectSource } from "./part-checksums.ts";
-import { describePath, MARKER_PATH, quarantinePath } from "./prefix-layout.ts";
+import { describePath, MARKER_PATH, OWNER_PATH, quarantinePath } from "./prefix-layout.ts";
 import { S3SharedBucket } from "./s3-shared-bucket.ts";
 import { StreamingUpload } from "./streaming-upload.ts";
+
+const MARKER_TEXT = Buffer.from("A Meridian node keeps its blobs here, and needs this object.\n");
 
 export type S3BlobStoreOptions = {
   readonly config: S3Config;
@@ -37,6 +42,7 @@ export type S3BlobStoreOptions = {
 export class S3BlobStore implements BlobStore {
   readonly isRemote = true;
   readonly shared: S3SharedBucket;
+  readonly ownPrefix: OwnPrefix;
   readonly #options: S3BlobStoreOptions;
   readonly #bucket: Bucket;
   readonly #writer: ObjectWriter;
@@ -49,6 +55,17 @@ export class S3BlobStore implements BlobStore {
     this.#writer = new ObjectWriter(this.#bucket);
     const connect = async (): Promise<void> => await this.connect();
     this.shared = new S3SharedBucket({ ...options, bucket: this.#bucket, writer: this.#writer, connect });
+    this.ownPrefix = {
+      location: locationOf(options.config, options.prefix),
+      wasUsed: options.isMarked,
+      blobs: this.blobs,
+      readOwner: async () => await this.#readOwner(),
+      hasConditionalWrites: async () => {
+        await this.connect();
+        return await refusesToReplace(this.#bucket, this.#object(MARKER_PATH), MARKER_TEXT);
+      },
+      writeOwner: async (record, expected) => await this.#writeOwner(record, expected),
+    };
   }
 
   /** Checks or writes the marker object. Success is cached; a failure is retried by the next call. */
@@ -131,10 +148,28 @@ export class S3BlobStore implements BlobStore {
   async #find(digest: Digest): Promise<ObjectHead | undefined> {
     const found = await this.#head(this.#blob(digest));
     if (found !== undefined) return found;
-    await this.connect();
-    await this.#expectMarker();
+    // A read connects only to an unused prefix, because that records the location in the data directory.
+    if ((await this.#head(this.#object(MARKER_PATH))) === undefined) {
+      await this.connect();
+      await this.#expectMarker();
+    }
     // The server may have finished starting between the two requests.
     return await this.#head(this.#blob(digest));
+  }
+
+  async #readOwner(): Promise<StoredOwner | undefined> {
+    const object = this.#object(OWNER_PATH);
+    const found = await readOwnerObject(this.#bucket, object);
+    if (found !== undefined || (!this.#options.isMarked && this.#connecting === undefined)) return found;
+    await this.connect();
+    await this.#expectMarker();
+    return await readOwnerObject(this.#bucket, object);
+  }
+
+  async #writeOwner(record: OwnerRecord, expected: StoredOwner | undefined): Promise<boolean> {
+    const isWritten = await writeOwnerObject(this.#bucket, this.#object(OWNER_PATH), record, expected);
+    if (isWritten) await this.connect();
+    return isWritten;
   }
 
   async #head(object: ObjectName): Promise<ObjectHead | undefined> {
@@ -146,8 +181,10 @@ export class S3BlobStore implements BlobStore {
   }
 
   async #mark(): Promise<void> {
-    const text = Buffer.from("A Meridian node keeps its blobs here, and needs this object.\n");
-    await this.#writer.put(this.#object(MARKER_PATH), inMemory(text), digestOf(text));
+    const marker = this.#object(MARKER_PATH);
+    if ((await this.#head(marker)) === undefined) {
+      await this.#writer.put(marker, inMemory(MARKER_TEXT), digestOf(MARKER_TEXT));
+    }
     await this.#options.onMarked();
   }
 

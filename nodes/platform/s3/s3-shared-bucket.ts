@@ -1,5 +1,6 @@
 /** Access to the prefixes of other nodes in this node's bucket. `s3-blob-store.ts` describes a prefix. */
 import { S3ServiceException } from "@aws-sdk/client-s3";
+import type { OwnerRecord } from "../../../shared/cluster/owner-record.ts";
 import type { S3Config } from "../../../shared/config/sections/s3.ts";
 import { type Digest, digestOf, hexOf } from "../../../shared/oci/digest.ts";
 import type { FirstRead, StoredBlob } from "../../ports/blob-store.ts";
@@ -10,7 +11,8 @@ import { type Bucket, ignoreNotFound, type ObjectName } from "./bucket.ts";
 import { headOf, type ObjectHead } from "./download.ts";
 import type { ObjectWriter } from "./object-writer.ts";
 import { deleteObject, listObjects, openObject } from "./objects.ts";
-import { describePath, noncePath, quarantinePath } from "./prefix-layout.ts";
+import { readOwnerObject } from "./owner-object.ts";
+import { describePath, noncePath, OWNER_PATH, quarantinePath } from "./prefix-layout.ts";
 
 type S3SharedBucketDeps = {
   readonly config: S3Config;
@@ -42,6 +44,9 @@ export class S3SharedBucket implements SharedBucket {
 
   readonly hasNonce = async (prefix: string, nonce: string): Promise<boolean> =>
     (await this.#head(this.#object(prefix, noncePath(nonce)))) !== undefined;
+
+  readonly readOwner = async (prefix: string): Promise<OwnerRecord | undefined> =>
+    (await readOwnerObject(this.#deps.bucket, this.#object(prefix, OWNER_PATH)))?.record;
 
   readonly stat = async (prefix: string, digest: Digest): Promise<number | undefined> =>
     (await this.#head(this.#object(prefix, relativeBlobPath(digest))))?.size;

@@ -7,12 +7,14 @@
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Kv, KvEntry, KvWrite } from "../../ports/kv.ts";
+import { CLAIM_ROW, encodeClaim, readClaim, restoredClaim } from "../bucket/claim-row.ts";
 import { commitInGroups } from "../kv/commit-in-groups.ts";
 import { decodeBatch, encodeBatch } from "../kv/journal-record.ts";
 import { UPGRADES } from "../repair/upgrades.ts";
+import { StoredView } from "../rows/view.ts";
 import { addChecksum, verifyChecksum } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
-import { encodeBlob, RESTORED } from "../schema/rows.ts";
+import { encodeBlob, encodeNumber, RESTORED } from "../schema/rows.ts";
 
 const LENGTH_BYTES = 4;
 
@@ -56,14 +58,19 @@ export async function* rowsOfDump(dump: AsyncIterable<Uint8Array>): AsyncGenerat
   for await (const { bytes } of batchesOfDump(dump)) yield* rowsOfBatch(bytes);
 }
 
-/** Fills an empty store with a dump of `dataFormat`. `blobs` are those that were restored, with their sizes. */
+/**
+ * Fills an empty store with a dump of `dataFormat`. `blobs` are those that were restored, with their sizes, and `prefix`
+ * says whether the node's prefix in a bucket had objects before.
+ */
 export async function loadDump(
   kv: Kv,
   rows: AsyncIterable<KvEntry>,
   dataFormat: number,
-  blobs: ReadonlyMap<Digest, number>,
+  { blobs, prefix }: { readonly blobs: ReadonlyMap<Digest, number>; readonly prefix: "empty" | "used" },
 ): Promise<void> {
   await commitInGroups(kv, restoredRows(rows, blobs));
+  const claim = restoredClaim(await readClaim(new StoredView(kv)), prefix);
+  await kv.commit([put(CLAIM_ROW, encodeClaim(claim)), put(keys.SAVED_STATES.row("restored"), encodeNumber(1))]);
   for (const step of UPGRADES.slice(dataFormat - 1)) await commitInGroups(kv, step(kv));
 }
 

@@ -9,7 +9,8 @@
  * copy may be the last. A hardware error also fences the node (makes it read-only).
  *
  * Bytes without a row are *orphaned*. They are hashed and adopted: mostly a crash has left them, but after a loss of
- * the metadata they may be the last copies of all images.
+ * the metadata they may be the last copies of all images. In a bucket that another node or cluster may use, those that
+ * no image has are *unknown*, and are left alone: once adopted, they would be collected.
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import {
@@ -46,22 +47,48 @@ export class BlobIntegrity {
     this.#removal = removal;
   }
 
-  /** Finds orphaned and missing blobs. Returns the number of missing ones. */
-  async compareWithStore(signal?: AbortSignal): Promise<number> {
-    const missing = await this.findMissing(signal);
+  /** Finds orphaned blobs, and counts the missing and the unknown ones. */
+  async compareWithStore(signal?: AbortSignal): Promise<{ readonly missing: number; readonly unknown: number }> {
+    const { ownership, concurrency, lost } = this.#state;
+    if (ownership?.standing === undefined) await ownership?.refresh();
+    if (ownership?.mayAdd === false) return { missing: 0, unknown: 0 };
+    const keepsUnknown = ownership !== undefined && ownership.owned?.keepsUnknown !== false;
+    const unlisted: Digest[] = [];
+    const missing = await this.findMissing(signal, undefined, keepsUnknown ? unlisted : undefined);
     await this.markMissingAsLost(missing, signal);
-    return missing.filter((digest) => this.#state.lost.has(digest)).length;
+
+    let unknown = 0;
+    await forEachConcurrently(unlisted, concurrency, async (digest) => {
+      signal?.throwIfAborted();
+      if (await this.#isUnknown(digest)) unknown += 1;
+    });
+    return { missing: missing.filter((digest) => lost.has(digest)).length, unknown };
+  }
+
+  /** Decides under the blob's lock, because a listing also shows what is being stored or removed. Queues the others. */
+  async #isUnknown(digest: Digest): Promise<boolean> {
+    const { store, metadata, orphaned } = this.#state;
+    return await this.#state.withLock(digest, async () => {
+      if (orphaned.has(digest) || (await metadata.reader.blob(digest)) !== undefined) return false;
+      if ((await metadata.reader.repositoryOfBlob(digest)) === undefined) {
+        return (await store.stat(digest)) !== undefined;
+      }
+      this.#state.addOrphaned(digest);
+      return false;
+    });
   }
 
   /**
    * Merge-joins the rows with the store's listing, in digest order, and records orphaned blobs. With `tally`, a
    * checksum of digests, it adds each row to it and skips blobs modified since startup, which race with the listing.
-   * The remaining blobs are then certainly missing, and stop counting as copies at once.
+   * The remaining blobs are then certainly missing, and stop counting as copies at once. With `unlisted`, the blobs
+   * without a row are added to that instead of being recorded.
    */
-  async findMissing(signal?: AbortSignal, tally?: ListingSum): Promise<readonly Digest[]> {
+  async findMissing(signal?: AbortSignal, tally?: ListingSum, unlisted?: Digest[]): Promise<readonly Digest[]> {
     const { store, metadata } = this.#state;
     const addOrphaned = (digest: Digest): void => {
-      if (tally?.touched.has(digest) !== true) this.#state.addOrphaned(digest);
+      if (unlisted !== undefined) unlisted.push(digest);
+      else if (tally?.touched.has(digest) !== true) this.#state.addOrphaned(digest);
     };
     const stored = store.blobs()[Symbol.asyncIterator]();
     let next = await stored.next();
@@ -100,7 +127,7 @@ export class BlobIntegrity {
     const { store, metadata, orphaned, lost } = this.#state;
     return await this.#state.withLock(digest, async () => {
       if (metadata.fenceReason() !== undefined || (await metadata.reader.blob(digest)) !== undefined) return;
-      if (this.#removal.isPending(digest)) await this.#removal.finish(digest);
+      await this.#removal.finishBeforeStoring(digest);
       try {
         if ((await store.stat(digest)) === undefined) await copy();
         orphaned.add(digest);

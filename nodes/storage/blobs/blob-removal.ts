@@ -5,6 +5,7 @@
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
+import { NotOwnerError } from "../bucket/guarded-store.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import type { BlobState } from "./blob-state.ts";
 
@@ -47,6 +48,8 @@ export class BlobRemoval {
   }
 
   async remove(digest: Digest, mayRemove: RemovalCheck): Promise<boolean> {
+    const { ownership } = this.#state;
+    if (ownership !== undefined && !(await ownership.isOwner())) return false;
     if (this.isSuspended) return false;
     const removing = this.#state.withLock(digest, async () => await this.#remove(digest, mayRemove));
     this.#running.add(removing);
@@ -59,7 +62,7 @@ export class BlobRemoval {
 
   /** Completes a pending removal. The caller holds the digest's lock. */
   async finish(digest: Digest): Promise<void> {
-    const { store, metadata, orphaned, diskCache } = this.#state;
+    const { store, metadata, diskCache } = this.#state;
     await this.onRemoval?.(digest);
     if ((await diskCache?.remove(digest)) === false) {
       throw new RegistryError("UNAVAILABLE", { digest }, { message: "the cached copy of a blob cannot be removed" });
@@ -68,9 +71,22 @@ export class BlobRemoval {
     if ((await metadata.reader.blob(digest)) === undefined) {
       await this.#state.withDiskErrors(async () => await store.remove(digest));
     }
+    await this.#dropMark(digest);
+  }
+
+  /** Like `finish`, for a blob that is about to be stored again. A node that may not delete its bytes leaves them. */
+  async finishBeforeStoring(digest: Digest): Promise<void> {
+    if (!this.isPending(digest)) return;
+    await this.finish(digest).catch(async (cause: unknown) => {
+      if (!(cause instanceof NotOwnerError)) throw cause;
+      await this.#dropMark(digest);
+    });
+  }
+
+  async #dropMark(digest: Digest): Promise<void> {
     await this.#state.write((transaction) => transaction.forgetRemovedBlob(digest));
     this.#pending.delete(digest);
-    orphaned.delete(digest);
+    this.#state.orphaned.delete(digest);
   }
 
   async #remove(digest: Digest, mayRemove: RemovalCheck): Promise<boolean> {

@@ -103,6 +103,7 @@ export class BlobSelfTests {
   async #withSample(ports: BlobPorts, use: (digest: Digest) => Promise<void>, size = SAMPLE_BYTES): Promise<void> {
     const fence = this.#state.metadata.fenceReason();
     if (fence !== undefined) throw fence;
+    await this.#state.ownership?.expectMayAdd();
     const bytes = Buffer.alloc(size, this.#random.bytes(SAMPLE_BYTES));
     const digest = digestOf(bytes);
     const storeAndUse = async (): Promise<void> => {

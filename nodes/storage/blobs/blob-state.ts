@@ -5,6 +5,8 @@ import type { BlobStore } from "../../ports/blob-store.ts";
 import type { DiskCache } from "../../ports/disk-cache.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
+import { guardedStore } from "../bucket/guarded-store.ts";
+import type { PrefixOwnership } from "../bucket/prefix-ownership.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import { diskFull, tooManyFiles } from "../writer/disk-full.ts";
 import { fencedError } from "../writer/group-commit.ts";
@@ -17,11 +19,14 @@ type BlobStateDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly metadata: Metadata;
   readonly timers?: Ports["timers"];
   readonly diskCache?: DiskCache | undefined;
+  readonly ownership?: PrefixOwnership | undefined;
 };
 
 /** In-memory state and per-digest mutexes, shared by the code that reads, writes, repairs and removes blobs. */
 export class BlobState {
   readonly store: BlobStore;
+  /** Set for a store in a bucket. */
+  readonly ownership: PrefixOwnership | undefined;
   readonly metadata: Metadata;
   readonly telemetry: Telemetry;
   readonly cache = new BlobCache();
@@ -43,8 +48,9 @@ export class BlobState {
   onProblem: (digest: Digest) => void = () => undefined;
   readonly #locks = new Map<Digest, Mutex>();
 
-  constructor(store: BlobStore, { metadata, clock, timers, telemetry, diskCache }: BlobStateDeps) {
-    this.store = store;
+  constructor(store: BlobStore, { metadata, clock, timers, telemetry, diskCache, ownership }: BlobStateDeps) {
+    this.store = ownership === undefined ? store : guardedStore(store, ownership, clock);
+    this.ownership = ownership;
     this.concurrency = store.isRemote ? 64 : 16;
     this.diskCache = diskCache;
     this.metadata = metadata;

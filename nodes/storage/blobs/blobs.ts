@@ -17,6 +17,7 @@ import {
   BLOB_INLINE_COPIES,
   MANIFEST_INLINE_BYTES_MAX,
   SMALL_BLOB_BYTES_MAX,
+  UNAVAILABLE_RETRY_AFTER_SECONDS,
 } from "../../../shared/limits.ts";
 import { algorithmOf, type Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -25,8 +26,10 @@ import type { DiskCache } from "../../ports/disk-cache.ts";
 import type { StoreCheckPage, StoreCheckRequest } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Staging, StagingName } from "../../ports/staging.ts";
+import type { PrefixOwnership } from "../bucket/prefix-ownership.ts";
 import { AgeClock } from "../expiry/age-clock.ts";
 import type { Metadata } from "../metadata/metadata.ts";
+import { OutOfSpaceError } from "../writer/disk-full.ts";
 import { fencedError } from "../writer/group-commit.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import { BlobIntegrity } from "./blob-integrity.ts";
@@ -45,6 +48,7 @@ export type BlobsDeps = Pick<Ports, "disk" | "clock" | "random" | "telemetry"> &
   /** Where blobs are kept; `disk` by default. */
   readonly blobStore?: BlobStore | undefined;
   readonly diskCache?: DiskCache | undefined;
+  readonly ownership?: PrefixOwnership | undefined;
   readonly metadata: Metadata;
   readonly timers?: Ports["timers"];
   /** Maximum size of inline blobs; `BLOB_INLINE_BYTES_MAX` unless a simulation picks another. */
@@ -142,6 +146,11 @@ export class Blobs {
       fileSum.tally = undefined;
       await this.#integrity.markMissingAsLost(missing, signal);
     });
+  }
+
+  /** Set for a store in a bucket. */
+  get ownership(): PrefixOwnership | undefined {
+    return this.#deps.ownership;
   }
 
   /** How many blobs to check or remove at once. */
@@ -254,9 +263,12 @@ export class Blobs {
     return await checkPage({ state: this.#state, reader: this.#reader, integrity: this.#integrity }, request, signal);
   }
 
-  /** Lists a remote store to find missing and orphaned blobs, as `reconcile` does with a local one. */
-  async auditRemote(signal: AbortSignal): Promise<void> {
-    if (this.#state.store.isRemote) await this.#integrity.compareWithStore(signal);
+  /**
+   * Lists a remote store to find missing and orphaned blobs, as `reconcile` does with a local one. Returns the number of
+   * unknown objects that it has left alone, because they may be another node's.
+   */
+  async auditRemote(signal: AbortSignal): Promise<number> {
+    return this.#state.store.isRemote ? (await this.#integrity.compareWithStore(signal)).unknown : 0;
   }
 
   /** Recreates an orphaned blob's row, or completes its removal if that was interrupted. */
@@ -269,6 +281,7 @@ export class Blobs {
    * bytes are unverified, so this never replaces an object.
    */
   async adoptCopy(digest: Digest, copy: () => Promise<void>): Promise<boolean> {
+    await this.ownership?.expectMayAdd();
     const size = await this.#integrity.adoptCopy(digest, copy);
     if (size === undefined) return false;
     this.committedBytes += size;
@@ -309,6 +322,14 @@ export class Blobs {
     // Checked first, or a client that streams the bytes as they arrive would get this error instead of the last chunk.
     const fence = metadata.fenceReason();
     if (fence !== undefined) throw fencedError(fence);
+    // As on a full disk, a pull then streams the blob without storing it.
+    const message = metadata.writeGate.reason("prefix");
+    if (message !== undefined) {
+      throw new OutOfSpaceError("UNAVAILABLE", undefined, {
+        message,
+        retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,
+      });
+    }
     await this.space.reserve(bytes);
     return this.newStaging(newName(metadata.self, random));
   }
@@ -358,7 +379,7 @@ export class Blobs {
       const inline = staging.inlineBytes();
       // The final check before the bytes are stored under the digest, even if the caller has verified them.
       invariant((await staging.digest(algorithmOf(digest))) === digest, "only bytes of the digest are stored under it");
-      if (this.#removal.isPending(digest)) await this.#removal.finish(digest);
+      await this.#removal.finishBeforeStoring(digest);
       const size = staging.size();
       let token: CausalToken | undefined;
       try {
@@ -396,6 +417,7 @@ export class Blobs {
       if (repo !== undefined) this.#deps.metadata.writeGate.expectNoHold("leaving");
       // Another node may be about to delete the object.
       if (repo !== undefined) this.#deps.metadata.writeGate.expectNoHold("reclaim");
+      if (repo !== undefined) this.#deps.metadata.writeGate.expectNoHold("prefix");
       transaction.storeBlob(digest, size, inline);
       if (this.lost.has(digest)) transaction.forgetLostBlob(digest);
       if (repo !== undefined) await transaction.linkBlob(repo, digest);

@@ -26,7 +26,7 @@ export async function checkPage(
 ): Promise<StoreCheckPage> {
   // Listing a remote store is cheaper than checking each blob: one request covers a thousand objects.
   if (!isDeep && state.store.isRemote) {
-    return { next: undefined, blobs: 0, bytes: 0, faults: await integrity.compareWithStore(signal) };
+    return { next: undefined, blobs: 0, bytes: 0, faults: (await integrity.compareWithStore(signal)).missing };
   }
   const { digests, bytes, isLast } = await readPage(state, { after, isDeep });
   let faults = 0;

@@ -6,7 +6,7 @@ import { decodeNumber, encodeNumber } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import type { Metadata } from "./metadata.ts";
 
-type MarkName = "catching-up" | "solo" | "created" | "left" | "reserved";
+type MarkName = "catching-up" | "solo" | "created" | "left" | "reserved" | "restored";
 
 export async function readMark({ reader }: Pick<Metadata, "reader">, name: MarkName): Promise<number | undefined> {
   const row = await unlessDamaged(reader.view.get(keys.SAVED_STATES.row(name)));

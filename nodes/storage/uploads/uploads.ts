@@ -137,6 +137,7 @@ export class Uploads {
     const fence = metadata.fenceReason();
     if (fence !== undefined) throw fencedError(fence);
     metadata.writeGate.expectNoHold("leaving");
+    metadata.writeGate.expectNoHold("prefix");
     await this.#deps.blobs.space.reserve();
     const ids = await this.#recovery.ids(actor);
     this.#sessions.expectCapacity(client);

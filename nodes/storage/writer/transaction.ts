@@ -41,10 +41,7 @@ export type TransactionDeps = {
   readonly self: () => NodeIdentity;
   readonly actor: string;
   readonly versionVector: () => VersionVector;
-  readonly writeGate: Pick<
-    WriteGate,
-    "expectNoHold" | "expectNoHoldForDelete" | "releaseDiskReserve" | "expectAllowed" | "isDeferring"
-  >;
+  readonly writeGate: Pick<WriteGate, "expectNoHoldFor" | "releaseDiskReserve" | "expectAllowed" | "isDeferring">;
   readonly rate: Pick<WriteRate, "expectCapacity" | "spend">;
   readonly wallMs: number;
   /** The watermark that this node has announced. Every new op must have a later timestamp. */
@@ -116,8 +113,7 @@ export class Transaction extends MetadataReader {
     }
 
     writeGate.expectAllowed(key, actor);
-    if (value.kind === "removed" || this.#mayUseReserve) writeGate.expectNoHoldForDelete();
-    else writeGate.expectNoHold();
+    writeGate.expectNoHoldFor(key, value.kind === "removed" || this.#mayUseReserve);
     if (writeGate.isDeferring) throw new WriteDeferredError();
     if (!this.#hasWritten) rate.expectCapacity();
     const hlc = this.#tick();

@@ -9,7 +9,17 @@ import type { RegisterKey } from "../../../shared/crdt/register.ts";
 import { retryableError } from "../../../shared/oci/errors.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 
-export const HOLD_NAMES = ["identity", "name", "clock", "disk", "leaving", "membership", "peers", "reclaim"] as const;
+export const HOLD_NAMES = [
+  "identity",
+  "name",
+  "clock",
+  "disk",
+  "leaving",
+  "membership",
+  "peers",
+  "reclaim",
+  "prefix",
+] as const;
 export type HoldName = (typeof HOLD_NAMES)[number];
 
 /** Undoes a transaction that needs an op while writes are deferred. `Metadata.transact` waits and runs it again. */
@@ -79,8 +89,14 @@ export class WriteGate {
     throw retryableError(`this node accepts no writes for now: ${first}`);
   }
 
-  /** Like `expectNoHold`, but a full disk does not block deletes, which free space. */
-  expectNoHoldForDelete(): void {
-    for (const name of this.#reasons.keys()) if (name !== "disk") this.expectNoHold(name);
+  /**
+   * Like `expectNoHold`, for one op. A full disk does not block deletes, which free space. A node without its prefix
+   * still writes documents, because the administrator who is to claim the prefix needs an account.
+   */
+  expectNoHoldFor(key: RegisterKey, isDelete: boolean): void {
+    for (const name of this.#reasons.keys()) {
+      const isExempt = (name === "disk" && isDelete) || (name === "prefix" && key.kind === "document");
+      if (!isExempt) this.expectNoHold(name);
+    }
   }
 }

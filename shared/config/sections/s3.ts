@@ -64,3 +64,12 @@ function isPrefix(text: string): boolean {
 function segmentsOf(prefix: string): readonly string[] {
   return prefix.split("/").filter((segment) => segment !== "");
 }
+
+/** Returns a node's prefix in its bucket, which ends in a slash. */
+export function nodePrefixOf({ prefix }: S3Config, { cluster, node }: { cluster: string; node: string }): string {
+  return `${[prefix, cluster, node].filter((part) => part !== "").join("/")}/`;
+}
+
+export function locationOf({ bucket }: S3Config, nodePrefix: string): string {
+  return `s3://${bucket}/${nodePrefix}`;
+}

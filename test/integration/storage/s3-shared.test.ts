@@ -109,6 +109,7 @@ describe("a node that shares its bucket", needs("seaweedfs"), () => {
     expect([await layerKeys(), digestOf(await (await pull()).bytes())]).toEqual([[keyAt("eu-2")], DIGEST]);
     expect(await server.keys(stray.replace(/blobs\/.*/, ""))).toEqual([
       expect.stringContaining("meridian-nonce-"),
+      expect.stringContaining("meridian-owner"),
       expect.stringContaining("meridian-store"),
     ]);
   });

@@ -94,7 +94,9 @@ test.each(["was away", "joined later", "was restored", "was salvaged"])(
       await eu.release([three, four]);
       if (how === "was salvaged") await salvage(us, (key) => key.startsWith("c"));
       else if (how !== "was away") kv.restore([]);
-      if (how === "was restored") await loadDump(kv, rowsOfDump(dumpMetadata(backup)), DATA_FORMAT, new Map());
+      if (how === "was restored") {
+        await loadDump(kv, rowsOfDump(dumpMetadata(backup)), DATA_FORMAT, { blobs: new Map(), prefix: "used" });
+      }
     });
     await pass();
 
@@ -111,7 +113,7 @@ test("a lone node rolls back after a restore; after a salvage it shows the moves
   await member.stop();
   const backup = SimKv.from(member.kv.image());
   member.kv.restore([]);
-  await loadDump(member.kv, rowsOfDump(dumpMetadata(backup)), DATA_FORMAT, new Map());
+  await loadDump(member.kv, rowsOfDump(dumpMetadata(backup)), DATA_FORMAT, { blobs: new Map(), prefix: "used" });
   await member.start();
   expect(await eu.rollBack()).toBe(one.digest);
 

@@ -58,20 +58,24 @@ export function manifestOf(blobs: readonly Buffer[], note = ""): Buffer {
 }
 
 export class SimCluster {
-  readonly world = new World();
-  readonly network = new SimNetwork(this.world);
-  readonly upstreams = new SimUpstreams(this.world);
+  readonly world: World;
+  readonly network: SimNetwork;
+  readonly upstreams: SimUpstreams;
   /** Takes the exports to any address. */
-  readonly target = new SimTarget(this.world);
+  readonly target: SimTarget;
   readonly members: readonly Member[];
 
-  private constructor(names: readonly string[]) {
+  private constructor(names: readonly string[], world = new World()) {
+    this.world = world;
+    this.network = new SimNetwork(world);
+    this.upstreams = new SimUpstreams(world);
+    this.target = new SimTarget(world);
     this.members = names.map((name) => new Member(this, name));
   }
 
-  /** For a test that starts each member in its own way. */
-  static unstarted(names: readonly string[]): SimCluster {
-    return new SimCluster(names);
+  /** For a test that starts each member in its own way. Clusters in one `world` have separate networks. */
+  static unstarted(names: readonly string[], world?: World): SimCluster {
+    return new SimCluster(names, world);
   }
 
   static async start(names: readonly string[], settings: ClusterSettings = {}): Promise<SimCluster> {
@@ -256,6 +260,10 @@ export class Member {
 
   async run<Result>(request: (operations: Operations) => Promise<Result>): Promise<Result> {
     return await this.#cluster.world.run(request(this.node.operations));
+  }
+
+  async runFor(durationMs: number): Promise<void> {
+    await this.#cluster.world.runFor(durationMs);
   }
 
   async upload(repo: string, blob: Buffer): Promise<void> {

@@ -7,6 +7,7 @@ import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import { createCountLine } from "../../terminal/progress.ts";
 import type { Session } from "../../terminal/session.ts";
+import { defineClaim } from "./claim.ts";
 import { clusterText, type GcCommand, whyText } from "./gc-text.ts";
 import { definePurge } from "./purge.ts";
 import { defineReclaim } from "./reclaim.ts";
@@ -46,6 +47,7 @@ export function define(program: CliCommand, session: Session): void {
   for (const subcommand of SUBCOMMANDS) defineAction(gc, subcommand, session);
   definePurge(gc, CYCLE_TIMEOUT_MS, session);
   defineReclaim(gc, CYCLE_TIMEOUT_MS, session);
+  defineClaim(gc, session);
 
   withNodeOptions(httpCommand(gc, "why"))
     .description("Explain what keeps a blob or manifest on one node, or when it becomes collectable.")

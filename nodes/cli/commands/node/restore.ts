@@ -77,6 +77,13 @@ async function restore(dir: string, options: RestoreOptions, session: Session): 
   for (const name of forgotten) {
     warn(session, `the node had lost changes, as by a wipe, before this snapshot; --snapshot ${name} has them`);
   }
+  if (result.usedPrefix !== undefined) {
+    const wait = `the node deletes nothing in ${result.usedPrefix} until the other members accept it in the original's place`;
+    warn(
+      session,
+      `${wait}. If no other member is left, and this is no rehearsal, run meridian gc claim ${target.node}`,
+    );
+  }
   if (service !== undefined) await startRestored(service, options.quiet, session);
   if (damaged.length === 0) return;
   throw new CliError({

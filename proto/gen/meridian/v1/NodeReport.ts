@@ -45,6 +45,9 @@ export interface NodeReport {
   'brokenLinks'?: (_meridian_v1_BrokenLink)[];
   'settingsFingerprints'?: ({[key: string]: string});
   'sharesBucket'?: (boolean);
+  'reachedNonce'?: (string);
+  'isRestored'?: (boolean);
+  'alertsJson'?: (string);
 }
 
 export interface NodeReport__Output {
@@ -81,4 +84,7 @@ export interface NodeReport__Output {
   'brokenLinks': (_meridian_v1_BrokenLink__Output)[];
   'settingsFingerprints': ({[key: string]: string});
   'sharesBucket': (boolean);
+  'reachedNonce': (string);
+  'isRestored': (boolean);
+  'alertsJson': (string);
 }

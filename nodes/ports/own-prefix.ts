@@ -1,0 +1,26 @@
+/** The record of who owns this node's prefix in a bucket. Any call may throw `BlobStoreUnavailableError`. */
+import type { OwnerRecord } from "../../shared/cluster/owner-record.ts";
+import type { Digest } from "../../shared/oci/digest.ts";
+
+/** `version` is the object's ETag. */
+export type StoredOwner = { readonly record: OwnerRecord; readonly version: string };
+
+export type OwnPrefix = {
+  /** `s3://BUCKET/PREFIX/` */
+  readonly location: string;
+  /** Whether an earlier process has recorded in the data directory that it wrote to this location. */
+  readonly wasUsed: boolean;
+  /** Lists the blobs in the bucket, without those that have yet to be moved there. */
+  readonly blobs: () => AsyncIterable<Digest>;
+  /** Writes nothing. Throws if the server has lost the marker of a location that this node has written to. */
+  readonly readOwner: () => Promise<StoredOwner | undefined>;
+  /**
+   * Replaces the record `expected`, or creates the first. Returns false if another writer came first. A server without
+   * conditional writes does not notice that, so the last writer wins there.
+   */
+  readonly writeOwner: (record: OwnerRecord, expected: StoredOwner | undefined) => Promise<boolean>;
+  /** Tries it out on the marker, so it writes to the prefix. */
+  readonly hasConditionalWrites: () => Promise<boolean>;
+  /** Starts the store's background work, which moves and deletes objects only while `isOwner` says so. */
+  readonly startMaintenance?: (isOwner: () => Promise<boolean>) => void;
+};

@@ -1,0 +1,71 @@
+/**
+ * Decides what a node may do below its prefix in a bucket. Only the prefix's one *owner* deletes or replaces objects.
+ *
+ * Names cannot identify the owner, because the cluster's and the node's have defaults. So a record in the bucket has a
+ * random ID, which the cluster keeps in its metadata, and names the owning process by a random *holder*, which only
+ * that node's data directory has.
+ *
+ * A copy of the directory has the holder too. So the owner renews the record at each start and after it has stored
+ * blobs, which outdates earlier copies. A current copy looks like a node that has crashed. Either first *challenges*
+ * the record, and takes the prefix only if no owner answers by renewing it. A lease would do the same, but its writes
+ * would fill a versioned bucket while the node is idle.
+ *
+ * An unanswered challenge does not show that the owner is gone for good. So any other node also needs the acceptance of
+ * its peers (`cluster/bucket/peer-acceptance.ts`), or an administrator's claim.
+ */
+import type { OwnerRecord } from "../../shared/cluster/owner-record.ts";
+
+/** What a data directory remembers of its prefix. */
+export type PrefixClaim = {
+  readonly id?: string;
+  /** The holder of the last write to the record, and the one before, because that write may not have arrived. */
+  readonly holders: readonly string[];
+  readonly renewal: number;
+  /** The boot that stopped cleanly as the owner. The next one needs no challenge. */
+  readonly stoppedBoot?: number;
+  /** What `meridian restore` found below the prefix. Absent once the node has owned it. */
+  readonly restoredInto?: "empty" | "used";
+  /** Another running node has been seen to own the prefix. Only an administrator can take it from that one. */
+  readonly hasRival?: true;
+};
+
+export const NO_CLAIM: PrefixClaim = { holders: [], renewal: 0 };
+
+/**
+ * - `owner`: this process owns the prefix.
+ * - `restarted`: its data directory does, or a current copy of that.
+ * - `unconfirmed`: it may be the owner's successor. It adds blobs, and deletes none.
+ * - `replaced`: it was the owner, or runs on an outdated copy of the owner's directory. It writes nothing.
+ * - `foreign`: the prefix is another cluster's. It writes nothing.
+ */
+export type Standing = "owner" | "restarted" | "unconfirmed" | "replaced" | "foreign";
+
+type Self = { readonly claim: PrefixClaim; readonly holder: string; readonly isKnownId: (id: string) => boolean };
+
+export function standingBy(record: OwnerRecord, { claim, holder, isKnownId }: Self): Standing {
+  if (record.holder === holder) return "owner";
+  const isRelated = [record.id, ...record.formerIds].some(isKnownId);
+  if (claim.hasRival === true) return isRelated ? "replaced" : "foreign";
+  if (claim.holders.includes(record.holder) && record.renewal <= claim.renewal) return "restarted";
+  // A backup may be older than the record. `meridian restore` has refused the prefixes that it knew to be foreign.
+  if (claim.restoredInto !== undefined) return "unconfirmed";
+  if (claim.holders.length > 0) return isRelated ? "replaced" : "foreign";
+  return isKnownId(record.id) ? "unconfirmed" : "foreign";
+}
+
+/** What a look at the first objects of a prefix has found. */
+export type PrefixSample = {
+  readonly hasBlobs: boolean;
+  /** The data directory has written to this location, or lists one of the blobs as its own. */
+  readonly isOwnData: boolean;
+  /** An image of this cluster has one of the blobs. */
+  readonly isReferenced: boolean;
+};
+
+/** For a prefix without a record: a new one, or one of 0.6.0. `claim` is absent until a node's first decision. */
+export function standingWithoutRecord(claim: PrefixClaim | undefined, sample: PrefixSample): Standing | "unclaimed" {
+  if (!sample.hasBlobs || claim?.restoredInto === "empty") return "unclaimed";
+  if (claim?.hasRival === true) return "replaced";
+  if (claim === undefined ? sample.isOwnData : claim.holders.length > 0) return "unclaimed";
+  return claim !== undefined || sample.isReferenced ? "unconfirmed" : "foreign";
+}

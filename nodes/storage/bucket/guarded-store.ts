@@ -1,0 +1,50 @@
+/** Restricts a blob store in a bucket to what this node may do there: see `protocol/prefix-standing.ts`. */
+import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { BlobStore, StreamingPut } from "../../ports/blob-store.ts";
+import type { Clock } from "../../ports/clock.ts";
+import { VerifiedBlobs } from "../blobs/verified-blobs.ts";
+import type { PrefixOwnership } from "./prefix-ownership.ts";
+
+export class NotOwnerError extends BlobStoreUnavailableError {}
+
+export function guardedStore(store: BlobStore, ownership: PrefixOwnership, clock: Clock): BlobStore {
+  const asOwner =
+    (change: (digest: Digest) => Promise<void>) =>
+    async (digest: Digest): Promise<void> => {
+      if (!(await ownership.isOwner())) throw new NotOwnerError(ownership.deleteRefusal ?? "");
+      await change(digest);
+    };
+  const add = async (digest: Digest, write: () => Promise<void>): Promise<void> => {
+    await ownership.expectMayAdd();
+    if (ownership.standing === "owner" || !(await hasValidBlob(store, digest, clock))) await write();
+  };
+  const { beginPut } = store;
+  const beginAdding: BlobStore["beginPut"] = (digest, staging, declaredBytes): StreamingPut => {
+    const put = ownership.mayAdd ? beginPut?.(digest, staging, declaredBytes) : undefined;
+    return {
+      advance: async () => await put?.advance(),
+      commit: async () => await add(digest, async () => await (put?.commit() ?? store.put(digest, staging))),
+      [Symbol.dispose]: () => put?.[Symbol.dispose](),
+    };
+  };
+  return {
+    ...store,
+    put: async (digest, staging) => await add(digest, async () => await store.put(digest, staging)),
+    ...(beginPut && { beginPut: beginAdding }),
+    quarantine: asOwner(store.quarantine),
+    release: asOwner(store.release),
+    remove: asOwner(store.remove),
+  };
+}
+
+/** A node that does not own the prefix replaces only a corrupt object, which is of no use to the owner either. */
+export async function hasValidBlob(store: BlobStore, digest: Digest, clock: Clock): Promise<boolean> {
+  const blob = await store.open(digest);
+  if (blob === undefined) return false;
+  try {
+    return (await new VerifiedBlobs(clock).check(digest, blob)) === "valid";
+  } finally {
+    await blob.close();
+  }
+}

@@ -1,0 +1,278 @@
+/** Reads and writes the record of who owns this node's prefix, by the rules of `protocol/prefix-standing.ts`. */
+import type { OwnerRecord } from "../../../shared/cluster/owner-record.ts";
+import { Mutex } from "../../../shared/collections/mutex.ts";
+import { singleFlight } from "../../../shared/collections/single-flight.ts";
+import { PREFIX_IDS } from "../../../shared/crdt/prefix-ids.ts";
+import { retryableError } from "../../../shared/oci/errors.ts";
+import { describeStanding } from "../../../shared/status/prefix-text.ts";
+import type { OwnPrefix, StoredOwner } from "../../ports/own-prefix.ts";
+import type { Ports } from "../../ports/ports.ts";
+import {
+  NO_CLAIM,
+  type PrefixClaim,
+  type PrefixSample,
+  type Standing,
+  standingBy,
+  standingWithoutRecord,
+} from "../../protocol/prefix-standing.ts";
+import { DocumentView } from "../documents/document-view.ts";
+import type { Metadata } from "../metadata/metadata.ts";
+import { readMark } from "../metadata/node-marks.ts";
+import { CLAIM_ROW, encodeClaim, readClaim } from "./claim-row.ts";
+
+/** How often a node reads the record. */
+export const OWNER_POLL_MS = 5_000;
+/** A running owner has several polls in which to answer. */
+export const CHALLENGE_MS = 4 * OWNER_POLL_MS;
+/** How long one read of the record allows deletes. */
+const DELETE_LEASE_MS = 1_000;
+const SAMPLE_BLOBS = 1_000;
+const FORMER_IDS_MAX = 20;
+const ID_BYTES = 16;
+
+type PrefixOwnershipDeps = Pick<Ports, "clock" | "random" | "telemetry"> & {
+  readonly metadata: Metadata;
+  readonly ownPrefix: OwnPrefix;
+};
+
+/** `sinceMs` is absent after a failed read: an owner may not have reached the bucket either. */
+type Challenge = { readonly record: OwnerRecord; readonly sinceMs?: number };
+
+export class PrefixOwnership {
+  readonly ids: DocumentView<{ node: string }>;
+  /** Whether the peers have accepted this process in the place of its name's earlier one. `PrefixOwner` sets it. */
+  isAccepted: () => boolean = () => false;
+  readonly #deps: PrefixOwnershipDeps;
+  readonly #holder: string;
+  readonly #mutex = new Mutex();
+  readonly #running = new Map<string, Promise<void>>();
+  #claim: PrefixClaim | undefined;
+  #standing: Standing | undefined;
+  #record: OwnerRecord | undefined;
+  #readAtMs = Number.NEGATIVE_INFINITY;
+  #challenge: Challenge | undefined;
+  #hasAddedBlobs = false;
+  /** A node that joins does not know its cluster's IDs before it has caught up. */
+  #isCatchingUp = false;
+
+  private constructor(deps: PrefixOwnershipDeps, ids: PrefixOwnership["ids"], claim: PrefixClaim | undefined) {
+    this.#deps = deps;
+    this.ids = ids;
+    this.#claim = claim;
+    this.#holder = this.#randomId();
+  }
+
+  static async open(deps: PrefixOwnershipDeps): Promise<PrefixOwnership> {
+    const { metadata } = deps;
+    const ids = await DocumentView.open(metadata, PREFIX_IDS);
+    return new PrefixOwnership(deps, ids, await readClaim(metadata.reader.view));
+  }
+
+  get location(): string {
+    return this.#deps.ownPrefix.location;
+  }
+
+  /** `undefined` until the bucket has answered. During a challenge it is `restarted`. */
+  get standing(): Standing | undefined {
+    return this.#standing;
+  }
+
+  /** The record, while this process owns the prefix. */
+  get owned(): OwnerRecord | undefined {
+    return this.#standing === "owner" ? this.#record : undefined;
+  }
+
+  get mayAdd(): boolean {
+    return this.#standing !== undefined && this.#deps.metadata.writeGate.reason("prefix") === undefined;
+  }
+
+  /** Says why this node may not delete; `undefined` if it owned the prefix at the last read. */
+  get deleteRefusal(): string | undefined {
+    if (this.#standing === "owner") return undefined;
+    const isUndecided = this.#standing === "foreign" && this.#isCatchingUp;
+    return describeStanding(isUndecided ? undefined : this.#standing, this.location, this.#deps.metadata.self.node);
+  }
+
+  readonly isKnownId = (id: string): boolean => id === this.#claim?.id || this.ids.get(id) !== undefined;
+
+  /** Reads the record, and takes, challenges or renews it if that is due. @throws {BlobStoreUnavailableError} */
+  async refresh(): Promise<void> {
+    await this.#exclusively("refresh", async () => {
+      this.#isCatchingUp = (await readMark(this.#deps.metadata, "catching-up")) !== undefined;
+      const stored = await this.#read();
+      await (stored === undefined ? this.#decideWithoutRecord() : this.#decide(stored));
+    });
+  }
+
+  /** Checks by a recent read of the record. @throws {BlobStoreUnavailableError} */
+  async isOwner(): Promise<boolean> {
+    if (this.#standing === undefined) await this.refresh();
+    if (this.#standing !== "owner") return false;
+    if (this.#deps.clock.monotonicMs() - this.#readAtMs < DELETE_LEASE_MS) return true;
+    // Only reads, because some servers allow one write a second to an object.
+    await this.#exclusively("check", async () => void (await this.#read()));
+    if (this.#record?.holder !== this.#holder) await this.refresh();
+    return this.owned !== undefined;
+  }
+
+  /** Must precede each write of a blob. @throws {RegistryError} `UNAVAILABLE` if the node may write nothing. */
+  async expectMayAdd(): Promise<void> {
+    if (this.#standing === undefined) await this.refresh();
+    this.#deps.metadata.writeGate.expectNoHold("prefix");
+    this.#hasAddedBlobs = true;
+  }
+
+  /** Takes the prefix on an administrator's word. A new ID keeps the former owner's peers from taking it back. */
+  async claim({ deletesUnknown }: { readonly deletesUnknown: boolean }): Promise<void> {
+    await this.#mutex.run(async () => {
+      const stored = await this.#read();
+      const { id, formerIds = [], keepsUnknown = true } = stored?.record ?? {};
+      const isRelated = [id ?? [], formerIds].flat().some(this.isKnownId);
+      const replaced = [...formerIds, id ?? this.#claim?.id ?? []].flat().slice(-FORMER_IDS_MAX);
+      await this.#write(stored, {
+        ...(stored?.record.holder !== this.#holder && { id: this.#randomId(), formerIds: replaced }),
+        keepsUnknown: !deletesUnknown && (keepsUnknown || !isRelated),
+      });
+    });
+  }
+
+  /** Called when a listing has shown that nobody else uses the prefix. */
+  async collectUnknown(): Promise<void> {
+    await this.#mutex.run(async () => {
+      const stored = await this.#read();
+      if (stored?.record.holder !== this.#holder || !stored.record.keepsUnknown) return;
+      await this.#write(stored, { keepsUnknown: false });
+    });
+  }
+
+  async close(): Promise<void> {
+    const { metadata } = this.#deps;
+    if (this.#standing !== "owner" || metadata.fenceReason() !== undefined) return;
+    await this.#save({ ...NO_CLAIM, ...this.#claim, stoppedBoot: metadata.self.boot });
+  }
+
+  async #decide(stored: StoredOwner): Promise<void> {
+    const { record } = stored;
+    const claim = this.#claim ?? NO_CLAIM;
+    const standing = standingBy(record, { claim, holder: this.#holder, isKnownId: this.isKnownId });
+    if (standing === "owner") {
+      this.#setStanding("owner");
+      if (record.isChallenged || this.#hasAddedBlobs) await this.#write(stored);
+      return;
+    }
+    if (standing === "restarted") {
+      const wasStoppedCleanly = claim.stoppedBoot === this.#deps.metadata.self.boot - 1;
+      return await (wasStoppedCleanly ? this.#write(stored) : this.#takeUnlessAnswered(stored));
+    }
+
+    const challenged = this.#challenge?.record;
+    const isAnswered = challenged !== undefined && challenged.renewal !== record.renewal;
+    if (this.#standing === "owner" || isAnswered) {
+      this.#setStanding("replaced");
+      return await this.#save({ ...claim, hasRival: true });
+    }
+    const maySucceed = claim.hasRival !== true && this.isKnownId(record.id) && this.isAccepted();
+    if (maySucceed) await this.#takeUnlessAnswered(stored);
+    else this.#setStanding(standing);
+  }
+
+  async #decideWithoutRecord(): Promise<void> {
+    const sample = await this.#sample();
+    const standing = standingWithoutRecord(this.#claim, sample);
+    if (standing === "unclaimed" || (standing === "unconfirmed" && this.isAccepted())) {
+      const isNew = !sample.hasBlobs || this.#claim?.restoredInto === "empty";
+      // Without conditional writes, a second node may take a new prefix too, and store blobs until it notices.
+      const keepsUnknown = !isNew || !(await this.#deps.ownPrefix.hasConditionalWrites());
+      return await this.#write(undefined, { keepsUnknown });
+    }
+    // Without a row, the blobs that it is about to add would count as proof of ownership at the next start.
+    if (standing === "unconfirmed" && this.#claim === undefined) await this.#save(NO_CLAIM);
+    this.#setStanding(standing);
+  }
+
+  async #takeUnlessAnswered(stored: StoredOwner): Promise<void> {
+    const { clock, ownPrefix } = this.#deps;
+    const { record } = stored;
+    this.#setStanding("restarted");
+    const sinceMs = record.isChallenged ? this.#challenge?.sinceMs : undefined;
+    if (sinceMs !== undefined && clock.monotonicMs() - sinceMs >= CHALLENGE_MS) return await this.#write(stored);
+    this.#challenge = { record };
+    if (!record.isChallenged && !(await ownPrefix.writeOwner({ ...record, isChallenged: true }, stored))) return;
+    this.#challenge = { record, sinceMs: sinceMs ?? clock.monotonicMs() };
+  }
+
+  /** Writes the record as this process's. The data directory learns of it first, so a crash loses no ownership. */
+  async #write(stored: StoredOwner | undefined, changes: Partial<OwnerRecord> = {}): Promise<void> {
+    const { ownPrefix, telemetry } = this.#deps;
+    const claim = this.#claim ?? NO_CLAIM;
+    const last = stored?.record ?? { id: claim.id ?? this.#randomId(), formerIds: [], keepsUnknown: true };
+    const renewal = Math.max(stored?.record.renewal ?? 0, claim.renewal) + 1;
+    const record = { ...last, ...changes, holder: this.#holder, renewal, isChallenged: false };
+    const previous = claim.holders.filter((holder) => holder === stored?.record.holder && holder !== this.#holder);
+    const written = { id: record.id, holders: [...previous, this.#holder], renewal };
+
+    // All else stays until the write has succeeded, because a node that loses the race is what it was before.
+    await this.#save({ ...claim, holders: written.holders, renewal });
+    this.#hasAddedBlobs = false;
+    if (!(await ownPrefix.writeOwner(record, stored))) {
+      throw retryableError(`another node has just changed the owner of ${this.location}`);
+    }
+    this.#record = record;
+    if (this.#standing !== "owner") {
+      telemetry.log("info", "this node owns its prefix in the bucket", { location: this.location });
+    }
+    this.#setStanding("owner");
+    if (claim.id !== record.id || claim.restoredInto !== undefined || claim.hasRival) await this.#save(written);
+  }
+
+  async #read(): Promise<StoredOwner | undefined> {
+    const { clock, ownPrefix } = this.#deps;
+    const startedMs = clock.monotonicMs();
+    const stored = await ownPrefix.readOwner().catch((cause: unknown) => {
+      this.#challenge &&= { record: this.#challenge.record };
+      throw cause;
+    });
+    this.#record = stored?.record;
+    if (stored?.record.holder === this.#holder) this.#readAtMs = startedMs;
+    return stored;
+  }
+
+  async #sample(): Promise<PrefixSample> {
+    const { metadata, ownPrefix } = this.#deps;
+    const sample = { hasBlobs: false, isOwnData: ownPrefix.wasUsed, isReferenced: false };
+    let blobsLeft = SAMPLE_BLOBS;
+    for await (const digest of ownPrefix.blobs()) {
+      sample.hasBlobs = true;
+      sample.isOwnData ||= (await metadata.reader.blob(digest)) !== undefined;
+      sample.isReferenced ||= (await metadata.reader.repositoryOfBlob(digest)) !== undefined;
+      blobsLeft -= 1;
+      if (sample.isOwnData || blobsLeft === 0) break;
+    }
+    return sample;
+  }
+
+  #setStanding(standing: Standing): void {
+    const { writeGate } = this.#deps.metadata;
+    this.#standing = standing;
+    if (standing !== "restarted") this.#challenge = undefined;
+    const refusal = standing === "replaced" || standing === "foreign" ? this.deleteRefusal : undefined;
+    if (refusal === undefined) writeGate.lift("prefix");
+    else writeGate.hold("prefix", refusal);
+  }
+
+  async #save(claim: PrefixClaim): Promise<void> {
+    const { metadata } = this.#deps;
+    const row = encodeClaim(claim);
+    await metadata.transact(metadata.self.node, async (transaction) => transaction.putLocal(CLAIM_ROW, row));
+    this.#claim = claim;
+  }
+
+  /** Callers share a running task of the same name, so that they do not queue up behind a bucket that hangs. */
+  async #exclusively(name: string, task: () => Promise<void>): Promise<void> {
+    await singleFlight(this.#running, name, async () => await this.#mutex.run(task));
+  }
+
+  #randomId(): string {
+    return Buffer.from(this.#deps.random.bytes(ID_BYTES)).toString("hex");
+  }
+}

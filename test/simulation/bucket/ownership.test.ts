@@ -1,0 +1,320 @@
+import { describe, expect, test } from "vitest";
+import { SimBucket } from "../../../cluster-sim/ports/sim-bucket.ts";
+import { SCRUB_START_MS } from "../../../nodes/cluster/health/scrub-blobs.ts";
+import { CHALLENGE_MS, OWNER_POLL_MS } from "../../../nodes/storage/bucket/prefix-ownership.ts";
+import { digestOf } from "../../../shared/oci/digest.ts";
+import { SIGNAL } from "../../support/simulated/sim-cluster.ts";
+import { blob } from "../placement/placing.ts";
+import { alertsOf, backUp, claim, collect, PREFIX, refusalOf, Site, snapshot, withoutRecords } from "./sites.ts";
+
+const [FIRST, SECOND, THIRD] = [blob("first", 20_000), blob("second", 20_000), blob("third", 20_000)];
+const TAKEOVER_MS = CHALLENGE_MS + 2 * OWNER_POLL_MS;
+
+/** A cluster with the image `FIRST`, whose layer only eu-1 stores. */
+async function startProduction(names = ["eu-1"], bucket = new SimBucket()) {
+  const production = await Site.start("production", names, bucket);
+  const eu = production.at("eu-1");
+  const first = await eu.push("app", FIRST);
+  const has = (layer: Buffer): boolean => bucket.digestKept(PREFIX, digestOf(layer)) !== undefined;
+  return { bucket, production, eu, first, has };
+}
+
+describe("another cluster", () => {
+  test.for([
+    ["a prefix that has an owner", () => undefined],
+    ["a prefix of 0.6.0", withoutRecords],
+  ] as const)("writes nothing to %s, refuses pushes, and names the ways out", async ([, prepare]) => {
+    const { bucket, has } = await startProduction();
+    prepare(bucket);
+
+    const staging = await Site.start("staging", ["eu-1"], bucket);
+    await staging.runFor(2 * SCRUB_START_MS);
+
+    const reason = /s3:\/\/bucket\/meridian\/eu-1\/ belongs to another cluster; .*storage\.s3\.prefix.*gc claim eu-1/;
+    await expect(staging.at("eu-1").push("app", SECOND)).rejects.toThrow(reason);
+    expect(await collect(staging.at("eu-1"))).toMatch(reason);
+    expect([staging.writes(), has(FIRST)]).toEqual([[], true]);
+  });
+
+  test("takes a prefix by a claim, and keeps the objects that it finds until it is told to delete them", async () => {
+    const { bucket, has } = await startProduction();
+    const staging = await Site.start("staging", ["eu-1"], bucket);
+    const eu = staging.at("eu-1");
+
+    await claim(eu);
+    await eu.deleteManifest("app", await eu.push("app", SECOND));
+    await staging.runFor(2 * SCRUB_START_MS);
+    expect([await collect(eu), has(FIRST), has(SECOND), alertsOf(eu)]).toEqual([
+      "on",
+      true,
+      false,
+      ["unknown-objects"],
+    ]);
+
+    await claim(eu, { deletesUnknown: true });
+    await staging.runFor(1_000);
+    expect([await collect(eu), has(FIRST), alertsOf(eu)]).toEqual(["on", false, []]);
+  });
+
+  test.for([false, true])("that starts at the same moment gets no second owner (no conditions: %s)", async (flag) => {
+    const production = Site.unstarted("production", ["eu-1"]);
+    const { bucket } = production;
+    bucket.faults.ignoresConditions = flag;
+    const staging = production.beside("staging", ["eu-1"]);
+
+    await Site.startTogether(production, staging);
+    await production.runFor(2 * OWNER_POLL_MS);
+
+    const refusals = [production, staging].flatMap((site) => refusalOf(site.at("eu-1")) ?? []);
+    expect(refusals).toEqual([expect.stringContaining("s3://bucket/meridian/eu-1/")]);
+  });
+});
+
+describe("a restored node", () => {
+  test("serves and adds blobs beside the running original, but deletes and replaces nothing", async () => {
+    const { bucket, eu, first, has } = await startProduction();
+    const backup = await backUp(eu);
+    await eu.push("app", SECOND);
+
+    const rehearsal = await Site.start("rehearsal", ["eu-1"], bucket, { "eu-1": backup });
+    const twin = rehearsal.at("eu-1");
+    await twin.pull("app", FIRST);
+    await twin.push("other", SECOND, THIRD);
+    await twin.deleteManifest("app", first);
+    await rehearsal.runFor(2 * SCRUB_START_MS);
+
+    expect(await collect(twin)).toMatch(/another node may still use .*meridian gc claim eu-1/);
+    expect(alertsOf(twin)).toEqual(["prefix-unconfirmed"]);
+    expect(rehearsal.writes()).toEqual([`put ${digestOf(THIRD)}`]);
+    expect([has(FIRST), has(SECOND), await collect(eu)]).toEqual([true, true, "on"]);
+  });
+
+  test("replaces a corrupt object", async () => {
+    const { bucket, eu } = await startProduction();
+    const rehearsal = await Site.start("rehearsal", ["eu-1"], bucket, { "eu-1": await backUp(eu) });
+    bucket.corrupt(PREFIX, digestOf(FIRST));
+
+    await rehearsal.at("eu-1").upload("app", FIRST);
+
+    expect(bucket.digestKept(PREFIX, digestOf(FIRST))).toBe(digestOf(FIRST));
+  });
+
+  test("collects after a claim, and the original then deletes nothing and refuses pushes, also after a restart", async () => {
+    const { bucket, production, eu, first, has } = await startProduction();
+    const backup = await backUp(eu);
+    await eu.push("app", SECOND);
+    await eu.deleteManifest("app", first);
+    const restored = await Site.start("restored", ["eu-1"], bucket, { "eu-1": backup });
+
+    await claim(restored.at("eu-1"));
+    await restored.runFor(1_000);
+    expect([await collect(restored.at("eu-1")), has(SECOND)]).toEqual(["on", false]);
+
+    // The original has not polled since the claim.
+    await production.runFor(1_100);
+    await eu.run(async ({ purge }) => await purge({ target: "trash", actor: "admin" }, SIGNAL));
+    expect(has(FIRST)).toBe(true);
+    for (const _ of ["running", "restarted"]) {
+      await expect(eu.push("app", THIRD)).rejects.toThrow("another node has taken s3://bucket/meridian/eu-1/");
+      await eu.stop();
+      await eu.start();
+      await production.runFor(TAKEOVER_MS);
+    }
+  });
+
+  test("owns a prefix that was empty at once", async () => {
+    const { eu, first } = await startProduction();
+    const backup = await backUp(eu, "empty");
+
+    const rehearsal = await Site.start("rehearsal", ["eu-1"], new SimBucket(), { "eu-1": backup });
+    await rehearsal.at("eu-1").deleteManifest("app", first);
+
+    expect([await collect(rehearsal.at("eu-1")), alertsOf(rehearsal.at("eu-1"))]).toEqual(["on", []]);
+  });
+
+  test("is not confirmed by other restored nodes, or by nodes that have joined it, although the originals are down", async () => {
+    const names = ["eu-1", "us-1", "ap-1"];
+    const { bucket, production, eu } = await startProduction(names);
+    const backups = { "eu-1": await backUp(eu), "us-1": await backUp(production.at("us-1")) };
+
+    // The world of production stands still.
+    const rehearsal = await Site.start("rehearsal", names, bucket, backups);
+    await rehearsal.runFor(3 * TAKEOVER_MS);
+    expect(names.map((name) => alertsOf(rehearsal.at(name)))).toEqual(names.map(() => ["prefix-unconfirmed"]));
+    expect(rehearsal.writes().filter((write) => !write.startsWith("put sha256"))).toEqual([]);
+
+    await claim(rehearsal.at("eu-1"));
+    await rehearsal.runFor(60_000 + TAKEOVER_MS);
+    for (const name of names) expect(await collect(rehearsal.at(name)), name).toBe("on");
+  });
+
+  test("deletes nothing below the prefix of a member that it has evicted", async () => {
+    const { bucket, production, eu } = await startProduction(["eu-1", "eu-2"]);
+    const backup = await backUp(eu, "empty");
+    await production.at("eu-2").push("app", SECOND);
+    bucket.remove(`${PREFIX}meridian-owner`);
+    const twin = (await Site.start("rehearsal", ["eu-1"], bucket, { "eu-1": backup })).at("eu-1");
+
+    await twin.run(async ({ changeMember }) => await changeMember.run(production.at("eu-2").name, "evict", SIGNAL));
+    const request = { node: "eu-2", actor: "admin", isDryRun: false, deletesUnknown: true };
+    const { problems, deleted } = await twin.run(async ({ reclaim }) => await reclaim(request, SIGNAL));
+
+    expect([problems, deleted.count]).toEqual([[expect.stringContaining("the original may still use")], 0]);
+  });
+});
+
+describe("a member's successor", () => {
+  test.for(["an empty disk", "a backup", "a volume snapshot"] as const)(
+    "on %s collects again without a command, once every member has accepted it",
+    async (disk) => {
+      const { production, eu, first, has } = await startProduction(["eu-1", "us-1", "ap-1"]);
+      const images = { "an empty disk": undefined, "a backup": await backUp(eu), "a volume snapshot": snapshot(eu) };
+      const second = await eu.push("app", SECOND);
+      await production.runFor(2 * OWNER_POLL_MS);
+      for (const digest of [first, second]) await eu.deleteManifest("app", digest);
+      await production.runFor(1_000);
+      await production.at("ap-1").stop();
+
+      await production.replace("eu-1", images[disk]);
+      await production.runFor(2 * TAKEOVER_MS);
+      expect(await collect(eu)).toMatch("gc claim eu-1");
+
+      await production.at("ap-1").start();
+      await production.runFor(TAKEOVER_MS);
+      expect([await collect(eu), has(FIRST), has(SECOND), alertsOf(eu)]).toEqual(["on", false, false, []]);
+      expect(refusalOf(eu)).toBeUndefined();
+    },
+  );
+
+  test("takes over a prefix of 0.6.0 that has the cluster's layers", async () => {
+    const { bucket, production, eu } = await startProduction(["eu-1", "us-1"]);
+    await production.runFor(1_000);
+    await eu.crash();
+    withoutRecords(bucket);
+
+    await production.replace("eu-1", undefined);
+    await production.runFor(TAKEOVER_MS);
+
+    expect([await collect(eu), refusalOf(eu)]).toEqual(["on", undefined]);
+  });
+});
+
+describe("a copy of the data directory", () => {
+  test("that is current gives way to the running original, which answers its challenge", async () => {
+    const production = Site.unstarted("production", ["eu-1"]);
+    await Site.startTogether(production);
+    const eu = production.at("eu-1");
+    await eu.push("app", FIRST);
+    await production.runFor(2 * OWNER_POLL_MS);
+    const copy = production.beside("copy", ["eu-1"], { "eu-1": snapshot(eu) });
+
+    await Site.startTogether(copy);
+    await production.runFor(TAKEOVER_MS);
+    expect([refusalOf(eu), await collect(eu)]).toEqual([undefined, "on"]);
+    expect(refusalOf(copy.at("eu-1"))).toMatch("another node has taken");
+
+    await eu.stop();
+    await production.runFor(2 * TAKEOVER_MS);
+    expect(await collect(copy.at("eu-1"))).toMatch("another node has taken");
+  });
+
+  test("that lacks a later layer takes nothing, even while the original is down", async () => {
+    const { bucket, production, eu, has } = await startProduction();
+    await production.runFor(2 * OWNER_POLL_MS);
+    const image = snapshot(eu);
+    await eu.push("app", SECOND);
+    await production.runFor(2 * OWNER_POLL_MS);
+
+    const copy = await Site.start("copy", ["eu-1"], bucket, { "eu-1": image });
+    await copy.runFor(2 * SCRUB_START_MS);
+
+    expect(await collect(copy.at("eu-1"))).toMatch("older copy of its data directory");
+    expect([copy.writes(), has(SECOND)]).toEqual([[], true]);
+    await copy.at("eu-1").pull("app", FIRST);
+  });
+});
+
+describe("an owner", () => {
+  test("collects at once after a clean restart, and after a crash as soon as its challenge has ended", async () => {
+    const { production, eu } = await startProduction();
+
+    await eu.stop();
+    await eu.start();
+    await production.runFor(100);
+    expect(await collect(eu)).toBe("on");
+
+    await eu.crash();
+    await eu.start();
+    await eu.push("app", SECOND);
+    expect(await collect(eu)).toMatch("it is checking that no other node uses");
+    await production.runFor(TAKEOVER_MS);
+    expect(await collect(eu)).toBe("on");
+  });
+
+  test("does not count an outage of the bucket towards its challenge", async () => {
+    const { bucket, production, eu } = await startProduction();
+    await eu.crash();
+    await eu.start();
+    await production.runFor(1_000);
+
+    bucket.faults.outage = "down";
+    await production.runFor(2 * CHALLENGE_MS);
+    bucket.faults.outage = undefined;
+    await production.runFor(CHALLENGE_MS / 2);
+
+    expect(await collect(eu)).toMatch("it is checking");
+  });
+
+  test("writes nothing while it is idle", async () => {
+    const { production } = await startProduction();
+    await production.runFor(2 * OWNER_POLL_MS);
+    const writes = production.writes().length;
+
+    await production.runFor(5 * SCRUB_START_MS);
+
+    expect(production.writes()).toHaveLength(writes);
+  });
+
+  test("that has lost its prefix still serves the layers of other regions", async () => {
+    const { bucket, production, eu } = await startProduction(["eu-1", "us-1"]);
+    await claim((await Site.start("staging", ["eu-1"], bucket)).at("eu-1"));
+    await production.runFor(2 * OWNER_POLL_MS);
+    const writes = production.writes().length;
+
+    await production.at("us-1").push("app", SECOND);
+    await eu.pull("app", SECOND);
+
+    expect(refusalOf(eu)).toMatch("another node has taken");
+    expect(production.writes().slice(writes)).toEqual([`put ${digestOf(SECOND)}`]);
+  });
+
+  test.for([
+    ["only its own objects", false, []],
+    ["another cluster's object", true, ["unknown-objects"]],
+  ] as const)("of a prefix of 0.6.0 with %s claims it, and collects its own garbage", async ([, isShared, alerts]) => {
+    const { bucket, production, eu, first, has } = await startProduction();
+    await production.downgrade("eu-1");
+    if (isShared) production.store(SECOND);
+
+    await eu.start();
+    await eu.deleteManifest("app", first);
+    await production.runFor(2 * SCRUB_START_MS);
+
+    expect([await collect(eu), has(FIRST), has(SECOND), alertsOf(eu)]).toEqual(["on", false, isShared, alerts]);
+    expect(bucket.objects(PREFIX).map(({ path }) => path)).toContain("meridian-owner");
+  });
+
+  test("reclaims no prefix of a former member that another cluster has claimed", async () => {
+    const { bucket, production, eu } = await startProduction(["eu-1", "eu-2"]);
+    await production.at("eu-2").crash();
+    await eu.run(async ({ changeMember }) => await changeMember.run(production.at("eu-2").name, "evict", SIGNAL));
+    const other = (await Site.start("staging", ["eu-2"], bucket)).at("eu-2");
+    await claim(other);
+    await other.push("app", SECOND);
+
+    const request = { node: "eu-2", actor: "admin", isDryRun: false, deletesUnknown: true };
+    const { problems, deleted } = await eu.run(async ({ reclaim }) => await reclaim(request, SIGNAL));
+
+    expect([problems, deleted.count]).toEqual([[expect.stringContaining("now belongs to another cluster")], 0]);
+  });
+});
