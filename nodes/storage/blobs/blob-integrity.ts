@@ -51,14 +51,14 @@ export class BlobIntegrity {
   async compareWithStore(signal?: AbortSignal): Promise<{ readonly missing: number; readonly unknown: number }> {
     const { ownership, concurrency, lost } = this.#state;
     if (ownership?.standing === undefined) await ownership?.refresh();
-    if (ownership?.mayAdd === false) return { missing: 0, unknown: 0 };
     const keepsUnknown = ownership !== undefined && ownership.owned?.keepsUnknown !== false;
     const unlisted: Digest[] = [];
     const missing = await this.findMissing(signal, undefined, keepsUnknown ? unlisted : undefined);
     await this.markMissingAsLost(missing, signal);
 
     let unknown = 0;
-    await forEachConcurrently(unlisted, concurrency, async (digest) => {
+    // Nothing that another owner has stored may count as a copy of this node.
+    await forEachConcurrently(ownership?.mayAdd === true ? unlisted : [], concurrency, async (digest) => {
       signal?.throwIfAborted();
       if (await this.#isUnknown(digest)) unknown += 1;
     });

@@ -29,4 +29,20 @@ export const BUCKET_BUGS = [
     seed: 6,
     scenario,
   },
+  {
+    name: "let a second cluster use a prefix that has an owner",
+    breaks: "a prefix has one writer",
+    file: "nodes/protocol/prefix-standing.ts",
+    correct: 'isKnownId(record.id) ? "unconfirmed" : "foreign"',
+    wrong: '"unconfirmed"',
+    scenario,
+  },
+  {
+    name: "take silence for the acceptance of a restored node",
+    breaks: "a prefix has one writer",
+    file: "nodes/cluster/bucket/peer-acceptance.ts",
+    correct: "!isReached || !reports.some(isWitness)",
+    wrong: "!isReached",
+    scenario,
+  },
 ] as const;
