@@ -67,7 +67,7 @@ export function* writeConcernAlerts({ node, failingWriteConcerns = [] }: Cluster
     yield critical("write-concern-failing", `pushes under replication ${rule} fail`, {
       node,
       cause: `its write concern needs ${required} regions, and ${node} reaches ${reach}`,
-      advice: `bring back ${missing}${reachable.length === 0 ? "" : lower}`,
+      advice: `bring back the ${unreachable.length === 1 ? "region" : "regions"} ${missing}${reachable.length === 0 ? "" : lower}`,
     });
   }
 }

@@ -76,7 +76,7 @@ test("only an administrator chooses the digest that lost, once, and a member of 
   const choose = async (who: string, digest: string) =>
     await meridian(who, eu, `rollback HOST/prod/api:v1 --to ${digest.slice(0, 19)}`);
   const refusal = (words: string) => ({ exitCode: 4, err: expect.stringContaining(words) });
-  expect(await choose("ci", loser)).toMatchObject(refusal("an administrator can choose"));
+  expect(await choose("ci", loser)).toMatchObject(refusal("only an administrator's rollback"));
   expect(await meridian("admin", eu, `rollback HOST/prod/api:v1 --to ${third}`)).toMatchObject(refusal("immutable"));
   expect(await meridian("admin", eu, `tag HOST/prod/api@${loser} v1`)).toMatchObject(refusal(`--to ${loser}`));
   expect(await choose("admin", loser)).toMatchObject({ exitCode: 0 });

@@ -32,10 +32,11 @@ export async function expectTagWritable(
   const register = await reader.register({ kind: "tag", repo, tag });
   const hasLost = hasConflict(register) && register.versions.some((version) => targetOf(version) === target);
   if (hasLost && mayResolveConflict === true) return;
-  const hint = hasLost
-    ? `this image lost a conflict; an administrator can choose it with meridian rollback ${repo}:${tag} --to ${target}`
-    : "push under another tag";
-  throw immutableRefusal(rule, { repo, tag }, `it points to ${current} and cannot be moved`, hint);
+  const consequence = `it points to ${current} and cannot be moved`;
+  if (!hasLost) throw immutableRefusal(rule, { repo, tag }, consequence, "push under another tag");
+  const remedy = "this image lost a conflict, and only an administrator's rollback can choose it";
+  const hint = `as an administrator, run meridian rollback ${repo}:${tag} --to ${target}`;
+  throw immutableRefusal(rule, { repo, tag }, `${consequence}; ${remedy}`, hint);
 }
 
 /** Returns the protected digest. A deleted manifest counts while add-wins may still restore it. */

@@ -5,7 +5,9 @@ import { blob, push, THREE } from "./placing.ts";
 const TWO = { regions: 2, timeout: "2s" };
 
 function failingAt({ node, telemetry }: Member, isAdmin = true) {
-  const gauges = [1, 2, 3, 4].filter((rule) => telemetry.read("meridian_write_concern_failing", { rule: `${rule}` }));
+  const gauges = [1, 2, 3, 4].filter(
+    (rule) => telemetry.read("meridian_write_concern_failing", { rule: `${rule}` }) === 1,
+  );
   return { gauges, rules: node.operations.policyAlerts.run(isAdmin).failingWriteConcerns };
 }
 

@@ -35,9 +35,11 @@ test("when both sides of a cut create it, all regions agree on one, and list the
 });
 
 test.each([
-  ["lost", a, b],
-  ["won", b, a],
-])("an administrator may choose the digest that %s a conflict, once, and no third one", async (_, chosen, rejected) => {
+  ["the loser of a conflict", a, b, 1],
+  ["the winner of a conflict", b, a, 1],
+  ["the loser of a conflict under a write concern", a, b, 2],
+  ["the winner of a conflict under a write concern", b, a, 2],
+])("an administrator may choose %s, once, and no third digest", async (_, chosen, rejected, regions) => {
   const { cluster, owner, other, all } = await startRegions(POLICY);
   const third = named("third");
   await owner.push(third, "latest");
@@ -46,6 +48,7 @@ test.each([
   await other.push(b, "v1");
   heal();
   await cluster.world.runFor(15_000);
+  await cluster.apply({ ...POLICY, replication: [{ match: "ci/**", writeConcern: { regions } }] });
   const refused = { code: "DENIED", status: 403 };
 
   await expect(owner.choose("v1", a, { isAdmin: false })).rejects.toMatchObject(refused);

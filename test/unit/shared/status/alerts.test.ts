@@ -64,11 +64,11 @@ test.each<[string, Partial<ClusterJson>]>([
   ],
   ["the direct link to us-1 is down", { members: [EU, { ...US, reachability: "unreachable", via: "ap-1" }] }],
   [
-    "pushes under replication rule 1 (prod/**) fail: its write concern needs 2 regions, and eu-1 reaches eu but not us; bring back us, or lower the rule's writeConcern.regions to 1",
+    "pushes under replication rule 1 (prod/**) fail: its write concern needs 2 regions, and eu-1 reaches eu but not us; bring back the region us, or lower the rule's writeConcern.regions to 1",
     { failingWriteConcerns: [{ rule: "rule 1 (prod/**)", required: 2, reachable: ["eu"], unreachable: ["us"] }] },
   ],
   [
-    "eu-1 reaches none of ap, us; bring back ap, us",
+    "eu-1 reaches none of ap, us; bring back the regions ap, us",
     { failingWriteConcerns: [{ rule: "rule 1", required: 2, reachable: [], unreachable: ["ap", "us"] }] },
   ],
   ["us-1 did not report its state in time", { members: [EU, SILENT] }],
