@@ -248,14 +248,13 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
     fence: (cause) => metadata.fence(cause),
     accepts: (info, address) => untrustedNodes.checkPeer(info, address),
     isShutOut: (node): boolean => isAuthenticated && membership.isEvicted(node),
-    isRedundantSeed: (seed): boolean => knownSeeds.isRedundant(seed),
+    isRedundantSeed: (seed): boolean => members.knownSeeds.isRedundant(seed),
   });
   for (const source of [policy, inUse]) source.onChange(() => directory.updateHandshake(ownInfo()));
   const upgraded = await openUpgradeState(metadata, tunables.isUpgraded);
   const features = [...upgraded, ...configuredFeatures(config)];
   const memberInfo = { ownInfo, labels, features };
   const membership = await Membership.open({ ...runtime, ...memberInfo, metadata, directory, routes, isAuthenticated });
-  const knownSeeds = await KnownSeeds.open({ ...runtime, metadata, directory, membership, join, routes });
   const members = await openMembers(lower, directory, membership);
 
   discoverSeeds({ ...runtime, ...members, ownInfo, join, routes, peers });
@@ -301,15 +300,16 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
 
 /** Builds what tells how each member can be reached (directly, on a detour, or in the bucket), and who owns this prefix. */
 async function openMembers(
-  { ports, runtime, storage }: Awaited<ReturnType<typeof openStorage>>,
+  { config, ports, runtime, storage }: Awaited<ReturnType<typeof openStorage>>,
   directory: PeerDirectory,
   membership: Membership,
 ) {
   const deps = { ...runtime, directory, membership, metadata: storage.metadata, sharedBucket: ports.sharedBucket };
+  const knownSeeds = await KnownSeeds.open({ ...deps, join: config.join, routes: config.routes });
   const bucketNeighbours = await BucketNeighbours.open({ ...deps, ownership: storage.blobs.ownership });
   const acceptance = await PeerAcceptance.open(deps);
   const prefixOwner = new PrefixOwner({ ...deps, blobs: storage.blobs, ownPrefix: ports.ownPrefix, acceptance });
-  return { directory, membership, paths: new Paths(deps), bucketNeighbours, acceptance, prefixOwner };
+  return { directory, membership, knownSeeds, paths: new Paths(deps), bucketNeighbours, acceptance, prefixOwner };
 }
 
 /** Builds accounts, blob transfers, placement and the other background work driven by replicated metadata. */

@@ -13,8 +13,9 @@ const SBOM = artifact(IMAGE, "application/spdx+json");
 const SIGNATURE = image({ layers: [layer("signature")] });
 const SIGNATURE_TAG = `${IMAGE.digest.replace(":", "-")}.sig`;
 
-for (const repo of ["signed/app", "unsigned/app"])
+for (const repo of ["signed/app", "unsigned/app"]) {
   await node.client.pushManifest(repo, "1", IMAGE, [EMPTY, layer("app")]);
+}
 await node.client.pushManifest("signed/app", SBOM.digest, SBOM);
 await node.client.pushManifest("signed/app", SIGNATURE_TAG, SIGNATURE, [layer("signature")]);
 await meridian(`pull --referrers ${host}/signed/app:1 oci:${pathOf("signed")}`);
