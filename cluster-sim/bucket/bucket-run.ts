@@ -260,7 +260,7 @@ export class BucketRun {
       if ((await host?.ask(async (node) => await image.isListed(node))) !== true) continue;
       await this.#run.attempt("delete", async () => await host?.ask(async (node) => await image.delete(node)));
     }
-    for (const member of ledger.members()) await this.#operator.collectUnknown(member);
+    for (const member of ledger.members()) await this.#operator.claimIfAdvised(member);
     for (const former of unreclaimed(this.#deps, ledger)) await this.#operator.reclaim(former, true);
   }
 

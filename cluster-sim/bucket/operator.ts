@@ -43,12 +43,16 @@ export class Operator {
     for (const images of backups) images.set(host.name, saved);
   }
 
-  /** Follows the advice of `status` for a prefix that may have had a second writer. Nothing else needs a claim. */
-  async collectUnknown(host: NodeHost): Promise<void> {
-    await this.#atAny([host], "look for unknown objects", async ({ operations: { prefixOwner } }) => {
-      if (!prefixOwner.alerts().some(({ kind }) => kind === "unknown-objects")) return;
-      await prefixOwner.claim({ isDryRun: false, deletesUnknown: true });
-    });
+  /** Claims a prefix in the two cases that the manual names: for unknown objects, and when every member was restored. */
+  async claimIfAdvised(host: NodeHost): Promise<void> {
+    const members = this.#deps.ledger.members();
+    const hasNoWitness = members.every(
+      ({ node }) => node?.operations.clusterView.briefReport(undefined).isRestored === true,
+    );
+    const hasUnknown = host.node?.operations.prefixOwner.alerts().some(({ kind }) => kind === "unknown-objects");
+    if (!hasNoWitness && hasUnknown !== true) return;
+    const request = { isDryRun: false, deletesUnknown: hasUnknown === true };
+    await this.#atAny([host], "claim", async ({ operations }) => await operations.prefixOwner.claim(request));
   }
 
   async perform(episode: Episode, host: NodeHost): Promise<void> {

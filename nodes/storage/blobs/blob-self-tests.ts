@@ -113,12 +113,19 @@ export class BlobSelfTests {
     const test = async (): Promise<void> => {
       await storeAndUse().finally(() => {
         // Client requests never depend on removal, and a bucket may forbid it, so it is not part of the test.
-        const removing = this.#state.withLock(digest, async () => await ports.blobStore.remove(digest), NO_ROW);
+        const removing = this.#state.withLock(digest, async () => await this.#removeSample(ports, digest), NO_ROW);
         removing.catch((cause: unknown) => void this.#state.handleDiskError(cause));
       });
     };
     // Keeps a listing of the store from adopting the sample meanwhile.
     await this.#state.withLock(digest, test, NO_ROW);
+  }
+
+  /** A node that may not delete in its bucket leaves the sample to the garbage collection of the prefix's owner. */
+  async #removeSample({ blobStore }: BlobPorts, digest: Digest): Promise<void> {
+    const { ownership } = this.#state;
+    if (ownership === undefined || (await ownership.isOwner())) await blobStore.remove(digest);
+    else this.#state.addOrphaned(digest);
   }
 
   async #put({ disk, blobStore }: BlobPorts, bytes: Uint8Array, digest: Digest): Promise<void> {

@@ -89,6 +89,16 @@ describe("a restored node", () => {
     expect([has(FIRST), has(SECOND), await collect(eu)]).toEqual([true, true, "on"]);
   });
 
+  test("does not even delete the sample of its self-test", async () => {
+    const { bucket, eu } = await startProduction();
+    const rehearsal = await Site.start("rehearsal", ["eu-1"], bucket, { "eu-1": await backUp(eu) });
+
+    rehearsal.at("eu-1").node.operations.outcomes.requestSelfTest("store-layer");
+    await rehearsal.runFor(5_000);
+
+    expect(rehearsal.writes()).toEqual([expect.stringMatching(/^put sha256:/)]);
+  });
+
   test("replaces a corrupt object", async () => {
     const { bucket, eu } = await startProduction();
     const rehearsal = await Site.start("rehearsal", ["eu-1"], bucket, { "eu-1": await backUp(eu) });
