@@ -51,12 +51,17 @@ export class ReleaseJobs {
     const reference = { kind: "tag", tag } as const;
     const { bytes, digest } = await pullManifest.run(repo, byDigest(image));
     if (!(await isSkipped(step, reference, digest))) {
-      try {
-        await pushManifest.run(requestFor(reference, bytes), signal);
-      } finally {
-        // The version is used up even if the write concern fails in its last step.
+      // After each half of the push, because the version may be used up even if the write concern fails.
+      const checkIfSet = async (): Promise<void> => {
         const isSet = host.node === node && (await node.operations.manifestTags.tagsAt(repo, digest)).includes(tag);
         if (isSet) this.#checker.tagged(host, tag, image);
+      };
+      const committed = await pushManifest.commit(requestFor(reference, bytes), signal);
+      await checkIfSet();
+      try {
+        await pushManifest.finish(committed, signal);
+      } finally {
+        await checkIfSet();
       }
     }
     host.expectAlive(node);

@@ -31,6 +31,7 @@ export const REGION_BUGS = [
     file: "nodes/registry/manifests/push-manifest.ts",
     correct: "const tagsNow = concern === undefined ? tags : [];",
     wrong: "const tagsNow = tags;",
+    seed: 2,
     ...REPLACED,
   },
 ] as const;

@@ -6,7 +6,7 @@ export const RELEASE_BUGS = [
     file: "nodes/registry/add-wins/tags-needing.ts",
     correct: "for await (const parent of graph.parentsOf(digest)) manifests.add(parent);",
     wrong: "",
-    seed: 21,
+    seed: 12,
     scenario: "promotions",
   },
   {
@@ -15,6 +15,14 @@ export const RELEASE_BUGS = [
     file: "nodes/cluster/placement/concern-scope.ts",
     correct: "isUntagged ? possibleRules(policy, repo) :",
     wrong: "isUntagged ? [] :",
+    // A tag that is set last waits for the signature too.
+    also: [
+      {
+        file: "nodes/registry/manifests/push-manifest.ts",
+        correct: "concern === undefined ? tags : []",
+        wrong: "tags",
+      },
+    ],
     scenario: "promotions",
   },
   {
@@ -23,7 +31,7 @@ export const RELEASE_BUGS = [
     file: "nodes/registry/undelete/restore-image.ts",
     correct: "const restore = await planWithAttachments(deleted, wanted);",
     wrong:
-      "if (await reader.manifestLink(repo, digest)) return { digest }; const restore = await planWithAttachments(deleted, wanted);",
+      "if (await deleted.content.reader.manifestLink(repo, digest)) return { digest }; const restore = await planWithAttachments(deleted, wanted);",
     scenario: "promotions",
   },
   {
