@@ -32,7 +32,7 @@ backup:
     - integration/storage/s3: shares its backup format
     - integration/storage/s3: is backed up, and restored into another bucket
   A restored copy deletes nothing:
-    - integration/storage/s3-ownership: loses nothing to a restore
+    - e2e/prefix-ownership: loses nothing to a restore
     - simulation/bucket/ownership: is not confirmed by other restored nodes
   The directory that you saved:
     - integration/tls/saved-directory: the directory of init restores

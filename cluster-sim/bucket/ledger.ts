@@ -6,7 +6,7 @@ import type { NodeId } from "../../shared/cluster/identity.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import { type NodeHost, ProcessGoneError } from "../host/node-host.ts";
 import type { BucketPlan } from "../model/bucket-plan.ts";
-import { type BucketRequest, describePath, prefixOf, type SimBucket } from "../ports/sim-bucket.ts";
+import { type BucketRequest, describePath, MARKER_PATH, prefixOf, type SimBucket } from "../ports/sim-bucket.ts";
 import type { StepRun } from "../steps/step-run.ts";
 import { PushedImage } from "./pushed-image.ts";
 
@@ -129,6 +129,8 @@ export class Ledger {
     const prefix = prefixOf(owner?.name ?? "");
     const { kind, digest } = describePath(key.slice(prefix.length));
     if (kind !== "marker") run.deps.note(client, `${operation} ${prefix}${kind} ${digest?.slice(7, 15)}`);
+    // The manual states this: a server that is starting finds no marker, and every node writes the same one.
+    if (operation === "put" && key === prefix + MARKER_PATH) return run.count("markers written");
     if (client === REHEARSAL && operation !== "delete" && kind === "blob" && digest !== undefined) {
       const isOverwrite = this.#deps.bucket.digestKept(prefix, digest) === digest;
       // The owner may store the same blob between the rehearsal's look and its write.

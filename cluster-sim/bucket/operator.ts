@@ -7,6 +7,7 @@ import { RegistryError } from "../../shared/oci/errors.ts";
 import { admitAgain } from "../faults/member-faults.ts";
 import { type HostImage, type NodeHost, ProcessGoneError } from "../host/node-host.ts";
 import type { Episode } from "../model/bucket-plan.ts";
+import { prefixOf } from "../ports/sim-bucket.ts";
 import { SimKv } from "../ports/sim-kv.ts";
 import type { BucketFaults } from "./bucket-faults.ts";
 import type { Ledger, LedgerDeps } from "./ledger.ts";
@@ -39,7 +40,8 @@ export class Operator {
     if (host.isGone) return;
     const image = host.image();
     const backups = kind === "backup" ? [this.#backups, this.restorable] : [this.#backups];
-    const saved = kind === "backup" ? await restoredFrom(image) : image;
+    const saved =
+      kind === "backup" ? await restoredFrom(image, this.#deps.bucket.locationOf(prefixOf(host.name))) : image;
     for (const images of backups) images.set(host.name, saved);
   }
 
@@ -155,10 +157,13 @@ export class Operator {
   }
 }
 
-async function restoredFrom(image: HostImage): Promise<HostImage> {
+async function restoredFrom(image: HostImage, location: string): Promise<HostImage> {
   const [saved, restored] = [new SimKv(), new SimKv()];
   saved.restore(image.store.rows);
-  await loadDump(restored, rowsOfDump(dumpMetadata(saved)), DATA_FORMAT, { blobs: new Map(), prefix: "used" });
+  await loadDump(restored, rowsOfDump(dumpMetadata(saved)), DATA_FORMAT, {
+    blobs: new Map(),
+    target: { location, wasEmpty: false },
+  });
   return { ...image, store: { ...image.store, rows: restored.image() } };
 }
 

@@ -49,7 +49,7 @@ type BucketPorts = {
   readonly sharedBucket: SharedBucket;
 };
 
-const MARKER_PATH = "meridian-store";
+export const MARKER_PATH = "meridian-store";
 const OWNER_PATH = "meridian-owner";
 const NONCE_PATH = "meridian-nonce-";
 
@@ -114,6 +114,10 @@ export class SimBucket {
     const blobStore = this.#blobStore(client, connect);
     const ownPrefix = this.#ownPrefix(client, connect, blobStore);
     return { blobStore, ownPrefix, sharedBucket: this.#sharedBucket(client, connect) };
+  }
+
+  locationOf(prefix: string): string {
+    return `s3://${this.name}/${prefix}`;
   }
 
   /** The objects below `prefix`, in the order of their paths. */
@@ -209,7 +213,8 @@ export class SimBucket {
   #ownPrefix(client: BucketClient, connect: () => Promise<void>, { blobs }: BlobStore): OwnPrefix {
     const key = client.prefix + OWNER_PATH;
     return {
-      location: `s3://${this.name}/${client.prefix}`,
+      location: this.locationOf(client.prefix),
+      hasFilesToMove: false,
       wasUsed: client.directory.isMarked,
       blobs,
       readOwner: async () => {
@@ -218,7 +223,10 @@ export class SimBucket {
         await this.#expectMarker(client);
         return await this.#readOwner(client, client.prefix);
       },
-      hasConditionalWrites: async () => await Promise.resolve(!this.faults.ignoresConditions),
+      hasConditionalWrites: async () => {
+        await connect();
+        return !this.faults.ignoresConditions;
+      },
       writeOwner: async (record, expected) => {
         const isExpected = (): boolean =>
           this.faults.ignoresConditions || this.#objects.get(key)?.stamp === expected?.version;

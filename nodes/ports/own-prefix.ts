@@ -10,6 +10,8 @@ export type OwnPrefix = {
   readonly location: string;
   /** Whether an earlier process has recorded in the data directory that it wrote to this location. */
   readonly wasUsed: boolean;
+  /** Whether the node is moving from its disk to the bucket. Its rows then say nothing about the objects there. */
+  readonly hasFilesToMove: boolean;
   /** Lists the blobs in the bucket, without those that have yet to be moved there. */
   readonly blobs: () => AsyncIterable<Digest>;
   /** Writes nothing. Throws if the server has lost the marker of a location that this node has written to. */

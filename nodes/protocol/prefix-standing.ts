@@ -15,6 +15,8 @@
  */
 import type { OwnerRecord } from "../../shared/cluster/owner-record.ts";
 
+export type RestoreTarget = { readonly location: string; readonly wasEmpty: boolean };
+
 /** What a data directory remembers of its prefix. */
 export type PrefixClaim = {
   readonly id?: string;
@@ -23,8 +25,10 @@ export type PrefixClaim = {
   readonly renewal: number;
   /** The boot that stopped cleanly as the owner. The next one needs no challenge. */
   readonly stoppedBoot?: number;
-  /** What `meridian restore` found below the prefix. Absent once the node has owned it. */
-  readonly restoredInto?: "empty" | "used";
+  /** The location that `meridian restore` has checked and filled. Absent once the node has owned a prefix. */
+  readonly restoredInto?: RestoreTarget;
+  /** The node has dropped its rows of unknown objects, which 0.6.0 adopts. */
+  readonly hasDroppedUnknown?: true;
   /** Another running node has been seen to own the prefix. Only an administrator can take it from that one. */
   readonly hasRival?: true;
 };
@@ -40,32 +44,42 @@ export const NO_CLAIM: PrefixClaim = { holders: [], renewal: 0 };
  */
 export type Standing = "owner" | "restarted" | "unconfirmed" | "replaced" | "foreign";
 
-type Self = { readonly claim: PrefixClaim; readonly holder: string; readonly isKnownId: (id: string) => boolean };
+type Self = {
+  readonly claim: PrefixClaim;
+  readonly location: string;
+  readonly holder: string;
+  readonly isKnownId: (id: string) => boolean;
+};
 
-export function standingBy(record: OwnerRecord, { claim, holder, isKnownId }: Self): Standing {
+export function standingBy(record: OwnerRecord, { claim, location, holder, isKnownId }: Self): Standing {
   if (record.holder === holder) return "owner";
   const isRelated = [record.id, ...record.formerIds].some(isKnownId);
   if (claim.hasRival === true) return isRelated ? "replaced" : "foreign";
   if (claim.holders.includes(record.holder) && record.renewal <= claim.renewal) return "restarted";
   // A backup may be older than the record. `meridian restore` has refused the prefixes that it knew to be foreign.
-  if (claim.restoredInto !== undefined) return "unconfirmed";
+  if (claim.restoredInto?.location === location) return "unconfirmed";
   if (claim.holders.length > 0) return isRelated ? "replaced" : "foreign";
   return isKnownId(record.id) ? "unconfirmed" : "foreign";
 }
 
-/** What a look at the first objects of a prefix has found. */
+/** What a look at the first objects of a prefix has found. Clusters share base layers, so a few known ones prove nothing. */
 export type PrefixSample = {
   readonly hasBlobs: boolean;
-  /** The data directory has written to this location, or lists one of the blobs as its own. */
+  /** The data directory has written to this location, or lists most of the blobs as its own objects. */
   readonly isOwnData: boolean;
-  /** An image of this cluster has one of the blobs. */
+  /** The images of this cluster have most of the blobs. */
   readonly isReferenced: boolean;
 };
 
 /** For a prefix without a record: a new one, or one of 0.6.0. `claim` is absent until a node's first decision. */
-export function standingWithoutRecord(claim: PrefixClaim | undefined, sample: PrefixSample): Standing | "unclaimed" {
-  if (!sample.hasBlobs || claim?.restoredInto === "empty") return "unclaimed";
+export function standingWithoutRecord(
+  claim: PrefixClaim | undefined,
+  location: string,
+  sample: PrefixSample,
+): Standing | "new" | "inherited" {
+  const restored = claim?.restoredInto?.location === location ? claim.restoredInto : undefined;
+  if (!sample.hasBlobs || restored?.wasEmpty === true) return "new";
   if (claim?.hasRival === true) return "replaced";
-  if (claim === undefined ? sample.isOwnData : claim.holders.length > 0) return "unclaimed";
-  return claim !== undefined || sample.isReferenced ? "unconfirmed" : "foreign";
+  if (sample.isOwnData && (claim === undefined || claim.holders.length > 0)) return "inherited";
+  return restored !== undefined || sample.isReferenced ? "unconfirmed" : "foreign";
 }

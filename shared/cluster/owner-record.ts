@@ -14,8 +14,11 @@ const OwnerRecordSchema = Type.Object({
   renewal: Type.Integer(),
   /** Another process is about to take the prefix, unless the owner renews the record. */
   isChallenged: Type.Boolean(),
-  /** Another cluster may have used the prefix, so objects that this one does not know are not collected. */
-  keepsUnknown: Type.Boolean(),
+  /**
+   * What happens to objects that this cluster does not know. `keep`: a node that ignores the record may use the prefix,
+   * so only an administrator changes this. `check`: they are kept, unless a first listing shows that there are none.
+   */
+  unknown: Type.Enum(["collect", "check", "keep"]),
 });
 
 export type OwnerRecord = Static<typeof OwnerRecordSchema>;
@@ -24,5 +27,5 @@ export type OwnerRecord = Static<typeof OwnerRecordSchema>;
 export function parseOwnerRecord(bytes: Uint8Array): OwnerRecord {
   const json = tryParseJson(bytes);
   if (Check(OwnerRecordSchema, json)) return json;
-  return { id: "unreadable", formerIds: [], holder: "", renewal: 0, isChallenged: false, keepsUnknown: true };
+  return { id: "unreadable", formerIds: [], holder: "", renewal: 0, isChallenged: false, unknown: "keep" };
 }

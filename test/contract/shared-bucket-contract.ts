@@ -1,6 +1,7 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import type { OwnPrefix } from "../../nodes/ports/own-prefix.ts";
 import type { SharedBucket } from "../../nodes/ports/shared-bucket.ts";
+import type { OwnerRecord } from "../../shared/cluster/owner-record.ts";
 import { BlobStoreUnavailableError } from "../../shared/disk-errors.ts";
 import { digestOf, hexOf } from "../../shared/oci/digest.ts";
 import { type BlobStoreUnderTest, putBlob } from "./blob-store-contract.ts";
@@ -16,7 +17,14 @@ export type NodeOnBucket = Required<BlobStoreUnderTest> & {
 const HELLO = Buffer.from("hello, world");
 const DIGEST = digestOf(HELLO);
 const PATH = `blobs/sha256/${hexOf(DIGEST).slice(0, 2)}/${hexOf(DIGEST)}`;
-export const RECORD = { id: "a", formerIds: [], holder: "b", renewal: 1, isChallenged: false, keepsUnknown: false };
+export const RECORD: OwnerRecord = {
+  id: "a",
+  formerIds: [],
+  holder: "b",
+  renewal: 1,
+  isChallenged: false,
+  unknown: "collect",
+};
 const WHOLE = { start: 0, end: HELLO.length };
 
 /** Each call of `open` gives another node on the same bucket. */
@@ -132,7 +140,7 @@ export function sharedBucketContract(name: string, open: () => NodeOnBucket): vo
     test("takes a record that it cannot parse for another cluster's", async () => {
       await owner.plant("meridian-owner", HELLO);
 
-      expect((await owner.ownPrefix.readOwner())?.record).toMatchObject({ id: "unreadable", keepsUnknown: true });
+      expect((await owner.ownPrefix.readOwner())?.record).toMatchObject({ id: "unreadable", unknown: "keep" });
     });
 
     test("takes a missing record for an outage once the node's marker is gone", async () => {

@@ -15,7 +15,7 @@ import type { BlobStore } from "../../ports/blob-store.ts";
 import type { StagingArea } from "../../ports/staging.ts";
 import { FIRST_NODE_MARKER } from "../../server/join-file.ts";
 import { loadDump } from "../../storage/backup/metadata-dump.ts";
-import { hasValidBlob } from "../../storage/bucket/guarded-store.ts";
+import { hasValidBlob } from "../../storage/blobs/guarded-store.ts";
 import { NO_TELEMETRY } from "../no-telemetry.ts";
 import { CliError, EXIT, ignoreErrors } from "../terminal/cli-error.ts";
 import type { TransferProgress } from "../terminal/progress.ts";
@@ -29,7 +29,7 @@ import {
 } from "./backup-directory.ts";
 import { forEachBlob, withProgress } from "./blob-copying.ts";
 import { restoreCertificate } from "./restore-certificate.ts";
-import { inspectPrefix } from "./restore-prefix.ts";
+import { isUnusedPrefix } from "./restore-prefix.ts";
 import { revivedAccess } from "./revived-access.ts";
 import { type Gaps, gapsOf } from "./snapshot-gaps.ts";
 
@@ -167,9 +167,13 @@ async function restoreContents(
   const store = await openBlobStore(target, disk, NO_TELEMETRY);
   cleanup.defer(store.close);
   const { blobStore, ownPrefix } = store;
-  const prefix = ownPrefix && (await inspectPrefix(ownPrefix, snapshot.images.reader));
+  const prefix = ownPrefix && {
+    location: ownPrefix.location,
+    wasEmpty: await isUnusedPrefix(ownPrefix, snapshot.images.reader),
+  };
+  const usedPrefix = prefix?.wasEmpty === false ? prefix.location : undefined;
   const put: BlobStore["put"] = async (digest, staging) => {
-    if (prefix !== "used" || !(await hasValidBlob(blobStore, digest, systemClock))) {
+    if (usedPrefix === undefined || !(await hasValidBlob(blobStore, digest, systemClock))) {
       await blobStore.put(digest, staging);
     }
   };
@@ -184,8 +188,8 @@ async function restoreContents(
       if (!run.isPartial || (await verifyFile(directory.blobPath(digest), digest)) === undefined) throw cause;
     }
   });
-  await loadDump(kv, directory.rows(name), snapshot.source.dataFormat, { blobs: sizes, prefix: prefix ?? "used" });
-  return { sizes, usedPrefix: prefix === "used" ? ownPrefix?.location : undefined };
+  await loadDump(kv, directory.rows(name), snapshot.source.dataFormat, { blobs: sizes, target: prefix });
+  return { sizes, usedPrefix };
 }
 
 async function restoreBlob(

@@ -7,19 +7,19 @@ import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 
 /**
- * Returns whether another node has used the prefix. A snapshot that knows no prefix may be older than the owner's
+ * Returns whether no node has used the prefix. A snapshot that knows no prefix may be older than the owner's
  * record, so it is not refused. @throws {CliError} if the prefix is another cluster's.
  */
-export async function inspectPrefix(ownPrefix: OwnPrefix, snapshot: MetadataReader): Promise<"empty" | "used"> {
+export async function isUnusedPrefix(ownPrefix: OwnPrefix, snapshot: MetadataReader): Promise<boolean> {
   const stored = await ownPrefix.readOwner();
   if (stored === undefined) {
-    for await (const _ of ownPrefix.blobs()) return "used";
-    return "empty";
+    for await (const _ of ownPrefix.blobs()) return false;
+    return true;
   }
 
   const ownId = (await readClaim(snapshot.view))?.id;
   const known = new Set([ownId, ...(await Array.fromAsync(snapshot.documents(PREFIX_IDS), ({ name }) => name))]);
-  if (ownId === undefined || [stored.record.id, ...stored.record.formerIds].some((id) => known.has(id))) return "used";
+  if (ownId === undefined || [stored.record.id, ...stored.record.formerIds].some((id) => known.has(id))) return false;
   throw new CliError({
     exitCode: EXIT.conflict,
     what: "the prefix in the bucket belongs to another cluster than the backup",

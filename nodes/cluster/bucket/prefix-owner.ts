@@ -10,7 +10,9 @@ import { claimAdvice } from "../../../shared/status/prefix-text.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { CHALLENGE_MS, OWNER_POLL_MS, type PrefixOwnership } from "../../storage/bucket/prefix-ownership.ts";
+import { dropUnknownRows } from "../../storage/gc/drop-unknown-rows.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { TableScan } from "../../storage/rows/table-scan.ts";
 import type { Membership } from "../membership/membership.ts";
 import { formerMembers, otherMembers } from "../membership/other-members.ts";
 import { type MemberSources, outdatedMembers } from "../membership/outdated-members.ts";
@@ -22,7 +24,7 @@ const RETRY_MS = 1_000;
 /** Unknown objects are counted again, because an operator may have moved them away. */
 const AUDIT_PERIOD_MS = 24 * 60 * 60 * 1000;
 
-type PrefixOwnerDeps = Pick<Ports, "timers" | "ownPrefix" | "sharedBucket"> &
+type PrefixOwnerDeps = Pick<Ports, "clock" | "timers" | "ownPrefix" | "sharedBucket"> &
   MemberSources & {
     readonly metadata: Metadata;
     readonly blobs: Pick<Blobs, "ownership" | "auditRemote">;
@@ -35,6 +37,7 @@ export class PrefixOwner {
   readonly #deps: PrefixOwnerDeps;
   readonly #changed = new Notifier();
   readonly #auditDue = new Notifier();
+  #hasClaimed = false;
   #needsAudit = false;
   #unknownObjects = 0;
 
@@ -61,7 +64,7 @@ export class PrefixOwner {
       const summary = `${node} deletes nothing in ${ownership.location}`;
       return [{ severity: "warning", kind: "prefix-unconfirmed", summary, cause, advice: claimAdvice(node) }];
     }
-    if (ownership?.owned?.keepsUnknown !== true || this.#unknownObjects === 0) return [];
+    if (ownership?.owned === undefined || !ownership.keepsUnknown || this.#unknownObjects === 0) return [];
     return [
       {
         severity: "warning",
@@ -88,6 +91,7 @@ export class PrefixOwner {
 
     await ownership?.claim(request);
     await acceptance.clearMark();
+    this.#hasClaimed = true;
     this.#needsAudit = true;
     for (const notifier of [this.#changed, this.#auditDue]) notifier.notify();
     return before;
@@ -99,6 +103,11 @@ export class PrefixOwner {
     if (acceptance.isRestored) {
       const advice = claimAdvice(metadata.self.node);
       throw new Error(`this cluster was restored from a backup, and the original may still use ${prefix}; ${advice}`);
+    }
+    // The nodes of a region have the same `storage.s3.prefix`, unless this one is a copy that was given its own.
+    if (!this.#hasClaimed && parentOf(prefix) !== parentOf(sharedBucket?.prefix ?? prefix)) {
+      const advice = claimAdvice(metadata.self.node);
+      throw new Error(`${prefix} may belong to a cluster that this node was copied from; ${advice}`);
     }
     const record = await sharedBucket?.readOwner(prefix);
     if (record === undefined || blobs.ownership?.isKnownId(record.id) === true) return;
@@ -122,7 +131,7 @@ export class PrefixOwner {
       const { standing, owned } = ownership;
       const isSuccessor = standing === "unconfirmed" || standing === "replaced";
       if (isSuccessor) acceptance.ask();
-      this.#needsAudit ||= isSuccessor || owned?.keepsUnknown === true;
+      this.#needsAudit ||= isSuccessor || (owned !== undefined && ownership.keepsUnknown);
       if (owned !== undefined && !wasOwner) this.#auditDue.notify();
       wasOwner = owned !== undefined;
       return "idle";
@@ -138,11 +147,15 @@ export class PrefixOwner {
 
   /** Lists the prefix, to adopt what a former owner has stored, and to find out whether anybody else writes there. */
   #addAudits(ownership: PrefixOwnership): void {
-    const { workers, timers, blobs } = this.#deps;
+    const { workers, timers, blobs, metadata } = this.#deps;
     const work = async (signal: AbortSignal): Promise<"idle"> => {
       if (!this.#needsAudit || ownership.owned === undefined) return "idle";
+      if (ownership.mayListUnknown) {
+        await dropUnknownRows(new TableScan({ ...this.#deps, store: metadata.bulkReads }, signal), this.#deps);
+        await ownership.noteUnknownDropped();
+      }
       // A second node that has claimed the prefix at the same moment has stopped writing by then.
-      if (ownership.owned.keepsUnknown) await timers.sleep(CHALLENGE_MS, signal);
+      if (ownership.owned.unknown === "check") await timers.sleep(CHALLENGE_MS, signal);
       this.#unknownObjects = await blobs.auditRemote(signal);
       if (this.#unknownObjects > 0) return "idle";
       await ownership.collectUnknown();
@@ -171,4 +184,8 @@ export class PrefixOwner {
     if (id === undefined) return;
     await metadata.transact(node, async (transaction) => await transaction.putDocument(PREFIX_IDS, id, { node }));
   }
+}
+
+function parentOf(prefix: string): string {
+  return prefix.replace(/[^/]+\/$/, "");
 }

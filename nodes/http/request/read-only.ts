@@ -30,13 +30,17 @@ const MAINTENANCE_PREFIXES = [
   "/invitations",
   "/release",
   "/gc/run",
+  "/gc/claim",
   "/scan/again",
   "/sync",
   "/lab",
 ].map((path) => `${API_PREFIX}${path}/`);
 
-/** Routes for local operators only: backups pause GC and read any blob, and `/release` applies quarantined changes. */
-const LOCAL_PREFIXES = [`${API_PREFIX}/backups`, `${API_PREFIX}/release`];
+/**
+ * Routes for local operators only: backups pause GC and read any blob, `/release` applies quarantined changes, and a
+ * claim takes a prefix in a bucket from its owner.
+ */
+const LOCAL_PREFIXES = ["/backups", "/release", "/gc/claim"].map((path) => `${API_PREFIX}${path}`);
 const PROXY_HEADERS = ["forwarded", "x-forwarded-for", "x-real-ip"];
 
 const EDGE_WITHOUT_ACCOUNTS = "it is an edge without accounts; set auth to change it";

@@ -84,7 +84,7 @@ export async function openBlobStore(
   return {
     blobStore: migrating ?? bucket,
     diskCache,
-    ownPrefix: { ...bucket.ownPrefix, startMaintenance },
+    ownPrefix: { ...bucket.ownPrefix, hasFilesToMove: migrating !== undefined, startMaintenance },
     sharedBucket: bucket.shared,
     onFailed: (listener) => {
       failure.listener = listener;

@@ -58,6 +58,7 @@ export class S3BlobStore implements BlobStore {
     this.ownPrefix = {
       location: locationOf(options.config, options.prefix),
       wasUsed: options.isMarked,
+      hasFilesToMove: false,
       blobs: this.blobs,
       readOwner: async () => await this.#readOwner(),
       hasConditionalWrites: async () => {

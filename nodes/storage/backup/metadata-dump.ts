@@ -7,6 +7,7 @@
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Kv, KvEntry, KvWrite } from "../../ports/kv.ts";
+import type { RestoreTarget } from "../../protocol/prefix-standing.ts";
 import { CLAIM_ROW, encodeClaim, readClaim, restoredClaim } from "../bucket/claim-row.ts";
 import { commitInGroups } from "../kv/commit-in-groups.ts";
 import { decodeBatch, encodeBatch } from "../kv/journal-record.ts";
@@ -59,17 +60,17 @@ export async function* rowsOfDump(dump: AsyncIterable<Uint8Array>): AsyncGenerat
 }
 
 /**
- * Fills an empty store with a dump of `dataFormat`. `blobs` are those that were restored, with their sizes, and `prefix`
- * says whether the node's prefix in a bucket had objects before.
+ * Fills an empty store with a dump of `dataFormat`. `blobs` are those that were restored, with their sizes, and `target`
+ * is where they went if that is a bucket.
  */
 export async function loadDump(
   kv: Kv,
   rows: AsyncIterable<KvEntry>,
   dataFormat: number,
-  { blobs, prefix }: { readonly blobs: ReadonlyMap<Digest, number>; readonly prefix: "empty" | "used" },
+  { blobs, target }: { readonly blobs: ReadonlyMap<Digest, number>; readonly target?: RestoreTarget | undefined },
 ): Promise<void> {
   await commitInGroups(kv, restoredRows(rows, blobs));
-  const claim = restoredClaim(await readClaim(new StoredView(kv)), prefix);
+  const claim = restoredClaim(await readClaim(new StoredView(kv)), target);
   await kv.commit([put(CLAIM_ROW, encodeClaim(claim)), put(keys.SAVED_STATES.row("restored"), encodeNumber(1))]);
   for (const step of UPGRADES.slice(dataFormat - 1)) await commitInGroups(kv, step(kv));
 }

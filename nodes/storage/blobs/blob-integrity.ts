@@ -51,9 +51,8 @@ export class BlobIntegrity {
   async compareWithStore(signal?: AbortSignal): Promise<{ readonly missing: number; readonly unknown: number }> {
     const { ownership, concurrency, lost } = this.#state;
     if (ownership?.standing === undefined) await ownership?.refresh();
-    const keepsUnknown = ownership !== undefined && ownership.owned?.keepsUnknown !== false;
     const unlisted: Digest[] = [];
-    const missing = await this.findMissing(signal, undefined, keepsUnknown ? unlisted : undefined);
+    const missing = await this.findMissing(signal, undefined, ownership?.keepsUnknown === true ? unlisted : undefined);
     await this.markMissingAsLost(missing, signal);
 
     let unknown = 0;

@@ -5,9 +5,9 @@
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { NotOwnerError } from "../bucket/guarded-store.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import type { BlobState } from "./blob-state.ts";
+import { NotOwnerError } from "./guarded-store.ts";
 
 /** Decides whether the blob may be removed, in the transaction that drops its row. May write further rows. */
 export type RemovalCheck = (transaction: Transaction) => Promise<boolean>;

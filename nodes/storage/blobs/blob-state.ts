@@ -5,7 +5,6 @@ import type { BlobStore } from "../../ports/blob-store.ts";
 import type { DiskCache } from "../../ports/disk-cache.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { guardedStore } from "../bucket/guarded-store.ts";
 import type { PrefixOwnership } from "../bucket/prefix-ownership.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import { diskFull, tooManyFiles } from "../writer/disk-full.ts";
@@ -13,6 +12,7 @@ import { fencedError } from "../writer/group-commit.ts";
 import type { Transaction } from "../writer/transaction.ts";
 import { BlobCache } from "./blob-cache.ts";
 import { FileSum } from "./file-sum.ts";
+import { guardedStore } from "./guarded-store.ts";
 import { VerifiedBlobs } from "./verified-blobs.ts";
 
 type BlobStateDeps = Pick<Ports, "clock" | "telemetry"> & {

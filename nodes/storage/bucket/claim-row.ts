@@ -1,6 +1,6 @@
 /** Stores a node's `PrefixClaim`. Unlike the state of periodic jobs, it outlives a change of origin. */
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
-import { NO_CLAIM, type PrefixClaim } from "../../protocol/prefix-standing.ts";
+import { NO_CLAIM, type PrefixClaim, type RestoreTarget } from "../../protocol/prefix-standing.ts";
 import type { View } from "../rows/view.ts";
 import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
@@ -18,8 +18,12 @@ export function encodeClaim(claim: PrefixClaim): Uint8Array {
 }
 
 /** A restored node keeps the ID, but not the holders: the original may still be running. */
-export function restoredClaim(saved: PrefixClaim | undefined, restoredInto: "empty" | "used"): PrefixClaim {
-  return { ...NO_CLAIM, ...(saved?.id !== undefined && { id: saved.id }), restoredInto };
+export function restoredClaim(saved: PrefixClaim | undefined, restoredInto: RestoreTarget | undefined): PrefixClaim {
+  return {
+    ...NO_CLAIM,
+    ...(saved?.id !== undefined && { id: saved.id }),
+    ...(restoredInto !== undefined && { restoredInto }),
+  };
 }
 
 /** The row's checksum was verified, so the fields need no validation. */

@@ -52,6 +52,8 @@ export class PrefixOwnership {
   #readAtMs = Number.NEGATIVE_INFINITY;
   #challenge: Challenge | undefined;
   #hasAddedBlobs = false;
+  /** Whether the server has conditional writes; `undefined` until that has been tried. */
+  #isAtomic: boolean | undefined;
   /** A node that joins does not know its cluster's IDs before it has caught up. */
   #isCatchingUp = false;
 
@@ -82,12 +84,23 @@ export class PrefixOwnership {
     return this.#standing === "owner" ? this.#record : undefined;
   }
 
+  /** Whether objects that this cluster does not know must be left alone. */
+  get keepsUnknown(): boolean {
+    return this.owned?.unknown !== "collect";
+  }
+
+  /** Whether the owner's rows may list another cluster's objects. It must not collect before it has dropped them. */
+  get mayListUnknown(): boolean {
+    return this.owned?.unknown === "keep" && this.#claim?.hasDroppedUnknown !== true;
+  }
+
   get mayAdd(): boolean {
     return this.#standing !== undefined && this.#deps.metadata.writeGate.reason("prefix") === undefined;
   }
 
   /** Says why this node may not delete; `undefined` if it owned the prefix at the last read. */
   get deleteRefusal(): string | undefined {
+    if (this.mayListUnknown) return `it is looking for objects of other clusters in ${this.location}`;
     if (this.#standing === "owner") return undefined;
     const isUndecided = this.#standing === "foreign" && this.#isCatchingUp;
     return describeStanding(isUndecided ? undefined : this.#standing, this.location, this.#deps.metadata.self.node);
@@ -97,11 +110,7 @@ export class PrefixOwnership {
 
   /** Reads the record, and takes, challenges or renews it if that is due. @throws {BlobStoreUnavailableError} */
   async refresh(): Promise<void> {
-    await this.#exclusively("refresh", async () => {
-      this.#isCatchingUp = (await readMark(this.#deps.metadata, "catching-up")) !== undefined;
-      const stored = await this.#read();
-      await (stored === undefined ? this.#decideWithoutRecord() : this.#decide(stored));
-    });
+    await this.#exclusively("refresh", async () => await this.#refresh());
   }
 
   /** Checks by a recent read of the record. @throws {BlobStoreUnavailableError} */
@@ -126,12 +135,13 @@ export class PrefixOwnership {
   async claim({ deletesUnknown }: { readonly deletesUnknown: boolean }): Promise<void> {
     await this.#mutex.run(async () => {
       const stored = await this.#read();
-      const { id, formerIds = [], keepsUnknown = true } = stored?.record ?? {};
+      const { id, formerIds = [], unknown = "keep" } = stored?.record ?? {};
       const isRelated = [id ?? [], formerIds].flat().some(this.isKnownId);
       const replaced = [...formerIds, id ?? this.#claim?.id ?? []].flat().slice(-FORMER_IDS_MAX);
+      const inherited = isRelated ? unknown : "keep";
       await this.#write(stored, {
         ...(stored?.record.holder !== this.#holder && { id: this.#randomId(), formerIds: replaced }),
-        keepsUnknown: !deletesUnknown && (keepsUnknown || !isRelated),
+        unknown: deletesUnknown ? "collect" : inherited,
       });
     });
   }
@@ -140,9 +150,13 @@ export class PrefixOwnership {
   async collectUnknown(): Promise<void> {
     await this.#mutex.run(async () => {
       const stored = await this.#read();
-      if (stored?.record.holder !== this.#holder || !stored.record.keepsUnknown) return;
-      await this.#write(stored, { keepsUnknown: false });
+      if (stored?.record.holder !== this.#holder || stored.record.unknown !== "check") return;
+      await this.#write(stored, { unknown: "collect" });
     });
+  }
+
+  async noteUnknownDropped(): Promise<void> {
+    await this.#mutex.run(async () => await this.#save({ ...NO_CLAIM, ...this.#claim, hasDroppedUnknown: true }));
   }
 
   async close(): Promise<void> {
@@ -151,10 +165,21 @@ export class PrefixOwnership {
     await this.#save({ ...NO_CLAIM, ...this.#claim, stoppedBoot: metadata.self.boot });
   }
 
+  async #refresh(): Promise<void> {
+    this.#isCatchingUp = (await readMark(this.#deps.metadata, "catching-up")) !== undefined;
+    const stored = await this.#read();
+    await (stored === undefined ? this.#decideWithoutRecord() : this.#decide(stored));
+  }
+
   async #decide(stored: StoredOwner): Promise<void> {
     const { record } = stored;
     const claim = this.#claim ?? NO_CLAIM;
-    const standing = standingBy(record, { claim, holder: this.#holder, isKnownId: this.isKnownId });
+    const standing = standingBy(record, {
+      claim,
+      location: this.location,
+      holder: this.#holder,
+      isKnownId: this.isKnownId,
+    });
     if (standing === "owner") {
       this.#setStanding("owner");
       if (record.isChallenged || this.#hasAddedBlobs) await this.#write(stored);
@@ -177,17 +202,21 @@ export class PrefixOwnership {
   }
 
   async #decideWithoutRecord(): Promise<void> {
-    const sample = await this.#sample();
-    const standing = standingWithoutRecord(this.#claim, sample);
-    if (standing === "unclaimed" || (standing === "unconfirmed" && this.isAccepted())) {
-      const isNew = !sample.hasBlobs || this.#claim?.restoredInto === "empty";
-      // Without conditional writes, a second node may take a new prefix too, and store blobs until it notices.
-      const keepsUnknown = !isNew || !(await this.#deps.ownPrefix.hasConditionalWrites());
-      return await this.#write(undefined, { keepsUnknown });
+    const standing = standingWithoutRecord(this.#claim, this.location, await this.#sample());
+    if (standing === "inherited" || (standing === "unconfirmed" && this.isAccepted())) {
+      return await this.#write(undefined);
     }
-    // Without a row, the blobs that it is about to add would count as proof of ownership at the next start.
-    if (standing === "unconfirmed" && this.#claim === undefined) await this.#save(NO_CLAIM);
-    this.#setStanding(standing);
+    // Without a row, what the node is about to write would count as proof of ownership at its next start.
+    if (standing !== "foreign" && this.#claim === undefined) await this.#save(NO_CLAIM);
+    if (standing !== "new") return this.#setStanding(standing);
+
+    if (this.#isAtomic === undefined) {
+      this.#isAtomic = await this.#deps.ownPrefix.hasConditionalWrites();
+      // A server that is starting finds nothing. Now that it has taken a write, its answers count.
+      return await this.#refresh();
+    }
+    // Without conditional writes, a second node may take a new prefix too, and store blobs until it notices.
+    await this.#write(undefined, { unknown: this.#isAtomic ? "collect" : "check" });
   }
 
   async #takeUnlessAnswered(stored: StoredOwner): Promise<void> {
@@ -205,7 +234,7 @@ export class PrefixOwnership {
   async #write(stored: StoredOwner | undefined, changes: Partial<OwnerRecord> = {}): Promise<void> {
     const { ownPrefix, telemetry } = this.#deps;
     const claim = this.#claim ?? NO_CLAIM;
-    const last = stored?.record ?? { id: claim.id ?? this.#randomId(), formerIds: [], keepsUnknown: true };
+    const last = stored?.record ?? { id: claim.id ?? this.#randomId(), formerIds: [], unknown: "keep" as const };
     const renewal = Math.max(stored?.record.renewal ?? 0, claim.renewal) + 1;
     const record = { ...last, ...changes, holder: this.#holder, renewal, isChallenged: false };
     const previous = claim.holders.filter((holder) => holder === stored?.record.holder && holder !== this.#holder);
@@ -239,16 +268,19 @@ export class PrefixOwnership {
 
   async #sample(): Promise<PrefixSample> {
     const { metadata, ownPrefix } = this.#deps;
-    const sample = { hasBlobs: false, isOwnData: ownPrefix.wasUsed, isReferenced: false };
-    let blobsLeft = SAMPLE_BLOBS;
+    const counts = { blobs: 0, stored: 0, referenced: 0 };
     for await (const digest of ownPrefix.blobs()) {
-      sample.hasBlobs = true;
-      sample.isOwnData ||= (await metadata.reader.blob(digest)) !== undefined;
-      sample.isReferenced ||= (await metadata.reader.repositoryOfBlob(digest)) !== undefined;
-      blobsLeft -= 1;
-      if (sample.isOwnData || blobsLeft === 0) break;
+      counts.blobs += 1;
+      if (ownPrefix.hasFilesToMove) break;
+      if ((await metadata.reader.blob(digest)) !== undefined) counts.stored += 1;
+      if ((await metadata.reader.repositoryOfBlob(digest)) !== undefined) counts.referenced += 1;
+      if (counts.blobs === SAMPLE_BLOBS) break;
     }
-    return sample;
+    return {
+      hasBlobs: counts.blobs > 0,
+      isOwnData: ownPrefix.wasUsed || 2 * counts.stored > counts.blobs,
+      isReferenced: 2 * counts.referenced > counts.blobs,
+    };
   }
 
   #setStanding(standing: Standing): void {

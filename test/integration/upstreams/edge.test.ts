@@ -269,13 +269,14 @@ test("an edge maps `ns` to an upstream that the hub added after the last round, 
   expect(out.match(/(?<=location = ")[^"]+/g)).toEqual([edge, edge, hub].map(({ registry }) => `${registry}/up.test`));
 });
 
-test("an edge without accounts takes a backup or a release only from its own machine", async () => {
+test("an edge without accounts takes a backup, a release or a claim only from its own machine", async () => {
   await using edge = await startConfiguredNode({ data: newData(), follow: { url: "http://127.0.0.1:1" } });
 
-  for (const path of ["backups", "release"]) {
+  for (const path of ["backups", "release", "gc/claim"]) {
     const headers = { "X-Forwarded-For": "192.0.2.1" };
     const response = await fetch(`http://${edge.registry}/api/v1/${path}`, { method: "POST", headers });
     expect([response.status, await response.text()]).toEqual([405, expect.stringContaining("on its own machine")]);
   }
   expect(await statusOf(edge.registry, "/api/v1/backups", "POST")).toBe(200);
+  expect(await type(["gc", "claim", "eu-1", "--server", edge.registry])).toMatchObject({ exitCode: 0 });
 });

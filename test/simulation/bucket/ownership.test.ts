@@ -5,6 +5,7 @@ import { CHALLENGE_MS, OWNER_POLL_MS } from "../../../nodes/storage/bucket/prefi
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { SIGNAL } from "../../support/simulated/sim-cluster.ts";
 import { blob } from "../placement/placing.ts";
+import { sizeAt } from "./region.ts";
 import { alertsOf, backUp, claim, collect, PREFIX, refusalOf, Site, snapshot, withoutRecords } from "./sites.ts";
 
 const [FIRST, SECOND, THIRD] = [blob("first", 20_000), blob("second", 20_000), blob("third", 20_000)];
@@ -34,6 +35,42 @@ describe("another cluster", () => {
     await expect(staging.at("eu-1").push("app", SECOND)).rejects.toThrow(reason);
     expect(await collect(staging.at("eu-1"))).toMatch(reason);
     expect([staging.writes(), has(FIRST)]).toEqual([[], true]);
+  });
+
+  test("does not take a prefix of 0.6.0 for the layers that it has in common, while it moves from its disk", async () => {
+    const { bucket } = await startProduction();
+    withoutRecords(bucket);
+    const onDisk = await startProduction();
+    await onDisk.production.downgrade("eu-1");
+    const staging = Site.unstarted("staging", ["eu-1"], bucket, { "eu-1": snapshot(onDisk.eu) });
+    staging.hasFilesToMove = true;
+
+    await Site.startTogether(staging);
+
+    expect([refusalOf(staging.at("eu-1")), staging.writes()]).toEqual([expect.stringContaining("another cluster"), []]);
+  });
+
+  test("does not replace the record on a server without conditional writes that was still starting", async () => {
+    const { bucket, eu } = await startProduction();
+    bucket.faults.ignoresConditions = true;
+    bucket.faults.outage = "starting";
+    bucket.faults.strike = ({ operation }) => {
+      if (operation === "put") bucket.faults.outage = undefined;
+      return undefined;
+    };
+
+    const staging = await Site.start("staging", ["eu-1"], bucket);
+
+    expect([staging.writes(), await collect(eu)]).toEqual([["put meridian-store"], "on"]);
+    expect(refusalOf(staging.at("eu-1"))).toMatch("belongs to another cluster");
+  });
+
+  test("is refused although it was once restored, on a disk", async () => {
+    const [{ bucket }, other] = [await startProduction(), await Site.start("other", ["eu-1"], new SimBucket())];
+
+    const staging = await Site.start("staging", ["eu-1"], bucket, { "eu-1": await backUp(other.at("eu-1"), "none") });
+
+    expect(refusalOf(staging.at("eu-1"))).toMatch("belongs to another cluster");
   });
 
   test("takes a prefix by a claim, and keeps the objects that it finds until it is told to delete them", async () => {
@@ -228,6 +265,21 @@ describe("a copy of the data directory", () => {
     expect(await collect(copy.at("eu-1"))).toMatch("another node has taken");
   });
 
+  test("that has a prefix of its own reclaims no prefix of the original's members", async () => {
+    const { bucket, production, eu } = await startProduction(["eu-1", "eu-2"]);
+    const copy = Site.unstarted("copy", ["eu-1"], bucket, { "eu-1": snapshot(eu) });
+    await production.at("eu-2").push("app", SECOND);
+    copy.root = "staging/meridian/";
+    await Site.startTogether(copy);
+    const twin = copy.at("eu-1");
+
+    await twin.run(async ({ changeMember }) => await changeMember.run(production.at("eu-2").name, "evict", SIGNAL));
+    const request = { node: "eu-2", actor: "admin", isDryRun: false, deletesUnknown: true };
+    const { problems, deleted } = await twin.run(async ({ reclaim }) => await reclaim(request, SIGNAL));
+
+    expect([problems, deleted.count]).toEqual([[expect.stringContaining("this node was copied from")], 0]);
+  });
+
   test("that lacks a later layer takes nothing, even while the original is down", async () => {
     const { bucket, production, eu, has } = await startProduction();
     await production.runFor(2 * OWNER_POLL_MS);
@@ -312,6 +364,28 @@ describe("an owner", () => {
 
     expect([await collect(eu), has(FIRST), has(SECOND), alertsOf(eu)]).toEqual(["on", false, isShared, alerts]);
     expect(bucket.objects(PREFIX).map(({ path }) => path)).toContain("meridian-owner");
+  });
+
+  test("of a prefix of 0.6.0 keeps the objects that 0.6.0 has adopted, and those that appear later", async () => {
+    const { production, eu, has } = await startProduction();
+    production.store(SECOND);
+    // The listing adopts it, as in 0.6.0.
+    await eu.run(
+      async () => await eu.node.peerService(eu.node.self).checkStore({ after: undefined, isDeep: false }, SIGNAL),
+    );
+    await production.runFor(100);
+    expect(await sizeAt(eu, SECOND)).toBe(SECOND.length);
+    await production.downgrade("eu-1");
+
+    await eu.start();
+    await production.runFor(TAKEOVER_MS);
+    expect([await collect(eu), has(SECOND), alertsOf(eu)]).toEqual(["on", true, ["unknown-objects"]]);
+
+    production.store(THIRD);
+    await eu.stop();
+    await eu.start();
+    await production.runFor(2 * SCRUB_START_MS);
+    expect([await collect(eu), has(SECOND), has(THIRD)]).toEqual(["on", true, true]);
   });
 
   test("reclaims no prefix of a former member that another cluster has claimed", async () => {

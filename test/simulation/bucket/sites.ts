@@ -15,6 +15,10 @@ type Images = Readonly<Record<string, KvImage>>;
 
 export class Site {
   readonly bucket: SimBucket;
+  /** What precedes the names of the nodes in their prefixes, from their next start on. */
+  root = "meridian/";
+  /** Whether the nodes are moving from their disks to the bucket. */
+  hasFilesToMove = false;
   readonly #name: string;
   readonly #cluster: SimCluster;
   readonly #images: Images;
@@ -36,14 +40,14 @@ export class Site {
 
   /** Starts a site in a world of its own, so the time of other sites stands still while it runs. */
   static async start(name: string, nodes: readonly string[], bucket: SimBucket, images: Images = {}): Promise<Site> {
-    const site = new Site(name, SimCluster.unstarted(nodes), bucket, images);
+    const site = Site.unstarted(name, nodes, bucket, images);
     await Site.startTogether(site);
     return site;
   }
 
-  static unstarted(name: string, nodes: readonly string[]): Site {
+  static unstarted(name: string, nodes: readonly string[], bucket?: SimBucket, images: Images = {}): Site {
     const cluster = SimCluster.unstarted(nodes);
-    return new Site(name, cluster, new SimBucket(cluster.world), {});
+    return new Site(name, cluster, bucket ?? new SimBucket(cluster.world), images);
   }
 
   /** Starts sites of one world, whose first requests to the bucket then overlap. */
@@ -102,15 +106,12 @@ export class Site {
   }
 
   #settings() {
-    const portsOf = ({ name }: Member, isDead: () => boolean) => ({
-      ...this.bucket.connect({
-        prefix: `meridian/${name}/`,
-        name: this.#name,
-        directory: this.#directories.getOrInsert(name, { isMarked: false }),
-        isDead,
-      }),
-      random: this.#cluster.world.prngFor(`${this.#name} ${name} ${this.#cluster.world.nowMs}`),
-    });
+    const portsOf = ({ name }: Member, isDead: () => boolean) => {
+      const directory = this.#directories.getOrInsert(name, { isMarked: false });
+      const ports = this.bucket.connect({ prefix: `${this.root}${name}/`, name: this.#name, directory, isDead });
+      const random = this.#cluster.world.prngFor(`${this.#name} ${name} ${this.#cluster.world.nowMs}`);
+      return { ...ports, ownPrefix: { ...ports.ownPrefix, hasFilesToMove: this.hasFilesToMove }, random };
+    };
     return { portsOf, config: { gc: { enabled: true, grace: "1s", trash: "0s" } } };
   }
 }
@@ -119,10 +120,12 @@ export function withoutRecords(bucket: SimBucket): void {
   bucket.remove(`${PREFIX}meridian-owner`);
 }
 
-/** Returns the member's data as `meridian restore` leaves it, having found the prefix `used` or `empty`. */
-export async function backUp(member: Member, prefix: "used" | "empty" = "used"): Promise<KvImage> {
+/** Returns the member's data as `meridian restore` leaves it, having found the prefix `used` or `empty`, or on a disk. */
+export async function backUp(member: Member, prefix: "used" | "empty" | "none" = "used"): Promise<KvImage> {
   const restored = new SimKv();
-  await loadDump(restored, rowsOfDump(dumpMetadata(member.kv)), DATA_FORMAT, { blobs: new Map(), prefix });
+  const location = `s3://bucket/meridian/${member.name}/`;
+  const target = prefix === "none" ? undefined : { location, wasEmpty: prefix === "empty" };
+  await loadDump(restored, rowsOfDump(dumpMetadata(member.kv)), DATA_FORMAT, { blobs: new Map(), target });
   return restored.image();
 }
 

@@ -14,6 +14,7 @@ import type { Content } from "../../support/fixtures/oci-fixtures.ts";
 import { SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { named, Repository } from "../policy/repository.ts";
 
+const RESTORED = { blobs: new Map() };
 const repo = parseRepositoryName("ci/app");
 const [actor, match] = ["ada", "ci/**"];
 const [one, two, three, four] = [named("one"), named("two"), named("three"), named("four")];
@@ -94,9 +95,7 @@ test.each(["was away", "joined later", "was restored", "was salvaged"])(
       await eu.release([three, four]);
       if (how === "was salvaged") await salvage(us, (key) => key.startsWith("c"));
       else if (how !== "was away") kv.restore([]);
-      if (how === "was restored") {
-        await loadDump(kv, rowsOfDump(dumpMetadata(backup)), DATA_FORMAT, { blobs: new Map(), prefix: "used" });
-      }
+      if (how === "was restored") await loadDump(kv, rowsOfDump(dumpMetadata(backup)), DATA_FORMAT, RESTORED);
     });
     await pass();
 
@@ -113,7 +112,7 @@ test("a lone node rolls back after a restore; after a salvage it shows the moves
   await member.stop();
   const backup = SimKv.from(member.kv.image());
   member.kv.restore([]);
-  await loadDump(member.kv, rowsOfDump(dumpMetadata(backup)), DATA_FORMAT, { blobs: new Map(), prefix: "used" });
+  await loadDump(member.kv, rowsOfDump(dumpMetadata(backup)), DATA_FORMAT, RESTORED);
   await member.start();
   expect(await eu.rollBack()).toBe(one.digest);
 

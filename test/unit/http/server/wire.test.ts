@@ -333,7 +333,7 @@ describe("what a node reports about its requests", () => {
     expect(await text("/readyz")).toEqual([200, "ok\n"]);
     expect(await text("/readyz?verbose")).toEqual([
       200,
-      "[+] started\n[+] writes\n[+] identity\n[+] name\n[+] clock\n[+] disk\n[+] leaving\n[+] membership\n[+] peers\n[+] reclaim\nok\n",
+      "[+] started\n[+] writes\n[+] identity\n[+] name\n[+] clock\n[+] disk\n[+] leaving\n[+] membership\n[+] peers\n[+] reclaim\n[+] prefix\nok\n",
     ]);
     expect(await text("/healthz/region")).toEqual([200, "ok\n"]);
     for (const target of ["/livez", "/readyz", "/healthz/region"]) {

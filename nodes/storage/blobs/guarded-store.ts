@@ -3,8 +3,8 @@ import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { BlobStore, StreamingPut } from "../../ports/blob-store.ts";
 import type { Clock } from "../../ports/clock.ts";
-import { VerifiedBlobs } from "../blobs/verified-blobs.ts";
-import type { PrefixOwnership } from "./prefix-ownership.ts";
+import type { PrefixOwnership } from "../bucket/prefix-ownership.ts";
+import { VerifiedBlobs } from "./verified-blobs.ts";
 
 export class NotOwnerError extends BlobStoreUnavailableError {}
 
