@@ -80,9 +80,9 @@ export function define(program: CliCommand, session: Session): void {
       await explainOldNode(show(list, options, session));
     });
   addExamples(inUse, [
-    ["meridian in-use", "could each region start its images if it were cut off?"],
+    ["meridian in-use", "could each region start its images alone?"],
     ["meridian in-use show prod-us", "each image of a list; `show` may be left out"],
-    ["meridian in-use report prod-us --region us workloads.json", "from kubectl get … --all-namespaces -o json"],
+    ["meridian in-use report prod-us --region us workloads.json", "from kubectl get … -A -o json"],
     ["meridian in-use report web-1 --region us --platform linux/amd64 running.txt", "from a Docker host"],
     ["meridian in-use allow prod-us reporter", "for the CronJob in deploy/in-use.yaml"],
     ["meridian in-use rm prod-us", "when the platform is gone"],

@@ -15,21 +15,24 @@ const CONTAINER_LISTS: ReadonlyMap<string, string> = new Map([
   ["ephemeralContainers", "ephemeralContainerStatuses"],
 ]);
 
+const RESOURCE_KEYS: ReadonlySet<string> = new Set(["metadata", "status"]);
+
 /** `Repository` is of `docker images`, and the others beside `image` are of `inspect` and of operators. */
 const IMAGE_KEY = /^(?:[iI]mage(?:s|Name)?|[rR]epo(?:Tags|Digests)|Repository)$/;
 
 export function findInJson(json: unknown, findings: Findings): void {
   const items = isJsonObject(json) && isJsonArray(json["items"]) ? json["items"] : json;
   for (const item of isJsonArray(items) ? items : [items]) {
-    const { kind, status } = objectOf(item);
+    const { kind, spec, status } = objectOf(item);
     const { operatingSystem, architecture } = objectOf(objectOf(status)["nodeInfo"]);
     if (isText(operatingSystem) && isText(architecture)) {
       findings.platforms.add(`${operatingSystem}/${architecture}`);
       continue;
     }
-    const specified = [...imagesIn(item)];
-    // A run that refers to a template, as in Argo and Tekton, has its copy of that in the status.
-    const found = specified.length > 0 ? specified : [...imagesIn(objectOf(status))];
+    const found = [...imagesIn(item)];
+    // A run of Argo or Tekton has its copy of the template in the status. That of a pod only repeats its containers.
+    const isPod = (kind ?? "Pod") === "Pod" && "containers" in objectOf(spec);
+    if (!isPod) found.push(...imagesIn(objectOf(status)));
     for (const [text, parts] of found) findings.add(text, parts);
     if (isText(kind)) findings.kinds.set(kind, found.length > 0 || findings.kinds.get(kind) === true);
   }
@@ -49,10 +52,11 @@ function* imagesIn(root: unknown): Generator<Found> {
       else if (isFullImageName(value) && !value.includes("://")) yield [value];
     } else if (isJsonArray(value)) {
       for (const item of value) {
-        const { name, image } = objectOf(item);
         // The variables and arguments of a pod's container may name images that it does not run.
-        if (CONTAINER_LISTS.has(key) && isText(image)) yield [image, { digest: runningDigest(status, key, name) }];
-        else pending.push({ key, value: item, parent: {} });
+        const { name, image, imageDigest, env: _env, args: _args, command: _command, ...rest } = objectOf(item);
+        const isContainer = CONTAINER_LISTS.has(key) && isText(image);
+        if (isContainer) yield [image, { digest: runningDigest(status, key, name) ?? imageDigest }];
+        pending.push({ key, value: isContainer ? rest : item, parent: {} });
       }
     } else if (isJsonObject(value)) {
       // An image volume, or a name in parts, as Helm charts and operators have it.
@@ -74,8 +78,9 @@ function childrenOf(object: JsonObject): readonly (readonly [string, unknown])[]
   const entries = Object.entries(object);
   // The rest of an inspected image has its parent's ID and its former names. `podman images` has the tags in `Names`.
   if ("RepoDigests" in object) return entries.filter(([key]) => IMAGE_KEY.test(key) || key === "Names");
-  // The status of a Kubernetes object may repeat a spec that no longer applies.
-  return entries.filter(([key]) => key !== "metadata" && !(key === "status" && ("spec" in object || "kind" in object)));
+  // The annotations of a Kubernetes object may repeat a spec that no longer applies. `findInJson` reads its status.
+  const isResource = "spec" in object || "kind" in object;
+  return entries.filter(([key, child]) => !isResource || "image" in objectOf(child) || !RESOURCE_KEYS.has(key));
 }
 
 function versionIn(object: JsonObject): NameParts {

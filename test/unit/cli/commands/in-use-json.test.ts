@@ -39,7 +39,7 @@ test("every kind of container of a pod counts, each with its own running digest"
   );
 });
 
-test("the templates of workloads count at any depth, and a status does not", async () => {
+test("the templates of workloads count at any depth, also in a status", async () => {
   const items = [
     { kind: "ReplicaSet", spec: { replicas: 0, ...template("old") } },
     { kind: "CronJob", spec: { jobTemplate: { spec: template("nightly") } } },
@@ -48,7 +48,7 @@ test("the templates of workloads count at any depth, and a status does not", asy
   ];
 
   expect(await found(...items)).toEqual(
-    new Set(["old", "nightly", "revision", "custom"].map((reference) => ({ reference }))),
+    new Set(["old", "nightly", "revision", "custom", "former"].map((reference) => ({ reference }))),
   );
 });
 
@@ -112,6 +112,31 @@ test("every image of a custom workload counts, under any key", async () => {
     "template:1",
   ]);
   expect(findings.warnings()).toEqual(['not the name of an image: "{{inputs.parameters.image}}"']);
+});
+
+test.each([
+  [{ services: { web: { image: "web:1" }, metadata: { image: "metadata:1" } } }, ["metadata:1", "web:1"]],
+  [{ kind: "Job", metadata: { annotations: { last: "r.test/former:1" } }, spec: template("job:1") }, ["job:1"]],
+  [
+    { kind: "TaskRun", spec: { params: [{ value: "r.test/out:1" }] }, status: { steps: [{ image: "step:1" }] } },
+    ["r.test/out:1", "step:1"],
+  ],
+  [{ spec: { containers: [{ image: "main:1", sidecar: { image: "inner:1" } }] } }, ["inner:1", "main:1"]],
+])("one image does not hide another in %j", async (item, references) => {
+  expect(await found(item)).toEqual(new Set(references.map((reference) => ({ reference }))));
+});
+
+test("the digest that a task of ECS or a revision of Knative runs counts", async () => {
+  const task = { containers: [{ image: "r.test/a:prod", imageDigest: digest }] };
+  const revision = {
+    kind: "Revision",
+    spec: {},
+    status: { containerStatuses: [{ imageDigest: `r.test/b@${digest}` }] },
+  };
+
+  expect(await found(task, revision)).toEqual(
+    new Set([{ reference: "r.test/a:prod", digest }, { reference: `r.test/b@${digest}` }]),
+  );
 });
 
 test("the kinds without any image are named, and nodes give their platforms instead", async () => {
