@@ -1,11 +1,13 @@
 /** Builds the operations that HTTP handlers call, by binding each to the node's components (`Parts`). */
 
 import { bind } from "../../shared/bind.ts";
+import type { ProtocolFeature } from "../../shared/cluster/protocol-features.ts";
 import { Mutex } from "../../shared/collections/mutex.ts";
 import type { RepositoryName } from "../../shared/oci/reference.ts";
 import { DEFAULT_POLICY } from "../../shared/policy/policy.ts";
 import { explainAuto } from "../cluster/demand/explain-auto.ts";
 import { describeEdges } from "../cluster/edges/describe-edges.ts";
+import { outdatedMembers } from "../cluster/membership/outdated-members.ts";
 import { RepositoryPulls } from "../cluster/pulls/repository-pulls.ts";
 import { changePermissions } from "../registry/accounts/change-permissions.ts";
 import { ManageAccounts } from "../registry/accounts/manage-accounts.ts";
@@ -224,6 +226,7 @@ function clusterOperations(parts: Parts) {
     purge: config.refuseDeletes ? refuseDelete : bind(purge, { ...core, accounts, gc }),
     reclaim: config.refuseDeletes ? refuseDelete : bind(reclaim, { ...core, accounts, gc }),
     prefixOwner: members.prefixOwner,
+    outdatedFor: (feature: ProtocolFeature) => outdatedMembers(members, feature).map(({ name }) => name),
     describeScrub: bind(describeScrub, { ...storage, scrubBlobs: parts.scrubBlobs }),
     describeFreshness: bind(describeFreshness, { clusterView, startCatchUp, ...unapplied }),
     releaseOrigin: new ReleaseOrigin(storage),

@@ -9,9 +9,13 @@ import { regionsAllowedFor } from "./unsatisfiable-rules.ts";
 
 /**
  * Pairs each immutable rule with the replication rules that may apply to its tags. It compares globs, not existing
- * names. `regions` are those that store blobs.
+ * names. `regions` are those that store blobs, and `outdated` the members that keep no reservations.
  */
-export function releaseRules(policy: Policy, regions: readonly Region[]): ReleaseRuleJson[] {
+export function releaseRules(
+  policy: Policy,
+  regions: readonly Region[],
+  outdated: readonly string[] = [],
+): ReleaseRuleJson[] {
   return policy.immutable.flatMap((immutable) => {
     const overlapping = [...policy.replication, DEFAULT_RULE].filter((rule) => overlaps(rule, immutable));
     const last = overlapping.findIndex((rule) => includes(rule, immutable));
@@ -29,6 +33,7 @@ export function releaseRules(policy: Policy, regions: readonly Region[]): Releas
         allowed,
         isSetLast: canFail,
         isFinal: canFail && 2 * required > allowed,
+        ...(outdated.length > 0 && { outdated: [...outdated] }),
       };
     });
   });

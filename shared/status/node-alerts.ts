@@ -63,7 +63,9 @@ export function* writeConcernAlerts({ node, failingWriteConcerns = [] }: Cluster
   for (const { rule, required, reachable, unreachable } of failingWriteConcerns) {
     const missing = unreachable.join(", ");
     const reach = reachable.length === 0 ? `none of ${missing}` : `${reachable.join(", ")} but not ${missing}`;
-    const lower = `, or lower the rule's writeConcern.regions to ${reachable.length} with meridian policy apply until then`;
+    // Regions that only this node cannot reach may be releasing among themselves.
+    const condition = unreachable.length < required ? "" : "release there if they are running; only if they are not, ";
+    const lower = `, or ${condition}lower the rule's writeConcern.regions to ${reachable.length} with meridian policy apply until then`;
     yield critical("write-concern-failing", `pushes under replication ${rule} fail`, {
       node,
       cause: `its write concern needs ${required} regions, and ${node} reaches ${reach}`,

@@ -65,7 +65,11 @@ export const POLICY_ROUTES: readonly Route[] = [
       const follow = await operations.planFollow(policy, signal);
       const refused = await operations.refusedPulls.warningsOf(operations.policy.current(), policy);
       const removedProtections = operations.applyPolicy.removedBy(policy);
-      const releases = releaseRules(policy, operations.placement.map.ring.regions);
+      const releases = releaseRules(
+        policy,
+        operations.placement.map.ring.regions,
+        operations.outdatedFor("reserveTags"),
+      );
       const autoRegions = regions.map(({ region }) => region).filter((region) => usesAuto(policy, region));
       return {
         images,
