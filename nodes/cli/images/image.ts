@@ -32,6 +32,8 @@ export type ImageWriter = {
   readonly putBlob: (offer: BlobToUpload, signal: AbortSignal) => Promise<BlobArrival>;
   /** Writes a child manifest. Everything that it references has already been written. */
   readonly putManifest: (content: ManifestContent, signal: AbortSignal) => Promise<void>;
+  /** Announces the image's tag while its attachments are written, so that they take that tag's write concern. */
+  readonly intendTag?: () => Disposable | undefined;
   /** Writes the root manifest and publishes it under the image's name. Called last. */
   readonly name: (root: ManifestContent, signal: AbortSignal) => Promise<void>;
   /** Called instead of `name` after a failure. Leaves nothing half-written. */

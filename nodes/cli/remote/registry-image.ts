@@ -1,5 +1,6 @@
 /** Finds, reads and writes an image in a registry. */
 
+import { isCosignTag } from "../../../shared/oci/cosign-tags.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { isDockerHub } from "../../../shared/oci/docker-hub.ts";
 import {
@@ -130,6 +131,7 @@ export function writeToRegistry({
     putBlob: async (offer, signal) => await client.putBlob(repo, offer, undefined, signal),
     putManifest: async (content, signal) =>
       await putManifest({ client, repo }, byDigest(content.digest), content, signal),
+    intendTag: () => (tag === undefined || isCosignTag(tag) ? undefined : client.intendTag(repo, tag)),
     name: async (root, signal) => {
       if (reference.kind === "digest" && reference.digest !== root.digest) throw digestMismatchError(name, root.digest);
       await putManifest({ client, repo }, tag === undefined ? reference : byTag(tag), root, signal);

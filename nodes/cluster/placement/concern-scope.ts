@@ -4,8 +4,9 @@
  * regions.
  *
  * An attachment takes the rules of its subject's tags. A subject without a tag may get any, so every rule of the
- * repository applies. Checking only at the tag's push is not enough: if the signature's region is lost first, the node
- * that receives the tag does not know the signature, and acknowledges a release that cannot be verified.
+ * repository applies, unless the client names the tag. Checking only at the tag's push is not enough: if the signature's
+ * region is lost first, the node that receives the tag does not know the signature, and acknowledges a release that
+ * cannot be verified.
  */
 
 import type { Region } from "../../../shared/cluster/identity.ts";
@@ -30,8 +31,12 @@ export type ConcernScopeDeps = AttachmentsDeps & {
   readonly policy: Pick<PolicyView, "current">;
 };
 
-/** `manifest` is needed only before its commit. */
-export type TaggedManifest = ManifestName & { readonly tags: readonly Tag[]; readonly manifest?: Manifest };
+/** `manifest` is needed only before its commit. `beforeTag` is the tag that an attachment's subject is about to get. */
+export type TaggedManifest = ManifestName & {
+  readonly tags: readonly Tag[];
+  readonly manifest?: Manifest;
+  readonly beforeTag?: Tag | undefined;
+};
 
 export type ConcernScope = ManifestName & {
   readonly rules: readonly ReplicationRule[];
@@ -42,7 +47,7 @@ export type ConcernScope = ManifestName & {
 };
 
 export async function scopeOf(deps: ConcernScopeDeps, pushed: TaggedManifest): Promise<ConcernScope> {
-  const { repo, digest, tags } = pushed;
+  const { repo, digest, tags, beforeTag } = pushed;
   const policy = deps.policy.current();
   const unattached = { repo, digest, rules: rulesOf(policy, { repo, tags }), subjects: [], authors: [deps.self] };
   if (!hasWriteConcern(policy, repo)) return unattached;
@@ -58,8 +63,10 @@ export async function scopeOf(deps: ConcernScopeDeps, pushed: TaggedManifest): P
 
   const roots = (await Array.fromAsync(subjects, async (subject) => await graph.rootsOf(subject))).flat();
   const isUntagged = roots.length === 0 || roots.some((root) => root.tags.length === 0);
+  const futureRules = beforeTag === undefined ? possibleRules(policy, repo) : [ruleFor(policy, repo, beforeTag)];
   const rules = new Set([
-    ...(isUntagged ? possibleRules(policy, repo) : roots.flatMap((root) => rulesOf(policy, root))),
+    ...(isUntagged ? futureRules : []),
+    ...roots.flatMap((root) => (root.tags.length === 0 ? [] : rulesOf(policy, root))),
     // A rule can also name cosign's tags.
     ...tags.map((tag) => ruleFor(policy, repo, tag)).filter((rule) => hasOwnTag || rule.tags !== undefined),
   ]);

@@ -30,6 +30,7 @@ import { tagChanges } from "./tag-changes.ts";
 
 export const LEASE_MS_MAX = 16_000;
 export const RESERVED_TAGS_MAX = 10_000;
+const MISSED_MAX = 1_000;
 /** A stored ceiling this far ahead dates from a wrong clock, and would block every release. */
 const CEILING_AHEAD_MS_MAX = 60 * 60 * 1000;
 
@@ -49,8 +50,9 @@ export class ReservationTable {
     maxSize: RESERVED_TAGS_MAX,
     sizeCalculation: () => 1,
     noDisposeOnSet: true,
-    dispose: ({ untilMs }) => this.#forgetUntil(untilMs),
+    dispose: ({ untilMs }) => this.#forgetUntil(this.#isFarAhead(untilMs) ? 0 : untilMs),
   });
+  readonly #missed = new Set<{ readonly sender: ChangeSender; readonly reservation: Reservation }>();
   readonly #caughtUp = Promise.withResolvers<undefined>();
   #forgottenUntilMs = 0;
   /** `undefined` until the row has been read. */
@@ -64,8 +66,12 @@ export class ReservationTable {
 
   /** Answers `PeerCalls.reserveTags`. @throws {RegistryError} `UNAVAILABLE` if this node cannot agree to anything now. */
   async reserve(sender: ChangeSender, reservation: Reservation, signal: AbortSignal): Promise<ReservationAnswer> {
-    if (reservation.isFromNeighbour) return await this.#reserveHere(sender, reservation);
+    if (reservation.isFromNeighbour) return await this.#reserveForNeighbour(sender, reservation);
     await unlessAborted(this.#caughtUp.promise, signal);
+    for (const missed of this.#missed) {
+      await this.#reserveHere(missed.sender, missed.reservation);
+      this.#missed.delete(missed);
+    }
     const [own, others] = await Promise.all([
       this.#reserveHere(sender, reservation),
       this.#askNeighbours(async (link, deadline) => {
@@ -90,11 +96,19 @@ export class ReservationTable {
     return this.#ceilingMs;
   }
 
-  async #reserveHere(sender: ChangeSender, reservation: Reservation): Promise<ReservationAnswer> {
-    const { metadata, clock } = this.#deps;
-    if (reservation.untilMs > clock.wallMs() + LEASE_MS_MAX + CLOCK_QUARANTINE_MS) {
-      throw retryableError(`the clock of ${sender.nodeInfo.node} is too far ahead of this node's`);
+  /** The neighbour goes on without a node that fails, as on a full disk. That node makes up for it before it answers. */
+  async #reserveForNeighbour(sender: ChangeSender, reservation: Reservation): Promise<ReservationAnswer> {
+    try {
+      return await this.#reserveHere(sender, reservation);
+    } catch (cause) {
+      const [oldest] = this.#missed.add({ sender, reservation });
+      if (oldest !== undefined && this.#missed.size > MISSED_MAX) this.#missed.delete(oldest);
+      throw cause;
     }
+  }
+
+  async #reserveHere(sender: ChangeSender, reservation: Reservation): Promise<ReservationAnswer> {
+    const { metadata } = this.#deps;
     const known = new Map<Tag, Register>();
     for (const { key, register } of reservation.changes.map((bytes) => decodeChange(bytes))) {
       if (key.kind === "tag") known.set(key.tag, register);
@@ -171,8 +185,16 @@ export class ReservationTable {
 
   /** Writes the row even if it is unchanged: the batch that last raised it may have failed. */
   #raiseCeiling(transaction: Transaction, untilMs: number): void {
-    this.#ceilingMs = Math.max(this.#ceilingMs ?? 0, untilMs);
+    this.#ceilingMs = Math.max(this.#ceilingMs ?? 0, this.#isFarAhead(untilMs) ? 0 : untilMs);
     putMark(transaction, "reserved", this.#ceilingMs);
+  }
+
+  /**
+   * The timestamps of a node stay ahead after its clock has been corrected. Its windows hold for their own tags, but must
+   * not block all others once they are forgotten.
+   */
+  #isFarAhead(untilMs: number): boolean {
+    return untilMs > this.#deps.clock.wallMs() + LEASE_MS_MAX + CLOCK_QUARANTINE_MS;
   }
 
   #forgetUntil(untilMs: number): void {

@@ -148,6 +148,8 @@ export async function putManifest(call: Call, { operations, largePushes }: Handl
   const reference = parseReference(pathParam(call, "reference"));
   const tags = reference.kind === "digest" ? tagParameters(call) : [];
   const precondition = preconditionOf(call);
+  const named = call.headers["meridian-before-tag"];
+  const beforeTag = typeof named === "string" && isTag(named) ? named : undefined;
   expectNoEncoding(call);
 
   const body = await call.body.buffer(MANIFEST_BYTES_MAX);
@@ -157,7 +159,7 @@ export async function putManifest(call: Call, { operations, largePushes }: Handl
     // Authorize again: a client can delay its body until after its permissions were revoked.
     authorize(call.caller, "push", repo);
     checkFieldCount(bytes);
-    return await commit({ ...request, bytes });
+    return await commit({ ...request, bytes, beforeTag });
   };
   // Parsed manifests cannot be evicted from memory, so only a few large ones are parsed at a time.
   const isLarge = call.body.receivedBytes > BUFFERED_SMALL_BYTES;

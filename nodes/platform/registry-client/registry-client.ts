@@ -65,6 +65,7 @@ export type Removal = "removed" | "absent";
 export class RegistryClient {
   readonly base: URL;
   readonly http: HttpSender;
+  readonly #intendedTags = new Map<RepositoryName, Tag>();
   readonly #pushTargets = new Set<RepositoryName>();
   readonly #withReferrersApi = new Set<RepositoryName>();
   readonly #referrersRefusals = new Map<RepositoryName, string>();
@@ -117,6 +118,12 @@ export class RegistryClient {
   /** Later reads of `repo` request the push scope too. Quay answers 401 until that scope creates the repository. */
   intendPush(repo: RepositoryName): void {
     this.#pushTargets.add(repo);
+  }
+
+  /** Until the result is disposed of, tells Meridian that the attachments pushed to `repo` are for an image with `tag`. */
+  intendTag(repo: RepositoryName, tag: Tag): Disposable {
+    this.#intendedTags.set(repo, tag);
+    return { [Symbol.dispose]: () => void this.#intendedTags.delete(repo) };
   }
 
   async resolve(repo: RepositoryName, reference: Reference, signal: AbortSignal, purpose?: Purpose): Promise<Resolved> {
@@ -210,7 +217,10 @@ export class RegistryClient {
     const url = isTagInQuery
       ? this.#url(repo, `manifests/${digest}?tag=${reference.tag}`)
       : this.#manifestUrl(repo, reference);
-    const [headers, body] = [{ "content-type": mediaType, ...condition }, { kind: "bytes", bytes } as const];
+    const intended = this.#intendedTags.get(repo);
+    const beforeTag = intended === undefined ? {} : { "meridian-before-tag": intended };
+    const headers = { "content-type": mediaType, ...beforeTag, ...condition };
+    const body = { kind: "bytes", bytes } as const;
     // A conditional PUT is not retried: if the first attempt succeeded, the precondition would fail.
     const isRepeatable = condition === undefined;
     const response = await this.#request(repo, { method: "PUT", url, headers, body, isRepeatable }, [201], signal);

@@ -39,6 +39,7 @@ import { expectParts, hasBlob, type IncomingManifest, type RemoteBlobs, sparseCh
 import { expectPrecondition, type Precondition } from "./precondition.ts";
 import { type PendingRelease, type PushReleaseDeps, releaseOf } from "./push-release.ts";
 import type { ReleaseTags } from "./release-tags.ts";
+import { rewriteManifest } from "./rewrite-manifest.ts";
 import { expectTagsWritable, writeTags } from "./write-tags.ts";
 
 export type PushManifestRequest = {
@@ -51,6 +52,8 @@ export type PushManifestRequest = {
   readonly bytes: Uint8Array;
   readonly precondition: Precondition;
   readonly actor: string;
+  /** For an attachment: the tag that its untagged image is about to get. */
+  readonly beforeTag?: Tag | undefined;
   /** Lets an immutable tag move to a digest that lost its conflict. Only an administrator's rollback sets it. */
   readonly mayResolveConflict?: boolean | undefined;
   /** Adds writes that commit or fail together with the push. */
@@ -138,7 +141,7 @@ export class PushManifest {
    *   immutable tag or a full quota.
    */
   async commit(request: PushManifestRequest, signal: AbortSignal): Promise<CommittedManifest> {
-    const { repo, reference, bytes, actor, mayResolveConflict } = request;
+    const { repo, reference, bytes, actor, mayResolveConflict, beforeTag } = request;
     expectPushable(this.#deps.policy.current(), repo);
     this.#deps.residency.expectAllowed(repo);
     const manifest = parseManifest(bytes, request.contentType);
@@ -147,7 +150,7 @@ export class PushManifest {
     const atPeers = await locateParts(this.#deps, { repo, digest, manifest }, signal);
     const tags = reference.kind === "tag" ? [reference.tag, ...request.tags] : request.tags;
     await this.fetchImmutableTags(repo, tags);
-    const concern = await this.#deps.placement.releaseConcernOf({ repo, digest, tags, manifest });
+    const concern = await this.#deps.placement.releaseConcernOf({ repo, digest, tags, manifest, beforeTag });
     const tagsNow = concern === undefined ? tags : [];
     const moves = tags.map((tag) => ({ kind: "tag", tag, to: manifest }) as const);
     const expectSignaturesKept = await this.#deps.signatures.prepare(repo, moves);
@@ -177,7 +180,7 @@ export class PushManifest {
     }
     const { bytes: _bytes, ...rest } = request;
     const release = concern && { ...rest, concern };
-    return { repo, digest, tags, subject: manifest.subject?.digest, token, warnings, release };
+    return { repo, digest, tags, beforeTag, subject: manifest.subject?.digest, token, warnings, release };
   }
 
   /** Checks and writes a manifest and its tags. Returns the absent parts. */
@@ -253,8 +256,7 @@ async function rewriteChildren(
     ) {
       continue;
     }
-    const key = { kind: "manifest", repo, digest: child.digest } as const;
-    await transaction.set(key, linkValue(link, await transaction.absentParts(repo, child.digest)), bytes, true);
+    await rewriteManifest(transaction, repo, child.digest);
   }
 }
 

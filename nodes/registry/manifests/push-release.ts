@@ -17,6 +17,7 @@ import type { SignatureGuard } from "../policy/signature-guard.ts";
 import { expectPushable } from "../policy/upstream-prefixes.ts";
 import { expectPrecondition, type Precondition } from "./precondition.ts";
 import type { Release } from "./release-tags.ts";
+import { rewriteManifest } from "./rewrite-manifest.ts";
 import { expectTagsWritable, writeTags } from "./write-tags.ts";
 
 export type PushReleaseDeps = {
@@ -67,6 +68,8 @@ export function releaseOf(
         expectPushable(policy.current(), repo);
         await expectComplete(transaction, push);
         await beforeWrite?.(transaction);
+        // Written again, because the event of a push gets its tag from the same transaction.
+        await rewriteManifest(transaction, repo, digest);
         await writeTags(members, transaction, push);
       };
     },

@@ -16,7 +16,7 @@
  * are compared, so a clock that differs costs time, not safety. A dead pusher blocks the tag until its window is over.
  */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
-import { sameDot, type Version, winnerOf } from "../../../shared/crdt/register.ts";
+import { sameDot, targetOf, type Version, winnerOf } from "../../../shared/crdt/register.ts";
 import { isJsonObject } from "../../../shared/encoding/json.ts";
 import { RESPONSE_DEADLINE_MS } from "../../../shared/limits.ts";
 import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
@@ -86,8 +86,35 @@ class AttemptError extends Error {
   }
 }
 
-/** @throws {RegistryError} `UNAVAILABLE`, whose `detail.tagMayExist` tells whether it came after the commit. */
+/** @throws {RegistryError} `UNAVAILABLE`, whose `detail.tagMayExist` tells whether this node has committed a tag. */
 export async function releaseTags<Result>(
+  deps: ReleaseDeps,
+  release: Release<Result>,
+  signal: AbortSignal,
+  deadline?: RequestDeadline,
+): Promise<Released<Result>> {
+  try {
+    return await runSteps(deps, release, signal, deadline);
+  } catch (cause) {
+    // Clients retry by themselves and show only their last error, so it must cover the earlier attempts.
+    throw isUnavailable(cause) && (await hasTag(deps, release)) ? unconfirmed(cause) : cause;
+  }
+}
+
+async function hasTag({ metadata }: ReleaseDeps, { repo, targets }: Pick<Steps, "repo" | "targets">): Promise<boolean> {
+  const tags = await targets().catch((cause: unknown) => {
+    if (cause instanceof RegistryError) return [];
+    throw cause;
+  });
+  const winners = await winnersOf(metadata.reader, { repo, tags });
+  return winners.entries().some(([{ digest }, version]) => targetOf(version) === digest);
+}
+
+function isUnavailable(cause: unknown): cause is RegistryError {
+  return cause instanceof RegistryError && cause.code === "UNAVAILABLE";
+}
+
+async function runSteps<Result>(
   deps: ReleaseDeps,
   release: Release<Result>,
   signal: AbortSignal,
@@ -110,7 +137,7 @@ export async function releaseTags<Result>(
       await confirm(deps, steps, committed);
       return { result: committed.result, token: committed.token, warning: await held };
     } catch (cause) {
-      throw cause instanceof RegistryError && cause.code === "UNAVAILABLE" ? unconfirmed(cause) : cause;
+      throw isUnavailable(cause) ? unconfirmed(cause) : cause;
     }
   };
   return await withTimeout(timers, leftMs(), run, signal);

@@ -41,8 +41,9 @@ async function start(names = THREE) {
   return { cluster, eu: cluster.at("eu-1"), us: cluster.at("us-1") };
 }
 
-async function put(member: Member, name: string, { bytes }: Content): Promise<string | undefined> {
-  const request = { repo, reference: parseReference(name), tags: [], bytes, contentType: undefined, actor };
+async function put(member: Member, name: string, { bytes }: Content, futureTag?: string): Promise<string | undefined> {
+  const beforeTag = futureTag === undefined ? undefined : parseTag(futureTag);
+  const request = { repo, reference: parseReference(name), tags: [], beforeTag, bytes, contentType: undefined, actor };
   const precondition = { oneOf: undefined, noneOf: undefined };
   return (await member.run(async ({ pushManifest }) => await pushManifest.run({ ...request, precondition }, SIGNAL)))
     .degraded;
@@ -90,6 +91,22 @@ describe.for(FORMATS)("a signature as $format", ({ attachment, name }) => {
     await put(eu, "v1", APP.manifest);
 
     expect(holdersOf(cluster, APP, attachment)).toHaveLength(2);
+  });
+
+  test("takes the rule of the tag that the client announces, but not instead of a tag that its image has", async () => {
+    const { cluster, eu } = await start();
+    await push(eu, APP);
+    await eu.upload(repo, attachment.layer);
+    const heal = cluster.isolate(eu);
+
+    expect(await put(eu, name, attachment.manifest, "nightly")).toBeUndefined();
+    await expect(put(eu, name, attachment.manifest, "v1")).rejects.toThrow(UNMET);
+
+    heal();
+    await cluster.world.runFor(SETTLE_MS);
+    await put(eu, "v1", APP.manifest);
+    cluster.isolate(eu);
+    await expect(put(eu, name, attachment.manifest, "nightly")).rejects.toThrow(UNMET);
   });
 
   test("is not found by a pusher's HEAD, nor is a later tag, until two regions hold it", async () => {

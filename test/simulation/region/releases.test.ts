@@ -19,6 +19,7 @@ import { blob, LAZY, push, THREE } from "../placement/placing.ts";
 
 const repo = parseRepositoryName("app");
 const v1 = parseTag("v1");
+const DAY_MS = 24 * 60 * 60 * 1000;
 const actor = "ci";
 const [FIRST, SECOND] = [blob("first"), blob("second")];
 const [A, B] = [digestOf(manifestOf([FIRST])), digestOf(manifestOf([SECOND]))];
@@ -111,10 +112,39 @@ describe("a release", () => {
     const message = expect.stringContaining("the tag may exist");
     await expect(failed).rejects.toMatchObject({ status: 503, message, detail: { tagMayExist: true } });
     await push(us, "app:v1", SECOND);
-    await expect(cluster.world.run(put(eu))).rejects.toMatchObject(NO_TAG);
+    await expect(cluster.world.run(put(eu))).rejects.toMatchObject({ message, detail: { tagMayExist: true } });
     heal();
 
     expect(await digestsIn(cluster)).toEqual([B, B, B]);
+  });
+
+  test("names its tag in an event image.pushed", async () => {
+    const { eu } = await start();
+
+    await push(eu, "app:v1", FIRST);
+
+    const isWanted = ({ type }: { type: string }) => type === "image.pushed";
+    const request = { cursor: undefined, agoMs: DAY_MS, isFollowing: false, isWanted };
+    const messages = await eu.run(async ({ events }) => await Array.fromAsync(events.stream(request, SIGNAL)));
+    expect(messages.flatMap(({ event }) => (event === undefined ? [] : [event.data.tag]))).toEqual([undefined, "v1"]);
+  });
+
+  test("goes on at a node whose clock was a day ahead, and blocks no other tag after a restart", async () => {
+    const { cluster, eu, us } = await start(["eu-1", "us-1"]);
+    eu.clock.shift(DAY_MS);
+    await push(eu, "app:dev", SECOND);
+    eu.clock.shift(-DAY_MS);
+    await cluster.world.runFor(10_000);
+    await us.run(async ({ releaseOrigin }) => await releaseOrigin.run(eu.node.self.origin));
+    await cluster.world.runFor(3_000);
+
+    await push(eu, "app:v1", FIRST);
+    await us.crash();
+    await us.start();
+    await cluster.world.runFor(5_000);
+    await push(us, "app:v2", SECOND);
+
+    expect(await digestsIn(cluster)).toEqual([A, A]);
   });
 
   test("is written again if a rival got a later window before its confirmation", async () => {
@@ -299,12 +329,23 @@ describe("a region", () => {
     expect(await ask(first, B, [100, 200])).toEqual(blocked);
   });
 
-  test("answers a rival with the tag that it holds, and refuses a window of a clock that is far ahead", async () => {
+  test("answers a rival with the tag that it holds", async () => {
     const { eu, first, ask } = await startRegion();
     await push(eu, "app:v1", FIRST);
 
     expect(await ask(first, B, [0, 100])).toEqual({ rivalUntilMs: 0, changes: [expect.any(Uint8Array)] });
     expect(await ask(first, A, [0, 100])).toEqual(AGREED);
-    await expect(ask(first, A, [0, 60_000])).rejects.toThrow("too far ahead");
+  });
+
+  test("keeps its word at a node whose disk was full when a neighbour gave it", async () => {
+    const { cluster, first, second, ask, blocked } = await startRegion();
+    second.kv.needSpace(() => false);
+    expect(await ask(first, A, [0, 100])).toEqual(AGREED);
+    await first.stop();
+
+    await expect(ask(second, B, [100, 200])).rejects.toThrow("disk full");
+    second.kv.needSpace(() => true);
+    await cluster.world.runFor(5_000);
+    expect(await ask(second, B, [100, 200])).toEqual(blocked);
   });
 });

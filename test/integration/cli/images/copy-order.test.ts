@@ -30,14 +30,18 @@ const COPIES = [
 ];
 const PROMOTE = `promote ${host}/NAMESPACE/app:1 TARGET/app:1`;
 
-/** Runs the command through a proxy that denies the manifest `denied`. Returns the references that were stored. */
+/** Runs the command through a proxy that denies the manifest `denied`. Returns the references that were stored, and their announced tags. */
 async function writesOf(command: string, namespace: string, denied?: string) {
   const written: string[] = [];
+  const announced: unknown[] = [];
   const proxy = createServer((incoming, response) => {
     const { method, url: path = "", headers } = incoming;
     const reference = method === "PUT" ? /\/manifests\/([^/?]+)/.exec(path)?.[1] : undefined;
     if (reference !== undefined && reference === denied) return void response.writeHead(403).end();
-    if (reference !== undefined) written.push(reference);
+    if (reference !== undefined) {
+      written.push(reference);
+      announced.push(headers["meridian-before-tag"]);
+    }
     const forwarded = request({ host: "127.0.0.1", port: node.port, method, path, headers }, (reply) => {
       reply.pipe(response.writeHead(reply.statusCode ?? 502, reply.headers));
     });
@@ -48,7 +52,7 @@ async function writesOf(command: string, namespace: string, denied?: string) {
   onTestFinished(() => proxy.close().closeAllConnections());
   const line = command.replace("NAMESPACE", namespace).replace("TARGET", `127.0.0.1:${port}/target-${port}`);
   const { exitCode } = await type(line.split(" "));
-  return { exitCode, written };
+  return { exitCode, written, announced };
 }
 
 const named = (commands: readonly string[]) => commands.map((one) => [one.replace(/ [^-].*/, ""), one] as const);
@@ -57,6 +61,7 @@ test.each(named([...COPIES, PROMOTE]))("%s writes the image, its attachments, an
   expect(await writesOf(command, "signed")).toEqual({
     exitCode: 0,
     written: [IMAGE.digest, SBOM.digest, SIGNATURE_TAG, "1"],
+    announced: [undefined, "1", "1", "1"],
   });
 });
 
@@ -67,7 +72,7 @@ test.each(named([...COPIES, PROMOTE]))("%s sets no tag if a signature is refused
 });
 
 test.each(named(COPIES))("%s writes an image without attachments only once", async (_, command) => {
-  expect(await writesOf(command, "unsigned")).toEqual({ exitCode: 0, written: ["1"] });
+  expect(await writesOf(command, "unsigned")).toEqual({ exitCode: 0, written: ["1"], announced: ["1"] });
 });
 
 test("import sets none of an image's tags if its signature is refused", async () => {
