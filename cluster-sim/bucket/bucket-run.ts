@@ -222,8 +222,9 @@ export class BucketRun {
     const ledger = this.#ledger;
     const members = ledger.members();
     let differences = await this.#awaitSettled();
-    if (differences.length > 0) {
-      // A late reclaim has pinned copies again.
+    // Each reclaim pins copies again, so the pins of the last one must expire before garbage is judged.
+    for (let wasReclaiming = true, round = 0; differences.length > 0 && wasReclaiming && round < 2; round += 1) {
+      wasReclaiming = unreclaimed(this.#deps, ledger).length > 0;
       await this.#outlastLeases();
       differences = await this.#awaitSettled();
     }

@@ -70,6 +70,7 @@ const ONCE_FAILED: readonly {
   { seed: 88_131, ticks: 60, what: "closing the sample of a self-test fails" },
   { seed: 362_434_254, ticks: 60, what: "the lost moves of a tag follow one from a clock that is ahead" },
   { seed: 362_434_255, ticks: 60, what: "a repair from a clock that is ahead brings back a deleted layer" },
+  { seed: 115_316, ticks: 60, scenario: "bucket", what: "a second reclaim pins a layer that nothing needs" },
 ];
 
 test.for(ONCE_FAILED)(
