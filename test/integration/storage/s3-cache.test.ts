@@ -361,7 +361,8 @@ describe("the disk cache of a node on S3", needs("seaweedfs"), () => {
     const { endpoint, downloads } = await silentOnce(server.config.endpoint, sentBytes, () =>
       silent.resolve(undefined),
     );
-    const node = await startConfiguredNode({ data, storage: { driver: "s3", s3: { ...server.config, endpoint } } });
+    const s3 = { ...server.config, endpoint, prefix: `${randomUUID()}/` };
+    const node = await startConfiguredNode({ data, storage: { driver: "s3", s3 } });
     cleanup.defer(async () => await node.stop());
     const [body, blobs] = [noise(SIZE, "layer"), `http://${node.registry}/v2/app/blobs`];
     const digest = digestOf(body);

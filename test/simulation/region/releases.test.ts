@@ -329,6 +329,23 @@ describe("a region", () => {
     expect(await ask(first, B, [100, 200])).toEqual(blocked);
   });
 
+  test.for([
+    { minutes: 50, isKept: true },
+    { minutes: 70, isKept: false },
+  ])("keeps a window from a clock $minutes minutes ahead through a restart: $isKept", async ({ minutes, isKept }) => {
+    const { cluster, eu, us } = await start(["eu-1", "us-1"]);
+    const [nowMs, aheadMs] = [us.clock.wallMs(), minutes * 60_000];
+    us.clock.shift(aheadMs);
+    await cluster.world.run(reserve(eu, us, A, { window: [nowMs + aheadMs, nowMs + aheadMs + 100] }));
+    await us.crash();
+    us.clock.shift(-aheadMs);
+    await us.start();
+
+    const { rivalUntilMs } = await cluster.world.run(reserve(eu, us, B, { window: [nowMs, nowMs + 100] }));
+
+    expect(rivalUntilMs).toBe(isKept ? nowMs + aheadMs + 100 : 0);
+  });
+
   test("answers a rival with the tag that it holds", async () => {
     const { eu, first, ask } = await startRegion();
     await push(eu, "app:v1", FIRST);
