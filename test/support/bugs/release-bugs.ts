@@ -13,7 +13,7 @@ export const RELEASE_BUGS = [
     name: "leave the write concern of a signature to the tag that follows",
     breaks: "a signed release survives",
     file: "nodes/cluster/placement/concern-scope.ts",
-    correct: "isUntagged ? possibleRules(policy, repo) :",
+    correct: "isUntagged ? futureRules :",
     wrong: "isUntagged ? [] :",
     // A tag that is set last waits for the signature too.
     also: [
