@@ -21,9 +21,13 @@ export function guardedStore(store: BlobStore, ownership: PrefixOwnership, clock
   };
   const { beginPut } = store;
   const beginAdding: BlobStore["beginPut"] = (digest, staging, declaredBytes): StreamingPut => {
-    const put = ownership.mayAdd ? beginPut?.(digest, staging, declaredBytes) : undefined;
+    let put: StreamingPut | undefined;
     return {
-      advance: async () => await put?.advance(),
+      advance: async () => {
+        // A push may begin before the node has first read who owns the prefix.
+        if (ownership.mayAdd) put ??= beginPut?.(digest, staging, declaredBytes);
+        await put?.advance();
+      },
       commit: async () => await add(digest, async () => await (put?.commit() ?? store.put(digest, staging))),
       [Symbol.dispose]: () => put?.[Symbol.dispose](),
     };

@@ -141,7 +141,8 @@ describe("a node on S3", needs("seaweedfs"), () => {
     ["breaks off", "no response"],
   ])("uploads parts while a push arrives, and has the right object and no parts if it %s", async (ending, expected) => {
     const { onS3, keyOf, objects } = setUp();
-    await using eu = await startConfiguredNode(onS3);
+    const events: string[] = [];
+    await using eu = await startConfiguredNode(onS3, (_, event) => void events.push(event));
     const { digest, bytes } = layer("streamed", 10 * MIB);
     if (ending !== "is valid") await eu.client.pushBlob(REPO, bytes);
     const listing = { Bucket: server.config.bucket, Prefix: onS3.storage.s3.prefix };
@@ -165,7 +166,9 @@ describe("a node on S3", needs("seaweedfs"), () => {
       () => "no response",
     );
 
-    await sender.write(bytes.subarray(0, 6 * MIB));
+    await sender.write(bytes.subarray(0, MIB));
+    await eventually(async () => events.includes("this node owns its prefix in the bucket"));
+    await sender.write(bytes.subarray(MIB, 6 * MIB));
     await eventually(hasPart);
     if (ending === "is valid") await sender.write(bytes.subarray(6 * MIB));
     await (ending === "breaks off" ? sender.abort() : sender.close());
