@@ -37,7 +37,7 @@ import { expectPushable } from "../policy/upstream-prefixes.ts";
 import { type LocatePartsDeps, locateParts } from "./locate-parts.ts";
 import { expectParts, hasBlob, type IncomingManifest, type RemoteBlobs, sparseChildren } from "./manifest-parts.ts";
 import { expectPrecondition, type Precondition } from "./precondition.ts";
-import { type PendingRelease, type PushReleaseDeps, releaseOf } from "./push-release.ts";
+import { linkedAttachments, type PendingRelease, type PushReleaseDeps, releaseOf } from "./push-release.ts";
 import type { ReleaseTags } from "./release-tags.ts";
 import { rewriteManifest } from "./rewrite-manifest.ts";
 import { expectTagsWritable, writeTags } from "./write-tags.ts";
@@ -151,6 +151,8 @@ export class PushManifest {
     const tags = reference.kind === "tag" ? [reference.tag, ...request.tags] : request.tags;
     await this.fetchImmutableTags(repo, tags);
     const concern = await this.#deps.placement.releaseConcernOf({ repo, digest, tags, manifest, beforeTag });
+    const attachments =
+      concern === undefined ? [] : await linkedAttachments(this.#deps.metadata.reader, { repo, digest });
     const tagsNow = concern === undefined ? tags : [];
     const moves = tags.map((tag) => ({ kind: "tag", tag, to: manifest }) as const);
     const expectSignaturesKept = await this.#deps.signatures.prepare(repo, moves);
@@ -179,7 +181,7 @@ export class PushManifest {
       warnings.push(`sparse manifest: the repository lacks ${absent.length} of its parts, such as ${absent[0]}`);
     }
     const { bytes: _bytes, ...rest } = request;
-    const release = concern && { ...rest, concern };
+    const release = concern && { ...rest, concern, attachments };
     return { repo, digest, tags, beforeTag, subject: manifest.subject?.digest, token, warnings, release };
   }
 

@@ -1,4 +1,5 @@
 /** The second half of a push that is a release: waits for the copies of its untagged manifest, and then sets its tags. */
+import type { Digest } from "../../../shared/oci/digest.ts";
 import { retryableError } from "../../../shared/oci/errors.ts";
 import type { Manifest } from "../../../shared/oci/manifest.ts";
 import type { Reference } from "../../../shared/oci/reference.ts";
@@ -6,10 +7,11 @@ import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import { mayDeleteManifests } from "../../../shared/policy/sections/retention.ts";
 import type { MemberSources } from "../../cluster/membership/outdated-members.ts";
+import { ATTACHMENTS_MAX } from "../../cluster/placement/attachments.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
 import type { CommittedPush, ReleaseConcern } from "../../cluster/placement/write-concern.ts";
 import type { PullRecorder } from "../../cluster/pulls/pull-recorder.ts";
-import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
+import { type ManifestName, RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
@@ -32,6 +34,8 @@ export type PushReleaseDeps = {
 /** The rest of the push's request, without the manifest's bytes, which would stay in memory during the wait. */
 export type PendingRelease = {
   readonly concern: ReleaseConcern;
+  /** The image's attachments when the push began. */
+  readonly attachments: readonly Digest[];
   readonly actor: string;
   readonly reference: Reference;
   readonly precondition: Precondition;
@@ -42,7 +46,7 @@ export type PendingRelease = {
 export function releaseOf(
   { metadata, members, placement, policy, pulls, signatures }: PushReleaseDeps,
   push: CommittedPush,
-  { actor, concern, reference, precondition, mayResolveConflict, beforeWrite }: PendingRelease,
+  { actor, attachments, concern, reference, precondition, mayResolveConflict, beforeWrite }: PendingRelease,
   signal: AbortSignal,
 ): Release<void> {
   const { repo, digest, tags } = push;
@@ -67,6 +71,7 @@ export function releaseOf(
         await expectSignaturesKept(transaction);
         expectPushable(policy.current(), repo);
         await expectComplete(transaction, push);
+        await expectAttachmentsKept(transaction, push, attachments);
         await beforeWrite?.(transaction);
         // Written again, because the event of a push gets its tag from the same transaction.
         await rewriteManifest(transaction, repo, digest);
@@ -91,4 +96,32 @@ async function expectComplete(reader: MetadataReader, { repo, digest }: Committe
   if (manifest !== undefined && parts.every(({ state }) => state === "linked")) return manifest;
   const message = `${digest} or a part of it was deleted just now; no tag was set`;
   throw retryableError(message, { digest, tagMayExist: false });
+}
+
+/**
+ * A tag overrides only the deletes that its node has not seen, so one that arrives during the wait would leave a release
+ * without its signature.
+ * @throws {RegistryError} `UNAVAILABLE` if one of `attachments` has been deleted.
+ */
+async function expectAttachmentsKept(
+  reader: MetadataReader,
+  { repo, digest }: CommittedPush,
+  attachments: readonly Digest[],
+): Promise<void> {
+  const graph = new RepositoryGraph(reader.view, repo);
+  for (const attachment of attachments) {
+    if (!(await graph.isDeleted(attachment))) continue;
+    const message = `${attachment}, an attachment of ${digest}, was deleted just now; no tag was set`;
+    throw retryableError(message, { digest, tagMayExist: false });
+  }
+}
+
+/** Returns the attachments that a release must keep until its tag is set. */
+export async function linkedAttachments(reader: MetadataReader, { repo, digest }: ManifestName): Promise<Digest[]> {
+  const graph = new RepositoryGraph(reader.view, repo);
+  const linked: Digest[] = [];
+  for (const attachment of (await graph.attachmentsOf(digest)).slice(0, ATTACHMENTS_MAX)) {
+    if (!(await graph.isDeleted(attachment))) linked.push(attachment);
+  }
+  return linked;
 }

@@ -214,15 +214,16 @@ describe("a release", () => {
     expect(await eu.run(async ({ manifestTags }) => await manifestTags.manifestLink(repo, A))).toBeDefined();
   });
 
-  test("sets no tag if its manifest is deleted during the wait", async () => {
+  test.for(["manifest", "signature"])("sets no tag if its %s is deleted during the wait", async (part) => {
     const { cluster, eu } = await start(["eu-1", "us-1"]);
-    await eu.upload(repo, FIRST);
+    await eu.push(repo, FIRST);
+    if (part === "signature") await push(eu, `app:${A.replace(":", "-")}.sig`, SECOND);
     const { manifestTags, deleteManifest } = eu.node.operations;
     const remove = async (): Promise<void> => {
       while ((await eu.node.peerService(cluster.at("us-1").node.self).reservationCeiling(SIGNAL)) === 0) {
         await cluster.world.delay(1);
       }
-      await deleteManifest({ repo, reference: parseReference(A), actor });
+      await deleteManifest({ repo, reference: parseReference(part === "manifest" ? A : B), actor });
     };
 
     await expect(cluster.world.run(Promise.all([put(eu), remove()]))).rejects.toMatchObject(NO_TAG);
