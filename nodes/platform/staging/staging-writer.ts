@@ -12,7 +12,6 @@ import type { FileHandle } from "node:fs/promises";
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { UPLOAD_SLOT_BYTES, UPLOAD_SLOTS_EACH_MAX } from "../../../shared/limits.ts";
 import { type Digest, type DigestAlgorithm, digestFromHex } from "../../../shared/oci/digest.ts";
-import { copyFromSlot, RecentSlots } from "./recent-slots.ts";
 import type { Slot, SlotPool, SlotWriter } from "./slot-pool.ts";
 import type { WriteLane, WriteLanes } from "./write-lanes.ts";
 
@@ -40,7 +39,6 @@ export class StagingWriter implements SlotWriter {
   /** Number of bytes in the slot that is being filled. */
   #filled = 0;
   readonly #inFlight = new Set<Promise<void>>();
-  readonly #recent: RecentSlots;
   #failure: { readonly cause: unknown; readonly size: number } | undefined;
   /** Offset up to which the file is written. Unused while `#inline` holds the content. */
   #writtenTo: number;
@@ -52,7 +50,6 @@ export class StagingWriter implements SlotWriter {
     this.#writtenTo = size;
     this.#deps = deps;
     this.#listener = listener;
-    this.#recent = new RecentSlots(deps.slots);
     this.#inline = size === 0 ? Buffer.alloc(0) : undefined;
   }
 
@@ -105,15 +102,14 @@ export class StagingWriter implements SlotWriter {
   }
 
   /**
-   * Copies bytes from offset `at` that are still in memory into `target`, possibly fewer than are available. All other
-   * bytes are in the file, or soon will be. @returns the number copied.
+   * Copies bytes from offset `at` that have not been passed to the worker thread into `target`, so that a reader need not
+   * flush a partly filled slot. All other bytes are in the file, or soon will be. @returns the number copied.
    */
   copyRecent(target: Buffer, at: number): number {
-    this.#recent.markHasReader();
     if (this.#inline !== undefined) return at < this.#inline.length ? this.#inline.copy(target, 0, at) : 0;
     const slotOffset = this.#size - this.#filled;
-    if (this.#slot === undefined || at < slotOffset) return this.#recent.copyTo(target, at);
-    return copyFromSlot(this.#slot, target, at - slotOffset, this.#filled);
+    if (this.#slot === undefined || at < slotOffset) return 0;
+    return bufferOf(this.#slot.bytes).copy(target, 0, at - slotOffset, this.#filled);
   }
 
   async digest(algorithm: DigestAlgorithm): Promise<Digest> {
@@ -126,7 +122,6 @@ export class StagingWriter implements SlotWriter {
   async truncate(size: number): Promise<void> {
     this.flush();
     await this.#drain();
-    this.#recent.releaseWritten();
     this.#failure = undefined;
     this.#size = size;
     this.#writtenTo = Math.min(this.#writtenTo, size);
@@ -139,7 +134,6 @@ export class StagingWriter implements SlotWriter {
   async close(): Promise<void> {
     this.flush();
     await this.#drain();
-    this.#recent.releaseWritten();
     this.#writer?.close();
     this.#writer = undefined;
   }
@@ -186,15 +180,14 @@ export class StagingWriter implements SlotWriter {
 
   /** Never rejects: a failure is kept for the next call. */
   async #write(slot: Slot, bytes: number, position: number): Promise<void> {
-    this.#recent.onWriteStart(slot, position, position + bytes);
     try {
       await this.#getWriter().write(slot, bytes, position);
-      this.#recent.onWriteDone(slot);
       this.#writtenTo = Math.max(this.#writtenTo, position + bytes);
       this.#listener.onWritten(bytes);
     } catch (cause) {
-      this.#recent.onWriteFailed(slot);
       if (this.#failure === undefined || position < this.#failure.size) this.#failure = { cause, size: position };
+    } finally {
+      this.#deps.slots.give(slot);
     }
   }
 
@@ -236,7 +229,6 @@ export class StagingWriter implements SlotWriter {
     this.#dropSlot();
     await this.#drain();
     const { cause, size } = this.#failure;
-    this.#recent.releaseWritten();
     this.#failure = undefined;
     this.#size = size;
     this.#writer?.rewind(size);

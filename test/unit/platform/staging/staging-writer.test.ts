@@ -224,7 +224,7 @@ describe("a reader that follows an upload in progress", () => {
     return Buffer.from(Uint8Array.from({ length }, (_, index) => (index * 7 + (index >> 13)) % 256));
   }
 
-  test.each([10, UPLOAD_HEAD_BYTES_MAX, 3 * MIB + 17])(
+  test.each([10, UPLOAD_HEAD_BYTES_MAX, UPLOAD_SLOT_BYTES - 1])(
     "gets the bytes from memory as they arrive, %i of them",
     async (size) => {
       const received = receivedIn(handle);
@@ -289,34 +289,8 @@ describe("a reader that follows an upload in progress", () => {
     await received.close();
   });
 
-  test("keeps two buffers of written bytes available, and none after the end", async () => {
-    const received = receivedIn(handle);
-    received.copyRecent(Buffer.alloc(1), 0);
-    await received.add(patterned(5 * MIB));
-    await received.settle();
-
-    const { fromMemory } = await followed(received, 5 * MIB);
-    const kept = slots.inUse;
-    await received.close();
-
-    expect([fromMemory, kept, slots.inUse]).toEqual([2 * MIB, 2, 0]);
-  });
-
-  test("keeps no buffers when other uploads need them", async () => {
-    const others = await Promise.all(Array.from({ length: UPLOAD_SLOTS_MAX / 2 }, async () => await slots.take()));
-    const received = receivedIn(handle);
-    received.copyRecent(Buffer.alloc(1), 0);
-
-    await received.add(patterned(5 * MIB));
-    await received.settle();
-
-    expect(slots.inUse).toBe(others.length);
-    await received.close();
-  });
-
   test("never sees bytes from before a truncation", async () => {
     const received = receivedIn(handle);
-    received.copyRecent(Buffer.alloc(1), 0);
     await received.add(Buffer.alloc(2 * MIB, "a"));
     await received.settle();
 
