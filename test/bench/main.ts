@@ -11,7 +11,7 @@
  *   COLD_PEERS="zot=http://asked:port,http://source:port"  a server that fetches from another what it lacks
  *   TLS_PEERS="zot=https://user:password@127.0.0.1:5105"   servers for the TLS cells and the rollout
  *   TLS_THREADS=2,0     values of `tls.threads` to compare there
- *   RELEASED=1          adds release 0.5.0
+ *   RELEASED=1          adds the last release, or the program in RELEASED_PROGRAM
  *   OUT=folder          where results.json, results.txt and the picture go (.cache/bench)
  *   CHART=1             replaces the manual's pictures of the chosen cells, although CELLS leaves some out
  *   PROFILE=folder      where the nodes write CPU profiles

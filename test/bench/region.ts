@@ -1,5 +1,5 @@
 /**
- * What a push costs in a region of three nodes, beside the same region of release 0.5.0. One client pushes images of a
+ * What a push costs in a region of three nodes, beside the same region of the last release. One client pushes images of a
  * config and three layers (LAYER_KIB=n) as docker does, and sends each request to the next node, as a load balancer would.
  */
 import { eventually } from "../support/eventually.ts";
@@ -33,7 +33,7 @@ export async function judgeRegionPush(): Promise<readonly Judgement[]> {
         if (round >= WARMING_ROUNDS) rounds.push(times);
       }
       const msOf = (name: keyof typeof regions): string => medianOf(rounds.map((times) => times[name])).toFixed(1);
-      console.log(`${kind} tags: a push takes ${msOf("own")} ms, and ${msOf("released")} ms with release 0.5.0`);
+      console.log(`${kind} tags: a push takes ${msOf("own")} ms, and ${msOf("released")} ms with the last release`);
       const ratios = rounds.map(({ own, released }) => own / released);
       judgements.push(medianAtMost(`region-push, ${kind} tags: time / last release`, ratios, RATIO_MAX));
     }

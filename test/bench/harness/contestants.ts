@@ -13,7 +13,7 @@ import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { anyPorts } from "../../../cluster-sim/lab/free-ports.ts";
 import { basicAuthorization } from "../../../nodes/platform/registry-client/http/message.ts";
-import { RELEASE_0_5, unpackRelease } from "../../support/deploy/release.ts";
+import { LAST_RELEASE, unpackRelease } from "../../support/deploy/release.ts";
 import { S3_CREDENTIALS, type S3Server } from "../../support/servers/s3-server.ts";
 import { type Site, THIS_MACHINE } from "../../support/wan/wan-link.ts";
 import { type Address, Exchange, requestHead } from "./exchange.ts";
@@ -45,9 +45,9 @@ type NodePorts = { readonly registry: number; readonly peer: number; readonly op
 export const OWN = "meridian";
 export const OWN_AGAIN = "meridian-again";
 export const OWN_WITH_THREADS = "meridian-threads-";
-/** A node whose name begins with this runs release 0.5.0, from the git history. */
+/** A node whose name begins with this runs the last release, from the git history, or `RELEASED_PROGRAM`. */
 export const RELEASED = "meridian-released";
-/** `RELEASED=1` adds release 0.5.0 to the cells that compare registries, and to the start. */
+/** `RELEASED=1` adds the last release to the cells that compare registries, and to the start. */
 export const OWN_VERSIONS = process.env["RELEASED"] === "1" ? [OWN, RELEASED] : [OWN];
 export const DOCKER_REGISTRY = "docker-registry";
 export const BARE = "bare-node-http";
@@ -178,7 +178,9 @@ export class ServerPool {
 
   async #programOf(name: string): Promise<string> {
     if (!name.startsWith(RELEASED)) return MERIDIAN;
-    this.#releasedProgram ??= unpackRelease(RELEASE_0_5.commit, join(this.folder, "release"));
+    const given = process.env["RELEASED_PROGRAM"];
+    if (given !== undefined) return given;
+    this.#releasedProgram ??= unpackRelease(LAST_RELEASE.commit, join(this.folder, "release"));
     return await this.#releasedProgram;
   }
 
