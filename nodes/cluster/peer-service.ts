@@ -40,7 +40,7 @@ export type PeerServiceDeps = EarlyCopy & {
   readonly metadata: Metadata;
   readonly timers: Timers;
   readonly transfers: Pick<Transfers, "serveBlobs" | "serveBatch" | "relayRead" | "limiter" | "fetchers">;
-  readonly upstreamAccess: Pick<UpstreamAccess, "relayForPeer">;
+  readonly upstreamAccess: Pick<UpstreamAccess, "proxyForPeer">;
   readonly blobs: Blobs;
   readonly addWins: GcDeps["addWins"];
   readonly gc: Pick<Collector, "perform" | "purgeStep" | "reclaim">;
@@ -147,7 +147,7 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     },
     readBatch: (request, signal) => serveBatch(caller.region, request, signal),
     chooseFetcher: async (digest, proposed) => await Promise.resolve(fetchers.choose(digest, proposed)),
-    askUpstream: async (question, signal) => await deps.upstreamAccess.relayForPeer(caller.region, question, signal),
+    askUpstream: async (question, signal) => await deps.upstreamAccess.proxyForPeer(caller.region, question, signal),
     reserveBandwidth: async (target) => await Promise.resolve(limiter.reserve(target)),
   };
 }

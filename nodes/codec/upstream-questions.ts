@@ -1,16 +1,16 @@
-/** Messages of the Blobs service that relay a request to an upstream registry through a peer. */
+/** Messages of the Blobs service that proxy a request to an upstream registry through a peer. */
 import type { UpstreamReply, UpstreamReply__Output } from "../../proto/gen/meridian/v1/UpstreamReply.ts";
 import type { UpstreamRequest, UpstreamRequest__Output } from "../../proto/gen/meridian/v1/UpstreamRequest.ts";
 import { BLOCKED_PREFIX, UPSTREAM_FAILURES, UpstreamError } from "../../shared/cluster/upstream-error.ts";
 import { isJsonObject, type JsonObject, parseJson } from "../../shared/encoding/json.ts";
 import { MANIFEST_JSON_DEPTH_MAX } from "../../shared/limits.ts";
 import { isRepositoryName } from "../../shared/oci/reference.ts";
-import type { RelayedQuery, UpstreamResult } from "../ports/upstream-questions.ts";
+import type { ProxiedQuery, UpstreamResult } from "../ports/upstream-questions.ts";
 import { bytes, decodeDigest, MalformedMessageError, milliseconds, required } from "./fields.ts";
 import { imageRequestFromMessage, imageRequestToMessage } from "./images.ts";
 import { decodeTag } from "./last-values.ts";
 
-export function upstreamQueryToMessage(query: RelayedQuery): UpstreamRequest {
+export function upstreamQueryToMessage(query: ProxiedQuery): UpstreamRequest {
   const { method, repo, url } = query;
   if (query.method === "tags" || query.method === "catalog") return { method, url, repository: repo };
   const common = { method, url, isFollowing: query.isFollowing === true };
@@ -18,7 +18,7 @@ export function upstreamQueryToMessage(query: RelayedQuery): UpstreamRequest {
   return { ...common, ...imageRequestToMessage(repo, query.reference) };
 }
 
-export function upstreamQueryFromMessage(message: UpstreamRequest__Output): RelayedQuery {
+export function upstreamQueryFromMessage(message: UpstreamRequest__Output): ProxiedQuery {
   const { method, url, repository: repo, reference } = message;
   const common = message.isFollowing ? { url, isFollowing: true } : { url };
   if (method === "resolve" || method === "manifest") return { method, ...common, ...imageRequestFromMessage(message) };

@@ -38,7 +38,7 @@ import type { HistoriesPage, HistoriesQuery, HistoryCoverage } from "./histories
 import type { LastValues, LastValuesQuery } from "./last-values.ts";
 import type { Offer, UploadNumber } from "./offers.ts";
 import type { Claim, ClaimFrame, Reservation, ReservationAnswer, Writes } from "./region.ts";
-import type { RelayedQuery, UpstreamResult } from "./upstream-questions.ts";
+import type { ProxiedQuery, UpstreamResult } from "./upstream-questions.ts";
 
 /** `host:port` of a peer listener. A seed may also be the URL of a region. */
 export type PeerAddress = string;
@@ -579,8 +579,8 @@ export type PeerCalls = {
   readonly checkStore: (request: StoreCheckRequest, signal: AbortSignal) => Promise<StoreCheckPage>;
   /** Returns the node that is to fetch a blob from its upstream: the first that was proposed. Since protocol 3. */
   readonly chooseFetcher: (digest: Digest, proposed: NodeId, signal: AbortSignal) => Promise<NodeId>;
-  /** Relays a request to an upstream that the caller cannot reach. The callee never relays it on. Since protocol 4. */
-  readonly askUpstream: (query: RelayedQuery, signal: AbortSignal) => Promise<UpstreamResult>;
+  /** Proxies a request to an upstream that the caller cannot reach. The callee never passes it on. Since protocol 4. */
+  readonly askUpstream: (query: ProxiedQuery, signal: AbortSignal) => Promise<UpstreamResult>;
   /** Reserves the next slot of the bandwidth from the callee's region to `target`. Returns the ms until it begins. */
   readonly reserveBandwidth: (target: Region, signal: AbortSignal) => Promise<number>;
 };

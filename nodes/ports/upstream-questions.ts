@@ -13,7 +13,7 @@ export type UpstreamQuery =
   | { readonly method: "referrers"; readonly subject: Digest; readonly isFollowing?: boolean };
 
 /** Sent via a peer, which checks `url` against its policy. `repo` has the upstream prefix; `catalog` uses only that. */
-export type RelayedQuery = UpstreamQuery & { readonly repo: RepositoryName; readonly url: string };
+export type ProxiedQuery = UpstreamQuery & { readonly repo: RepositoryName; readonly url: string };
 
 /** Has the field for the request's method, or `failure`, or no field if the upstream answered "not found". */
 export type UpstreamResult = {

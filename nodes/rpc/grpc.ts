@@ -12,11 +12,11 @@ import { createGrpcPeers } from "./client/peers.ts";
 import { createGrpcServer, type GrpcServer, type GrpcServerDeps } from "./server/grpc-server.ts";
 import { checkGrpcCredentials } from "./tls/grpc-credentials.ts";
 import type { PeerTls } from "./tls/peer-tls.ts";
-import type { Gateway } from "./tunnel/gateway.ts";
 import { Routes } from "./tunnel/routes.ts";
 import { SpareOpener } from "./tunnel/spare-opener.ts";
 import { SparePool } from "./tunnel/spare-pool.ts";
 import { TunnelClient, type TunnelClientDeps } from "./tunnel/tunnel-client.ts";
+import type { TunnelGateway } from "./tunnel/tunnel-gateway.ts";
 
 /** What a node needs for tunnels and spare connections. Any node with `peers.tls` uses those of its peers. */
 export type IndirectOptions = Pick<TunnelClientDeps, "httpsAgent"> & {
@@ -37,7 +37,7 @@ export type Grpc = {
   readonly peers: (ownInfo: () => NodeInfo) => Peers;
   readonly createServer: (deps: Omit<GrpcServerDeps, "proto" | "isAuthenticated">) => GrpcServer;
   /** Returns `undefined` unless this node accepts tunnels. */
-  readonly createGateway: () => Promise<Gateway | undefined>;
+  readonly createTunnelGateway: () => Promise<TunnelGateway | undefined>;
   /** Closes the spare connections that this node has opened. */
   readonly close: () => void;
 };
@@ -62,11 +62,11 @@ export function createGrpc(telemetry: Telemetry, tls?: PeerTls, options?: Indire
     spares,
     peers: createGrpcPeers({ proto, telemetry, tls, dialer, routes, spareOpener }),
     createServer: (deps) => createGrpcServer({ ...deps, proto, isAuthenticated: tls !== undefined }),
-    createGateway: async () => {
+    createTunnelGateway: async () => {
       if (options?.inbound !== "tunnel" || routes === undefined) return undefined;
       // Loaded lazily, with the WebSocket library.
-      const gateway = await import("./tunnel/gateway.ts");
-      return new gateway.Gateway({ ...options, routes, lookup });
+      const tunnel = await import("./tunnel/tunnel-gateway.ts");
+      return new tunnel.TunnelGateway({ ...options, routes, lookup });
     },
     close: () => spareOpener?.close(),
   };

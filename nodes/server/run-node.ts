@@ -301,7 +301,7 @@ async function openListeners(
       sharedUrl: config.advertise.shared,
       tlsThreads: config.tls?.threads,
       ...httpTlsOf(certificates, grpc.dialer, node.isEvicted),
-      upgrades: await grpc.createGateway(),
+      upgrades: await grpc.createTunnelGateway(),
     }),
   );
   cleanup.push(http.stop);

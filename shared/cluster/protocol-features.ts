@@ -9,8 +9,8 @@ export const FIRST_PROTOCOL_WITH = {
   documents: 2,
   /** Supports `length` in a blob read. */
   readLength: 2,
-  /** Relays blobs within its region, and shares a bandwidth limit. */
-  relay: 2,
+  /** Acts as the gateway of its region for a blob, and shares a bandwidth limit. */
+  gateway: 2,
 
   checkStore: 3,
   depart: 3,

@@ -42,7 +42,7 @@ export type AcceptOffersDeps = UploadStreamerDeps & {
   readonly queue: CopyQueue;
   readonly budget: DiskBudget;
   readonly fetchBlob: Pick<FetchBlob, "prefetch" | "partials">;
-  readonly followers: GatewayOverrides;
+  readonly gatewayOverrides: GatewayOverrides;
   readonly unnamed: Pick<UnnamedBlobs, "pushes" | "add">;
   readonly quotas: {
     meter(
@@ -90,7 +90,7 @@ export class AcceptOffers {
   }
 
   #accept(caller: NodeInfo, { bytes, ...offer }: StoredBlobOffer): void {
-    const { followers, fetchBlob, queue, workers } = this.#deps;
+    const { gatewayOverrides, fetchBlob, queue, workers } = this.#deps;
     const { digest, size, followed } = offer;
     const { region } = caller;
     if (this.#mayStore(offer, region)) {
@@ -98,7 +98,7 @@ export class AcceptOffers {
     }
     if (followed !== undefined) {
       const localStream = this.#streamedUploads.get(uploadKeyOf(caller, followed.upload));
-      followers.set(digest, followed.by);
+      gatewayOverrides.set(digest, followed.by);
       localStream?.follower.setBlob(offer);
       if (localStream !== undefined) fetchBlob.partials.expect(digest, localStream.ended);
     }

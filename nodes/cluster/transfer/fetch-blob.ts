@@ -53,7 +53,7 @@ export type FetchBlobDeps = UpstreamRoutesDeps &
     readonly neighbourBlobs: NeighbourBlobs;
     readonly pools: PeerPools;
     readonly ring: () => Ring;
-    readonly followers?: GatewayOverrides;
+    readonly gatewayOverrides?: GatewayOverrides;
     readonly traffic: TrafficCounter;
     readonly disk: StagingArea;
   };
@@ -77,7 +77,7 @@ type FetchRequest = {
   readonly priority: TransferPriority;
   /** `fetcher`: a peer asks this node to download the blob from the upstream. The default is `pull`. */
   readonly purpose?: "pull" | "copy" | "fetcher";
-  readonly isRelay?: boolean;
+  readonly isForPeer?: boolean;
   /** The bytes will be served for `repo`, so its upstream must verify them even if no manifest here names them. */
   readonly needsGrant?: boolean;
   readonly isBackfill?: boolean;
@@ -159,13 +159,13 @@ export class FetchBlob {
   }
 
   /** Opens a blob for a peer that uses this node as the blob's gateway, or to download it from the upstream. */
-  async relay(demand: Omit<FetchRequest, "isRelay" | "isBackfill">, signal: AbortSignal): Promise<FetchedBlob> {
+  async openForPeer(demand: Omit<FetchRequest, "isForPeer" | "isBackfill">, signal: AbortSignal): Promise<FetchedBlob> {
     const { repo, digest } = demand;
     if (repo !== undefined && this.#deps.cachedBlobs.upstreamOf(repo) !== undefined) {
       await this.#deps.cachedBlobs.awaitManifest(repo, digest, AbortSignal.any([signal, this.#stopping.signal]));
     }
     await this.#deps.residency.expectNotBarred(digest, this.#deps.metadata.self.region, repo);
-    const blob = await this.#open({ ...demand, isRelay: true }, signal);
+    const blob = await this.#open({ ...demand, isForPeer: true }, signal);
     const close = async (): Promise<void> => {
       await blob.close();
       await this.#discardIfBanned(digest, repo);
@@ -245,7 +245,7 @@ export class FetchBlob {
     hints: PrefetchHints = {},
   ): Promise<void> {
     const { size, repo, lane, isBackfill = false, trigger } = hints;
-    const demand = { digest, repo, lane, isBackfill, trigger, isRelay: false };
+    const demand = { digest, repo, lane, isBackfill, trigger, isForPeer: false };
     try {
       if (priority === "background" && size !== undefined) await this.#fetchWithKnownSize({ ...demand, size }, signal);
       else await this.#fetchSingly({ ...demand, priority }, signal);
@@ -261,9 +261,9 @@ export class FetchBlob {
   }
 
   /** Like `prefetch`, for a node of this region that uses this one as the blob's gateway. */
-  async prefetchAsGateway(demand: Omit<BatchFetchRequest, "isRelay">, signal: AbortSignal): Promise<void> {
+  async prefetchAsGateway(demand: Omit<BatchFetchRequest, "isForPeer">, signal: AbortSignal): Promise<void> {
     try {
-      await this.#fetchWithKnownSize({ ...demand, isRelay: true }, signal);
+      await this.#fetchWithKnownSize({ ...demand, isForPeer: true }, signal);
     } catch (cause) {
       await this.#discardIfBanned(demand.digest, demand.repo);
       throw cause;
@@ -381,7 +381,7 @@ export class FetchBlob {
   }
 
   async #open(demand: FetchRequest, signal: AbortSignal): Promise<FetchedBlob> {
-    const { repo, digest, priority, purpose = "pull", isRelay = false } = demand;
+    const { repo, digest, priority, purpose = "pull", isForPeer = false } = demand;
     const from = repo === undefined ? undefined : this.#deps.cachedBlobs.upstreamOf(repo);
     const wasVerifying = from !== undefined && this.#transfers.has(keyOf(digest, from));
     const verification = await this.#verificationFor(demand);
@@ -392,7 +392,7 @@ export class FetchBlob {
     }
     const inBucket = this.#deps.neighbourBlobs.isPossible ? await this.#openInBucket(demand, signal) : undefined;
     if (inBucket !== undefined) return localBlob(inBucket);
-    const waitsForBatch = priority === "background" && !isRelay;
+    const waitsForBatch = priority === "background" && !isForPeer;
     // Loop, because a batch may start to fetch the blob during the store lookup.
     do {
       if (this.#batches.has(digest)) await this.#batches.withdraw(digest, waitsForBatch, signal);
@@ -422,7 +422,7 @@ export class FetchBlob {
     verification: UpstreamVerification | undefined,
     signal: AbortSignal,
   ): Promise<FetchedBlob> {
-    const { repo, digest, priority, purpose = "pull", isRelay = false, isBackfill = false } = demand;
+    const { repo, digest, priority, purpose = "pull", isForPeer = false, isBackfill = false } = demand;
     this.#throwIfStopping();
     signal.throwIfAborted();
 
@@ -432,8 +432,8 @@ export class FetchBlob {
     if (isBackfill && running === undefined) this.#scheduler.markAsBackfill(transfer);
     if (purpose === "fetcher") return await this.#joinAsFetcher(transfer, demand, signal);
     transfer.addRequester(repo, purpose);
-    if (isRelay) transfer.serveAsGateway();
-    const isForClient = purpose === "pull" && !isRelay;
+    if (isForPeer) transfer.serveAsGateway();
+    const isForClient = purpose === "pull" && !isForPeer;
     return await (isForClient
       ? this.#streamThrough.join(transfer, repo, signal)
       : joinTransfer(transfer, priority, signal));

@@ -18,24 +18,24 @@ export function createGatewayOverrides(): GatewayOverrides {
 }
 
 export type GatewayDeps = {
-  readonly followers?: GatewayOverrides;
+  readonly gatewayOverrides?: GatewayOverrides;
   readonly self: Pick<NodeIdentity, "node" | "region">;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly ring: () => Ring;
 };
 
-/** Returns the reachable peers of `region` whose version can relay blobs and share a bandwidth limit. */
+/** Returns the reachable peers of `region` whose version can be a gateway and share a bandwidth limit. */
 export function regionPeers(directory: GatewayDeps["directory"], region: Region): readonly ReachablePeer[] {
-  return directory.reachable().filter(({ nodeInfo }) => nodeInfo.region === region && supports(nodeInfo, "relay"));
+  return directory.reachable().filter(({ nodeInfo }) => nodeInfo.region === region && supports(nodeInfo, "gateway"));
 }
 
 /** Returns `undefined` when this node is to fetch the blob itself. */
 export function gatewayFor(
-  { self, directory, ring, followers }: GatewayDeps,
+  { self, directory, ring, gatewayOverrides }: GatewayDeps,
   digest: Digest,
 ): ReachablePeer | undefined {
   const peers = regionPeers(directory, self.region).filter(({ isStalled }) => !isStalled);
-  const overrideNode = followers?.peek(digest);
+  const overrideNode = gatewayOverrides?.peek(digest);
   if (peers.length === 0 || overrideNode === self.node) return undefined;
   return (
     peers.find(({ nodeInfo }) => nodeInfo.node === overrideNode) ??

@@ -56,7 +56,7 @@ export type Transfers = {
   readonly residency: Residency; // Enforces the policy's `never` rules.
   readonly pools: PeerPools;
   readonly pacer: Pacer; // Gives client reads priority over background copies.
-  readonly followers: GatewayOverrides; // Per-digest gateway overrides, for blobs replicated during their upload.
+  readonly gatewayOverrides: GatewayOverrides;
   readonly deltaRaces: DeltaRaces;
   readonly cachedBlobs: CachedBlobs;
   readonly fetchers: Fetchers;
@@ -68,7 +68,7 @@ export function createTransfers(deps: TransfersDeps): Transfers {
   // In rescue mode nothing moves between nodes, and the configured region need not be the one that the data is from.
   const unrestricted = { current: () => DEFAULT_POLICY };
   const residency = new Residency(deps.isRescue === true ? { ...deps, policy: unrestricted } : deps);
-  const followers = createGatewayOverrides();
+  const gatewayOverrides = createGatewayOverrides();
   const ring = currentRing(deps.membership);
   const cachedBlobs = new CachedBlobs(deps);
   const fetchers = new Fetchers({ ...deps, ring });
@@ -81,7 +81,7 @@ export function createTransfers(deps: TransfersDeps): Transfers {
   const traffic = new TrafficCounter(deps.clock);
   const neighbourBlobs = new NeighbourBlobs({ ...deps, ring });
   const sources = { ...upstream, neighbourBlobs, pools, downloads };
-  const fetchBlob = new FetchBlob({ ...deps, ...sources, residency, followers, ring, traffic });
+  const fetchBlob = new FetchBlob({ ...deps, ...sources, residency, gatewayOverrides, ring, traffic });
   const pacer = new Pacer({ ...deps, limiter });
   const serveBlobs = new ServeBlobs({ ...deps, fetchBlob, neighbourBlobs, residency, pacer });
   return {
@@ -95,7 +95,7 @@ export function createTransfers(deps: TransfersDeps): Transfers {
     residency,
     pools,
     pacer,
-    followers,
+    gatewayOverrides,
     deltaRaces,
     cachedBlobs,
     fetchers,

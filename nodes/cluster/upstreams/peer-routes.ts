@@ -1,9 +1,9 @@
 /**
- * Relays upstream requests through a peer when this node cannot reach the upstream.
+ * Proxies upstream requests through a peer when this node cannot reach the upstream.
  *
  * A firewall may drop packets silently, so requests are hedged: the node's own comes first, and each further one begins
  * when one has failed or the last is overdue. A peer that succeeds is remembered, and from then on asked immediately.
- * The node's own call is still made, and never cancelled, because its success ends the relaying.
+ * The node's own call is still made, and never cancelled, because its success ends the proxying.
  *
  * Requests cannot loop: a peer asks only the upstream.
  */
@@ -30,59 +30,59 @@ export type PeerRoutesDeps = {
 };
 
 type Call = { readonly from: UpstreamRepository; readonly query: UpstreamQuery };
-type Relayed = { readonly node: NodeId; readonly answer: UpstreamResult };
+type Proxied = { readonly node: NodeId; readonly answer: UpstreamResult };
 
 export class PeerRoutes {
   readonly #deps: PeerRoutesDeps;
-  /** By upstream URL, the peer that last relayed a request successfully. */
-  readonly #relays = new Map<string, NodeId>();
+  /** By upstream URL, the peer that last proxied a request successfully. */
+  readonly #proxyPeers = new Map<string, NodeId>();
 
   constructor(deps: PeerRoutesDeps) {
     this.#deps = deps;
   }
 
-  /** Returns the current relay for the upstream. A successful direct request clears it. */
-  relayFor(url: string): NodeId | undefined {
-    return this.#relays.get(url);
+  /** Returns the current proxy peer for the upstream. A successful direct request clears it. */
+  proxyPeerFor(url: string): NodeId | undefined {
+    return this.#proxyPeers.get(url);
   }
 
   /** `direct` is this node's own call. Its failure is the answer if no peer reaches the upstream either. */
   async ask(call: Call, direct: Promise<UpstreamResult>, signal: AbortSignal): Promise<UpstreamResult> {
     const { url } = call.from.rule;
-    const isRelayed = this.#relays.has(url);
+    const isProxied = this.#proxyPeers.has(url);
     const [directEnded, answered] = [new AbortController(), new AbortController()];
     const callSignal = AbortSignal.any([signal, answered.signal]);
     let isReached = false;
     const directResult = direct.then((answer) => {
       isReached = hasReachedUpstream(answer);
-      if (isReached) this.#relays.delete(url);
+      if (isReached) this.#proxyPeers.delete(url);
       directEnded.abort();
       return answer;
     });
     const throughPeers = async (): Promise<UpstreamResult> => {
-      if (!isRelayed) await pause(this.#deps.timers, HEDGE_DELAY_MS, AbortSignal.any([callSignal, directEnded.signal]));
-      const relayed = isReached ? undefined : await this.#askPeers(call, callSignal);
-      if (relayed === undefined || isReached) return await directResult;
-      this.#relays.set(url, relayed.node);
+      if (!isProxied) await pause(this.#deps.timers, HEDGE_DELAY_MS, AbortSignal.any([callSignal, directEnded.signal]));
+      const proxied = isReached ? undefined : await this.#askPeers(call, callSignal);
+      if (proxied === undefined || isReached) return await directResult;
+      this.#proxyPeers.set(url, proxied.node);
       // A peer's rate limit or credentials say nothing about this node's, whose call may only be slow.
-      if (relayed.answer.failure !== undefined && !isRelayed && hasReachedUpstream(await directResult)) {
+      if (proxied.answer.failure !== undefined && !isProxied && hasReachedUpstream(await directResult)) {
         return await directResult;
       }
-      return relayed.answer;
+      return proxied.answer;
     };
-    const relaying = throughPeers();
+    const proxying = throughPeers();
     try {
-      return await Promise.race([relaying, directResult.then(async (answer) => (isReached ? answer : await relaying))]);
+      return await Promise.race([proxying, directResult.then(async (answer) => (isReached ? answer : await proxying))]);
     } finally {
       answered.abort(new Error("another route has answered"));
     }
   }
 
   /** Returns the first answer that comes from the upstream. */
-  async #askPeers({ from, query }: Call, signal: AbortSignal): Promise<Relayed | undefined> {
-    const relayed = { ...query, repo: from.repo, url: from.rule.url };
-    const ask: PeerCall<UpstreamResult> = async (link, callSignal) => await link.askUpstream(relayed, callSignal);
-    const first = Promise.withResolvers<Relayed>();
+  async #askPeers({ from, query }: Call, signal: AbortSignal): Promise<Proxied | undefined> {
+    const proxied = { ...query, repo: from.repo, url: from.rule.url };
+    const ask: PeerCall<UpstreamResult> = async (link, callSignal) => await link.askUpstream(proxied, callSignal);
+    const first = Promise.withResolvers<Proxied>();
     const calls: Promise<undefined>[] = [];
     const askOne = async (peer: ReachablePeer): Promise<undefined> => {
       const { answer } = await askPeer(this.#deps, peer, { needs: "askUpstream", signal }, ask);
@@ -98,7 +98,7 @@ export class PeerRoutes {
     return await Promise.race([first.promise, Promise.all(calls).then(() => undefined)]);
   }
 
-  /** Returns the last relay, then each region's nearest peer. This region is last: it likely has the same route. */
+  /** Returns the last proxy peer, then each region's nearest. This region is last: it likely has the same route. */
   #peersFor({ rule, repo }: UpstreamRepository): readonly ReachablePeer[] {
     const { directory, policy, metadata } = this.#deps;
     const capable = directory
@@ -106,7 +106,7 @@ export class PeerRoutes {
       .filter(
         ({ nodeInfo }) => supports(nodeInfo, "askUpstream") && !bansRegion(policy.current(), repo, nodeInfo.region),
       );
-    const remembered = capable.filter(({ nodeInfo }) => nodeInfo.node === this.#relays.get(rule.url));
+    const remembered = capable.filter(({ nodeInfo }) => nodeInfo.node === this.#proxyPeers.get(rule.url));
     const isSameRegion = ({ nodeInfo }: ReachablePeer): boolean => nodeInfo.region === metadata.self.region;
     const ordered = [...remembered, ...capable.filter((peer) => !isSameRegion(peer)), ...capable.filter(isSameRegion)];
     return [...Map.groupBy(ordered, ({ nodeInfo }) => nodeInfo.region).values()].flatMap((peers) => peers.slice(0, 1));

@@ -24,7 +24,7 @@ import {
   upstreamOf,
 } from "../../../shared/policy/sections/upstreams.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { RelayedQuery, UpstreamQuery, UpstreamResult } from "../../ports/upstream-questions.ts";
+import type { ProxiedQuery, UpstreamQuery, UpstreamResult } from "../../ports/upstream-questions.ts";
 import type {
   DeltaPair,
   DeltaRead,
@@ -49,7 +49,7 @@ const ATTEMPTS_MAX = 3;
 const RETRY = { firstMs: 200 };
 const RETRY_WAIT_MS_MAX = 5_000;
 const ROUND_TRIPS_KEPT = 32;
-/** A placeholder repository for catalogue requests, used for backoff, counters and relaying. */
+/** A placeholder repository for catalogue requests, used for backoff, counters and proxying. */
 const CATALOG = parseRepositoryName("catalog");
 
 type Deps = Pick<Ports, "upstreams" | "clock" | "telemetry"> & PeerRoutesDeps & { readonly isRescue: boolean };
@@ -60,7 +60,7 @@ type CallKey = Pick<UpstreamCall, "method" | "item">;
 
 /**
  * The reading methods mirror the `Upstreams` port. Besides an `UpstreamError`, they throw a `RegistryError` when this
- * node may not make the call. A *query* is a request for a tag, manifest or list, which a peer can relay.
+ * node may not make the call. A *query* is a request for a tag, manifest or list, which a peer can proxy.
  */
 export class UpstreamAccess {
   readonly counters: UpstreamCounters;
@@ -113,7 +113,7 @@ export class UpstreamAccess {
     return await this.#call(from, request, async (port, source) => await port.blobSize(source, digest, signal), signal);
   }
 
-  /** `onProgress` is called only for a direct request, not for one relayed by a peer. */
+  /** `onProgress` is called only for a direct request, not for one proxied by a peer. */
   async tags(
     from: UpstreamRepository,
     signal: AbortSignal,
@@ -132,9 +132,11 @@ export class UpstreamAccess {
     return (await this.#send(from, { method: "catalog" }, signal)).catalog;
   }
 
-  /** Whether the upstream runs Meridian and is directly reachable. Peers do not relay Meridian API calls. */
+  /** Whether the upstream runs Meridian and is directly reachable. Peers do not proxy Meridian API calls. */
   isMeridian(rule: UpstreamRule): boolean {
-    return this.#deps.upstreams?.isMeridian(rootOf(rule).url) === true && this.routes.relayFor(rule.url) === undefined;
+    return (
+      this.#deps.upstreams?.isMeridian(rootOf(rule).url) === true && this.routes.proxyPeerFor(rule.url) === undefined
+    );
   }
 
   async digests(from: UpstreamRepository, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
@@ -167,7 +169,7 @@ export class UpstreamAccess {
   }
 
   /** Sends a request on behalf of a peer in `region`, with this node's own route, policy and credentials. */
-  async relayForPeer(region: Region, query: RelayedQuery, signal: AbortSignal): Promise<UpstreamResult> {
+  async proxyForPeer(region: Region, query: ProxiedQuery, signal: AbortSignal): Promise<UpstreamResult> {
     const from = this.#expectAllowed(query, query, region);
     if (from.rule.url === query.url) return await this.#sendDirect(from, query, signal);
     const message = `the policy of this node has another upstream for ${from.repo}`;

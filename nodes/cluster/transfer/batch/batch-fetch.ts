@@ -39,8 +39,8 @@ const PROMOTION_DELAY_MS = 1_000;
 const SEARCH_LIMITS = { concurrency: 8, blobs: BATCH_BLOBS_MAX, bytes: Number.POSITIVE_INFINITY };
 /** Limits per peer. The batches request twice its flow-control window, and leave enough streams to clients. */
 const READ_LIMITS = { concurrency: 4, blobs: BATCH_BLOBS_MAX, bytes: 8 * 1024 * 1024 };
-/** Limits per gateway and source region, because a relayed batch is as slow as the link between those two. */
-const RELAY_LIMITS = { ...READ_LIMITS, concurrency: 2 };
+/** Limits per gateway and source region, because a batch through a gateway is as slow as the link between those two. */
+const GATEWAY_LIMITS = { ...READ_LIMITS, concurrency: 2 };
 /** Limits per `lane` (the caller's queue). A single transfer asks all peers and opens its file before it has a slot. */
 const FALLBACK_LIMITS = { concurrency: 8, blobs: 1, bytes: Number.POSITIVE_INFINITY };
 const FILE_COMMITS_MAX = 32;
@@ -81,9 +81,9 @@ export class BatchFetch {
     const known = this.#blobs.get(demand.digest);
     if (known === undefined) return await this.#add(demand).outcome.promise;
     this.#deps.telemetry.count("meridian_blob_fetches_joined_total", {});
-    known.isRelay ||= demand.isRelay;
+    known.isForPeer ||= demand.isForPeer;
     // Two nodes that each consider the other the gateway would deadlock.
-    if (known.isRelay && known.isFromGateway) this.#fallBack(known);
+    if (known.isForPeer && known.isFromGateway) this.#fallBack(known);
     return await known.outcome.promise;
   }
 
@@ -177,14 +177,14 @@ export class BatchFetch {
   #route(holder: ReachablePeer, held: readonly BatchedBlob[]): void {
     const { self, gatewayFor } = this.#deps;
     const isSameRegion = holder.nodeInfo.region === self.region;
-    const sourceOf = ({ digest, isRelay }: BatchedBlob): NodeId =>
-      (isSameRegion || isRelay ? holder : (gatewayFor(digest) ?? holder)).nodeInfo.node;
+    const sourceOf = ({ digest, isForPeer }: BatchedBlob): NodeId =>
+      (isSameRegion || isForPeer ? holder : (gatewayFor(digest) ?? holder)).nodeInfo.node;
     for (const [node, blobs] of Map.groupBy(held, sourceOf)) {
       const isFromGateway = node !== holder.nodeInfo.node;
       for (const blob of blobs) blob.isFromGateway = isFromGateway;
-      // Relayed reads have separate streams, or two nodes could use up theirs waiting for each other.
+      // Reads through a gateway have separate streams, or two nodes could use up theirs waiting for each other.
       const [step, limits] = isFromGateway
-        ? [`relay from ${holder.nodeInfo.region}`, RELAY_LIMITS]
+        ? [`gateway from ${holder.nodeInfo.region}`, GATEWAY_LIMITS]
         : ["read", READ_LIMITS];
       const create = (): BatchQueue =>
         new BatchQueue(this.#tasks, limits, async (batch, releaseSlot) => await this.#read(node, batch, releaseSlot));
@@ -274,7 +274,7 @@ export class BatchFetch {
       // Keep a partial blob for resuming. A complete one that was not committed is corrupt.
       await blob.release(blob.storing === undefined);
       this.#enqueue(
-        `single ${blob.lane ?? "relayed"}`,
+        `single ${blob.lane ?? "for peers"}`,
         [blob],
         () => new BatchQueue(this.#tasks, FALLBACK_LIMITS, run),
       );

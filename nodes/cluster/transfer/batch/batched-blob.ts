@@ -17,11 +17,11 @@ export type BatchedBlobDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly residency: Pick<Residency, "expectNotBarred">;
 };
 
-/** `lane` names the caller's queue. `isRelay`: this node fetches as the gateway for another node of its region. */
+/** `lane` names the caller's queue. `isForPeer`: this node fetches as the gateway for another node of its region. */
 export type BatchFetchRequest = BatchItem & {
   readonly lane?: string | undefined;
   readonly isBackfill: boolean;
-  readonly isRelay: boolean;
+  readonly isForPeer: boolean;
 };
 
 /** One blob in a batch: its staged bytes, and the promise that its callers wait for. */
@@ -34,7 +34,7 @@ export class BatchedBlob {
   /** True when the blob is durable; false when a single transfer has taken over. */
   readonly outcome = Promise.withResolvers<boolean>();
   isBackfill: boolean;
-  isRelay: boolean;
+  isForPeer: boolean;
   isFromGateway = false;
   /** Set once the bytes are requested. They are expected by `dueAtMs`, unless the batch is throttled or long. */
   read: { readonly dueAtMs: number; readonly onReleased: () => void } | undefined;
@@ -52,7 +52,7 @@ export class BatchedBlob {
     this.repo = demand.repo;
     this.lane = demand.lane;
     this.isBackfill = demand.isBackfill;
-    this.isRelay = demand.isRelay;
+    this.isForPeer = demand.isForPeer;
     this.startedMs = deps.clock.monotonicMs();
   }
 

@@ -31,7 +31,7 @@ const SOURCE_LOOKUP_CONCURRENCY = 16;
 export type ServeBlobsDeps = {
   readonly metadata: Pick<Metadata, "self" | "reader" | "rowSource">;
   readonly blobs: Pick<Blobs, "open" | "readableSize" | "lost">;
-  readonly fetchBlob: Pick<FetchBlob, "relay">;
+  readonly fetchBlob: Pick<FetchBlob, "openForPeer">;
   readonly neighbourBlobs: Pick<NeighbourBlobs, "isPossible" | "sizeOf" | "letOwnerAnswerFirst" | "open">;
   readonly residency: Residency;
   readonly policy: Pick<PolicyView, "current">;
@@ -126,7 +126,7 @@ export class ServeBlobs {
     const purpose = source?.kind === "fetcher" ? "fetcher" : "pull";
     const blob =
       isFromUpstream || (gateway !== undefined && isSameRegion)
-        ? await fetchBlob.relay({ repo, digest, priority, purpose, trigger, needsGrant: isFromUpstream }, signal)
+        ? await fetchBlob.openForPeer({ repo, digest, priority, purpose, trigger, needsGrant: isFromUpstream }, signal)
         : await this.#openStored(read);
     if (blob === undefined) return yield* this.#manifestChunks(read);
     try {

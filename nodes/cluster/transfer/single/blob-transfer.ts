@@ -104,7 +104,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   #readers = 0;
   #hasHadClient = false;
   /** Whether a peer reads through this node, which then must not use a gateway itself: the two could deadlock. */
-  #isRelaying = false;
+  #isGateway = false;
   /** The current stream, if its source throttles it at background priority. */
   #throttled: Stream | undefined;
   /** Whether a background copy wants the blob, so that it counts against placement's disk budget. */
@@ -136,7 +136,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
       verification,
       ending,
       isWaitedFor: () => this.isWaitedFor,
-      gateway: () => (this.#isRelaying ? undefined : gatewayFor(deps, digest)),
+      gateway: () => (this.#isGateway ? undefined : gatewayFor(deps, digest)),
     });
     this.#driver = new Driver(new BlobFetch(), (effect) => this.#perform(effect));
     this.#alarm = new Alarm(deps, () => this.#dispatch({ kind: "woke", isLinkBusy: this.#isLinkBusy }));
@@ -237,7 +237,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
 
   /** Makes this node the gateway, whatever its own ring says. */
   serveAsGateway(): void {
-    this.#isRelaying = true;
+    this.#isGateway = true;
     if (this.#current === undefined || !this.#mayDeadlock(this.#current.read)) return;
     this.#abortRead("this node is the gateway now");
     this.#dispatch({ kind: "broke", read: this.#current.read.read });
@@ -349,7 +349,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
 
   /** Reports whether the read goes through a node that may be waiting for this one. */
   #mayDeadlock({ node }: SourceRead): boolean {
-    if (this.#holders.has(node)) return this.#isRelaying && this.#holders.isGateway(node);
+    if (this.#holders.has(node)) return this.#isGateway && this.#holders.isGateway(node);
     const attempt = this.#routes.sourceNamed(node);
     // An unknown source was dropped as circular while its bytes were being hashed.
     return attempt === undefined || this.#routes.dropIfCircular(attempt);

@@ -167,7 +167,7 @@ export class HolderSources {
       from: `peer:${peer.nodeInfo.region}`,
       peer,
       isHolder: true,
-      // A relayed read takes a slot only at the gateway, or two nodes could use up theirs waiting for each other.
+      // A read through a gateway takes a slot only there, or two nodes could use up theirs waiting for each other.
       needsSlot: speculative === undefined && !isViaGateway,
       reading,
       open: (priority) => {

@@ -60,19 +60,23 @@ export class Fetchers {
     const { self } = this.#deps.metadata;
     const candidates = [self, ...this.#peersFor(blob).map(({ nodeInfo }) => nodeInfo)];
     const { node: author } = candidates.find(({ node }) => blob.authors.includes(node)) ?? self;
-    return await this.#propose(blob.digest, author === self.node ? this.#selfOrRelay(blob.from.repo) : author, signal);
+    return await this.#propose(
+      blob.digest,
+      author === self.node ? this.#selfOrProxyPeer(blob.from.repo) : author,
+      signal,
+    );
   }
 
   /** Asks the arbiter about a blob of a manifest that this node has just fetched. */
   async electForNewBlob(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<NodeId> {
-    return await this.#propose(digest, this.#selfOrRelay(repo), signal);
+    return await this.#propose(digest, this.#selfOrProxyPeer(repo), signal);
   }
 
   /** Returns this node, or the peer through which it reaches the upstream. */
-  #selfOrRelay(repo: RepositoryName): NodeId {
+  #selfOrProxyPeer(repo: RepositoryName): NodeId {
     const { policy, upstreamAccess, metadata } = this.#deps;
     const url = upstreamOf(policy.current().upstreams, repo)?.rule.url;
-    return (url === undefined ? undefined : upstreamAccess.routes.relayFor(url)) ?? metadata.self.node;
+    return (url === undefined ? undefined : upstreamAccess.routes.proxyPeerFor(url)) ?? metadata.self.node;
   }
 
   async #propose(digest: Digest, proposed: NodeId, signal: AbortSignal): Promise<NodeId> {

@@ -23,7 +23,7 @@ const PING_PERIOD_MS = 10_000;
 const CONNECTING_MAX = 64;
 const CONNECT_TIMEOUT_MS = 3_000;
 
-export type GatewayDeps = {
+export type TunnelGatewayDeps = {
   readonly node: NodeId;
   /** Where this process reaches its own peer listener. */
   readonly ownListener: HostPort;
@@ -33,8 +33,8 @@ export type GatewayDeps = {
   readonly lookup: LookupOptions;
 };
 
-export class Gateway {
-  readonly #deps: GatewayDeps;
+export class TunnelGateway {
+  readonly #deps: TunnelGatewayDeps;
   readonly #connecting = new Map<PeerAddress, number>();
   readonly #server = new WebSocketServer({
     ...WEBSOCKET_OPTIONS,
@@ -44,7 +44,7 @@ export class Gateway {
     autoPong: false,
   });
 
-  constructor(deps: GatewayDeps) {
+  constructor(deps: TunnelGatewayDeps) {
     this.#deps = deps;
   }
 
