@@ -65,7 +65,7 @@ export class Reports {
     const key = { kind: "tag", repo, tag } as const;
     const [beganMs, shown] = [world.nowMs, this.#shownOf(key)];
     const { digest, regions } = await node.operations.clusterView.replication(repo, key, signal);
-    const members = await node.operations.describeCluster(signal);
+    const members = await node.operations.describeMembers(signal);
     host.expectAlive(node);
     if (digest === undefined || !this.#isReliable()) return;
 
@@ -114,7 +114,7 @@ export class Reports {
     if (node === undefined || hasLost() || this.#mayCorrupt) return;
     const { signal } = new AbortController();
     // Not "all", which also waits for seeds that have moved away.
-    const members = await node.operations.describeCluster(signal);
+    const members = await node.operations.describeMembers(signal);
     const known = members.flatMap(({ region, status }) =>
       status !== undefined && isInCluster(status) ? (region ?? []) : [],
     );

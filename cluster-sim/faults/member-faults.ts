@@ -230,7 +230,7 @@ async function decided(host: NodeHost, node: NodeId, action: "leave" | "evict" |
 async function statusAt(host: NodeHost, node: NodeId): Promise<string | undefined> {
   try {
     const signal = new AbortController().signal;
-    const members = await host.ask(async ({ operations }) => await operations.describeCluster(signal));
+    const members = await host.ask(async ({ operations }) => await operations.describeMembers(signal));
     return members.find((member) => member.node === node)?.status ?? "unknown";
   } catch (cause) {
     return absentUnlessMistaken(host, cause);

@@ -30,8 +30,10 @@ import { summarizeScan } from "../registry/browse/summarize-scan.ts";
 import { TotalsCache } from "../registry/browse/totals-cache.ts";
 import { listUntaggedImages } from "../registry/browse/untagged-images.ts";
 import { ChangeMember } from "../registry/cluster/change-member.ts";
+import { countCopies } from "../registry/cluster/count-copies.ts";
 import { describeCluster } from "../registry/cluster/describe-cluster.ts";
 import { describeFreshness } from "../registry/cluster/describe-freshness.ts";
+import { describeMembers } from "../registry/cluster/describe-members.ts";
 import { describeScrub } from "../registry/cluster/describe-scrub.ts";
 import { DescribeSync } from "../registry/cluster/describe-sync.ts";
 import { describeUpstreams } from "../registry/cluster/describe-upstreams.ts";
@@ -98,6 +100,12 @@ import type { Parts } from "./parts.ts";
 export type Operations = Readonly<ReturnType<typeof createOperations>>;
 
 export function createOperations(parts: Parts) {
+  const operations = basicOperations(parts);
+  // The status is gathered from other operations.
+  return { ...operations, describeCluster: bind(describeCluster, operations) };
+}
+
+function basicOperations(parts: Parts) {
   const { runtime, storage, members, transfers, pushes, quotas, askPeers, fetchAhead, accounts, isRescue } = parts;
   const { core, policy, pulls, probeMiss, upstreamCache, upstreamAccess, clusterView } = parts;
   const { metadata, reader, blobs, unnamed } = storage;
@@ -215,7 +223,7 @@ function clusterOperations(parts: Parts) {
   const unapplied = { listUnapplied: bind(listUnapplied, storage) };
   const changeMember = new ChangeMember({ ...members, accounts, departures });
   return {
-    describeCluster: bind(describeCluster, { view: clusterView }),
+    describeMembers: bind(describeMembers, { view: clusterView }),
     events: parts.events,
     workers: runtime.workers,
     outcomes: parts.outcomes,
@@ -239,6 +247,7 @@ function clusterOperations(parts: Parts) {
     placement: parts.placement,
     explainAuto: bind(explainAuto, { ...parts.runtime, placement: parts.placement, demand: parts.demand }),
     copies: parts.copies,
+    countCopies: bind(countCopies, { copies: parts.copies, placement: parts.placement }),
     drain: parts.drain,
     isolation: parts.isolation,
     regionChecks: parts.region.regionChecks,
@@ -280,7 +289,7 @@ function policyOperations(parts: Parts) {
     pushedImages,
     describeUpstreams: bind(describeUpstreams, { ...runtime, policy, clusterView }),
     describeSync: new DescribeSync({ policy, clusterView, sync: parts.sync, self: storage.metadata.self }),
-    policyAlerts: new PolicyAlerts({ config, policy, accounts, placement }),
+    policyAlerts: new PolicyAlerts({ self: storage.metadata.self, config, policy, accounts, placement }),
     policyHistory: new PolicyHistory(storage),
     applyPolicy: new ApplyPolicy({ ...core, accounts, pushedImages }),
     countRuleCoverage: bind(countRuleCoverage, { ...runtime, ...storage }),

@@ -419,6 +419,7 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   const clusterView = new ClusterView({
     ...core,
     certificates: lower.enrollment?.certificates ?? ports.certificates,
+    alertSources: [members.prefixOwner],
     isolation: lower.isolation,
     settings: fingerprintSettings(config),
     ...reportSources,

@@ -224,14 +224,6 @@ const SettingsDifferenceSchema = Type.Object({
 });
 export type SettingsDifferenceJson = Static<typeof SettingsDifferenceSchema>;
 
-const FailingWriteConcernSchema = Type.Object({
-  rule: text("The rule's number and, for administrators, its globs."),
-  required: count("The regions that its write concern needs."),
-  reachable: listOf(Type.String(), "The regions that may hold its images, and can be reached."),
-  unreachable: listOf(Type.String(), "The other regions that may hold them."),
-});
-export type FailingWriteConcernJson = Static<typeof FailingWriteConcernSchema>;
-
 export const ClusterSchema = Type.Object({
   cluster: text("Name of the cluster."),
   node: text("The node that answers."),
@@ -287,10 +279,6 @@ export const ClusterSchema = Type.Object({
   unsatisfiableRules: optionalList(
     Type.String(),
     "Replication rules that need more regions than can hold their images.",
-  ),
-  failingWriteConcerns: optionalList(
-    FailingWriteConcernSchema,
-    "Replication rules whose pushes fail at the answering node, because it reaches too few regions.",
   ),
   refusedPulls: optionalList(RefusedPullsSchema, "Pulls that the policy denies on failover from drained regions."),
   pushedBelowUpstreams: optionalList(

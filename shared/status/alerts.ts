@@ -10,14 +10,7 @@ import { edgeAlerts } from "./edges.ts";
 import { conflictAlerts, copyAlerts } from "./image-alerts.ts";
 import { inUseAlerts } from "./in-use.ts";
 import { balancerAlerts, memberAlerts } from "./member-alerts.ts";
-import {
-  changeAlerts,
-  cleanUpAlerts,
-  policyAlerts,
-  robotAlerts,
-  workAlerts,
-  writeConcernAlerts,
-} from "./node-alerts.ts";
+import { changeAlerts, cleanUpAlerts, policyAlerts, robotAlerts, workAlerts } from "./node-alerts.ts";
 
 /** The query for the tag conflicts that an alert lists: the first ten. */
 export const CONFLICTS_QUERY = { n: "10" } as const;
@@ -41,7 +34,6 @@ export function alertsOf({ cluster, lag, conflicts, observed = [] }: ClusterFact
   );
   return [
     ...memberAlerts(cluster, lag),
-    ...writeConcernAlerts(cluster),
     ...certificateAlerts([...memberCertificates, ...proxyCertificates]),
     ...renewalAlerts(cluster.members),
     ...balancerAlerts(cluster.members),

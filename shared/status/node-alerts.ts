@@ -59,21 +59,6 @@ export function* policyAlerts(cluster: ClusterJson): Iterable<Alert> {
   });
 }
 
-export function* writeConcernAlerts({ node, failingWriteConcerns = [] }: ClusterJson): Iterable<Alert> {
-  for (const { rule, required, reachable, unreachable } of failingWriteConcerns) {
-    const missing = unreachable.join(", ");
-    const reach = reachable.length === 0 ? `none of ${missing}` : `${reachable.join(", ")} but not ${missing}`;
-    // Regions that only this node cannot reach may be releasing among themselves.
-    const condition = unreachable.length < required ? "" : "release there if they are running; only if they are not, ";
-    const lower = `, or ${condition}lower the rule's writeConcern.regions to ${reachable.length} with meridian policy apply until then`;
-    yield critical("write-concern-failing", `pushes under replication ${rule} fail`, {
-      node,
-      cause: `its write concern needs ${required} regions, and ${node} reaches ${reach}`,
-      advice: `bring back the ${unreachable.length === 1 ? "region" : "regions"} ${missing}${reachable.length === 0 ? "" : lower}`,
-    });
-  }
-}
-
 export function* workAlerts(cluster: ClusterJson): Iterable<Alert> {
   const { node, workers = [], webhooks = [], scrub, gc } = cluster;
   // A webhook whose endpoint fails has an alert of its own, and so has renewal.

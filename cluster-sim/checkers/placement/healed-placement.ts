@@ -52,7 +52,7 @@ export async function checkHealedPlacement(
     await world.delay(POLL_MS);
   }
   // A lost machine keeps its share until it is declared dead, which takes accusers in two regions, or is evicted.
-  const members = await node.operations.describeCluster(new AbortController().signal);
+  const members = await node.operations.describeMembers(new AbortController().signal);
   const believed = members.filter(({ status }) => status !== undefined && isBelievedAlive(status));
   if (believed.some((member) => !running.some(({ name }) => name === member.node))) return;
   for (const shortfall of shortfalls) findings.add("placement follows the policy", shortfall);

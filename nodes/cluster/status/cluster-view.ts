@@ -3,6 +3,7 @@
  * that does not answer within `CALL_TIMEOUT_MS` is shown without a report.
  */
 
+import type { AlertJson } from "../../../shared/api/cluster.ts";
 import { bind } from "../../../shared/bind.ts";
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import { findInbound, type Inbound } from "../../../shared/cluster/inbound.ts";
@@ -22,7 +23,6 @@ import type { LinkState } from "../../protocol/reachability/reachability-io.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { PeerAcceptance } from "../bucket/peer-acceptance.ts";
-import type { PrefixOwner } from "../bucket/prefix-owner.ts";
 import { type SmallBlobsDeps, spreadSmallBlobs } from "../bucket/small-blobs.ts";
 import type { Events } from "../events/events.ts";
 import type { LateEvents } from "../events/late-events.ts";
@@ -68,7 +68,8 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> &
   readonly paths: Pick<Paths, "reachable" | "brokenLinks">;
   readonly membership: Pick<Membership, "members" | "membersByAddress">;
   readonly bucketNeighbours: SmallBlobsDeps["bucketNeighbours"];
-  readonly prefixOwner: Pick<PrefixOwner, "alerts">;
+  /** Each is asked for every full report, and answers from memory. */
+  readonly alertSources: readonly { alerts(): readonly AlertJson[] }[];
   readonly acceptance: Pick<PeerAcceptance, "isRestored">;
   readonly serveBlobs: FindReadersDeps["serveBlobs"];
   readonly replicate: Replicate;
@@ -167,7 +168,7 @@ export class ClusterView {
     const certificates = this.#deps.certificates?.() ?? [];
     const unlisted = this.loadBalancers.unlisted();
     const brokenLinks = this.#deps.paths.brokenLinks();
-    const alerts = this.#deps.prefixOwner.alerts();
+    const alerts = this.#deps.alertSources.flatMap((source) => source.alerts());
     return {
       ...this.briefReport(undefined),
       ...(alerts.length > 0 ? { alerts } : {}),

@@ -11,8 +11,8 @@ import {
 } from "../../../shared/api/endpoint.ts";
 import { ErrorsSchema } from "../../../shared/api/fields.ts";
 import { type OnScanProgress, PROGRESS_TYPE } from "../../../shared/api/progress.ts";
+import { defined } from "../../../shared/defined.ts";
 import type { Call, HandlerDeps, Route } from "../request/call.ts";
-import { defined } from "../response/json-fields.ts";
 import { progressReply } from "../response/progress-reply.ts";
 import { jsonReply, type Reply } from "../response/reply.ts";
 

@@ -1,7 +1,7 @@
 import { CATALOG_API } from "../../../shared/api/catalog.ts";
+import { defined } from "../../../shared/defined.ts";
 import type { Route } from "../request/call.ts";
 import { parsePage } from "../request/page.ts";
-import { defined } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
 import { pullCoverageJson } from "./last-pulls.ts";
 

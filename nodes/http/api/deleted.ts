@@ -1,9 +1,10 @@
 import { DELETED_API } from "../../../shared/api/deleted.ts";
+import { defined } from "../../../shared/defined.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { Undeleted } from "../../registry/undelete/restore-image.ts";
 import { pathParam, type Route } from "../request/call.ts";
 import { parsePage } from "../request/page.ts";
-import { authorJson, defined } from "../response/json-fields.ts";
+import { authorJson } from "../response/json-fields.ts";
 import { apiRoute, writeApiRoute } from "./api-route.ts";
 
 /** Pages are small, because each listed image may cost a call to the peers. */

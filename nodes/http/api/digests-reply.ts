@@ -1,8 +1,9 @@
 /** All tags and referrers of a repository may take tens of megabytes, so a long response is streamed in chunks. */
+
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { DigestsJson } from "../../../shared/api/repositories.ts";
+import { defined } from "../../../shared/defined.ts";
 import type { Digests } from "../../registry/lists/list-digests.ts";
-import { defined } from "../response/json-fields.ts";
 import { jsonReply, type Reply, streamReply } from "../response/reply.ts";
 
 const CHUNK_ENTRIES = 2_000;

@@ -1,6 +1,6 @@
 import { FRESHNESS_API } from "../../../shared/api/freshness.ts";
+import { defined } from "../../../shared/defined.ts";
 import type { Route } from "../request/call.ts";
-import { defined } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
 
 export const FRESHNESS_ROUTE: Route = apiRoute(FRESHNESS_API.state, {

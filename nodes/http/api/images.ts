@@ -1,5 +1,6 @@
 import type { QueryOf } from "../../../shared/api/endpoint.ts";
 import { IMAGES_API } from "../../../shared/api/images.ts";
+import { defined } from "../../../shared/defined.ts";
 import { parseRepositoryName, type RepositoryName } from "../../../shared/oci/reference.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { SortedPage } from "../../registry/browse/sorted-tags.ts";
@@ -8,7 +9,7 @@ import { upstreamPrefixOf } from "../../registry/policy/upstream-prefixes.ts";
 import type { Operations } from "../../wiring/operations.ts";
 import { type Call, type HandlerDeps, imageOf, type NamedImage, pathParam, type Route } from "../request/call.ts";
 import { type PageRequest, parsePage } from "../request/page.ts";
-import { authorJson, defined } from "../response/json-fields.ts";
+import { authorJson } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
 import { lastPullJson, pullCoverageJson } from "./last-pulls.ts";
 import { replicationJson } from "./replication.ts";

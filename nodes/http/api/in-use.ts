@@ -54,7 +54,10 @@ export const IN_USE_ROUTES: readonly Route[] = [
   }),
 ];
 
-export function viewerOf({ caller, headers }: Call, { sharedUrl, registryUrl }: HandlerDeps): Viewer {
+export function viewerOf(
+  { caller, headers }: Call,
+  { sharedUrl, registryUrl }: HandlerDeps,
+): Viewer & Pick<Call, "caller"> {
   const hostOf = (url: string | undefined): string | undefined => URL.parse(url ?? "")?.host;
   return { caller, host: hostOf(sharedUrl) ?? headers.host ?? hostOf(registryUrl) ?? "HOST" };
 }

@@ -60,7 +60,7 @@ export const INVITATION_ROUTES: readonly Route[] = [
       );
       // The caller now has a member's certificate, so it may see the fingerprints.
       const { node, region } = parseToken(call.json.token);
-      const inRegion = settingsIn(region, await deps.operations.describeCluster(call.signal));
+      const inRegion = settingsIn(region, await deps.operations.describeMembers(call.signal));
       return { ...redeemed, neighbours: inRegion.filter((member) => member.node !== node) };
     },
   }),

@@ -4,6 +4,7 @@ import {
   type PolicyVersionJson,
   type PolicyWarningJson,
 } from "../../../shared/api/policies.ts";
+import { defined } from "../../../shared/defined.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { usesAuto } from "../../../shared/policy/evaluate.ts";
 import { explainPolicy, withAddedCopies } from "../../../shared/policy/explain.ts";
@@ -15,7 +16,7 @@ import type { ApplyPolicyRequest } from "../../registry/policy/apply-policy.ts";
 import type { Operations } from "../../wiring/operations.ts";
 import type { Route } from "../request/call.ts";
 import { resolveImage } from "../request/parse-image.ts";
-import { authorJson, defined } from "../response/json-fields.ts";
+import { authorJson } from "../response/json-fields.ts";
 import { apiRoute, longApiRoute } from "./api-route.ts";
 
 /** Applying a policy streams no progress, so its scan of tags must end before the client times out. */

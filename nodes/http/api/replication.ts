@@ -1,9 +1,9 @@
 import { REPLICATION_API, type ReplicationJson } from "../../../shared/api/replication.ts";
 import { isRegion, type Region } from "../../../shared/cluster/identity.ts";
+import { defined } from "../../../shared/defined.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { PlacedReplication } from "../../cluster/status/image-placement.ts";
 import { imageOf, type Route } from "../request/call.ts";
-import { defined } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
 
 export const REPLICATION_ROUTES: readonly Route[] = [

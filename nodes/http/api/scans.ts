@@ -1,6 +1,6 @@
 import { SCANS_API } from "../../../shared/api/scans.ts";
+import { defined } from "../../../shared/defined.ts";
 import { imageOf, type Route } from "../request/call.ts";
-import { defined } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
 
 export const SCAN_ROUTES: readonly Route[] = [

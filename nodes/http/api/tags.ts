@@ -1,10 +1,10 @@
 import { TAGS_API } from "../../../shared/api/tags.ts";
+import { defined } from "../../../shared/defined.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { upstreamPrefixOf } from "../../registry/policy/upstream-prefixes.ts";
 import type { Route } from "../request/call.ts";
 import { pathParam } from "../request/call.ts";
-import { defined } from "../response/json-fields.ts";
 import { apiRoute, writeApiRoute } from "./api-route.ts";
 
 export const TAG_ROUTES: readonly Route[] = [

@@ -1,8 +1,8 @@
 import { USAGE_API } from "../../../shared/api/usage.ts";
+import { defined } from "../../../shared/defined.ts";
 import { compileGlob } from "../../../shared/glob/glob.ts";
 import { expectValidGlob } from "../../registry/accounts/refusals.ts";
 import type { Route } from "../request/call.ts";
-import { defined } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
 
 export const USAGE_ROUTE: Route = apiRoute(USAGE_API.get, {

@@ -1,13 +1,13 @@
 import { VERIFY_API } from "../../../shared/api/verify.ts";
 import type { RegisterKey, Version } from "../../../shared/crdt/register.ts";
 import { nameInScope, scopeOf } from "../../../shared/crdt/register-kinds.ts";
+import { defined } from "../../../shared/defined.ts";
 import { VERIFY_TIMEOUT_MS_DEFAULT } from "../../../shared/limits.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import type { StateDifference } from "../../cluster/anti-entropy/compare-state.ts";
 import type { Route } from "../request/call.ts";
-import { authorJson, defined } from "../response/json-fields.ts";
+import { authorJson } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
-import { copiesJson } from "./copies.ts";
 
 /** Timeouts for checking every blob file and for counting every image's copies. The CLI waits for both. */
 const CHECK_WAIT_MS = 4 * 60 * 1000;
@@ -31,7 +31,7 @@ export const VERIFY_ROUTES: readonly Route[] = [
       const unheard = [...operations.clusterView.unidentifiedAddresses()];
       const stores = [...(await operations.copies.checkStores.all(CHECK_WAIT_MS, signal))];
       operations.copies.census.invalidate();
-      const copies = await copiesJson(operations, { caller, signal }, COUNT_WAIT_MS);
+      const copies = await operations.countCopies({ caller, signal }, COUNT_WAIT_MS);
       return { node: self.node, nodes, unheard, copies, stores };
     },
   }),

@@ -2,9 +2,9 @@
 
 import type { IncomingMessage } from "node:http";
 import type { Permission } from "../../../shared/auth/caller.ts";
+import { defined } from "../../../shared/defined.ts";
 import { formatScope, scopeFor } from "../auth/scope.ts";
 import type { UnauthorizedError } from "../auth/unauthorized-error.ts";
-import { defined } from "../response/json-fields.ts";
 import { type Headers, type Reply, withHeaders } from "../response/reply.ts";
 import type { Call, HandlerDeps, Route } from "./call.ts";
 import { publicOriginOf } from "./public-origin.ts";

@@ -17,6 +17,7 @@ import type {
 } from "../../../shared/api/sso.ts";
 import { confirmationId } from "../../../shared/auth/person.ts";
 import { parseCausalToken } from "../../../shared/crdt/causal-token.ts";
+import { defined } from "../../../shared/defined.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RecordedLogin } from "../../cluster/accounts/person-logins.ts";
@@ -25,7 +26,6 @@ import type { Ports } from "../../ports/ports.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import { signToken } from "../auth/bearer-token.ts";
 import { signSession } from "../auth/session-password.ts";
-import { defined } from "../response/json-fields.ts";
 import { ssoDeniedError } from "./denied-error.ts";
 import { decryptFlow, encryptFlow, type FlowContext } from "./encrypted-flow.ts";
 import { BROWSER_FLOW, Provider, type ProviderIdentity } from "./provider.ts";

@@ -2,7 +2,7 @@ import type { SettingsDifferenceJson } from "../../../shared/api/cluster.ts";
 import type { NeighbourJson } from "../../../shared/api/invitations.ts";
 import { isInCluster } from "../../../shared/cluster/member.ts";
 import { settingsDifferences } from "../../../shared/config/region-settings.ts";
-import type { MemberDescription } from "./describe-cluster.ts";
+import type { MemberDescription } from "./describe-members.ts";
 
 /** Returns the differences within each region. Every node that reaches all members gives the same result. */
 export function compareSettings(members: readonly MemberDescription[]): SettingsDifferenceJson[] {

@@ -1,19 +1,161 @@
-import type { ClusterView, ObservedMember } from "../../cluster/status/cluster-view.ts";
-import type { NodeReport } from "../../ports/peers.ts";
+/** The cluster's status, with only what the caller may see. A source that hangs on the disk is left out. */
 
-export type MemberDescription = ObservedMember & {
-  /** What the node reports about itself; `undefined` when it could not be asked. */
-  readonly report: NodeReport | undefined;
+import type { ClusterJson, QuarantinedJson, ScrubJson, UnappliedJson } from "../../../shared/api/cluster.ts";
+import type { QuotaUsageJson } from "../../../shared/api/policies.ts";
+import type { WorkerJson } from "../../../shared/api/workers.ts";
+import type { Caller } from "../../../shared/auth/caller.ts";
+import type { Bound } from "../../../shared/bind.ts";
+import { defined } from "../../../shared/defined.ts";
+import { unhealthyEdgesOf } from "../../../shared/status/edges.ts";
+import type { Accounts } from "../../cluster/accounts.ts";
+import type { Copies } from "../../cluster/census/copies.ts";
+import type { describeEdges } from "../../cluster/edges/describe-edges.ts";
+import type { Events } from "../../cluster/events/events.ts";
+import type { Collector } from "../../cluster/gc/collector.ts";
+import type { WatchOutcomes } from "../../cluster/health/watch-outcomes.ts";
+import type { Drain } from "../../cluster/membership/drain.ts";
+import type { Retention } from "../../cluster/retention/retention.ts";
+import type { Workers } from "../../cluster/runtime/worker.ts";
+import type { UnfinishedUploads } from "../../cluster/uploads/unfinished-uploads.ts";
+import type { QuarantinedOrigin } from "../../storage/replication/quarantine.ts";
+import type { ManageTeamRobots } from "../accounts/manage-team-robots.ts";
+import type { DescribeInUse, Viewer } from "../in-use/describe-in-use.ts";
+import type { listQuotas } from "../policy/list-quotas.ts";
+import type { PolicyAlerts } from "../policy/policy-alerts.ts";
+import type { PolicyHistory } from "../policy/policy-history.ts";
+import type { PushedImages } from "../policy/pushed-images.ts";
+import type { Quotas } from "../policy/quotas.ts";
+import { compareSettings } from "./compare-settings.ts";
+import type { countCopies } from "./count-copies.ts";
+import type { describeMembers } from "./describe-members.ts";
+import type { describeScrub, ScrubStatus } from "./describe-scrub.ts";
+import type { listUnapplied, UnappliedSummary } from "./list-unapplied.ts";
+import { memberJson } from "./member-json.ts";
+import type { RefusedPulls } from "./refused-pulls.ts";
+import type { ReleaseOrigin } from "./release-origin.ts";
+
+type Deps = {
+  readonly accounts: Pick<Accounts, "admission" | "expiringRobots">;
+  readonly copies: Pick<Copies, "stranded">;
+  readonly countCopies: Bound<typeof countCopies>;
+  readonly describeInUse: Pick<DescribeInUse, "problems">;
+  readonly describeMembers: Bound<typeof describeMembers>;
+  readonly describeScrub: Bound<typeof describeScrub>;
+  readonly drain: Pick<Drain, "isDrained">;
+  readonly events: Pick<Events, "webhooks">;
+  readonly gc: Pick<Collector, "state">;
+  readonly knownEdges: () => ReturnType<typeof describeEdges>;
+  readonly listQuotas: Bound<typeof listQuotas>;
+  readonly listUnapplied: Bound<typeof listUnapplied>;
+  readonly manageTeamRobots: Pick<ManageTeamRobots, "manages">;
+  readonly policyAlerts: PolicyAlerts;
+  readonly policyHistory: Pick<PolicyHistory, "state">;
+  readonly pushedImages: Pick<PushedImages, "list">;
+  readonly quotas: Pick<Quotas, "nearlyFull">;
+  readonly refusedPulls: Pick<RefusedPulls, "ifDrained">;
+  readonly releaseOrigin: Pick<ReleaseOrigin, "list">;
+  readonly retention: Pick<Retention, "pauses">;
+  readonly unfinished: Pick<UnfinishedUploads, "total">;
+  readonly watchOutcomes: Pick<WatchOutcomes, "unlessStuck">;
+  readonly workers: Pick<Workers, "isStarted" | "status">;
 };
 
-type Deps = { readonly view: Pick<ClusterView, "members" | "reports"> };
+export async function describeCluster(
+  deps: Deps,
+  viewer: Viewer & { readonly caller: Caller },
+  signal: AbortSignal,
+): Promise<Omit<ClusterJson, "cluster" | "node" | "region" | "shared">> {
+  const { watchOutcomes, policyAlerts } = deps;
+  const { caller } = viewer;
+  const isAdmin = caller.isClusterAdmin();
+  const mayPull = (repo: string): boolean => caller.may("pull", repo);
+  const [members, copies, history, pushedBelowUpstreams = [], refusedPulls = [], uploads] = await Promise.all([
+    deps.describeMembers(signal),
+    deps.countCopies({ caller, signal }),
+    watchOutcomes.unlessStuck(deps.policyHistory.state()),
+    watchOutcomes.unlessStuck(deps.pushedImages.list(mayPull)),
+    watchOutcomes.unlessStuck(deps.refusedPulls.ifDrained([], mayPull)),
+    watchOutcomes.unlessStuck(deps.unfinished.total()),
+  ]);
+  const nearlyFullQuotas = await nearlyFullQuotasOf(deps, caller, signal);
+  const isEvicted = members.some(({ isSelf, status }) => isSelf && status === "evicted");
+  // Images with a tag, manifest or blob that no other reachable member has.
+  const stranded = isEvicted ? await watchOutcomes.unlessStuck(deps.copies.stranded(mayPull, signal)) : undefined;
+  const expiringRobots = deps.accounts
+    .expiringRobots()
+    .filter(({ name }) => name === caller.name || isAdmin || deps.manageTeamRobots.manages(caller.name, name));
+  // These are not in the node's report, which every caller sees alike.
+  const callerAlerts = policyAlerts.failingWriteConcerns(isAdmin);
+  return {
+    members: members.map((member) => memberJson(member, deps.drain, member.isSelf ? callerAlerts : [])),
+    ...defined({ stranded }),
+    scrub: scrubJson(deps.describeScrub()),
+    gc: deps.gc.state(),
+    ...defined({ uploads }),
+    copies,
+    workers: workersJson(deps.workers, isAdmin),
+    ...policyAlerts.run(isAdmin),
+    ...defined({
+      inUseProblems: unlessEmpty(deps.describeInUse.problems(viewer)),
+      retentionPauses: unlessEmpty(deps.retention.pauses.list()),
+      nearlyFullQuotas: unlessEmpty(nearlyFullQuotas),
+      settingsDifferences: unlessEmpty(compareSettings(members)),
+      unhealthyEdges: isAdmin ? unlessEmpty(unhealthyEdgesOf(deps.knownEdges())) : undefined,
+      refusedPulls: unlessEmpty(refusedPulls),
+      pushedBelowUpstreams: unlessEmpty(pushedBelowUpstreams),
+      expiringRobots: unlessEmpty(expiringRobots),
+      unadmitted: unlessEmpty(deps.accounts.admission.unadmitted(members.map(({ report }) => report))),
+      policyConflict: (history?.conflicts ?? []).length > 0 ? (true as const) : undefined,
+      parked: unlessEmpty(deps.releaseOrigin.list().map(quarantinedJson)),
+      unapplied: unlessEmpty(deps.listUnapplied().map(unappliedJson)),
+      webhooks: unlessEmpty(deps.events.webhooks()),
+    }),
+  };
+}
 
-/** Lists all nodes, this one first, each with its reachability from here and its own status report. */
-export async function describeCluster({ view }: Deps, signal: AbortSignal): Promise<readonly MemberDescription[]> {
-  const reports = await view.reports(signal);
-  const byNode = new Map(reports.map(({ node, report }) => [node, report]));
-  return view.members().map((member) => ({
-    ...member,
-    report: member.node === undefined ? undefined : byNode.get(member.node),
-  }));
+function unlessEmpty<Item>(items: readonly Item[]): Item[] | undefined {
+  return items.length === 0 ? undefined : [...items];
+}
+
+async function nearlyFullQuotasOf(
+  { quotas, listQuotas, watchOutcomes }: Deps,
+  caller: Caller,
+  signal: AbortSignal,
+): Promise<QuotaUsageJson[]> {
+  const nearlyFull = quotas.nearlyFull();
+  if (nearlyFull.length === 0 || caller.isClusterAdmin()) return [...nearlyFull];
+  const visible = (await watchOutcomes.unlessStuck(listQuotas(caller, undefined, signal))) ?? [];
+  return nearlyFull.filter(({ rule }) => visible.some((one) => one.rule.number === rule.number));
+}
+
+function workersJson(workers: Deps["workers"], isAdmin: boolean): WorkerJson[] {
+  if (!workers.isStarted) return [];
+  return workers
+    .status()
+    .toSorted((left, right) => (left.name < right.name ? -1 : 1))
+    .map(({ lastError, ...worker }) => {
+      if (lastError === undefined) return worker;
+      const at = new Date(lastError.atMs).toISOString();
+      return { ...worker, lastError: isAdmin ? { at, message: lastError.message } : { at } };
+    });
+}
+
+function scrubJson({ startedMs, isUnderWay, blobs, bytes, corrupt, lost }: ScrubStatus): ScrubJson {
+  const since = startedMs === undefined ? {} : { since: new Date(startedMs).toISOString() };
+  // `rotten` is the released name for the number of corrupt blobs.
+  return { ...since, underWay: isUnderWay, blobs, bytes, rotten: corrupt, lost };
+}
+
+function quarantinedJson({ origin, reason, sinceMs, at, upto, untilMs, proof }: QuarantinedOrigin): QuarantinedJson {
+  const hex = (chain: Uint8Array): string => Buffer.from(chain).toString("hex");
+  const until = reason === "clock" ? new Date(untilMs).toISOString() : undefined;
+  const divergence =
+    proof === undefined ? undefined : `up to change ${proof.seq}: ${hex(proof.held)} here, ${hex(proof.told)} there`;
+  // `from` is the first quarantined op and `kept` their count. `proof` has the local (`held`) and peer (`told`) hashes.
+  const row = { origin, reason, since: new Date(sinceMs).toISOString(), from: at, kept: upto - at + 1 };
+  return { ...row, ...defined({ until, proof: divergence }) };
+}
+
+function unappliedJson({ reason, changes, origin, first, sinceMs }: UnappliedSummary): UnappliedJson {
+  return { reason, changes, since: new Date(sinceMs).toISOString(), ...defined({ origin, first }) };
 }

@@ -1,6 +1,6 @@
 /** Builds the alerts of `meridian status` on an unreadable policy, rules that cannot be met, and invalid globs. */
 
-import type { ClusterJson, FailingWriteConcernJson } from "../../../shared/api/cluster.ts";
+import type { AlertJson, ClusterJson } from "../../../shared/api/cluster.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { globProblem } from "../../../shared/glob/syntax.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
@@ -14,6 +14,7 @@ import type { Accounts } from "../../cluster/accounts.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
 
 type PolicyAlertsDeps = {
+  readonly self: { readonly node: string };
   readonly policy: Pick<PolicyView, "current" | "unreadable" | "refusedGlobs">;
   readonly accounts: Pick<Accounts, "directory">;
   readonly placement: Pick<Placement, "map" | "unmetConcerns">;
@@ -32,9 +33,7 @@ export class PolicyAlerts {
   }
 
   /** Only administrators get the details, which quote the policy and the grants. */
-  run(
-    isAdmin: boolean,
-  ): Pick<ClusterJson, "policyUnreadable" | "unsatisfiableRules" | "failingWriteConcerns" | "refusedGlobs"> {
+  run(isAdmin: boolean): Pick<ClusterJson, "policyUnreadable" | "unsatisfiableRules" | "refusedGlobs"> {
     const unreadable = this.#deps.policy.unreadable();
     const refusedGlobs = isAdmin ? this.#refusedGlobs() : [];
     const unsatisfiable = this.#unsatisfiableRules().map((one) =>
@@ -42,9 +41,7 @@ export class PolicyAlerts {
         ? describeUnsatisfiable(one)
         : `replication rule ${one.rule.number} needs more regions than can hold its images`,
     );
-    const failingWriteConcerns = this.#failingWriteConcerns(isAdmin);
     return {
-      ...(failingWriteConcerns.length === 0 ? {} : { failingWriteConcerns }),
       ...(unsatisfiable.length === 0 ? {} : { unsatisfiableRules: [...new Set(unsatisfiable)] }),
       ...(unreadable === undefined
         ? {}
@@ -53,23 +50,36 @@ export class PolicyAlerts {
     };
   }
 
+  /** Leaves out the rules that are unsatisfiable even with every region, which have their own alert. */
+  failingWriteConcerns(isAdmin: boolean): readonly AlertJson[] {
+    const { placement, self } = this.#deps;
+    return placement.unmetConcerns.list().flatMap(({ rule, scope, allowed, unreachable }) => {
+      const required = rule.writeConcern.regions;
+      if (allowed.length + unreachable.length < required) return [];
+      const part = scope.pattern === rule.match.pattern ? "" : ` to ${scope.pattern}`;
+      const name = isAdmin ? `${formatRule(ruleJson(rule))}${part}` : `rule ${rule.number}`;
+      const missing = unreachable.join(", ");
+      const reach = allowed.length === 0 ? `none of ${missing}` : `${allowed.join(", ")} but not ${missing}`;
+      // Regions that only this node cannot reach may be releasing among themselves.
+      const condition =
+        unreachable.length < required ? "" : "release there if they are running; only if they are not, ";
+      const lower = `, or ${condition}lower the rule's writeConcern.regions to ${allowed.length} with meridian policy apply until then`;
+      return {
+        severity: "critical",
+        kind: "write-concern-failing",
+        summary: `pushes under replication ${name} fail`,
+        cause: `its write concern needs ${required} regions, and ${self.node} reaches ${reach}`,
+        advice: `bring back the ${unreachable.length === 1 ? "region" : "regions"} ${missing}${allowed.length === 0 ? "" : lower}`,
+      };
+    });
+  }
+
   #unsatisfiableRules(): readonly UnsatisfiableRule[] {
     const { version, ring } = this.#deps.placement.map;
     if (this.#unsatisfiable?.version !== version) {
       this.#unsatisfiable = { version, rules: unsatisfiableRules(this.#deps.policy.current(), ring.regions) };
     }
     return this.#unsatisfiable.rules;
-  }
-
-  /** Leaves out the rules that are unsatisfiable even with every region, which have their own alert. */
-  #failingWriteConcerns(isAdmin: boolean): FailingWriteConcernJson[] {
-    return this.#deps.placement.unmetConcerns.list().flatMap(({ rule, scope, allowed, unreachable }) => {
-      const required = rule.writeConcern.regions;
-      if (allowed.length + unreachable.length < required) return [];
-      const part = scope.pattern === rule.match.pattern ? "" : ` to ${scope.pattern}`;
-      const name = isAdmin ? `${formatRule(ruleJson(rule))}${part}` : `rule ${rule.number}`;
-      return { rule: name, required, reachable: [...allowed], unreachable: [...unreachable] };
-    });
   }
 
   #refusedGlobs(): string[] {

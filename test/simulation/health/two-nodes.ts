@@ -49,7 +49,7 @@ export function isServing({ node }: Member): boolean {
 
 /** Returns what `status` at `asked` says is failing at `about`. */
 export async function failingAt(asked: Member, about: Member): Promise<readonly FailingOperationJson[]> {
-  const members = await asked.run(async ({ describeCluster }) => await describeCluster(SIGNAL));
+  const members = await asked.run(async ({ describeMembers }) => await describeMembers(SIGNAL));
   return members.find(({ node }) => node === about.name)?.report?.failing ?? [];
 }
 

@@ -32,7 +32,7 @@ async function startWith(seed: string) {
 }
 
 async function membersAt(member: Member): Promise<readonly string[]> {
-  const members = await member.run(async ({ describeCluster }) => await describeCluster(SIGNAL));
+  const members = await member.run(async ({ describeMembers }) => await describeMembers(SIGNAL));
   return members.map(({ node, address, reachability }) => `${node ?? address} ${reachability}`);
 }
 

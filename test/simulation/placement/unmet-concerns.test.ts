@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { alertSentence } from "../../../shared/status/alert.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, push, THREE } from "./placing.ts";
 
@@ -8,7 +9,7 @@ function failingAt({ node, telemetry }: Member, isAdmin = true) {
   const gauges = [1, 2, 3, 4].filter(
     (rule) => telemetry.read("meridian_write_concern_failing", { rule: `${rule}` }) === 1,
   );
-  return { gauges, rules: node.operations.policyAlerts.run(isAdmin).failingWriteConcerns };
+  return { gauges, rules: node.operations.policyAlerts.failingWriteConcerns(isAdmin).map(alertSentence) };
 }
 
 test("status and the gauge name exactly the rules whose pushes fail, until the region returns", async () => {
@@ -22,7 +23,7 @@ test("status and the gauge name exactly the rules whose pushes fail, until the r
       { match: "everywhere", writeConcern: { ...TWO, regions: 3 } },
     ],
   });
-  expect(failingAt(eu)).toEqual({ gauges: [], rules: undefined });
+  expect(failingAt(eu)).toEqual({ gauges: [], rules: [] });
 
   await us.crash();
   await cluster.world.runFor(5_000);
@@ -30,11 +31,16 @@ test("status and the gauge name exactly the rules whose pushes fail, until the r
   expect(failingAt(eu)).toEqual({
     gauges: [2, 4],
     rules: [
-      { rule: "rule 2 (west)", required: 2, reachable: ["eu"], unreachable: ["us"] },
-      { rule: "rule 4 (everywhere)", required: 3, reachable: ["ap", "eu"], unreachable: ["us"] },
+      "pushes under replication rule 2 (west) fail: its write concern needs 2 regions, and eu-1 reaches eu but not us; bring back the region us, or lower the rule's writeConcern.regions to 1 with meridian policy apply until then",
+      expect.stringContaining(
+        "rule 4 (everywhere) fail: its write concern needs 3 regions, and eu-1 reaches ap, eu but not us",
+      ),
     ],
   });
-  expect(failingAt(eu, false).rules?.map(({ rule }) => rule)).toEqual(["rule 2", "rule 4"]);
+  expect(failingAt(eu, false).rules).toEqual([
+    expect.stringContaining("rule 2 fail"),
+    expect.stringContaining("rule 4 fail"),
+  ]);
   for (const repo of ["anywhere", "degraded"]) await push(eu, `${repo}:v1`, blob(repo));
   for (const repo of ["west", "everywhere"]) {
     await expect(push(eu, `${repo}:v1`, blob(repo))).rejects.toMatchObject({ status: 503 });
@@ -42,7 +48,27 @@ test("status and the gauge name exactly the rules whose pushes fail, until the r
 
   await us.start();
   await cluster.world.runFor(5_000);
-  expect(failingAt(eu)).toEqual({ gauges: [], rules: undefined });
+  expect(failingAt(eu)).toEqual({ gauges: [], rules: [] });
+});
+
+test("a node that is cut off advises to release in the other regions, and to lower only a concern that it could meet", async () => {
+  const cluster = await SimCluster.start(THREE);
+  await cluster.apply({
+    replication: [
+      { match: "anywhere", writeConcern: TWO },
+      { match: "abroad", regions: { eu: "never" }, writeConcern: TWO },
+    ],
+  });
+
+  for (const name of ["us-1", "ap-1"]) await cluster.at(name).crash();
+  await cluster.world.runFor(5_000);
+
+  expect(failingAt(cluster.at("eu-1")).rules).toEqual([
+    expect.stringContaining(
+      "bring back the regions ap, us, or release there if they are running; only if they are not, lower",
+    ),
+    expect.stringMatching(/eu-1 reaches none of ap, us; bring back the regions ap, us$/),
+  ]);
 });
 
 test("a region counts while one of its nodes is reached, also on a detour", async () => {
@@ -54,7 +80,7 @@ test("a region counts while one of its nodes is reached, also on a detour", asyn
   cluster.network.cut(eu.name, cluster.at("us-1").name);
   await cluster.world.runFor(10_000);
 
-  expect(failingAt(eu)).toEqual({ gauges: [], rules: undefined });
+  expect(failingAt(eu)).toEqual({ gauges: [], rules: [] });
   expect(await push(eu, "app:v1", blob("layer"))).toBeUndefined();
 });
 
@@ -67,8 +93,8 @@ test("the gauge stays after the region's eviction, and ends when the write conce
   await eu.run(async ({ changeMember }) => await changeMember.run(us.name, "evict", SIGNAL));
   await cluster.world.runFor(1_000);
   // `status` has its alert for unsatisfiable rules then.
-  expect(failingAt(eu)).toEqual({ gauges: [1], rules: undefined });
+  expect(failingAt(eu)).toEqual({ gauges: [1], rules: [] });
 
   await cluster.apply({ replication: [{ match: "app" }] });
-  expect(failingAt(eu)).toEqual({ gauges: [], rules: undefined });
+  expect(failingAt(eu)).toEqual({ gauges: [], rules: [] });
 });

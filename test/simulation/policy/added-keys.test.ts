@@ -90,7 +90,7 @@ test("every member says that a node is too old, also after a restart, for as lon
   const expectSeen = async (reachability: string, tooOld?: object): Promise<void> => {
     await cluster.world.runFor(40_000);
     for (const member of [eu, us]) {
-      const members = await member.run(async ({ describeCluster }) => await describeCluster(SIGNAL));
+      const members = await member.run(async ({ describeMembers }) => await describeMembers(SIGNAL));
       const seen = members.find(({ node }) => node === "ap-1");
       expect([seen?.reachability, seen?.tooOld]).toEqual([reachability, tooOld]);
     }

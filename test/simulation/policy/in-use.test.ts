@@ -213,7 +213,7 @@ describe("replication", () => {
     const released = { tunables: { protocol: { min: 1, max: 6 } } };
     const reachability = async () => {
       await cluster.world.runFor(MINUTE_MS);
-      const members = await us.run(async ({ describeCluster }) => await describeCluster(SIGNAL));
+      const members = await us.run(async ({ describeMembers }) => await describeMembers(SIGNAL));
       return members.find(({ node }) => node === "ap-1")?.reachability;
     };
     await ap.stop();

@@ -129,7 +129,9 @@ test("a configuration may keep such a glob in a webhook, and it is named too", a
   const { accounts, placement } = cluster.at("eu-1").node.operations;
   const policy = { current: () => DEFAULT_POLICY, unreadable: () => undefined, refusedGlobs: () => [] };
 
-  expect(new PolicyAlerts({ accounts, placement, policy, config: parsed.config }).run(true)).toEqual({
+  expect(
+    new PolicyAlerts({ self: { node: "eu-1" }, accounts, placement, policy, config: parsed.config }).run(true),
+  ).toEqual({
     refusedGlobs: [`this node's webhooks.0.match is "app,web", but a list needs braces; write "{app,web}"`],
   });
 });

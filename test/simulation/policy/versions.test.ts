@@ -101,7 +101,7 @@ test("a node without documents verifies as equal, and obeys the policy once it i
   await cluster.world.runFor(10_000);
 
   const verified = await eu.run(async ({ verifyState }) => await verifyState.run(5_000, SIGNAL));
-  const members = await eu.run(async ({ describeCluster }) => await describeCluster(SIGNAL));
+  const members = await eu.run(async ({ describeMembers }) => await describeMembers(SIGNAL));
   expect(verified.map(({ verdict }) => verdict)).toEqual(["equal", "equal"]);
   expect(new Set(members.map(({ report }) => report?.stateHash)).size).toBe(1);
 

@@ -4,6 +4,7 @@ import { ANONYMOUS, PERMISSIONS } from "../../../../shared/auth/caller.ts";
 import { granteeOf, groupIn } from "../../../../shared/auth/group.ts";
 import { isWithin, type Permissions } from "../../../../shared/auth/permissions.ts";
 import { isSsoUserName } from "../../../../shared/auth/person-name.ts";
+import { defined } from "../../../../shared/defined.ts";
 import { PAGE_ENTRIES_DEFAULT } from "../../../../shared/limits.ts";
 import { RegistryError } from "../../../../shared/oci/errors.ts";
 import { parseRepositoryName } from "../../../../shared/oci/reference.ts";
@@ -14,7 +15,7 @@ import { authorize } from "../../auth/authorize.ts";
 import type { Principal } from "../../auth/principal.ts";
 import type { Call, HandlerDeps, Route } from "../../request/call.ts";
 import { parsePage } from "../../request/page.ts";
-import { authorJson, defined } from "../../response/json-fields.ts";
+import { authorJson } from "../../response/json-fields.ts";
 import { apiRoute, writeApiRoute } from "../api-route.ts";
 
 /** The 0.1.0 CLI rejects the entire response if a `who` (grantee) exceeds this length, as a group name can. */

@@ -1,10 +1,10 @@
 import { SSO_API } from "../../../../shared/api/sso.ts";
 import { usableLogins } from "../../../../shared/auth/person.ts";
+import { defined } from "../../../../shared/defined.ts";
 import { RegistryError } from "../../../../shared/oci/errors.ts";
 import { verifyToken } from "../../auth/bearer-token.ts";
 import { verifySession } from "../../auth/session-password.ts";
 import { type HandlerDeps, pathParam, type Route } from "../../request/call.ts";
-import { defined } from "../../response/json-fields.ts";
 import type { SingleSignOn } from "../../sso/single-sign-on.ts";
 import { apiRoute, writeApiRoute } from "../api-route.ts";
 

@@ -9,10 +9,10 @@ import {
 import type { StoredAccount } from "../../../../shared/auth/account.ts";
 import { usableLogins } from "../../../../shared/auth/person.ts";
 import { hashSecret } from "../../../../shared/auth/secret-hash.ts";
+import { defined } from "../../../../shared/defined.ts";
 import type { Credential } from "../../../cluster/accounts/account-directory.ts";
 import { authorize } from "../../auth/authorize.ts";
 import { type Call, type HandlerDeps, pathParam, type Route } from "../../request/call.ts";
-import { defined } from "../../response/json-fields.ts";
 import { apiRoute, writeApiRoute } from "../api-route.ts";
 
 /** Lets secret scanners recognise a leaked token. */

@@ -64,16 +64,24 @@ test.each<[string, Partial<ClusterJson>]>([
   ],
   ["the direct link to us-1 is down", { members: [EU, { ...US, reachability: "unreachable", via: "ap-1" }] }],
   [
-    "bring back the regions ap, us, or release there if they are running; only if they are not, lower the rule's",
-    { failingWriteConcerns: [{ rule: "rule 1 (prod/**)", required: 2, reachable: ["eu"], unreachable: ["ap", "us"] }] },
-  ],
-  [
-    "pushes under replication rule 1 (prod/**) fail: its write concern needs 2 regions, and eu-1 reaches eu but not us; bring back the region us, or lower the rule's writeConcern.regions to 1",
-    { failingWriteConcerns: [{ rule: "rule 1 (prod/**)", required: 2, reachable: ["eu"], unreachable: ["us"] }] },
-  ],
-  [
-    "eu-1 reaches none of ap, us; bring back the regions ap, us",
-    { failingWriteConcerns: [{ rule: "rule 1", required: 2, reachable: [], unreachable: ["ap", "us"] }] },
+    "us-1 is warm: the fan stands still; replace it",
+    {
+      members: [
+        EU,
+        {
+          ...US,
+          alerts: [
+            {
+              severity: "warning",
+              kind: "warm",
+              summary: "us-1 is warm",
+              cause: "the fan stands still",
+              advice: "replace it",
+            },
+          ],
+        },
+      ],
+    },
   ],
   ["us-1 did not report its state in time", { members: [EU, SILENT] }],
   ["eu-1 has left the cluster", { members: [{ ...EU, status: "left" }, US] }],
