@@ -6,7 +6,7 @@ import { isRepositoryName } from "../../shared/oci/reference.ts";
 import type { Offer } from "../ports/offers.ts";
 import { bytes, decodeDigest, integer, MalformedMessageError } from "./fields.ts";
 
-/** An *offer* lets a peer copy a blob ahead of its manifest. `follower` is the node that copied it mid-upload. */
+/** An *offer* lets a peer copy a blob ahead of its manifest. The field `follower` names the upload's streamer. */
 export function offersToMessage(offers: readonly Offer[]): OfferRequest {
   return { offers: offers.map((offer) => offerToMessage(offer)) };
 }
@@ -18,13 +18,13 @@ export function offersFromMessage({ offers }: OfferRequest__Output): readonly Of
 
 function offerToMessage(offer: Offer): OfferMessage {
   if (offer.kind === "upload") return { repository: offer.repo, upload: offer.upload };
-  const { repo, digest, size, bytes: data, followed } = offer;
+  const { repo, digest, size, bytes: data, streamed } = offer;
   return {
     repository: repo,
     digest,
     size,
     ...(data === undefined ? {} : { data }),
-    ...(followed === undefined ? {} : { upload: followed.upload, follower: followed.by }),
+    ...(streamed === undefined ? {} : { upload: streamed.upload, follower: streamed.by }),
   };
 }
 
@@ -38,6 +38,6 @@ function offerFromMessage({ repository: repo, digest, size, data, upload, follow
     digest: decodeDigest(digest),
     size: integer(size),
     bytes: data === undefined ? undefined : bytes(data),
-    followed: follower === undefined ? undefined : { upload: integer(upload), by: follower },
+    streamed: follower === undefined ? undefined : { upload: integer(upload), by: follower },
   };
 }

@@ -18,7 +18,7 @@ export type StoredBlobOffer = {
   /** The content of a very small blob, inline and not verified. */
   readonly bytes?: Uint8Array | undefined;
   /** The upload that became the blob, and the node of the callee's region that streamed it, if one did. */
-  readonly followed?: { readonly upload: UploadNumber; readonly by: NodeId } | undefined;
+  readonly streamed?: { readonly upload: UploadNumber; readonly by: NodeId } | undefined;
 };
 
 export type Offer = UploadOffer | StoredBlobOffer;

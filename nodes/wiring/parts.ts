@@ -141,7 +141,7 @@ export type Tunables = Pick<MetadataDeps, "opLogOpsMax" | "read"> & {
   readonly windowScans?: number;
   readonly versionWaitMsMax?: number;
   readonly deltaLayerBytesMin?: number;
-  readonly followThreshold?: StreamThreshold;
+  readonly streamThreshold?: StreamThreshold;
   /** Makes a new data directory count as one from a release without policies. */
   readonly isUpgraded?: boolean;
 };
@@ -400,7 +400,7 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   const { feed, transfers, placement, impairments, watchOutcomes, retention, events, sync, pulls } = lower;
   const { metadata, blobs, uploads, unnamed } = storage;
   const { fetchBlob, residency, pools, serveBlobs } = transfers;
-  const { windowScans, evictionWindow, followThreshold } = tunables;
+  const { windowScans, evictionWindow, streamThreshold } = tunables;
 
   const removeAbandoned: Collector["removeAbandoned"] = async (...args) => await gc.removeAbandoned(...args);
   const reclaimers = { fetchBlob, deltaCache, removeAbandoned };
@@ -454,7 +454,7 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
     signatures,
     clusterView,
     gc,
-    earlyCopy: createEarlyCopy({ ...core, ...transfers, quotas, placement, followThreshold }),
+    earlyCopy: createEarlyCopy({ ...core, ...transfers, quotas, placement, streamThreshold }),
     copies: new Copies({ ...withDetours, ...censusSources, self: metadata.self }),
     upstreamCache,
     edgeSpace: isEdgeOnDisk ? new EdgeSpace({ ...cacheDeps, follow, gc, pulls, watchDisk }) : undefined,

@@ -349,7 +349,7 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         blob,
         { ...blob, size: 0, bytes: new Uint8Array() },
         { ...blob, size: 1, bytes: new Uint8Array([9]) },
-        { ...blob, followed: { upload: 7, by: parseNodeId("us-2") } },
+        { ...blob, streamed: { upload: 7, by: parseNodeId("us-2") } },
       ] as const;
 
       await pair.run(async () => {

@@ -55,7 +55,7 @@ export type AcceptOffersDeps = UploadStreamerDeps & {
 /** Handles *offers*, a peer's notices of newly pushed blobs: copies those placed here, ahead of their manifest. */
 export class AcceptOffers {
   readonly #deps: AcceptOffersDeps;
-  readonly #streamedUploads = new Map<string, { readonly follower: UploadStreamer; readonly ended: Promise<void> }>();
+  readonly #streamedUploads = new Map<string, { readonly streamer: UploadStreamer; readonly ended: Promise<void> }>();
   readonly #links: OfferedLinks;
   #inlineCount = 0;
 
@@ -79,11 +79,11 @@ export class AcceptOffers {
     const { region } = source.nodeInfo;
     if (this.#streamedUploads.size >= STREAMED_UPLOADS_MAX || this.#streamedUploads.has(key)) return;
     if (!this.#mayStore(offer, region) || !budget.fits(STREAM_FREE_BYTES_MIN)) return;
-    const follower = new UploadStreamer(this.#deps, source, offer);
-    const ended = this.#receive(source.nodeInfo, async (staging) => await follower.follow(staging, workers.signal));
-    this.#streamedUploads.set(key, { follower, ended });
+    const streamer = new UploadStreamer(this.#deps, source, offer);
+    const ended = this.#receive(source.nodeInfo, async (staging) => await streamer.stream(staging, workers.signal));
+    this.#streamedUploads.set(key, { streamer, ended });
     workers.begin(async () => {
-      using _ = follower;
+      using _ = streamer;
       await ended;
       this.#streamedUploads.delete(key);
     });
@@ -91,15 +91,15 @@ export class AcceptOffers {
 
   #accept(caller: NodeInfo, { bytes, ...offer }: StoredBlobOffer): void {
     const { gatewayOverrides, fetchBlob, queue, workers } = this.#deps;
-    const { digest, size, followed } = offer;
+    const { digest, size, streamed } = offer;
     const { region } = caller;
     if (this.#mayStore(offer, region)) {
       workers.begin(async () => await this.#bestEffort(async () => await this.#links.add(offer)));
     }
-    if (followed !== undefined) {
-      const localStream = this.#streamedUploads.get(uploadKeyOf(caller, followed.upload));
-      gatewayOverrides.set(digest, followed.by);
-      localStream?.follower.setBlob(offer);
+    if (streamed !== undefined) {
+      const localStream = this.#streamedUploads.get(uploadKeyOf(caller, streamed.upload));
+      gatewayOverrides.set(digest, streamed.by);
+      localStream?.streamer.setBlob(offer);
       if (localStream !== undefined) fetchBlob.partials.expect(digest, localStream.ended);
     }
     if (bytes !== undefined) return this.#storeInline(offer, caller, bytes);

@@ -35,7 +35,7 @@ export class OfferOutbox {
       isBatching: false,
     });
     // If the manifest overtook this offer, the region would fetch a blob that it has already streamed.
-    const isUrgent = offer.kind === "blob" && offer.followed !== undefined;
+    const isUrgent = offer.kind === "blob" && offer.streamed !== undefined;
     if (!isUrgent && queue.waiting.length >= OFFERS_PER_CALL_MAX - 1) return;
     // Inline bytes are never queued for a later call, because the policy that allowed them may change.
     const isSentNow = queue.isBatching || queue.calls < CONCURRENT_CALLS_MAX;

@@ -28,9 +28,9 @@ import { OfferOutbox, type OfferOutboxDeps } from "./offer-outbox.ts";
 
 /** An upload is offered if it still grows `delayMs` after reaching `bytes`. Shorter ones end before a peer joins. */
 export type StreamThreshold = { readonly bytes: number; readonly delayMs: number };
-const FOLLOW_THRESHOLD: StreamThreshold = { bytes: 4 * 1024 * 1024, delayMs: 50 };
+const STREAM_THRESHOLD: StreamThreshold = { bytes: 4 * 1024 * 1024, delayMs: 50 };
 /**
- * The threshold for pushes that may wait for a write concern. A follower (a node that streams the upload) never catches
+ * The threshold for pushes that may wait for a write concern. A streamer (a node that streams the upload) never catches
  * up if the client is as fast as the link, so a late start would delay the push by the same time.
  */
 const WRITE_CONCERN_THRESHOLD: StreamThreshold = { bytes: 64 * 1024, delayMs: 5 };
@@ -43,7 +43,7 @@ export type OfferUploadsDeps = OfferOutboxDeps & {
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly pacer: Pick<Pacer, "inBackground">;
   readonly clock: Clock;
-  readonly followThreshold?: StreamThreshold | undefined;
+  readonly streamThreshold?: StreamThreshold | undefined;
 };
 
 type LargeUpload = {
@@ -52,13 +52,13 @@ type LargeUpload = {
   readonly bytes: GrowingUpload;
   /** The nodes that were offered the upload and have not begun to read it. */
   readonly invited: Set<NodeId>;
-  readonly followers: Map<Region, NodeId>;
+  readonly streamers: Map<Region, NodeId>;
   /** When to offer the upload; `undefined` once it is offered or withdrawn. */
   offerAtMs: number | undefined;
   commit?: { readonly atMs: number; readonly size: number };
 };
 
-/** Announces pushed blobs to their future replicas, and streams large uploads to one *follower* in each region. */
+/** Announces pushed blobs to their future replicas, and streams large uploads to one *streamer* in each region. */
 export class OfferUploads implements UploadObserver {
   readonly #deps: OfferUploadsDeps;
   readonly #outbox: OfferOutbox;
@@ -89,7 +89,7 @@ export class OfferUploads implements UploadObserver {
     if (upload === undefined) return;
     upload.offerAtMs = undefined;
     upload.invited.clear();
-    upload.followers.clear();
+    upload.streamers.clear();
     upload.bytes.withdraw();
   }
 
@@ -112,12 +112,12 @@ export class OfferUploads implements UploadObserver {
     for (const peer of peers) {
       const { node, region } = peer.nodeInfo;
       const rank = replicasOf(map.ring, targets, region, digest).indexOf(node);
-      const by = upload?.followers.get(region);
-      const followed = upload === undefined || by === undefined ? undefined : { upload: upload.number, by };
-      // Every node of a follower's region is notified, because a client may ask any of them for the blob.
-      if (rank === -1 && followed === undefined) continue;
-      const isInline = rank === 0 && followed === undefined && !this.#hasBandwidthLimit(region);
-      this.#outbox.send(peer, { kind: "blob", repo, digest, size, followed, bytes: isInline ? bytes : undefined });
+      const by = upload?.streamers.get(region);
+      const streamed = upload === undefined || by === undefined ? undefined : { upload: upload.number, by };
+      // Every node of a streamer's region is notified, because a client may ask any of them for the blob.
+      if (rank === -1 && streamed === undefined) continue;
+      const isInline = rank === 0 && streamed === undefined && !this.#hasBandwidthLimit(region);
+      this.#outbox.send(peer, { kind: "blob", repo, digest, size, streamed, bytes: isInline ? bytes : undefined });
     }
   }
 
@@ -132,8 +132,8 @@ export class OfferUploads implements UploadObserver {
     const upload = this.#largeUploads.values().find((one) => one.number === number);
     if (upload?.invited.delete(node) !== true) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
     const signal = AbortSignal.any([callerSignal, workers.signal]);
-    upload.followers.set(region, node);
-    using _ = { [Symbol.dispose]: () => upload.followers.delete(region) };
+    upload.streamers.set(region, node);
+    using _ = { [Symbol.dispose]: () => upload.streamers.delete(region) };
     const sent = { sinceMs: clock.monotonicMs(), bytes: 0 };
     for await (const chunk of pacer.inBackground(upload.bytes.read(signal), region, signal)) {
       signal.throwIfAborted();
@@ -145,7 +145,7 @@ export class OfferUploads implements UploadObserver {
   }
 
   /**
-   * A follower that will not finish soon gets the rest by an ordinary transfer, which clients can read, write concern
+   * A streamer that will not finish soon gets the rest by an ordinary transfer, which clients can read, write concern
    * can prioritize, and a restart can resume. That costs two round trips, and hashing the first part again.
    */
   #isTooFarBehind({ commit }: LargeUpload, sent: { readonly sinceMs: number; readonly bytes: number }): boolean {
@@ -155,9 +155,9 @@ export class OfferUploads implements UploadObserver {
   }
 
   #thresholdOf(repo: RepositoryName): StreamThreshold {
-    const { policy, followThreshold } = this.#deps;
+    const { policy, streamThreshold } = this.#deps;
     const hasConcern = possibleRules(policy.current(), repo).some(({ writeConcern }) => writeConcern.regions > 1);
-    return followThreshold ?? (hasConcern ? WRITE_CONCERN_THRESHOLD : FOLLOW_THRESHOLD);
+    return streamThreshold ?? (hasConcern ? WRITE_CONCERN_THRESHOLD : STREAM_THRESHOLD);
   }
 
   #trackIfLarge({ id, repo }: UploadName, staged: UploadedBytes): LargeUpload | undefined {
@@ -169,22 +169,22 @@ export class OfferUploads implements UploadObserver {
       repo,
       bytes: new GrowingUpload(this.#deps.blobs, staged),
       invited: new Set(),
-      followers: new Map(),
+      streamers: new Map(),
       offerAtMs: this.#deps.clock.monotonicMs() + delayMs,
     });
   }
 
-  /** Picks a follower per region. Most clients send the digest last, so it may not be one of the blob's replicas. */
+  /** Picks a streamer per region. Most clients send the digest last, so it may not be one of the blob's replicas. */
   #invite({ id, repo, digest = digestOf(Buffer.from(id)) }: UploadName, upload: LargeUpload): void {
     const { map, metadata } = this.#deps;
     const { region: own } = metadata.self;
     const peers = new Map(this.#peers().map((peer) => [peer.nodeInfo.node, peer]));
     for (const region of map.earlyTargets(repo, own).regions.filter((one) => one !== own)) {
-      const [follower, ...others] = map.ring.nodesFor(region, digest).map((node) => peers.get(node));
-      // A node that cannot be notified of the follower would bring the blob into the region a second time.
-      if (follower === undefined || others.includes(undefined)) continue;
-      upload.invited.add(follower.nodeInfo.node);
-      this.#outbox.send(follower, { kind: "upload", repo, upload: upload.number });
+      const [streamer, ...others] = map.ring.nodesFor(region, digest).map((node) => peers.get(node));
+      // A node that cannot be notified of the streamer would bring the blob into the region a second time.
+      if (streamer === undefined || others.includes(undefined)) continue;
+      upload.invited.add(streamer.nodeInfo.node);
+      this.#outbox.send(streamer, { kind: "upload", repo, upload: upload.number });
     }
   }
 

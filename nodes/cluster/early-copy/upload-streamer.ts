@@ -50,7 +50,7 @@ export class UploadStreamer {
     this.#offer = offer;
   }
 
-  /** Sets the blob that the upload became. Other work now waits for `follow`, so this also starts a deadline. */
+  /** Sets the blob that the upload became. Other work now waits for `stream`, so this also starts a deadline. */
   setBlob(blob: StoredBlobOffer): void {
     this.#blob = blob;
     this.#blobKnown.notify();
@@ -58,7 +58,7 @@ export class UploadStreamer {
   }
 
   /** Returns the blob that the upload became, if any. `staging` then has all or some of its bytes, not verified. */
-  async follow(staging: Staging, stopping: AbortSignal): Promise<StoredBlobOffer | undefined> {
+  async stream(staging: Staging, stopping: AbortSignal): Promise<StoredBlobOffer | undefined> {
     const { metadata, residency, budget, timers } = this.#deps;
     let checkedBytes = 0;
     for await (const chunk of this.#chunks(stopping)) {
@@ -75,7 +75,7 @@ export class UploadStreamer {
   }
 
   [Symbol.dispose](): void {
-    this.#reading.abort(new Error("the upload is no longer followed"));
+    this.#reading.abort(new Error("the upload is no longer streamed"));
     for (const timeout of this.#timeouts) timeout.cancel();
   }
 

@@ -293,7 +293,7 @@ describe("a large upload", () => {
   test.each([
     ["keeps up", []],
     ["is behind", LIMITED],
-  ])("crosses the link once for a region of several nodes whose follower %s", async (_, bandwidth) => {
+  ])("crosses the link once for a region of several nodes whose streamer %s", async (_, bandwidth) => {
     const { cluster, world, eu, halfway } = await started({ bandwidth }, [...BOTH, "us-2", "us-3"]);
     const layers = ["a", "b", "c"].map((name) => blob(name, 10 * MIB));
 
@@ -304,7 +304,7 @@ describe("a large upload", () => {
     }
 
     expect(cluster.wanBytes("eu", "us")).toBe(30 * MIB);
-    // Some follower was not its layer's replica.
+    // Some streamer was not its layer's replica.
     expect(layers.map((layer) => cluster.holders(layer).length)).toContain(3);
   });
 
@@ -396,7 +396,7 @@ describe("a large upload", () => {
     expect(await stagedMiB(us)).toBe(0);
   });
 
-  test("shares the disk's room with the other uploads that are followed", async () => {
+  test("shares the disk's room with the other uploads that are streamed", async () => {
     const { world, us, session } = await started();
     leaveFree(us, 32 * MIB);
     const uploads = [await session(), await session(), await session()];
@@ -408,7 +408,7 @@ describe("a large upload", () => {
     expect(us.disk.reserve.freeBytes()).toBeGreaterThanOrEqual(COPY_FREE_BYTES_MIN);
   });
 
-  test.each(["cancelled", "abandoned", "stopped at its node", "stopped at its follower"])(
+  test.each(["cancelled", "abandoned", "stopped at its node", "stopped at its streamer"])(
     "leaves nothing behind when it is %s",
     async (how) => {
       const { world, eu, us, halfway } = await started();
