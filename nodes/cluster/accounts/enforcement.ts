@@ -10,10 +10,12 @@
  * replicated signing key or a peer's handshake says so. The handshake comes before any data, so a new
  * node never serves images that it receives ahead of the key.
  */
+
 import { ACCOUNTS, ADMIN, AUDIT_LOG, SIGNING_KEYS, type SigningKey } from "../../../shared/auth/account.ts";
 import { ANONYMOUS } from "../../../shared/auth/caller.ts";
 import { DOMAIN_NAME, DOMAINS, isDomainId, NO_DOMAIN, WAITING } from "../../../shared/auth/trust-domain.ts";
 import { FIRST_PROTOCOL_WITH } from "../../../shared/cluster/protocol-features.ts";
+import { Listeners } from "../../../shared/collections/listeners.ts";
 import type { NodeConfig } from "../../../shared/config/sections.ts";
 import type { RegisterKey } from "../../../shared/crdt/register.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -32,7 +34,7 @@ export class Enforcement {
   readonly keys: DocumentView<SigningKey>;
   readonly #metadata: Metadata;
   readonly #turnedOn = new AbortController();
-  readonly #listeners = new Set<() => void>();
+  readonly #listeners = new Listeners();
   #domainLeft = new AbortController();
   #state: State;
   #stored: State | undefined;
@@ -75,9 +77,7 @@ export class Enforcement {
     return this.#hasLeftDomain;
   }
 
-  onDomainChanged(listener: () => void): void {
-    this.#listeners.add(listener);
-  }
+  readonly onDomainChanged = this.#listeners.add;
 
   get turnedOn(): AbortSignal {
     return this.#turnedOn.signal;
@@ -116,7 +116,7 @@ export class Enforcement {
     const old = this.#domainLeft;
     this.#domainLeft = new AbortController();
     old.abort(new RegistryError("UNAVAILABLE", undefined, { message: "this node has changed its trust domain" }));
-    for (const listener of this.#listeners) listener();
+    this.#listeners.notify();
   }
 
   /** Refuses the write of a request that was authorized before accounts came on, or before the node left its domain. */

@@ -6,7 +6,9 @@
  * there has the same bucket, and may read it. Both outlive the node, so one that joins later also finds what a former
  * member has left.
  */
+
 import { isNodeId, type NodeId } from "../../../shared/cluster/identity.ts";
+import { Listeners } from "../../../shared/collections/listeners.ts";
 import { singleFlight } from "../../../shared/collections/single-flight.ts";
 import { BUCKET_PREFIXES, type PrefixAnnouncement } from "../../../shared/crdt/bucket-prefixes.ts";
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
@@ -62,7 +64,7 @@ export class BucketNeighbours {
   #ownNonce: string | undefined;
   /** Kept while the announcement is refused, or each attempt would leave an object. */
   #newNonce: string | undefined;
-  readonly #listeners = new Set<() => void>();
+  readonly #listeners = new Listeners();
 
   private constructor(deps: BucketNeighboursDeps, announcements: DocumentView<PrefixAnnouncement>) {
     this.bucket = deps.sharedBucket;
@@ -125,9 +127,7 @@ export class BucketNeighbours {
   }
 
   /** Calls `listener` when another node turns out to share the bucket. */
-  onChanged(listener: () => void): void {
-    this.#listeners.add(listener);
-  }
+  readonly onChanged = this.#listeners.add;
 
   /** A node on disk may have used a bucket, or have the name of one that did. */
   #watchOwnAnnouncement(): void {
@@ -198,7 +198,7 @@ export class BucketNeighbours {
       if (!(await bucket.hasNonce(prefix, nonce))) return void this.#missedAtMs.set(nonce, clock.monotonicMs());
       this.#found.add(nonce);
       telemetry.log("info", "a neighbour keeps its blobs in the same bucket", { neighbour: node, prefix });
-      for (const listener of this.#listeners) listener();
+      this.#listeners.notify();
       await saveState(metadata, "bucket", { locationId: bucket.locationId, nonces: [...this.#found] });
     });
   }

@@ -5,6 +5,7 @@
 
 import type { EdgeCursor, EdgeRecord, EdgeRecordsPage } from "../../../shared/api/edge-records.ts";
 import type { EdgeStatus } from "../../../shared/api/edges.ts";
+import { Listeners } from "../../../shared/collections/listeners.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { deleteEdgeRecord, putEdgeRecord, readEdgeRecords } from "../../storage/metadata/edge-rows.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -33,7 +34,7 @@ export class EdgeTable {
   /** Entries by edge ID, ordered by `position`. */
   readonly #entries = new Map<string, Entry>();
   readonly #unsaved = new Set<string>();
-  readonly #listeners: (() => void)[] = [];
+  readonly #listeners = new Listeners();
   #position = 0;
   #size = 0;
 
@@ -67,9 +68,7 @@ export class EdgeTable {
     return this.#size;
   }
 
-  onResized(listener: () => void): void {
-    this.#listeners.push(listener);
-  }
+  readonly onResized = this.#listeners.add;
 
   get(id: string): KnownEdge | undefined {
     const entry = this.#entries.get(id);
@@ -127,7 +126,7 @@ export class EdgeTable {
     this.#entries.set(id, { record, contactMs, position: keptPosition ?? this.#position });
     this.#unsaved.add(id);
     this.#size += sizeDelta;
-    if (sizeDelta !== 0) for (const listener of this.#listeners) listener();
+    if (sizeDelta !== 0) this.#listeners.notify();
   }
 
   #recordOf({ record, contactMs }: Entry): EdgeRecord {

@@ -1,6 +1,8 @@
 /** The lists of images in use, in memory, for the synchronous reads of retention and placement. */
+
 import type { Region } from "../../../shared/cluster/identity.ts";
 import { FIRST_PROTOCOL_WITH } from "../../../shared/cluster/protocol-features.ts";
+import { Listeners } from "../../../shared/collections/listeners.ts";
 import type { Collection } from "../../../shared/crdt/document.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import {
@@ -44,7 +46,7 @@ export class InUseLists {
   readonly #shards: ViewOf<typeof IN_USE_SHARDS>;
   readonly #reports: ViewOf<typeof IN_USE_REPORTS>;
   readonly #contents = new Map<string, ListContents>();
-  readonly #listeners = new Set<(repos: ReadonlySet<RepositoryName>) => void>();
+  readonly #listeners = new Listeners<[repos: ReadonlySet<RepositoryName>]>();
 
   private constructor(shards: ViewOf<typeof IN_USE_SHARDS>, reports: ViewOf<typeof IN_USE_REPORTS>) {
     this.#shards = shards;
@@ -100,9 +102,7 @@ export class InUseLists {
   }
 
   /** Calls `listener` after each report or removal, with the repositories whose images it may have changed. */
-  onChange(listener: (repos: ReadonlySet<RepositoryName>) => void): void {
-    this.#listeners.add(listener);
-  }
+  readonly onChange = this.#listeners.add;
 
   #reload(changedShards: readonly string[]): void {
     const changed = new Set<RepositoryName>();
@@ -116,7 +116,7 @@ export class InUseLists {
         if (describe(before, repo) !== describe(after, repo)) changed.add(repo);
       }
     }
-    for (const listener of this.#listeners) listener(changed);
+    this.#listeners.notify(changed);
   }
 
   #read(list: string): ListContents {

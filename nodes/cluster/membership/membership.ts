@@ -9,6 +9,7 @@ import {
   type MemberLabels,
   type MemberUpdate,
 } from "../../../shared/cluster/member.ts";
+import { Listeners } from "../../../shared/collections/listeners.ts";
 import type { PeerAddress } from "../../ports/peers.ts";
 import type { MemberView } from "../../protocol/membership/member-table.ts";
 import { INCARNATIONS_RESERVED } from "../../protocol/membership/own-status.ts";
@@ -26,7 +27,7 @@ export class Membership {
   expectAdmissible: (node: NodeId) => void = () => undefined;
   readonly #deps: MembershipDeps;
   readonly #swim: Swim;
-  readonly #listeners = new Set<() => void>();
+  readonly #listeners = new Listeners();
   #features: readonly string[];
   #evictionsMin: ReadonlyMap<string, number> = new Map();
   #isStarted = false;
@@ -37,7 +38,7 @@ export class Membership {
     this.#features = deps.features ?? [];
     this.driver = new SwimDriver(deps, swim, () => {
       blockWritesWhileEvicted(deps.metadata, swim);
-      for (const listener of this.#listeners) listener();
+      this.#listeners.notify();
       this.#gossipRaisedEvictions();
     });
     blockWritesWhileEvicted(deps.metadata, swim);
@@ -120,11 +121,8 @@ export class Membership {
     return members;
   }
 
-  /** Calls `listener` when a member's status, incarnation or address changes. Returns an unsubscribe function. */
-  onChanged(listener: () => void): () => void {
-    this.#listeners.add(listener);
-    return () => this.#listeners.delete(listener);
-  }
+  /** Calls `listener` when a member's status, incarnation or address changes. */
+  readonly onChanged = this.#listeners.add;
 
   /** Evicts a member, or admits it again. The decision is stored durably before it is gossiped. */
   async setEvicted(node: NodeId, shouldEvict: boolean): Promise<void> {

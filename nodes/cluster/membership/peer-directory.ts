@@ -1,5 +1,6 @@
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import { Listeners } from "../../../shared/collections/listeners.ts";
 import { InvariantError, invariant, unreachable } from "../../../shared/invariant.ts";
 import { LATE_ANSWER_MS_MAX } from "../../../shared/limits.ts";
 import type { NodeInfo, PeerAddress, PeerLink, Peers } from "../../ports/peers.ts";
@@ -89,7 +90,7 @@ export class PeerDirectory {
   readonly #alarm: Alarm;
   readonly #tasks = new Tasks();
   readonly #links: Map<PeerAddress, RedialedLink>;
-  readonly #listeners = new Set<(peers: readonly Peer[]) => void>();
+  readonly #listeners = new Listeners<[peers: readonly Peer[]]>();
   readonly #stopping = new AbortController();
   #self: NodeInfo;
   #memberAddresses: readonly PeerAddress[] = [];
@@ -208,11 +209,8 @@ export class PeerDirectory {
     this.setMemberAddresses(this.#memberAddresses);
   }
 
-  /** Calls `listener` when a peer's reachability or identity changes. Returns an unsubscribe function. */
-  onChanged(listener: (peers: readonly Peer[]) => void): () => void {
-    this.#listeners.add(listener);
-    return () => this.#listeners.delete(listener);
-  }
+  /** Calls `listener` when a peer's reachability or identity changes. */
+  readonly onChanged = this.#listeners.add;
 
   /** Replaces this node's handshake message, without affecting calls in flight. */
   updateHandshake(self: NodeInfo): void {
@@ -483,7 +481,7 @@ export class PeerDirectory {
     }
     const reachable = members.filter((member) => isReachable(member));
     this.#roundTripGauge.keepOnly(new Set(reachable.map(({ nodeInfo }) => nodeInfo.node)));
-    for (const listener of this.#listeners) listener(members);
+    this.#listeners.notify(members);
   }
 }
 

@@ -12,6 +12,7 @@ import {
   type MemberUpdate,
 } from "../../../shared/cluster/member.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
+import { Listeners } from "../../../shared/collections/listeners.ts";
 import { unreachable } from "../../../shared/invariant.ts";
 import { PEERS_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -71,7 +72,7 @@ export class SwimDriver {
   readonly #alarm: Alarm;
   readonly #tasks = new Tasks();
   readonly #stopping = new AbortController();
-  readonly #sampleListeners = new Set<(sample: ProbeSample) => void>();
+  readonly #sampleListeners = new Listeners<[sample: ProbeSample]>();
   readonly #replies = new Map<number, (news: readonly MemberUpdate[]) => void>();
   readonly #lastSeenPeers = new Map<NodeId, Peer>();
   readonly #needMemberList = new Set<NodeId>();
@@ -111,11 +112,8 @@ export class SwimDriver {
     await this.#tasks.ended();
   }
 
-  /** Calls `listener` after each probe that was answered. Returns an unsubscribe function. */
-  onProbed(listener: (sample: ProbeSample) => void): () => void {
-    this.#sampleListeners.add(listener);
-    return () => this.#sampleListeners.delete(listener);
-  }
+  /** Calls `listener` after each probe that was answered. */
+  readonly onProbed = this.#sampleListeners.add;
 
   /** @throws {RegistryError} `NAME_UNKNOWN` when the probe is addressed to another node. */
   async answerProbe(by: NodeId, { target, news }: Probe): Promise<ProbeAnswer> {
@@ -221,7 +219,7 @@ export class SwimDriver {
     this.dispatch({ kind: "answered", probeNumber, by: target, news: answer.news, roundTripMs, nowMs });
     const { receivedWallMs, answeredWallMs } = answer;
     const sample = { node: target, sentWallMs, receivedWallMs, answeredWallMs, arrivedWallMs: clock.wallMs() };
-    for (const listener of this.#sampleListeners) listener({ ...sample, roundTripMs });
+    this.#sampleListeners.notify({ ...sample, roundTripMs });
     this.#telemetry.recordProbe();
   }
 

@@ -4,9 +4,11 @@
  * While its link to a live member is down, stalled or slow to answer, this node asks its peers whether they reach that
  * member. Each that does offers a detour. A relay uses only its direct links, so no path has a second relay or a loop.
  */
+
 import type { BrokenLinkJson } from "../../../shared/api/cluster.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
+import { Listeners } from "../../../shared/collections/listeners.ts";
 import type { ReachedPeer } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { askPeer, type PeerCall } from "../membership/ask-members.ts";
@@ -49,7 +51,7 @@ export class Paths {
   readonly #relaysBeingAsked = new Set<NodeId>();
   #relayOffset = 0;
   readonly #needed = new Notifier();
-  readonly #listeners = new Set<(hasNewPath: boolean) => void>();
+  readonly #listeners = new Listeners<[hasNewPath: boolean]>();
   readonly #detoursGauge: PeerGauge;
   readonly #stalledGauge: PeerGauge;
 
@@ -130,11 +132,8 @@ export class Paths {
     return links;
   }
 
-  /** Calls `listener` when a direct link or a detour changes. Returns an unsubscribe function. */
-  onChanged(listener: (hasNewPath: boolean) => void): () => void {
-    this.#listeners.add(listener);
-    return () => this.#listeners.delete(listener);
-  }
+  /** Calls `listener` when a direct link or a detour changes. */
+  readonly onChanged = this.#listeners.add;
 
   /** Asks the next few peers, without waiting for them: a silent one must not delay the others. */
   #askRelays(signal: AbortSignal): "idle" {
@@ -194,7 +193,7 @@ export class Paths {
       this.#detoursGauge.set(node, relays.length);
       if (stalled) this.#stalledGauge.set(node, 1);
     }
-    for (const listener of this.#listeners) listener(hasNewPath);
+    this.#listeners.notify(hasNewPath);
   }
 
   #updateNeeded(liveMembers: ReadonlySet<NodeId>): void {

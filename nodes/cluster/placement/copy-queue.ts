@@ -9,6 +9,7 @@
  */
 
 import { backoffMs } from "../../../shared/backoff.ts";
+import { Listeners } from "../../../shared/collections/listeners.ts";
 import { TwoEndedQueue } from "../../../shared/collections/two-ended-queue.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { BATCHED_BLOB_BYTES_MAX, RPC_WINDOW_BYTES } from "../../../shared/limits.ts";
@@ -58,7 +59,7 @@ export class CopyQueue {
   readonly #entries = new Map<string, Entry>();
   readonly #retries = new Map<Entry, Timer>();
   readonly #lanes = new Map<string, Map<string, Window>>();
-  readonly #listeners: (() => void)[] = [];
+  readonly #listeners = new Listeners();
   readonly #enqueued = new Notifier();
 
   constructor(deps: CopyQueueDeps) {
@@ -103,9 +104,7 @@ export class CopyQueue {
     return Math.max(0, ...this.#lanes.keys().map((lane) => this.backlogOf(lane)));
   }
 
-  onAttempted(listener: () => void): void {
-    this.#listeners.push(listener);
-  }
+  readonly onAttempted = this.#listeners.add;
 
   add(job: CopyJob): void {
     const known = this.#entries.get(job.key);
@@ -146,7 +145,7 @@ export class CopyQueue {
         await this.#run(entry);
         window.bytes -= bytes;
         this.#startJobs(window);
-        for (const listener of this.#listeners) listener();
+        this.#listeners.notify();
       });
     }
   }

@@ -19,6 +19,7 @@
 import { descendsFrom, TRACED_STARTS } from "../../../shared/cluster/identity.ts";
 import { isInCluster } from "../../../shared/cluster/member.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
+import { Listeners } from "../../../shared/collections/listeners.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { CRASH_PAUSE_MS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -78,7 +79,7 @@ export class PullRecorder {
   readonly #firstPulls: FirstPulls;
   readonly #recorded = new Notifier();
   readonly #flushDue = new Notifier();
-  readonly #listeners: ((pull: Pull) => void)[] = [];
+  readonly #listeners = new Listeners<[pull: Pull]>();
   #knownBoots: readonly MemberBoot[] = [];
   #completeSinceMs = 0;
   #crashedMs = 0;
@@ -165,9 +166,7 @@ export class PullRecorder {
     this.#add({ kind, repo, name, atMs: this.#nowMs() });
   }
 
-  onPull(listener: (pull: Pull) => void): void {
-    this.#listeners.push(listener);
-  }
+  readonly onPull = this.#listeners.add;
 
   /**
    * Records pulls at an edge, unless later ones are known. Returns false if they have to be sent again: half of the memory
@@ -191,7 +190,7 @@ export class PullRecorder {
   }
 
   #add(pull: Pull): void {
-    if (pull.kind === "pull") for (const listener of this.#listeners) listener(pull);
+    if (pull.kind === "pull") this.#listeners.notify(pull);
     const key = keyOf(pull);
     const { size } = this.#pending;
     const previous = this.#pending.get(key);

@@ -3,9 +3,11 @@
  * symlink swaps of Kubernetes and certbot. If key and certificate do not match, as during a renewal, the last good
  * certificate stays in use. An expired or not yet valid certificate never replaces a valid one.
  */
+
 import { isDeepStrictEqual } from "node:util";
 import type { CertificateJson } from "../../../shared/api/cluster.ts";
 import type { NodeCertificate } from "../../../shared/cluster/node-certificate.ts";
+import { Listeners } from "../../../shared/collections/listeners.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { type CertificateDates, certificateAt, renewalDueMs } from "../../../shared/status/certificates.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
@@ -28,7 +30,7 @@ export type CertificateFilesDeps = {
 
 export class CertificateFiles implements TlsSource {
   readonly #deps: CertificateFilesDeps;
-  readonly #listeners: ((options: TlsOptions) => void)[] = [];
+  readonly #listeners = new Listeners<[options: TlsOptions]>();
   readonly #timer: NodeJS.Timeout;
   /** The raw file contents from which `#loaded` was parsed. */
   #raw: TlsMaterial;
@@ -50,7 +52,7 @@ export class CertificateFiles implements TlsSource {
 
   readonly current = (): TlsOptions => ({ ...this.#loaded.material, ciphers: cipherOrder() });
 
-  readonly onChange = (listener: (options: TlsOptions) => void): void => void this.#listeners.push(listener);
+  readonly onChange = this.#listeners.add;
 
   /** Says why the certificate in use is not valid now, as "has expired at …"; `undefined` while it is. */
   whyInvalid(): string | undefined {
@@ -96,7 +98,7 @@ export class CertificateFiles implements TlsSource {
     this.#raw = material;
     this.#loaded = checked;
     this.#reportLoaded();
-    for (const notify of this.#listeners) notify(this.current());
+    this.#listeners.notify(this.current());
   }
 
   #dates(): readonly CertificateDates[] {

@@ -2,7 +2,9 @@
  * Starts and stops this node's followers, which mirror upstream images by `follow` rules. When another node takes over,
  * no state is handed over, because its first full comparison finds what is missing.
  */
+
 import type { SyncReport, SyncRule } from "../../../shared/api/sync.ts";
+import { Listeners } from "../../../shared/collections/listeners.ts";
 import { decodeKey, decodeRegister } from "../../../shared/crdt/change.ts";
 import { isFromUpstream, isRetentionDelete, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import { WANTED_IMAGES } from "../../../shared/crdt/wanted-images.ts";
@@ -43,7 +45,7 @@ export class Follow implements SyncWork {
   readonly #deps: FollowDeps;
   readonly #owner: FollowOwner;
   readonly #running = new Map<string, Running>();
-  readonly #listeners: (() => void)[] = [];
+  readonly #listeners = new Listeners();
 
   constructor(deps: FollowDeps) {
     this.#deps = deps;
@@ -113,9 +115,7 @@ export class Follow implements SyncWork {
   }
 
   /** Calls `listener` whenever the stored images or the status may have changed. */
-  onChanged(listener: () => void): void {
-    this.#listeners.push(listener);
-  }
+  readonly onChanged = this.#listeners.add;
 
   retryNow(): void {
     for (const repository of this.#repositories()) if (repository.problems().length > 0) repository.compareIn(0);
@@ -192,7 +192,7 @@ export class Follow implements SyncWork {
   #followersOf(upstream: UpstreamRule, signal: AbortSignal): readonly Follower[] {
     const owns = (repo: RepositoryName): boolean => this.#owner.owns(repo);
     const onChanged = (): void => {
-      for (const listener of this.#listeners) listener();
+      this.#listeners.notify();
     };
     return upstream.follow.map((rule) => new Follower(this.#deps, { upstream, rule }, { owns, signal, onChanged }));
   }

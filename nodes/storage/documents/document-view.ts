@@ -1,5 +1,6 @@
 /** An in-memory copy of a small collection of replicated documents, for synchronous reads. */
 
+import { Listeners } from "../../../shared/collections/listeners.ts";
 import { decodeKey, decodeRegister } from "../../../shared/crdt/change.ts";
 import type { ClusterDocument, Collection } from "../../../shared/crdt/document.ts";
 import { documentOf, hasLiveVersion } from "../../../shared/crdt/document.ts";
@@ -12,7 +13,7 @@ type DocumentSource = Pick<Metadata, "reader" | "onReplaced" | "onCommitted">;
 export class DocumentView<Value> {
   readonly #collection: Collection<Value>;
   readonly #documents = new Map<string, ClusterDocument<Value>>();
-  readonly #listeners = new Set<(names: ReadonlySet<string>) => void>();
+  readonly #listeners = new Listeners<[names: ReadonlySet<string>]>();
   #changed = new Set<string>();
 
   private constructor(collection: Collection<Value>) {
@@ -41,11 +42,8 @@ export class DocumentView<Value> {
     return [...this.#documents.keys()].toSorted().flatMap((name) => this.get(name) ?? []);
   }
 
-  /** Calls `listener`, which must not throw, after each batch that changed documents. Returns an unsubscribe function. */
-  onChange(listener: (names: ReadonlySet<string>) => void): () => void {
-    this.#listeners.add(listener);
-    return () => this.#listeners.delete(listener);
-  }
+  /** Calls `listener`, which must not throw, after each batch that changed documents. */
+  readonly onChange = this.#listeners.add;
 
   #replace({ scope, key: encodedKey, after }: Replacement): void {
     if (scope !== this.#collection.name) return;
@@ -59,6 +57,6 @@ export class DocumentView<Value> {
     const names = this.#changed;
     if (names.size === 0) return;
     this.#changed = new Set();
-    for (const listener of this.#listeners) listener(names);
+    this.#listeners.notify(names);
   }
 }

@@ -1,3 +1,4 @@
+import { Listeners } from "../../../shared/collections/listeners.ts";
 import type { RowSource, View } from "../rows/view.ts";
 import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
@@ -9,19 +10,18 @@ const PAGE_EVENTS = 256;
 /** Reads the durable part of the event log. A position is the number of the last event that a reader has seen. */
 export class EventStore {
   readonly #view: View;
-  readonly #listeners = new Set<() => void>();
+  readonly #listeners = new Listeners();
 
   constructor({ view, onWritten }: RowSource) {
     this.#view = view;
     onWritten((rows) => {
-      if (this.#listeners.size === 0 || !rows.some(({ key }) => key === keys.EVENTS_HEAD)) return;
-      for (const listener of this.#listeners) listener();
+      if (this.#listeners.isEmpty || !rows.some(({ key }) => key === keys.EVENTS_HEAD)) return;
+      this.#listeners.notify();
     });
   }
 
   onAppended(listener: () => void): Disposable {
-    this.#listeners.add(listener);
-    return { [Symbol.dispose]: () => void this.#listeners.delete(listener) };
+    return { [Symbol.dispose]: this.#listeners.add(listener) };
   }
 
   async head(): Promise<number> {

@@ -2,6 +2,7 @@
  * The log behind the image feed. A batch appends its own changes, so no crash can lose one. Changes are numbered
  * separately on each node; a *position* is the number of changes before it.
  */
+import { Listeners } from "../../../shared/collections/listeners.ts";
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { Overlay, View } from "../rows/view.ts";
@@ -22,7 +23,7 @@ export type ChangePage = { readonly changes: readonly ImageChange[]; readonly en
 
 export class ChangeLog {
   readonly #store: View;
-  readonly #listeners = new Set<(changes: readonly ImageChange[]) => void>();
+  readonly #listeners = new Listeners<[changes: readonly ImageChange[]]>();
   /** The latest rows, keyed by start position. */
   readonly #recent = new Map<number, readonly ImageChange[]>();
   #head: number;
@@ -42,9 +43,7 @@ export class ChangeLog {
   }
 
   /** Calls `listener` when changes are durable, before their transactions resolve. */
-  onAppended(listener: (changes: readonly ImageChange[]) => void): void {
-    this.#listeners.add(listener);
-  }
+  readonly onAppended = this.#listeners.add;
 
   /** Adds log rows for the batch's changes to the batch itself. Returns a callback to run after the commit. */
   append(batch: Overlay): () => void {
@@ -61,7 +60,7 @@ export class ChangeLog {
       this.#head += changes.length;
       for (const [position, chunk] of chunks) this.#recent.set(position, chunk);
       this.forgetBefore(this.#head - RECENT_CHANGES_MAX);
-      for (const listener of this.#listeners) listener(changes);
+      this.#listeners.notify(changes);
     };
   }
 

@@ -1,6 +1,7 @@
 /** Applies replicated changes from peers, and tracks those that could not be merged: quarantined and unapplied ops. */
 
 import type { Origin } from "../../../shared/cluster/identity.ts";
+import { Listeners } from "../../../shared/collections/listeners.ts";
 import type { Change } from "../../../shared/crdt/change.ts";
 import { TRANSACTIONS_PER_COMMIT_MAX } from "../../../shared/limits.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -35,7 +36,7 @@ export class RemoteApplier {
   readonly unapplied: UnappliedChanges;
   readonly #deps: RemoteApplierDeps;
   #quarantined: ReadonlyMap<Origin, QuarantinedOrigin>;
-  readonly #quarantineListeners = new Set<() => void>();
+  readonly #quarantineListeners = new Listeners();
   #releases = 0;
   readonly #releasedAt = new Map<Origin, number>();
   /** The last batch of ops that failed, for the self-test to retry. Other frames are not safe to replay later. */
@@ -113,11 +114,8 @@ export class RemoteApplier {
     return this.#releases;
   }
 
-  /** Calls `listener` when the quarantined origins or their reasons change. Returns a function that unsubscribes. */
-  onQuarantineChanged(listener: () => void): () => void {
-    this.#quarantineListeners.add(listener);
-    return () => this.#quarantineListeners.delete(listener);
-  }
+  /** Calls `listener` when the quarantined origins or their reasons change. */
+  readonly onQuarantineChanged = this.#quarantineListeners.add;
 
   /**
    * Merges the quarantined ops of `origin`, and releases it. `isForced`: an operator requested it, so timestamps are
@@ -171,7 +169,7 @@ export class RemoteApplier {
     const before = summary();
     this.#quarantined = new Map((await readQuarantined(this.#deps.state.stored)).map((one) => [one.origin, one]));
     if (summary() === before) return;
-    for (const listener of this.#quarantineListeners) listener();
+    this.#quarantineListeners.notify();
   }
 
   #mergerFor(rows: Overlay, isolatesChanges: boolean): MergeRemote {

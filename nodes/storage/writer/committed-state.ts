@@ -2,6 +2,7 @@
 
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import type { Origin } from "../../../shared/cluster/identity.ts";
+import { Listeners } from "../../../shared/collections/listeners.ts";
 import { decodeRegister } from "../../../shared/crdt/change.ts";
 import { type Hlc, hlcOf } from "../../../shared/crdt/hlc.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
@@ -33,9 +34,9 @@ export class CommittedState {
   /** The ops of the batch that is being written, or has failed. */
   #unconfirmed: VersionVector | undefined;
   readonly #chains = new Map<Origin, Uint8Array>();
-  readonly #listeners = new Set<(newOps: VersionVector) => void>();
-  readonly #writeListeners = new Set<(rows: readonly Write[]) => void>();
-  readonly #replaceListeners = new Set<(replacement: Replacement) => void>();
+  readonly #listeners = new Listeners<[newOps: VersionVector]>();
+  readonly #writeListeners = new Listeners<[rows: readonly Write[]]>();
+  readonly #replaceListeners = new Listeners<[replacement: Replacement]>();
   #counters = NO_COUNTERS;
   #lastHlc = hlcOf(0n);
   #failedBatch: FailedBatch | undefined;
@@ -119,26 +120,20 @@ export class CommittedState {
 
   /** Returns the rows with change notification, for caches that invalidate by row. */
   rowSource(): RowSource {
-    return { view: this.stored, onWritten: (listener) => void this.#writeListeners.add(listener) };
+    return { view: this.stored, onWritten: this.#writeListeners.add };
   }
 
   /**
    * Calls `listener` after each durable batch, with the latest sequence numbers of the origins that it has advanced and
-   * at least their new dots. Returns an unsubscribe function.
+   * at least their new dots.
    */
-  onCommitted(listener: (newOps: VersionVector) => void): () => void {
-    this.#listeners.add(listener);
-    return () => this.#listeners.delete(listener);
-  }
+  readonly onCommitted = this.#listeners.add;
 
   /**
    * Calls `listener` with each register that a durable batch has changed, at the moment at which the version vector
-   * changes. Returns an unsubscribe function.
+   * changes.
    */
-  onReplaced(listener: (replacement: Replacement) => void): () => void {
-    this.#replaceListeners.add(listener);
-    return () => this.#replaceListeners.delete(listener);
-  }
+  readonly onReplaced = this.#replaceListeners.add;
 
   /** @returns the batch's additions to the version vector, as for `onCommitted`. */
   async commit(batch: Overlay, transactions: number): Promise<VersionVector> {
@@ -163,7 +158,7 @@ export class CommittedState {
     this.#deps.telemetry.observe("meridian_kv_commit_turns", NO_LABELS, transactions);
     // Caches are updated before the transactions resolve, so that no read after an acknowledged write is stale.
     this.stored.applyCommitted(written);
-    for (const listener of this.#writeListeners) listener(written);
+    this.#writeListeners.notify(written);
     confirmChanges();
 
     this.#isQuarantineWritten ||= batch.writtenIn(keys.QUARANTINED_ORIGINS.all).length > 0;
@@ -179,22 +174,20 @@ export class CommittedState {
     // The vector and the listeners' checksums change together, or anti-entropy would see a false difference.
     this.#vector.merge(newOps);
     this.#unconfirmed = undefined;
-    for (const listener of this.#replaceListeners) {
-      for (const replacement of batch.replacements()) listener(replacement);
-    }
+    for (const replacement of batch.replacements()) this.#replaceListeners.notify(replacement);
     return newOps;
   }
 
   /** Notifies `onCommitted`, unless the batch only raised the watermark's bound, as an idle node does every second. */
   announce(batch: Overlay, newOps: VersionVector): void {
     if (batch.written().every(({ key }) => key === keys.WATERMARK_CEILING)) return;
-    for (const listener of this.#listeners) listener(newOps);
+    this.#listeners.notify(newOps);
   }
 
   /** The store may contain the failed batch, so its rows are evicted from the caches, or reads would mix old and new. */
   #recordFailure(written: readonly Write[], batch: FailedBatch): void {
     this.stored.forget(written);
-    for (const listener of this.#writeListeners) listener(written);
+    this.#writeListeners.notify(written);
     this.#failedBatch = batch;
   }
 

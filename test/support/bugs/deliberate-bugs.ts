@@ -175,7 +175,7 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
       "const early = originsWrittenIn(batch).rows;",
       "this.#vector.merge(VersionVector.from(early));",
       "this.stored.early = batch;",
-      "for (const listener of this.#listeners) listener(VersionVector.from(early));",
+      "this.#listeners.notify(VersionVector.from(early));",
       "await this.#deps.kv.commit(batch.checksummedWrites());",
       "this.stored.early = undefined;",
     ].join("\n"),
