@@ -314,15 +314,13 @@ async function openMembers(
 
 /** Builds accounts, blob transfers, placement and the other background work driven by replicated metadata. */
 async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
-  const { config, isRescue, ports, runtime, storage, members, core, ownInfo, access } = lower;
+  const { config, isRescue, ports, runtime, core, ownInfo, access } = lower;
   const { rollbackCheck, replicate, watchDisk, watchClock, drain, startCatchUp, pushes, outcomes } = lower;
   const { peers, certificateProblem, peerCertificateProblem, sendWebhook, upstreams, httpGet } = ports;
-  await addExpiryWorkers({ ...runtime, ...storage, ...members, config });
-  const feed = await ImageFeed.open({ ...runtime, ...storage });
+  await addExpiryWorkers({ ...core, config });
+  const feed = await ImageFeed.open(core);
   const accounts = await Accounts.open({
-    ...runtime,
-    ...storage,
-    ...members,
+    ...core,
     ...access,
     config,
     peers,
@@ -332,7 +330,8 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
   const upstreamAccess = new UpstreamAccess({ ...core, isRescue, upstreams });
   const linkLimits = { upstreamBandwidth: config.upstreamBandwidth, maxConnections: config.peers?.maxConnections };
   const transfers = createTransfers({ ...core, ...linkLimits, upstreamAccess, isRescue });
-  const placement = new Placement({ ...core, ...transfers, feed });
+  const { fetchBlob } = transfers;
+  const placement = new Placement({ ...core, fetchBlob, feed });
   const demand = new DemandRecords({ ...core, placement });
   // Workers close in reverse order, so the pull records get the time and disk space of a shutdown first.
   const trafficStore = new TrafficStore({ ...core, traffic: transfers.traffic });
@@ -351,7 +350,7 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     placement,
     demand,
     watchInUse: new WatchInUse({ ...core, reconciler: placement.reconciler }),
-    autoCopies: new AutoCopies({ ...core, ...transfers, feed, placement, demand }),
+    autoCopies: new AutoCopies({ ...core, fetchBlob, feed, placement, demand }),
     pulls,
     /** `Follow` and `Exports` are added to it later, in this order. */
     sync: new SyncRules(runtime),
@@ -360,9 +359,9 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     impairments: new WatchImpairments({ ...core, ...healthSources, ...peerHealth, isReadOnly: config.readOnly }),
     departures: new Departures({ ...core, config, peers, ownInfo, pushes, regionChecks: lower.region.regionChecks }),
     retention: new Retention({ ...core, feed, pulls }),
-    vulnerabilityIndex: await VulnerabilityIndex.open({ ...runtime, ...storage, feed }),
-    scrubBlobs: new ScrubBlobs({ ...runtime, ...storage, ...config.storage }),
-    events: await Events.open({ ...runtime, ...storage, ...members, sendWebhook }, config.webhooks),
+    vulnerabilityIndex: await VulnerabilityIndex.open({ ...core, feed }),
+    scrubBlobs: new ScrubBlobs({ ...core, ...config.storage }),
+    events: await Events.open({ ...core, sendWebhook }, config.webhooks),
   };
 }
 
@@ -387,7 +386,8 @@ async function openEnrollment(lower: Awaited<ReturnType<typeof openReplication>>
 function withDeltas(lower: Awaited<ReturnType<typeof openCluster>>) {
   const { config, ports, tunables, core, transfers, upstreamAccess } = lower;
   const deltaJobs = new DeltaJobs({ ...core, codec: ports.deltaCodec ?? runDeltaJob });
-  const deps = { ...core, ...transfers, upstreamAccess, deltaJobs };
+  const { fetchBlob, limiter, deltaRaces } = transfers;
+  const deps = { ...core, fetchBlob, limiter, deltaRaces, upstreamAccess, deltaJobs };
   const layerBytesMin = tunables.deltaLayerBytesMin ?? DELTA_LAYER_BYTES_MIN;
   const deltaCopies = config.follow?.deltas === true ? new DeltaCopies({ ...deps, layerBytesMin }) : undefined;
   return { ...lower, deltaCache: new DeltaCache(deps), deltaCopies };
@@ -398,22 +398,22 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   const { config, ports, tunables, runtime, storage, members, policy, core, ownInfo, deltaCache, deltaCopies } = lower;
   const { newNode, replicate, watchDisk, fetchContent, probeMiss, pushes, upstreamAccess } = lower;
   const { feed, transfers, placement, impairments, watchOutcomes, retention, events, sync, pulls } = lower;
+  const { startCatchUp, isRescue } = lower;
   const { metadata, blobs, uploads, unnamed } = storage;
-  const { fetchBlob, residency, pools, serveBlobs } = transfers;
+  const { fetchBlob, residency, pools, serveBlobs, holderCache, neighbourBlobs } = transfers;
   const { windowScans, evictionWindow, streamThreshold } = tunables;
 
   const removeAbandoned: Collector["removeAbandoned"] = async (...args) => await gc.removeAbandoned(...args);
   const reclaimers = { fetchBlob, deltaCache, removeAbandoned };
   const unfinished = new UnfinishedUploads({ ...core, ...reclaimers, pushes, watchDisk, placement });
-  const quotas = await Quotas.open({ ...runtime, ...storage, policy, feed, unfinished, retention });
+  const quotas = await Quotas.open({ ...core, feed, unfinished, retention });
   const scanUploads = allowedUploads(uploads, { names: residency, unnamed });
   const scanDeps = { windowScans, scanner: ports.scanner, pushBlob: bind(pushBlob, { uploads: scanUploads }) };
   const security = new Security({ ...core, ...scanDeps, config, feed, transfers });
   const { gate } = security;
-  const withDetours = { ...core, directory: members.paths };
-  const askPeers = new AskPeers({ ...withDetours, pins: blobs.pins, self: metadata.self });
+  const askPeers = new AskPeers({ ...core, pins: blobs.pins, self: metadata.self });
   const addWins = new AddWinsRepair({ ...core, askPeers, fetchContent });
-  const signatures = new SignatureGuard({ ...runtime, ...storage, policy, verifier: security.verifier });
+  const signatures = new SignatureGuard({ ...core, verifier: security.verifier });
   const reportSources = { replicate, newNode, impairments, pushes, watchDisk, placement, events, upstreamAccess, gate };
   const lateEvents = new LateEvents(runtime);
   const clusterView = new ClusterView({
@@ -435,15 +435,16 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   const censusSources = { feed, images: feed.images, map: placement.map, reports, clusterView, serveBlobs };
   const blobUsers = { prefixLocks: await PrefixLocks.open(core), unfinished, placement, addWins, retention, transfers };
   const gc: Collector = new Collector({ ...core, ...blobUsers, config, feed, evictionWindow });
-  const cacheDeps = { ...core, ...transfers, quotas, signatures, upstreamAccess, probeMiss };
+  const cacheDeps = { ...core, fetchBlob, residency, holderCache, quotas, signatures, upstreamAccess, probeMiss };
   const hubUpstreams = await HubUpstreams.open(cacheDeps, policy.current().upstreams);
   const followDeps = { ...cacheDeps, desiredStateCache: new DesiredStateCache(cacheDeps) };
-  const follow = new Follow({ ...followDeps, hubUpstreams, deltaCopies, watchDisk, startCatchUp: lower.startCatchUp });
+  const follow = new Follow({ ...followDeps, hubUpstreams, deltaCopies, watchDisk, startCatchUp });
   sync.add(follow);
-  const isEdgeOnDisk = config.follow !== undefined && ports.blobStore?.isRemote !== true && !lower.isRescue;
+  const isEdgeOnDisk = config.follow !== undefined && ports.blobStore?.isRemote !== true && !isRescue;
   const upstreamCache = new UpstreamCache({ ...cacheDeps, gate });
   const { manifests: cachedManifests, evidence } = upstreamCache;
-  sync.add(new Exports({ ...lower, ...core, gate, cachedManifests, evidence, exportTargets: ports.exportTargets }));
+  const exportSources = { feed, transfers, gate, cachedManifests, evidence, startCatchUp };
+  sync.add(new Exports({ ...core, ...exportSources, isRescue, exportTargets: ports.exportTargets }));
   return {
     ...lower,
     unfinished,
@@ -455,13 +456,13 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
     clusterView,
     gc,
     earlyCopy: createEarlyCopy({ ...core, ...transfers, quotas, placement, streamThreshold }),
-    copies: new Copies({ ...withDetours, ...censusSources, self: metadata.self }),
+    copies: new Copies({ ...core, ...censusSources, self: metadata.self }),
     upstreamCache,
     edgeSpace: isEdgeOnDisk ? new EdgeSpace({ ...cacheDeps, follow, gc, pulls, watchDisk }) : undefined,
     hubUpstreams,
     follow,
-    fetchAhead: new FetchAhead({ ...runtime, ...storage, ...transfers, gate }),
-    backups: new Backups({ ...runtime, ...storage, ...members, ...transfers, newNode, pki: lower.ports.pki }),
+    fetchAhead: new FetchAhead({ ...core, fetchBlob, neighbourBlobs, residency, holderCache, gate }),
+    backups: new Backups({ ...core, fetchBlob, residency, newNode, pki: lower.ports.pki }),
     pushedImages: new PushedImages({ ...core, feed }),
   };
 }

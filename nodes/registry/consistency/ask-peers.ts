@@ -42,7 +42,7 @@ export type BlobSearch = {
 
 export type AskPeersDeps = {
   readonly self: { readonly region: Region };
-  readonly directory: Pick<Paths, "reachable" | "absentMembers">;
+  readonly paths: Pick<Paths, "reachable" | "absentMembers">;
   readonly membership: Pick<Membership, "members">;
   readonly reader: Pick<MetadataReader, "blobAuthors">;
   readonly pins: Pick<Pins, "remoteMs" | "nowMs">;
@@ -100,7 +100,7 @@ export class AskPeers {
   async #queryAll(query: HaveQuery, signal: AbortSignal): Promise<BlobSearch> {
     if (query.digests.length === 0) return { found: new Map(), unanswered: [] };
     // Listed before the calls, or a member that returns during them would count as asked.
-    const absent = this.#deps.directory.absentMembers();
+    const absent = this.#deps.paths.absentMembers();
     const { found, unanswered } = await this.#query(this.#allPeers(), query, signal);
     return { found, unanswered: [...unanswered, ...absent] };
   }
@@ -154,7 +154,7 @@ export class AskPeers {
   /** Excludes departed and evicted nodes. They may still respond, but a push must not depend on their copies. */
   #reachable(): readonly ReachablePeer[] {
     const departed = formerMembers(this.#deps.membership);
-    return this.#deps.directory.reachable().filter(({ nodeInfo }) => !departed.has(nodeInfo.node));
+    return this.#deps.paths.reachable().filter(({ nodeInfo }) => !departed.has(nodeInfo.node));
   }
 }
 

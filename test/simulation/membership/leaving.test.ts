@@ -474,7 +474,6 @@ test("no push rests on the blobs of an evicted node, even if that still answers"
   const node = cluster.node(0);
   const askPeers = new AskPeers({
     ...node,
-    directory: node.paths,
     pins: node.blobs.pins,
     reader: node.metadata.reader,
   });

@@ -261,7 +261,7 @@ test("a peer that becomes one of the nearest between two rounds of questions is 
   const ask = new AskPeers({
     pins: { remoteMs: 1, nowMs: () => 0 },
     self: metadata.self,
-    directory: cluster,
+    paths: cluster,
     membership: { members: () => [] },
     reader: metadata.reader,
     timers,
