@@ -20,10 +20,10 @@ import type { BlobFound } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import { queryBlobs } from "../membership/ask-have.ts";
 import { askPeer, type CallFailure, type PeerCall } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
+import { searchHolders } from "../membership/search-holders.ts";
 import type { HandOverPolicy } from "./hand-over-policy.ts";
 
 const CALL_TIMEOUT_MS = 2_000;
@@ -123,13 +123,9 @@ export class HandOverBlobs {
     const members = this.#deps.directory.reachable();
     if (members.length === 0) return;
 
-    const query = { digests: digestsOf(batch), timeoutMs: CALL_TIMEOUT_MS };
-    const queries = members.map(async (member) => {
-      const { found, failure } = await queryBlobs(this.#deps.timers, member, query, signal);
-      this.#noteFailure(member, failure);
-      return [member, new Set(digestsOf(found))] as const;
-    });
-    const held = new Map(await Promise.all(queries));
+    const query = { digests: digestsOf(batch), peers: members, timeoutMs: CALL_TIMEOUT_MS };
+    const search = await searchHolders(this.#deps.timers, query, signal);
+    for (const [member, reason] of search.unanswered) this.#noteFailure(member, reason);
 
     const regions = [...new Set(members.map(({ nodeInfo }) => nodeInfo.region))];
     const candidates = this.#candidatesAmong(members);
@@ -137,7 +133,7 @@ export class HandOverBlobs {
     for (const one of batch) {
       const allowed = (await this.#allowedAmong(regions, one)) ?? [];
       const isAllowed = ({ nodeInfo }: ReachablePeer): boolean => allowed.includes(nodeInfo.region);
-      const holders = members.filter((member) => isAllowed(member) && held.get(member)?.has(one.digest) === true);
+      const holders = (search.holders.get(one.digest) ?? []).map(({ member }) => member).filter(isAllowed);
       const replica = await this.#chooseReplica(one, candidates.filter(isAllowed), holders);
       // A skipped node may only have been slow, so it is still asked to keep the blobs that it holds.
       for (const member of [replica, ...holders.filter((holder) => !candidates.includes(holder))]) {
@@ -178,7 +174,7 @@ export class HandOverBlobs {
     const { node } = replica.nodeInfo;
     const keep: PeerCall<readonly BlobFound[]> = async (link, deadline) => await link.keep(digests, deadline);
     const { answer, failure } = await askPeer(this.#deps, replica, { timeoutMs: CALL_TIMEOUT_MS, signal }, keep);
-    this.#noteFailure(replica, failure);
+    this.#noteFailure(replica, failure?.reason);
     const promised = digestsOf(answer ?? []);
     for (const digest of promised) this.drop(digest);
     const nowMs = this.#deps.clock.monotonicMs();
@@ -197,8 +193,8 @@ export class HandOverBlobs {
   }
 
   /** A node that refuses a call is skipped immediately. */
-  #noteFailure({ nodeInfo }: ReachablePeer, failure: CallFailure | undefined): void {
-    if (failure?.reason === "refused") this.#promiseDeadlines.set(nodeInfo.node, Number.NEGATIVE_INFINITY);
+  #noteFailure({ nodeInfo }: ReachablePeer, reason: CallFailure["reason"] | undefined): void {
+    if (reason === "refused") this.#promiseDeadlines.set(nodeInfo.node, Number.NEGATIVE_INFINITY);
   }
 }
 

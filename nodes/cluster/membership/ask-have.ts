@@ -6,7 +6,7 @@ import type { Timers } from "../../ports/timers.ts";
 import type { CallFailure, CallTarget, PeerCall } from "./ask-members.ts";
 import { askPeer } from "./ask-members.ts";
 
-const BATCH_TIMEOUT_MS = 15_000;
+export const BATCH_TIMEOUT_MS = 15_000;
 
 export type HaveQuery = {
   readonly digests: readonly Digest[];

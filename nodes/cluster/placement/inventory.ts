@@ -3,10 +3,10 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Images } from "../../storage/images/images.ts";
-import { queryBlobs } from "../membership/ask-have.ts";
 import type { Membership } from "../membership/membership.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
+import { searchHolders } from "../membership/search-holders.ts";
 import type { Replica } from "./placement-map.ts";
 
 export type InventoryDeps = {
@@ -45,20 +45,14 @@ export class Inventory {
   readonly markUndecided = (node: NodeId): void => void this.#undecided.add(node);
 
   async holdersOf(digests: readonly Digest[], signal: AbortSignal): Promise<Holders> {
-    const { self, images, blobs } = this.#deps;
+    const { self, images, blobs, timers } = this.#deps;
     const own = (await images.stored(digests)).difference(blobs.lost);
-    const calls = [...this.#peers.values()].map(async (peer) => ({
-      replica: peer.nodeInfo,
-      held: await this.#queryPeer(peer, digests, signal),
-    }));
-    const answers = [{ replica: self, held: own }, ...(await Promise.all(calls))];
+    const { holders, unanswered } = await searchHolders(timers, { digests, peers: [...this.#peers.values()] }, signal);
+    for (const { nodeInfo } of unanswered.keys()) this.#peers.delete(nodeInfo.node);
     signal.throwIfAborted();
-    return (blob) => answers.filter(({ held }) => held.has(blob)).map(({ replica }) => replica);
-  }
-
-  async #queryPeer(peer: ReachablePeer, digests: readonly Digest[], signal: AbortSignal): Promise<ReadonlySet<Digest>> {
-    const { found, failure } = await queryBlobs(this.#deps.timers, peer, { digests }, signal);
-    if (failure !== undefined) this.#peers.delete(peer.nodeInfo.node);
-    return new Set(found.map(({ digest }) => digest));
+    return (blob) => {
+      const others = (holders.get(blob) ?? []).map(({ member }) => member.nodeInfo);
+      return own.has(blob) ? [self, ...others] : others;
+    };
   }
 }

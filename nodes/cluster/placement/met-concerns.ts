@@ -13,8 +13,8 @@ import type { Dot } from "../../../shared/crdt/version-vector.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { HoldRequest } from "../../ports/peers.ts";
-import { queryBlobs } from "../membership/ask-have.ts";
 import type { Membership } from "../membership/membership.ts";
+import { searchHolders } from "../membership/search-holders.ts";
 import { withTimeout } from "../runtime/deadline.ts";
 import { type ConcernScopeDeps, holdRequestsFor, scopeOf } from "./concern-scope.ts";
 import type { PlacementMap } from "./placement-map.ts";
@@ -110,17 +110,11 @@ export class MetConcerns {
   async #hasBlobs(region: Region, digests: readonly Digest[], signal: AbortSignal): Promise<boolean | undefined> {
     const { self, images, directory, timers } = this.#deps;
     const missing = new Set(digests).difference(region === self.region ? await images.stored(digests) : new Set());
-    const complete = new AbortController();
-    const doneSignal = AbortSignal.any([signal, complete.signal]);
     const peers = directory.reachable().filter(({ nodeInfo }) => nodeInfo.region === region);
-    const calls = peers.map(async (peer) => {
-      const { found, failure } = await queryBlobs(timers, peer, { digests: [...missing] }, doneSignal);
-      for (const { digest } of found) missing.delete(digest);
-      if (missing.size === 0) complete.abort();
-      return failure === undefined;
-    });
-    const hasAnswered = (await Promise.all(calls)).includes(true) || region === self.region;
-    return hasAnswered ? missing.size === 0 : undefined;
+    const query = { digests: [...missing], peers, until: "each-blob" } as const;
+    const { holders, unanswered } = await searchHolders(timers, query, signal);
+    const hasAnswered = unanswered.size < peers.length || region === self.region;
+    return hasAnswered ? holders.size === missing.size : undefined;
   }
 
   #currentOrigins(): ReadonlySet<Origin> {

@@ -228,7 +228,7 @@ export class Reconciler {
   async #sizeToAdmit({ digest, size }: SizedBlob, signal: AbortSignal): Promise<number> {
     const { budget, directory, timers } = this.#deps;
     if (budget.fits(size)) return size;
-    const { found } = await findHolders({ digests: [digest], peers: directory.reachable() }, timers, signal);
-    return found.get(digest)?.size ?? size;
+    const { holders } = await findHolders({ digests: [digest], peers: directory.reachable() }, timers, signal);
+    return holders.get(digest)?.[0].blob.size ?? size;
   }
 }

@@ -449,14 +449,14 @@ export class FetchBlob {
   async #isLinkedAtPeer(repo: RepositoryName, digest: Digest, signal: AbortSignal): Promise<boolean> {
     const { metadata, paths, timers } = this.#deps;
     const silent: SilentMember[] = [...paths.absentMembers()];
-    const onUnanswered = ({ nodeInfo }: ReachablePeer): void => void silent.push(nodeInfo);
-    const query = { repo, digests: [digest], peers: paths.reachable(), needsLink: true, onUnanswered };
-    const { found } = await findHolders(query, timers, AbortSignal.any([signal, this.#stopping.signal]));
+    const onSilent = ({ nodeInfo }: ReachablePeer): void => void silent.push(nodeInfo);
+    const query = { repo, digests: [digest], peers: paths.reachable(), needsLink: true, onSilent };
+    const { holders } = await findHolders(query, timers, AbortSignal.any([signal, this.#stopping.signal]));
     signal.throwIfAborted();
     this.#throwIfStopping();
     const neighbours = silent.filter(({ region }) => region === metadata.self.region);
-    if (!found.has(digest) && neighbours.length > 0) throw new UnansweredError(digest, neighbours);
-    return found.has(digest);
+    if (!holders.has(digest) && neighbours.length > 0) throw new UnansweredError(digest, neighbours);
+    return holders.has(digest);
   }
 
   #launch(

@@ -8,11 +8,12 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { HolderFound, HolderQuery } from "../membership/search-holders.ts";
 import { lastHopRegion } from "../paths/detour.ts";
 import { withTimeout } from "../runtime/deadline.ts";
 import { countWanBytes } from "../runtime/wan-bytes.ts";
 import { type BlobPathsDeps, blobPaths } from "./blob-paths.ts";
-import { findHolders, type HolderFound, type HolderQuery } from "./find-holders.ts";
+import { findHolders } from "./find-holders.ts";
 
 type SearchDeps = BlobPathsDeps &
   Pick<Ports, "timers" | "telemetry"> & {

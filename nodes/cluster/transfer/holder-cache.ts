@@ -7,8 +7,9 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { BlobFound } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
+import type { HolderQuery } from "../membership/search-holders.ts";
 import { unlessAborted } from "../runtime/deadline.ts";
-import { findHolders, type HolderQuery } from "./find-holders.ts";
+import { findHolders } from "./find-holders.ts";
 import type { Fetchers } from "./upstream/fetchers.ts";
 
 /** The TTL is short, because reading from a holder that is now unreachable takes far longer to fail than a search. */

@@ -10,15 +10,14 @@ import type { Region } from "../../../shared/cluster/identity.ts";
 import { HOLDERS_QUERIED_MAX, MISS_PROBE_PEERS, MISS_PROBE_TIMEOUT_MS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { type HaveQuery, queryBlobs } from "../../cluster/membership/ask-have.ts";
+import type { HaveQuery } from "../../cluster/membership/ask-have.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 import { nearPeers } from "../../cluster/membership/near-peers.ts";
 import { formerMembers } from "../../cluster/membership/other-members.ts";
 import type { ReachablePeer } from "../../cluster/membership/peer-directory.ts";
+import { searchHolders } from "../../cluster/membership/search-holders.ts";
 import type { SilentMember } from "../../cluster/membership/unanswered.ts";
 import type { Paths } from "../../cluster/paths/paths.ts";
-import { withTimeout } from "../../cluster/runtime/deadline.ts";
-import type { BlobFound } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Pins } from "../../storage/blobs/pins.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
@@ -124,15 +123,16 @@ export class AskPeers {
     const queriedMs = pins.nowMs();
     const isPinned = (revokedAtMs = -1): boolean =>
       query.pinMs !== undefined && revokedAtMs < queriedMs && pins.nowMs() < queriedMs + query.pinMs;
-    const askAll = async (deadline: AbortSignal) =>
-      await Promise.all(peers.map(async (peer) => await queryBlobs(timers, peer, query, deadline)));
     // All peer calls share one deadline, because a client is waiting.
-    const sharedTimeoutMs = Math.max(timeoutMs, ...peers.map(({ timeoutMsMin }) => timeoutMsMin));
-    const answers = await withTimeout(timers, sharedTimeoutMs, askAll, signal);
-    return {
-      found: mergeResponses(peers, answers, isPinned),
-      unanswered: peers.filter((_, index) => answers[index]?.failure !== undefined).map(({ nodeInfo }) => nodeInfo),
-    };
+    const deadlineMs = Math.max(timeoutMs, ...peers.map(({ timeoutMsMin }) => timeoutMsMin));
+    const { holders, unanswered } = await searchHolders(timers, { ...query, peers, deadlineMs }, signal);
+    const found = new Map<Digest, RemoteBlob>();
+    for (const [digest, all] of holders) {
+      const [{ member, blob }] = all;
+      const isLinked = all.some((holder) => holder.blob.isLinked);
+      found.set(digest, { size: blob.size, region: member.nodeInfo.region, isLinked, isPinned });
+    }
+    return { found, unanswered: [...unanswered.keys()].map(({ nodeInfo }) => nodeInfo) };
   }
 
   /** Selects the nearest peers and, for a single blob, the nodes where manifests that reference it were pushed. */
@@ -156,20 +156,4 @@ export class AskPeers {
     const departed = formerMembers(this.#deps.membership);
     return this.#deps.paths.reachable().filter(({ nodeInfo }) => !departed.has(nodeInfo.node));
   }
-}
-
-function mergeResponses(
-  peers: readonly ReachablePeer[],
-  answers: readonly { readonly found: readonly BlobFound[] }[],
-  isPinned: RemoteBlob["isPinned"],
-): ReadonlyMap<Digest, RemoteBlob> {
-  const found = new Map<Digest, RemoteBlob>();
-  for (const [index, peer] of peers.entries()) {
-    for (const { digest, size, isLinked } of answers[index]?.found ?? []) {
-      const known = found.get(digest);
-      if (known === undefined) found.set(digest, { size, region: peer.nodeInfo.region, isLinked, isPinned });
-      else if (isLinked && !known.isLinked) found.set(digest, { ...known, isLinked });
-    }
-  }
-  return found;
 }

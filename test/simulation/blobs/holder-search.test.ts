@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
-import type { HolderQuery } from "../../../nodes/cluster/transfer/find-holders.ts";
+import type { HolderQuery } from "../../../nodes/cluster/membership/search-holders.ts";
 import { HolderCache } from "../../../nodes/cluster/transfer/holder-cache.ts";
 import { REPO } from "../../support/fixtures/metadata-fixture.ts";
 import { bytesOf, PullingNode } from "../../support/simulated/pulling-node.ts";

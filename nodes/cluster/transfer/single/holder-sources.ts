@@ -9,11 +9,12 @@ import type { Timers } from "../../../ports/timers.ts";
 import type { Holder } from "../../../protocol/blob-fetch.ts";
 import type { MetadataReader } from "../../../storage/reader/metadata-reader.ts";
 import type { PeerDirectory, ReachablePeer } from "../../membership/peer-directory.ts";
+import type { HolderFound, HolderQuery } from "../../membership/search-holders.ts";
 import { pathName } from "../../paths/detour.ts";
 import type { Paths } from "../../paths/paths.ts";
 import type { Tasks } from "../../runtime/tasks.ts";
 import { type BlobPathsDeps, blobPaths } from "../blob-paths.ts";
-import { findHolders, type HolderFound, type HolderQuery, searchConnectingPeers } from "../find-holders.ts";
+import { findHolders, searchConnectingPeers } from "../find-holders.ts";
 import { type GatewayDeps, gatewayFor } from "../gateway.ts";
 import type { HolderCache } from "../holder-cache.ts";
 import type { PeerPools } from "../pool/peer-pools.ts";
@@ -119,12 +120,12 @@ export class HolderSources {
     this.#hasSearched = true;
     let unanswered = 0;
     const onFound: HolderQuery["onFound"] = (member, [blob]) => this.#onHolderFound({ member, blob });
-    const onUnanswered = (peer: ReachablePeer): void => {
+    const onSilent = (peer: ReachablePeer): void => {
       unanswered += 1;
       paths.reportTimeout(peer);
     };
     const fanout = HOLDERS_QUERIED_MAX * 2 ** (round - 1);
-    const query = { repo, digests: [digest], peers, fanout, onFound, onUnanswered } as const;
+    const query = { repo, digests: [digest], peers, fanout, onFound, onSilent } as const;
     const ask = async (some: readonly ReachablePeer[]): Promise<number> =>
       (await findHolders({ ...query, peers: some }, timers, ending)).peersLeft;
 
