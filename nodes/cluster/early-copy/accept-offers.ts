@@ -16,10 +16,10 @@ import type { CopyQueue } from "../placement/copy-queue.ts";
 import type { DiskBudget } from "../placement/disk-budget.ts";
 import { canKeepData } from "../placement/keep-promises.ts";
 import type { PlacementMap } from "../placement/placement-map.ts";
-import { countWanBytes } from "../runtime/wan-bytes.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import type { GatewayOverrides } from "../transfer/gateway.ts";
+import { countCopied } from "../transfer/pool/metered-read.ts";
 import { type BlobSender, commitCopy } from "../transfer/verified-copy.ts";
 import type { UnnamedBlobs } from "../uploads/unnamed-blobs.ts";
 import {
@@ -114,10 +114,8 @@ export class AcceptOffers {
 
   #storeInline(offer: StoredBlobOffer, sender: BlobSender, bytes: Uint8Array): void {
     const source = sender.region;
-    const { metadata, fetchBlob, budget, workers, telemetry } = this.#deps;
-    const route = { source, target: metadata.self.region, kind: "blob" } as const;
-    countWanBytes(telemetry, route, bytes.length);
-    this.#deps.traffic.addCopied(offer.repo, route, bytes.length);
+    const { metadata, fetchBlob, budget, workers } = this.#deps;
+    countCopied(this.#deps, { source, target: metadata.self.region, repo: offer.repo }, bytes.length);
     if (this.#inlineCount >= INLINE_BLOBS_MAX || !this.#isReplica(offer, source) || !budget.fits(bytes.length)) return;
     this.#inlineCount += 1;
     const ended = this.#receive(sender, async (staging) => {

@@ -9,9 +9,9 @@ import type { DiskBudget } from "../placement/disk-budget.ts";
 import { canKeepData } from "../placement/keep-promises.ts";
 import { IdleTimeout } from "../runtime/idle-timeout.ts";
 import { Notifier } from "../runtime/notifier.ts";
-import { countWanBytes } from "../runtime/wan-bytes.ts";
 import type { TrafficCounter } from "../traffic/traffic-counter.ts";
 import type { OpenStream } from "../transfer/pool/connection-pool.ts";
+import { meteredRead } from "../transfer/pool/metered-read.ts";
 import type { PeerPools } from "../transfer/pool/peer-pools.ts";
 import type { Residency } from "../transfer/residency.ts";
 
@@ -40,7 +40,7 @@ export class UploadStreamer {
   readonly #offer: UploadOffer;
   readonly #reading = new AbortController();
   readonly #blobKnown = new Notifier();
-  /** The idle timeout and the deadline after the commit. Either aborts the stream. */
+  /** The deadlines after the commit, which abort the stream. */
   readonly #timeouts: IdleTimeout[] = [];
   #blob: StoredBlobOffer | undefined;
 
@@ -81,27 +81,20 @@ export class UploadStreamer {
 
   /** A broken stream ends without an error, because an ordinary transfer can resume from there. */
   async *#chunks(stopping: AbortSignal): AsyncGenerator<Uint8Array> {
-    const { metadata, telemetry, pools } = this.#deps;
+    const { metadata, pools } = this.#deps;
     const { link, nodeInfo } = this.#source;
-    const route = { source: nodeInfo.region, target: metadata.self.region, kind: "blob" } as const;
-    const idle = this.#abortAfter(UPLOAD_STREAM_IDLE_MS);
+    const copy = { source: nodeInfo.region, target: metadata.self.region, repo: this.#offer.repo };
+    const idle = { timeoutMs: UPLOAD_STREAM_IDLE_MS, onIdle: () => this[Symbol.dispose]() };
     try {
       const signal = AbortSignal.any([stopping, this.#reading.signal]);
       const open: OpenStream = (via) => link.readUpload(this.#offer.upload, signal, via);
-      for await (const chunk of pools.stream(this.#source, open, { isBackground: true })) {
-        idle.reset();
-        countWanBytes(telemetry, route, chunk.length);
-        this.#deps.traffic.addCopied(this.#offer.repo, route, chunk.length);
-        yield chunk;
-      }
+      yield* meteredRead(this.#deps, pools.stream(this.#source, open, { isBackground: true }), copy, idle);
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
     }
   }
 
-  #abortAfter(limitMs: number): IdleTimeout {
-    const timeout = new IdleTimeout(this.#deps, limitMs, () => this[Symbol.dispose]());
-    this.#timeouts.push(timeout);
-    return timeout;
+  #abortAfter(limitMs: number): void {
+    this.#timeouts.push(new IdleTimeout(this.#deps, limitMs, () => this[Symbol.dispose]()));
   }
 }

@@ -14,13 +14,12 @@ import type { ReadPlan } from "../../storage/blobs/blob-reader.ts";
 import { OutOfSpaceError } from "../../storage/writer/disk-full.ts";
 import type { HolderFound, HolderQuery } from "../membership/search-holders.ts";
 import { lastHopRegion } from "../paths/detour.ts";
-import { IdleTimeout } from "../runtime/idle-timeout.ts";
-import { countWanBytes } from "../runtime/wan-bytes.ts";
 import { blobPaths } from "./blob-paths.ts";
 import type { FetchBlob, FetchBlobDeps } from "./fetch-blob.ts";
 import { type FetchedBlob, type FetchedFrom, localBlob } from "./fetched-blob.ts";
 import { findHolders } from "./find-holders.ts";
 import { findReadableCopy } from "./find-readable-copy.ts";
+import { meteredRead } from "./pool/metered-read.ts";
 import { isLarge, RangeDemand } from "./range/range-demand.ts";
 import { SharedRange } from "./range/shared-range.ts";
 
@@ -215,26 +214,23 @@ export class FetchRange {
     isUrgent = false,
   ): AsyncGenerator<Uint8Array> {
     const { metadata, telemetry } = this.#deps;
-    const link = { source: lastHopRegion(member), target: metadata.self.region, kind: "blob" } as const;
+    const copy = { source: lastHopRegion(member), target: metadata.self.region, repo, isOnDemand: true };
     const stalled = new AbortController();
-    const idle = new IdleTimeout(this.#deps, BLOB_FETCH_LAST_STALL_MS, () =>
-      stalled.abort(new Error("the holder has stalled")),
-    );
+    const idle = {
+      timeoutMs: BLOB_FETCH_LAST_STALL_MS,
+      onIdle: () => stalled.abort(new Error("the holder has stalled")),
+    };
     let at = span.start;
     if (isLarge(span)) this.#largeReads += 1;
     try {
       // `isUrgent` uses the metadata connection, where bytes do not queue behind layers.
       const options = { repo, length: span.end - span.start, isUrgent };
-      const readSignal = AbortSignal.any([signal, stalled.signal]);
-      for await (const chunk of member.link.readBlob(blob.digest, at, readSignal, options)) {
-        countWanBytes(telemetry, link, chunk.length);
-        this.#deps.traffic.addCopied(repo, link, chunk.length, true);
+      const chunks = member.link.readBlob(blob.digest, at, AbortSignal.any([signal, stalled.signal]), options);
+      for await (const chunk of meteredRead(this.#deps, chunks, copy, idle)) {
         // An older holder ignores the length.
         const part = chunk.subarray(0, span.end - at);
         at += part.length;
-        idle.pause();
         if (part.length > 0) yield part;
-        idle.reset();
         if (at === span.end) break;
       }
     } catch (cause) {
@@ -243,7 +239,6 @@ export class FetchRange {
       const fields = { digest: blob.digest, node: member.nodeInfo.node, problem: messageOf(cause) };
       telemetry.log("warn", "a peer broke off a range; fetching the whole blob", fields);
     } finally {
-      idle.cancel();
       if (isLarge(span)) this.#largeReads -= 1;
     }
   }

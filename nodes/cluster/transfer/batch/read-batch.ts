@@ -5,9 +5,9 @@ import { BLOB_FETCH_LAST_STALL_MS } from "../../../../shared/limits.ts";
 import type { Ports } from "../../../ports/ports.ts";
 import type { PeerDirectory, ReachablePeer } from "../../membership/peer-directory.ts";
 import { IdleTimeout } from "../../runtime/idle-timeout.ts";
-import { countWanBytes } from "../../runtime/wan-bytes.ts";
 import type { TrafficCounter } from "../../traffic/traffic-counter.ts";
 import type { OpenStream } from "../pool/connection-pool.ts";
+import { countCopied } from "../pool/metered-read.ts";
 import type { PeerPools } from "../pool/peer-pools.ts";
 import { BatchParser, type BatchPart } from "./batch-stream.ts";
 import type { BatchedBlob } from "./batched-blob.ts";
@@ -35,7 +35,6 @@ export async function readBatch(
 ): Promise<void> {
   const { self, directory, clock, telemetry, stopping, pools } = deps;
   const { node, region } = peer.nodeInfo;
-  const route = { source: region, target: self.region, kind: "blob" } as const;
   const reading = new AbortController();
   const awaited = new Set(blobs);
   const dueAtMs = clock.monotonicMs() + EXPECTED_ROUND_TRIPS * peer.roundTripMs;
@@ -70,8 +69,7 @@ export async function readBatch(
       idleTimeout.pause();
       for (const part of parser.parse(chunk)) {
         if (part.kind === "bytes") {
-          countWanBytes(telemetry, route, part.bytes.length);
-          deps.traffic.addCopied(part.blob.repo, route, part.bytes.length);
+          countCopied(deps, { source: region, target: self.region, repo: part.blob.repo }, part.bytes.length);
         } else {
           awaited.delete(part.blob);
         }

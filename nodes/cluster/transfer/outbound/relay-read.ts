@@ -10,25 +10,22 @@ import type { Digest } from "../../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../../shared/oci/errors.ts";
 import type { PolicyView } from "../../../../shared/policy/policy.ts";
 import type { NodeInfo, ReadOptions } from "../../../ports/peers.ts";
-import type { Telemetry } from "../../../ports/telemetry.ts";
 import type { AskMembersDeps } from "../../membership/ask-members.ts";
 import { reachedFor, refusalFor } from "../../paths/relay.ts";
-import { countWanBytes } from "../../runtime/wan-bytes.ts";
-import type { TrafficCounter } from "../../traffic/traffic-counter.ts";
 import type { OpenStream } from "../pool/connection-pool.ts";
+import { type MeterDeps, meteredRead } from "../pool/metered-read.ts";
 import type { PeerPools } from "../pool/peer-pools.ts";
 import type { Residency } from "../residency.ts";
 import type { Pacer } from "./pacer.ts";
 
-type Deps = AskMembersDeps & {
-  readonly self: { readonly region: Region };
-  readonly policy: Pick<PolicyView, "current">;
-  readonly residency: Pick<Residency, "expectNotBarred">;
-  readonly pools: Pick<PeerPools, "stream">;
-  readonly pacer: Pacer;
-  readonly traffic: TrafficCounter;
-  readonly telemetry: Telemetry;
-};
+type Deps = AskMembersDeps &
+  MeterDeps & {
+    readonly self: { readonly region: Region };
+    readonly policy: Pick<PolicyView, "current">;
+    readonly residency: Pick<Residency, "expectNotBarred">;
+    readonly pools: Pick<PeerPools, "stream">;
+    readonly pacer: Pacer;
+  };
 
 type RelayedRead = ReadOptions & { readonly holder: NodeId; readonly digest: Digest; readonly offset: number };
 
@@ -57,7 +54,7 @@ async function* readFromHolder(
   read: RelayedRead,
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array> {
-  const { self, policy, residency, pools, telemetry, traffic } = deps;
+  const { self, policy, residency, pools } = deps;
   const { digest, offset, repo, length, isBackground = false, isPiece = false } = read;
   const [holder] = reachedFor(deps, caller, [read.holder]);
   if (holder === undefined) throw new RegistryError("UNAVAILABLE", { digest }, { message: "no link to the holder" });
@@ -70,11 +67,9 @@ async function* readFromHolder(
   await expectAllowed();
   const open: OpenStream = (via) =>
     holder.link.readBlob(digest, offset, signal, { ...via, repo, length, isBackground, isPiece });
-  const leg = { source: holder.nodeInfo.region, target: self.region, kind: "blob" } as const;
+  const leg = { source: holder.nodeInfo.region, target: self.region, repo, isOnDemand: !isBackground };
   try {
-    for await (const chunk of pools.stream(holder, open, { isBackground })) {
-      countWanBytes(telemetry, leg, chunk.length);
-      traffic.addCopied(repo, leg, chunk.length, !isBackground);
+    for await (const chunk of meteredRead(deps, pools.stream(holder, open, { isBackground }), leg)) {
       if (checkedPolicy !== policy.current()) await expectAllowed();
       yield chunk;
     }

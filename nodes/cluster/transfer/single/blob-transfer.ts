@@ -26,10 +26,10 @@ import { lastHopRegion } from "../../paths/detour.ts";
 import { Alarm } from "../../runtime/alarm.ts";
 import { Driver } from "../../runtime/driver.ts";
 import { Tasks } from "../../runtime/tasks.ts";
-import { countWanBytes } from "../../runtime/wan-bytes.ts";
 import type { TrafficCounter } from "../../traffic/traffic-counter.ts";
 import type { FetchedFrom } from "../fetched-blob.ts";
 import { gatewayFor } from "../gateway.ts";
+import { meteredRead } from "../pool/metered-read.ts";
 import type { ScheduledTransfer, TransferPriority, TransferScheduler } from "../transfer-scheduler.ts";
 import { blobUnavailable, type GiveUpReason, restartedError } from "../unavailable.ts";
 import { type RecordVerificationDeps, recordVerification } from "../upstream/sent-marks.ts";
@@ -405,20 +405,15 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     const { chunks, graceMs, isSplit = false } = stream;
     this.#throttled = stream.isPaced ? stream : undefined;
     const holder = isHolder ? peer?.nodeInfo.node : undefined;
-    const link = {
-      source: peer === undefined ? self.region : lastHopRegion(peer),
-      target: self.region,
-      kind: "blob",
-    } as const;
+    const source = peer === undefined ? self.region : lastHopRegion(peer);
+    const copy = { source, target: self.region, repo, isOnDemand: trigger !== undefined };
     let comparedAtMs = clock.monotonicMs();
     try {
       this.#dispatch({ kind: "waiting", read, graceMs, isSplit });
-      for await (const chunk of chunks) {
+      for await (const chunk of meteredRead(this.#deps, chunks, copy)) {
         // From a holder, an empty chunk counts as progress only in a read that is split into pieces.
         if (chunk.length === 0 && !isSplit && isHolder) continue;
         if (chunk.length === 0 && !isHolder) this.#noteQueued(read);
-        if (peer !== undefined) countWanBytes(telemetry, link, chunk.length);
-        traffic.addCopied(repo, link, chunk.length, trigger !== undefined);
         if (trigger === "fetch-ahead" && this.isFromOutside) traffic.noteFetchedAhead(repo, digest, chunk.length);
         const arrivedAtMs = clock.monotonicMs();
         if (chunk.length > 0) await this.#receive(read, chunk);
