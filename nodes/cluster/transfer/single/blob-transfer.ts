@@ -12,7 +12,7 @@
 import type { LRUCache } from "lru-cache";
 import { PeerError } from "../../../../shared/cluster/peer-error.ts";
 import { Mutex } from "../../../../shared/collections/mutex.ts";
-import { InvariantError, unreachable } from "../../../../shared/invariant.ts";
+import { InvariantError, invariant, unreachable } from "../../../../shared/invariant.ts";
 import { PROGRESS_TTL_MS } from "../../../../shared/limits.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
 import { messageOf, RegistryError } from "../../../../shared/oci/errors.ts";
@@ -74,6 +74,19 @@ export type TransferListener = {
 /** Values of the label `result` of `meridian_blob_fetches_total`. */
 type Result = "fetched" | "unavailable" | "mismatched" | "failed" | "aborted";
 
+/**
+ * `fetching`: the state machine decides. `reading-store`: the rest comes from this node's store. `giving-up`: the error
+ * for the readers is being prepared. Readers may join in the first two.
+ */
+type Phase = "fetching" | "reading-store" | "giving-up" | "ended";
+
+const NEXT_PHASES: Readonly<Record<Phase, readonly Phase[]>> = {
+  fetching: ["reading-store", "giving-up", "ended"],
+  "reading-store": ["ended"],
+  "giving-up": ["ended"],
+  ended: [],
+};
+
 /** How often the holder's speed is compared with that of the others. */
 const COMPARE_EVERY_MS = 500;
 /** Estimated size of the socket buffers of an upstream connection. */
@@ -109,10 +122,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   #throttled: Stream | undefined;
   /** Whether a background copy wants the blob, so that it counts against placement's disk budget. */
   #isCopy = false;
-  #isJoinable = true;
-  /** Whether the rest comes from this node's store, so that the state machine has no more say. */
-  #isReadingStore = false;
-  #hasEnded = false;
+  #phase: Phase = "fetching";
   #cleanup = Promise.resolve();
 
   constructor(deps: BlobTransferDeps, wanted: WantedBlob, target: Target, listener: TransferListener) {
@@ -265,7 +275,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
       const stored = await this.#deps.blobs.open(this.wanted.digest, { firstSpan: () => undefined });
       if (stored === undefined) return;
       try {
-        await this.#finishFrom(stored);
+        if (this.#phase === "fetching") await this.#finishFrom(stored);
       } finally {
         await stored.close();
       }
@@ -290,7 +300,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   }
 
   #dispatch(event: WithoutTime<BlobFetchInput>): void {
-    if (this.#hasEnded || this.#isReadingStore) return;
+    if (this.#phase !== "fetching") return;
     this.#driver.dispatch({ ...event, nowMs: this.#deps.clock.monotonicMs() });
   }
 
@@ -455,7 +465,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
 
   async #finishFrom(stored: StoredBlob): Promise<void> {
     const { target } = this;
-    this.#isReadingStore = true;
+    this.#enter("reading-store");
     this.#abortRead("the blob is stored");
     if (target.blob === undefined) await target.open(stored.size, this.#isCopy);
     target.expect(stored.size);
@@ -483,7 +493,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
 
   async #giveUp(reason: GiveUpReason): Promise<void> {
     // A client that joined while the error is prepared would get it, although clients have routes that copies lack.
-    this.#refuseJoins();
+    this.#enter("giving-up");
     await this.#runOrFail(async () => {
       const error =
         this.#routes.error ?? blobUnavailable(this.#deps, this.wanted.digest, await this.#holders.authors(), reason);
@@ -507,15 +517,20 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
     }
   }
 
-  #refuseJoins(): void {
-    if (this.#isJoinable) this.#listener.onUnjoinable();
-    this.#isJoinable = false;
+  get #hasEnded(): boolean {
+    return this.#phase === "ended";
+  }
+
+  #enter(phase: Phase): void {
+    const previous = this.#phase;
+    invariant(NEXT_PHASES[previous].includes(phase), `a transfer that is ${previous} may become ${phase}`);
+    this.#phase = phase;
+    if (previous !== "giving-up" && phase !== "reading-store") this.#listener.onUnjoinable();
   }
 
   #end(result: Result, error?: unknown): void {
     if (this.#hasEnded) return;
-    this.#hasEnded = true;
-    this.#refuseJoins();
+    this.#enter("ended");
     if (result === "fetched") this.#finished.resolve(undefined);
     else this.target.fail(error);
     this.#finished.reject(error);
