@@ -79,8 +79,10 @@ const MAIN_TESTS = {
   replication: "e2e/readme",
   s3: "integration/storage/s3-cache",
   scanning: "integration/security/vulnerabilities",
+  sharedBucket: "integration/storage/s3-shared",
   signatures: "integration/security/cosign",
   tls: "integration/lab/secure-lab",
+  tunnels: "integration/tunnel/three-regions",
   upgrade: "e2e/upgrade",
   upstreams: "e2e/upstreams",
 };

@@ -65,7 +65,7 @@ const NOT_BASIC = [
 ];
 
 /**
- * Files of 14 seconds or more, and simulations of 8 or more. The gate keeps the upgrade from the last release, and the
+ * Files of more than 10 seconds, and simulations of 8 or more. The gate keeps the upgrade from the last release, and the
  * main tests of each area.
  */
 const SLOW = [
@@ -73,20 +73,24 @@ const SLOW = [
   "contract/s3",
   "e2e/{console,drills,follow,histories,long-link,npm-install,one-name,release-recipe,shared-name,sso}",
   "e2e/{current-containerd,deltas,proxied-rollout,rollout,thin-link,three-regions,traffic,upgrade-earlier,upgrade-edges}",
-  "e2e/{separate-clusters,upgrade-region}",
+  "e2e/{prefix-ownership,separate-clusters,upgrade-region}",
   "e2e/{guides/region-outage,immutable-conflict,immutable-releases}",
   "e2e/guides/{access,deployment,generated-files,other-registries,policy,production,setup,stolen-machine}",
+  "fuzz/corpus",
   "integration/accounts/sso",
-  "integration/cli/{members,serve,shared-name,upstream}",
+  "integration/cli/{members,serve,shared-name,upstream,wait-unconfirmed}",
   "integration/cli/probe/{mistakes,regions}",
   "integration/cli/remote/vendors",
+  "integration/deploy/{chart-manual,cluster-secret,release-files,released-chart}",
   "integration/deploy/{front,front-names,installation,packages}",
   "integration/lab/{lab,lab-command,peer-connections,rollout-hosts}",
   "integration/node/{delta-memory,head-first-clients,node-recovery,public-health,repeated-push,rollout}",
-  "integration/rpc/hostile-subscribers",
+  "integration/node/{neighbours,request-log,stalled-disk,undialable}",
+  "integration/rpc/{connections,hostile-subscribers}",
   "integration/security/{coverage,promote,trivy}",
   "integration/storage/{s3,true-answers}",
   "integration/tls/{added-name,missing-ca-key,saved-directory}",
+  "integration/tls/{expired-peer-certificate,mutual-tls,region-settings,restarting-owner,setup,threads}",
   "integration/tls/{invitations,peer-modes,removal,renewal}",
   "integration/tunnel/accounts",
   "integration/upstreams/{cached-blobs,follow-meridian}",
@@ -94,10 +98,11 @@ const SLOW = [
   "registry-api/three-nodes",
   "simulation/accounts/{admission,seeds}",
   "simulation/blobs/{batches,blob-repair,corrupt-large-layer,fetch-ahead,long-links,parallel-ranges,resume}",
-  "simulation/blobs/{seeds,short-disk,transfers}",
+  "simulation/blobs/{broken-links,seeds,short-disk,slow-bucket,traffic,transfers}",
+  "simulation/bucket/{duplicates,ownership,reclaim,seeds,truth}",
   "simulation/feed/rows-read",
   "simulation/gc/{clock-jumps,purge}",
-  "simulation/health/every-method",
+  "simulation/health/{dialability,every-method}",
   "simulation/membership/{leaving,members,region-health}",
   "simulation/placement/{attachment-concern,auto,census,early-copy,head-first,leaving,spreading}",
   "simulation/policy/{first-catch-up,in-use,in-use-seeds,overruled-deletes,quota-totals,retention-pulls,wait-leases}",
@@ -107,7 +112,7 @@ const SLOW = [
   "simulation/security/{scan-again,scanning,verdicts}",
   "simulation/space/{abandoned-uploads,upload-quotas}",
   "simulation/upstreams/{blob-transfers,edge,edge-reports,edge-seeds,follow,hub-pieces,moved-tags,peer-routes}",
-  "simulation/upstreams/{deleted-images,delta-queue,deltas,seeds,shared-layers,wanted-images,whole-images}",
+  "simulation/upstreams/{deleted-images,delta-queue,delta-races,deltas,seeds,shared-layers,wanted-images,whole-images}",
   "storage/kv/damaged-store",
   "torture/{corruption,exhaustion,kill-control,lost-sectors,power-cut,sweep,sync-order}",
 ];
