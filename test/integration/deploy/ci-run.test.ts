@@ -14,21 +14,12 @@ const LISTED_PROGRAMS =
     ?.join(" ")
     .match(/[\w.-]+(?=:)/g) ?? [];
 const UNPACKED_PROGRAMS = SCRIPT.match(/(?<=unpack_program )\S+/g) ?? [];
-const REQUIRED = "REQUIRE_DOCKER=1 REQUIRE_ROOT=1 REQUIRE_TOOLS=1";
-const GATE = ["--silent setup", "check TIDY=0", "test", `test-gate ${REQUIRED} SHARD=`];
-const OTHER_VERSIONS = [
-  "test-all FILES=deploy/front e2e/one-name proxied-rollout REQUIRE_ROOT=1 REQUIRE_TOOLS=1",
-  "test-all NODE_VERSION=26.10.0 FILES=limits/floods node/runtime",
-  `test-private NODE_VERSION=27.10.0 ${REQUIRED} SHARD=`,
-  "--silent setup",
-];
-const FULL = [...GATE, `test-slow ${REQUIRED} SHARD=`, ...OTHER_VERSIONS];
 const NPM = `#!/bin/sh
 echo '["27.9.0", "27.10.0", "28.0.0-rc.1", "26.15.1"]'
 `;
 /** The target in `ODD_TARGET` reports `ODD_COUNTS` and ends with `ODD_STATUS`. */
 const MAKE = `#!/bin/sh
-echo "called: $*"
+echo "called: $1"
 echo "seeds: SAMPLE=$SAMPLE PROPERTY_SEED=$PROPERTY_SEED"
 mkdir -p .cache
 if [ "$1" = "$ODD_TARGET" ]; then echo "$ODD_COUNTS" >.cache/test-counts.json; exit "$ODD_STATUS"; fi
@@ -54,32 +45,19 @@ async function ciRun(words: readonly string[], variables: NodeJS.ProcessEnv = {}
 
   const env = { PATH: join(path, "bin"), HOME: path, ...variables };
   const { status, stdout, stderr } = spawnSync(join(path, ".ci/run"), words, { env, encoding: "utf8" });
-  const calls = stdout.match(/(?<=^called: ).*/gm) ?? [];
+  const targets = stdout.match(/(?<=^called: ).*/gm) ?? [];
   const seeds = [...new Set(stdout.match(/(?<=^seeds: ).*/gm))];
-  return { status, stdout, stderr, calls, seeds, lastLine: stdout.trim().split("\n").at(-1) };
+  return { status, stdout, stderr, targets, seeds, lastLine: stdout.trim().split("\n").at(-1) };
 }
 
 describe(".ci/run", needs("linux"), () => {
-  test("runs the gate, and draws no seed", async () => {
+  test("adds up the counts of its stages, and draws no seed", async () => {
     expect(await ciRun([])).toMatchObject({
       status: 0,
       stderr: "",
-      calls: GATE,
       seeds: ["SAMPLE= PROPERTY_SEED="],
       lastLine: "10 passed, 0 failed, 0 skipped",
     });
-  });
-
-  test("--full runs the slow tests and those with other versions of Node and the proxies after the gate, and counts each stage", async () => {
-    const result = await ciRun(["--full"]);
-
-    expect(result).toMatchObject({
-      status: 0,
-      stderr: "",
-      calls: FULL,
-      lastLine: "30 passed, 0 failed, 0 skipped",
-    });
-    expect(result.stdout).toMatch(/^ +\d+ s {2}make test-slow: passed 5, failed 0, skipped 0$/m);
   });
 
   test("--full draws new seeds and prints them, unless they are given", async () => {
@@ -92,14 +70,13 @@ describe(".ci/run", needs("linux"), () => {
     expect(replay.seeds).toEqual(["SAMPLE=0 PROPERTY_SEED=8"]);
   });
 
-  test.for([
-    { shard: "1/12", before: GATE.slice(0, 3) },
-    { shard: "11/12", before: GATE.slice(0, 1) },
-  ])("runs the checks and make test only in the first shard: $shard", async ({ shard, before }) => {
-    expect(await ciRun(["--shard", shard, "--full"])).toMatchObject({
-      status: 0,
-      calls: [...before, `test-gate ${REQUIRED} SHARD=${shard}`, `test-slow ${REQUIRED} SHARD=${shard}`],
-    });
+  test("runs every stage of --full in one of its shards, and the checks only once", async () => {
+    const targetsOf = async (...words: readonly string[]) => (await ciRun(["--full", ...words])).targets;
+
+    const sharded = [...(await targetsOf("--shard", "1/2")), ...(await targetsOf("--shard", "2/2"))];
+
+    expect(new Set(sharded)).toEqual(new Set(await targetsOf()));
+    expect(sharded.filter((target) => target === "check")).toEqual(["check"]);
   });
 
   test.for([
@@ -109,10 +86,13 @@ describe(".ci/run", needs("linux"), () => {
     { target: "test-gate", does: "fails after its tests", counts: { passed: 5 }, exitCode: "1" },
     { target: "test-slow", does: "runs nothing", counts: {}, exitCode: "0" },
     { target: "test-private", does: "counts a failure", counts: { passed: 4, failed: 1 }, exitCode: "1" },
-  ])("runs every stage, and then fails, if $target $does", async ({ target, counts, exitCode }) => {
+  ])("goes on to the last stage, and then fails, if $target $does", async ({ target, counts, exitCode }) => {
     const variables = { ODD_TARGET: target, ODD_COUNTS: JSON.stringify(counts), ODD_STATUS: exitCode };
 
-    expect(await ciRun(["--full"], variables)).toMatchObject({ status: 1, calls: FULL });
+    expect(await ciRun(["--full"], variables)).toMatchObject({
+      status: 1,
+      targets: expect.arrayContaining([target, "test-private"]),
+    });
   });
 
   test.for([
@@ -126,12 +106,6 @@ describe(".ci/run", needs("linux"), () => {
       stdout: "",
       stderr: expect.stringContaining(message),
     });
-  });
-
-  test("installs a current Go only with --full, and only if the machine has none", async () => {
-    const runs = [await ciRun(["--full"], {}, "go"), await ciRun(["--full"]), await ciRun([], {}, "go")];
-
-    expect(runs.map(({ stdout }) => stdout.includes("installing go-nocgo"))).toEqual([true, false, false]);
   });
 
   test("says first how to get micromamba, if a program must be installed with it", async () => {

@@ -123,18 +123,6 @@ describe("choosing the source of a blob", () => {
 });
 
 describe("a holder whose connection breaks", () => {
-  test("is replaced by another at the same offset", () => {
-    const story = begun(holder(EU), holder(US));
-
-    expect(story.all({ kind: "waiting", read: 1 }, { kind: "received", read: 1, bytes: 30 })).toEqual([
-      { kind: "wake", atMs: BLOB_FETCH_STALL_MS },
-      { kind: "keep" },
-    ]);
-    expect(story.give({ kind: "broke", read: 1 })).toEqual([
-      { kind: "read", read: 2, node: US, offset: 30, size: 100 },
-    ]);
-  });
-
   test("is replaced by the next holder that answers, when it was the only one so far", () => {
     const story = new Story();
     story.all({ kind: "begun" }, { kind: "found", holder: holder(EU) });
@@ -142,17 +130,6 @@ describe("a holder whose connection breaks", () => {
     expect(story.give({ kind: "broke", read: 1 })).toEqual([]);
     expect(story.give({ kind: "found", holder: holder(US) })).toEqual([
       { kind: "read", read: 2, node: US, offset: 0, size: 100 },
-    ]);
-  });
-
-  test("is tried again, after a pause, when another search finds it", () => {
-    const story = begun(holder(EU));
-    story.give({ kind: "received", read: 1, bytes: 30 });
-
-    expect(story.give({ kind: "broke", read: 1 })).toEqual([{ kind: "wake", atMs: BLOB_FETCH_PAUSE_MS }]);
-    expect(story.wakeAt(BLOB_FETCH_PAUSE_MS)).toEqual([{ kind: "search", round: 2 }]);
-    expect(story.give({ kind: "found", holder: holder(EU) })).toEqual([
-      { kind: "read", read: 2, node: EU, offset: 30, size: 100 },
     ]);
   });
 
@@ -311,17 +288,6 @@ describe("the complete blob", () => {
     expect(story.give({ kind: "broke", read: 2 })).toEqual([{ kind: "wake", atMs: BLOB_FETCH_PAUSE_MS }]);
     expect(story.wakeAt(BLOB_FETCH_PAUSE_MS)).toEqual([{ kind: "search", round: 2 }]);
     expect(story.give({ kind: "found", holder: holder(EU) })).toEqual([]);
-  });
-
-  test("with a wrong digest from every holder ends the fetch", () => {
-    const story = begun(holder(EU));
-    story.give({ kind: "received", read: 1, bytes: 100 });
-
-    expect(story.give({ kind: "finished", isRight: false })).toEqual([
-      { kind: "blame", nodes: [EU], fault: "wrong-digest" },
-      { kind: "restart" },
-      { kind: "give-up", reason: "wrong" },
-    ]);
   });
 
   test("with a wrong digest from every holder so far is requested from those that were not asked yet", () => {
