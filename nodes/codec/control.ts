@@ -4,6 +4,7 @@ import type { LagFrom__Output } from "../../proto/gen/meridian/v1/LagFrom.ts";
 import type { NodeInfo__Output, NodeInfo as NodeInfoMessage } from "../../proto/gen/meridian/v1/NodeInfo.ts";
 import type { NodeReport__Output, NodeReport as NodeReportMessage } from "../../proto/gen/meridian/v1/NodeReport.ts";
 import type { PlacementReport__Output } from "../../proto/gen/meridian/v1/PlacementReport.ts";
+import type { TransferReport__Output } from "../../proto/gen/meridian/v1/TransferReport.ts";
 import type { WebhookStatus__Output } from "../../proto/gen/meridian/v1/WebhookStatus.ts";
 import type { WebhookStatusJson } from "../../shared/api/events.ts";
 import {
@@ -16,8 +17,16 @@ import { type DomainReport, isDomainReport } from "../../shared/auth/trust-domai
 import { isClusterId, isNodeId, isOrigin, isRegion } from "../../shared/cluster/identity.ts";
 import { findInbound } from "../../shared/cluster/inbound.ts";
 import { decodeVersionVector, encodeVersionVector, VersionVector } from "../../shared/crdt/version-vector.ts";
-import type { LagFrom, NodeInfo, NodeReport, PlacementReport } from "../ports/peers.ts";
-import { decodeJson, decodeOrigin, integer, MalformedMessageError, milliseconds, required } from "./fields.ts";
+import type { LagFrom, NodeInfo, NodeReport, PlacementReport, TransferReport } from "../ports/peers.ts";
+import {
+  decodeDigest,
+  decodeJson,
+  decodeOrigin,
+  integer,
+  MalformedMessageError,
+  milliseconds,
+  required,
+} from "./fields.ts";
 
 const STATE_HASH = /^[0-9a-f]{0,128}$/;
 
@@ -116,6 +125,7 @@ export function reportToMessage(report: NodeReport): NodeReportMessage {
             ...report.placement,
             resumedVersion: report.placement.resumedVersion ?? "",
             pauseReason: report.placement.pauseReason ?? "",
+            transfers: (report.placement.transfers ?? []).map((one) => ({ ...one, standstill: one.standstill ?? "" })),
           },
   };
 }
@@ -195,6 +205,8 @@ function placementFromMessage({
   isComparing,
   resumedVersion,
   pauseReason,
+  bytesPerSecond,
+  transfers,
 }: PlacementReport__Output): PlacementReport {
   return {
     blobChanges: integer(blobChanges),
@@ -202,6 +214,22 @@ function placementFromMessage({
     isComparing,
     resumedVersion: resumedVersion === "" ? undefined : resumedVersion,
     pauseReason: pauseReason === "" ? undefined : pauseReason,
+    ...(integer(bytesPerSecond) === 0 ? {} : { bytesPerSecond: integer(bytesPerSecond) }),
+    ...(transfers.length === 0 ? {} : { transfers: transfers.map(transferFromMessage) }),
+  };
+}
+
+function transferFromMessage({
+  digest,
+  receivedBytes,
+  bytesPerSecond,
+  standstill,
+}: TransferReport__Output): TransferReport {
+  return {
+    digest: decodeDigest(digest),
+    receivedBytes: integer(receivedBytes),
+    bytesPerSecond: integer(bytesPerSecond),
+    standstill: standstill === "" ? undefined : standstill,
   };
 }
 

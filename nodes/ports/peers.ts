@@ -177,6 +177,18 @@ export type PlacementReport = {
   readonly resumedVersion: string | undefined;
   /** Why the node has paused the copies that the policy requires. */
   readonly pauseReason: string | undefined;
+  /** The rate at which the node receives blobs to store. Absent if it is 0, and before protocol 8. */
+  readonly bytesPerSecond?: number;
+  /** Running and interrupted transfers of single blobs. Absent if there are none, and before protocol 8. */
+  readonly transfers?: readonly TransferReport[];
+};
+
+export type TransferReport = {
+  readonly digest: Digest;
+  readonly receivedBytes: number;
+  readonly bytesPerSecond: number;
+  /** Why no bytes arrive. It completes a sentence whose subject is the node. */
+  readonly standstill: string | undefined;
 };
 
 /** Selects the connection for a read. Not sent to the callee. */

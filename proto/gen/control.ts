@@ -20,6 +20,7 @@ import type { ProbeForAnswer as _meridian_v1_ProbeForAnswer, ProbeForAnswer__Out
 import type { ProbeForRequest as _meridian_v1_ProbeForRequest, ProbeForRequest__Output as _meridian_v1_ProbeForRequest__Output } from './meridian/v1/ProbeForRequest.ts';
 import type { ProbeRequest as _meridian_v1_ProbeRequest, ProbeRequest__Output as _meridian_v1_ProbeRequest__Output } from './meridian/v1/ProbeRequest.ts';
 import type { ReportRequest as _meridian_v1_ReportRequest, ReportRequest__Output as _meridian_v1_ReportRequest__Output } from './meridian/v1/ReportRequest.ts';
+import type { TransferReport as _meridian_v1_TransferReport, TransferReport__Output as _meridian_v1_TransferReport__Output } from './meridian/v1/TransferReport.ts';
 import type { UnadmittedNode as _meridian_v1_UnadmittedNode, UnadmittedNode__Output as _meridian_v1_UnadmittedNode__Output } from './meridian/v1/UnadmittedNode.ts';
 import type { UnlistedMember as _meridian_v1_UnlistedMember, UnlistedMember__Output as _meridian_v1_UnlistedMember__Output } from './meridian/v1/UnlistedMember.ts';
 import type { WebhookStatus as _meridian_v1_WebhookStatus, WebhookStatus__Output as _meridian_v1_WebhookStatus__Output } from './meridian/v1/WebhookStatus.ts';
@@ -50,6 +51,7 @@ export interface ProtoGrpcType {
       ProbeForRequest: MessageTypeDefinition<_meridian_v1_ProbeForRequest, _meridian_v1_ProbeForRequest__Output>
       ProbeRequest: MessageTypeDefinition<_meridian_v1_ProbeRequest, _meridian_v1_ProbeRequest__Output>
       ReportRequest: MessageTypeDefinition<_meridian_v1_ReportRequest, _meridian_v1_ReportRequest__Output>
+      TransferReport: MessageTypeDefinition<_meridian_v1_TransferReport, _meridian_v1_TransferReport__Output>
       UnadmittedNode: MessageTypeDefinition<_meridian_v1_UnadmittedNode, _meridian_v1_UnadmittedNode__Output>
       UnlistedMember: MessageTypeDefinition<_meridian_v1_UnlistedMember, _meridian_v1_UnlistedMember__Output>
       WebhookStatus: MessageTypeDefinition<_meridian_v1_WebhookStatus, _meridian_v1_WebhookStatus__Output>

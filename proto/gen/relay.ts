@@ -102,6 +102,7 @@ import type { StoreCheckRequest as _meridian_v1_StoreCheckRequest, StoreCheckReq
 import type { SubscriberFrame as _meridian_v1_SubscriberFrame, SubscriberFrame__Output as _meridian_v1_SubscriberFrame__Output } from './meridian/v1/SubscriberFrame.ts';
 import type { TrafficAnswer as _meridian_v1_TrafficAnswer, TrafficAnswer__Output as _meridian_v1_TrafficAnswer__Output } from './meridian/v1/TrafficAnswer.ts';
 import type { TrafficRequest as _meridian_v1_TrafficRequest, TrafficRequest__Output as _meridian_v1_TrafficRequest__Output } from './meridian/v1/TrafficRequest.ts';
+import type { TransferReport as _meridian_v1_TransferReport, TransferReport__Output as _meridian_v1_TransferReport__Output } from './meridian/v1/TransferReport.ts';
 import type { UnadmittedNode as _meridian_v1_UnadmittedNode, UnadmittedNode__Output as _meridian_v1_UnadmittedNode__Output } from './meridian/v1/UnadmittedNode.ts';
 import type { Unapplied as _meridian_v1_Unapplied, Unapplied__Output as _meridian_v1_Unapplied__Output } from './meridian/v1/Unapplied.ts';
 import type { UnappliedOp as _meridian_v1_UnappliedOp, UnappliedOp__Output as _meridian_v1_UnappliedOp__Output } from './meridian/v1/UnappliedOp.ts';
@@ -224,6 +225,7 @@ export interface ProtoGrpcType {
       SubscriberFrame: MessageTypeDefinition<_meridian_v1_SubscriberFrame, _meridian_v1_SubscriberFrame__Output>
       TrafficAnswer: MessageTypeDefinition<_meridian_v1_TrafficAnswer, _meridian_v1_TrafficAnswer__Output>
       TrafficRequest: MessageTypeDefinition<_meridian_v1_TrafficRequest, _meridian_v1_TrafficRequest__Output>
+      TransferReport: MessageTypeDefinition<_meridian_v1_TransferReport, _meridian_v1_TransferReport__Output>
       UnadmittedNode: MessageTypeDefinition<_meridian_v1_UnadmittedNode, _meridian_v1_UnadmittedNode__Output>
       Unapplied: MessageTypeDefinition<_meridian_v1_Unapplied, _meridian_v1_Unapplied__Output>
       UnappliedOp: MessageTypeDefinition<_meridian_v1_UnappliedOp, _meridian_v1_UnappliedOp__Output>

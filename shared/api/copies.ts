@@ -14,6 +14,13 @@ export const ImageCopiesSchema = Type.Object({
 });
 export type ImageCopiesJson = Static<typeof ImageCopiesSchema>;
 
+export const CopyProgressSchema = Type.Object({
+  bytesLeft: count("Bytes that have yet to arrive. At least 1 until the last layer is verified and stored."),
+  bytesPerSecond: count("The rate of the last 10 to 20 seconds; 0 while no bytes arrive."),
+  msLeft: Type.Optional(count("The time left at that rate; absent if a copy stands still.")),
+});
+export type CopyProgressJson = Static<typeof CopyProgressSchema>;
+
 export const CopiesSchema = Type.Object({
   awaitingFirstPolicy: flag("The cluster was upgraded, and copies nothing until a policy is applied."),
   stale: flag("Counting did not finish in time. The numbers, if any, are of an earlier count."),
@@ -22,6 +29,11 @@ export const CopiesSchema = Type.Object({
   awaitingUpstream: Type.Optional(count("Of those, newly cached ones whose only complete copy is upstream.")),
   unavailable: Type.Optional(count("Images with a part that was deleted, or is on no reachable node.")),
   pendingBytes: Type.Optional(count("Bytes that reachable nodes have yet to copy.")),
+  progress: Type.Optional(CopyProgressSchema),
+  stalled: optionalList(
+    Type.Object({ node: Type.String(), reason: text("Completes a sentence whose subject is the node.") }),
+    "Nodes with a copy that has begun and stands still.",
+  ),
   awaitingRemoval: Type.Optional(
     Type.Object({ blobs: count("Copies in regions where the policy says never."), bytes: count("Their size.") }),
   ),

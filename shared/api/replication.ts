@@ -1,5 +1,5 @@
 import { type Static, Type } from "typebox";
-import { ImageCopiesSchema } from "./copies.ts";
+import { CopyProgressSchema, ImageCopiesSchema } from "./copies.ts";
 import { AwaitedEdgeSchema } from "./edges.ts";
 import {
   count,
@@ -40,7 +40,8 @@ const REPLICATION_FIELDS = {
       auto: Type.Optional(AutoDecisionSchema),
       target: Type.Optional(flag("Whether the region gets a copy without a pull.")),
       partsMissing: count("Number of manifests and blobs that are missing there."),
-      bytesMissing: count("Their size."),
+      bytesMissing: count("Their size, including what has arrived of them."),
+      progress: Type.Optional(CopyProgressSchema),
       bytesTotal: count("Size of the whole image."),
       why: optionalText("Why the region has not reached the next level."),
     }),

@@ -2,6 +2,7 @@
 
 import type { CopiesJson } from "../../../shared/api/copies.ts";
 import { formatSize, pluralize } from "../../../shared/format.ts";
+import { describeRate } from "../../../shared/status/progress-text.ts";
 import { safeText } from "../terminal/table.ts";
 
 /** Empty for an older node, which counts no copies. */
@@ -17,17 +18,23 @@ function summaryOf({
   unavailable,
   awaitingUpstream = 0,
   pendingBytes = 0,
+  progress,
+  stalled = [],
   unreachable,
   stale,
   countedAt,
 }: CopiesJson): string {
   if (underReplicated === undefined || unavailable === undefined) return "not counted yet";
+  const rate = describeRate(progress);
   return [
     underReplicated + unavailable === 0
       ? "every image has enough"
       : `${pluralize(underReplicated, "image")} with too few copies, ${unavailable} with none`,
     ...(awaitingUpstream === 0 ? [] : [`${awaitingUpstream} still to come from an upstream`]),
-    ...(pendingBytes === 0 ? [] : [`${formatSize(pendingBytes)} still to copy`]),
+    ...(pendingBytes === 0
+      ? []
+      : [`${formatSize(pendingBytes)} still to copy${rate === undefined ? "" : ` at ${rate}`}`]),
+    ...stalled.map(({ node, reason }) => `${node} ${reason}`),
     ...(unreachable.length === 0 ? [] : [`not counting ${unreachable.join(", ")}`]),
     ...(stale ? [`as of ${countedAt}`] : []),
   ].join("; ");

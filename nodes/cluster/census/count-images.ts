@@ -126,7 +126,7 @@ export class CountImages {
 
   async *#tally(inventory: Inventory, isBriefAbsence: boolean): AsyncGenerator<void, CensusTally> {
     const { images, map, workers } = this.#deps;
-    const tally = new CensusTally();
+    const tally = new CensusTally(this.#reports);
     const count = this.#createEvaluator(inventory, tally);
     if (isBriefAbsence) {
       for await (const page of images.all()) {

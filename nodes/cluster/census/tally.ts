@@ -1,8 +1,11 @@
 /** Sums up a census: the unhealthy images, the bytes still to copy, and the copies that `never` rules forbid. */
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { PlacementReport } from "../../ports/peers.ts";
 import { defectOf, formatManifestName, type Image } from "../../storage/images/images.ts";
 import type { Replica } from "../placement/placement-map.ts";
+import { type CopyProgress, progressOf } from "../status/copy-progress.ts";
+import type { Reports } from "./baseline.ts";
 import type { BlobCopy, ImageFinding } from "./survey.ts";
 
 export const IMAGES_LISTED_MAX = 20;
@@ -26,6 +29,30 @@ export class CensusTally {
   readonly #listed: UnhealthyImage[] = [];
   /** Bytes to copy, by target node and then by source node (`undefined` if none is known to have had the blob). */
   readonly #pendingBytes = new Map<NodeId, Map<NodeId | undefined, number>>();
+  /** Why a pending copy stands still, by target node. */
+  readonly #standstills = new Map<NodeId, { readonly repo: RepositoryName; readonly reason: string }>();
+  readonly #placements: ReadonlyMap<NodeId, PlacementReport | undefined>;
+
+  /** `reports` tell how much of a missing copy has arrived. */
+  constructor(reports: Reports = []) {
+    this.#placements = new Map(reports.map(({ node, report }) => [node, report?.placement]));
+  }
+
+  get stalled(): readonly { readonly node: NodeId; readonly repo: RepositoryName; readonly reason: string }[] {
+    return [...this.#standstills].map(([node, standstill]) => ({ node, ...standstill }));
+  }
+
+  /** The nodes copy side by side, so the slowest decides the time left. `undefined` if nothing is pending. */
+  get progress(): CopyProgress | undefined {
+    const nodes = [...this.#pendingBytes.keys()].map((node) =>
+      progressOf(this.pendingBytes(node), this.#placements.get(node)?.bytesPerSecond ?? 0),
+    );
+    if (nodes.length === 0) return undefined;
+    const bytesPerSecond = nodes.reduce((sum, one) => sum + one.bytesPerSecond, 0);
+    const msLeft = Math.max(...nodes.map((one) => one.msLeft ?? Number.POSITIVE_INFINITY));
+    const isPredictable = Number.isFinite(msLeft) && this.#standstills.size === 0;
+    return { bytesLeft: this.pendingBytes(), bytesPerSecond, ...(isPredictable ? { msLeft } : {}) };
+  }
 
   /** The first few unhealthy images of each state, the unavailable ones first. */
   get listed(): readonly UnhealthyImage[] {
@@ -54,7 +81,12 @@ export class CensusTally {
     for (const copy of finding.missing.filter(({ isRepeat }) => !isRepeat)) {
       const bySource = this.#pendingBytes.getOrInsertComputed(copy.node, () => new Map());
       const source = sourceOf(finding, copy)?.node;
-      bySource.set(source, (bySource.get(source) ?? 0) + copy.size);
+      const transfer = this.#placements.get(copy.node)?.transfers?.find(({ digest }) => digest === copy.digest);
+      // A blob whose bytes have all arrived is still missing until it is stored.
+      const bytesLeft = transfer === undefined ? copy.size : Math.max(1, copy.size - transfer.receivedBytes);
+      bySource.set(source, (bySource.get(source) ?? 0) + bytesLeft);
+      const reason = transfer?.standstill;
+      if (reason !== undefined) this.#standstills.set(copy.node, { repo: image.repo, reason });
     }
     for (const { size } of finding.forbidden.filter(({ isRepeat }) => !isRepeat)) {
       this.awaitingRemoval.blobs += 1;

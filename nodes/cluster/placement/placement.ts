@@ -53,7 +53,7 @@ export type PlacementDeps = Pick<Ports, "disk" | "clock" | "timers" | "telemetry
   readonly bucketNeighbours: BucketNeighbours;
   readonly paths: Paths;
   readonly membership: Membership;
-  readonly fetchBlob: Pick<FetchBlob, "prefetch" | "promote" | "discard" | "partials">;
+  readonly fetchBlob: Pick<FetchBlob, "prefetch" | "promote" | "discard" | "partials" | "progress">;
 };
 
 export class Placement {
@@ -105,7 +105,15 @@ export class Placement {
   }
 
   report(): PlacementReport {
-    return { ...this.#storeReport.current(), pauseReason: this.budget.pauseReason };
+    const { progress } = this.#deps.fetchBlob;
+    const { bytesPerSecond } = progress.rate;
+    const transfers = progress.list();
+    return {
+      ...this.#storeReport.current(),
+      pauseReason: this.budget.pauseReason,
+      ...(bytesPerSecond === 0 ? {} : { bytesPerSecond }),
+      ...(transfers.length === 0 ? {} : { transfers }),
+    };
   }
 
   async awaitWriteConcern(

@@ -1,5 +1,4 @@
 /** Adds the policy's view to an image's replication state: each region's mode, and the count of copies. */
-import type { Region } from "../../../shared/cluster/identity.ts";
 import { isFromUpstream } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -10,6 +9,7 @@ import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { type CopyCount, countCopies } from "../../protocol/image-targets.ts";
 import type { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { Placement } from "../placement/placement.ts";
+import { whyNotBegun } from "./copy-progress.ts";
 import {
   holdersAmong,
   type ImageReplication,
@@ -61,7 +61,13 @@ export async function withPlacement(
   const regions = levels.map((one): PlacedRegion => {
     if (bansRegion(policy.current(), repo, one.region)) return asBannedRegion(one);
     const isTarget = roots.length > 0 && map.isEnforced && targets.regions.includes(one.region);
-    const why = isTarget && one.level === "pullable" ? pendingReason(one.region, answers) : one.why;
+    const isWaiting = isTarget && one.level === "pullable" && one.progress === undefined;
+    const why = isWaiting
+      ? whyNotBegun(
+          answers.filter(({ region }) => region === one.region),
+          one,
+        )
+      : one.why;
     return { ...one, why, mode: targets.eager.includes(one.region) ? "eager" : "lazy", isTarget };
   });
   if (digest === undefined || roots.length === 0 || isEmptyIndex) return { ...state, regions, copies: undefined };
@@ -116,12 +122,4 @@ async function isEmptyCachedIndex(graph: RepositoryGraph, digest: Digest): Promi
 function asBannedRegion(one: RegionReplication): PlacedRegion {
   const level = one.level === "unknown" ? one.level : "known";
   return { ...one, level, why: "the policy does not allow it in this region", mode: "never", isTarget: false };
-}
-
-function pendingReason(region: Region, answers: readonly NodeAnswer[]): string {
-  for (const { node, report } of answers.filter((answer) => answer.region === region)) {
-    const reason = report?.placement?.pauseReason;
-    if (reason !== undefined) return `${node} has paused copying: ${reason}`;
-  }
-  return "it is being copied";
 }

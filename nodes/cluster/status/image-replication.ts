@@ -1,8 +1,10 @@
 import { REPLICATION_LEVELS } from "../../../shared/api/replication.ts";
 import type { NodeId, Origin, Region } from "../../../shared/cluster/identity.ts";
 import { totalSize } from "../../../shared/collections/total-size.ts";
+import { defined } from "../../../shared/defined.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { ImageState, NodeReport } from "../../ports/peers.ts";
+import { type CopyProgress, copyStateOf } from "./copy-progress.ts";
 
 export type ReplicationLevel = (typeof REPLICATION_LEVELS)[number];
 export type WaitedLevel = Exclude<ReplicationLevel, "unknown">;
@@ -17,6 +19,8 @@ export type RegionReplication = {
   readonly bytesTotal: number;
   /** Why the level is not `resident`, as a user-facing message. */
   readonly why: string | undefined;
+  /** Present while a missing layer is in transfer, or has arrived in part. */
+  readonly progress?: CopyProgress;
 };
 
 export type ImageReplication = {
@@ -108,7 +112,15 @@ function evaluateRegion(
 
   const missing = missingFromAll(localWithImage);
   const { blobsTotal, bytesTotal } = first.image;
-  const counts = { region, partsMissing: missing.parts, bytesMissing: missing.bytes, bytesTotal };
+  const copy = copyStateOf(inRegion, missing);
+  const progress = copy?.progress;
+  const counts = {
+    region,
+    partsMissing: missing.parts,
+    bytesMissing: missing.bytes,
+    bytesTotal,
+    ...defined({ progress }),
+  };
   // Only the holders of a blob know its size, and they may all be in other regions.
   const [defect] = answers.flatMap((answer) => (knowsImage(answer, digest) ? (answer.image.defect ?? []) : []));
   if (defect !== undefined) return { ...counts, level: "known", why: defect };
@@ -121,6 +133,7 @@ function evaluateRegion(
   const servingNodes = inRegion.filter((answer) => knowsImage(answer, digest));
   const [obstacle] = servingNodes.flatMap((answer) => whyNotPullable(answer, allWithImage, relays) ?? []);
   if (obstacle !== undefined) return { ...counts, level: "known", why: obstacle };
+  if (copy !== undefined) return { ...counts, level: "pullable", why: copy.why };
   const why = `${missing.parts} of ${blobsTotal} parts come with the first pull in the region`;
   return { ...counts, level: "pullable", why };
 }

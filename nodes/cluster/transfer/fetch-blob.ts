@@ -27,6 +27,7 @@ import { type GatewayOverrides, gatewayFor } from "./gateway.ts";
 import type { HolderCache } from "./holder-cache.ts";
 import type { NeighbourBlobs } from "./neighbour-blobs.ts";
 import type { PeerPools } from "./pool/peer-pools.ts";
+import { TransferProgress } from "./progress/transfer-progress.ts";
 import type { Residency } from "./residency.ts";
 import { BlobTransfer, type BlobTransferDeps, type Trigger } from "./single/blob-transfer.ts";
 import { joinTransfer, type StoringTransfer } from "./single/join-transfer.ts";
@@ -96,6 +97,7 @@ export class FetchBlob {
   readonly #unfinished = new Set<BlobTransfer>();
   readonly #scheduler = new TransferScheduler();
   readonly partials: PartialBlobs;
+  readonly progress: TransferProgress;
   readonly #batches: BatchFetch;
   readonly #transferDeps: BlobTransferDeps;
   readonly #streamThrough: StreamThrough;
@@ -104,6 +106,7 @@ export class FetchBlob {
   constructor(deps: FetchBlobDeps) {
     this.#deps = deps;
     this.partials = new PartialBlobs(deps);
+    this.progress = new TransferProgress({ clock: deps.clock, partials: this.partials });
     const { signal } = this.#stopping;
     const { metadata } = deps;
     const { self, reader } = metadata;
@@ -334,7 +337,9 @@ export class FetchBlob {
     this.#throwIfStopping();
     signal.throwIfAborted();
     if (this.#transfers.has(digest) || this.partials.has(digest)) return false;
-    return await unlessAborted(this.#batches.fetch(demand), signal);
+    const isFetched = await unlessAborted(this.#batches.fetch(demand), signal);
+    if (isFetched) this.progress.rate.add(demand.size);
+    return isFetched;
   }
 
   async #fetchSingly(demand: FetchRequest, signal: AbortSignal): Promise<void> {
@@ -471,7 +476,7 @@ export class FetchBlob {
       { repo, digest, verification, trigger },
       // A verification must not resume partial bytes, which may be from a peer. An edge has no peers, so it may.
       new StagedCopy(
-        { ...this.#deps, partials: this.partials },
+        { ...this.#deps, partials: this.partials, nodeRate: this.progress.rate },
         digest,
         verification === undefined || isHub(verification.rule),
       ),
@@ -485,6 +490,7 @@ export class FetchBlob {
     );
     this.#transfers.set(key, transfer);
     this.#unfinished.add(transfer);
+    this.progress.track(transfer);
     this.#updateGauge();
     transfer.begin();
     return transfer;

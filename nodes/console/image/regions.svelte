@@ -1,6 +1,7 @@
 <script lang="ts">
   import { REPLICATION_API } from "../../../shared/api/replication.ts";
   import { pluralize, spacedSize } from "../../../shared/format.ts";
+  import { describeRate } from "../../../shared/status/progress-text.ts";
   import { call } from "../api/http.ts";
   import Level, { LEVELS } from "../repositories/level.svelte";
   import { Query } from "../state/query.svelte.ts";
@@ -20,13 +21,23 @@
         <p class="note warn">Under-replicated: the policy requires {pluralize(copies.minRegions, "region")}.</p>
       {/if}
       <ul class="list">
-        {#each regions as { region, level, mode, auto, target, bytesMissing, why } (region)}
+        {#each regions as { region, level, mode, auto, target, bytesMissing, bytesTotal, progress, why } (region)}
           <li>
             <div class="row">
               <strong>{region}</strong><span class="muted small grow">{auto ? "auto" : mode}</span><Level {level} />
             </div>
-            {#if level === "pullable" && target}
-              <p class="muted small">{spacedSize(bytesMissing)} still to copy</p>
+            {#if progress}
+              <progress
+                aria-label="Copied to {region}"
+                max={bytesTotal}
+                value={bytesTotal - progress.bytesLeft}
+              ></progress>
+            {/if}
+            {#if level === "pullable" && (target || progress)}
+              <p class="muted small">
+                {spacedSize(progress?.bytesLeft ?? bytesMissing)} still to copy;
+                {describeRate(progress, spacedSize) ?? why}
+              </p>
             {:else if level !== "resident"}
               <p class="muted small">{why ?? LEVELS[level].meaning}</p>
             {/if}
@@ -39,3 +50,9 @@
     {/snippet}
   </Loaded>
 </Card>
+
+<style>
+  progress {
+    width: 100%;
+  }
+</style>

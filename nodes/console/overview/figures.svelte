@@ -1,6 +1,7 @@
 <script lang="ts">
   import type { ClusterJson } from "../../../shared/api/cluster.ts";
   import { pluralize, spacedDuration, spacedSize } from "../../../shared/format.ts";
+  import { describeRate } from "../../../shared/status/progress-text.ts";
   import { amongReachable, isActive, type LagJsonEntry, regionsOf, sum, worstLagMs } from "./topology.ts";
 
   const { cluster, lag }: { cluster: ClusterJson; lag: readonly LagJsonEntry[] } = $props();
@@ -14,6 +15,11 @@
   });
   const self = $derived(cluster.members[0]);
   const bytes = $derived(cluster.copies?.pendingBytes);
+  const backlogDetail = $derived.by(() => {
+    const [stalled] = cluster.copies?.stalled ?? [];
+    if (stalled !== undefined) return `stands still at ${stalled.node}`;
+    return describeRate(cluster.copies?.progress, spacedSize) ?? "of layers to copy";
+  });
 </script>
 
 {#snippet figure(label: string, value: string, detail: string)}
@@ -35,7 +41,7 @@
     `with ${pluralize(self?.tags ?? 0, "tag")}`,
   )}
   {@render figure("Worst metadata lag", isIsolated ? "–" : spacedDuration(worstLagMs(measured)), lagDetail)}
-  {@render figure("Backlog", bytes === undefined ? "–" : spacedSize(bytes), "of layers to copy")}
+  {@render figure("Backlog", bytes === undefined ? "–" : spacedSize(bytes), backlogDetail)}
 </dl>
 
 <style>

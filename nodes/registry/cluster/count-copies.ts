@@ -17,6 +17,11 @@ export async function countCopies(
   if (result === undefined) return { awaitingFirstPolicy, stale: true, images: [], paused: [], unreachable: [] };
 
   const { tally } = result;
+  // A reason may quote an upstream's error, which names the repository.
+  const stalled = tally.stalled.map(({ node, repo, reason }) => ({
+    node,
+    reason: caller.may("pull", repo) ? reason : "has a copy that stands still",
+  }));
   return {
     awaitingFirstPolicy,
     stale: result.isStale,
@@ -25,6 +30,8 @@ export async function countCopies(
     unavailable: tally.counts.unavailable,
     ...(tally.awaitingUpstream === 0 ? {} : { awaitingUpstream: tally.awaitingUpstream }),
     pendingBytes: tally.pendingBytes(),
+    ...defined({ progress: tally.progress }),
+    ...(stalled.length === 0 ? {} : { stalled }),
     awaitingRemoval: tally.awaitingRemoval,
     images: tally.listed
       .filter(({ repo }) => caller.may("pull", repo))

@@ -4,6 +4,7 @@ import { formatForApi } from "../../../../shared/oci/image-name.ts";
 import { alertSentence } from "../../../../shared/status/alert.ts";
 import { describeCopies } from "../../../../shared/status/image-alerts.ts";
 import { neverAnsweredAlert } from "../../../../shared/status/member-alerts.ts";
+import { describeRate } from "../../../../shared/status/progress-text.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { findImageWithApi } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
@@ -42,9 +43,9 @@ export function replicationText({ image, digest, regions, copies, unheard }: Rep
     region.region,
     region.level,
     String(region.partsMissing),
-    formatSize(region.bytesMissing),
+    formatSize(region.progress?.bytesLeft ?? region.bytesMissing),
     formatSize(region.bytesTotal),
-    region.why ?? "",
+    describeState(region),
   ]);
   // These reasons go below the table, which truncates long cells.
   const autoLines = regions.flatMap(({ region, auto }) =>
@@ -54,4 +55,10 @@ export function replicationText({ image, digest, regions, copies, unheard }: Rep
   const summary = copies === undefined ? "" : `\ncopies: ${safeText(describeCopies(copies))}\n`;
   const unreachedLines = unheard.map((address) => `${safeText(alertSentence(neverAnsweredAlert(address)))}\n`);
   return `${head}${formatTable(COLUMNS, rows)}${summary}${autoLines.join("")}${unreachedLines.join("")}`;
+}
+
+/** Says why a region has not reached the next level, with the rate of a copy that is under way. */
+function describeState({ why = "", progress }: ReplicationJson["regions"][number]): string {
+  const rate = describeRate(progress);
+  return rate === undefined ? why : `${why}: ${rate}`;
 }

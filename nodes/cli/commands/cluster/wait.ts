@@ -23,6 +23,7 @@ import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { awaitedEdgesText, checkEdges, edgeWaitError, pollEdges } from "../edges/wait-for-edges.ts";
 import { replicationText } from "./replication.ts";
+import { WaitProgress } from "./wait-progress.ts";
 
 type Level = WaitRequestJson["level"];
 type WaitOptions = OutputOptions &
@@ -75,8 +76,13 @@ async function wait(text: string, options: WaitOptions, session: Session): Promi
       : await checkEdges(client, request, session);
   warnOfUnknownRegions(request.regions, first, session);
   const leftMs = options.timeout - (performance.now() - startedMs);
-  const poll = edges === undefined ? pollRegions : pollEdges;
-  const last = first.reached || leftMs <= 0 ? first : await poll(client, request, leftMs, session.signal);
+  const poll = async (): Promise<WaitOutcomeJson> => {
+    if (edges !== undefined) return await pollEdges(client, request, leftMs, session.signal);
+    using progress = new WaitProgress(session, options.quiet, request.regions);
+    progress.show(first);
+    return await pollRegions(client, request, { timeoutMs: leftMs, progress }, session.signal);
+  };
+  const last = first.reached || leftMs <= 0 ? first : await poll();
   const outcome = { ...last, image: image.fullName };
   const tookMs = performance.now() - startedMs;
   const tables = replicationText(outcome) + awaitedEdgesText(outcome.edges ?? []);
@@ -115,7 +121,7 @@ export function parseRegions(text: string): "all" | string[] {
 export async function pollRegions(
   client: ManagementClient,
   request: Omit<WaitRequestJson, "timeoutMs">,
-  timeoutMs: number,
+  { timeoutMs, progress }: { readonly timeoutMs: number; readonly progress?: WaitProgress },
   signal: AbortSignal,
 ): Promise<WaitOutcomeJson> {
   const endMs = performance.now() + timeoutMs;
@@ -123,10 +129,11 @@ export async function pollRegions(
     const leftMs = Math.max(0, Math.round(endMs - performance.now()));
     const outcome = await client.request(
       REPLICATION_API.wait,
-      { json: { ...request, timeoutMs: Math.min(leftMs, LONG_POLL_MS_MAX) } },
+      { json: { ...request, timeoutMs: Math.min(leftMs, progress?.redrawMs ?? LONG_POLL_MS_MAX) } },
       signal,
     );
     if (outcome.reached || performance.now() >= endMs) return outcome;
+    progress?.show(outcome);
   }
 }
 

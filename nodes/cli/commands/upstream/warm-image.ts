@@ -95,7 +95,7 @@ async function waitForLevel(
   { api, regions, timeoutMs, session }: WarmContext,
 ) {
   const request = { image: formatForApi(name), regions, level };
-  const outcome = await pollRegions(api, request, endMs - performance.now(), session.signal);
+  const outcome = await pollRegions(api, request, { timeoutMs: endMs - performance.now() }, session.signal);
   const wanted = outcome.regions.filter(({ region, mode }) =>
     regions === "all" ? mode !== "never" : regions.includes(region),
   );

@@ -1,11 +1,13 @@
 /** The ordinary target of a transfer: a staging file that any number of clients read, and that becomes the blob. */
 import { invariant } from "../../../../shared/invariant.ts";
 import { algorithmOf, type Digest } from "../../../../shared/oci/digest.ts";
+import type { Clock } from "../../../ports/clock.ts";
 import type { Blobs } from "../../../storage/blobs/blobs.ts";
 import type { IncomingBytes } from "../../../storage/blobs/incoming-bytes.ts";
 import type { PartialBlobs } from "../../../storage/blobs/partial-blobs.ts";
 import { OutOfSpaceError } from "../../../storage/writer/disk-full.ts";
 import { GrowingBlob } from "../growing-blob.ts";
+import { RateMeter } from "../progress/rate-meter.ts";
 import { type CommitCopyDeps, commitCopy } from "../verified-copy.ts";
 import type { HashedPrefix } from "./streamed-copy.ts";
 import type { TransferTarget } from "./target.ts";
@@ -13,11 +15,14 @@ import type { TransferTarget } from "./target.ts";
 export type StagedCopyDeps = CommitCopyDeps & {
   readonly blobs: Pick<Blobs, "open" | "handleDiskError">;
   readonly partials: PartialBlobs;
+  readonly clock: Clock;
+  readonly nodeRate: RateMeter;
 };
 
 type Opened = { readonly staging: IncomingBytes; readonly blob: GrowingBlob };
 
 export class StagedCopy implements TransferTarget {
+  readonly rate: RateMeter;
   readonly #deps: StagedCopyDeps;
   readonly #digest: Digest;
   readonly #mayResume: boolean;
@@ -26,6 +31,7 @@ export class StagedCopy implements TransferTarget {
   prefix: HashedPrefix | undefined;
 
   constructor(deps: StagedCopyDeps, digest: Digest, mayResume: boolean) {
+    this.rate = new RateMeter(deps.clock);
     this.#deps = deps;
     this.#digest = digest;
     this.#mayResume = mayResume;
@@ -60,6 +66,8 @@ export class StagedCopy implements TransferTarget {
     const { staging, blob } = this.#expectOpened();
     try {
       await blob.append(chunk);
+      this.rate.add(chunk.length);
+      this.#deps.nodeRate.add(chunk.length);
     } catch (cause) {
       if (this.#deps.blobs.handleDiskError(cause) instanceof OutOfSpaceError) {
         const digest = await staging.digest(algorithmOf(this.#digest));

@@ -1,5 +1,6 @@
 // Original file: proto/meridian/v1/control.proto
 
+import type { TransferReport as _meridian_v1_TransferReport, TransferReport__Output as _meridian_v1_TransferReport__Output } from '../../meridian/v1/TransferReport.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface PlacementReport {
@@ -8,6 +9,8 @@ export interface PlacementReport {
   'pauseReason'?: (string);
   'resumedVersion'?: (string);
   'isComparing'?: (boolean);
+  'bytesPerSecond'?: (number | string | Long);
+  'transfers'?: (_meridian_v1_TransferReport)[];
 }
 
 export interface PlacementReport__Output {
@@ -16,4 +19,6 @@ export interface PlacementReport__Output {
   'pauseReason': (string);
   'resumedVersion': (string);
   'isComparing': (boolean);
+  'bytesPerSecond': (string);
+  'transfers': (_meridian_v1_TransferReport__Output)[];
 }

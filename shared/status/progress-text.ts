@@ -1,0 +1,11 @@
+import type { CopyProgressJson } from "../api/copies.ts";
+import { formatDuration, formatSize } from "../format.ts";
+
+/** Returns `12MiB/s, about 4m10s left`, or `undefined` while no bytes arrive. */
+export function describeRate(progress: CopyProgressJson | undefined, size = formatSize): string | undefined {
+  if (progress === undefined || progress.bytesPerSecond === 0) return undefined;
+  const rate = `${size(progress.bytesPerSecond)}/s`;
+  return progress.msLeft === undefined
+    ? rate
+    : `${rate}, about ${formatDuration(Math.max(1000, progress.msLeft))} left`;
+}
