@@ -395,12 +395,11 @@ function withDeltas(lower: Awaited<ReturnType<typeof openCluster>>) {
 
 /** Builds policy enforcement (quotas, security), garbage collection, upstream caching and status reporting. */
 async function openRegistry(lower: ReturnType<typeof withDeltas>) {
-  const { config, ports, tunables, runtime, storage, members, policy, core, ownInfo, deltaCache, deltaCopies } = lower;
-  const { newNode, replicate, watchDisk, fetchContent, probeMiss, pushes, upstreamAccess } = lower;
-  const { feed, transfers, placement, impairments, watchOutcomes, retention, events, sync, pulls } = lower;
-  const { startCatchUp, isRescue } = lower;
+  const { config, ports, tunables, storage, policy, core, deltaCache, deltaCopies, startCatchUp, isRescue } = lower;
+  const { newNode, watchDisk, fetchContent, probeMiss, pushes, upstreamAccess } = lower;
+  const { feed, transfers, placement, retention, sync, pulls } = lower;
   const { metadata, blobs, uploads, unnamed } = storage;
-  const { fetchBlob, residency, pools, serveBlobs, holderCache, neighbourBlobs } = transfers;
+  const { fetchBlob, residency, serveBlobs, holderCache, neighbourBlobs } = transfers;
   const { windowScans, evictionWindow, streamThreshold } = tunables;
 
   const removeAbandoned: Collector["removeAbandoned"] = async (...args) => await gc.removeAbandoned(...args);
@@ -414,23 +413,7 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   const askPeers = new AskPeers({ ...core, pins: blobs.pins, self: metadata.self });
   const addWins = new AddWinsRepair({ ...core, askPeers, fetchContent });
   const signatures = new SignatureGuard({ ...core, verifier: security.verifier });
-  const reportSources = { replicate, newNode, impairments, pushes, watchDisk, placement, events, upstreamAccess, gate };
-  const lateEvents = new LateEvents(runtime);
-  const clusterView = new ClusterView({
-    ...core,
-    certificates: lower.enrollment?.certificates ?? ports.certificates,
-    alertSources: [members.prefixOwner],
-    isolation: lower.isolation,
-    settings: fingerprintSettings(config),
-    ...reportSources,
-    ownInfo,
-    sync,
-    pools,
-    serveBlobs,
-    lateEvents,
-    pulls,
-    watchOutcomes,
-  });
+  const clusterView = createClusterView(lower, gate);
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal, "brief");
   const censusSources = { feed, images: feed.images, map: placement.map, reports, clusterView, serveBlobs };
   const blobUsers = { prefixLocks: await PrefixLocks.open(core), unfinished, placement, addWins, retention, transfers };
@@ -465,6 +448,26 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
     backups: new Backups({ ...core, fetchBlob, residency, newNode, pki: lower.ports.pki }),
     pushedImages: new PushedImages({ ...core, feed }),
   };
+}
+
+function createClusterView(lower: ReturnType<typeof withDeltas>, gate: Security["gate"]): ClusterView {
+  const { config, ports, runtime, members, core, ownInfo, transfers, upstreamAccess, sync, events, pulls } = lower;
+  const { replicate, newNode, impairments, isolation, pushes, watchDisk, watchOutcomes, placement } = lower;
+  const healthSources = { newNode, impairments, isolation, watchDisk, watchOutcomes };
+  const workSources = { replicate, pushes, placement, events, upstreamAccess, sync, pulls };
+  return new ClusterView({
+    ...core,
+    ...healthSources,
+    ...workSources,
+    alertSources: [members.prefixOwner],
+    certificates: lower.enrollment?.certificates ?? ports.certificates,
+    settings: fingerprintSettings(config),
+    pools: transfers.pools,
+    serveBlobs: transfers.serveBlobs,
+    lateEvents: new LateEvents(runtime),
+    ownInfo,
+    gate,
+  });
 }
 
 /** Builds the hub's table of edges and, on an edge, the reporter to its hub. */
