@@ -1,6 +1,7 @@
 /** Damages the deltas that one edge downloads, prunes their bases meanwhile, or has a client pull their layers. */
+
 import type { Node } from "../../nodes/node.ts";
-import type { DeltaPair } from "../../nodes/ports/upstreams.ts";
+import type { DeltaPair } from "../../nodes/ports/meridian-api.ts";
 import type { ByteSpan } from "../../shared/oci/byte-range.ts";
 import { type Digest, digestOf } from "../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../shared/oci/reference.ts";

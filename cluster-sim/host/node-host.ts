@@ -15,6 +15,7 @@ import type { NodeId, Region } from "../../shared/cluster/identity.ts";
 import { type NodeConfig, parseNodeConfig } from "../../shared/config/config.ts";
 import type { Dot } from "../../shared/crdt/version-vector.ts";
 import { InvariantError, invariant } from "../../shared/invariant.ts";
+import { Lazy } from "../../shared/lazy.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import { blobInRow, blobRowOf, digestInRow, inlineRowOf, opsInRow, type Self, selfInRow } from "../model/oracle.ts";
 import type { Probes } from "../model/probes.ts";
@@ -336,8 +337,8 @@ export class NodeHost {
     const { upstreams, target } = this.#deps;
     const isDead = (): boolean => life.isDead;
     return {
-      upstreams: upstreams?.portOf(this.name, isDead),
-      exportTargets: target?.portOf(this.name, isDead),
+      upstreams: upstreams && Lazy.of(upstreams.portOf(this.name, isDead)),
+      exportTargets: target && Lazy.of(target.portOf(this.name, isDead)),
       ...this.#bucketPorts(isDead),
     };
   }

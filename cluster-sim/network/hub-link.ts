@@ -1,5 +1,7 @@
 /** The link from one edge to its hub, with the load balancer at its far end. `ports/hub-port.ts` makes the requests. */
+
 import type { Node } from "../../nodes/node.ts";
+import type { MeridianApi } from "../../nodes/ports/meridian-api.ts";
 import type { Upstreams } from "../../nodes/ports/upstreams.ts";
 import { UpstreamError } from "../../shared/cluster/upstream-error.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
@@ -13,7 +15,7 @@ const DETECT_MS = 500;
 export type HubServer = { readonly listening: Node | undefined };
 
 export type HubRequest = {
-  readonly call: keyof Upstreams;
+  readonly call: keyof Upstreams | keyof MeridianApi;
   readonly remote?: string;
   /** The tag or digest. */
   readonly name?: string;

@@ -1,16 +1,15 @@
 /** The `Upstreams` port of an edge whose hub is simulated too. Each call runs the operation behind its HTTP route. */
+
 import type { Node } from "../../nodes/node.ts";
 import type {
   DeltaPair,
   DeltaRead,
-  UpstreamBlobRead,
+  MeridianApi,
   UpstreamChange,
   UpstreamEvent,
-  UpstreamRangeRead,
-  UpstreamRoot,
-  UpstreamSource,
-  Upstreams,
-} from "../../nodes/ports/upstreams.ts";
+} from "../../nodes/ports/meridian-api.ts";
+import type { UpstreamRoot, UpstreamSource } from "../../nodes/ports/upstream-source.ts";
+import type { UpstreamBlobRead, UpstreamRangeRead, Upstreams } from "../../nodes/ports/upstreams.ts";
 import type { Operations } from "../../nodes/wiring/operations.ts";
 import type { EdgeReport } from "../../shared/api/edges.ts";
 import type { EventJson } from "../../shared/api/events.ts";
@@ -39,9 +38,11 @@ export const PULLER: Caller = {
   requireScope: () => undefined,
 };
 
-type AnswerTo<Call extends keyof Upstreams> = Awaited<ReturnType<Upstreams[Call]>>;
+type Calls = Omit<Upstreams, "meridianApi"> & MeridianApi;
+type AnswerTo<Call extends keyof Calls> = Awaited<ReturnType<Calls[Call]>>;
 
-export class HubPort implements Upstreams {
+export class HubPort implements Upstreams, MeridianApi {
+  readonly meridianApi = this;
   readonly rateLimit = (): undefined => undefined;
   readonly loginFor = (): undefined => undefined;
   readonly #link: HubLink;

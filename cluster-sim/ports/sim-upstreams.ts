@@ -1,13 +1,11 @@
 /** Other registries, in the time of the world. A test publishes content, sets faults and reads the log of requests. */
+import type { MeridianApi, UpstreamChange, UpstreamDigests, UpstreamMove } from "../../nodes/ports/meridian-api.ts";
+import type { UpstreamSource } from "../../nodes/ports/upstream-source.ts";
 import type {
   RateLimit,
   UpstreamBlobRead,
-  UpstreamChange,
-  UpstreamDigests,
   UpstreamManifest,
-  UpstreamMove,
   UpstreamRangeRead,
-  UpstreamSource,
   Upstreams,
 } from "../../nodes/ports/upstreams.ts";
 import { UpstreamError } from "../../shared/cluster/upstream-error.ts";
@@ -27,7 +25,7 @@ import { HubPort } from "./hub-port.ts";
 import { SimClock } from "./sim-clock.ts";
 import { SimTimers } from "./sim-timers.ts";
 
-const NO_DELTAS: Pick<Upstreams, "deltaStatus" | "readDelta"> = {
+const NO_DELTAS: Pick<MeridianApi, "deltaStatus" | "readDelta"> = {
   deltaStatus: async () => ({ state: "unavailable" }),
   readDelta: () => {
     throw new UpstreamError("missing", "it computes no deltas");
@@ -40,7 +38,7 @@ const SILENCE_MS = 24 * 3_600_000;
 
 export type UpstreamRequest = {
   readonly node: string;
-  readonly call: Exclude<keyof Upstreams, "rateLimit" | "loginFor" | "isMeridian">;
+  readonly call: Exclude<keyof Upstreams | keyof MeridianApi, "meridianApi" | "rateLimit" | "loginFor" | "isMeridian">;
   readonly remote: string;
   /** The tag or digest; empty for a list of tags. */
   readonly name: string;
@@ -277,19 +275,7 @@ export class SimUpstreams {
   #scriptedPortOf(node: string, hasCrashed: () => boolean): Upstreams {
     this.#processes += 1;
     const process = this.#processes;
-    const whileAlive = async <Answer>(answer: Promise<Answer>): Promise<Answer> => {
-      try {
-        return await answer;
-      } finally {
-        if (hasCrashed()) await Promise.withResolvers<never>().promise;
-      }
-    };
-    const stream = <Item>(items: AsyncGenerator<Item>): AsyncIterable<Item> => ({
-      [Symbol.asyncIterator]: () => ({
-        next: async () => await whileAlive(items.next()),
-        return: async () => await items.return(undefined),
-      }),
-    });
+    const { whileAlive, stream } = crashGuards(hasCrashed);
     const ask = async (
       { url, remote }: UpstreamSource,
       call: UpstreamRequest["call"],
@@ -307,7 +293,6 @@ export class SimUpstreams {
         stream(this.at(url).send({ node, call: "readBlob", remote, name: read.digest }, read, signal)),
       readRange: ({ url, remote }, read, signal) =>
         stream(this.at(url).sendRange({ node, call: "readRange", remote, name: read.digest }, read, process, signal)),
-      ...NO_DELTAS,
       tags: async (source, signal, onProgress) => {
         const upstream = this.at(source.url);
         const all = (await ask(source, "tags", "", signal))?.tags.keys().toArray();
@@ -324,25 +309,46 @@ export class SimUpstreams {
         return this.at(url).hasCatalog ? this.at(url).names : undefined;
       },
       isMeridian: (url) => this.at(url).isMeridian,
-      digests: async (source, signal) => {
-        const repository = await ask(source, "digests", "", signal);
-        return repository && digestsIn(repository);
+      meridianApi: {
+        ...NO_DELTAS,
+        digests: async (source, signal) => {
+          const repository = await ask(source, "digests", "", signal);
+          return repository && digestsIn(repository);
+        },
+        tombstone: async (source, name, signal) => void (await ask(source, "tombstone", name, signal)),
+        history: async (source, tag, signal) => {
+          await ask(source, "history", tag, signal);
+          return this.at(source.url).historyOf(`${source.remote}:${tag}`);
+        },
+        upstreamsOf: async ({ url }, signal) => {
+          await whileAlive(this.at(url).answer({ node, call: "upstreamsOf", remote: "", name: "" }, signal));
+          return [];
+        },
+        changes: ({ url }, agoMs, signal) => stream(this.at(url).changes(node, agoMs, signal)),
+        report: async () => undefined,
       },
-      tombstone: async (source, name, signal) => void (await ask(source, "tombstone", name, signal)),
-      history: async (source, tag, signal) => {
-        await ask(source, "history", tag, signal);
-        return this.at(source.url).historyOf(`${source.remote}:${tag}`);
-      },
-      upstreamsOf: async ({ url }, signal) => {
-        await whileAlive(this.at(url).answer({ node, call: "upstreamsOf", remote: "", name: "" }, signal));
-        return [];
-      },
-      changes: ({ url }, agoMs, signal) => stream(this.at(url).changes(node, agoMs, signal)),
-      report: async () => undefined,
       rateLimit: (url) => this.at(url).rateLimit,
       loginFor: () => undefined,
     };
   }
+}
+
+/** Wraps answers and streams, so that they never arrive once the process has crashed. */
+function crashGuards(hasCrashed: () => boolean) {
+  const whileAlive = async <Answer>(answer: Promise<Answer>): Promise<Answer> => {
+    try {
+      return await answer;
+    } finally {
+      if (hasCrashed()) await Promise.withResolvers<never>().promise;
+    }
+  };
+  const stream = <Item>(items: AsyncGenerator<Item>): AsyncIterable<Item> => ({
+    [Symbol.asyncIterator]: () => ({
+      next: async () => await whileAlive(items.next()),
+      return: async () => await items.return(undefined),
+    }),
+  });
+  return { whileAlive, stream };
 }
 
 function nameOf(reference: Reference): string {

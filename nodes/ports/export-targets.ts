@@ -1,6 +1,7 @@
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { Reference } from "../../shared/oci/reference.ts";
-import type { UpstreamManifest, UpstreamSource } from "./upstreams.ts";
+import type { UpstreamSource } from "./upstream-source.ts";
+import type { UpstreamManifest } from "./upstreams.ts";
 
 /** A repository at another registry. */
 export type ExportTarget = UpstreamSource;

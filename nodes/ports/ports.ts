@@ -1,4 +1,5 @@
 import type { CertificateJson } from "../../shared/api/cluster.ts";
+import type { Lazy } from "../../shared/lazy.ts";
 import type { AskRegistry } from "./ask-registry.ts";
 import type { BlobStore } from "./blob-store.ts";
 import type { Clock } from "./clock.ts";
@@ -57,9 +58,9 @@ export type Ports = {
   /** Needed only if a scanner is configured. */
   readonly scanner?: Scanner | undefined;
   /** Needed only if the policy has upstreams. */
-  readonly upstreams?: Upstreams | undefined;
+  readonly upstreams?: Lazy<Upstreams> | undefined;
   /** Needed only if the policy has exports. */
-  readonly exportTargets?: ExportTargets | undefined;
+  readonly exportTargets?: Lazy<ExportTargets> | undefined;
   /** Without it, deltas are computed on the calling thread. */
   readonly deltaCodec?: DeltaCodec | undefined;
   readonly telemetry: Telemetry;

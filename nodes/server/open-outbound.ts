@@ -1,21 +1,23 @@
 /** Opens the clients for outbound requests: upstream registries, export targets, OIDC issuers and webhooks. */
+
 import process from "node:process";
 import type { NodeConfig } from "../../shared/config/config.ts";
+import { Lazy } from "../../shared/lazy.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import type { RunConfig } from "../node.ts";
 import { HttpClient } from "../platform/outbound/http-client.ts";
 import { systemClock } from "../platform/system/system-clock.ts";
 import type { AuthFile } from "../platform/upstreams/auth-file.ts";
-import { type ClosableExportTargets, lazyExportTargets } from "../platform/upstreams/lazy-export-targets.ts";
-import { type ClosableUpstreams, lazyUpstreams } from "../platform/upstreams/lazy-upstreams.ts";
+import type { HttpExportTargets } from "../platform/upstreams/http-export-targets.ts";
+import type { HttpUpstreams } from "../platform/upstreams/http-upstreams.ts";
 import type { HttpGet } from "../ports/http-get.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import type { SendWebhook } from "../ports/webhooks.ts";
 import { StartError } from "./start-error.ts";
 
 type OutboundClients = {
-  readonly upstreams: ClosableUpstreams;
-  readonly exportTargets: ClosableExportTargets;
+  readonly upstreams: Lazy<HttpUpstreams>;
+  readonly exportTargets: Lazy<HttpExportTargets>;
   readonly httpGet: HttpGet;
   readonly authFile: AuthFile | undefined;
 };
@@ -23,9 +25,15 @@ type OutboundClients = {
 /** @throws {StartError} when `upstreamAuthFile` is unusable. */
 export async function openOutbound({ upstreamAuthFile: path, isRescue }: RunConfig): Promise<OutboundClients> {
   const authFile = path === undefined || isRescue === true ? undefined : await openAuthFile(path);
+  const options = { environment: process.env, authFile };
   return {
-    upstreams: lazyUpstreams({ environment: process.env, authFile }),
-    exportTargets: lazyExportTargets({ environment: process.env, authFile }),
+    // Most nodes have no upstream and export nothing.
+    upstreams: new Lazy(
+      async () => new (await import("../platform/upstreams/http-upstreams.ts")).HttpUpstreams(options),
+    ),
+    exportTargets: new Lazy(
+      async () => new (await import("../platform/upstreams/http-export-targets.ts")).HttpExportTargets(options),
+    ),
     httpGet: new HttpClient(process.env).get,
     authFile,
   };

@@ -209,7 +209,7 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
       await Promise.all([stopMaintenance(), stopAuthFiles()]);
       await node.stop();
       grpc.close();
-      await Promise.all([outbound.upstreams.close(), outbound.exportTargets.close()]);
+      await Promise.all([outbound.upstreams.loaded?.close(), outbound.exportTargets.loaded?.close()]);
       await store.close();
       await data.close();
       await watchdog.stop();

@@ -54,7 +54,7 @@ export async function judgeIdleEdges(): Promise<readonly Judgement[]> {
     const running = edges.map(async (edge, at) => {
       await sleep(at * START_GAP_MS, undefined, { signal });
       const rounds = listForever(edge, hub, (at * EVERY_MS) / EDGES, signal);
-      const events = Array.fromAsync(edge.client.changes({ url: hub.url, project: "" }, 0, signal));
+      const events = Array.fromAsync(edge.client.meridianApi.changes({ url: hub.url, project: "" }, 0, signal));
       await Promise.race([rounds, events, reportForever(edge, hub, signal)]);
       throw new Error("a stream of events has ended");
     });
@@ -123,7 +123,7 @@ async function listForever({ client }: Edge, { url }: Hub, firstMs: number, sign
   for (let pauseMs = firstMs; ; pauseMs = EVERY_MS) {
     await sleep(pauseMs, undefined, { signal });
     await client.catalog({ url, project: "" }, signal);
-    for (const remote of REPOSITORIES) await client.digests({ url, remote }, signal);
+    for (const remote of REPOSITORIES) await client.meridianApi.digests({ url, remote }, signal);
   }
 }
 
@@ -134,7 +134,11 @@ async function reportForever({ node, client }: Edge, { url, images }: Hub, signa
   const fixed = { node, version: VERSION, match: "bench/**", images: REPOSITORIES.length, behind: 0 };
   for (let freeBytes = 2 ** 36; ; freeBytes -= 4096) {
     const status = { ...fixed, state: "current", freeBytes, totalBytes: 2 ** 37 } as const;
-    const receipt = await client.report({ url, project: "" }, { instance, status, answers: [], pulls }, signal);
+    const receipt = await client.meridianApi.report(
+      { url, project: "" },
+      { instance, status, answers: [], pulls },
+      signal,
+    );
     if (receipt === undefined) throw new Error("the hub takes no reports");
     await sleep(receipt.periodMs, undefined, { signal });
   }

@@ -3,8 +3,9 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { SimUpstreams } from "../../cluster-sim/ports/sim-upstreams.ts";
 import { World } from "../../cluster-sim/world.ts";
 import { byDigest, byTag } from "../../nodes/platform/registry-client/registry-client.ts";
-import { lazyUpstreams } from "../../nodes/platform/upstreams/lazy-upstreams.ts";
-import type { UpstreamSource, Upstreams } from "../../nodes/ports/upstreams.ts";
+import { HttpUpstreams } from "../../nodes/platform/upstreams/http-upstreams.ts";
+import type { UpstreamSource } from "../../nodes/ports/upstream-source.ts";
+import type { Upstreams } from "../../nodes/ports/upstreams.ts";
 import { digestOf } from "../../shared/oci/digest.ts";
 import { parseRepositoryName, parseTag } from "../../shared/oci/reference.ts";
 import { artifact, descriptorOf, image, layer } from "../support/fixtures/oci-fixtures.ts";
@@ -27,9 +28,9 @@ type Subject = {
 
 async function real(): Promise<Subject> {
   const upstream = await startHttpUpstream();
-  const port = lazyUpstreams({ environment: {} });
+  const port = new HttpUpstreams({ environment: {} });
   onTestFinished(async () => await upstream[Symbol.asyncDispose]());
-  onTestFinished(port.close);
+  onTestFinished(async () => await port.close());
   upstream.store(remote, "v1", IMAGE, [LAYER]);
   upstream.store(remote, SBOM.digest, SBOM);
   const kill = (): void => {

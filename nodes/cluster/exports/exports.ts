@@ -233,13 +233,14 @@ export class Exports implements SyncWork {
   }
 
   async #attempt(job: RuleJob, queued: QueuedImage): Promise<void> {
-    const { feed, exportTargets: targets, workers, random, telemetry, timers } = this.#deps;
-    invariant(targets !== undefined, "a node whose policy has exports can reach other registries");
+    const { feed, exportTargets, workers, random, telemetry, timers } = this.#deps;
+    invariant(exportTargets !== undefined, "a node whose policy has exports can reach other registries");
     const { rule, backlog } = job;
     const { repo, digest } = queued;
     const signal = AbortSignal.any([workers.signal, job.removed.signal]);
     let attempt: ImageExport | undefined;
     try {
+      const targets = await exportTargets.load();
       const isWanted = this.#jobsFor(repo).includes(job) && (queued.isForced || this.#ownsRepo(repo));
       const [image] = isWanted ? await feed.images.graphOf(repo).asRoot(digest) : [];
       const request = image && {

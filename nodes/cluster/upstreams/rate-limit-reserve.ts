@@ -4,10 +4,11 @@
  * Only the GET of a manifest is metered. A HEAD is free and reports what is left, and an answer without the headers
  * means that the repository or the account has no limit. Source: Docker's manual, "Docker Hub pull usage and limits".
  */
+
 import { LRUCache } from "lru-cache";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { UpstreamSource } from "../../ports/upstreams.ts";
+import type { UpstreamSource } from "../../ports/upstream-source.ts";
 
 const RESERVED_PERCENT = 20;
 /** For an upstream that reports the remaining requests but not the limit. */
@@ -53,7 +54,7 @@ export class RateLimitReserve {
   }
 
   #refusalReason({ url, remote }: UpstreamSource): string | undefined {
-    const rateLimit = this.#deps.upstreams?.rateLimit(url, remote);
+    const rateLimit = this.#deps.upstreams?.loaded?.rateLimit(url, remote);
     if (rateLimit === undefined) return undefined;
     const reserved = Math.floor(((rateLimit.limit ?? ASSUMED_LIMIT) * RESERVED_PERCENT) / 100);
     if (rateLimit.remaining - (this.#inFlight.get(url) ?? 0) > reserved) return undefined;

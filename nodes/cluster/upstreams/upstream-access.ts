@@ -23,22 +23,18 @@ import {
   upstreamName,
   upstreamOf,
 } from "../../../shared/policy/sections/upstreams.ts";
-import type { Ports } from "../../ports/ports.ts";
-import type { ProxiedQuery, UpstreamQuery, UpstreamResult } from "../../ports/upstream-questions.ts";
 import type {
   DeltaPair,
   DeltaRead,
   DeltaStatus,
-  UpstreamBlobRead,
   UpstreamDigests,
   UpstreamEvent,
-  UpstreamManifest,
   UpstreamMove,
-  UpstreamRangeRead,
-  UpstreamRoot,
-  UpstreamSource,
-  Upstreams,
-} from "../../ports/upstreams.ts";
+} from "../../ports/meridian-api.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { ProxiedQuery, UpstreamQuery, UpstreamResult } from "../../ports/upstream-questions.ts";
+import type { UpstreamRoot, UpstreamSource } from "../../ports/upstream-source.ts";
+import type { UpstreamBlobRead, UpstreamManifest, UpstreamRangeRead, Upstreams } from "../../ports/upstreams.ts";
 import { PeerRoutes, type PeerRoutesDeps } from "./peer-routes.ts";
 import { RateLimitReserve } from "./rate-limit-reserve.ts";
 import { UpstreamBackoff, type UpstreamCall } from "./upstream-backoff.ts";
@@ -59,7 +55,7 @@ type LocalQuery = UpstreamQuery & { readonly onProgress?: (() => void) | undefin
 type CallKey = Pick<UpstreamCall, "method" | "item">;
 
 /**
- * The reading methods mirror the `Upstreams` port. Besides an `UpstreamError`, they throw a `RegistryError` when this
+ * The reading methods mirror the `Upstreams` and `MeridianApi` ports. Besides an `UpstreamError`, they throw a `RegistryError` when this
  * node may not make the call. A *query* is a request for a tag, manifest or list, which a peer can proxy.
  */
 export class UpstreamAccess {
@@ -135,13 +131,19 @@ export class UpstreamAccess {
   /** Whether the upstream runs Meridian and is directly reachable. Peers do not proxy Meridian API calls. */
   isMeridian(rule: UpstreamRule): boolean {
     return (
-      this.#deps.upstreams?.isMeridian(rootOf(rule).url) === true && this.routes.proxyPeerFor(rule.url) === undefined
+      this.#deps.upstreams?.loaded?.isMeridian(rootOf(rule).url) === true &&
+      this.routes.proxyPeerFor(rule.url) === undefined
     );
   }
 
   async digests(from: UpstreamRepository, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
     const request = { method: "digests", item: "" } as const;
-    return await this.#call(from, request, async (port, source) => await port.digests(source, signal), signal);
+    return await this.#call(
+      from,
+      request,
+      async (port, source) => await port.meridianApi.digests(source, signal),
+      signal,
+    );
   }
 
   async tombstone(
@@ -150,22 +152,32 @@ export class UpstreamAccess {
     signal: AbortSignal,
   ): Promise<ListedVersion | undefined> {
     const request = { method: "tombstone", item: name } as const;
-    return await this.#call(from, request, async (port, source) => await port.tombstone(source, name, signal), signal);
+    return await this.#call(
+      from,
+      request,
+      async (port, source) => await port.meridianApi.tombstone(source, name, signal),
+      signal,
+    );
   }
 
   async history(from: UpstreamRepository, tag: Tag, signal: AbortSignal): Promise<readonly UpstreamMove[]> {
     const request = { method: "history", item: tag } as const;
-    return await this.#call(from, request, async (port, source) => await port.history(source, tag, signal), signal);
+    return await this.#call(
+      from,
+      request,
+      async (port, source) => await port.meridianApi.history(source, tag, signal),
+      signal,
+    );
   }
 
   async upstreamsOf(rule: UpstreamRule, signal: AbortSignal): Promise<readonly HubUpstream[] | undefined> {
     this.counters.noteRequest(rule);
-    return await this.#deps.upstreams?.upstreamsOf(rootOf(rule), signal);
+    return await (await this.#deps.upstreams?.load())?.meridianApi.upstreamsOf(rootOf(rule), signal);
   }
 
   async *changes(rule: UpstreamRule, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamEvent> {
     this.counters.noteRequest(rule);
-    yield* this.#deps.upstreams?.changes(rootOf(rule), agoMs, signal) ?? [];
+    yield* (await this.#deps.upstreams?.load())?.meridianApi.changes(rootOf(rule), agoMs, signal) ?? [];
   }
 
   /** Sends a request on behalf of a peer in `region`, with this node's own route, policy and credentials. */
@@ -178,7 +190,7 @@ export class UpstreamAccess {
 
   async *readBlob(from: UpstreamRepository, read: UpstreamBlobRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     for (let attempt = 1; ; attempt += 1) {
-      const { port, source, call } = this.#prepareCall(from, { method: "readBlob", item: read.digest });
+      const { port, source, call } = await this.#prepareCall(from, { method: "readBlob", item: read.digest });
       let hasProgress = false;
       try {
         for await (const chunk of port.readBlob(source, read, signal)) {
@@ -200,7 +212,7 @@ export class UpstreamAccess {
 
   /** Honours the backoff of `readBlob`. Failures are not counted and cause no backoff: the caller has a fallback. */
   async *readRange(from: UpstreamRepository, read: UpstreamRangeRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const { port, source, call } = this.#prepareCall(from, { method: "readBlob", item: read.digest });
+    const { port, source, call } = await this.#prepareCall(from, { method: "readBlob", item: read.digest });
     for await (const chunk of port.readRange(source, read, signal)) {
       this.counters.noteFetched(from.rule, chunk.length);
       yield chunk;
@@ -210,13 +222,13 @@ export class UpstreamAccess {
 
   /** Handles failures as `readRange` does, and so does `readDelta`. */
   async deltaStatus(from: UpstreamRepository, pair: DeltaPair, signal: AbortSignal): Promise<DeltaStatus> {
-    const { port, source } = this.#prepareCall(from, { method: "readBlob", item: pair.layer });
-    return await port.deltaStatus(source, pair, signal);
+    const { port, source } = await this.#prepareCall(from, { method: "readBlob", item: pair.layer });
+    return await port.meridianApi.deltaStatus(source, pair, signal);
   }
 
   async *readDelta(from: UpstreamRepository, read: DeltaRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const { port, source } = this.#prepareCall(from, { method: "readBlob", item: read.layer });
-    for await (const chunk of port.readDelta(source, read, signal)) {
+    const { port, source } = await this.#prepareCall(from, { method: "readBlob", item: read.layer });
+    for await (const chunk of port.meridianApi.readDelta(source, read, signal)) {
       this.counters.noteFetched(from.rule, chunk.length);
       yield chunk;
     }
@@ -294,7 +306,7 @@ export class UpstreamAccess {
     signal: AbortSignal,
   ): Promise<Answer> {
     for (let attempt = 1; ; attempt += 1) {
-      const { port, source, call } = this.#prepareCall(from, request);
+      const { port, source, call } = await this.#prepareCall(from, request);
       const noteRateLimit = (): void => this.counters.noteRateLimit(from.rule, port.rateLimit(source.url));
       try {
         const sentAtMs = this.#deps.clock.monotonicMs();
@@ -325,15 +337,15 @@ export class UpstreamAccess {
     throw error;
   }
 
-  #prepareCall(from: UpstreamRepository, request: CallKey) {
+  async #prepareCall(from: UpstreamRepository, request: CallKey) {
     const { rule, remote } = this.#expectAllowed(from, request);
-    const port = this.#deps.upstreams;
-    if (port === undefined) throw new UpstreamError("unreachable", "this node has no client for other registries");
+    const { upstreams } = this.#deps;
+    if (upstreams === undefined) throw new UpstreamError("unreachable", "this node has no client for other registries");
     const source = sourceOf(rule, remote);
     const call = { url: rule.url, remote, ...request };
     this.#backoff.expectNotPaused(call);
     this.counters.noteRequest(rule);
-    return { port, source, call };
+    return { port: await upstreams.load(), source, call };
   }
 
   /** Looks the repository up again, because the caller's rule may be from an earlier policy. */

@@ -4,11 +4,14 @@
  * apply per method, because registries rate-limit manifests separately and serve blobs
  * from other hosts.
  */
+
 import { LRUCache } from "lru-cache";
 import { backoffMs } from "../../../shared/backoff.ts";
 import { isBlockedAtUpstream, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { UpstreamSource, Upstreams } from "../../ports/upstreams.ts";
+import type { MeridianApi } from "../../ports/meridian-api.ts";
+import type { UpstreamSource } from "../../ports/upstream-source.ts";
+import type { Upstreams } from "../../ports/upstreams.ts";
 
 const BACKOFF = { firstMs: 1_000, maxMs: 30_000 };
 /** `Retry-After` is capped, because new credentials may end a rate limit long before it. */
@@ -18,7 +21,10 @@ const OUTAGE_REPOSITORIES = 3;
 const PAUSES_MAX = 10_000;
 
 export type UpstreamCall = UpstreamSource & {
-  readonly method: Exclude<keyof Upstreams, "rateLimit" | "loginFor" | "isMeridian" | "changes">;
+  readonly method: Exclude<
+    keyof Upstreams | keyof MeridianApi,
+    "rateLimit" | "loginFor" | "isMeridian" | "meridianApi" | "changes"
+  >;
   /** The tag or digest, if any. */
   readonly item: string;
 };

@@ -2,7 +2,7 @@ import { blockedError, UpstreamError, type UpstreamFailure } from "../../../shar
 import { isJsonObject } from "../../../shared/encoding/json.ts";
 import { safeText } from "../../../shared/format.ts";
 import { RateLimitError } from "../registry-client/http/rate-limit.ts";
-import { RemoteError } from "../registry-client/remote-error.ts";
+import { RemoteError, unlessRemoteFails } from "../registry-client/remote-error.ts";
 
 const MESSAGE_LENGTH_MAX = 300;
 
@@ -25,6 +25,18 @@ export function upstreamFailure(cause: unknown, server: string): unknown {
   const message = safeText(describe(cause, server)).slice(0, MESSAGE_LENGTH_MAX);
   if (cause instanceof RateLimitError) return new UpstreamError("limited", message, cause.waitMs);
   return new UpstreamError(kindOf(cause), message);
+}
+
+/** Resolves to `undefined` for "not found", and converts other failures like `upstreamFailure`. */
+export async function withUpstreamErrors<Result>(
+  { url }: { readonly url: string },
+  call: Promise<Result>,
+): Promise<Result | undefined> {
+  try {
+    return await unlessRemoteFails(["notFound"], call);
+  } catch (cause) {
+    throw upstreamFailure(cause, new URL(url).host);
+  }
 }
 
 function describe({ kind, status, where, message }: RemoteError, server: string): string {

@@ -4,35 +4,24 @@
  */
 
 import { LRUCache } from "lru-cache";
-import type { EdgeReceipt, EdgeReport } from "../../../shared/api/edges.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
-import type { HubUpstream } from "../../../shared/crdt/hub-upstreams.ts";
-import type { ListedVersion } from "../../../shared/crdt/listed-version.ts";
 import type { JsonObject } from "../../../shared/encoding/json.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { isTag, type Reference, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
+import type { UpstreamRoot, UpstreamSource } from "../../ports/upstream-source.ts";
 import type {
-  DeltaPair,
-  DeltaRead,
-  DeltaStatus,
   RateLimit,
   UpstreamBlobRead,
-  UpstreamDigests,
-  UpstreamEvent,
   UpstreamManifest,
-  UpstreamMove,
   UpstreamRangeRead,
-  UpstreamRoot,
-  UpstreamSource,
   Upstreams,
 } from "../../ports/upstreams.ts";
 import { entriesOf, referrersTag } from "../registry-client/referrers.ts";
 import { byTag, RegistryClient } from "../registry-client/registry-client.ts";
-import { unlessRemoteFails } from "../registry-client/remote-error.ts";
 import { Dialer, type Network } from "./dialer.ts";
-import { upstreamFailure } from "./failure.ts";
+import { upstreamFailure, withUpstreamErrors } from "./failure.ts";
+import { HttpMeridianApi } from "./http-meridian-api.ts";
 import { stripProject, withListLimits } from "./list-pages.ts";
-import { MeridianApi } from "./meridian-api.ts";
 import { type SessionOptions, UpstreamSession } from "./session.ts";
 import { readStoredRange } from "./stored-range.ts";
 
@@ -43,6 +32,7 @@ const REFERRERS_MAX = 10_000;
 export type HttpUpstreamsOptions = SessionOptions & { readonly network?: Network };
 
 export class HttpUpstreams implements Upstreams {
+  readonly meridianApi = new HttpMeridianApi((url) => this.#sessions.memo(url));
   readonly #dialer: Dialer;
   readonly #sessions: LRUCache<string, UpstreamSession>;
 
@@ -95,19 +85,6 @@ export class HttpUpstreams implements Upstreams {
   async *readRange(source: UpstreamSource, read: UpstreamRangeRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     try {
       yield* readStoredRange(this.#client(source), source.remote, read, signal);
-    } catch (cause) {
-      throw upstreamFailure(cause, new URL(source.url).host);
-    }
-  }
-
-  async deltaStatus(source: UpstreamSource, pair: DeltaPair, signal: AbortSignal): Promise<DeltaStatus> {
-    const asking = this.#api(source.url, source.remote).deltaStatus(source.remote, pair, signal);
-    return (await withUpstreamErrors(source, asking)) ?? { state: "unavailable" };
-  }
-
-  async *readDelta(source: UpstreamSource, read: DeltaRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-    try {
-      yield* this.#api(source.url, source.remote).readDelta(source.remote, read, signal);
     } catch (cause) {
       throw upstreamFailure(cause, new URL(source.url).host);
     }
@@ -179,39 +156,6 @@ export class HttpUpstreams implements Upstreams {
     return this.#sessions.peek(url)?.isMeridian === true;
   }
 
-  async digests(source: UpstreamSource, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
-    return await withUpstreamErrors(source, this.#api(source.url, source.remote).digests(source.remote, signal));
-  }
-
-  async tombstone(source: UpstreamSource, name: Tag | Digest, signal: AbortSignal): Promise<ListedVersion | undefined> {
-    return await withUpstreamErrors(
-      source,
-      this.#api(source.url, source.remote).tombstone(source.remote, name, signal),
-    );
-  }
-
-  async history(source: UpstreamSource, tag: Tag, signal: AbortSignal): Promise<readonly UpstreamMove[]> {
-    return (
-      (await withUpstreamErrors(source, this.#api(source.url, source.remote).history(source.remote, tag, signal))) ?? []
-    );
-  }
-
-  async upstreamsOf(root: UpstreamRoot, signal: AbortSignal): Promise<readonly HubUpstream[] | undefined> {
-    return await withUpstreamErrors(root, this.#api(root.url, root.project).upstreams(signal));
-  }
-
-  async *changes(root: UpstreamRoot, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamEvent> {
-    try {
-      yield* this.#api(root.url, root.project).changes(root.project, agoMs, signal);
-    } catch (cause) {
-      throw upstreamFailure(cause, new URL(root.url).host);
-    }
-  }
-
-  async report(root: UpstreamRoot, report: EdgeReport, signal: AbortSignal): Promise<EdgeReceipt | undefined> {
-    return await withUpstreamErrors(root, this.#api(root.url, root.project).report(report, signal));
-  }
-
   rateLimit(url: string, remote?: RepositoryName): RateLimit | undefined {
     return this.#sessions.peek(url)?.rateLimit(remote);
   }
@@ -224,11 +168,6 @@ export class HttpUpstreams implements Upstreams {
     await this.#dialer.close();
   }
 
-  #api(url: string, path: string): MeridianApi {
-    const session = this.#sessions.memo(url);
-    return new MeridianApi(session.base, session.senderFor(path));
-  }
-
   #client({ url, remote }: UpstreamSource): RegistryClient {
     const session = this.#sessions.memo(url);
     return new RegistryClient(session.base, session.senderFor(remote), { explainsMisses: false });
@@ -237,17 +176,6 @@ export class HttpUpstreams implements Upstreams {
   #listClient({ url, remote }: UpstreamSource, onProgress?: () => void): RegistryClient {
     const session = this.#sessions.memo(url);
     return new RegistryClient(session.base, withListLimits(session.senderFor(remote), onProgress));
-  }
-}
-
-async function withUpstreamErrors<Result>(
-  { url }: Pick<UpstreamSource, "url">,
-  call: Promise<Result>,
-): Promise<Result | undefined> {
-  try {
-    return await unlessRemoteFails(["notFound"], call);
-  } catch (cause) {
-    throw upstreamFailure(cause, new URL(url).host);
   }
 }
 

@@ -2,6 +2,7 @@
  * A hub's deltas. Each is computed once, and kept in a staging file until a restart, a day without use, a shortage of
  * disk space, or the removal of either layer from this node, which also covers purges and `never` rules.
  */
+
 import { DELTA_SHARE_MAX, DeltaError } from "../../../shared/cluster/delta-job.ts";
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
@@ -9,9 +10,9 @@ import { messageOf } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { FetchBlob } from "../../cluster/transfer/fetch-blob.ts";
+import type { DeltaPair, DeltaStatus } from "../../ports/meridian-api.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Staging } from "../../ports/staging.ts";
-import type { DeltaPair, DeltaStatus } from "../../ports/upstreams.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { newCacheName } from "../../storage/blobs/staging-names.ts";
 import { type DeltaJobs, sizeClassOf } from "./delta-jobs.ts";

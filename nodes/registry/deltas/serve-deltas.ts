@@ -1,4 +1,5 @@
 /** A hub's answers to requests for deltas. Every request is checked, because repositories share the cache. */
+
 import type { Caller } from "../../../shared/auth/caller.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -6,8 +7,8 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { expectFollowed, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
+import type { DeltaPair, DeltaRead, DeltaStatus } from "../../ports/meridian-api.ts";
 import type { Staging } from "../../ports/staging.ts";
-import type { DeltaPair, DeltaRead, DeltaStatus } from "../../ports/upstreams.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { linkStateOf } from "../blobs/blob-link-state.ts";

@@ -3,6 +3,7 @@
  * hub's `questions` ask whether this edge has certain images. Reports use the HTTP client directly, so that a refused
  * one neither pauses downloads nor counts as an upstream failure.
  */
+
 import {
   EDGE_PERIOD_MS_MAX,
   EDGE_PERIOD_MS_MIN,
@@ -16,6 +17,7 @@ import {
 import { backoffMs } from "../../../shared/backoff.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
+import type { Lazy } from "../../../shared/lazy.ts";
 import { isRepositoryName } from "../../../shared/oci/reference.ts";
 import type { UpstreamRule } from "../../../shared/policy/sections/upstreams.ts";
 import { VERSION } from "../../../shared/version.ts";
@@ -41,7 +43,7 @@ const RETRY_UNSUPPORTED = { firstMs: 1_000, maxMs: 5 * 60_000 };
 type Deps = UnreportedPullsDeps &
   Pick<Ports, "clock" | "timers" | "random" | "telemetry"> & {
     readonly hub: UpstreamRule;
-    readonly upstreams: Pick<Upstreams, "isMeridian" | "report">;
+    readonly upstreams: Lazy<Upstreams>;
     readonly follow: Pick<Follow, "storedCount" | "servableDigest" | "onChanged" | "reports">;
     readonly deltaCopies: Pick<DeltaCopies, "tally"> | undefined;
     readonly metadata: Metadata;
@@ -69,7 +71,7 @@ export class EdgeReporter {
     workers.add({
       name: "report-to-hub",
       work: async (signal) => {
-        if (upstreams.isMeridian(hub.url)) await this.#reportIfDue(signal);
+        if (upstreams.loaded?.isMeridian(hub.url) === true) await this.#reportIfDue(signal);
         else this.#scheduleIn(EDGE_PERIOD_MS_MIN);
         return "idle";
       },
@@ -118,7 +120,7 @@ export class EdgeReporter {
     const { upstreams, hub, timers, telemetry } = this.#deps;
     const send = async (deadline: AbortSignal): Promise<EdgeReceipt | "failed" | undefined> => {
       try {
-        return await upstreams.report({ url: hub.url, project: "" }, report, deadline);
+        return await (await upstreams.load()).meridianApi.report({ url: hub.url, project: "" }, report, deadline);
       } catch (cause) {
         if (deadline.aborted && !(cause instanceof InvariantError)) return "failed";
         if (!(cause instanceof UpstreamError)) throw cause;

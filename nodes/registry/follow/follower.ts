@@ -13,8 +13,8 @@ import { isHub } from "../../../shared/policy/sections/upstreams.ts";
 import { unlessAborted } from "../../cluster/runtime/deadline.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { HubUpstreams } from "../../cluster/upstreams/hub-upstreams.ts";
+import type { UpstreamChange } from "../../ports/meridian-api.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { UpstreamChange } from "../../ports/upstreams.ts";
 import { ImageCopier } from "./image-copier.ts";
 import { JobQueue } from "./job-queue.ts";
 import {

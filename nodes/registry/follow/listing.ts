@@ -1,4 +1,5 @@
 /** Lists the repositories that match a follow rule, and their upstream and local tags. */
+
 import type { SyncRule } from "../../../shared/api/sync.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { ListedVersion } from "../../../shared/crdt/listed-version.ts";
@@ -16,8 +17,8 @@ import {
 import { unlessAborted, withTimeout } from "../../cluster/runtime/deadline.ts";
 import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
 import type { UpstreamAccess } from "../../cluster/upstreams/upstream-access.ts";
+import type { UpstreamDigests, UpstreamMove } from "../../ports/meridian-api.ts";
 import type { Timers } from "../../ports/timers.ts";
-import type { UpstreamDigests, UpstreamMove } from "../../ports/upstreams.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 
 /** Overall timeout for a response that trickles in. The HTTP client's idle timeout is much shorter. */

@@ -9,8 +9,8 @@ import { expectFollowed, upstreamOf } from "../../../shared/policy/sections/upst
 import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
+import type { ListedManifest } from "../../ports/meridian-api.ts";
 import type { Timers } from "../../ports/timers.ts";
-import type { ListedManifest } from "../../ports/upstreams.ts";
 import type { Lists } from "../../storage/reader/lists.ts";
 import type { ManifestVersions } from "../../storage/reader/manifest-versions.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";

@@ -105,8 +105,9 @@ export class PlanExports {
     signal: AbortSignal,
   ): Promise<boolean> {
     const target = targetFor(rule, image.repo);
+    const targets = await this.#deps.exportTargets?.load();
     for (const reference of all) {
-      if ((await this.#deps.exportTargets?.resolve(target, { reference }, signal)) !== image.digest) return false;
+      if ((await targets?.resolve(target, { reference }, signal)) !== image.digest) return false;
     }
     return true;
   }

@@ -17,7 +17,7 @@ const referrers = names.map((name) => ({ subject: DIGEST, digest: digestOf(name)
 
 type Ask = (port: HttpUpstreams, url: string) => Promise<unknown>;
 
-const askDigests: Ask = async (port, url) => await port.digests({ url, remote }, signal);
+const askDigests: Ask = async (port, url) => await port.meridianApi.digests({ url, remote }, signal);
 const askReferrers: Ask = async (port, url) => await port.referrers({ url, remote, isFollowing: true }, DIGEST, signal);
 const askTags: Ask = async (port, url) => await port.tags({ url, remote }, signal);
 const askCatalog: Ask = async (port, url) => await port.catalog({ url, project: "" }, signal);

@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
 import { RateLimitReserve } from "../../../nodes/cluster/upstreams/rate-limit-reserve.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
+import { Lazy } from "../../../shared/lazy.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { alpineWithMusl } from "../../support/security/trivy-data.ts";
 import { SimCluster } from "../../support/simulated/sim-cluster.ts";
@@ -73,7 +74,7 @@ test("following leaves a fifth of the rate limit to clients, and resumes when th
 
 test("a follower that only asks for manifests renews a low reading, with one HEAD in 30 s", async () => {
   const { upstreams, world } = SimCluster.unstarted([]);
-  const reserve = new RateLimitReserve({ upstreams: upstreams.portOf("eu-1"), clock: new SimClock(world) });
+  const reserve = new RateLimitReserve({ upstreams: Lazy.of(upstreams.portOf("eu-1")), clock: new SimClock(world) });
   const readings = [20, 21];
   upstreams.at(URL).rateLimit = { limit: 100, remaining: 3 };
   const admit = async () =>

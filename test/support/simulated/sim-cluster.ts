@@ -1,4 +1,5 @@
 /** Whole nodes in a simulated world, which tests drive through their operations. `eu-2` is a node in eu. */
+
 import type { HubLink } from "../../../cluster-sim/network/hub-link.ts";
 import type { LineQuality } from "../../../cluster-sim/network/sim-line.ts";
 import { SimNetwork } from "../../../cluster-sim/network/sim-network.ts";
@@ -18,6 +19,7 @@ import type { Operations } from "../../../nodes/wiring/operations.ts";
 import { type NodeId, parseNodeId } from "../../../shared/cluster/identity.ts";
 import { parseNodeConfig } from "../../../shared/config/config.ts";
 import { invariant } from "../../../shared/invariant.ts";
+import { Lazy } from "../../../shared/lazy.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
@@ -231,8 +233,8 @@ export class Member {
           ...settings.ports,
           ...settings.portsOf?.(this, () => this.#crashes > crashes),
           scanner: settings.scanner,
-          upstreams: upstreams.portOf(name, () => this.#crashes > crashes),
-          exportTargets: settings.exportTargets ?? target.portOf(name, () => this.#crashes > crashes),
+          upstreams: Lazy.of(upstreams.portOf(name, () => this.#crashes > crashes)),
+          exportTargets: Lazy.of(settings.exportTargets ?? target.portOf(name, () => this.#crashes > crashes)),
         },
         { blobInlineBytesMax: 0, ...settings.tunables },
       ),

@@ -12,22 +12,25 @@ import { isJsonArray, isJsonObject, type JsonObject } from "../../../shared/enco
 import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
 import { PAGE_ENTRIES_MAX } from "../../../shared/limits.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
-import { isRepositoryName, isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
+import { isRepositoryName, isTag, type Tag } from "../../../shared/oci/reference.ts";
 import type {
   DeltaPair,
   DeltaRead,
   DeltaStatus,
   ListedManifest,
+  MeridianApi,
   UpstreamChange,
   UpstreamDigests,
   UpstreamEvent,
   UpstreamMove,
-} from "../../ports/upstreams.ts";
-import type { HttpSender } from "../registry-client/client.ts";
-import { isFromMeridian } from "../registry-client/http/message.ts";
+} from "../../ports/meridian-api.ts";
+import type { UpstreamRoot, UpstreamSource } from "../../ports/upstream-source.ts";
+import { type HttpRequest, type HttpResponse, isFromMeridian } from "../registry-client/http/message.ts";
 import { readLists } from "../registry-client/http/read-lists.ts";
 import { failureOf } from "../registry-client/http/response-failure.ts";
+import { upstreamFailure, withUpstreamErrors } from "./failure.ts";
 import { stripProject } from "./list-pages.ts";
+import type { UpstreamSession } from "./session.ts";
 
 /** Response fields that older releases do not send. */
 const OPTIONAL_LISTS = new Set(["manifests"]);
@@ -37,20 +40,23 @@ const EVENT_VALUES_MAX = 10_000;
 /** Includes scans, because one may unblock an image that the upstream's pull gate has refused so far. */
 const EVENT_TYPES = "image.pushed,image.deleted,tag.moved,scan.finished";
 
-export class MeridianApi {
-  readonly #base: URL;
-  readonly #sender: HttpSender;
+type Location = UpstreamSource | UpstreamRoot;
+type Exchange = { readonly request: HttpRequest; readonly response: HttpResponse };
+type ListReaders = Readonly<Record<string, (entry: JsonObject) => unknown>>;
+type Sessions = (url: string) => Pick<UpstreamSession, "base" | "senderFor">;
 
-  constructor(base: URL, sender: HttpSender) {
-    this.#base = base;
-    this.#sender = sender;
+export class HttpMeridianApi implements MeridianApi {
+  readonly #sessionAt: Sessions;
+
+  constructor(sessionAt: Sessions) {
+    this.#sessionAt = sessionAt;
   }
 
-  async digests(repo: RepositoryName, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
+  async digests(source: UpstreamSource, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
     const tags: UpstreamDigests["tags"][number][] = [];
     const referrers: { readonly subject: Digest; readonly digest: Digest }[] = [];
     const manifests: ListedManifest[] = [];
-    const body = await this.#read(`/repositories/${repo}/digests?versions=true`, signal, {
+    const body = await this.#read(source, `/repositories/${source.remote}/digests?versions=true`, signal, {
       manifests: ({ digest, version, untagged }) => {
         if (isDigestText(digest) && isListedVersion(version)) {
           manifests.push({ digest, version, untagged: untagged === true });
@@ -61,26 +67,28 @@ export class MeridianApi {
         if (isDigestText(subject) && isDigestText(digest)) referrers.push({ subject, digest });
       },
     });
-    if (body === undefined) return await this.#pagedTags(repo, signal);
+    if (body === undefined) return await this.#pagedTags(source, signal);
     return { tags, referrers, manifests: isJsonArray(body["manifests"]) ? manifests : undefined };
   }
 
-  async tombstone(repo: RepositoryName, name: Tag | Digest, signal: AbortSignal): Promise<ListedVersion | undefined> {
-    const version = (await this.#read(`/repositories/${repo}/tombstone?reference=${name}`, signal, {}))?.["version"];
+  async tombstone(source: UpstreamSource, name: Tag | Digest, signal: AbortSignal): Promise<ListedVersion | undefined> {
+    const version = (
+      await this.#read(source, `/repositories/${source.remote}/tombstone?reference=${name}`, signal, {})
+    )?.["version"];
     return isListedVersion(version) ? version : undefined;
   }
 
-  async history(repo: RepositoryName, tag: Tag, signal: AbortSignal): Promise<readonly UpstreamMove[]> {
+  async history(source: UpstreamSource, tag: Tag, signal: AbortSignal): Promise<readonly UpstreamMove[]> {
     const moves: UpstreamMove[] = [];
-    await this.#read(`/repositories/${repo}/tags/${tag}/history`, signal, {
+    await this.#read(source, `/repositories/${source.remote}/tags/${tag}/history`, signal, {
       moves: (move) => moves.push(parseMove(move)),
     });
     return moves;
   }
 
-  async upstreams(signal: AbortSignal): Promise<readonly HubUpstream[] | undefined> {
+  async upstreamsOf(root: UpstreamRoot, signal: AbortSignal): Promise<readonly HubUpstream[] | undefined> {
     const upstreams: HubUpstream[] = [];
-    const body = await this.#read("/upstreams", signal, {
+    const body = await this.#read(root, "/upstreams", signal, {
       upstreams: ({ prefix, url }) => {
         // An edge lists its own hub, with an empty prefix.
         if (typeof prefix !== "string" || !isRepositoryName(prefix)) return;
@@ -90,10 +98,22 @@ export class MeridianApi {
     return body && upstreams;
   }
 
-  async *changes(project: string, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamEvent> {
-    const url = new URL(`${API_PREFIX}/events?types=${EVENT_TYPES}&since=${Math.ceil(agoMs / 1000)}s`, this.#base);
-    const request = { method: "GET", url, scopes: ["registry:catalog:*"] } as const;
-    const response = await this.#sender.send(request, signal);
+  async *changes(root: UpstreamRoot, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamEvent> {
+    try {
+      yield* this.#events(root, agoMs, signal);
+    } catch (cause) {
+      throw upstreamFailure(cause, new URL(root.url).host);
+    }
+  }
+
+  async *#events(root: UpstreamRoot, agoMs: number, signal: AbortSignal): AsyncGenerator<UpstreamEvent> {
+    const path = `${API_PREFIX}/events?types=${EVENT_TYPES}&since=${Math.ceil(agoMs / 1000)}s`;
+    const { request, response } = await this.#send(
+      root,
+      path,
+      { method: "GET", scopes: ["registry:catalog:*"] },
+      signal,
+    );
     if (response.status !== 200) throw await failureOf(request, response);
     const node = response.header("meridian-node");
     if (node !== undefined) yield { node };
@@ -108,18 +128,23 @@ export class MeridianApi {
     const decoder = new TextDecoder();
     for await (const chunk of response.body) {
       parser.feed(decoder.decode(chunk, { stream: true }));
-      for (const text of texts.splice(0)) yield parseChange(tryParseJson(Buffer.from(text), EVENT_VALUES_MAX), project);
+      for (const text of texts.splice(0)) {
+        yield parseChange(tryParseJson(Buffer.from(text), EVENT_VALUES_MAX), root.project);
+      }
     }
   }
 
-  async report(report: EdgeReport, signal: AbortSignal): Promise<EdgeReceipt | undefined> {
-    const request = {
+  async report(root: UpstreamRoot, report: EdgeReport, signal: AbortSignal): Promise<EdgeReceipt | undefined> {
+    return await withUpstreamErrors(root, this.#postReport(root, report, signal));
+  }
+
+  async #postReport(root: UpstreamRoot, report: EdgeReport, signal: AbortSignal): Promise<EdgeReceipt | undefined> {
+    const post = {
       method: "POST",
-      url: new URL(pathOf(EDGES_API.report), this.#base),
       headers: { "content-type": "application/json" },
       body: { kind: "bytes", bytes: Buffer.from(JSON.stringify(report)) },
     } as const;
-    const response = await this.#sender.send(request, signal);
+    const { request, response } = await this.#send(root, pathOf(EDGES_API.report), post, signal);
     if (response.status === 404 || response.status === 405) {
       response.discard();
       return undefined;
@@ -130,30 +155,38 @@ export class MeridianApi {
     throw new UpstreamError("invalid", "its answer to the report cannot be read");
   }
 
-  async deltaStatus(repo: RepositoryName, { layer, base }: DeltaPair, signal: AbortSignal): Promise<DeltaStatus> {
-    const path = `/repositories/${repo}/delta?layer=${layer}&base=${base}&format=${DELTA_FORMAT}`;
-    const { state, digest, size } = (await this.#read(path, signal, {})) ?? {};
+  async deltaStatus(source: UpstreamSource, { layer, base }: DeltaPair, signal: AbortSignal): Promise<DeltaStatus> {
+    const path = `/repositories/${source.remote}/delta?layer=${layer}&base=${base}&format=${DELTA_FORMAT}`;
+    const { state, digest, size } = (await this.#read(source, path, signal, {})) ?? {};
     if (state === "pending" || state === "unsuitable") return { state };
     const isSize = typeof size === "number" && Number.isSafeInteger(size) && size > 0;
     return state === "ready" && isDigestText(digest) && isSize ? { state, digest, size } : { state: "unavailable" };
   }
 
-  async *readDelta(repo: RepositoryName, read: DeltaRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  async *readDelta(source: UpstreamSource, read: DeltaRead, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const query = `layer=${read.layer}&base=${read.base}&digest=${read.digest}&offset=${read.offset}`;
-    const url = new URL(`${API_PREFIX}/repositories/${repo}/delta-content?${query}`, this.#base);
-    const request = { method: "GET", url } as const;
-    const response = await this.#sender.send(request, signal);
-    if (response.status !== 200) throw await failureOf(request, response);
-    yield* response.body;
+    const path = `${API_PREFIX}/repositories/${source.remote}/delta-content?${query}`;
+    try {
+      const { request, response } = await this.#send(source, path, { method: "GET" }, signal);
+      if (response.status !== 200) throw await failureOf(request, response);
+      yield* response.body;
+    } catch (cause) {
+      throw upstreamFailure(cause, new URL(source.url).host);
+    }
   }
 
   /** The fallback for release 0.2.0, which has no `digests` endpoint. */
-  async #pagedTags(repo: RepositoryName, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
+  async #pagedTags(source: UpstreamSource, signal: AbortSignal): Promise<UpstreamDigests | undefined> {
     const tags: UpstreamDigests["tags"][number][] = [];
     for (let cursor = "", pages = 0; pages < PAGES_MAX && tags.length <= PAGES_MAX * PAGE_ENTRIES_MAX; pages += 1) {
-      const page = await this.#read(`/repositories/${repo}/tags?n=${PAGE_ENTRIES_MAX}${cursor}`, signal, {
-        tags: (entry) => tags.push(...parseTagEntry(entry)),
-      });
+      const page = await this.#read(
+        source,
+        `/repositories/${source.remote}/tags?n=${PAGE_ENTRIES_MAX}${cursor}`,
+        signal,
+        {
+          tags: (entry) => tags.push(...parseTagEntry(entry)),
+        },
+      );
       if (page === undefined) return undefined;
       if (typeof page["next"] !== "string") return { tags, referrers: undefined };
       cursor = `&last=${encodeURIComponent(page["next"])}`;
@@ -161,31 +194,44 @@ export class MeridianApi {
     throw new UpstreamError("invalid", `the list has more than ${PAGES_MAX} pages`);
   }
 
-  /**
-   * Streams the response's array entries to the readers in `lists`, and returns its other fields; `undefined` on 404,
-   * or if a proxy forwards only /v2. Requests no scope, so that one token serves all repositories.
-   */
-  async #read(
-    path: string,
-    signal: AbortSignal,
-    lists: Readonly<Record<string, (entry: JsonObject) => unknown>>,
-  ): Promise<JsonObject | undefined> {
-    const request = { method: "GET", url: new URL(`${API_PREFIX}${path}`, this.#base) } as const;
-    const response = await this.#sender.send(request, signal);
-    if (response.status === 404 || (response.status < 429 && !isFromMeridian(response))) {
-      response.discard();
-      return undefined;
-    }
-    if (response.status !== 200) throw await failureOf(request, response);
-    const readers = Object.entries(lists).map(
-      ([field, read]) => [field, (entry: unknown) => isJsonObject(entry) && read(entry)] as const,
+  /** Requests no scope, so that one token serves all repositories. */
+  async #read(at: Location, path: string, signal: AbortSignal, lists: ListReaders): Promise<JsonObject | undefined> {
+    const sending = this.#send(at, `${API_PREFIX}${path}`, { method: "GET" }, signal);
+    return await withUpstreamErrors(
+      at,
+      sending.then(async (exchange) => await readJson(exchange, lists)),
     );
-    const json = await readLists(response, new Map(readers));
-    if (json === undefined) throw new UpstreamError("invalid", "its response is not a JSON object");
-    const absent = Object.keys(lists).find((field) => !isJsonArray(json[field]) && !OPTIONAL_LISTS.has(field));
-    if (absent !== undefined) throw new UpstreamError("invalid", `its answer lists no ${absent}`);
-    return json;
   }
+
+  /** The repository or the project chooses the credentials. */
+  async #send(at: Location, path: string, fields: Omit<HttpRequest, "url">, signal: AbortSignal): Promise<Exchange> {
+    const session = this.#sessionAt(at.url);
+    const request = { ...fields, url: new URL(path, session.base) };
+    return {
+      request,
+      response: await session.senderFor("remote" in at ? at.remote : at.project).send(request, signal),
+    };
+  }
+}
+
+/**
+ * Streams the response's array entries to the readers in `lists`, and returns its other fields; `undefined` on 404, or if
+ * a proxy forwards only /v2.
+ */
+async function readJson({ request, response }: Exchange, lists: ListReaders): Promise<JsonObject | undefined> {
+  if (response.status === 404 || (response.status < 429 && !isFromMeridian(response))) {
+    response.discard();
+    return undefined;
+  }
+  if (response.status !== 200) throw await failureOf(request, response);
+  const readers = Object.entries(lists).map(
+    ([field, read]) => [field, (entry: unknown) => isJsonObject(entry) && read(entry)] as const,
+  );
+  const json = await readLists(response, new Map(readers));
+  if (json === undefined) throw new UpstreamError("invalid", "its response is not a JSON object");
+  const absent = Object.keys(lists).find((field) => !isJsonArray(json[field]) && !OPTIONAL_LISTS.has(field));
+  if (absent !== undefined) throw new UpstreamError("invalid", `its answer lists no ${absent}`);
+  return json;
 }
 
 function parseTagEntry({ tag, digest, version }: JsonObject): UpstreamDigests["tags"] {
