@@ -5,6 +5,7 @@
   import { call } from "../api/http.ts";
   import Level, { LEVELS } from "../repositories/level.svelte";
   import { Query } from "../state/query.svelte.ts";
+  import Bar from "../ui/bar.svelte";
   import Card from "../ui/card.svelte";
   import Loaded from "../ui/loaded.svelte";
 
@@ -27,11 +28,7 @@
               <strong>{region}</strong><span class="muted small grow">{auto ? "auto" : mode}</span><Level {level} />
             </div>
             {#if progress}
-              <progress
-                aria-label="Copied to {region}"
-                max={bytesTotal}
-                value={bytesTotal - progress.bytesLeft}
-              ></progress>
+              <Bar share={1 - progress.bytesLeft / bytesTotal} />
             {/if}
             {#if level === "pullable" && (target || progress)}
               <p class="muted small">
@@ -50,9 +47,3 @@
     {/snippet}
   </Loaded>
 </Card>
-
-<style>
-  progress {
-    width: 100%;
-  }
-</style>
