@@ -54,11 +54,6 @@ function parseLocation(text: string): FileLocation | undefined {
   return kind === undefined ? undefined : { kind, ...splitReference(text.slice(kind.length + 1)) };
 }
 
-/** Quotes `text` if a shell would not take it as one word. */
-export function shellWord(text: string): string {
-  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`;
-}
-
 /** Splits `PATH:REFERENCE` or `PATH@DIGEST`. A path that exists may contain colons. */
 function splitReference(text: string): { readonly path: string; readonly reference: string | undefined } {
   if (existsSync(text)) return { path: text, reference: undefined };

@@ -1,10 +1,12 @@
 /** The lab's startup banner and help text. `fronts` are the per-region load balancers. */
+
 import { dirname, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { FrontStatus } from "../../../cluster-sim/lab/front/front.ts";
 import { LAB_COMMANDS } from "../../../cluster-sim/lab/lab-command.ts";
 import { WAN } from "../../../cluster-sim/lab/network.ts";
 import { packageFile } from "../../../shared/package-files.ts";
+import { shellWord } from "../terminal/shell-word.ts";
 import { LabAccess } from "./lab-access.ts";
 import { describeBackends } from "./lab-status-text.ts";
 
@@ -115,10 +117,6 @@ function nextCommands(registry: string | undefined, access: LabAccess): readonly
     `  ${programName()} push sample:hello ${image}`,
     `  ${programName()} wait ${image} --regions all`,
   ];
-}
-
-function shellWord(path: string): string {
-  return /^[\w./-]+$/.test(path) ? path : `'${path.replaceAll("'", `'"'"'`)}'`;
 }
 
 /** How to call this program from the user's working directory. */

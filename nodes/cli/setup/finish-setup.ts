@@ -1,4 +1,5 @@
 /** The last step of `init` and `join`: starts the service, and prints what to do next. */
+
 import { advertisedBy, type NodeConfig } from "../../../shared/config/config.ts";
 import { isWildcardHost } from "../../../shared/host-port.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
@@ -11,7 +12,8 @@ import { type LocalNode, saveLocalNode } from "../remote/local-node.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import { note, printResult, warn } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
-import { copyScriptOf, shellWord } from "./public-certificate.ts";
+import { shellWord } from "../terminal/shell-word.ts";
+import { copyScriptOf } from "./public-certificate.ts";
 import type { Layout, SetupOptions } from "./setup-options.ts";
 import { dataOf, installService, startService } from "./systemd.ts";
 

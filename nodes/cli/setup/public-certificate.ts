@@ -1,9 +1,11 @@
 /** Handles `--cert` and `--key`: a certificate for clients that another CA issues and renews. */
+
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { readMaterial } from "../../platform/tls/certificate-files.ts";
 import { checkMaterial } from "../../platform/tls/check-material.ts";
 import { isValidForHost } from "../../platform/tls/shared-name.ts";
 import { usageError } from "../terminal/cli-error.ts";
+import { shellWord } from "../terminal/shell-word.ts";
 import type { SetupFile } from "./setup-files.ts";
 import type { Layout } from "./setup-options.ts";
 
@@ -40,8 +42,4 @@ export async function publicCertificateFiles(layout: Layout, host: string): Prom
 export function copyScriptOf({ publicTls, directory }: Layout): string {
   const isCertbot = publicTls?.certFile.startsWith("/etc/letsencrypt/live/") === true;
   return isCertbot ? CERTBOT_HOOK : `${directory}/copy-certificate`;
-}
-
-export function shellWord(text: string): string {
-  return /^[\w./:@-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`;
 }

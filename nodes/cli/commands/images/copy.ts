@@ -1,12 +1,13 @@
 import { AllTagsCopy } from "../../copy/copy-all-tags.ts";
 import { type CopySettings, RepositoryCopy } from "../../copy/repository-copy.ts";
 import { forPlatform } from "../../images/platform.ts";
-import { isFileLocation, shellWord } from "../../images/source-name.ts";
+import { isFileLocation } from "../../images/source-name.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { httpClientFor } from "../../remote/connect.ts";
 import { findImage, type RegistryImage, readFromRegistry } from "../../remote/registry-image.ts";
 import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
 import type { Session } from "../../terminal/session.ts";
+import { shellWord } from "../../terminal/shell-word.ts";
 import { noteReferrers, printTransferred } from "./print-transferred.ts";
 
 type CopyOptions = OutputOptions & HttpOptions & CopySettings & { readonly allTags?: true };

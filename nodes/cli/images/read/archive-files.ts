@@ -2,6 +2,7 @@
  * The files of a tar archive. A plain file is read in place. A pipe or a compressed archive is first written to a
  * temporary file, because the list of images may come after the layers.
  */
+
 import { randomUUID } from "node:crypto";
 import { type FileHandle, open, stat, unlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -13,8 +14,9 @@ import { codeOf } from "../../../platform/system/system-error.ts";
 import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
 import { fileFailure, withFileFailure } from "../../terminal/file-failure.ts";
 import type { Session } from "../../terminal/session.ts";
+import { shellWord } from "../../terminal/shell-word.ts";
 import { damagedError } from "../image-failure.ts";
-import { STANDARD_INPUT, shellWord } from "../source-name.ts";
+import { STANDARD_INPUT } from "../source-name.ts";
 import { readTarEntry, readTarIndex, TarError } from "../tar.ts";
 import { chunksOf } from "./directory-files.ts";
 import type { ImageFiles } from "./image-files.ts";

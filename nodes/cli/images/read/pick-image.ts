@@ -1,7 +1,9 @@
 /** Chooses one of the images in a layout or an archive. */
+
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { shellWord } from "../../terminal/shell-word.ts";
 import type { ImageReader } from "../image.ts";
-import { type FileLocation, shellWord } from "../source-name.ts";
+import type { FileLocation } from "../source-name.ts";
 
 export type ImageChoice = {
   /** Unknown in the formats that store no manifest. */
