@@ -1,7 +1,7 @@
 import type { Subnet } from "./cluster/subnet.ts";
 
 /** The subnets of cloud metadata services, which serve a machine's credentials, in all IPv4 and IPv6 forms. */
-export const LINK_LOCAL_SUBNETS: readonly Subnet[] = [
+const LINK_LOCAL_SUBNETS: readonly Subnet[] = [
   // A BlockList applies this to IPv4-mapped addresses too.
   { address: "169.254.0.0", prefix: 16, family: "ipv4" },
   { address: "fe80::", prefix: 10, family: "ipv6" },
@@ -14,3 +14,11 @@ export const LINK_LOCAL_SUBNETS: readonly Subnet[] = [
   { address: "fd00:ec2::", prefix: 32, family: "ipv6" },
   { address: "fd20:ce::254", prefix: 128, family: "ipv6" },
 ];
+
+/** Adds those subnets to a `BlockList`, which this tier cannot import, and returns it. */
+export function withLinkLocal<
+  List extends { addSubnet(address: string, prefix: number, family: Subnet["family"]): void },
+>(list: List): List {
+  for (const { address, prefix, family } of LINK_LOCAL_SUBNETS) list.addSubnet(address, prefix, family);
+  return list;
+}

@@ -6,6 +6,7 @@
  * returned, and link-local addresses, where clouds hand out credentials, are not dialled. Source: OWASP, "Server-Side
  * Request Forgery Prevention".
  */
+
 import { BlockList } from "node:net";
 import type { Readable } from "node:stream";
 import type { TLSSocket } from "node:tls";
@@ -13,7 +14,7 @@ import type { buildConnector, Dispatcher, Pool } from "undici";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { isLoopbackHost } from "../../../shared/host-port.ts";
 import { KEEP_ALIVE_MS } from "../../../shared/limits.ts";
-import { LINK_LOCAL_SUBNETS } from "../../../shared/link-local.ts";
+import { withLinkLocal } from "../../../shared/link-local.ts";
 import { asError } from "../../../shared/oci/errors.ts";
 import { FORWARDED_BY, RELAY, type RequestSource } from "./request-source.ts";
 
@@ -60,7 +61,7 @@ export class Forwarder {
   readonly #blockList: BlockList;
   readonly #pools = new Map<string, Pool>();
 
-  constructor(self: NodeId, tls: MutualTls | undefined, blockList = linkLocalAddresses()) {
+  constructor(self: NodeId, tls: MutualTls | undefined, blockList = withLinkLocal(new BlockList())) {
     this.#self = self;
     this.#tls = tls;
     this.#blockList = blockList;
@@ -146,10 +147,4 @@ function connectorOf(tls: MutualTls, { node, peer }: Destination): buildConnecto
 function isConfidential(url: string): boolean {
   const { protocol, hostname } = new URL(url);
   return protocol === "https:" || isLoopbackHost(hostname.replaceAll(/[[\]]/g, ""));
-}
-
-export function linkLocalAddresses(): BlockList {
-  const addresses = new BlockList();
-  for (const { address, prefix, family } of LINK_LOCAL_SUBNETS) addresses.addSubnet(address, prefix, family);
-  return addresses;
 }

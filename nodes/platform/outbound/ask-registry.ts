@@ -5,20 +5,28 @@
  * only fail the health check of a node that is already isolated. Verifying would silently disable the probe wherever
  * the node does not know the clients' CA, or the certificate names only the public host and not the pod.
  */
+
 import { get as httpGet, type IncomingMessage } from "node:http";
 import { get as httpsGet } from "node:https";
+import { BlockList } from "node:net";
 import { isNodeId, isRegion } from "../../../shared/cluster/identity.ts";
 import { REACH_CHECK_PATH, REACHES_MEMBER_HEADER } from "../../../shared/cluster/reach-check.ts";
+import { withLinkLocal } from "../../../shared/link-local.ts";
 import { VERSION } from "../../../shared/version.ts";
 import type { AskRegistry, RegistryProbeResult } from "../../ports/ask-registry.ts";
-import { linkLocalAddresses } from "./link-local.ts";
 
 export const askRegistry: AskRegistry = async (registry, signal) => {
   try {
     const { protocol, origin } = new URL(registry);
     const headers = { "user-agent": `meridian/${VERSION}` };
     // Use a new connection per probe, so that a load balancer can pick a different node each time.
-    const options = { headers, signal, agent: false, rejectUnauthorized: false, blockList: linkLocalAddresses() };
+    const options = {
+      headers,
+      signal,
+      agent: false,
+      rejectUnauthorized: false,
+      blockList: withLinkLocal(new BlockList()),
+    };
     const get = protocol === "https:" ? httpsGet : httpGet;
     const { promise, resolve } = Promise.withResolvers<RegistryProbeResult | undefined>();
     const request = get(`${origin}${REACH_CHECK_PATH}`, options, (response) => {

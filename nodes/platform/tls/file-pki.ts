@@ -8,7 +8,7 @@ import { caFingerprintOf } from "../../../shared/cluster/invitation-token.ts";
 import { lifetimeMsOf } from "../../../shared/cluster/node-certificate.ts";
 import type { HostPort } from "../../../shared/host-port.ts";
 import { invariant } from "../../../shared/invariant.ts";
-import { LINK_LOCAL_SUBNETS } from "../../../shared/link-local.ts";
+import { withLinkLocal } from "../../../shared/link-local.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Pki } from "../../ports/pki.ts";
 import type { TlsMaterial, TlsSource } from "../../ports/tls.ts";
@@ -111,8 +111,7 @@ function expectOwnFile({ cert, ca }: TlsMaterial, { certFile }: PkiFiles): void 
 }
 
 async function dialBack(address: HostPort, nonce: string): Promise<string | undefined> {
-  const blockList = new BlockList();
-  for (const subnet of LINK_LOCAL_SUBNETS) blockList.addSubnet(subnet.address, subnet.prefix, subnet.family);
+  const blockList = withLinkLocal(new BlockList());
   const signal = AbortSignal.timeout(DIAL_TIMEOUT_MS);
   let received = "";
   try {

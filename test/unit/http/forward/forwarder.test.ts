@@ -2,9 +2,9 @@ import { once } from "node:events";
 import { createServer, type IncomingHttpHeaders } from "node:http";
 import { BlockList } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-
-import { Forwarder, linkLocalAddresses } from "../../../../nodes/http/request/forwarder.ts";
+import { Forwarder } from "../../../../nodes/http/request/forwarder.ts";
 import { parseNodeId } from "../../../../shared/cluster/identity.ts";
+import { withLinkLocal } from "../../../../shared/link-local.ts";
 
 const REQUEST = {
   method: "GET",
@@ -39,7 +39,7 @@ test("without TLS, credentials go only to a host that is known to be this machin
 });
 
 test("Quay CVE-2026-32591, CVE-2026-2377, CVE-2026-85471: link-local addresses are on the block list", () => {
-  const list = linkLocalAddresses();
+  const list = withLinkLocal(new BlockList());
   const inIpv6 = ["::ffff:169.254.200.1", "fe80::1", "64:ff9b::a9fe:707", "2002:a9fe:707::", "fd00:ec2::7"];
 
   expect(list.check("169.254.200.1")).toBe(true);
