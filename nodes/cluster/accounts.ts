@@ -41,7 +41,7 @@ const READY_WAIT_MS = 2_000;
 const READY_POLL_MS = 1_000;
 const LOGIN_EXPIRY_PERIOD_MS = 10 * 60_000;
 
-export type AccountsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "peers" | "httpGet"> & {
+export type AccountsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "peers" | "httpFetch"> & {
   readonly config: NodeConfig;
   readonly ownInfo: () => NodeInfo;
   readonly metadata: Metadata;

@@ -1,8 +1,9 @@
 type FetchOptions = {
-  readonly method: string;
-  readonly headers: Readonly<Record<string, string>>;
-  readonly body: string | null;
-  readonly redirect: "manual";
+  /** `GET` by default. */
+  readonly method?: string;
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly body?: string | null;
+  readonly redirect: "follow" | "manual";
   readonly signal: AbortSignal;
 };
 

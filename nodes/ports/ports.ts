@@ -7,7 +7,7 @@ import type { DeltaCodec } from "./delta-codec.ts";
 import type { Disk } from "./disk.ts";
 import type { DiskCache } from "./disk-cache.ts";
 import type { ExportTargets } from "./export-targets.ts";
-import type { HttpGet } from "./http-get.ts";
+import type { HttpFetch } from "./http-fetch.ts";
 import type { Kv } from "./kv.ts";
 import type { OwnPrefix } from "./own-prefix.ts";
 import type { NodeInfo, Peers } from "./peers.ts";
@@ -52,7 +52,7 @@ export type Ports = {
   /** Probes another node's registry port. Without it, an isolated node keeps reporting itself as healthy. */
   readonly askRegistry?: AskRegistry | undefined;
   /** Needed only if an OIDC rule finds its keys by discovery. */
-  readonly httpGet?: HttpGet | undefined;
+  readonly httpFetch?: HttpFetch | undefined;
   /** Needed only if webhooks are configured. */
   readonly sendWebhook?: SendWebhook | undefined;
   /** Needed only if a scanner is configured. */

@@ -10,7 +10,7 @@ import { systemClock } from "../platform/system/system-clock.ts";
 import type { AuthFile } from "../platform/upstreams/auth-file.ts";
 import type { HttpExportTargets } from "../platform/upstreams/http-export-targets.ts";
 import type { HttpUpstreams } from "../platform/upstreams/http-upstreams.ts";
-import type { HttpGet } from "../ports/http-get.ts";
+import type { HttpFetch } from "../ports/http-fetch.ts";
 import type { Telemetry } from "../ports/telemetry.ts";
 import type { SendWebhook } from "../ports/webhooks.ts";
 import { StartError } from "./start-error.ts";
@@ -18,7 +18,7 @@ import { StartError } from "./start-error.ts";
 type OutboundClients = {
   readonly upstreams: Lazy<HttpUpstreams>;
   readonly exportTargets: Lazy<HttpExportTargets>;
-  readonly httpGet: HttpGet;
+  readonly httpFetch: HttpFetch;
   readonly authFile: AuthFile | undefined;
 };
 
@@ -34,7 +34,7 @@ export async function openOutbound({ upstreamAuthFile: path, isRescue }: RunConf
     exportTargets: new Lazy(
       async () => new (await import("../platform/upstreams/http-export-targets.ts")).HttpExportTargets(options),
     ),
-    httpGet: new HttpClient(process.env).get,
+    httpFetch: new HttpClient(process.env).fetch,
     authFile,
   };
 }

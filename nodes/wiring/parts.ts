@@ -316,7 +316,7 @@ async function openMembers(
 async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
   const { config, isRescue, ports, runtime, core, ownInfo, access } = lower;
   const { rollbackCheck, replicate, watchDisk, watchClock, drain, startCatchUp, pushes, outcomes } = lower;
-  const { peers, certificateProblem, peerCertificateProblem, sendWebhook, upstreams, httpGet } = ports;
+  const { peers, certificateProblem, peerCertificateProblem, sendWebhook, upstreams, httpFetch } = ports;
   await addExpiryWorkers({ ...core, config });
   const feed = await ImageFeed.open(core);
   const accounts = await Accounts.open({
@@ -325,7 +325,7 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     config,
     peers,
     ownInfo,
-    httpGet,
+    httpFetch,
   });
   const upstreamAccess = new UpstreamAccess({ ...core, isRescue, upstreams });
   const linkLimits = { upstreamBandwidth: config.upstreamBandwidth, maxConnections: config.peers?.maxConnections };

@@ -26,7 +26,7 @@ const REFRESH_MS = 5 * 60_000;
 const COOLDOWN_MS = 5_000;
 const OUTAGE_MS_MAX = 24 * 3_600_000;
 
-type IssuerKeysDeps = Pick<Ports, "clock" | "timers" | "httpGet"> & {
+type IssuerKeysDeps = Pick<Ports, "clock" | "timers" | "httpFetch"> & {
   readonly metadata: Metadata;
   readonly workers: Workers;
 };
@@ -77,8 +77,8 @@ export class IssuerKeys {
 
   /** The worker fails while an issuer does, which raises the alert. */
   addWorker(directory: AccountDirectory): void {
-    const { httpGet, workers } = this.#deps;
-    if (httpGet === undefined) return;
+    const { httpFetch, workers } = this.#deps;
+    if (httpFetch === undefined) return;
     workers.every(POLL_MS, {
       name: "issuer-keys",
       retryMs: () => POLL_MS,
@@ -162,13 +162,13 @@ export class IssuerKeys {
   }
 
   async #get(url: string): Promise<{ readonly status: number; readonly json: JsonObject }> {
-    const { httpGet, timers, workers } = this.#deps;
-    if (httpGet === undefined) throw new Error("this node makes no outbound requests");
+    const { httpFetch, timers, workers } = this.#deps;
+    if (httpFetch === undefined) throw new Error("this node makes no outbound requests");
     const headers = { accept: "application/json, application/jwk-set+json" };
     const { status, body } = await withTimeout(
       timers,
       FETCH_TIMEOUT_MS,
-      async (signal) => await httpGet(url, { headers, redirect: "manual", signal }),
+      async (signal) => await httpFetch(url, { headers, redirect: "manual", signal }),
       workers.signal,
     );
     const value = tryParseJson(body);

@@ -5,7 +5,6 @@
 import type { Dispatcher } from "undici";
 import { VERSION } from "../../../shared/version.ts";
 import type { HttpFetch } from "../../ports/http-fetch.ts";
-import type { HttpGet } from "../../ports/http-get.ts";
 import type { WebhookAnswer } from "../../ports/webhooks.ts";
 import { chooseProxy, type Environment } from "./choose-proxy.ts";
 import { retryAfterMs } from "./retry-after.ts";
@@ -22,20 +21,13 @@ export class HttpClient {
     this.#environment = environment;
   }
 
-  readonly get: HttpGet = async (url, options) => {
-    const { status, body } = await this.#fetch(url, options);
-    return { status, body };
-  };
-
-  readonly fetch: HttpFetch = async (url, options) => await this.#fetch(url, options);
-
-  async #fetch(url: string, options: Parameters<HttpGet | HttpFetch>[1]): ReturnType<HttpFetch> {
+  readonly fetch: HttpFetch = async (url, options) => {
     const { fetch } = await import("undici");
     const headers = { ...USER_AGENT, ...options.headers };
     const response = await fetch(url, { ...options, headers, dispatcher: await this.#getDispatcher() });
     const body = new Uint8Array(await response.arrayBuffer());
     return { status: response.status, headers: Object.fromEntries(response.headers), body };
-  }
+  };
 
   /** Follows no redirect. Avoids `fetch`, which refuses ports such as 10080. */
   async post(url: string, { headers, body }: Post, signal: AbortSignal): Promise<WebhookAnswer> {

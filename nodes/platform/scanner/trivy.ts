@@ -216,7 +216,7 @@ export class Trivy implements Scanner {
 
 async function serverDatabaseTime(http: HttpClient, server: string, signal: AbortSignal): Promise<number> {
   const url = `${server.replace(/\/$/, "")}/version`;
-  const { status, body } = await http.get(url, { redirect: "follow", signal }).catch((cause: unknown) => {
+  const { status, body } = await http.fetch(url, { redirect: "follow", signal }).catch((cause: unknown) => {
     throw new Error(`cannot reach the Trivy server at ${new URL(server).host}`, { cause });
   });
   if (status >= 300) throw new Error(`the Trivy server answered ${status} for /version`);

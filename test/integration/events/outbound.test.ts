@@ -34,8 +34,9 @@ test("a server is reached through the proxy, but one on loopback directly, also 
   const proxy = await startServer(`${local.url}/moved`);
   const client = new HttpClient({ HTTP_PROXY: proxy.url });
 
-  expect(await client.get("http://trivy.invalid/version", FOLLOW)).toEqual({
+  expect(await client.fetch("http://trivy.invalid/version", FOLLOW)).toEqual({
     status: 200,
+    headers: expect.objectContaining({ date: expect.any(String) }),
     body: new TextEncoder().encode("hello"),
   });
   expect(await client.post(`${local.url}/hook`, { headers: {}, body: "{}" }, signal)).toEqual({ status: 200 });
@@ -57,7 +58,7 @@ test("an OIDC issuer is reached through the proxy", async () => {
 test("a variable that names no proxy fails the request, without showing its value", async () => {
   const client = new HttpClient({ HTTPS_PROXY: "ftp://me:secret@127.0.0.1" });
 
-  await expect(client.get("https://issuer.invalid", FOLLOW)).rejects.toMatchObject({
+  await expect(client.fetch("https://issuer.invalid", FOLLOW)).rejects.toMatchObject({
     cause: { message: "HTTPS_PROXY is not the address of a proxy" },
   });
 });

@@ -2,7 +2,7 @@ import { generateKeyPairSync, sign } from "node:crypto";
 import { expect, test } from "vitest";
 import { detach, unlessAborted } from "../../../nodes/cluster/runtime/deadline.ts";
 import { OidcVerifier } from "../../../nodes/http/auth/oidc.ts";
-import type { HttpGet } from "../../../nodes/ports/http-get.ts";
+import type { HttpFetch } from "../../../nodes/ports/http-fetch.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { type Member, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { AUTH, accountsOf } from "./secure-cluster.ts";
@@ -24,17 +24,17 @@ const [first, second] = [keyNamed("first"), keyNamed("second")];
 /** Only `eu-1` is configured with the rule, and `us-1` has seen no token. */
 async function start() {
   const issuer = { keys: [first.jwk], discovery: 200, keySet: 200, hangs: false };
-  const httpGet: HttpGet = async (url, { signal }) => {
+  const httpFetch: HttpFetch = async (url, { signal }) => {
     if (issuer.hangs) await unlessAborted(Promise.withResolvers().promise, signal);
     const [status, json] = url.endsWith("/keys")
       ? [issuer.keySet, { keys: issuer.keys }]
       : [issuer.discovery, { issuer: RULE.issuer, jwks_uri: `${RULE.issuer}/keys` }];
-    return { status, body: new TextEncoder().encode(JSON.stringify(json)) };
+    return { status, headers: {}, body: new TextEncoder().encode(JSON.stringify(json)) };
   };
-  const cluster = await SimCluster.start(["eu-1", "us-1"], { config: AUTH, ports: { httpGet } });
+  const cluster = await SimCluster.start(["eu-1", "us-1"], { config: AUTH, ports: { httpFetch } });
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   await eu.stop();
-  await eu.start({ config: { auth: { ...AUTH.auth, oidc: [RULE] } }, ports: { httpGet } });
+  await eu.start({ config: { auth: { ...AUTH.auth, oidc: [RULE] } }, ports: { httpFetch } });
   await cluster.world.runFor(10_000);
   return { issuer, us, world: cluster.world };
 }
