@@ -2,12 +2,12 @@
  * Orders tags by age, because the target's `keepLast` retention uses push order. The OCI API has no push times, so
  * this uses the build date, or else the version number in the tag.
  */
+
 import { buffer } from "node:stream/consumers";
 import { isJsonObject } from "../../../shared/encoding/json.ts";
 import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
-import { INDEX_DEPTH_MAX, MANIFEST_BYTES_MAX } from "../../../shared/limits.ts";
-import { isSupported } from "../../../shared/oci/descriptor.ts";
-import { isImageConfigMediaType } from "../../../shared/oci/media-types.ts";
+import { INDEX_DEPTH_MAX } from "../../../shared/limits.ts";
+import { imageConfigOf } from "../../../shared/oci/image-config.ts";
 import type { ImageReader } from "../images/image.ts";
 import { manifestIn } from "../images/transfer.ts";
 
@@ -49,11 +49,9 @@ export async function builtMsOf(image: ImageReader, signal: AbortSignal, depth =
   const child = manifest.children.find(({ platform }) => platform?.os !== "unknown");
   if (child !== undefined && depth < INDEX_DEPTH_MAX) {
     times.push((await builtMsOf({ ...image, root: await image.manifest(child, signal) }, signal, depth + 1)) ?? 0);
-  } else if (manifest.kind === "image") {
-    const { config } = manifest;
-    const isReadable =
-      isSupported(config) && isImageConfigMediaType(config.mediaType) && config.size <= MANIFEST_BYTES_MAX;
-    const json = isReadable ? tryParseJson(await buffer(image.blob(config, signal))) : undefined;
+  } else {
+    const config = imageConfigOf(manifest);
+    const json = config && tryParseJson(await buffer(image.blob(config, signal)));
     if (isJsonObject(json) && typeof json["created"] === "string") times.push(Date.parse(json["created"]));
   }
   const plausible = times.filter((atMs) => atMs >= BUILT_MS_MIN);

@@ -2,11 +2,13 @@
  * Picks the image for one platform out of an index.
  * As in containerd, an exact match wins, then the newest compatible variant, then the 32-bit architecture.
  */
+
 import { buffer } from "node:stream/consumers";
 import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
-import { INDEX_DEPTH_MAX, MANIFEST_BYTES_MAX } from "../../../shared/limits.ts";
+import { INDEX_DEPTH_MAX } from "../../../shared/limits.ts";
 import { formatPlatform, isRunnable, isSupported, type Platform, platformOf } from "../../../shared/oci/descriptor.ts";
-import { isImageConfigMediaType, isImageMediaType } from "../../../shared/oci/media-types.ts";
+import { imageConfigOf } from "../../../shared/oci/image-config.ts";
+import { isImageMediaType } from "../../../shared/oci/media-types.ts";
 import { platformDistance } from "../../../shared/oci/platform-match.ts";
 import { CliError, EXIT, usageError } from "../terminal/cli-error.ts";
 import type { ImageReader } from "./image.ts";
@@ -49,12 +51,8 @@ export async function forPlatform(
 }
 
 export async function configuredPlatform(reader: ImageReader, signal: AbortSignal): Promise<Platform | undefined> {
-  const manifest = manifestIn(reader.root);
-  if (manifest.kind !== "image") return undefined;
-  const { config } = manifest;
-  if (!isSupported(config) || !isImageConfigMediaType(config.mediaType) || config.size > MANIFEST_BYTES_MAX) {
-    return undefined;
-  }
+  const config = imageConfigOf(manifestIn(reader.root));
+  if (config === undefined) return undefined;
   const platform = platformOf(tryParseJson(await buffer(reader.blob(config, signal))));
   return platform?.architecture === "" ? undefined : platform;
 }

@@ -1,4 +1,5 @@
 /** Chooses the stored layers from which an edge tries to rebuild a new one. */
+
 import { DELTA_LAYER_BYTES_MAX, DELTA_SHARE_MAX } from "../../../shared/cluster/delta-job.ts";
 import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
 import { MANIFEST_BYTES_MAX } from "../../../shared/limits.ts";
@@ -10,8 +11,8 @@ import {
   type SupportedDescriptor,
 } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
+import { imageConfigOf } from "../../../shared/oci/image-config.ts";
 import { type Manifest, readManifest } from "../../../shared/oci/manifest.ts";
-import { isImageConfigMediaType } from "../../../shared/oci/media-types.ts";
 import { normalized } from "../../../shared/oci/platform-match.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import { wholeSpan } from "../../storage/blobs/blob-reader.ts";
@@ -44,13 +45,6 @@ type Candidate = StoredImage & { readonly isReplaced: boolean };
 export function gzipLayersOf(manifest: Manifest | undefined): readonly Layer[] {
   const layers = manifest?.kind === "image" ? manifest.layers.filter(isSupported) : [];
   return layers.filter(({ mediaType, size }) => GZIP_MEDIA_TYPE.test(mediaType) && size <= DELTA_LAYER_BYTES_MAX);
-}
-
-/** Returns the config that names an image's platform. */
-export function imageConfigOf(manifest: Manifest | undefined): Digest | undefined {
-  const config = manifest?.kind === "image" ? manifest.config : undefined;
-  if (config === undefined || !isSupported(config) || !isImageConfigMediaType(config.mediaType)) return undefined;
-  return config.size <= MANIFEST_BYTES_MAX ? config.digest : undefined;
 }
 
 /** Serves the copy of one image. */
@@ -129,7 +123,7 @@ export class DeltaBases {
   }
 
   async #configuredPlatform(manifest: Manifest | undefined): Promise<Platform | undefined> {
-    const digest = imageConfigOf(manifest);
+    const digest = imageConfigOf(manifest)?.digest;
     const blob = digest === undefined ? undefined : await this.#deps.blobs.open(digest);
     if (blob === undefined) return undefined;
     try {

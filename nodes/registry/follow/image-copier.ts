@@ -2,6 +2,7 @@
  * Copies manifests and blobs from an upstream, using the pull-through cache's code. Placement is notified of an image
  * only when its blobs are here. It would otherwise download them too, in its own order and after the copy is cancelled.
  */
+
 import { LRUCache } from "lru-cache";
 import { backoffMs } from "../../../shared/backoff.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
@@ -9,6 +10,7 @@ import { forEachConcurrently } from "../../../shared/collections/for-each-concur
 import { singleFlight } from "../../../shared/collections/single-flight.ts";
 import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
+import { imageConfigOf } from "../../../shared/oci/image-config.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { isHub } from "../../../shared/policy/sections/upstreams.ts";
@@ -19,7 +21,7 @@ import type { DeltaCopies } from "../deltas/delta-copies.ts";
 import type { CachedManifestsDeps } from "../upstreams/cached-manifests.ts";
 import { fetchManifest } from "../upstreams/fetch-manifest.ts";
 import { expectWritable, type FetchedManifest, storeManifest } from "../upstreams/store-manifest.ts";
-import { type DeltaBases, gzipLayersOf, imageConfigOf } from "./delta-bases.ts";
+import { type DeltaBases, gzipLayersOf } from "./delta-bases.ts";
 import { blobsOf, type Selection, walkManifests } from "./image-parts.ts";
 import { CancelledError } from "./job-queue.ts";
 import { type FollowedRepository, withUpstreamTimeout } from "./listing.ts";
@@ -69,7 +71,7 @@ export class ImageCopier {
       const gzipLayers = new Map(gzipLayersOf(manifest).map((layer) => [layer.digest, layer]));
       await forEachConcurrently(blobsOf(manifest, absent), CONCURRENCY, async (blob) => {
         const layer = gzipLayers.get(blob);
-        if (layer !== undefined) await this.#tryDelta(copy, { digest, config: imageConfigOf(manifest) }, layer);
+        if (layer !== undefined) await this.#tryDelta(copy, { digest, config: imageConfigOf(manifest)?.digest }, layer);
         await this.#copyBlob(copy, blob);
       });
       return manifest;
