@@ -13,7 +13,7 @@ export function tempPathOf(path: string): string {
   return `${path}.${randomUUID().slice(0, 8)}.partial`;
 }
 
-/** Replaces a file atomically, by writing a temporary file and renaming it. */
+/** Replaces a file atomically. Unlike `writeAtomically`, it allows concurrent writers, and does not wait for the disk. */
 export async function replaceFile(
   path: string,
   content: string | Uint8Array | AsyncIterable<Uint8Array>,

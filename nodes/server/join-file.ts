@@ -54,7 +54,7 @@ export function updateJoinFile({ joinFile }: RunConfig, { workers, memberAddress
         ?.map((address) => `${address}\n`)
         .join("");
       if (text === undefined || text === written) return;
-      await writeAtomically(dirname(joinFile), basename(joinFile), Buffer.from(text));
+      await writeAtomically(dirname(joinFile), basename(joinFile), text);
       written = text;
     },
   });

@@ -6,13 +6,13 @@
  * certifies a new one. A replaced CA may have leaked too, and only the newer directory has its successor.
  */
 import { createPublicKey } from "node:crypto";
-import { open, rename, rm, stat } from "node:fs/promises";
-import { dirname } from "node:path";
+import { type FileHandle, stat } from "node:fs/promises";
+import { basename, dirname } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { lifetimeMsOf } from "../../../shared/cluster/node-certificate.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
-import { syncDirectory } from "../../platform/files/directories.ts";
+import { writeAtomically } from "../../platform/files/directories.ts";
 import { createKey, hostsOf, signNodeCertificate } from "../../platform/tls/ca.ts";
 import { type PkiFiles, readCa } from "../../platform/tls/file-pki.ts";
 import type { TlsMaterial } from "../../ports/tls.ts";
@@ -92,17 +92,13 @@ async function awaitSecondAfter(timeMs: number): Promise<void> {
 
 /** Atomic, and keeps the owner and mode, so that the service can still read the file. */
 async function replaceContents(path: string, text: string): Promise<void> {
-  const temporary = `${path}.new`;
   try {
     const { uid, gid, mode } = await stat(path);
-    await rm(temporary, { force: true });
-    await using file = await open(temporary, "wx", 0o600);
-    if (process.getuid?.() === 0) await file.chown(uid, gid);
-    await file.chmod(mode & 0o666);
-    await file.writeFile(text);
-    await file.sync();
-    await rename(temporary, path);
-    await syncDirectory(dirname(path));
+    const prepare = async (file: FileHandle): Promise<void> => {
+      if (process.getuid?.() === 0) await file.chown(uid, gid);
+      await file.chmod(mode & 0o666);
+    };
+    await writeAtomically(dirname(path), basename(path), text, { prepare });
   } catch (cause) {
     const what = `the file is outdated, and cannot be replaced: ${messageOf(cause)}`;
     const hint = "restore as a user who may write there; for a service, as root with --systemd";

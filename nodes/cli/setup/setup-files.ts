@@ -1,8 +1,8 @@
 /** Writes a node's files, all or none, with the owners and modes that the service needs. */
 import { existsSync } from "node:fs";
-import { access, chmod, constants, lchown, mkdir, open, rename, rm } from "node:fs/promises";
+import { access, chmod, constants, lchown, mkdir, open, rm } from "node:fs/promises";
 import { dirname } from "node:path";
-import { listIfExists, syncDirectory } from "../../platform/files/directories.ts";
+import { commitFile as commitStaged, listIfExists, syncDirectory } from "../../platform/files/directories.ts";
 import { CliError, EXIT } from "../terminal/cli-error.ts";
 import { fileFailure, withFileFailure } from "../terminal/file-failure.ts";
 import type { Layout } from "./setup-options.ts";
@@ -84,6 +84,5 @@ export async function stageFile(file: SetupFile, user?: ServiceUser): Promise<vo
 }
 
 export async function commitFile(path: string): Promise<void> {
-  await withFileFailure(path, rename(`${path}.new`, path));
-  await syncDirectory(dirname(path));
+  await withFileFailure(path, commitStaged(path));
 }

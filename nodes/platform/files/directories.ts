@@ -1,5 +1,5 @@
 import { constants, type PathLike } from "node:fs";
-import { type FileHandle, mkdir, open, readdir, readFile, rename, stat, writeFile } from "node:fs/promises";
+import { type FileHandle, mkdir, open, readdir, readFile, rename, stat, unlink, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 
 import { DurabilityError } from "../../../shared/disk-errors.ts";
@@ -19,21 +19,50 @@ export async function syncDirectory(path: PathLike): Promise<void> {
   await openAndSync(path, constants.O_RDONLY | constants.O_DIRECTORY);
 }
 
-/** Writes a file atomically and durably. @throws as `syncDirectory` does, and file system errors. */
+type Content = string | Uint8Array | AsyncIterable<Uint8Array>;
+
+type FileAccess = {
+  /** `PRIVATE_FILE` by default. The umask applies. */
+  readonly mode?: number;
+  /** Runs before anything is written, for example to set the owner. */
+  readonly prepare?: (file: FileHandle) => Promise<void>;
+};
+
+/** Writes a file atomically and durably. It must have one writer at a time. @throws as `stageFile` does. */
 export async function writeAtomically(
   directory: string,
   name: string,
-  bytes: Uint8Array | AsyncIterable<Uint8Array>,
+  content: Content,
+  access?: FileAccess,
 ): Promise<void> {
-  const temporary = join(directory, `${name}.new`);
-  const flags = constants.O_WRONLY | constants.O_CREAT | constants.O_TRUNC | constants.O_NOFOLLOW;
-  await openAndSync(temporary, flags, async (file) => await writeFile(file, bytes));
-  await rename(temporary, join(directory, name));
-  await syncDirectory(directory);
+  await stageFile(join(directory, name), content, access);
+  await commitFile(join(directory, name));
 }
 
-async function openAndSync(path: PathLike, flags: number, change?: (file: FileHandle) => Promise<void>): Promise<void> {
-  const file = await open(path, flags, PRIVATE_FILE).catch((cause: unknown) => {
+/** Writes and syncs `PATH.new`, for `commitFile`. @throws as `syncDirectory` does, and file system errors. */
+export async function stageFile(path: string, content: Content, { mode, prepare }: FileAccess = {}): Promise<void> {
+  // A leftover must not pass on its owner or mode, and a link must not be followed.
+  await unlessMissing(unlink(`${path}.new`));
+  const write = async (file: FileHandle): Promise<void> => {
+    await prepare?.(file);
+    await writeFile(file, content);
+  };
+  await openAndSync(`${path}.new`, constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL, write, mode);
+}
+
+/** Replaces `path` with `PATH.new`, atomically and durably. */
+export async function commitFile(path: string): Promise<void> {
+  await rename(`${path}.new`, path);
+  await syncDirectory(dirname(path));
+}
+
+async function openAndSync(
+  path: PathLike,
+  flags: number,
+  change?: (file: FileHandle) => Promise<void>,
+  mode = PRIVATE_FILE,
+): Promise<void> {
+  const file = await open(path, flags, mode).catch((cause: unknown) => {
     throw classifyOpenError(cause);
   });
   try {

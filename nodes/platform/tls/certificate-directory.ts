@@ -1,8 +1,9 @@
 /** A directory of `NAME.crt` and `NAME.key` files, where NAME is `ca` or a node. */
-import { mkdir, rename, writeFile } from "node:fs/promises";
-import { join } from "node:path";
 
+import { mkdir } from "node:fs/promises";
+import { join } from "node:path";
 import type { TlsMaterial } from "../../ports/tls.ts";
+import { commitFile, stageFile } from "../files/directories.ts";
 import type { TlsFiles } from "./check-material.ts";
 
 export const CA_NAME = "ca";
@@ -24,9 +25,8 @@ export function tlsConfigOf(
 export async function saveCertificate(directory: string, name: string, { cert, key }: TlsMaterial): Promise<TlsFiles> {
   const { certFile, keyFile } = certificatePaths(directory, name);
   await mkdir(directory, { recursive: true });
-  await writeFile(`${keyFile}.new`, key, { mode: 0o600, flush: true });
-  await writeFile(`${certFile}.new`, cert, { flush: true });
-  await rename(`${keyFile}.new`, keyFile);
-  await rename(`${certFile}.new`, certFile);
+  await stageFile(keyFile, key);
+  await stageFile(certFile, cert, { mode: 0o666 });
+  for (const path of [keyFile, certFile]) await commitFile(path);
   return { certFile, keyFile };
 }

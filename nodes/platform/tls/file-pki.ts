@@ -64,7 +64,7 @@ export async function openPki(files: PkiFiles, source: CertificateFiles): Promis
       }
       const path = await realpath(files.certFile);
       const { mode } = await stat(path);
-      await writeAtomically(dirname(path), basename(path), Buffer.from(cert));
+      await writeAtomically(dirname(path), basename(path), cert);
       await chmod(path, mode);
       await source.reload();
     },

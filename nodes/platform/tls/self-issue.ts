@@ -36,5 +36,5 @@ async function hasCertificateFrom(signer: Signer, node: string, files: Required<
 
 async function write(path: string, text: string): Promise<void> {
   await mkdir(dirname(path), { recursive: true, mode: 0o700 });
-  await writeAtomically(dirname(path), basename(path), Buffer.from(text));
+  await writeAtomically(dirname(path), basename(path), text);
 }
