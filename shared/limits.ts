@@ -1,4 +1,7 @@
-/** All limits in one place, with assertions below on how they relate. Each name says its unit. */
+/**
+ * The limits that several directories share, with assertions below on how they relate. Each name says its unit. A limit
+ * that one directory needs is beside its use.
+ */
 import { invariant } from "./invariant.ts";
 
 const KIB = 1024;
