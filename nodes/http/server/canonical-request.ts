@@ -27,6 +27,18 @@ const MIRROR_PATHS: ReadonlySet<string> = new Set(["/v2/", "/token", ...PROBE_PA
 
 export type Renaming = { readonly requested: string; readonly name: string; readonly namespace: string | undefined };
 
+/**
+ * At an edge, `ns` may name an upstream that the hub has added since it was last polled. Returns what the request must
+ * wait for before `canonicalRequest`, if anything.
+ */
+export function revalidateNamespace(
+  rawTarget: string,
+  { restrictions, hubUpstreams }: Pick<Operations, "restrictions" | "hubUpstreams">,
+): Promise<void> | undefined {
+  if (restrictions.hubUrl === undefined || !rawTarget.includes("ns=")) return undefined;
+  return hubUpstreams.revalidate(new URLSearchParams(rawTarget.slice(rawTarget.indexOf("?"))).get("ns") ?? undefined);
+}
+
 /** @throws {RegistryError} if the request came to the mirror address and its route or upstream is not served there. */
 export function canonicalRequest(
   routed: Routed,

@@ -13,12 +13,10 @@
  * `Responder` writes the response instead of `reply.send`, which has no sendfile and no limits for slow readers.
  */
 
-import type { IncomingMessage } from "node:http";
 import { TLSSocket } from "node:tls";
 import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import { pathOf } from "../../../shared/api/endpoint.ts";
 import { POLICIES_API } from "../../../shared/api/policies.ts";
-import { BACKEND_LIST_HEADER, BACKEND_LIST_PARAMETER } from "../../../shared/cluster/backend-list.ts";
 import { clientOf } from "../../../shared/collections/client-connections.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { asError } from "../../../shared/oci/errors.ts";
@@ -47,10 +45,11 @@ import { HttpError, replyToError } from "../response/reply-error.ts";
 import { TOKEN_ROUTES } from "../site/token-routes.ts";
 import type { Inbox } from "../tls/inbox.ts";
 import { AccessLog } from "./access-log.ts";
-import { canonicalRequest, withRequestedName } from "./canonical-request.ts";
+import { canonicalRequest, revalidateNamespace, withRequestedName } from "./canonical-request.ts";
 import { withNamespace } from "./common-headers.ts";
 import { Exchange } from "./exchange.ts";
 import { FastPath } from "./fast-path.ts";
+import { recordLoadBalancerBackends } from "./load-balancer-backends.ts";
 import { Responder, type ResponderDeps } from "./responder.ts";
 import { OCI_PREFIX, type Routed, type Router } from "./router.ts";
 
@@ -130,7 +129,7 @@ export class RequestPipeline {
     };
     const start = (): void => {
       exchange.startedMs = this.#deps.clock.monotonicMs();
-      const revalidation = this.#revalidateNamespace(exchange.rawTarget);
+      const revalidation = revalidateNamespace(exchange.rawTarget, this.#deps.handlerDeps.operations);
       if (revalidation === undefined) proceed();
       else void this.#withinDeadline(request, revalidation).then(proceed, fail);
     };
@@ -152,13 +151,6 @@ export class RequestPipeline {
     return await (this.#deadlineOf(request)?.enforce(step) ?? step);
   }
 
-  /** At an edge, the `ns` query parameter may name an upstream that the hub has added since it was last polled. */
-  #revalidateNamespace(rawTarget: string): Promise<void> | undefined {
-    const { restrictions, hubUpstreams } = this.#deps.handlerDeps.operations;
-    if (restrictions.hubUrl === undefined || !rawTarget.includes("ns=")) return undefined;
-    return hubUpstreams.revalidate(new URLSearchParams(rawTarget.slice(rawTarget.indexOf("?"))).get("ns") ?? undefined);
-  }
-
   #route(request: FastifyRequest, exchange: Exchange): Routed {
     const { router, telemetry, handlerDeps } = this.#deps;
     this.#deps.sources.expectNotEvicted(request.raw.socket);
@@ -173,24 +165,8 @@ export class RequestPipeline {
     exchange.renaming = routed.renaming;
     exchange.route = routed.route;
     exchange.params = routed.params;
-    const list = routed.route.access === "none" ? routed.target.query.first(BACKEND_LIST_PARAMETER) : undefined;
-    if (list !== undefined || request.raw.headers[BACKEND_LIST_HEADER] !== undefined) {
-      this.#recordLoadBalancerBackends(request.raw, list);
-    }
+    recordLoadBalancerBackends(this.#deps, request.raw, routed);
     return routed;
-  }
-
-  /**
-   * Records which nodes a load balancer reports as its backends. With accounts, an anonymous client must not raise an
-   * alert, so only a trusted proxy's header counts: proxies replace a client's header, but pass on its query.
-   */
-  #recordLoadBalancerBackends({ headers, socket }: IncomingMessage, inQuery: string | undefined): void {
-    const { listener, sources, handlerDeps } = this.#deps;
-    const { accounts, clusterView } = handlerDeps.operations;
-    const inHeader = headers[BACKEND_LIST_HEADER]?.toString();
-    const isOpen = listener === "ops" || accounts.phase === "off";
-    const list = isOpen ? (inHeader ?? inQuery) : inHeader;
-    if (list !== undefined && (isOpen || sources.isProxy(socket.remoteAddress))) clusterView.loadBalancers.record(list);
   }
 
   #targetOf(rawTarget: string): Target {
