@@ -1,8 +1,8 @@
 /**
  * Follows one repository for one rule. A comparison with the upstream's listing selects images and queues copy jobs
- * without awaiting them, so that the next comparison can cancel them. Pruning waits for tagged images: a release must
- * stay until its successor has arrived.
+ * without awaiting them, so that the next comparison can cancel them. `follower-state.ts` decides when to prune.
  */
+
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { Mutex } from "../../../shared/collections/mutex.ts";
@@ -13,6 +13,15 @@ import { type FollowRule, namesIn } from "../../../shared/policy/sections/follow
 import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
 import { Comparison } from "./comparison.ts";
 import type { DesiredStatesDeps } from "./desired-states.ts";
+import {
+  advance,
+  comparisonMode,
+  type FollowerEvent,
+  type FollowerState,
+  IDLE,
+  type Images,
+  mustDelayPrune,
+} from "./follower-state.ts";
 import { type FollowedRepository, type Listing, listTags } from "./listing.ts";
 import { recordLost } from "./lost-tags.ts";
 import type { Problem } from "./problems.ts";
@@ -22,12 +31,14 @@ import { type Assignment, type ImageContext, WantedImage } from "./wanted-image.
 const CHECK_CONCURRENCY = 4;
 /** Debounces events, because one push causes several. */
 const DEBOUNCE_MS = 100;
-/** Delay of a second comparison: behind a load balancer, the first may reach a node without the change. */
+/** Delay of the second comparison after an event. */
 const RECHECK_MS = 5_000;
 const RETRY_MS_FIRST = 2_000;
 /** Caps the backoff during an upstream outage. For other failures it grows to the rule's period. */
 const OUTAGE_RETRY_MS_MAX = 30_000;
 const DELETE_EVENTS_MAX = 10_000;
+
+type ToPrune = PruneScope & { readonly absent: UnlistedTags };
 
 export type RuleContext = Omit<ImageContext, "onJobEnded"> & {
   readonly deps: PruneDeps & DesiredStatesDeps;
@@ -65,18 +76,11 @@ export class RepositoryFollower {
   readonly #existingUpstream = new Set<Digest>();
   readonly #deletedUpstream = new Set<Digest>();
   #idle = Promise.withResolvers<undefined>();
-  #toPrune: (PruneScope & { readonly absent: UnlistedTags }) | undefined;
   #listing: Listing | undefined;
   #listProblem: Problem | undefined;
   #pruneProblem: Problem | undefined;
   #tagProblems: ReadonlyMap<string, Problem> = new Map();
-  #rechecksLeft = 0;
-  /** Whether a gate has just blocked one of the `newest` tags, so that an older one must take its place. */
-  #needsSubstitute = false;
-  #isInvalidated = false;
-  #isReconciling = false;
-  /** The time since which a comparison, or the prune after its jobs, has been outstanding. */
-  #unfinishedSinceMs: number | undefined;
+  #state: FollowerState<ToPrune> = IDLE;
 
   constructor(context: RuleContext, from: FollowedRepository) {
     this.#context = { ...context, onJobEnded: (image, isNewlyBlocked) => this.#afterJob(image, isNewlyBlocked) };
@@ -94,11 +98,11 @@ export class RepositoryFollower {
   }
 
   get expectsChange(): boolean {
-    return this.#rechecksLeft > 0;
+    return this.#state.rechecksLeft > 0;
   }
 
   get unfinishedSinceMs(): number | undefined {
-    return this.#unfinishedSinceMs;
+    return this.#state.unfinishedSinceMs;
   }
 
   problems(): readonly Problem[] {
@@ -111,7 +115,7 @@ export class RepositoryFollower {
   noteChange(removed?: Digest): void {
     if (removed !== undefined) this.#existingUpstream.delete(removed);
     if (removed !== undefined && this.#deletedUpstream.size < DELETE_EVENTS_MAX) this.#deletedUpstream.add(removed);
-    this.#rechecksLeft = 2;
+    this.#advance({ kind: "upstream-changed" });
     this.compareIn(DEBOUNCE_MS);
   }
 
@@ -128,8 +132,7 @@ export class RepositoryFollower {
 
   /** Marks the repository as not current until a comparison has rechecked its images in the store. */
   invalidate(): void {
-    this.#isInvalidated = true;
-    this.#unfinishedSinceMs ??= this.#context.deps.clock.wallMs();
+    this.#advance({ kind: "invalidated", wallMs: this.#context.deps.clock.wallMs() });
   }
 
   compareIn(delayMs: number): void {
@@ -140,20 +143,15 @@ export class RepositoryFollower {
   /** Compares the repository with the upstream and queues copy jobs, without waiting for them. */
   async compare(occasion: Assignment["occasion"]): Promise<void> {
     await this.#compareMutex.run(async () => {
-      let mode = occasion === "change" && this.#isInvalidated ? "round" : occasion;
-      if (mode === "change" && this.#needsSubstitute && this.#rechecksLeft === 0) mode = "substitute";
-      this.#needsSubstitute = false;
+      const mode = comparisonMode(this.#state, occasion);
+      this.#advance({ kind: "comparison-began" });
       this.dueMs = Number.POSITIVE_INFINITY;
-      this.#rechecksLeft = Math.max(0, this.#rechecksLeft - 1);
-      this.#isInvalidated = false;
-      this.#isReconciling = true;
       this.#listProblem = await this.#attempt(
         async () => await this.#compare(mode, occasion !== "change"),
         this.#listProblem,
       );
-      this.#isReconciling = false;
-      this.#isInvalidated ||= this.#listProblem !== undefined;
-      if (this.#rechecksLeft > 0) this.compareIn(RECHECK_MS);
+      this.#advance({ kind: "comparison-ended", hasFailed: this.#listProblem !== undefined });
+      if (this.expectsChange) this.compareIn(RECHECK_MS);
       else this.#retry(this.problems());
     });
     this.#beginPrune();
@@ -162,7 +160,7 @@ export class RepositoryFollower {
   /** Resolves when each job has succeeded or failed, and pruning is done. */
   async settled(): Promise<void> {
     if (this.#queued.size > 0) await this.#idle.promise;
-    while (this.#needsSubstitute) {
+    while (this.#state.needsSubstitute) {
       await this.compare("change");
       if (this.#queued.size > 0) await this.#idle.promise;
     }
@@ -170,14 +168,13 @@ export class RepositoryFollower {
   }
 
   stop(): void {
-    this.#toPrune = undefined;
+    this.#advance({ kind: "stopped" });
     for (const image of this.#queued) this.#cancel(image);
   }
 
   async #compare(occasion: Assignment["occasion"], isPeriodic: boolean): Promise<void> {
     const { deps, rule, signal, problems, isListening } = this.#context;
     const { from } = this;
-    this.#toPrune = undefined;
     if (occasion === "forced" || !isListening()) this.#existingUpstream.clear();
     const scope = { from, rule, signal, listing: await listTags(deps, from, signal) };
     this.#listing = scope.listing;
@@ -197,9 +194,10 @@ export class RepositoryFollower {
     this.#tagProblems = tagProblems;
     const { exists, localTags, versions } = scope.listing;
     if (versions !== undefined) this.#deletedUpstream.clear();
-    // Do not prune by a lagging node's listing: without versions, the signatures that it is missing look deleted.
-    const isBehind = versions === undefined && tagProblems.values().some(({ kind }) => kind === "outdated");
-    if (absent !== undefined && !isBehind) this.#toPrune = { ...scope, absent };
+    if (absent !== undefined) {
+      const evidence = { hasVersions: versions !== undefined, tagProblems: [...tagProblems.values()] };
+      this.#advance({ kind: "listed", scope: { ...scope, absent }, ...evidence });
+    }
     if (!exists && localTags.length === 0 && namesIn(rule.match.pattern) !== undefined) {
       throw new UpstreamError("missing", `it has no repository ${from.remote}`);
     }
@@ -228,7 +226,7 @@ export class RepositoryFollower {
       this.#context.signal.throwIfAborted();
       await image.queueIfMissing();
       if (image.isQueued) this.#queued.add(image);
-      if (image.isQueued && image.problem === undefined) this.#unfinishedSinceMs ??= clock.wallMs();
+      if (image.isQueued && image.problem === undefined) this.#advance({ kind: "job-queued", wallMs: clock.wallMs() });
       await timers.yieldIfDue();
     };
     const [first, ...older] = images.values();
@@ -250,7 +248,7 @@ export class RepositoryFollower {
 
   #afterJob(image: WantedImage, isNewlyBlocked: boolean): void {
     if (isNewlyBlocked && this.#context.rule.newest !== undefined) {
-      this.#needsSubstitute = true;
+      this.#advance({ kind: "newest-blocked" });
       this.compareIn(0);
     }
     this.#dequeue(image);
@@ -261,30 +259,18 @@ export class RepositoryFollower {
   #beginPrune(): void {
     const { deps, signal, onChanged } = this.#context;
     onChanged();
-    if (signal.aborted || this.#mustDelayPrune()) return;
+    if (signal.aborted || mustDelayPrune(this.#imageFacts())) return;
     deps.workers.begin(async () => {
       await this.#pruneMutex.run(async () => await this.#pruneIfDue());
       onChanged();
     });
   }
 
-  /**
-   * Whether pruning must wait. A failed job may need the space that pruning frees, so it is awaited only if its image
-   * is the newest release and the upstream has failed to send it.
-   */
-  #mustDelayPrune(): boolean {
-    const [newest] = this.images?.values() ?? [];
-    const isUnavailable = ["unreachable", "limited", "missing"].includes(newest?.problem?.kind ?? "");
-    if (isUnavailable && newest?.hasArrived === false && newest.tags.length > 0) return true;
-    return this.#queued.values().some(({ tags, hasFailed }) => tags.length > 0 && !hasFailed);
-  }
-
   async #pruneIfDue(): Promise<void> {
     const { deps, counts, mayPrune } = this.#context;
-    if (this.#mustDelayPrune()) return;
-    const scope = this.#toPrune;
-    // Prune again after a queued retry: if that moves a tag, the tag's previous image may become prunable.
-    if (this.#queued.values().every(({ tags }) => tags.length === 0)) this.#toPrune = undefined;
+    if (mustDelayPrune(this.#imageFacts())) return;
+    const scope = this.#state.toPrune;
+    this.#advance({ kind: "prune-began", images: this.#imageFacts() });
     if (scope !== undefined && mayPrune()) {
       const followed = new Set<Digest>();
       await forEachYielding(deps.timers, this.images?.values() ?? [], ({ manifests }) => {
@@ -302,8 +288,16 @@ export class RepositoryFollower {
       this.#pruneProblem = await this.#attempt(async () => await prune(deps, pruning), this.#pruneProblem);
       if (this.#pruneProblem !== undefined) this.#retry([this.#pruneProblem]);
     }
-    const isOutstanding = this.#isInvalidated || this.#needsSubstitute || this.#mustDelayPrune() || this.#isReconciling;
-    if (!isOutstanding) this.#unfinishedSinceMs = undefined;
+    this.#advance({ kind: "prune-ended", images: this.#imageFacts() });
+  }
+
+  #advance(event: FollowerEvent<ToPrune>): void {
+    this.#state = advance(this.#state, event);
+  }
+
+  #imageFacts(): Images {
+    const [newest] = this.images?.values() ?? [];
+    return { newest, queued: this.#queued };
   }
 
   #retry(problems: readonly Problem[]): void {
