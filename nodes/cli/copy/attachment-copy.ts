@@ -1,6 +1,8 @@
 /** Copies what is attached to images, or counts what stays behind. Either end may be a registry or an OCI layout. */
+
 import { keepsEntries } from "../../../shared/oci/cosign-tags.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
+import type { Tag } from "../../../shared/oci/reference.ts";
 import type { ManifestContent } from "../../platform/registry-client/content.ts";
 import type { AttachmentRef, AttachmentStore, ImageReader } from "../images/image.ts";
 import { transferImage } from "../images/transfer.ts";
@@ -21,7 +23,7 @@ export type AttachmentSource = {
 type AttachmentTarget = {
   readonly has: (ref: AttachmentRef) => Promise<boolean>;
   /** Returns whether it wrote the attachment. */
-  readonly add: (ref: AttachmentRef, attachment: ImageReader) => Promise<boolean>;
+  readonly add: (ref: AttachmentRef, attachment: ImageReader, beforeTag: Tag | undefined) => Promise<boolean>;
 };
 
 /** Counts of copied and uncopied attachments. `unknown` lists repositories whose attachments could not be listed. */
@@ -53,13 +55,16 @@ export class AttachmentCopy {
     return !this.#visited.has(image.root.digest) && (await this.#source.attachmentsOf(image)).length > 0;
   }
 
-  /** Copies the attachments of the image and of its platforms, and their attachments in turn. */
-  async copyAllOf(image: ImageReader): Promise<void> {
+  /**
+   * Copies the attachments of the image and of its platforms, and their attachments in turn.
+   * `beforeTag` is the tag that the image is to get.
+   */
+  async copyAllOf(image: ImageReader, beforeTag?: Tag): Promise<void> {
     if (this.#visited.has(image.root.digest)) return;
     this.#visited.add(image.root.digest);
     if (image.isPartOfIndex === true) this.#warnOfIndex();
     try {
-      for (const ref of await this.#source.attachmentsOf(image)) await this.copy(ref);
+      for (const ref of await this.#source.attachmentsOf(image)) await this.copy(ref, beforeTag);
     } catch (cause) {
       // Otherwise the image's next tag would be set without them.
       this.#visited.delete(image.root.digest);
@@ -85,14 +90,14 @@ export class AttachmentCopy {
     }
   }
 
-  async copy(ref: AttachmentRef): Promise<void> {
+  async copy(ref: AttachmentRef, beforeTag?: Tag): Promise<void> {
     const attachment = await ignoreErrors([EXIT.notFound], this.#source.byDigest(ref.digest));
     if (attachment === undefined) {
       warn(this.#session, `${this.#source.name}@${ref.digest} is listed as a referrer, but has been deleted`);
       return;
     }
-    if (await this.#target.add(ref, attachment)) this.#copied.add(ref.digest);
-    await this.copyAllOf(attachment);
+    if (await this.#target.add(ref, attachment, beforeTag)) this.#copied.add(ref.digest);
+    await this.copyAllOf(attachment, beforeTag);
   }
 
   /** Records that an image has reached the target, as an attachment does that is copied under its own tag. */
@@ -117,11 +122,16 @@ export class AttachmentCopy {
 export function targetIn(store: AttachmentStore, isQuiet: boolean | undefined, session: Session): AttachmentTarget {
   return {
     has: async (ref) => (await store.find(ref))?.digest === ref.digest,
-    add: async (ref, attachment) => {
+    add: async (ref, attachment, beforeTag) => {
       const existing = ref.tag === undefined ? undefined : await store.find(ref);
       const name = `${store.name}:${ref.tag}`;
       if (existing !== undefined && wouldLoseSignatures(name, existing, attachment.root, session)) return false;
-      await transferImage(attachment, store.writerFor(ref), createProgress(session, isQuiet), session.signal);
+      await transferImage(
+        attachment,
+        store.writerFor(ref, beforeTag),
+        createProgress(session, isQuiet),
+        session.signal,
+      );
       return true;
     },
   };

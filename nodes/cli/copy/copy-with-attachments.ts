@@ -39,8 +39,7 @@ export async function copyWithAttachments(
     // Each write of a manifest is an event and may wait for a write concern, so it is written twice only if needed.
     const isNeededBeforeTag = guard !== undefined || (await attachments?.hasAnyToCopy(image)) === true;
     if (isNeededBeforeTag) await writer.putManifest(image.root, signal);
-    using _ = writer.intendTag?.();
-    await attachments?.copyAllOf(image);
+    await attachments?.copyAllOf(image, writer.intendedTag);
     await (guard === undefined ? setTag() : guard(setTag));
     return transferred;
   } catch (cause) {

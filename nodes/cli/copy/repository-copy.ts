@@ -59,7 +59,8 @@ export class RepositoryCopy {
       this.#images,
       {
         has: async (ref) => (await this.#digestAtTarget(ref)) === ref.digest,
-        add: async ({ tag }, attachment) => (await this.#copyIfMissing(attachment, tag)) !== "skipped",
+        add: async ({ tag }, attachment, beforeTag) =>
+          (await this.#copyIfMissing(attachment, tag, beforeTag)) !== "skipped",
       },
       session,
     );
@@ -89,7 +90,7 @@ export class RepositoryCopy {
   }
 
   async copyImage(image: ImageReader, name: RegistryImage, guard?: TagGuard): Promise<Transferred> {
-    const transferred = await this.#transfer(image, name, guard);
+    const transferred = await this.#transfer(image, writeToRegistry(name), guard);
     if (this.#settings.referrers !== true) await this.#attachments.countLeftOf(image);
     return transferred;
   }
@@ -143,7 +144,7 @@ export class RepositoryCopy {
     return { digest: image.root.digest, outcome: await this.#copyIfMissing(image, tag) };
   }
 
-  async #copyIfMissing(image: ImageReader, tag: Tag | undefined): Promise<CopiedTag["outcome"]> {
+  async #copyIfMissing(image: ImageReader, tag: Tag | undefined, beforeTag?: Tag): Promise<CopiedTag["outcome"]> {
     const { digest } = image.root;
     const existing = await this.#digestAtTarget(tag === undefined ? { digest } : { digest, tag }, {
       beforePush: digest,
@@ -155,7 +156,7 @@ export class RepositoryCopy {
     if (isOrdered) {
       this.#initialTags ??= (await ignoreErrors(isSkipped ? [] : Object.values(EXIT), this.#readTags())) ?? new Map();
     }
-    const external = isSkipped ? 0 : (await this.#transfer(image, name)).external;
+    const external = isSkipped ? 0 : (await this.#transfer(image, writeToRegistry(name, beforeTag))).external;
     // An earlier run may have failed between storing a referrer and listing it.
     if (existing === digest && !this.target.client.isMeridian) {
       await listAsReferrer(this.target, image.root, this.#session.signal);
@@ -169,7 +170,7 @@ export class RepositoryCopy {
     }
     if (this.#settings.referrers !== true) await this.#attachments.countLeftOf(image);
     // An image that is there already may have got new attachments.
-    else if (isSkipped) await this.#attachments.copyAllOf(image);
+    else if (isSkipped) await this.#attachments.copyAllOf(image, beforeTag);
     if (isSkipped) return "skipped";
     return existing === undefined ? "copied" : "replaced";
   }
@@ -221,7 +222,7 @@ export class RepositoryCopy {
     return this.#settings.blobLocations?.get(digest) ?? (mayBeOneCluster ? source.repo : undefined);
   }
 
-  async #transfer(image: ImageReader, name: RegistryImage, guard?: TagGuard): Promise<Transferred> {
+  async #transfer(image: ImageReader, registryWriter: ImageWriter, guard?: TagGuard): Promise<Transferred> {
     const { target } = this;
     const { blobLocations, quiet, referrers } = this.#settings;
     const putBlob: ImageWriter["putBlob"] = async (offer, signal) => {
@@ -230,7 +231,7 @@ export class RepositoryCopy {
       blobLocations?.set(digest, target.repo);
       return arrival;
     };
-    const writer = { ...writeToRegistry(name), putBlob };
+    const writer = { ...registryWriter, putBlob };
     const attachments = referrers === true ? this.#attachments : undefined;
     const transferred = await copyWithAttachments({ image, writer, attachments, quiet, guard }, this.#session);
     this.#attachments.noteArrived(image.root.digest);

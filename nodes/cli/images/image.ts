@@ -32,8 +32,8 @@ export type ImageWriter = {
   readonly putBlob: (offer: BlobToUpload, signal: AbortSignal) => Promise<BlobArrival>;
   /** Writes a child manifest. Everything that it references has already been written. */
   readonly putManifest: (content: ManifestContent, signal: AbortSignal) => Promise<void>;
-  /** Announces the image's tag while its attachments are written, so that they take that tag's write concern. */
-  readonly intendTag?: () => Disposable | undefined;
+  /** The tag that the image's attachments announce, so that they take its write concern. */
+  readonly intendedTag?: Tag | undefined;
   /** Writes the root manifest and publishes it under the image's name. Called last. */
   readonly name: (root: ManifestContent, signal: AbortSignal) => Promise<void>;
   /** Called instead of `name` after a failure. Leaves nothing half-written. */
@@ -53,7 +53,7 @@ export type AttachmentStore = {
   readonly name: string;
   /** Returns what is stored under the attachment's tag, or under its digest if it has no tag. */
   readonly find: (ref: AttachmentRef) => Promise<ManifestContent | undefined>;
-  readonly writerFor: (ref: AttachmentRef) => ImageWriter;
+  readonly writerFor: (ref: AttachmentRef, beforeTag?: Tag) => ImageWriter;
 };
 
 /** Writes to a directory or an archive. Attachments must be written before the image's `name`, which ends an archive. */

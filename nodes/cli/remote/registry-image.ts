@@ -121,20 +121,22 @@ export function readerOf(
   };
 }
 
-export function writeToRegistry({
-  client,
-  name,
-  reference,
-}: Pick<RegistryImage, "client" | "name" | "reference">): ImageWriter {
+/** For an attachment, `beforeTag` is the tag that its image is to get. */
+export function writeToRegistry(
+  { client, name, reference }: Pick<RegistryImage, "client" | "name" | "reference">,
+  beforeTag?: Tag,
+): ImageWriter {
   const { repo, tag } = name;
+  const intendedTag = tag === undefined || isCosignTag(tag) ? beforeTag : tag;
   return {
     putBlob: async (offer, signal) => await client.putBlob(repo, offer, undefined, signal),
     putManifest: async (content, signal) =>
-      await putManifest({ client, repo }, byDigest(content.digest), content, signal),
-    intendTag: () => (tag === undefined || isCosignTag(tag) ? undefined : client.intendTag(repo, tag)),
+      await putManifest({ client, repo }, byDigest(content.digest), { ...content, beforeTag }, signal),
+    intendedTag,
     name: async (root, signal) => {
       if (reference.kind === "digest" && reference.digest !== root.digest) throw digestMismatchError(name, root.digest);
-      await putManifest({ client, repo }, tag === undefined ? reference : byTag(tag), root, signal);
+      const content = { ...root, beforeTag: intendedTag };
+      await putManifest({ client, repo }, tag === undefined ? reference : byTag(tag), content, signal);
     },
     discard: async () => await Promise.resolve(),
   };
@@ -148,7 +150,7 @@ export function attachmentsInRegistry({ client, repo }: Repository, signal: Abor
         [EXIT.notFound],
         client.manifest(repo, tag === undefined ? byDigest(digest) : byTag(tag), signal),
       ),
-    writerFor: (ref) => writeToRegistry(imageIn({ client, repo }, ref)),
+    writerFor: (ref, beforeTag) => writeToRegistry(imageIn({ client, repo }, ref), beforeTag),
   };
 }
 

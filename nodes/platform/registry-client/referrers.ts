@@ -10,7 +10,7 @@ import { readManifest, referrerDescriptorOf } from "../../../shared/oci/manifest
 import { OCI_IMAGE_INDEX } from "../../../shared/oci/media-types.ts";
 import { parseTag, type Reference, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import type { ManifestContent } from "./content.ts";
-import { byTag, type RegistryClient, type Removal } from "./registry-client.ts";
+import { byTag, type ManifestToPut, type RegistryClient, type Removal } from "./registry-client.ts";
 import { RemoteError, unlessRemoteFails } from "./remote-error.ts";
 
 export type Repository = { readonly client: RegistryClient; readonly repo: RepositoryName };
@@ -46,7 +46,7 @@ export async function listReferrers(
 export async function putManifest(
   repository: Repository,
   reference: Reference,
-  content: ManifestContent,
+  content: ManifestToPut,
   signal: AbortSignal,
 ): Promise<void> {
   const { client, repo } = repository;

@@ -62,10 +62,15 @@ export type Resolved = { readonly digest: Digest; readonly mediaType: string; re
 /** `absent`: a response was lost and the retry got 404, so the first attempt removed it or it never existed. */
 export type Removal = "removed" | "absent";
 
+export type ManifestToPut = ManifestContent & {
+  readonly condition?: Readonly<Record<string, string>>;
+  /** Tells Meridian that this is attached to an image that is to get this tag, so that it takes that tag's write concern. */
+  readonly beforeTag?: Tag | undefined;
+};
+
 export class RegistryClient {
   readonly base: URL;
   readonly http: HttpSender;
-  readonly #intendedTags = new Map<RepositoryName, Tag>();
   readonly #pushTargets = new Set<RepositoryName>();
   readonly #withReferrersApi = new Set<RepositoryName>();
   readonly #referrersRefusals = new Map<RepositoryName, string>();
@@ -118,12 +123,6 @@ export class RegistryClient {
   /** Later reads of `repo` request the push scope too. Quay answers 401 until that scope creates the repository. */
   intendPush(repo: RepositoryName): void {
     this.#pushTargets.add(repo);
-  }
-
-  /** Until the result is disposed of, tells Meridian that the attachments pushed to `repo` are for an image with `tag`. */
-  intendTag(repo: RepositoryName, tag: Tag): Disposable {
-    this.#intendedTags.set(repo, tag);
-    return { [Symbol.dispose]: () => void this.#intendedTags.delete(repo) };
   }
 
   async resolve(repo: RepositoryName, reference: Reference, signal: AbortSignal, purpose?: Purpose): Promise<Resolved> {
@@ -204,12 +203,7 @@ export class RegistryClient {
   async putManifest(
     repo: RepositoryName,
     reference: Reference,
-    {
-      bytes,
-      mediaType,
-      digest,
-      condition,
-    }: ManifestContent & { readonly condition?: Readonly<Record<string, string>> },
+    { bytes, mediaType, digest, condition, beforeTag }: ManifestToPut,
     signal: AbortSignal,
   ): Promise<{ readonly isSubjectIndexed: boolean }> {
     // A PUT by tag implies SHA-256. For other algorithms, PUT by digest and pass the tag in the query.
@@ -217,9 +211,8 @@ export class RegistryClient {
     const url = isTagInQuery
       ? this.#url(repo, `manifests/${digest}?tag=${reference.tag}`)
       : this.#manifestUrl(repo, reference);
-    const intended = this.#intendedTags.get(repo);
-    const beforeTag = intended === undefined ? {} : { "meridian-before-tag": intended };
-    const headers = { "content-type": mediaType, ...beforeTag, ...condition };
+    const announcement = beforeTag === undefined ? {} : { "meridian-before-tag": beforeTag };
+    const headers = { "content-type": mediaType, ...announcement, ...condition };
     const body = { kind: "bytes", bytes } as const;
     // A conditional PUT is not retried: if the first attempt succeeded, the precondition would fail.
     const isRepeatable = condition === undefined;
