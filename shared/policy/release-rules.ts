@@ -4,7 +4,7 @@ import type { Region } from "../cluster/identity.ts";
 import { covers, mayOverlap } from "../glob/compare.ts";
 import type { Policy } from "./policy.ts";
 import { type Rule, ruleJson } from "./rule.ts";
-import { DEFAULT_RULE } from "./sections/replication.ts";
+import { canFail, DEFAULT_RULE } from "./sections/replication.ts";
 import { regionsAllowedFor } from "./unsatisfiable-rules.ts";
 
 /**
@@ -21,18 +21,18 @@ export function releaseRules(
     const last = overlapping.findIndex((rule) => includes(rule, immutable));
     const applicable = last < 0 ? overlapping : overlapping.slice(0, last + 1);
     return applicable.map((rule) => {
-      const { regions: required, onTimeout } = rule.writeConcern;
+      const required = rule.writeConcern.regions;
       const allowed = Math.min(
         ...[rule, immutable].map(({ match }) => regionsAllowedFor(policy, match, regions).length),
       );
-      const canFail = required > 1 && onTimeout === "fail";
+      const isSetLast = canFail(rule.writeConcern);
       return {
         immutable: ruleJson(immutable),
         ...(rule === DEFAULT_RULE ? {} : { replication: ruleJson(rule) }),
         required,
         allowed,
-        isSetLast: canFail,
-        isFinal: canFail && 2 * required > allowed,
+        isSetLast,
+        isFinal: isSetLast && 2 * required > allowed,
         ...(outdated.length > 0 && { outdated: [...outdated] }),
       };
     });

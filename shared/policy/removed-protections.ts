@@ -16,7 +16,7 @@ import { namedRegions } from "./region-checks.ts";
 import { formatRule, type Rule, ruleJson } from "./rule.ts";
 import type { BandwidthRule } from "./sections/bandwidth.ts";
 import type { QuotaRule } from "./sections/quotas.ts";
-import { DEFAULT_RULE, modeInRule, OTHER_REGIONS, type ReplicationRule } from "./sections/replication.ts";
+import { canFail, DEFAULT_RULE, modeInRule, OTHER_REGIONS, type ReplicationRule } from "./sections/replication.ts";
 import type { RetentionRule } from "./sections/retention.ts";
 import type { SecurityRule } from "./sections/security.ts";
 import { upstreamLosses } from "./upstream-checks.ts";
@@ -139,8 +139,7 @@ function replicationLosses(regions: readonly string[]): Losses<ReplicationRule> 
     losesAddedCopies(old, next, regions) && "other nodes no longer make up for missing regions",
     next.writeConcern.regions < old.writeConcern.regions &&
       `a push no longer waits for ${old.writeConcern.regions} regions`,
-    old.writeConcern.regions > 1 &&
-      old.writeConcern.onTimeout === "fail" &&
+    canFail(old.writeConcern) &&
       next.writeConcern.onTimeout === "degrade" &&
       "a push succeeds when its write concern times out",
   ];

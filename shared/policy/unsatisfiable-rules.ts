@@ -4,7 +4,7 @@ import { covers } from "../glob/compare.ts";
 import type { Glob } from "../glob/glob.ts";
 import type { Policy } from "./policy.ts";
 import { formatRule, ruleJson } from "./rule.ts";
-import { modeInRule, type ReplicationRule } from "./sections/replication.ts";
+import { canFail, modeInRule, type ReplicationRule } from "./sections/replication.ts";
 
 export type UnsatisfiableRule = {
   readonly rule: ReplicationRule;
@@ -51,12 +51,10 @@ export function unmetConcerns(
   regions: readonly Region[],
   reachable: readonly Region[],
 ): readonly UnmetConcern[] {
-  const canFail = ({ writeConcern }: ReplicationRule): boolean =>
-    writeConcern.regions > 1 && writeConcern.onTimeout === "fail";
-  if (!policy.replication.some(canFail)) return [];
+  if (!policy.replication.some(({ writeConcern }) => canFail(writeConcern))) return [];
   const others = regions.filter((region) => !reachable.includes(region));
   return unsatisfiableRules(policy, reachable)
-    .filter(({ rule }) => canFail(rule))
+    .filter(({ rule }) => canFail(rule.writeConcern))
     .map((unmet) => ({ ...unmet, unreachable: regionsAllowedFor(policy, unmet.scope, others) }));
 }
 

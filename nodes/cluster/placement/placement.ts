@@ -15,7 +15,6 @@ import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { UpgradeState } from "../membership/upgrade-state.ts";
 import type { Paths } from "../paths/paths.ts";
-import type { RequestDeadline } from "../runtime/request-deadline.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import { type AttachmentHold, coveredAttachments, digestsOf } from "./attachments.ts";
@@ -37,6 +36,7 @@ import {
   awaitReleaseCopies,
   awaitWriteConcern,
   type CommittedPush,
+  type ConcernDeadline,
   type ReleaseConcern,
   releaseConcernOf,
   type WriteConcernDeps,
@@ -119,7 +119,7 @@ export class Placement {
   async awaitWriteConcern(
     push: CommittedPush,
     signal: AbortSignal,
-    deadline?: Pick<RequestDeadline, "allow" | "leftMs">,
+    deadline?: ConcernDeadline,
   ): Promise<string | undefined> {
     return await awaitWriteConcern(this.#deps, push, signal, deadline);
   }

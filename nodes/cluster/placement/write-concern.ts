@@ -14,7 +14,7 @@ import { InvariantError } from "../../../shared/invariant.ts";
 import { RESPONSE_DEADLINE_MS } from "../../../shared/limits.ts";
 import { retryableError } from "../../../shared/oci/errors.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
-import type { WriteConcern } from "../../../shared/policy/sections/replication.ts";
+import { canFail, type WriteConcern } from "../../../shared/policy/sections/replication.ts";
 import type { HoldRequest } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { describeUnserved, type Part } from "../../storage/images/direct-parts.ts";
@@ -53,6 +53,8 @@ export type CommittedPush = TaggedManifest & { readonly token: CausalToken | und
 /** The strictest of a release's write concerns that can fail, and the regions that may count for it. */
 export type ReleaseConcern = Omit<WriteConcern, "onTimeout"> & { readonly allowed: readonly Region[] };
 
+export type ConcernDeadline = Pick<RequestDeadline, "allow" | "leftMs">;
+
 type Outcome = {
   readonly held: readonly Region[];
   /** Why the image cannot be pulled anywhere. */
@@ -70,7 +72,7 @@ export async function awaitWriteConcern(
   deps: WriteConcernDeps,
   push: CommittedPush,
   signal: AbortSignal,
-  deadline?: Pick<RequestDeadline, "allow" | "leftMs">,
+  deadline?: ConcernDeadline,
 ): Promise<string | undefined> {
   const scope = await scopeOf(deps, push);
   const concerns = scope.rules.map(({ writeConcern }) => writeConcern).filter(({ regions }) => regions > 1);
@@ -93,7 +95,7 @@ export async function awaitWriteConcern(
     return `write concern met, but not for every attachment: ${omissions[0]}${suffix}`;
   }
 
-  const isFailed = unmet.some(({ onTimeout }) => onTimeout === "fail");
+  const isFailed = unmet.some(canFail);
   deps.telemetry.count("meridian_write_concern_total", { result: isFailed ? "failed" : "degraded" });
   const sequel = outcome.defect === undefined ? "; it stays visible and replication continues" : "";
   const message = describeUnmet(outcome, { regions: required, timeoutMs }) + sequel;
@@ -111,7 +113,7 @@ export async function releaseConcernOf(
   if (push.tags.every((tag) => firstMatch(immutable, push.repo, tag) === undefined)) return undefined;
   const scope = await scopeOf(deps, push);
   const concerns = scope.rules.map(({ writeConcern }) => writeConcern).filter(({ regions }) => regions > 1);
-  const failing = concerns.filter(({ onTimeout }) => onTimeout === "fail");
+  const failing = concerns.filter(canFail);
   if (failing.length === 0) return undefined;
   return {
     regions: Math.max(...failing.map(({ regions }) => regions)),
@@ -161,14 +163,17 @@ function continueCopies(
   });
 }
 
+export function describeReached(regions: readonly Region[], required: number): string {
+  return `${regions.length} of ${required} regions (${regions.length === 0 ? "none" : regions.join(", ")})`;
+}
+
 function describeUnmet(
   { held, defect, hasAttachments = false }: Outcome,
   { regions: required, timeoutMs }: Omit<WriteConcern, "onTimeout">,
 ): string {
   if (defect !== undefined) return `write concern not met: the image cannot be pulled, because ${defect}`;
-  const reached = `${held.length} of ${required} regions (${held.length === 0 ? "none" : held.join(", ")})`;
   const what = hasAttachments ? "the image with its attachments" : "the image";
-  return `write concern not met: ${what} is in ${reached} after ${formatDuration(timeoutMs)}`;
+  return `write concern not met: ${what} is in ${describeReached(held, required)} after ${formatDuration(timeoutMs)}`;
 }
 
 /** Returns the regions that hold the image, as soon as there are enough or the timeout expires. */

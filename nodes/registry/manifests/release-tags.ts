@@ -22,7 +22,7 @@ import { RESPONSE_DEADLINE_MS } from "../../../shared/limits.ts";
 import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
-import type { ReleaseConcern } from "../../cluster/placement/write-concern.ts";
+import { type ConcernDeadline, describeReached, type ReleaseConcern } from "../../cluster/placement/write-concern.ts";
 import { type AskRegionsDeps, askRegions, type Votes } from "../../cluster/region/ask-regions.ts";
 import type { ClaimTags } from "../../cluster/region/claim-tags.ts";
 import { LEASE_MS_MAX } from "../../cluster/region/reservation-table.ts";
@@ -68,8 +68,6 @@ export type ReleaseTags = <Result>(
   signal: AbortSignal,
   deadline?: RequestDeadline,
 ) => Promise<Released<Result>>;
-
-export type ConcernDeadline = Pick<RequestDeadline, "allow" | "leftMs">;
 
 type Steps = Pick<Release<unknown>, "repo" | "actor" | "concern" | "targets"> & { readonly signal: AbortSignal };
 /** `tags` are the immutable ones that were written, none before `writtenMs`. */
@@ -255,7 +253,7 @@ function isSame(version: Version, other: Version | undefined): boolean {
 }
 
 function notAgreed({ regions: required }: ReleaseConcern, regions: Votes["agreed"], outcome: string): RegistryError {
-  const reached = `${regions.length} of ${required} regions (${regions.length === 0 ? "none" : regions.join(", ")})`;
+  const reached = describeReached(regions, required);
   return retryableError(`write concern not met: ${reached} ${outcome}`, { required, regions, tagMayExist: false });
 }
 

@@ -6,6 +6,7 @@
  * If one of the tags makes it a release, the regions agree to that tag before the transaction, and the copies follow it.
  * An image that was restored without its tags would no longer count as deleted, so a retry would not bring them back.
  */
+
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { sameDot, winnerOf } from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -16,7 +17,7 @@ import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { AuditLog } from "../../cluster/accounts/audit-log.ts";
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
-import type { ReleaseConcern } from "../../cluster/placement/write-concern.ts";
+import type { ConcernDeadline, ReleaseConcern } from "../../cluster/placement/write-concern.ts";
 import type { ClaimTags } from "../../cluster/region/claim-tags.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import { markRestored, restoreTag } from "../../storage/images/restore-marks.ts";
@@ -26,7 +27,7 @@ import { linkStateOf } from "../blobs/blob-link-state.ts";
 import type { RemoteBlob } from "../consistency/ask-peers.ts";
 import { describeTags } from "../manifests/audit-detail.ts";
 import type { PushManifest } from "../manifests/push-manifest.ts";
-import type { ConcernDeadline, Released, ReleaseTags } from "../manifests/release-tags.ts";
+import type { Released, ReleaseTags } from "../manifests/release-tags.ts";
 import type { Quotas } from "../policy/quotas.ts";
 import { upstreamPrefixOf } from "../policy/upstream-prefixes.ts";
 import type { DeletedImages, FormerTag } from "./deleted-images.ts";

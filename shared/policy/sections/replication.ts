@@ -41,6 +41,11 @@ export type WriteConcern = {
   readonly onTimeout: "fail" | "degrade";
 };
 
+/** Whether a push is refused when too few regions hold its image in time. */
+export function canFail({ regions, onTimeout }: WriteConcern): boolean {
+  return regions > 1 && onTimeout === "fail";
+}
+
 export type ReplicationRule = Rule & {
   readonly regions: ReadonlyMap<string, ReplicationMode>;
   readonly copies: number;
