@@ -1,8 +1,8 @@
 /** Causes the faults of the scenario `immutable`. It leaves out what the promise excludes: a region that is split within. */
+
 import type { Region } from "../../shared/cluster/identity.ts";
-import { unreachable } from "../../shared/invariant.ts";
+import { beginHostFault } from "../faults/host-fault.ts";
 import type { NodeHost } from "../host/node-host.ts";
-import { WELL } from "../host/storage-fault.ts";
 import type { ImmutableFault } from "../model/immutable-plan.ts";
 import type { StepRun } from "../steps/step-run.ts";
 
@@ -75,24 +75,6 @@ async function impair(
   host: NodeHost,
   region: readonly NodeHost[],
 ): Promise<() => Promise<unknown>> {
-  switch (kind) {
-    case "stop":
-      await host.stop();
-      return async () => await host.start();
-    case "exit":
-    case "power":
-      host.kill(kind);
-      return async () => await host.start();
-    case "region power":
-      for (const one of region) one.kill("power");
-      return async () => await Promise.all(region.map(async (one) => await one.start()));
-    case "pause":
-      for (const one of region) one.pause();
-      return async () => await Promise.all(region.map(async (one) => one.resume()));
-    case "slow disk":
-      for (const one of region) one.fallIll({ ...WELL, syncMs: SLOW_SYNC_MS });
-      return async () => await Promise.all(region.map(async (one) => await one.recover()));
-    default:
-      return unreachable(kind);
-  }
+  if (kind === "region power") return await beginHostFault("power", region, SLOW_SYNC_MS);
+  return await beginHostFault(kind, kind === "pause" || kind === "slow disk" ? region : [host], SLOW_SYNC_MS);
 }

@@ -1,8 +1,8 @@
 /** Causes the faults of the scenario `region`, and knows from them when the nodes were healthy. */
+
 import type { NodeId } from "../../shared/cluster/identity.ts";
-import { unreachable } from "../../shared/invariant.ts";
+import { beginHostFault } from "../faults/host-fault.ts";
 import type { NodeHost } from "../host/node-host.ts";
-import { WELL } from "../host/storage-fault.ts";
 import type { RegionFault } from "../model/region-plan.ts";
 import type { StepRun } from "../steps/step-run.ts";
 
@@ -41,28 +41,11 @@ export class FaultLog {
   }
 
   /** Returns the function that ends the fault. */
-  async #begin({ kind, node, other }: RegionFault, host: NodeHost): Promise<() => Promise<void> | void> {
+  async #begin({ kind, node, other }: RegionFault, host: NodeHost): Promise<() => Promise<unknown>> {
     const { network } = this.#deps;
-    switch (kind) {
-      case "stop":
-        await host.stop();
-        return async () => await host.start();
-      case "exit":
-      case "power":
-        host.kill(kind);
-        return async () => await host.start();
-      case "pause":
-        host.pause();
-        return () => host.resume();
-      case "slow disk":
-        host.fallIll({ ...WELL, syncMs: SLOW_SYNC_MS });
-        return async () => await host.recover();
-      case "cut":
-        network.cut(node, other);
-        return () => network.heal(node, other);
-      default:
-        return unreachable(kind);
-    }
+    if (kind !== "cut") return await beginHostFault(kind, [host], SLOW_SYNC_MS);
+    network.cut(node, other);
+    return async () => network.heal(node, other);
   }
 }
 
