@@ -11,6 +11,8 @@ import type { StagingName } from "./staging.ts";
 /** A blob in the remote store. `download` and `bypass` return `undefined` once it is missing or removed. */
 export type CacheSource = {
   readonly size: number;
+  /** The disk space that other writers have reserved. The cache begins no copy in it. */
+  readonly reservedBytes: number;
   /** A unique staging file name for the cached copy. */
   readonly name: StagingName;
   /** Opens the blob for the cache, which hashes it. */

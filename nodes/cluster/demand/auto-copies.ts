@@ -134,21 +134,16 @@ export class AutoCopies {
 
   /** A job that cannot copy leaves the queue too. Its image is pending, so the next pass decides whether to try again. */
   async #copy(image: Image, blob: SizedBlob, signal: AbortSignal): Promise<true> {
-    const {
-      metadata,
-      fetchBlob,
-      placement: { budget },
-    } = this.#deps;
+    const { metadata, fetchBlob } = this.#deps;
     const isWanted = this.#isCandidate(image) && (await metadata.reader.linksBlob(image.repo, blob.digest));
-    // Ask the budget first: a copy that it defers would be reported as paused replication.
-    if (!isWanted || !budget.fits(blob.size) || !canKeepData(metadata)) return true;
+    if (!isWanted || !canKeepData(metadata)) return true;
     try {
       const hints = { ...ORDER, repo: image.repo, size: blob.size };
-      await budget.admit(blob, async () => await fetchBlob.prefetch(blob.digest, signal, "background", hints));
+      const copy = async (): Promise<void> => await fetchBlob.prefetch(blob.digest, signal, "background", hints);
+      if ((await fetchBlob.partials.admit(blob, "background", copy)) !== undefined) return true;
       this.#fetched.set(jobKey(image, blob), true);
     } catch (cause) {
       if (!(cause instanceof RegistryError)) throw cause;
-      budget.forget(blob.digest);
     }
     this.#subscription.revisit(RECHECK_DELAY_MS);
     return true;

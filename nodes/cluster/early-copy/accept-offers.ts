@@ -13,7 +13,6 @@ import { OfferedLinks } from "../../storage/uploads/offered-links.ts";
 import type { UploadSizeLimiter } from "../../storage/uploads/upload-observer.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import type { CopyQueue } from "../placement/copy-queue.ts";
-import type { DiskBudget } from "../placement/disk-budget.ts";
 import { canKeepData } from "../placement/keep-promises.ts";
 import type { PlacementMap } from "../placement/placement-map.ts";
 import type { Workers } from "../runtime/worker.ts";
@@ -22,12 +21,7 @@ import type { GatewayOverrides } from "../transfer/gateway.ts";
 import { countCopied } from "../transfer/pool/metered-read.ts";
 import { type BlobSender, commitCopy } from "../transfer/verified-copy.ts";
 import type { UnnamedBlobs } from "../uploads/unnamed-blobs.ts";
-import {
-  STREAM_FREE_BYTES_MIN,
-  STREAMED_UPLOADS_MAX,
-  UploadStreamer,
-  type UploadStreamerDeps,
-} from "./upload-streamer.ts";
+import { STREAMED_UPLOADS_MAX, UploadStreamer, type UploadStreamerDeps } from "./upload-streamer.ts";
 
 /** Limit on concurrent writes of blobs inlined in offers. Senders apply no backpressure, so this bounds memory. */
 const INLINE_BLOBS_MAX = 256;
@@ -40,7 +34,6 @@ export type AcceptOffersDeps = UploadStreamerDeps & {
   readonly map: Pick<PlacementMap, "earlyTargets" | "isReplica">;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly queue: CopyQueue;
-  readonly budget: DiskBudget;
   readonly fetchBlob: Pick<FetchBlob, "prefetch" | "partials">;
   readonly gatewayOverrides: GatewayOverrides;
   readonly unnamed: Pick<UnnamedBlobs, "pushes" | "add">;
@@ -75,10 +68,10 @@ export class AcceptOffers {
   }
 
   #streamUpload(source: ReachablePeer, key: string, offer: UploadOffer): void {
-    const { budget, workers } = this.#deps;
+    const { workers } = this.#deps;
     const { region } = source.nodeInfo;
     if (this.#streamedUploads.size >= STREAMED_UPLOADS_MAX || this.#streamedUploads.has(key)) return;
-    if (!this.#mayStore(offer, region) || !budget.fits(STREAM_FREE_BYTES_MIN)) return;
+    if (!this.#mayStore(offer, region)) return;
     const streamer = new UploadStreamer(this.#deps, source, offer);
     const ended = this.#receive(source.nodeInfo, async (staging) => await streamer.stream(staging, workers.signal));
     this.#streamedUploads.set(key, { streamer, ended });
@@ -114,9 +107,9 @@ export class AcceptOffers {
 
   #storeInline(offer: StoredBlobOffer, sender: BlobSender, bytes: Uint8Array): void {
     const source = sender.region;
-    const { metadata, fetchBlob, budget, workers } = this.#deps;
+    const { metadata, fetchBlob, workers } = this.#deps;
     countCopied(this.#deps, { source, target: metadata.self.region, repo: offer.repo }, bytes.length);
-    if (this.#inlineCount >= INLINE_BLOBS_MAX || !this.#isReplica(offer, source) || !budget.fits(bytes.length)) return;
+    if (this.#inlineCount >= INLINE_BLOBS_MAX || !this.#isReplica(offer, source)) return;
     this.#inlineCount += 1;
     const ended = this.#receive(sender, async (staging) => {
       await staging.append(bytes);
@@ -130,11 +123,11 @@ export class AcceptOffers {
   }
 
   async #fetch(offer: StoredBlobOffer, source: Region, signal: AbortSignal): Promise<void> {
-    const { fetchBlob, budget } = this.#deps;
+    const { fetchBlob } = this.#deps;
     const { repo, digest, size } = offer;
     await fetchBlob.partials.waitForArrival(digest);
-    if (!(await this.#isNeeded(digest)) || !this.#isReplica(offer, source) || !budget.fits(size)) return;
-    await budget.admit(offer, async () => {
+    if (!(await this.#isNeeded(digest)) || !this.#isReplica(offer, source)) return;
+    await fetchBlob.partials.admit(offer, "background", async () => {
       using _ = await this.#reserveQuota(offer);
       await fetchBlob.prefetch(digest, signal, "background", { repo, size, lane: queueOf(source) });
       this.#countCopy(offer, source);
@@ -149,7 +142,7 @@ export class AcceptOffers {
     const source = sender.region;
     const { blobs, fetchBlob } = this.#deps;
     await this.#bestEffort(async () => {
-      const staging = await blobs.stage();
+      const staging = await blobs.stage(0, "background");
       await using cleanup = new AsyncDisposableStack();
       cleanup.defer(async () => await this.#bestEffort(async () => await staging.discard()));
       const offer = await fill(staging);

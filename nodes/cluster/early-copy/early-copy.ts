@@ -7,7 +7,7 @@ import type { Placement } from "../placement/placement.ts";
 import { AcceptOffers, type AcceptOffersDeps } from "./accept-offers.ts";
 import { OfferUploads, type OfferUploadsDeps } from "./offer-uploads.ts";
 
-type FromPlacement = "map" | "queue" | "budget";
+type FromPlacement = "map" | "queue";
 
 export type EarlyCopyDeps = Omit<OfferUploadsDeps & AcceptOffersDeps, FromPlacement> & {
   readonly uploads: Pick<Uploads, "observe">;
@@ -20,8 +20,8 @@ export type EarlyCopy = {
 };
 
 export function createEarlyCopy(deps: EarlyCopyDeps): EarlyCopy {
-  const { map, queue, budget } = deps.placement;
+  const { map, queue } = deps.placement;
   const offerUploads = new OfferUploads({ ...deps, map });
   deps.uploads.observe(offerUploads);
-  return { offerUploads, acceptOffers: new AcceptOffers({ ...deps, map, queue, budget }) };
+  return { offerUploads, acceptOffers: new AcceptOffers({ ...deps, map, queue }) };
 }

@@ -5,7 +5,6 @@ import type { Ports } from "../../ports/ports.ts";
 import type { Staging } from "../../ports/staging.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
-import type { DiskBudget } from "../placement/disk-budget.ts";
 import { canKeepData } from "../placement/keep-promises.ts";
 import { IdleTimeout } from "../runtime/idle-timeout.ts";
 import { Notifier } from "../runtime/notifier.ts";
@@ -17,9 +16,6 @@ import type { Residency } from "../transfer/residency.ts";
 
 /** Limit on in-progress uploads that a node streams from peers at once. Each uses an RPC stream and a file. */
 export const STREAMED_UPLOADS_MAX = 16;
-const SPACE_CHECK_BYTES = 1024 * 1024;
-/** The most bytes that all streams together can write between their checks of the free space. */
-export const STREAM_FREE_BYTES_MIN = STREAMED_UPLOADS_MAX * SPACE_CHECK_BYTES;
 /** Idle timeout, after which the upload counts as abandoned. */
 export const UPLOAD_STREAM_IDLE_MS = 60_000;
 /** Longest wait between the end of the stream and the peer's notice of the digest, which arrive in either order. */
@@ -27,7 +23,6 @@ const REORDER_TIMEOUT_MS = 2_000;
 
 export type UploadStreamerDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Pick<Metadata, "self" | "fenceReason" | "writeGate">;
-  readonly budget: Pick<DiskBudget, "fits">;
   readonly residency: Pick<Residency, "allows">;
   readonly traffic: TrafficCounter;
   readonly pools: Pick<PeerPools, "stream">;
@@ -59,14 +54,9 @@ export class UploadStreamer {
 
   /** Returns the blob that the upload became, if any. `staging` then has all or some of its bytes, not verified. */
   async stream(staging: Staging, stopping: AbortSignal): Promise<StoredBlobOffer | undefined> {
-    const { metadata, residency, budget, timers } = this.#deps;
-    let checkedBytes = 0;
+    const { metadata, residency, timers } = this.#deps;
     for await (const chunk of this.#chunks(stopping)) {
       if (!residency.allows(this.#offer.repo) || !canKeepData(metadata)) return undefined;
-      if (staging.size() + chunk.length > checkedBytes) {
-        if (!budget.fits(STREAM_FREE_BYTES_MIN)) return undefined;
-        checkedBytes += SPACE_CHECK_BYTES;
-      }
       await staging.append(chunk);
     }
     // Do not wait if the upload ended before the stream began: that would occupy a stream slot.

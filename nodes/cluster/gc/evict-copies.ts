@@ -9,12 +9,12 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { PeerLink } from "../../ports/peers.ts";
+import { COPY_FREE_BYTES_MIN } from "../../storage/blobs/reservation.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import type { View } from "../../storage/rows/view.ts";
 import { queryBlobs } from "../membership/ask-have.ts";
 import { askPeer } from "../membership/ask-members.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
-import { COPY_FREE_BYTES_MIN } from "../placement/disk-budget.ts";
 import type { GcDeps } from "./gc-deps.ts";
 import { type SurplusCopy, sufficientReplicas } from "./surplus.ts";
 

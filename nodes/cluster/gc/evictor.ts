@@ -1,25 +1,28 @@
 /**
  * Evicts blobs: those under a `never` rule at once, *lazy* ones (cached by a pull) when the cache or disk fills, and
- * duplicates in a shared bucket with every pass, of which each collection cycle has one.
+ * duplicates in a shared bucket with every pass, of which each collection cycle has one. A pass goes by the bytes that
+ * are on the disk, never by reservations. A write that finds no room starts one at once, and waits for it.
  */
 
 import { totalSize } from "../../../shared/collections/total-size.ts";
 import { formatSize } from "../../../shared/format.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { modeInRule } from "../../../shared/policy/sections/replication.ts";
+import { EVICTION_FREE_BYTES_MIN, type SpacePriority } from "../../storage/blobs/reservation.ts";
 import { readState, saveState } from "../../storage/metadata/saved-state.ts";
 import type { TableScan } from "../../storage/rows/table-scan.ts";
-import { COPY_FREE_BYTES_MIN } from "../placement/disk-budget.ts";
-import { pause } from "../runtime/deadline.ts";
+import { waitAtMost } from "../runtime/deadline.ts";
+import { Notifier } from "../runtime/notifier.ts";
 import { alignDelayMs } from "../runtime/schedule.ts";
 import { removalState } from "./barrier.ts";
 import { findDuplicates } from "./duplicates.ts";
 import { evictCopies } from "./evict-copies.ts";
+import { EvictableBytes } from "./evictable-bytes.ts";
 import { createTableScan, type PassDeps } from "./gc-deps.ts";
 import { findSurplus, type SurplusCopy, type SurplusWindow } from "./surplus.ts";
 
-/** Lazy copies are evicted before free space is so low that the reconciler has to pause. */
-export const EVICTION_FREE_BYTES_MIN = 2 * COPY_FREE_BYTES_MIN;
+/** How long a write waits for eviction, which may itself wait for a collection cycle. Proxies allow a minute. */
+const RECLAIM_WAIT_MS = 30_000;
 const BACKOFF_STEP_MS = 2_000;
 const BACKOFF_MS_MAX = 5 * 60_000;
 const POLL_MS = 2_000;
@@ -35,17 +38,48 @@ export class Evictor {
   #last: { readonly version: string; readonly fullAtBytes: number; readonly retryAtMs: number } | undefined;
   #backoffMs = 0;
   #lastPassMs = 0;
+  readonly #evictable: EvictableBytes;
+  readonly #spaceRequested = new Notifier();
+  /** Set while writes wait for a pass. Resolves when one has evicted something, or has ended. */
+  #request: PromiseWithResolvers<undefined> | undefined;
+  #evictedBytes = 0;
 
   constructor(deps: PassDeps) {
     this.#deps = deps;
+    this.#evictable = new EvictableBytes(deps);
+    deps.blobs.space.reclaimers["lazy-copies"] = {
+      reclaimableBytes: async (bytes, priority) => await this.#evictable.read(bytes, priority),
+      reclaim: async (_, priority) => await this.#reclaim(priority),
+    };
     deps.workers.add({
       name: "eviction",
       startDelayMs: POLL_MS,
       work: async (signal) => await deps.passes.run(async () => await this.#runIfDue(signal)),
-      waitForWork: async (signal) =>
-        await pause(deps.timers, Math.max(alignDelayMs(deps.clock, POLL_MS), PAUSE_FACTOR * this.#lastPassMs), signal),
+      waitForWork: async (signal) => {
+        const pauseMs = Math.max(alignDelayMs(deps.clock, POLL_MS), PAUSE_FACTOR * this.#lastPassMs);
+        await this.#spaceRequested.nextWithin(deps.timers, pauseMs, signal);
+      },
       close: async () => await this.#save(),
     });
+  }
+
+  /** Returns whether a copy was evicted. */
+  async #reclaim(priority: SpacePriority): Promise<boolean> {
+    const evictedBytes = this.#evictedBytes;
+    if ((await this.#evictable.read(1, priority)) > 0) {
+      this.#request ??= Promise.withResolvers();
+      this.#spaceRequested.notify();
+      await waitAtMost(this.#deps.timers, RECLAIM_WAIT_MS, this.#request.promise);
+    }
+    if (this.#evictedBytes > evictedBytes) return true;
+    // Otherwise each further write would wait for a pass that frees nothing.
+    if (priority !== "background") this.#evictable.subtract(Number.POSITIVE_INFINITY);
+    return false;
+  }
+
+  #answerRequest(): void {
+    this.#request?.resolve(undefined);
+    this.#request = undefined;
   }
 
   async #runIfDue(signal: AbortSignal): Promise<"idle"> {
@@ -55,11 +89,15 @@ export class Evictor {
     if (saved?.isOfLastProcess === true) {
       this.#last = { version: saved.version, fullAtBytes: saved.roomBytes, retryAtMs: 0 };
     }
+    const request = this.#request;
     try {
-      if (this.#isDue()) await this.run(false, createTableScan(this.#deps, signal));
+      if (request !== undefined || this.#isDue()) await this.run(false, createTableScan(this.#deps, signal));
     } catch (cause) {
       if (!signal.aborted) telemetry.count("meridian_gc_cycles_total", { result: "failed" });
       throw cause;
+    } finally {
+      // A request that came during the pass gets a pass of its own.
+      if (request === this.#request) this.#answerRequest();
     }
     this.#lastPassMs = clock.monotonicMs() - startedMs;
     return "idle";
@@ -105,7 +143,13 @@ export class Evictor {
         if (isDryRun) planned.add(copy.digest);
         else onFreed(copy.digest, copy.size, copy.reason);
       }
-      return totalSize(evicted);
+      const bytes = totalSize(evicted);
+      if (!isDryRun && bytes > 0) {
+        this.#evictedBytes += bytes;
+        this.#evictable.subtract(bytes);
+        this.#answerRequest();
+      }
+      return bytes;
     };
 
     let [unwantedBytesLeft, bytesToFree, freed] = [0, 0, 0];

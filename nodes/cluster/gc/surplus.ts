@@ -54,7 +54,7 @@ export async function* findSurplus(
   } while (after !== undefined);
 }
 
-async function* surplusCopies(
+export async function* surplusCopies(
   { metadata, blobs, placement, transfers: { residency } }: GcDeps,
   withCache: boolean,
   tableScan: TableScan,

@@ -8,7 +8,7 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { NodeReport } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { UploadSpace } from "../../storage/blobs/upload-space.ts";
+import type { DiskAccount } from "../../storage/blobs/disk-account.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { askReport } from "../membership/ask-report.ts";
 import type { Drain } from "../membership/drain.ts";
@@ -41,7 +41,7 @@ type WatchImpairmentsDeps = Pick<
   readonly dialability: Pick<WatchDialability, "problem" | "onProblem">;
   readonly watchOutcomes: Pick<WatchOutcomes, "impairment" | "isFailing" | "onFailing">;
   readonly metadata: Pick<Metadata, "quarantined">;
-  readonly blobs: { readonly space: Pick<UploadSpace, "shortage" | "onShortage"> };
+  readonly blobs: { readonly space: Pick<DiskAccount, "shortage" | "onShortage"> };
   readonly watchDisk: Pick<WatchDisk, "shortage" | "onShortage">;
   readonly replicate: Pick<Replicate, "lag">;
   readonly startCatchUp: Pick<StartCatchUp, "check">;

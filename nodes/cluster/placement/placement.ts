@@ -20,11 +20,11 @@ import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import { type AttachmentHold, coveredAttachments, digestsOf } from "./attachments.ts";
 import type { TaggedManifest } from "./concern-scope.ts";
 import { CopyQueue } from "./copy-queue.ts";
-import { DiskBudget } from "./disk-budget.ts";
 import { HoldImage } from "./hold-image.ts";
 import { KeepPromises } from "./keep-promises.ts";
 import { endDeferral } from "./mark-platform.ts";
 import { MetConcerns } from "./met-concerns.ts";
+import { PausedCopies } from "./paused-copies.ts";
 import { PlacementMap } from "./placement-map.ts";
 import { Reconciler } from "./reconciler.ts";
 import { fillRegion } from "./region-fill.ts";
@@ -42,7 +42,7 @@ import {
   type WriteConcernDeps,
 } from "./write-concern.ts";
 
-export type PlacementDeps = Pick<Ports, "disk" | "clock" | "timers" | "telemetry"> & {
+export type PlacementDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly feed: ImageFeed;
   readonly workers: Workers;
   readonly metadata: Metadata;
@@ -66,7 +66,7 @@ export class Placement {
   readonly unmetConcerns: UnmetConcerns;
   readonly keepPromises: KeepPromises;
   readonly queue: CopyQueue;
-  readonly budget: DiskBudget;
+  readonly pausedCopies: PausedCopies;
   readonly #deps: Omit<PlacementDeps, "directory"> & WriteConcernDeps;
   readonly #storeReport: StoreReport;
 
@@ -77,16 +77,14 @@ export class Placement {
     this.map = new PlacementMap({ ...deps, self, images: this.images, upgradeState: this.upgradeState });
     this.queue = new CopyQueue({ ...deps, directory: deps.paths });
     this.#storeReport = new StoreReport(deps);
-    const freeBytes = (): number => deps.disk.reserve.freeBytes() + deps.blobs.reclaimableBytes;
-    this.budget = new DiskBudget({ reserve: { freeBytes }, telemetry: deps.telemetry });
-    deps.fetchBlob.partials.onCopy = (blob) => this.budget.correctSize(blob);
+    this.pausedCopies = new PausedCopies(deps.telemetry);
 
     const shared = { ...deps, self, images: this.images, map: this.map, queue: this.queue };
     const residentEvents = new ResidentEvents(shared);
     this.holdImage = new HoldImage({ ...deps, residentEvents });
     this.unmetConcerns = new UnmetConcerns(shared);
     this.keepPromises = new KeepPromises(shared);
-    this.reconciler = new Reconciler({ ...shared, budget: this.budget });
+    this.reconciler = new Reconciler({ ...shared, pausedCopies: this.pausedCopies });
     // A write concern and `wait` also count the members that are reached on a detour.
     const concernDeps = { ...shared, directory: deps.paths, holdImage: this.holdImage };
     this.metConcerns = new MetConcerns(concernDeps);
@@ -110,7 +108,7 @@ export class Placement {
     const transfers = progress.list();
     return {
       ...this.#storeReport.current(),
-      pauseReason: this.budget.pauseReason,
+      pauseReason: this.pausedCopies.reason,
       ...(bytesPerSecond === 0 ? {} : { bytesPerSecond }),
       ...(transfers.length === 0 ? {} : { transfers }),
     };

@@ -26,8 +26,8 @@ import type { Workers } from "../runtime/worker.ts";
 import type { FetchBlob, PrefetchHints } from "../transfer/fetch-blob.ts";
 import { findHolders } from "../transfer/find-holders.ts";
 import { COPY_RETRY, type CopyQueue } from "./copy-queue.ts";
-import type { DiskBudget } from "./disk-budget.ts";
 import { canKeepData } from "./keep-promises.ts";
+import type { PausedCopies } from "./paused-copies.ts";
 import type { PlacementMap } from "./placement-map.ts";
 
 /** Rescans pause at this queue length. Backfill is queued up to 2x and new pushes up to 3x; the rest stay pending. */
@@ -40,7 +40,7 @@ const RECHECK_DELAY_MS = 1_000;
 
 export type ReconcilerDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly metadata: Pick<Metadata, "reader" | "fenceReason" | "writeGate">;
-  readonly blobs: Pick<Blobs, "size" | "lost">;
+  readonly blobs: Pick<Blobs, "size" | "lost" | "space">;
   readonly images: Images;
   readonly map: PlacementMap;
   readonly policy: Pick<PolicyView, "onChange" | "current">;
@@ -48,8 +48,8 @@ export type ReconcilerDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly directory: Pick<PeerDirectory, "onChanged" | "reachable">;
   readonly bucketNeighbours: Pick<BucketNeighbours, "isShared" | "onChanged">;
   readonly queue: CopyQueue;
-  readonly budget: DiskBudget;
-  readonly fetchBlob: Pick<FetchBlob, "prefetch" | "promote">;
+  readonly pausedCopies: PausedCopies;
+  readonly fetchBlob: Pick<FetchBlob, "prefetch" | "promote" | "partials">;
   readonly feed: ImageFeed;
   readonly workers: Workers;
 };
@@ -181,7 +181,7 @@ export class Reconciler {
     blobs: readonly MissingBlob[],
     order: { lane: string; isBackfill: boolean },
   ): void {
-    const { queue, budget, map, metadata, fetchBlob } = this.#deps;
+    const { queue, pausedCopies, map, metadata, fetchBlob } = this.#deps;
     const { version } = map;
     for (const { key, ...blob } of blobs) {
       // Checking all images with the blob is slow, so first check whether this job's own image still needs it.
@@ -195,7 +195,7 @@ export class Reconciler {
         key,
         bytes: blob.size,
         ...order,
-        onDropped: () => budget.forget(blob.digest),
+        onDropped: () => pausedCopies.delete(blob.digest),
         run: async (signal) => await this.#copy({ ...blob, repo, ...order }, isWanted, signal),
       });
     }
@@ -206,28 +206,31 @@ export class Reconciler {
     isWanted: () => Promise<boolean>,
     signal: AbortSignal,
   ): Promise<boolean> {
-    const { blobs, metadata, directory, budget, fetchBlob, policy, telemetry } = this.#deps;
+    const { blobs, metadata, directory, pausedCopies, fetchBlob, policy, telemetry } = this.#deps;
     const { digest } = blob;
     const isDone = (await blobs.size(digest)) !== undefined && !(await this.#awaitsVerification(blob.repo, digest));
     if (isDone || !(await isWanted())) {
-      budget.forget(digest);
+      pausedCopies.delete(digest);
       return true;
     }
     // A lost blob has its own repair job.
     if (blobs.lost.has(digest) || !canKeepData(metadata)) return false;
     const hasSource = directory.reachable().length > 0 || this.#deps.bucketNeighbours.isShared;
     if (!hasSource && upstreamOf(policy.current().upstreams, blob.repo) === undefined) return false;
-    const size = budget.deferredBytes(digest) ?? (await this.#sizeToAdmit(blob, signal));
-    return await budget.admit({ digest, size }, async () => {
+    const size = pausedCopies.sizeOf(digest) ?? (await this.#sizeToAdmit(blob, signal));
+    const refused = await fetchBlob.partials.admit({ digest, size }, "background", async () => {
+      pausedCopies.delete(digest);
       await fetchBlob.prefetch(digest, signal, "background", { ...blob, size });
       telemetry.count("meridian_placement_copied_bytes_total", NO_LABELS, size);
     });
+    if (refused !== undefined) pausedCopies.add({ digest, size: refused.size }, refused.refusal);
+    return refused === undefined;
   }
 
   /** A manifest may overstate a size, so get the real size from a holder before deferring a copy for disk space. */
   async #sizeToAdmit({ digest, size }: SizedBlob, signal: AbortSignal): Promise<number> {
-    const { budget, directory, timers } = this.#deps;
-    if (budget.fits(size)) return size;
+    const { blobs, directory, timers } = this.#deps;
+    if (await blobs.space.fits(size, "background")) return size;
     const { holders } = await findHolders({ digests: [digest], peers: directory.reachable() }, timers, signal);
     return holders.get(digest)?.[0].blob.size ?? size;
   }

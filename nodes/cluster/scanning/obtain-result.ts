@@ -16,6 +16,7 @@ import {
 } from "../../../shared/security/verdict.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { ImageScan, ScannedImage, Scanner } from "../../ports/scanner.ts";
+import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { BlobContent } from "./blob-content.ts";
@@ -24,6 +25,7 @@ import { bestResult } from "./shared-results.ts";
 
 export type ObtainResultDeps = {
   readonly metadata: Metadata;
+  readonly blobs: Pick<Blobs, "space" | "scratchFiles">;
   readonly scanner: Scanner;
   readonly content: BlobContent;
   readonly clock: Clock;
@@ -71,7 +73,7 @@ async function scan(context: Context, name: ScanTarget): Promise<ObtainedResult>
     !isRequested && last?.sbomSuffices === true ? await readIfPossible(context, repo, last.sbom) : undefined;
   const { report, sbom, gaps, sbomSuffices } =
     storedSbom === undefined
-      ? await scanner.scanImage(await openImage(context, name, absent), signal)
+      ? await scanOnDisk(context, name, absent)
       : { ...(await scanner.scanSbom(storedSbom, signal)), sbom: storedSbom, sbomSuffices: true };
   const findings = findingsIn(parseReport(report));
 
@@ -106,21 +108,43 @@ async function scan(context: Context, name: ScanTarget): Promise<ObtainedResult>
   };
 }
 
-async function openImage(
-  { metadata, content, signal }: Context,
+/** The scanner copies the image's blobs to the disk, so their space is reserved, and yields to pushes. */
+async function scanOnDisk(context: Context, name: ManifestName, absent: readonly Digest[]): Promise<ImageScan> {
+  const { blobs, content, scanner } = context;
+  const { bytes, ...image } = await describeImage(context, name, absent);
+  let writtenBytes = 0;
+  using reservation = blobs.space.open("background");
+  await reservation.reserve(bytes);
+  using files = blobs.scratchFiles.add(() => writtenBytes);
+  const signal = AbortSignal.any([context.signal, files.signal]);
+  async function* read(blob: Digest): AsyncGenerator<Uint8Array> {
+    for await (const chunk of content.chunks(name.repo, blob, Number.POSITIVE_INFINITY, signal)) {
+      signal.throwIfAborted();
+      await reservation.spend(chunk.length);
+      writtenBytes += chunk.length;
+      yield chunk;
+    }
+  }
+  return await scanner.scanImage({ ...image, read }, signal);
+}
+
+async function describeImage(
+  { metadata }: Context,
   { repo, digest }: ManifestName,
   absentParts: readonly Digest[],
-): Promise<ScannedImage> {
+): Promise<Omit<ScannedImage, "read"> & { readonly bytes: number }> {
   const manifest = await metadata.reader.manifest(repo, digest);
   if (manifest === undefined) throw new RegistryError("MANIFEST_UNKNOWN");
   const parsed = parseManifest(manifest.bytes, manifest.mediaType);
   if (parsed.kind !== "image") throw new Error(`it has the fields of an image, but the type ${manifest.mediaType}`);
 
-  const blobs = new Set<Digest>();
+  const blobs = new Map<Digest, number>();
   for (const part of [parsed.config, ...parsed.layers].filter(isSupported)) {
     // A layer that was deleted fails the scan: a result without it would be shared with every copy.
     const isRequired = !isExternal(part) && !absentParts.includes(part.digest);
-    if (isRequired || (await metadata.reader.linksBlob(repo, part.digest))) blobs.add(part.digest);
+    if (!isRequired && !(await metadata.reader.linksBlob(repo, part.digest))) continue;
+    // A manifest may state a wrong size.
+    blobs.set(part.digest, (await metadata.reader.blobSize(part.digest)) ?? part.size);
   }
   const absent = parsed.layers.filter((layer) => !isSupported(layer) || !blobs.has(layer.digest));
   if (absent.length > 0 && absent.length === parsed.layers.length) {
@@ -130,8 +154,8 @@ async function openImage(
     manifest,
     layers: parsed.layers,
     absentLayers: absent.map((layer) => layer.digest),
-    blobs: [...blobs],
-    read: (blob) => content.chunks(repo, blob, Number.POSITIVE_INFINITY, signal),
+    blobs: [...blobs.keys()],
+    bytes: blobs.values().reduce((sum, size) => sum + size, 0),
   };
 }
 

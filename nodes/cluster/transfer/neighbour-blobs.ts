@@ -35,7 +35,7 @@ const CORRUPT_OBJECTS_MAX = 1_000;
 
 export type NeighbourBlobsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "diskCache"> & {
   readonly metadata: Pick<Metadata, "self" | "fenceReason">;
-  readonly blobs: Pick<Blobs, "adoptCopy" | "stage" | "commit" | "handleDiskError" | "lost">;
+  readonly blobs: Pick<Blobs, "space" | "adoptCopy" | "stage" | "commit" | "handleDiskError" | "lost">;
   readonly bucketNeighbours: Pick<BucketNeighbours, "bucket" | "checked">;
   readonly ring: () => Ring;
 };
@@ -167,6 +167,7 @@ export class NeighbourBlobs {
     }
     const source = {
       size,
+      reservedBytes: this.#deps.blobs.space.reservedBytes(),
       name: newCacheName(metadata.self, random),
       download: async () => await openIfUnchanged(object, wholeSpan(size)),
       bypass: async (rest: ByteSpan) => await this.#openVerified(object, rest),
@@ -196,7 +197,8 @@ export class NeighbourBlobs {
   async #copyThroughDisk(object: NeighbourObject, signal: AbortSignal): Promise<boolean> {
     const { blobs } = this.#deps;
     const { digest, size } = object;
-    const staging = await blobs.stage(size);
+    const staging = await blobs.stage();
+    await staging.reserve(size);
     let blob: StoredBlob | undefined;
     try {
       blob = await openIfUnchanged(object, wholeSpan(size));

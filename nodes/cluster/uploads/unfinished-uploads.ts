@@ -8,8 +8,9 @@ import { UPLOAD_ABANDONED_MS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
+import type { SpacePriority } from "../../storage/blobs/reservation.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { Uploads } from "../../storage/uploads/uploads.ts";
+import type { UnfinishedSession, Uploads } from "../../storage/uploads/uploads.ts";
 import type { WatchDisk } from "../health/watch-disk.ts";
 import type { ActivePushes } from "../leaving/active-pushes.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
@@ -35,7 +36,7 @@ export type UnfinishedUploadsDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly pushes: Pick<ActivePushes, "repositoriesAt">;
   readonly watchDisk: Pick<WatchDisk, "shortage">;
-  readonly placement: Pick<Placement, "budget">;
+  readonly placement: Pick<Placement, "pausedCopies">;
   readonly workers: Pick<Workers, "add" | "every" | "signal">;
   /** Removes those of the blobs that are still abandoned. Does nothing while garbage collection is blocked. */
   readonly removeAbandoned: (digests: readonly Digest[], signal: AbortSignal) => Promise<void>;
@@ -52,8 +53,10 @@ export class UnfinishedUploads {
   constructor(deps: UnfinishedUploadsDeps) {
     const { blobs, workers, unnamed, timers } = deps;
     this.#deps = deps;
-    blobs.space.reclaim = async (neededBytes) => await this.#reclaimSingleFlight(neededBytes);
-    blobs.space.reclaimableBytes = async () => await this.#reclaimableBytes();
+    blobs.space.reclaimers.unfinished = {
+      reclaimableBytes: async (_, priority) => await this.#reclaimableBytes(priority),
+      reclaim: async (neededBytes, priority) => await this.#reclaimSingleFlight(neededBytes, priority),
+    };
     workers.every(CHECK_INTERVAL_MS, {
       name: "unfinished-uploads",
       work: async (signal) => await this.#watch(signal),
@@ -96,9 +99,9 @@ export class UnfinishedUploads {
     await unnamed.save((blob) => this.#listedAtLastCheck.has(blob));
     this.#listedAtLastCheck = new Set(unnamed.list());
     await this.#pollPeerActivity(signal);
-    const isLowOnSpace = watchDisk.shortage !== undefined || placement.budget.pauseReason !== undefined;
+    const isLowOnSpace = watchDisk.shortage !== undefined || placement.pausedCopies.reason !== undefined;
     if (isLowOnSpace) await this.#deps.deltaCache.reclaim();
-    if (isLowOnSpace && abandonedBytes > 0) await this.#reclaimSingleFlight(Number.POSITIVE_INFINITY);
+    if (isLowOnSpace && abandonedBytes > 0) await this.#reclaimSingleFlight(Number.POSITIVE_INFINITY, "background");
   }
 
   /** A push that is idle here may be sending its next layer to another node. */
@@ -117,29 +120,35 @@ export class UnfinishedUploads {
   }
 
   /** Returns an upper bound on the bytes that `#reclaim` can free. */
-  async #reclaimableBytes(): Promise<number> {
-    const { uploads, fetchBlob, deltaCache } = this.#deps;
-    const outOfSpace = uploads.unfinished().filter(({ isOutOfSpace, isAbandoned }) => isOutOfSpace && !isAbandoned);
+  async #reclaimableBytes(priority: SpacePriority): Promise<number> {
+    const { fetchBlob, deltaCache } = this.#deps;
+    const outOfSpace = this.#outOfSpaceSessions(priority);
     const { abandonedBytes } = await this.total();
     return abandonedBytes + totalSize(outOfSpace) + fetchBlob.partials.reclaimableBytes() + deltaCache.bytes;
   }
 
-  async #reclaimSingleFlight(neededBytes: number): Promise<boolean> {
-    this.#reclaiming ??= this.#reclaim(neededBytes).finally(() => {
+  /** Returns the sessions that were refused for lack of space and may be retried. Background work leaves them alone. */
+  #outOfSpaceSessions(priority: SpacePriority): readonly UnfinishedSession[] {
+    if (priority === "background") return [];
+    return this.#deps.uploads.unfinished().filter(({ isOutOfSpace, isAbandoned }) => isOutOfSpace && !isAbandoned);
+  }
+
+  async #reclaimSingleFlight(neededBytes: number, priority: SpacePriority): Promise<boolean> {
+    this.#reclaiming ??= this.#reclaim(neededBytes, priority).finally(() => {
       this.#reclaiming = undefined;
     });
     return await this.#reclaiming;
   }
 
   /** Discards the first category of unfinished data that is not empty. Returns whether there was one. */
-  async #reclaim(neededBytes: number): Promise<boolean> {
+  async #reclaim(neededBytes: number, priority: SpacePriority): Promise<boolean> {
     const { metadata, uploads, fetchBlob, unnamed, timers, workers } = this.#deps;
     if (metadata.fenceReason() !== undefined) return false;
     if (await this.#deps.deltaCache.reclaim()) return true;
     const sessions = uploads.unfinished();
     if ((await uploads.discardAbandoned(sessions.filter(({ isAbandoned }) => isAbandoned))).length > 0) return true;
     // An out-of-space session may still be retried, so discard it only if that lets another upload succeed.
-    const outOfSpace = sessions.find(({ isOutOfSpace, size }) => isOutOfSpace && size >= neededBytes);
+    const outOfSpace = this.#outOfSpaceSessions(priority).find(({ size }) => size >= neededBytes);
     if (outOfSpace !== undefined && (await uploads.discardAbandoned([outOfSpace])).length > 0) return true;
     if (Number.isFinite(neededBytes) && (await fetchBlob.partials.reclaim(neededBytes))) return true;
 

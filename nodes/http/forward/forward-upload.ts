@@ -62,7 +62,8 @@ async function forwardOnce(call: Call, owner: UploadOwner, deps: HandlerDeps): P
       // The owner may respond before it has read the full body. That response is used, and the rest is not sent.
       const response = await deps.forwarder.send(request, owner, { headerNames, idleMs, body });
       const bytes = await readBody(response, REPLY_BYTES_MAX);
-      return withOwnRealm(bytesReply(response.statusCode, pickHeaders(response, REPLY_HEADERS), bytes), call, deps);
+      const reply = bytesReply(response.statusCode, pickHeaders(response, REPLY_HEADERS), bytes);
+      return withOwnRealm({ ...reply, reasonPhrase: response.statusText }, call, deps);
     });
   } catch (cause) {
     call.signal.throwIfAborted();

@@ -17,7 +17,7 @@ import {
   type SubError,
 } from "../../../shared/oci/errors.ts";
 import { DamagedRowError } from "../../storage/schema/envelope.ts";
-import { tooManyFiles } from "../../storage/writer/disk-full.ts";
+import { OutOfSpaceError, tooManyFiles } from "../../storage/writer/disk-full.ts";
 import { causeOfError } from "./failure-cause.ts";
 import { type Headers, jsonReply, type Reply } from "./reply.ts";
 
@@ -51,7 +51,10 @@ export function replyToError(error: unknown): Reply {
       : {}),
   };
   const reply = { ...jsonReply(error.status, errorDocument(error), headers), code: error.code };
-  return error.status < 500 ? reply : { ...reply, cause: causeOfError(error) };
+  if (error.status < 500) return reply;
+  // Of a 5xx, docker and containerd show only the status line.
+  const isFigures = error instanceof OutOfSpaceError && error.detail !== undefined;
+  return { ...reply, cause: causeOfError(error), ...(isFigures ? { reasonPhrase: error.message } : {}) };
 }
 
 /** Whether the error is a HEAD's 404 for content on unreachable nodes. A HEAD has no body that could say so. */

@@ -33,6 +33,8 @@ export type Body =
 
 export type Reply = {
   readonly status: number;
+  /** Replaces the usual text after the status code. */
+  readonly reasonPhrase?: string | undefined;
   readonly headers: Headers;
   readonly body: Body;
   /** The error code, for the log. */

@@ -47,6 +47,7 @@ export async function sendReply(reply: Reply, context: ResponseContext, deadline
     const isUnread = !body.isComplete;
     // Unless it is told not to buffer, nginx holds headers back until a part of the body has come.
     if (isEarly) response.setHeader("Meridian-Queued", "true").setHeader("X-Accel-Buffering", "no");
+    if (reply.reasonPhrase !== undefined) response.statusMessage = reply.reasonPhrase;
     response.writeHead(reply.status, responseHeaders(reply, context, isUnread || context.isLast()));
     if (isEarly) response.flushHeaders();
     let chunk = await first;

@@ -107,13 +107,14 @@ export class FileCache implements DiskCache {
   }
 
   async #admit(digest: Digest, source: CacheSource): Promise<CachedCopy | undefined> {
-    const bytesLeft = (await this.#capacityBytes()) - source.size;
+    const bytesLeft = (await this.#capacityBytes(source.reservedBytes)) - source.size;
     const { idle, busy } = this.#groupByUse();
     const fits = totalSize(busy) <= bytesLeft && busy.filter((copy) => !copy.isComplete).length < FILLS_MAX;
     this.#countPull(fits ? "filled" : "bypassed");
     if (!fits) return undefined;
 
-    await this.#shrink(idle, bytesLeft, COPIES_MAX - 1);
+    // Reservations evict nothing: `trim` does that as their bytes arrive.
+    await this.#shrink(idle, (await this.#capacityBytes()) - source.size, COPIES_MAX - 1);
     const copy: CachedCopy = new CachedCopy(digest, source, {
       files: this.#deps.files,
       verified: this.#verified,
@@ -126,11 +127,12 @@ export class FileCache implements DiskCache {
   }
 
   /** Returns the byte budget for all copies. Downloads in progress count at their full size. */
-  async #capacityBytes(): Promise<number> {
+  async #capacityBytes(reservedBytes = 0): Promise<number> {
     // Read before the free space, so that bytes which are written meanwhile do not count twice.
     const ownBytes = this.bytes();
     const freeBytes = await this.#deps.files.freeBytes().catch(() => Number.NEGATIVE_INFINITY);
-    return Math.min(this.#bytesMax, (freeBytes + ownBytes - CACHE_FREE_BYTES_MIN) / 2) - totalSize(this.#evicted);
+    const spareBytes = freeBytes + ownBytes - reservedBytes - CACHE_FREE_BYTES_MIN;
+    return Math.min(this.#bytesMax, spareBytes / 2) - totalSize(this.#evicted);
   }
 
   #groupByUse(): Record<"idle" | "busy", readonly CachedCopy[]> {

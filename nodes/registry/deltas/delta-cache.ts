@@ -132,7 +132,7 @@ export class DeltaCache {
     for (const digest of [layer, base]) await fetchBlob.prefetch(digest, signal, "client", { repo, trigger: "read" });
     const layerBytes = (await blobs.size(layer)) ?? 0;
     const outputBytesMax = Math.floor(DELTA_SHARE_MAX * layerBytes);
-    const output = await blobs.stage(0, newCacheName);
+    const output = await blobs.stage(0, "background", newCacheName);
     try {
       await deltaJobs.run("encode", { base, input: layer, layerBytes, output, outputBytesMax }, signal);
       const digest = await output.digest("sha256");

@@ -21,8 +21,9 @@ import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { OutOfSpaceError } from "../../storage/writer/disk-full.ts";
 import { DeltaDownload, type DeltaDownloadDeps, DeltaTimeoutError, HubUnreachableError } from "./delta-download.ts";
-import { type DeltaJobs, ScratchSpaceError } from "./delta-jobs.ts";
+import type { DeltaJobs } from "./delta-jobs.ts";
 import { DeltaTally } from "./delta-tally.ts";
 
 const FAILURES_KEPT = 1_000;
@@ -143,7 +144,7 @@ export class DeltaCopies {
     const expectStillWanted = async (): Promise<void> => {
       if (!(await metadata.reader.linksBlob(from.repo, digest))) throw new Error("its image was deleted");
     };
-    const output = await blobs.stage();
+    const output = await blobs.stage(0, "background");
     try {
       const input = { size: delta.size(), read: delta.read.bind(delta) };
       await deltaJobs.run("decode", { base, input, layerBytes: size, output, outputBytesMax: size }, signal);
@@ -160,5 +161,5 @@ export class DeltaCopies {
 
 function missOf(error: unknown): DeltaMiss {
   if (error instanceof DeltaTimeoutError) return "timeout";
-  return error instanceof ScratchSpaceError ? "no-space" : "failed";
+  return error instanceof OutOfSpaceError ? "no-space" : "failed";
 }

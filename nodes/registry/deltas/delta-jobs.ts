@@ -4,7 +4,6 @@
  */
 import { DELTA_LAYER_BYTES_MAX, DeltaError, type DeltaIo, type DeltaJob } from "../../../shared/cluster/delta-job.ts";
 import { Mutex } from "../../../shared/collections/mutex.ts";
-import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { withTimeout } from "../../cluster/runtime/deadline.ts";
@@ -14,6 +13,7 @@ import type { Ports } from "../../ports/ports.ts";
 import type { Staging } from "../../ports/staging.ts";
 import { wholeSpan } from "../../storage/blobs/blob-reader.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
+import type { IncomingBytes } from "../../storage/blobs/incoming-bytes.ts";
 
 /** Tokens usually take 1.3 times the space of their layer, and 12 times for a run of zeros. */
 const SCRATCH = { perBaseByte: 3, extraBytes: 16 * 1024 * 1024 };
@@ -22,8 +22,8 @@ const TIMEOUT = { bytesPerMs: 1_000, extraMs: 60_000 };
 /** The largest layer of each size class but the last. */
 const SIZE_CLASS_LIMITS = [16 * 1024 ** 2, 256 * 1024 ** 2];
 
-type Deps = Pick<Ports, "timers" | "disk"> & {
-  readonly blobs: Pick<Blobs, "open" | "size" | "stage">;
+type Deps = Pick<Ports, "timers"> & {
+  readonly blobs: Pick<Blobs, "open" | "size" | "stage" | "space" | "scratchFiles">;
   readonly codec: DeltaCodec;
 };
 
@@ -34,11 +34,9 @@ type Files = {
   /** A stored layer, or a downloaded delta. */
   readonly input: Digest | Source;
   readonly layerBytes: number;
-  readonly output: Staging;
+  readonly output: IncomingBytes;
   readonly outputBytesMax: number;
 };
-
-export class ScratchSpaceError extends Error {}
 
 export function sizeClassOf(layerBytes: number): number {
   return SIZE_CLASS_LIMITS.filter((limit) => layerBytes > limit).length;
@@ -52,11 +50,9 @@ export class DeltaJobs {
     this.#deps = deps;
   }
 
-  /** Refuses early, because running out of space would fail pushes, or make an edge delete images. */
+  /** Checks, before a delta is downloaded, that its job would fit. @throws {OutOfSpaceError} */
   async expectSpace(baseBytes: number, outputBytes: number): Promise<void> {
-    const neededBytes = UPLOAD_FREE_BYTES_MIN + scratchBytesMax(baseBytes) + outputBytes;
-    if ((await this.#deps.disk.freeBytes()) >= neededBytes) return;
-    throw new ScratchSpaceError("the disk has too little scratch space");
+    await this.#deps.blobs.space.expectFits(scratchBytesMax(baseBytes) + outputBytes, "background");
   }
 
   /** @throws {DeltaError} or an error of the disk. */
@@ -77,8 +73,11 @@ export class DeltaJobs {
     const base = await this.#open(files.base, stack);
     const input = typeof files.input === "string" ? await this.#open(files.input, stack) : files.input;
     if (Math.max(base.size, input.size) > DELTA_LAYER_BYTES_MAX) throw new DeltaError("a layer is too large");
-    await this.expectSpace(base.size, outputBytesMax);
-    const scratch = stack.adopt(await blobs.stage(), async (file) => await file.discard());
+    stack.use(await output.reserve(outputBytesMax));
+    const scratch = await blobs.stage(0, "background");
+    const preempted = stack.use(blobs.scratchFiles.add(() => scratch.size())).signal;
+    stack.defer(async () => await scratch.discard());
+    await scratch.reserve(scratchBytesMax(base.size));
     const io: DeltaIo = {
       readBase: readerOf(base, stack),
       readInput: readerOf(input, stack),
@@ -88,7 +87,8 @@ export class DeltaJobs {
     };
 
     const run = async (deadline: AbortSignal): Promise<void> => {
-      await codec(job, io, deadline).catch((cause: unknown) => {
+      await codec(job, io, AbortSignal.any([deadline, preempted])).catch((cause: unknown) => {
+        preempted.throwIfAborted();
         throw deadline.aborted && !signal.aborted ? new DeltaError("it takes too long") : cause;
       });
     };

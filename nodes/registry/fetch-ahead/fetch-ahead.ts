@@ -15,7 +15,6 @@ import { type ImageManifest, readManifest } from "../../../shared/oci/manifest.t
 import { isImageConfigMediaType, isImageMediaType } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { isInBucket } from "../../cluster/bucket/small-blobs.ts";
-import { EVICTION_FREE_BYTES_MIN } from "../../cluster/gc/evictor.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { FetchedBlob, FetchedFrom } from "../../cluster/transfer/fetched-blob.ts";
 import type { Transfers } from "../../cluster/transfer/transfers.ts";
@@ -40,7 +39,7 @@ const REPOSITORIES_MAX = 16;
 const RANGES_BEFORE_COPY = 4;
 const RANGED_LAYERS_MAX = 10_000;
 
-type FetchAheadDeps = Pick<Ports, "disk" | "clock" | "telemetry"> &
+type FetchAheadDeps = Pick<Ports, "clock" | "telemetry"> &
   Pick<Transfers, "fetchBlob" | "neighbourBlobs" | "holderCache" | "residency"> & {
     readonly metadata: Pick<Metadata, "reader" | "rowSource" | "self">;
     readonly gate: Pick<Gate, "check">;
@@ -58,7 +57,6 @@ export class FetchAhead {
   readonly #windows = new Map<RepositoryName, LayerWindow>();
   /** The ranges of each layer that other regions have served since its last copy was begun. */
   readonly #remoteRanges = new LRUCache<Digest, number>({ maxSize: RANGED_LAYERS_MAX, sizeCalculation: () => 1 });
-  #inFlightBytes = 0;
 
   constructor(deps: FetchAheadDeps) {
     this.#deps = deps;
@@ -158,24 +156,19 @@ export class FetchAhead {
 
   /** Prefetches a blob, unless the policy would currently deny it to an ordinary client of the repository. */
   async #fetch(repo: RepositoryName, { digest, size }: SizedBlob, kind: "config" | "layer"): Promise<void> {
-    const { metadata, residency, gate, disk, fetchBlob, neighbourBlobs, telemetry } = this.#deps;
+    const { metadata, residency, gate, fetchBlob, neighbourBlobs, telemetry } = this.#deps;
     if (!residency.allows(repo) || (await metadata.reader.blobSize(digest)) !== undefined) return;
     if ((await gate.check("blob", repo, digest)) !== undefined) return;
     if (!(await metadata.reader.linksBlob(repo, digest))) return;
     if (neighbourBlobs.isPossible && isInBucket({ size }) && (await neighbourBlobs.sizeOf(digest)) !== undefined) {
       return;
     }
-    if (disk.reserve.freeBytes() - this.#inFlightBytes - size < EVICTION_FREE_BYTES_MIN) return;
-
-    if (!fetchBlob.hasPartOf(digest)) telemetry.count("meridian_blob_fetches_ahead_total", { kind });
-    this.#inFlightBytes += size;
-    try {
+    await fetchBlob.partials.admit({ digest, size }, "prefetch", async () => {
+      if (!fetchBlob.hasPartOf(digest)) telemetry.count("meridian_blob_fetches_ahead_total", { kind });
       // Use client priority for the config: the client's imminent request would restart a background transfer.
       const priority = kind === "config" ? "client" : "background";
       await fetchBlob.prefetch(digest, this.#deps.workers.signal, priority, { repo, trigger: "fetch-ahead" });
-    } finally {
-      this.#inFlightBytes -= size;
-    }
+    });
   }
 
   #runInBackground(work: () => Promise<void>): void {

@@ -11,7 +11,6 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import type { WatchDisk } from "../../cluster/health/watch-disk.ts";
-import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { OutOfSpaceError } from "../../storage/writer/disk-full.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
@@ -29,8 +28,7 @@ const CONCURRENCY = 4;
 const RELEASE_SPACE_BYTES = 10 * 1024 ** 3;
 
 export type WantedImageDeps = ImageCopierDeps &
-  ImagePartsDeps &
-  Pick<Ports, "disk"> & { readonly blobs: Pick<Blobs, "open">; readonly watchDisk: Pick<WatchDisk, "space"> };
+  ImagePartsDeps & { readonly blobs: Pick<Blobs, "open" | "space">; readonly watchDisk: Pick<WatchDisk, "space"> };
 
 export type ImageContext = {
   readonly deps: WantedImageDeps;
@@ -302,7 +300,7 @@ export class WantedImage implements Job {
   async #expectSpaceForUntagged(): Promise<void> {
     const { totalBytes = Number.POSITIVE_INFINITY } = this.#context.deps.watchDisk.space ?? {};
     const reservedBytes = Math.min(RELEASE_SPACE_BYTES, (totalBytes + UPLOAD_FREE_BYTES_MIN) / 2);
-    if ((await this.#context.deps.disk.freeBytes()) >= reservedBytes) return;
+    if ((await this.#context.deps.blobs.space.unreservedBytes()) >= reservedBytes) return;
     const message = `untagged images are not copied with less than ${formatSize(reservedBytes)} free on the disk`;
     throw new OutOfSpaceError("UNAVAILABLE", undefined, { message });
   }

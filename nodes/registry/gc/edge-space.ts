@@ -46,10 +46,12 @@ export class EdgeSpace {
 
   constructor(deps: EdgeSpaceDeps) {
     this.#deps = deps;
-    const { space } = deps.blobs;
-    // Partial transfers are discarded last, because some belong to wanted layers.
-    const discardUnfinished = space.reclaim;
-    space.reclaim = async (bytes) => (await this.#requestSpace(bytes)) || (await discardUnfinished(bytes));
+    deps.blobs.space.reclaimers["edge-images"] = {
+      reclaimableBytes: async () => await Promise.resolve(0),
+      reclaim: async (bytes, priority) => priority !== "background" && (await this.#requestSpace(bytes)),
+      // The size of a download is the hub's word, while that of an upload is only a client's claim.
+      reclaimAhead: async (bytes, priority) => priority === "transfer" && (await this.#requestSpace(bytes)),
+    };
     deps.follow.onChanged(() => {
       this.#hasChanged = true;
     });

@@ -15,6 +15,7 @@ import { ScanWatcher } from "../../cluster/scanning/scan-watcher.ts";
 import { VerdictStore, type VerdictStoreDeps } from "../../cluster/scanning/verdict-store.ts";
 import type { Transfers } from "../../cluster/transfer/transfers.ts";
 import type { Ports } from "../../ports/ports.ts";
+import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Store } from "../../storage/rows/view.ts";
 import { describeScan } from "./describe-scan.ts";
@@ -26,6 +27,7 @@ import { requestScan } from "./request-scan.ts";
 type SecurityDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "scanner"> & {
   readonly config: Pick<NodeConfig, "scanner">;
   readonly metadata: Metadata;
+  readonly blobs: Blobs;
   readonly pushBlob: VerdictStoreDeps["pushBlob"];
   readonly transfers: Transfers;
   readonly policy: PolicyView;

@@ -14,6 +14,7 @@ import type { Random } from "../../ports/random.ts";
 import { inMemory } from "./blob-cache.ts";
 import type { BlobIntegrity } from "./blob-integrity.ts";
 import type { BlobState } from "./blob-state.ts";
+import type { DiskAccount } from "./disk-account.ts";
 import type { BlobCheck, Pace } from "./running-check.ts";
 import { newCacheName } from "./staging-names.ts";
 import { failedCheckError, verifyReads } from "./watch-reads.ts";
@@ -54,11 +55,13 @@ export class BlobReader {
   readonly #state: BlobState;
   readonly #integrity: BlobIntegrity;
   readonly #random: Random;
+  readonly #space: DiskAccount;
 
-  constructor(state: BlobState, integrity: BlobIntegrity, random: Random) {
+  constructor(state: BlobState, integrity: BlobIntegrity, random: Random, space: DiskAccount) {
     this.#state = state;
     this.#integrity = integrity;
     this.#random = random;
+    this.#space = space;
   }
 
   async open(digest: Digest, plan?: ReadPlan): Promise<StoredBlob | undefined> {
@@ -177,6 +180,7 @@ export class BlobReader {
     const { metadata, verified } = this.#state;
     return {
       size,
+      reservedBytes: this.#space.reservedBytes(),
       name: newCacheName(metadata.self, this.#random),
       download: async () => {
         // The blob may have been removed before the cache registered this download.

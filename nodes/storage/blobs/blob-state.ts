@@ -77,7 +77,7 @@ export class BlobState {
 
   /** Maps a disk error to the client's error: retryable if space or descriptors ran out. A failing disk fences the node. */
   handleDiskError(cause: unknown): unknown {
-    if (cause instanceof DiskFullError) return diskFull(undefined, cause);
+    if (cause instanceof DiskFullError) return diskFull(cause);
     if (cause instanceof TooManyFilesError) return tooManyFiles(cause);
     if (!(cause instanceof DurabilityError)) return cause;
     this.metadata.fence(cause);

@@ -38,10 +38,12 @@ import { BlobRemoval, type RemovalCheck } from "./blob-removal.ts";
 import { BlobSelfTests } from "./blob-self-tests.ts";
 import { BlobState } from "./blob-state.ts";
 import { checkPage } from "./check-page.ts";
+import { DiskAccount } from "./disk-account.ts";
 import { IncomingBytes } from "./incoming-bytes.ts";
 import { Pins } from "./pins.ts";
+import type { SpacePriority } from "./reservation.ts";
+import { ScratchFiles } from "./scratch-files.ts";
 import { newFetchName } from "./staging-names.ts";
-import { UploadSpace } from "./upload-space.ts";
 import type { BlobCheck } from "./verified-blobs.ts";
 
 export type BlobsDeps = Pick<Ports, "disk" | "clock" | "random" | "telemetry"> & {
@@ -71,7 +73,8 @@ export type CommitOptions = {
 };
 
 export class Blobs {
-  readonly space: UploadSpace;
+  readonly space: DiskAccount;
+  readonly scratchFiles = new ScratchFiles();
   readonly ageClock: AgeClock;
   readonly pins: Pins;
   readonly selfTests: BlobSelfTests;
@@ -92,13 +95,15 @@ export class Blobs {
     this.#state = new BlobState(deps.blobStore ?? deps.disk, deps);
     this.#removal = new BlobRemoval(this.#state);
     this.#integrity = new BlobIntegrity(this.#state, this.#removal);
-    this.#reader = new BlobReader(this.#state, this.#integrity, deps.random);
     this.selfTests = new BlobSelfTests(this.#state, deps.random);
+    // The disk cache counts as free, because each measurement first trims it to what the disk can spare.
     const freeBytes = async (): Promise<number> => {
       if (deps.diskCache !== undefined) await deps.diskCache.trim();
-      return this.reclaimableBytes + (await this.#state.withDiskErrors(deps.disk.freeBytes));
+      return (deps.diskCache?.bytes() ?? 0) + (await this.#state.withDiskErrors(deps.disk.freeBytes));
     };
-    this.space = new UploadSpace({ disk: { freeBytes }, clock: deps.clock });
+    this.space = new DiskAccount({ disk: { freeBytes }, clock: deps.clock });
+    this.space.reclaimers["scratch-files"] = this.scratchFiles;
+    this.#reader = new BlobReader(this.#state, this.#integrity, deps.random, this.space);
     this.#inlineBytesMax = deps.blobInlineBytesMax ?? BLOB_INLINE_BYTES_MAX;
     invariant(this.#inlineBytesMax <= BLOB_INLINE_BYTES_MAX, "no row is larger than the limit");
   }
@@ -156,11 +161,6 @@ export class Blobs {
   /** How many blobs to check or remove at once. */
   get concurrency(): number {
     return this.#state.concurrency;
-  }
-
-  /** Size of the disk cache. It counts as free, because the cache is trimmed whenever `space` measures the disk. */
-  get reclaimableBytes(): number {
-    return this.#deps.diskCache?.bytes() ?? 0;
   }
 
   /** Blobs that were lost here and have to be fetched again. */
@@ -314,10 +314,10 @@ export class Blobs {
 
   /**
    * Opens temporary storage for about `bytes` incoming bytes; it does not survive a restart. The caller commits or
-   * discards it. @throws {RegistryError} `UNAVAILABLE` when the bytes would take the space that the metadata store
-   * needs, or the node is fenced.
+   * discards it. It reserves no space; see `IncomingBytes.reserve`.
+   * @throws {RegistryError} `UNAVAILABLE` when the bytes do not fit, or the node is fenced.
    */
-  async stage(bytes = 0, newName = newFetchName): Promise<IncomingBytes> {
+  async stage(bytes = 0, priority: SpacePriority = "transfer", newName = newFetchName): Promise<IncomingBytes> {
     const { metadata, random } = this.#deps;
     // Checked first, or a client that streams the bytes as they arrive would get this error instead of the last chunk.
     const fence = metadata.fenceReason();
@@ -330,8 +330,8 @@ export class Blobs {
         retryAfterSeconds: UNAVAILABLE_RETRY_AFTER_SECONDS,
       });
     }
-    await this.space.reserve(bytes);
-    return this.newStaging(newName(metadata.self, random));
+    await this.space.expectFits(bytes, priority);
+    return this.newStaging(newName(metadata.self, random), priority);
   }
 
   /**
@@ -341,21 +341,19 @@ export class Blobs {
   async expectSpaceForManifest(digest: Digest, bytes: number): Promise<void> {
     if (bytes <= MANIFEST_INLINE_BYTES_MAX) return;
     if ((await this.#deps.metadata.reader.contentRow(digest)) !== undefined) return;
-    await this.space.reserve(BLOB_INLINE_COPIES * bytes);
+    await this.space.open("upload").spend(BLOB_INLINE_COPIES * bytes);
   }
 
   /** Creates temporary storage for an incoming blob. `name` must be unused. */
-  newStaging(name: StagingName): IncomingBytes {
-    return new IncomingBytes(
-      name,
-      { clock: this.#deps.clock, disk: this.#deps.disk, space: this.space },
-      this.#inlineBytesMax,
-    );
+  newStaging(name: StagingName, priority: SpacePriority = "upload"): IncomingBytes {
+    const { clock, disk } = this.#deps;
+    return new IncomingBytes(name, { clock, disk, reservation: this.space.open(priority) }, this.#inlineBytesMax);
   }
 
   /** Like `newStaging`, for a file that was staged before. */
-  resumeStaging(file: Staging): IncomingBytes {
-    return IncomingBytes.resume(file, { clock: this.#deps.clock, disk: this.#deps.disk, space: this.space });
+  resumeStaging(file: Staging, priority: SpacePriority = "upload"): IncomingBytes {
+    const { clock, disk } = this.#deps;
+    return IncomingBytes.resume(file, { clock, disk, reservation: this.space.open(priority) });
   }
 
   /** Lets a remote store take the bytes while they arrive. Pass the result to `commitWith`, and dispose of it. */
@@ -409,7 +407,7 @@ export class Blobs {
     const { repo, actor, also } = options;
     const size = staging.size();
     const inline = staging.inlineBytes();
-    if (inline !== undefined) await this.space.reserve(BLOB_INLINE_COPIES * size);
+    if (inline !== undefined) await staging.spendInline();
     else await this.#makeDurable(staging, digest, options.put);
     await this.#trustWritten(digest, size);
     const name = async (transaction: Transaction): Promise<void> => {

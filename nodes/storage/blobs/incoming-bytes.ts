@@ -9,14 +9,14 @@
 import { hash } from "node:crypto";
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { invariant } from "../../../shared/invariant.ts";
-import { PROGRESS_TTL_MS } from "../../../shared/limits.ts";
+import { BLOB_INLINE_COPIES, PROGRESS_TTL_MS } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { type Digest, type DigestAlgorithm, digestFromHex } from "../../../shared/oci/digest.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Disk } from "../../ports/disk.ts";
 import type { OpenFile, Sendable } from "../../ports/sendable.ts";
 import type { Staging, StagingName } from "../../ports/staging.ts";
-import type { UploadSpace } from "./upload-space.ts";
+import type { Reservation } from "./reservation.ts";
 
 const EMPTY = new Uint8Array();
 /** An fsync reports no progress, so it is taken to advance for as long as it would need at this rate. */
@@ -27,7 +27,7 @@ const READS_PER_UPLOAD = 2;
 type IncomingDeps = {
   readonly clock: Clock;
   readonly disk: Pick<Disk, "stage">;
-  readonly space: Pick<UploadSpace, "append">;
+  readonly reservation: Reservation;
 };
 
 export class IncomingBytes implements Staging {
@@ -66,6 +66,25 @@ export class IncomingBytes implements Staging {
     return this.#deps.clock.monotonicMs() < this.#advancingUntilMs;
   }
 
+  /** Whether it is background work that the disk's account has stopped. Its bytes are intact. */
+  get hasYielded(): boolean {
+    return this.#deps.reservation.hasYielded();
+  }
+
+  /**
+   * Reserves disk space for `bytes` more, until the staging ends or the result is disposed of.
+   * @throws {OutOfSpaceError}
+   */
+  async reserve(bytes: number): Promise<Disposable> {
+    await this.#withLock(async () => await this.#deps.reservation.reserve(bytes));
+    return this.#deps.reservation;
+  }
+
+  /** Takes the disk space that the bytes need as a row. @throws {OutOfSpaceError} */
+  async spendInline(): Promise<void> {
+    await this.#deps.reservation.spend(BLOB_INLINE_COPIES * this.size());
+  }
+
   /** Declares the expected size. If it is too large to be inline, the file is created before the first byte arrives. */
   async expect(bytes: number): Promise<void> {
     if (bytes > this.#inlineBytesMax) await this.#withLock(async () => void (await this.#spillToFile()));
@@ -75,13 +94,13 @@ export class IncomingBytes implements Staging {
     return this.#file?.size() ?? this.#inline?.length ?? 0;
   }
 
-  /** @throws {RegistryError} `UNAVAILABLE` when the bytes would use the disk's safety margin. */
+  /** @throws {RegistryError} `UNAVAILABLE` when the bytes do not fit on the disk. */
   async append(bytes: Uint8Array): Promise<void> {
     await this.#withLock(async () => {
       const inlineBytes = this.#inline;
       const fitsInline = inlineBytes !== undefined && inlineBytes.length + bytes.length <= this.#inlineBytesMax;
       if (!fitsInline) await this.#spillToFile();
-      await this.#onFile(async (file) => await this.#deps.space.append(file, bytes));
+      await this.#onFile(async (file) => await this.#deps.reservation.append(file, bytes));
       this.#inline = fitsInline ? concatUnpooled(inlineBytes, bytes) : undefined;
     });
   }
@@ -131,13 +150,13 @@ export class IncomingBytes implements Staging {
     await this.#withLock(async () => {
       this.#noteAdvancing(this.size() / SYNC_BYTES_PER_MS_MIN);
       await (await this.#spillToFile()).commit(digest);
-      this.#hasEnded = true;
+      this.#end();
     });
   }
 
   async discard(): Promise<void> {
     await this.#mutex.run(async () => {
-      this.#hasEnded = true;
+      this.#end();
       await this.#file?.discard();
     });
   }
@@ -145,7 +164,7 @@ export class IncomingBytes implements Staging {
   /** Closes the staging file without deleting it. Bytes that are only in memory are dropped. */
   async close(): Promise<void> {
     await this.#mutex.run(async () => {
-      this.#hasEnded = true;
+      this.#end();
       await this.#file?.close();
     });
   }
@@ -171,6 +190,11 @@ export class IncomingBytes implements Staging {
     });
   }
 
+  #end(): void {
+    this.#hasEnded = true;
+    this.#deps.reservation[Symbol.dispose]();
+  }
+
   #expectOpen(): void {
     if (this.#hasEnded) throw new Error(`the staging ${this.name} has ended`);
   }
@@ -180,7 +204,7 @@ export class IncomingBytes implements Staging {
     if (this.#file !== undefined) return this.#file;
     const file = await this.#deps.disk.stage(this.name);
     try {
-      await this.#deps.space.append(file, this.#inline ?? EMPTY);
+      await this.#deps.reservation.append(file, this.#inline ?? EMPTY);
     } catch (cause) {
       await file.discard();
       throw cause;

@@ -7,8 +7,10 @@ import type { StagingArea, StagingName } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
 import type { SizedBlob } from "../images/repository-graph.ts";
+import { OutOfSpaceError } from "../writer/disk-full.ts";
 import type { Blobs } from "./blobs.ts";
 import type { IncomingBytes } from "./incoming-bytes.ts";
+import type { Reservation, SpacePriority } from "./reservation.ts";
 import { isPartialName, partialName } from "./staging-names.ts";
 
 /** Downloads of smaller blobs restart from the beginning. */
@@ -18,18 +20,23 @@ export const PARTIAL_TTL_MS = 6 * 60 * 60 * 1000;
 
 export type PartialBlobsDeps = {
   readonly disk: StagingArea;
-  readonly blobs: Pick<Blobs, "stage" | "newStaging" | "resumeStaging" | "handleDiskError">;
+  readonly blobs: Pick<Blobs, "space" | "stage" | "newStaging" | "resumeStaging" | "handleDiskError">;
   readonly timers: Timers;
   readonly telemetry: Pick<Telemetry, "log">;
 };
 
+/** Space that is reserved for a transfer which has not begun. */
+type Admission = { readonly priority: SpacePriority; readonly reservation: Reservation; size: number };
+
+/** Why a copy did not fit, with the blob's real size if its source has stated that. */
+export type RefusedCopy = { readonly size: number; readonly refusal: OutOfSpaceError };
+
 export class PartialBlobs {
-  /** Called with the size that the source node declares when a blob is replicated here. May throw to reject it. */
-  onCopy: (blob: SizedBlob) => void = () => {};
   readonly #deps: PartialBlobsDeps;
   readonly #inUse = new Set<StagingName>();
   readonly #idle = new Map<StagingName, { readonly size: number; readonly expiry: Timer }>();
   readonly #arrivals = new Map<Digest, Promise<unknown>>();
+  readonly #admissions = new Map<Digest, Admission>();
   #taskQueue = Promise.resolve();
 
   constructor(deps: PartialBlobsDeps) {
@@ -49,23 +56,55 @@ export class PartialBlobs {
     for (const { expiry } of this.#idle.values()) expiry.cancel();
   }
 
-  /** Like `Blobs.stage`, but resumes from a saved prefix of the blob if there is one. The caller must `release` it. */
+  /**
+   * Reserves space for the blob, and runs `copy`, whose transfer takes over the reservation. Returns the refusal if the
+   * blob does not fit, at first or later.
+   */
+  async admit(
+    { digest, size }: SizedBlob,
+    priority: "background" | "prefetch",
+    copy: () => Promise<void>,
+  ): Promise<RefusedCopy | undefined> {
+    await this.waitForArrival(digest);
+    using reservation = this.#deps.blobs.space.open(priority);
+    const admission = { priority, reservation, size };
+    const isFirst = this.#admissions.getOrInsert(digest, admission) === admission;
+    const isRunning = (): boolean => this.#inUse.has(partialName(digest));
+    try {
+      // The whole size, because a saved prefix counts as reclaimable until a transfer resumes it.
+      if (isFirst && !isRunning()) await reservation.reserve(size);
+      if (isRunning()) reservation[Symbol.dispose]();
+      await copy();
+      return undefined;
+    } catch (cause) {
+      if (cause instanceof OutOfSpaceError) return { size: admission.size, refusal: cause };
+      throw cause;
+    } finally {
+      if (isFirst) this.#admissions.delete(digest);
+    }
+  }
+
+  /** Like `Blobs.stage`, but reserves the missing bytes, and resumes from a saved prefix. The caller must `release` it. */
   async stage(digest: Digest, size: number, isCopy: boolean): Promise<IncomingBytes> {
     const { disk, blobs } = this.#deps;
     const name = partialName(digest);
-    if (isCopy) this.onCopy({ digest, size });
-    // This checks the fence and the free space, and creates no file yet.
-    const temporary = await blobs.stage(Math.max(0, size - (this.#idle.get(name)?.size ?? 0)));
-    if (size < RESUMABLE_BYTES_MIN || this.#inUse.has(name)) return temporary;
+    if (size < RESUMABLE_BYTES_MIN || this.#inUse.has(name)) return await this.stageFresh(digest, size, isCopy);
 
+    const priority = this.#takeOver({ digest, size }, isCopy);
     this.#inUse.add(name);
     try {
       await this.#taskQueue;
+      // This checks the fence and the space before a prefix is hashed again, and creates no file.
+      await blobs.stage(Math.max(0, size - this.sizeOf(digest)), priority);
       const file = await disk.resume(name);
       this.#forget(name);
-      if (file === undefined) return blobs.newStaging(name);
-      if (file.size() >= size) await file.truncate(size - 1);
-      return blobs.resumeStaging(file);
+      if (file !== undefined && file.size() >= size) await file.truncate(size - 1);
+      const staging = file === undefined ? blobs.newStaging(name, priority) : blobs.resumeStaging(file, priority);
+      await staging.reserve(size - staging.size()).catch(async (cause: unknown) => {
+        await this.release(staging, true);
+        throw cause;
+      });
+      return staging;
     } catch (cause) {
       this.#inUse.delete(name);
       throw cause;
@@ -74,15 +113,16 @@ export class PartialBlobs {
 
   /** Like `stage`, but always starts empty and cannot be resumed. */
   async stageFresh(digest: Digest, size: number, isCopy: boolean): Promise<IncomingBytes> {
-    if (isCopy) this.onCopy({ digest, size });
-    return await this.#deps.blobs.stage(size);
+    const staging = await this.#deps.blobs.stage(0, this.#takeOver({ digest, size }, isCopy));
+    await staging.reserve(size);
+    return staging;
   }
 
-  /** Closes the staging file if it was interrupted and is resumable; otherwise deletes it. */
+  /** Closes the staging file if it is resumable and was interrupted, or had to yield its space; otherwise deletes it. */
   async release(staging: IncomingBytes, isInterrupted: boolean): Promise<void> {
     const { name } = staging;
     try {
-      const isResumable = isInterrupted && isPartialName(name) && staging.size() > 0;
+      const isResumable = (isInterrupted || staging.hasYielded) && isPartialName(name) && staging.size() > 0;
       if (!isResumable || this.#idle.size >= IDLE_FILES_MAX) return await staging.discard();
       this.#keep(name, staging.size());
       await staging.close();
@@ -147,6 +187,15 @@ export class PartialBlobs {
     for (const [name] of kept) this.#inBackground(async () => await this.#discard(name));
     await this.#taskQueue;
     return kept.some(([name]) => !this.#idle.has(name));
+  }
+
+  /** Ends the reservation that `admit` has made for the blob, if any, and returns the priority of its transfer. */
+  #takeOver({ digest, size }: SizedBlob, isCopy: boolean): SpacePriority {
+    const admission = this.#admissions.get(digest);
+    if (admission === undefined) return "transfer";
+    admission.reservation[Symbol.dispose]();
+    admission.size = size;
+    return isCopy && admission.priority === "background" ? "background" : "transfer";
   }
 
   async #discard(name: StagingName): Promise<void> {

@@ -138,7 +138,7 @@ export class Uploads {
     if (fence !== undefined) throw fencedError(fence);
     metadata.writeGate.expectNoHold("leaving");
     metadata.writeGate.expectNoHold("prefix");
-    await this.#deps.blobs.space.reserve();
+    await this.#deps.blobs.space.open("upload").spend(0);
     const ids = await this.#recovery.ids(actor);
     this.#sessions.expectCapacity(client);
 
@@ -361,10 +361,8 @@ export class Uploads {
     const end = range === undefined ? undefined : range.end + 1;
     session.beginning = session.beginning.slice(0, offset);
     request.onStoring?.(staging);
-    if (declaredBytes > 0) {
-      await meter?.checkDeclaredSize(offset + declaredBytes);
-      await this.#deps.blobs.space.expectFits(declaredBytes);
-    }
+    if (declaredBytes > 0) await meter?.checkDeclaredSize(offset + declaredBytes);
+    using _ = declaredBytes > 0 ? await staging.reserve(declaredBytes) : undefined;
     for await (const bytes of body) {
       signal.throwIfAborted();
       if (end !== undefined && staging.size() + bytes.length > end) throw outOfOrder(offset);

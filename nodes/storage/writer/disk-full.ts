@@ -1,15 +1,23 @@
+import { formatSize } from "../../../shared/format.ts";
 import { DISK_FULL_RETRY_AFTER_SECONDS, UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 
 export class OutOfSpaceError extends RegistryError {}
 
-/** Returns the error for a client whose bytes or change do not fit on the disk. */
-export function diskFull(freeBytes: number | undefined, cause?: unknown): RegistryError {
-  const detail = freeBytes === undefined ? undefined : { freeBytes };
-  return new OutOfSpaceError("UNAVAILABLE", detail, {
+/** Returns the error for a client whose bytes or change the disk itself has refused. */
+export function diskFull(cause: unknown): RegistryError {
+  return new OutOfSpaceError("UNAVAILABLE", undefined, {
     message: "disk full",
     retryAfterSeconds: DISK_FULL_RETRY_AFTER_SECONDS,
     cause,
+  });
+}
+
+/** Returns the error for a need that the disk's account refuses. `availableBytes` includes what can be reclaimed. */
+export function doesNotFit(detail: Record<"neededBytes" | "availableBytes" | "freeBytes", number>): RegistryError {
+  return new OutOfSpaceError("UNAVAILABLE", detail, {
+    message: `disk full: needs at least ${formatSize(detail.neededBytes)}, has room for ${formatSize(detail.availableBytes)}`,
+    retryAfterSeconds: DISK_FULL_RETRY_AFTER_SECONDS,
   });
 }
 

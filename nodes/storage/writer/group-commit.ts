@@ -196,7 +196,7 @@ export class GroupCommit {
   /** Rejects the transactions of a batch of which nothing was written. Later ones may find free space again. */
   #refuse({ entries }: Batch, cause: DiskFullError): void {
     this.#transactionsInFlight -= entries.length;
-    for (const { transaction } of entries) transaction.refuse(diskFull(undefined, cause));
+    for (const { transaction } of entries) transaction.refuse(diskFull(cause));
   }
 }
 

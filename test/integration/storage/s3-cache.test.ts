@@ -414,13 +414,16 @@ describe("the disk cache of a node on S3", needs("seaweedfs"), () => {
   test("gives all its room to uploads, while its clients go on from the bucket", async () => {
     const { blobs, volume, push, pull, files, hold } = await openNode(server);
     await pull(await push("whole"));
-    await blobs.space.reserve(volume.bytes - UPLOAD_FREE_BYTES_MIN);
+    await blobs.space.open("upload").spend(volume.bytes - UPLOAD_FREE_BYTES_MIN);
     const digest = await push("partial");
     const release = hold();
 
     const pulled = await pull(digest, async () => {
       volume.bytes = UPLOAD_FREE_BYTES_MIN + 32 * MIB;
-      await blobs.space.reserve(32 * MIB).finally(release);
+      await blobs.space
+        .open("upload")
+        .spend(32 * MIB)
+        .finally(release);
     });
 
     expect([pulled, await files()]).toEqual([digest, []]);

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
-import { EVICTION_FREE_BYTES_MIN } from "../../../nodes/cluster/gc/evictor.ts";
 import { HOLDERS_TTL_MS } from "../../../nodes/cluster/transfer/holder-cache.ts";
 import { IMAGE_TTL_MS } from "../../../nodes/registry/fetch-ahead/recent-images.ts";
+import { EVICTION_FREE_BYTES_MIN } from "../../../nodes/storage/blobs/reservation.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";

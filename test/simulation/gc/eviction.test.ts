@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from "vitest";
-import { EVICTION_FREE_BYTES_MIN } from "../../../nodes/cluster/gc/evictor.ts";
+import { EVICTION_FREE_BYTES_MIN } from "../../../nodes/storage/blobs/reservation.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";

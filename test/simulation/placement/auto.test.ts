@@ -2,7 +2,7 @@ import { expect, test, vi } from "vitest";
 import { runStory } from "../../../cluster-sim/runner/run.ts";
 import { drawStory } from "../../../cluster-sim/stories/story.ts";
 import { DemandRecords } from "../../../nodes/cluster/demand/demand-records.ts";
-import { COPY_FREE_BYTES_MIN } from "../../../nodes/cluster/placement/disk-budget.ts";
+import { COPY_FREE_BYTES_MIN } from "../../../nodes/storage/blobs/reservation.ts";
 import { addChecksum } from "../../../nodes/storage/schema/envelope.ts";
 import { bytesOf, DEMAND } from "../../../nodes/storage/schema/keys.ts";
 import { DEMAND_MS } from "../../../shared/cluster/demand.ts";

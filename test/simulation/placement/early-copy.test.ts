@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { UPLOAD_STREAM_IDLE_MS } from "../../../nodes/cluster/early-copy/upload-streamer.ts";
-import { COPY_FREE_BYTES_MIN } from "../../../nodes/cluster/placement/disk-budget.ts";
+import { COPY_FREE_BYTES_MIN } from "../../../nodes/storage/blobs/reservation.ts";
 import { partialName } from "../../../nodes/storage/blobs/staging-names.ts";
 import { PURGE_LISTED_MAX } from "../../../shared/api/purge.ts";
 import { mapAsync } from "../../../shared/collections/map-async.ts";
@@ -398,6 +398,8 @@ describe("a large upload", () => {
 
   test("shares the disk's room with the other uploads that are streamed", async () => {
     const { world, us, session } = await started();
+    // The node allocates its own reserve first.
+    await world.runFor(20_000);
     leaveFree(us, 32 * MIB);
     const uploads = [await session(), await session(), await session()];
 

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { COPY_RETRY } from "../../../nodes/cluster/placement/copy-queue.ts";
-import { COPY_FREE_BYTES_MIN } from "../../../nodes/cluster/placement/disk-budget.ts";
+import { COPY_FREE_BYTES_MIN } from "../../../nodes/storage/blobs/reservation.ts";
 import { bytesOf, UPGRADE_STATE } from "../../../nodes/storage/schema/keys.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_INDEX } from "../../../shared/oci/media-types.ts";

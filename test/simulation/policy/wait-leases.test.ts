@@ -1,8 +1,7 @@
 /** What `wait` has confirmed still holds when the deployment follows. */
 import { describe, expect, test } from "vitest";
-import { EVICTION_FREE_BYTES_MIN } from "../../../nodes/cluster/gc/evictor.ts";
-import { COPY_FREE_BYTES_MIN } from "../../../nodes/cluster/placement/disk-budget.ts";
 import type { WaitedLevel } from "../../../nodes/cluster/status/image-replication.ts";
+import { COPY_FREE_BYTES_MIN, EVICTION_FREE_BYTES_MIN } from "../../../nodes/storage/blobs/reservation.ts";
 import { parseRegion } from "../../../shared/cluster/identity.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { content, descriptorOf, image } from "../../support/fixtures/oci-fixtures.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { COPY_FREE_BYTES_MIN } from "../../../nodes/cluster/placement/disk-budget.ts";
+import { COPY_FREE_BYTES_MIN } from "../../../nodes/storage/blobs/reservation.ts";
 import { UPLOAD_ABANDONED_MS, UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { layer, leaveFree, MB, stagedBytes, Uploader } from "./uploader.ts";

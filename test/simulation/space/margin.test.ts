@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { COPY_FREE_BYTES_MIN } from "../../../nodes/cluster/placement/disk-budget.ts";
+import { COPY_FREE_BYTES_MIN } from "../../../nodes/storage/blobs/reservation.ts";
 import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { manifestOf, SimCluster } from "../../support/simulated/sim-cluster.ts";
@@ -7,7 +7,7 @@ import { LAZY } from "../placement/placing.ts";
 import { APP, pullManifest, startCache } from "../upstreams/cached-image.ts";
 import { layer, leaveFree, MB, Uploader } from "./uploader.ts";
 
-const DISK_FULL = { status: 503, message: "disk full" };
+const DISK_FULL = { status: 503, message: expect.stringMatching(/^disk full/) };
 
 function stating(blob: Buffer, size: number): Buffer {
   return Buffer.from(manifestOf([blob]).toString().replace(`"size":${blob.length}`, `"size":${size}`));

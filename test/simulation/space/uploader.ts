@@ -56,8 +56,19 @@ export class Uploader {
     await this.finish(await this.begin(blob, chunkMs), blob);
   }
 
-  async whole(blob: Buffer, declaredBytes?: number): Promise<void> {
-    const request = { repo: this.#repo, digest: digestOf(blob), body: this.#chunksOf(blob, 1), declaredBytes, actor };
+  async whole(blob: Buffer, declaredBytes?: number, chunkMs = 1): Promise<void> {
+    const body = this.#chunksOf(blob, chunkMs);
+    const request = { repo: this.#repo, digest: digestOf(blob), body, declaredBytes, actor };
+    await this.#member.node.operations.pushBlob(request, SIGNAL);
+  }
+
+  /** Declares a size, and sends nothing until `ended`. Then it sends a byte that does not match the digest. */
+  async stalled(declaredBytes: number, ended: Promise<unknown>): Promise<void> {
+    async function* silence(): AsyncGenerator<Uint8Array> {
+      await ended;
+      yield Buffer.from("?");
+    }
+    const request = { repo: this.#repo, digest: digestOf(Buffer.from("!")), body: silence(), declaredBytes, actor };
     await this.#member.node.operations.pushBlob(request, SIGNAL);
   }
 

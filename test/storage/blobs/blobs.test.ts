@@ -154,7 +154,7 @@ describe("a blob", () => {
     await expect(node.blobs.stage(11)).rejects.toMatchObject({
       code: "UNAVAILABLE",
       status: 503,
-      message: "disk full",
+      message: "disk full: needs at least 11B, has room for 10B",
     });
     await (await node.blobs.stage(10)).discard();
 

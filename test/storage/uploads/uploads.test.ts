@@ -160,7 +160,7 @@ describe("a session", () => {
     await expect(attempt).rejects.toMatchObject({
       code: "UNAVAILABLE",
       status: 503,
-      message: "disk full",
+      message: expect.stringMatching(/^disk full/),
       retryAfterSeconds: 60,
       detail: { freeBytes: UPLOAD_FREE_BYTES_MIN - 1 },
     });

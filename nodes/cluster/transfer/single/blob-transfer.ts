@@ -120,7 +120,7 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   #isGateway = false;
   /** The current stream, if its source throttles it at background priority. */
   #throttled: Stream | undefined;
-  /** Whether a background copy wants the blob, so that it counts against placement's disk budget. */
+  /** Whether a background copy wants the blob, so that it may have to leave the margin of background work. */
   #isCopy = false;
   #phase: Phase = "fetching";
   #cleanup = Promise.resolve();
