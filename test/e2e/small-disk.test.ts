@@ -8,7 +8,7 @@ import { needs } from "../support/runner/requirements.ts";
 import { temporaryFolder } from "../support/temporary-folder.ts";
 
 const [EU, US] = ["127.0.0.1:5001", "127.0.0.1:5002"];
-const FIGURES = "disk full: needs at least [\\d.]+[MG]iB, has room for [\\d.]+[MG]iB";
+const FIGURES = "disk full: needs (at least|more than) [\\d.]+[MG]iB, has room for [\\d.]+[MG]iB";
 
 /** Returns a script that uploads zeros with their length in one request, and prints the response. */
 function postZeros(mebibytes: number): string {

@@ -15,8 +15,9 @@ export function diskFull(cause: unknown): RegistryError {
 
 /** Returns the error for a need that the disk's account refuses. `availableBytes` includes what can be reclaimed. */
 export function doesNotFit(detail: Record<"neededBytes" | "availableBytes" | "freeBytes", number>): RegistryError {
+  const [needed, available] = [formatSize(detail.neededBytes), formatSize(detail.availableBytes)];
   return new OutOfSpaceError("UNAVAILABLE", detail, {
-    message: `disk full: needs at least ${formatSize(detail.neededBytes)}, has room for ${formatSize(detail.availableBytes)}`,
+    message: `disk full: needs ${needed === available ? "more than" : "at least"} ${needed}, has room for ${available}`,
     retryAfterSeconds: DISK_FULL_RETRY_AFTER_SECONDS,
   });
 }

@@ -154,7 +154,7 @@ test("a scan that does not fit fails with that cause, and is repeated once the i
   await cluster.world.runFor(15_000);
 
   expect([(await scanAt(eu, digest)).status, scanner.read]).toEqual(["failed", []]);
-  expect(JSON.stringify(await scanAt(eu, digest))).toContain("disk full: needs at least");
+  expect(JSON.stringify(await scanAt(eu, digest))).toContain("disk full: needs ");
   leaveFree(eu, COPY_FREE_BYTES_MIN + bytes);
   await cluster.world.runFor(60_000);
   expect(await scanAt(eu, digest)).toMatchObject({ status: "scanned" });
