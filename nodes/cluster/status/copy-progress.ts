@@ -1,8 +1,7 @@
 /** Works out how far a region's copy of an image is, from the transfers in its nodes' reports. */
-import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { BATCHED_BLOB_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import type { NodeReport, TransferReport } from "../../ports/peers.ts";
+import type { PlacementReport, TransferReport } from "../../ports/peers.ts";
 
 export type CopyProgress = {
   /** At least 1, because a layer is missing until it has been verified and stored. */
@@ -11,7 +10,10 @@ export type CopyProgress = {
   readonly msLeft?: number;
 };
 
-type Reporting = { readonly node: NodeId; readonly report: NodeReport | undefined };
+export type Reporting = {
+  readonly node: string;
+  readonly report: { readonly placement?: Pick<PlacementReport, "pauseReason" | "transfers"> | undefined } | undefined;
+};
 
 const COPYING = "it is being copied";
 
@@ -58,7 +60,7 @@ function whyPaused(nodes: readonly Reporting[]): string | undefined {
 function furthestTransfers(
   nodes: readonly Reporting[],
   blobs: readonly Digest[],
-): readonly (TransferReport & { readonly node: NodeId })[] {
+): readonly (TransferReport & { readonly node: string })[] {
   const wanted = new Set(blobs);
   const ascending = nodes
     .flatMap(({ node, report }) => (report?.placement?.transfers ?? []).map((one) => ({ ...one, node })))

@@ -23,6 +23,6 @@ test("replication, status and wait show the rate and the time left of a layer's 
   const wait = ["wait", image, "--level", "resident", "--timeout", "1s"];
   const [shown, quiet] = await Promise.all([wait, [...wait, "-q"]].map((words) => type(words, { isTerminal: true })));
 
-  expect(shown.err).toMatch(new RegExp(`us: \\d+MiB to copy; ${RATE}`));
-  expect(quiet.err).not.toContain("to copy");
+  expect(shown?.err).toMatch(new RegExp(`us: \\d+MiB to copy; ${RATE}`));
+  expect(quiet?.err).not.toContain("to copy");
 });

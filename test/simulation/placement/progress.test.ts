@@ -21,7 +21,7 @@ async function startCopy(names = ["eu-1", "us-1"]): Promise<SimCluster> {
   const cluster = await SimCluster.start(names);
   await cluster.apply({ replication: [LAZY] });
   await push(cluster.at("eu-1"), "model:v1", LAYER);
-  const replication = [{ ...EAGER, regions: { us: "eager" }, minRegions: 1 }] as const;
+  const replication = [{ ...EAGER, regions: { us: "eager" as const }, minRegions: 1 }];
   await cluster.apply({ replication, bandwidth: [{ from: "eu", to: "us", limit: `${RATE}B/s` }] });
   await cluster.world.runFor(30_000);
   return cluster;

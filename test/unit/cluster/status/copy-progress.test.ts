@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { copyStateOf, whyNotBegun } from "../../../../nodes/cluster/status/copy-progress.ts";
+import { copyStateOf, type Reporting, whyNotBegun } from "../../../../nodes/cluster/status/copy-progress.ts";
+import type { TransferReport } from "../../../../nodes/ports/peers.ts";
 import { BATCHED_BLOB_BYTES_MAX } from "../../../../shared/limits.ts";
 import { digestOf } from "../../../../shared/oci/digest.ts";
 
@@ -7,8 +8,8 @@ const GIB = 2 ** 30;
 const [MODEL, OTHER] = [digestOf(Buffer.from("model")), digestOf(Buffer.from("other"))];
 const MISSING = { bytes: 200 * GIB, listed: [MODEL] };
 
-function reporting(node, transfer, pauseReason?) {
-  const transfers = [{ digest: MODEL, receivedBytes: 0, bytesPerSecond: 0, ...transfer }];
+function reporting(node: string, transfer: Partial<TransferReport>, pauseReason?: string): Reporting {
+  const transfers = [{ digest: MODEL, receivedBytes: 0, bytesPerSecond: 0, standstill: undefined, ...transfer }];
   return { node, report: { placement: { transfers, pauseReason } } };
 }
 
@@ -37,7 +38,7 @@ test("a layer that has arrived but is not stored yet does not count as done", ()
 
 test("a copy that has not begun waits for space or for other layers, unless it may be in a batch", () => {
   const busy = { digest: OTHER, bytesPerSecond: 1 };
-  const why = (node, bytesMissing) => whyNotBegun([node], { partsMissing: 1, bytesMissing });
+  const why = (node: Reporting, bytesMissing: number) => whyNotBegun([node], { partsMissing: 1, bytesMissing });
 
   expect([
     why(reporting("us-1", busy, "its disk is nearly full"), GIB),
