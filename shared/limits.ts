@@ -185,6 +185,12 @@ export const LATE_ANSWER_MS_MAX = 15_000;
 export const OFFERS_PER_CALL_MAX = 1_000;
 /** How long after its commit an upload is still streamed to other regions. Pulls there wait meanwhile. */
 export const UPLOAD_TAIL_MS = 2_000;
+/** The same for a copy that a write concern may wait for. */
+export const PACED_UPLOAD_TAIL_MS = 15_000;
+/** Under a write concern, an upload above this size is slowed to its copies. Smaller ones wait for nothing. */
+export const PACED_BYTES_MIN = 8 * MIB;
+/** No upload is slowed below this rate, so that no proxy or forwarding node takes its connection for stalled. */
+export const UPLOAD_PACED_BYTES_PER_SECOND_MIN = 128 * 1024;
 /**
  * Maximum size of a gRPC message. The default of grpc-js, 4 MiB, has no room for the largest manifest and its envelope.
  */

@@ -125,7 +125,7 @@ type Life = {
 const STOP_GRACE_MS = 2_000;
 /** Pause before a process that could not start is started again. */
 const RESTART_MS = 500;
-const FOR_SMALL_LAYERS = { deltaLayerBytesMin: 0, streamThreshold: { bytes: 1, delayMs: 0 } };
+const FOR_SMALL_LAYERS = { deltaLayerBytesMin: 0, streamThreshold: { bytes: 1, delayMs: 0 }, pacedBytesMin: 64 };
 const DISK_MS_MAX = 2;
 const JOURNAL_MS_MAX = 2;
 

@@ -133,7 +133,8 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
       return await pinVerified(deps, kept, pinMs);
     },
     offer: async (offers) => await Promise.resolve(deps.acceptOffers.run(caller, offers)),
-    readUpload: (upload, signal) => deps.offerUploads.read(caller, upload, signal),
+    readUpload: (upload, signal, options) => deps.offerUploads.read(caller, upload, options?.span, signal),
+    reportUpload: async (report) => await Promise.resolve(deps.offerUploads.report(caller, report)),
     settle: async (members) => await answerBarrier(deps, members),
     collect: async (action) => await deps.gc.perform(action),
     purge: async (step, signal) => await deps.gc.purgeStep(step, signal),

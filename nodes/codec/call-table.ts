@@ -86,7 +86,13 @@ import {
   refusalFromMessage,
   refusalToMessage,
 } from "./members.ts";
-import { offersFromMessage, offersToMessage } from "./offers.ts";
+import {
+  offersFromMessage,
+  offersToMessage,
+  uploadProgressFromMessage,
+  uploadProgressToMessage,
+  uploadSpanFromMessage,
+} from "./offers.ts";
 import {
   decodeRepository,
   demandFromMessage,
@@ -332,8 +338,21 @@ const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = 
     response: [(waitMs) => ({ waitMs }), ({ waitMs }) => milliseconds(waitMs)],
   }),
   readUpload: download((proto: Proto) => proto.blobs.ReadUpload, {
-    request: [(upload) => ({ upload }), ({ upload }, signal) => [integer(upload), signal]],
+    request: [
+      (upload, _, options) => ({ upload, ...options?.span }),
+      (message, signal) => [integer(message.upload), signal, { span: uploadSpanFromMessage(message) }],
+    ],
     options: (_upload, _signal, readOptions) => readOptions,
+  }),
+  reportUpload: unary((proto: Proto) => proto.blobs.ReportUpload, "control", {
+    request: [
+      (report) => report,
+      ({ upload, receivedBytes, isStoring }, signal) => [
+        { upload: integer(upload), receivedBytes: integer(receivedBytes), isStoring },
+        signal,
+      ],
+    ],
+    response: [uploadProgressToMessage, uploadProgressFromMessage],
   }),
   readBatch: download((proto: Proto) => proto.blobs.ReadBatch, {
     request: [batchRequestToMessage, (message, signal) => [batchRequestFromMessage(message), signal]],

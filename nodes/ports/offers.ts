@@ -7,7 +7,30 @@ import type { RepositoryName } from "../../shared/oci/reference.ts";
 export type UploadNumber = number;
 
 /** A large upload that is still arriving, which the callee may stream with `readUpload`. */
-export type UploadOffer = { readonly kind: "upload"; readonly repo: RepositoryName; readonly upload: UploadNumber };
+export type UploadOffer = {
+  readonly kind: "upload";
+  readonly repo: RepositoryName;
+  readonly upload: UploadNumber;
+  /** A write concern may wait for the copy, so the callee is to call `reportUpload`. Since protocol 8. */
+  readonly isPaced: boolean;
+};
+
+/** How far a node has copied a paced upload. `isStoring` says that it has yet to move the copy to a bucket. */
+export type StreamerReport = {
+  readonly upload: UploadNumber;
+  readonly receivedBytes: number;
+  readonly isStoring: boolean;
+};
+
+export type UploadProgress = {
+  /** The bytes that have arrived from the client. */
+  readonly size: number;
+  /** Whether the caller's copy has client priority. */
+  readonly isUrgent: boolean;
+  /** What the upload is to become, once the client has said so. Not verified, unless `isCommitted`. */
+  readonly expected: { readonly digest: Digest; readonly size: number } | undefined;
+  readonly isCommitted: boolean;
+};
 
 /** A blob that is durable at the caller. */
 export type StoredBlobOffer = {

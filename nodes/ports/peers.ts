@@ -32,11 +32,12 @@ import type { SettingsFingerprints } from "../../shared/config/region-settings.t
 import type { CausalToken } from "../../shared/crdt/causal-token.ts";
 import type { Hlc } from "../../shared/crdt/hlc.ts";
 import type { Dot, VersionVector } from "../../shared/crdt/version-vector.ts";
+import type { ByteSpan } from "../../shared/oci/byte-range.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, Tag } from "../../shared/oci/reference.ts";
 import type { HistoriesPage, HistoriesQuery, HistoryCoverage } from "./histories.ts";
 import type { LastValues, LastValuesQuery } from "./last-values.ts";
-import type { Offer, UploadNumber } from "./offers.ts";
+import type { Offer, StreamerReport, UploadNumber, UploadProgress } from "./offers.ts";
 import type { Claim, ClaimFrame, Reservation, ReservationAnswer, Writes } from "./region.ts";
 import type { ProxiedQuery, UpstreamResult } from "./upstream-questions.ts";
 
@@ -198,6 +199,9 @@ export type PooledRead = {
   /** May be called with the bytes that have arrived, before they make a whole chunk. */
   readonly onProgress: (bytes: number) => void;
 };
+
+/** A `span` must have arrived at the callee, as `reportUpload` tells. Since protocol 8. */
+export type UploadRead = Partial<PooledRead> & { readonly span?: ByteSpan | undefined };
 
 /** Where the callee gets a blob that it does not store. */
 export type ReadSource =
@@ -565,7 +569,9 @@ export type PeerCalls = {
   /** Resolves at once; the callee copies the blobs that its policy places there. Since protocol 3. */
   readonly offer: (offers: readonly Offer[], signal: AbortSignal) => Promise<void>;
   /** Like `readBlob`, for an upload that was offered to the caller. Ends soon after its commit, perhaps incomplete. */
-  readonly readUpload: (upload: UploadNumber, signal: AbortSignal, via?: PooledRead) => AsyncIterable<Uint8Array>;
+  readonly readUpload: (upload: UploadNumber, signal: AbortSignal, options?: UploadRead) => AsyncIterable<Uint8Array>;
+  /** Refused once the upload is given up, or no longer offered to the caller. Since protocol 8. */
+  readonly reportUpload: (report: StreamerReport, signal: AbortSignal) => Promise<UploadProgress>;
   readonly collect: (action: GcAction, signal: AbortSignal) => Promise<GcReport>;
   readonly purge: (step: PurgeStep, signal: AbortSignal) => Promise<PurgeAnswer>;
   /** Yields the result so far after each page; nothing unless the callee shares the node's bucket. Since protocol 7. */

@@ -142,6 +142,7 @@ export type Tunables = Pick<MetadataDeps, "opLogOpsMax" | "read"> & {
   readonly versionWaitMsMax?: number;
   readonly deltaLayerBytesMin?: number;
   readonly streamThreshold?: StreamThreshold;
+  readonly pacedBytesMin?: number;
   /** Makes a new data directory count as one from a release without policies. */
   readonly isUpgraded?: boolean;
 };
@@ -400,7 +401,7 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   const { feed, transfers, placement, retention, sync, pulls } = lower;
   const { metadata, blobs, uploads, unnamed } = storage;
   const { fetchBlob, residency, serveBlobs, holderCache, neighbourBlobs } = transfers;
-  const { windowScans, evictionWindow, streamThreshold } = tunables;
+  const { windowScans, evictionWindow, streamThreshold, pacedBytesMin } = tunables;
 
   const removeAbandoned: Collector["removeAbandoned"] = async (...args) => await gc.removeAbandoned(...args);
   const reclaimers = { fetchBlob, deltaCache, removeAbandoned };
@@ -438,7 +439,7 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
     signatures,
     clusterView,
     gc,
-    earlyCopy: createEarlyCopy({ ...core, ...transfers, quotas, placement, streamThreshold }),
+    earlyCopy: createEarlyCopy({ ...core, ...transfers, quotas, placement, streamThreshold, pacedBytesMin }),
     copies: new Copies({ ...core, ...censusSources, self: metadata.self }),
     upstreamCache,
     edgeSpace: isEdgeOnDisk ? new EdgeSpace({ ...cacheDeps, follow, gc, pulls, watchDisk }) : undefined,

@@ -30,6 +30,8 @@ import type { SettleAnswer as _meridian_v1_SettleAnswer, SettleAnswer__Output as
 import type { SettleRequest as _meridian_v1_SettleRequest, SettleRequest__Output as _meridian_v1_SettleRequest__Output } from './meridian/v1/SettleRequest.ts';
 import type { StoreCheckPage as _meridian_v1_StoreCheckPage, StoreCheckPage__Output as _meridian_v1_StoreCheckPage__Output } from './meridian/v1/StoreCheckPage.ts';
 import type { StoreCheckRequest as _meridian_v1_StoreCheckRequest, StoreCheckRequest__Output as _meridian_v1_StoreCheckRequest__Output } from './meridian/v1/StoreCheckRequest.ts';
+import type { StreamerReport as _meridian_v1_StreamerReport, StreamerReport__Output as _meridian_v1_StreamerReport__Output } from './meridian/v1/StreamerReport.ts';
+import type { UploadProgress as _meridian_v1_UploadProgress, UploadProgress__Output as _meridian_v1_UploadProgress__Output } from './meridian/v1/UploadProgress.ts';
 import type { UpstreamFailure as _meridian_v1_UpstreamFailure, UpstreamFailure__Output as _meridian_v1_UpstreamFailure__Output } from './meridian/v1/UpstreamFailure.ts';
 import type { UpstreamList as _meridian_v1_UpstreamList, UpstreamList__Output as _meridian_v1_UpstreamList__Output } from './meridian/v1/UpstreamList.ts';
 import type { UpstreamManifest as _meridian_v1_UpstreamManifest, UpstreamManifest__Output as _meridian_v1_UpstreamManifest__Output } from './meridian/v1/UpstreamManifest.ts';
@@ -72,6 +74,8 @@ export interface ProtoGrpcType {
       SettleRequest: MessageTypeDefinition<_meridian_v1_SettleRequest, _meridian_v1_SettleRequest__Output>
       StoreCheckPage: MessageTypeDefinition<_meridian_v1_StoreCheckPage, _meridian_v1_StoreCheckPage__Output>
       StoreCheckRequest: MessageTypeDefinition<_meridian_v1_StoreCheckRequest, _meridian_v1_StoreCheckRequest__Output>
+      StreamerReport: MessageTypeDefinition<_meridian_v1_StreamerReport, _meridian_v1_StreamerReport__Output>
+      UploadProgress: MessageTypeDefinition<_meridian_v1_UploadProgress, _meridian_v1_UploadProgress__Output>
       UpstreamFailure: MessageTypeDefinition<_meridian_v1_UpstreamFailure, _meridian_v1_UpstreamFailure__Output>
       UpstreamList: MessageTypeDefinition<_meridian_v1_UpstreamList, _meridian_v1_UpstreamList__Output>
       UpstreamManifest: MessageTypeDefinition<_meridian_v1_UpstreamManifest, _meridian_v1_UpstreamManifest__Output>

@@ -99,6 +99,7 @@ import type { SettleAnswer as _meridian_v1_SettleAnswer, SettleAnswer__Output as
 import type { SettleRequest as _meridian_v1_SettleRequest, SettleRequest__Output as _meridian_v1_SettleRequest__Output } from './meridian/v1/SettleRequest.ts';
 import type { StoreCheckPage as _meridian_v1_StoreCheckPage, StoreCheckPage__Output as _meridian_v1_StoreCheckPage__Output } from './meridian/v1/StoreCheckPage.ts';
 import type { StoreCheckRequest as _meridian_v1_StoreCheckRequest, StoreCheckRequest__Output as _meridian_v1_StoreCheckRequest__Output } from './meridian/v1/StoreCheckRequest.ts';
+import type { StreamerReport as _meridian_v1_StreamerReport, StreamerReport__Output as _meridian_v1_StreamerReport__Output } from './meridian/v1/StreamerReport.ts';
 import type { SubscriberFrame as _meridian_v1_SubscriberFrame, SubscriberFrame__Output as _meridian_v1_SubscriberFrame__Output } from './meridian/v1/SubscriberFrame.ts';
 import type { TrafficAnswer as _meridian_v1_TrafficAnswer, TrafficAnswer__Output as _meridian_v1_TrafficAnswer__Output } from './meridian/v1/TrafficAnswer.ts';
 import type { TrafficRequest as _meridian_v1_TrafficRequest, TrafficRequest__Output as _meridian_v1_TrafficRequest__Output } from './meridian/v1/TrafficRequest.ts';
@@ -108,6 +109,7 @@ import type { Unapplied as _meridian_v1_Unapplied, Unapplied__Output as _meridia
 import type { UnappliedOp as _meridian_v1_UnappliedOp, UnappliedOp__Output as _meridian_v1_UnappliedOp__Output } from './meridian/v1/UnappliedOp.ts';
 import type { UnknownRegisters as _meridian_v1_UnknownRegisters, UnknownRegisters__Output as _meridian_v1_UnknownRegisters__Output } from './meridian/v1/UnknownRegisters.ts';
 import type { UnlistedMember as _meridian_v1_UnlistedMember, UnlistedMember__Output as _meridian_v1_UnlistedMember__Output } from './meridian/v1/UnlistedMember.ts';
+import type { UploadProgress as _meridian_v1_UploadProgress, UploadProgress__Output as _meridian_v1_UploadProgress__Output } from './meridian/v1/UploadProgress.ts';
 import type { UpstreamFailure as _meridian_v1_UpstreamFailure, UpstreamFailure__Output as _meridian_v1_UpstreamFailure__Output } from './meridian/v1/UpstreamFailure.ts';
 import type { UpstreamList as _meridian_v1_UpstreamList, UpstreamList__Output as _meridian_v1_UpstreamList__Output } from './meridian/v1/UpstreamList.ts';
 import type { UpstreamManifest as _meridian_v1_UpstreamManifest, UpstreamManifest__Output as _meridian_v1_UpstreamManifest__Output } from './meridian/v1/UpstreamManifest.ts';
@@ -222,6 +224,7 @@ export interface ProtoGrpcType {
       SettleRequest: MessageTypeDefinition<_meridian_v1_SettleRequest, _meridian_v1_SettleRequest__Output>
       StoreCheckPage: MessageTypeDefinition<_meridian_v1_StoreCheckPage, _meridian_v1_StoreCheckPage__Output>
       StoreCheckRequest: MessageTypeDefinition<_meridian_v1_StoreCheckRequest, _meridian_v1_StoreCheckRequest__Output>
+      StreamerReport: MessageTypeDefinition<_meridian_v1_StreamerReport, _meridian_v1_StreamerReport__Output>
       SubscriberFrame: MessageTypeDefinition<_meridian_v1_SubscriberFrame, _meridian_v1_SubscriberFrame__Output>
       TrafficAnswer: MessageTypeDefinition<_meridian_v1_TrafficAnswer, _meridian_v1_TrafficAnswer__Output>
       TrafficRequest: MessageTypeDefinition<_meridian_v1_TrafficRequest, _meridian_v1_TrafficRequest__Output>
@@ -231,6 +234,7 @@ export interface ProtoGrpcType {
       UnappliedOp: MessageTypeDefinition<_meridian_v1_UnappliedOp, _meridian_v1_UnappliedOp__Output>
       UnknownRegisters: MessageTypeDefinition<_meridian_v1_UnknownRegisters, _meridian_v1_UnknownRegisters__Output>
       UnlistedMember: MessageTypeDefinition<_meridian_v1_UnlistedMember, _meridian_v1_UnlistedMember__Output>
+      UploadProgress: MessageTypeDefinition<_meridian_v1_UploadProgress, _meridian_v1_UploadProgress__Output>
       UpstreamFailure: MessageTypeDefinition<_meridian_v1_UpstreamFailure, _meridian_v1_UpstreamFailure__Output>
       UpstreamList: MessageTypeDefinition<_meridian_v1_UpstreamList, _meridian_v1_UpstreamList__Output>
       UpstreamManifest: MessageTypeDefinition<_meridian_v1_UpstreamManifest, _meridian_v1_UpstreamManifest__Output>

@@ -97,6 +97,8 @@ export const FIRST_PROTOCOL_WITH = {
 
   /** Sets the tags of a release last, and answers `reserveTags`, also as a relay, and `reservationCeiling`. */
   reserveTags: 8,
+  /** Reports its progress with a paced upload, reads it in pieces, and accepts it for any possible write concern. */
+  reportUpload: 8,
 } as const;
 
 invariant(Math.max(...Object.values(FIRST_PROTOCOL_WITH)) <= PROTOCOL_VERSION_MAX, "this node has every feature");

@@ -345,7 +345,8 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
       const link = await linkTo({ offer: async (offers) => void heard.push(...offers) });
       const blob = { kind: "blob", repo: REPO, digest: LAYER, size: 2 ** 40 } as const;
       const offers = [
-        { kind: "upload", repo: REPO, upload: 7 },
+        { kind: "upload", repo: REPO, upload: 7, isPaced: false },
+        { kind: "upload", repo: REPO, upload: 8, isPaced: true },
         blob,
         { ...blob, size: 0, bytes: new Uint8Array() },
         { ...blob, size: 1, bytes: new Uint8Array([9]) },
@@ -355,9 +356,29 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
       await pair.run(async () => {
         await link.offer(offers, NEVER);
         expect(await Array.fromAsync(link.readUpload(7, NEVER), (chunk) => [...chunk])).toEqual([[7]]);
+        const piece = link.readUpload(7, NEVER, { span: { start: 0, end: 3 } });
+        expect(await Array.fromAsync(piece, (chunk) => [...chunk])).toEqual([[7, 0, 3]]);
       });
       expect(heard).toEqual(offers);
     });
+
+    test.each([undefined, { digest: LAYER, size: 2 ** 41 }])(
+      "exchanges the progress of an upload, expecting %o",
+      async (expected) => {
+        const heard: unknown[] = [];
+        const report = { upload: 7, receivedBytes: 2 ** 39, isStoring: true };
+        const progress = { size: 2 ** 40, isUrgent: true, expected, isCommitted: expected !== undefined };
+        const link = await linkTo({
+          reportUpload: async (one) => {
+            heard.push(one);
+            return progress;
+          },
+        });
+
+        await pair.run(async () => expect(await link.reportUpload(report, NEVER)).toEqual(progress));
+        expect(heard).toEqual([report]);
+      },
+    );
 
     test("delivers checks of the store, from its beginning and from a digest", async () => {
       const link = await linkTo({});

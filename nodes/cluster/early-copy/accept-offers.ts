@@ -3,6 +3,8 @@ import type { Region } from "../../../shared/cluster/identity.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
+import { hasWriteConcern } from "../../../shared/policy/evaluate.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { Offer, StoredBlobOffer, UploadNumber, UploadOffer } from "../../ports/offers.ts";
 import type { NodeInfo } from "../../ports/peers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
@@ -30,9 +32,10 @@ const QUEUED_MAX = 500;
 
 export type AcceptOffersDeps = UploadStreamerDeps & {
   readonly metadata: Pick<Metadata, "reader" | "transact">;
-  readonly blobs: Pick<Blobs, "stage" | "commit" | "size" | "handleDiskError">;
+  readonly blobs: Pick<Blobs, "stage" | "commitWith" | "size" | "handleDiskError">;
   readonly map: Pick<PlacementMap, "earlyTargets" | "isReplica">;
   readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly policy: Pick<PolicyView, "current">;
   readonly queue: CopyQueue;
   readonly fetchBlob: Pick<FetchBlob, "prefetch" | "partials">;
   readonly gatewayOverrides: GatewayOverrides;
@@ -70,10 +73,17 @@ export class AcceptOffers {
   #streamUpload(source: ReachablePeer, key: string, offer: UploadOffer): void {
     const { workers } = this.#deps;
     const { region } = source.nodeInfo;
-    if (this.#streamedUploads.size >= STREAMED_UPLOADS_MAX || this.#streamedUploads.has(key)) return;
-    if (!this.#mayStore(offer, region)) return;
+    const running = this.#streamedUploads.get(key)?.streamer;
+    if (offer.isPaced) running?.pace();
+    if (running !== undefined || this.#streamedUploads.size >= STREAMED_UPLOADS_MAX) return;
+    if (!this.#mayStore(offer, region, offer.isPaced)) return;
     const streamer = new UploadStreamer(this.#deps, source, offer);
-    const ended = this.#receive(source.nodeInfo, async (staging) => await streamer.stream(staging, workers.signal));
+    if (offer.isPaced) streamer.pace();
+    const ended = this.#receive(
+      source.nodeInfo,
+      async (staging) => await streamer.stream(staging, workers.signal),
+      streamer,
+    );
     this.#streamedUploads.set(key, { streamer, ended });
     workers.begin(async () => {
       using _ = streamer;
@@ -86,11 +96,11 @@ export class AcceptOffers {
     const { gatewayOverrides, fetchBlob, queue, workers } = this.#deps;
     const { digest, size, streamed } = offer;
     const { region } = caller;
-    if (this.#mayStore(offer, region)) {
+    const localStream = streamed && this.#streamedUploads.get(uploadKeyOf(caller, streamed.upload));
+    if (this.#mayStore(offer, region, localStream?.streamer.isPaced)) {
       workers.begin(async () => await this.#bestEffort(async () => await this.#links.add(offer)));
     }
     if (streamed !== undefined) {
-      const localStream = this.#streamedUploads.get(uploadKeyOf(caller, streamed.upload));
       gatewayOverrides.set(digest, streamed.by);
       localStream?.streamer.setBlob(offer);
       if (localStream !== undefined) fetchBlob.partials.expect(digest, localStream.ended);
@@ -138,19 +148,25 @@ export class AcceptOffers {
   async #receive(
     sender: BlobSender,
     fill: (staging: IncomingBytes) => Promise<StoredBlobOffer | undefined>,
+    streamer?: UploadStreamer,
   ): Promise<void> {
     const source = sender.region;
-    const { blobs, fetchBlob } = this.#deps;
+    const { blobs, fetchBlob, metadata, telemetry } = this.#deps;
     await this.#bestEffort(async () => {
       const staging = await blobs.stage(0, "background");
       await using cleanup = new AsyncDisposableStack();
       cleanup.defer(async () => await this.#bestEffort(async () => await staging.discard()));
+      cleanup.use(streamer);
       const offer = await fill(staging);
-      if (offer === undefined || !(await this.#isNeeded(offer.digest)) || !this.#mayStore(offer, source)) return;
+      if (offer === undefined || !(await this.#isNeeded(offer.digest))) return;
+      if (!this.#mayStore(offer, source, streamer?.isPaced)) return;
       const { digest, size } = offer;
       cleanup.use(await this.#reserveQuota(offer));
       if (staging.size() < size) return await fetchBlob.partials.adopt(staging, digest);
-      if (await commitCopy(this.#deps, { staging, digest, senders: [sender] })) this.#countCopy(offer, source);
+      const options = { repo: undefined, actor: metadata.self.node, put: streamer?.putFor(digest) };
+      const commit = async (): Promise<void> => void (await blobs.commitWith(staging, digest, options));
+      if (await commitCopy({ telemetry, blobs: { commit } }, { staging, digest, senders: [sender] }))
+        this.#countCopy(offer, source);
     });
   }
 
@@ -175,9 +191,11 @@ export class AcceptOffers {
     return ((await blobs.size(digest)) ?? (await purgeNoticedAt(metadata.reader.view, digest))) === undefined;
   }
 
-  #mayStore({ repo }: Offer, source: Region): boolean {
-    const { map, metadata, workers } = this.#deps;
+  /** A paced upload may go to any region that can count for a write concern, even a lazy one. */
+  #mayStore({ repo }: Offer, source: Region, isPaced = false): boolean {
+    const { map, metadata, workers, policy, residency } = this.#deps;
     if (workers.signal.aborted || !canKeepData(metadata)) return false;
+    if (isPaced && hasWriteConcern(policy.current(), repo) && residency.allows(repo)) return true;
     return map.earlyTargets(repo, source).regions.includes(metadata.self.region);
   }
 

@@ -15,7 +15,7 @@ export type EarlyCopyDeps = Omit<OfferUploadsDeps & AcceptOffersDeps, FromPlacem
 };
 
 export type EarlyCopy = {
-  readonly offerUploads: Pick<OfferUploads, "read" | "onMounted">;
+  readonly offerUploads: Pick<OfferUploads, "read" | "report" | "onMounted">;
   readonly acceptOffers: Pick<AcceptOffers, "run">;
 };
 

@@ -1,29 +1,25 @@
-import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
+import type { Region } from "../../../shared/cluster/identity.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
-import { UPLOAD_TAIL_MS } from "../../../shared/limits.ts";
-import { digestOf } from "../../../shared/oci/digest.ts";
+import { PACED_BYTES_MIN, PACED_UPLOAD_TAIL_MS } from "../../../shared/limits.ts";
+import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { bansRegion, possibleRules } from "../../../shared/policy/evaluate.ts";
-import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { hasWriteConcern } from "../../../shared/policy/evaluate.ts";
 import { bandwidthLimitAt } from "../../../shared/policy/sections/bandwidth.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { UploadNumber } from "../../ports/offers.ts";
+import type { StreamerReport, UploadNumber, UploadProgress } from "../../ports/offers.ts";
 import type { NodeInfo } from "../../ports/peers.ts";
 import { replicasOf } from "../../protocol/image-targets.ts";
-import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
-import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type {
   CommittedBlob,
+  ReceivedChunk,
   UploadedBytes,
   UploadName,
   UploadObserver,
 } from "../../storage/uploads/upload-observer.ts";
-import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
-import type { PlacementMap } from "../placement/placement-map.ts";
-import type { Pacer } from "../transfer/outbound/pacer.ts";
-import { GrowingUpload } from "./growing-upload.ts";
+import type { ReachablePeer } from "../membership/peer-directory.ts";
+import { pause } from "../runtime/deadline.ts";
+import { LargeUpload, type LargeUploadDeps } from "./large-upload.ts";
 import { OfferOutbox, type OfferOutboxDeps } from "./offer-outbox.ts";
 
 /** An upload is offered if it still grows `delayMs` after reaching `bytes`. Shorter ones end before a peer joins. */
@@ -35,69 +31,67 @@ const STREAM_THRESHOLD: StreamThreshold = { bytes: 4 * 1024 * 1024, delayMs: 50 
  */
 const WRITE_CONCERN_THRESHOLD: StreamThreshold = { bytes: 64 * 1024, delayMs: 5 };
 
-export type OfferUploadsDeps = OfferOutboxDeps & {
-  readonly metadata: Pick<Metadata, "self">;
-  readonly blobs: Pick<Blobs, "open">;
-  readonly map: Pick<PlacementMap, "ring" | "earlyTargets">;
-  readonly policy: Pick<PolicyView, "current">;
-  readonly directory: Pick<PeerDirectory, "reachable">;
-  readonly pacer: Pick<Pacer, "inBackground">;
-  readonly clock: Clock;
-  readonly streamThreshold?: StreamThreshold | undefined;
-};
+export type OfferUploadsDeps = OfferOutboxDeps &
+  Omit<LargeUploadDeps, "outbox" | "pacedBytesMin"> & {
+    readonly streamThreshold?: StreamThreshold | undefined;
+    readonly pacedBytesMin?: number | undefined;
+  };
 
-type LargeUpload = {
-  readonly number: UploadNumber;
-  readonly repo: RepositoryName;
-  readonly bytes: GrowingUpload;
-  /** The nodes that were offered the upload and have not begun to read it. */
-  readonly invited: Set<NodeId>;
-  readonly streamers: Map<Region, NodeId>;
-  /** When to offer the upload; `undefined` once it is offered or withdrawn. */
-  offerAtMs: number | undefined;
-  commit?: { readonly atMs: number; readonly size: number };
-};
+/** `offerAtMs` is when to offer the upload; `undefined` once it is offered. */
+type Session = { readonly upload: LargeUpload; offerAtMs: number | undefined };
 
 /** Announces pushed blobs to their future replicas, and streams large uploads to one *streamer* in each region. */
 export class OfferUploads implements UploadObserver {
   readonly #deps: OfferUploadsDeps;
   readonly #outbox: OfferOutbox;
+  readonly #pacedBytesMin: number;
   /** By upload session ID. */
-  readonly #largeUploads = new Map<string, LargeUpload>();
-  #lastNumber = 0;
+  readonly #sessions = new Map<string, Session>();
+  /** Also has paced uploads that have just ended, so that their streamers can finish. */
+  readonly #uploads = new Map<UploadNumber, LargeUpload>();
+  #lastNumber: number;
 
   constructor(deps: OfferUploadsDeps) {
     this.#deps = deps;
     this.#outbox = new OfferOutbox(deps);
+    // Numbers differ between boots, or a streamer that has outlasted a restart could read another upload's bytes.
+    this.#lastNumber = deps.metadata.self.boot * 2 ** 32;
+    this.#pacedBytesMin = deps.pacedBytesMin ?? PACED_BYTES_MIN;
   }
 
   onGrown(name: UploadName, staged: UploadedBytes): void {
-    const { clock } = this.#deps;
     // Do not copy an upload that may exceed its quota. If it is accepted after all, it is offered at its commit.
     if (name.meter?.isInDoubt() === true) return this.onRolledBack(name.id);
-    const upload = this.#largeUploads.get(name.id) ?? this.#trackIfLarge(name, staged);
-    if (upload === undefined) return;
-    upload.bytes.grow(staged);
-    if (upload.offerAtMs === undefined || clock.monotonicMs() < upload.offerAtMs) return;
-    upload.offerAtMs = undefined;
-    this.#invite(name, upload);
+    const session = this.#sessions.get(name.id) ?? this.#trackIfLarge(name, staged);
+    if (session === undefined) return;
+    session.upload.grow(staged);
+    if (session.offerAtMs === undefined || this.#deps.clock.monotonicMs() < session.offerAtMs) return;
+    session.offerAtMs = undefined;
+    session.upload.offer();
+  }
+
+  pace(id: string, chunk: ReceivedChunk, signal: AbortSignal): Promise<void> | undefined {
+    const upload = this.#sessions.get(id)?.upload;
+    return upload !== undefined && upload.size > this.#pacedBytesMin ? upload.pace(chunk, signal) : undefined;
   }
 
   /** The upload is not offered again: each failed request of a client would send all earlier chunks once more. */
   onRolledBack(id: string): void {
-    const upload = this.#largeUploads.get(id);
-    if (upload === undefined) return;
-    upload.offerAtMs = undefined;
-    upload.invited.clear();
-    upload.streamers.clear();
-    upload.bytes.withdraw();
+    this.#sessions.get(id)?.upload.withdraw();
+  }
+
+  onCommitting(id: string, blob: SizedBlob): Disposable | undefined {
+    return this.#sessions.get(id)?.upload.beginCommit(blob);
   }
 
   onCommitted({ id, repo }: UploadName, blob: CommittedBlob): void {
-    const upload = this.#largeUploads.get(id);
-    upload?.bytes.commit(blob.digest);
-    if (upload !== undefined) upload.commit = { atMs: this.#deps.clock.monotonicMs(), size: blob.size };
+    const upload = this.#sessions.get(id)?.upload;
+    upload?.commit(blob);
     this.#offer(repo, blob, upload);
+  }
+
+  awaitCopies(id: string, hasBody: boolean, signal: AbortSignal): Promise<void> | undefined {
+    return this.#sessions.get(id)?.upload.awaitCopies(hasBody, signal);
   }
 
   onMounted(repo: RepositoryName, { digest, size }: SizedBlob): void {
@@ -112,7 +106,7 @@ export class OfferUploads implements UploadObserver {
     for (const peer of peers) {
       const { node, region } = peer.nodeInfo;
       const rank = replicasOf(map.ring, targets, region, digest).indexOf(node);
-      const by = upload?.streamers.get(region);
+      const by = upload?.streamerIn(region);
       const streamed = upload === undefined || by === undefined ? undefined : { upload: upload.number, by };
       // Every node of a streamer's region is notified, because a client may ask any of them for the blob.
       if (rank === -1 && streamed === undefined) continue;
@@ -122,70 +116,52 @@ export class OfferUploads implements UploadObserver {
   }
 
   onEnded(id: string): void {
-    this.#largeUploads.get(id)?.bytes.withdraw();
-    this.#largeUploads.delete(id);
+    const { workers, timers } = this.#deps;
+    const upload = this.#sessions.get(id)?.upload;
+    if (upload === undefined) return;
+    this.#sessions.delete(id);
+    upload.withdraw();
+    if (!upload.isPaced) return void this.#uploads.delete(upload.number);
+    workers.begin(async () => {
+      await pause(timers, PACED_UPLOAD_TAIL_MS, workers.signal);
+      this.#uploads.delete(upload.number);
+    });
   }
 
   /** Answers `PeerCalls.readUpload`. */
-  async *read({ node, region }: NodeInfo, number: UploadNumber, callerSignal: AbortSignal): AsyncGenerator<Uint8Array> {
-    const { pacer, policy, clock, workers } = this.#deps;
-    const upload = this.#largeUploads.values().find((one) => one.number === number);
-    if (upload?.invited.delete(node) !== true) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
-    const signal = AbortSignal.any([callerSignal, workers.signal]);
-    upload.streamers.set(region, node);
-    using _ = { [Symbol.dispose]: () => upload.streamers.delete(region) };
-    const sent = { sinceMs: clock.monotonicMs(), bytes: 0 };
-    for await (const chunk of pacer.inBackground(upload.bytes.read(signal), region, signal)) {
-      signal.throwIfAborted();
-      if (bansRegion(policy.current(), upload.repo, region)) throw new RegistryError("DENIED", { region });
-      yield chunk;
-      sent.bytes += chunk.length;
-      if (this.#isTooFarBehind(upload, sent)) return;
-    }
+  async *read(
+    caller: NodeInfo,
+    number: UploadNumber,
+    span: ByteSpan | undefined,
+    signal: AbortSignal,
+  ): AsyncGenerator<Uint8Array> {
+    yield* this.#uploadOf(number).read(caller, span, AbortSignal.any([signal, this.#deps.workers.signal]));
   }
 
-  /**
-   * A streamer that will not finish soon gets the rest by an ordinary transfer, which clients can read, write concern
-   * can prioritize, and a restart can resume. That costs two round trips, and hashing the first part again.
-   */
-  #isTooFarBehind({ commit }: LargeUpload, sent: { readonly sinceMs: number; readonly bytes: number }): boolean {
-    if (commit === undefined) return false;
-    const expectedMs = ((this.#deps.clock.monotonicMs() - sent.sinceMs) * commit.size) / sent.bytes;
-    return sent.sinceMs + expectedMs > commit.atMs + UPLOAD_TAIL_MS;
+  /** Answers `PeerCalls.reportUpload`. */
+  report(caller: NodeInfo, report: StreamerReport): UploadProgress {
+    return this.#uploadOf(report.upload).report(caller, report);
+  }
+
+  #uploadOf(number: UploadNumber): LargeUpload {
+    const upload = this.#uploads.get(number);
+    if (upload === undefined) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
+    return upload;
   }
 
   #thresholdOf(repo: RepositoryName): StreamThreshold {
     const { policy, streamThreshold } = this.#deps;
-    const hasConcern = possibleRules(policy.current(), repo).some(({ writeConcern }) => writeConcern.regions > 1);
-    return streamThreshold ?? (hasConcern ? WRITE_CONCERN_THRESHOLD : STREAM_THRESHOLD);
+    return streamThreshold ?? (hasWriteConcern(policy.current(), repo) ? WRITE_CONCERN_THRESHOLD : STREAM_THRESHOLD);
   }
 
-  #trackIfLarge({ id, repo }: UploadName, staged: UploadedBytes): LargeUpload | undefined {
-    const { bytes, delayMs } = this.#thresholdOf(repo);
+  #trackIfLarge(name: UploadName, staged: UploadedBytes): Session | undefined {
+    const { bytes, delayMs } = this.#thresholdOf(name.repo);
     if (staged.size() < bytes) return undefined;
     this.#lastNumber += 1;
-    return this.#largeUploads.getOrInsert(id, {
-      number: this.#lastNumber,
-      repo,
-      bytes: new GrowingUpload(this.#deps.blobs, staged),
-      invited: new Set(),
-      streamers: new Map(),
-      offerAtMs: this.#deps.clock.monotonicMs() + delayMs,
-    });
-  }
-
-  /** Picks a streamer per region. Most clients send the digest last, so it may not be one of the blob's replicas. */
-  #invite({ id, repo, digest = digestOf(Buffer.from(id)) }: UploadName, upload: LargeUpload): void {
-    const { map, metadata } = this.#deps;
-    const { region: own } = metadata.self;
-    const peers = new Map(this.#peers().map((peer) => [peer.nodeInfo.node, peer]));
-    for (const region of map.earlyTargets(repo, own).regions.filter((one) => one !== own)) {
-      const [streamer, ...others] = map.ring.nodesFor(region, digest).map((node) => peers.get(node));
-      // A node that cannot be notified of the streamer would bring the blob into the region a second time.
-      if (streamer === undefined || others.includes(undefined)) continue;
-      upload.invited.add(streamer.nodeInfo.node);
-      this.#outbox.send(streamer, { kind: "upload", repo, upload: upload.number });
-    }
+    const deps = { ...this.#deps, outbox: this.#outbox, pacedBytesMin: this.#pacedBytesMin };
+    const upload = new LargeUpload(deps, this.#lastNumber, name, staged);
+    this.#uploads.set(upload.number, upload);
+    return this.#sessions.getOrInsert(name.id, { upload, offerAtMs: this.#deps.clock.monotonicMs() + delayMs });
   }
 
   #peers(): readonly ReachablePeer[] {

@@ -67,7 +67,7 @@ export class DownloadMonitor {
         return this.#watch((signal, via) => link.readBatch(request, signal, via), outer, options, stored);
       },
       readUpload: (upload, outer, options) =>
-        this.#watch((signal, via) => link.readUpload(upload, signal, via), outer, options),
+        this.#watch((signal, via) => link.readUpload(upload, signal, { ...options, ...via }), outer, options),
       close: () => {
         this.#closing.abort();
         this.#timer?.cancel();

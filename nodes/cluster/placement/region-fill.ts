@@ -6,6 +6,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { HoldRequest } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Images } from "../../storage/images/images.ts";
+import { queryBlobs } from "../membership/ask-have.ts";
 import { askPeer } from "../membership/ask-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { withTimeout } from "../runtime/deadline.ts";
@@ -18,6 +19,12 @@ const MANIFEST_CONCURRENCY = 16;
 
 type Holder = ReachablePeer | "self";
 
+type ManifestFill = {
+  readonly request: HoldRequest;
+  readonly isOptional: boolean;
+  readonly holders: ReadonlyMap<Digest, NodeId> | undefined;
+};
+
 export type RegionFillDeps = {
   readonly self: Replica;
   readonly map: Pick<PlacementMap, "ring">;
@@ -29,18 +36,20 @@ export type RegionFillDeps = {
 
 /**
  * Makes a region store every requested manifest; all but the first are skipped if deleted meanwhile. Resolves with true
- * when everything is durable there; with false when no node is left to ask, or `signal` aborts.
+ * when everything is durable there; with false when no node is left to ask, or `signal` aborts. `holders` names
+ * nodes of the region that are known to have a blob.
  */
 export async function fillRegion(
   deps: RegionFillDeps,
   region: Region,
   requests: readonly HoldRequest[],
   signal: AbortSignal,
+  holders?: ReadonlyMap<Digest, NodeId>,
 ): Promise<boolean> {
   const failed = new AbortController();
   const doneSignal = AbortSignal.any([signal, failed.signal]);
   await forEachConcurrently(requests, MANIFEST_CONCURRENCY, async (request) => {
-    if (!(await holdInRegion(deps, region, { request, isOptional: request !== requests[0] }, doneSignal))) {
+    if (!(await holdInRegion(deps, region, { request, isOptional: request !== requests[0], holders }, doneSignal))) {
       failed.abort();
     }
   });
@@ -51,7 +60,7 @@ export async function fillRegion(
 async function holdInRegion(
   deps: RegionFillDeps,
   region: Region,
-  { request, isOptional }: { readonly request: HoldRequest; readonly isOptional: boolean },
+  { request, isOptional, holders }: ManifestFill,
   signal: AbortSignal,
 ): Promise<boolean> {
   const { self, map, images } = deps;
@@ -64,8 +73,8 @@ async function holdInRegion(
     const nodes = new Map(nodesIn(deps, region).filter(([node]) => !failed.has(node)));
     if (nodes.size === 0 || signal.aborted) return false;
     const digestsByNode = Map.groupBy(remaining.values().take(DIGESTS_PER_CALL_MAX), (digest) => {
-      const preferred = [...(local.has(digest) ? [self.node] : []), ...map.ring.nodesFor(region, digest)];
-      return [...preferred, ...nodes.keys()].find((node) => nodes.has(node));
+      const preferred = [local.has(digest) ? self.node : holders?.get(digest), ...map.ring.nodesFor(region, digest)];
+      return [...preferred, ...nodes.keys()].find((node) => node !== undefined && nodes.has(node));
     });
     const calls = [...nodes].map(async ([node, peer]) => {
       const assigned = digestsByNode.get(node);
@@ -79,6 +88,27 @@ async function holdInRegion(
     if (remaining.size > 0 && isOptional && (await images.graphOf(request.repo).isDeleted(request.manifest))) break;
   }
   return true;
+}
+
+/** Returns a node of the region for each blob, or `undefined` unless the region has them all. Starts no transfer. */
+export async function holdersIn(
+  deps: RegionFillDeps,
+  region: Region,
+  digests: readonly Digest[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<Digest, NodeId> | undefined> {
+  const holders = new Map<Digest, NodeId>();
+  const queries = nodesIn(deps, region).map(async ([node, peer]) => {
+    const found =
+      peer === "self"
+        ? await deps.images.stored(digests)
+        : (await queryBlobs(deps.timers, peer, { digests, timeoutMs: CALL_TIMEOUT_MS }, signal)).found.map(
+            ({ digest }) => digest,
+          );
+    for (const digest of found) holders.set(digest, node);
+  });
+  await Promise.all(queries);
+  return digests.every((digest) => holders.has(digest)) ? holders : undefined;
 }
 
 function nodesIn({ self, directory }: RegionFillDeps, region: Region): readonly (readonly [NodeId, Holder])[] {

@@ -5,13 +5,17 @@
  *
  * Only as many regions are asked as are needed, because these transfers bypass bandwidth limits. Those that keep the
  * image anyway come first. Another is asked for each that fails, and one more when half of the time has passed.
+ *
+ * Large layers may have been copied during their upload to other regions, or to other nodes, than those asked, and
+ * copying them again would outlast the timeout. So a push that has to wait also looks for them everywhere.
  */
 
 import type { Region } from "../../../shared/cluster/identity.ts";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { formatDuration } from "../../../shared/format.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
-import { RESPONSE_DEADLINE_MS } from "../../../shared/limits.ts";
+import { PACED_BYTES_MIN, RESPONSE_DEADLINE_MS } from "../../../shared/limits.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import { retryableError } from "../../../shared/oci/errors.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import { canFail, type WriteConcern } from "../../../shared/policy/sections/replication.ts";
@@ -22,6 +26,7 @@ import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import { pause } from "../runtime/deadline.ts";
 import type { RequestDeadline } from "../runtime/request-deadline.ts";
 import type { Workers } from "../runtime/worker.ts";
+import { digestsOf } from "./attachments.ts";
 import {
   type ConcernScope,
   type ConcernScopeDeps,
@@ -31,7 +36,7 @@ import {
 } from "./concern-scope.ts";
 import type { MetConcerns } from "./met-concerns.ts";
 import type { PlacementMap } from "./placement-map.ts";
-import { fillRegion, type RegionFillDeps } from "./region-fill.ts";
+import { fillRegion, holdersIn, type RegionFillDeps } from "./region-fill.ts";
 
 const RETRY_PAUSE_MS = 250;
 /** How long, and for how many images at once, the copies of a failed release go on. */
@@ -184,37 +189,60 @@ async function replicate(
   signal: AbortSignal,
 ): Promise<Outcome> {
   const { timers } = deps;
-  const held: Region[] = [];
-  const candidates = candidatesFor(deps, push);
+  const held = new Set<Region>();
+  const ordered = candidatesFor(deps, push);
+  const candidates = [...ordered];
   const finished = new AbortController();
   const doneSignal = AbortSignal.any([signal, finished.signal]);
+  const addHeld = (region: Region): void => {
+    held.add(region);
+    if (held.size >= required) finished.abort();
+  };
   const fillOneRegion = async (requests: readonly HoldRequest[], delayMs: number): Promise<void> => {
     if (delayMs > 0) await pause(timers, delayMs, doneSignal);
     while (!doneSignal.aborted) {
       const region = candidates.shift();
       if (region === undefined) return;
-      if (await fillRegion(deps, region, requests, doneSignal)) {
-        held.push(region);
-        if (held.length >= required) finished.abort();
-        return;
-      }
+      if (held.has(region)) continue;
+      if (await fillRegion(deps, region, requests, doneSignal)) return addHeld(region);
       candidates.push(region);
       await pause(timers, RETRY_PAUSE_MS, doneSignal);
+    }
+  };
+  // The first regions that have all large layers are asked for the rest, but no more regions than are needed.
+  const withLargeLayers = new Set<Region>();
+  const watchRegion = async (
+    region: Region,
+    requests: readonly HoldRequest[],
+    large: readonly Digest[],
+  ): Promise<void> => {
+    while (large.length > 0) {
+      await pause(timers, RETRY_PAUSE_MS, doneSignal);
+      if (doneSignal.aborted || held.has(region)) return;
+      const holders = await holdersIn(deps, region, large, doneSignal);
+      if (holders === undefined || withLargeLayers.union(held).size >= required) continue;
+      withLargeLayers.add(region);
+      if (await fillRegion(deps, region, requests, doneSignal, holders)) return addHeld(region);
+      withLargeLayers.delete(region);
     }
   };
 
   const deadline = timers.after(timeoutMs, () => finished.abort());
   try {
     const parts = await waitForParts(deps, push, doneSignal);
-    if (parts.length === 0) return { held };
+    if (parts.length === 0) return { held: [] };
     const unserved = parts.find(({ state }) => state !== "linked");
-    if (unserved !== undefined) return { held, defect: describeUnserved(unserved) };
+    if (unserved !== undefined) return { held: [], defect: describeUnserved(unserved) };
 
     const { requests, omissions } = await holdRequestsFor(deps, push, { parts, token: push.token }, doneSignal);
     const delays = [...candidates.slice(0, required).map(() => 0), timeoutMs / 2];
     const holds = requests.map((request) => ({ ...request, isUrgent }));
-    await Promise.all(delays.map(async (delayMs) => await fillOneRegion(holds, delayMs)));
-    return { held: held.toSorted(), hasAttachments: requests.length > 1, omissions };
+    const large = digestsOf("blob", isUrgent ? parts.filter(({ size }) => size > PACED_BYTES_MIN) : []);
+    await Promise.all([
+      ...delays.map(async (delayMs) => await fillOneRegion(holds, delayMs)),
+      ...ordered.map(async (region) => await watchRegion(region, holds, large)),
+    ]);
+    return { held: [...held].toSorted(), hasAttachments: requests.length > 1, omissions };
   } finally {
     deadline.cancel();
     finished.abort();

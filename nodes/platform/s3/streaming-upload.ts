@@ -7,7 +7,7 @@
  * do not affect its object until `complete`.
  */
 import { InvariantError } from "../../../shared/invariant.ts";
-import { S3_STREAMED_PART_BYTES_MIN } from "../../../shared/limits.ts";
+import { S3_STREAMED_PART_BYTES_MIN, UPLOAD_PACED_BYTES_PER_SECOND_MIN } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -19,8 +19,6 @@ import { type ObjectSource, PartChecksums } from "./part-checksums.ts";
 const WINDOW_PARTS = { first: 1, max: 8 };
 /** A part that takes longer halves the window. Any other widens it by one. */
 const PART_TARGET_MS = 4_000;
-/** No sender is slowed below this rate, so that no proxy or forwarding node takes its connection for stalled. */
-const SENDER_BYTES_PER_SECOND_MIN = 128 * 1024;
 
 type StreamingUploadOptions = {
   readonly digest: Digest;
@@ -69,7 +67,7 @@ export class StreamingUpload {
 
     const { promise, resolve } = Promise.withResolvers<undefined>();
     this.#wakeSender = () => resolve(undefined);
-    const timer = setTimeout(this.#wakeSender, (1000 * addedBytes) / SENDER_BYTES_PER_SECOND_MIN);
+    const timer = setTimeout(this.#wakeSender, (1000 * addedBytes) / UPLOAD_PACED_BYTES_PER_SECOND_MIN);
     await promise;
     clearTimeout(timer);
   }

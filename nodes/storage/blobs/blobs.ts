@@ -163,6 +163,11 @@ export class Blobs {
     return this.#state.concurrency;
   }
 
+  /** Whether the store is a bucket, so that a commit has to send the bytes there. */
+  get isRemote(): boolean {
+    return this.#state.store.isRemote;
+  }
+
   /** Blobs that were lost here and have to be fetched again. */
   get lost(): ReadonlySet<Digest> {
     return this.#state.lost;

@@ -191,6 +191,7 @@ export class Uploads {
       await this.#deps.metadata.expectLinkable(repo, digest);
       await request.meter?.checkFinalSize(staging.size());
 
+      using _ = this.#observer?.onCommitting(id, { digest, size: staging.size() });
       // From here on the bytes belong to the commit: if it fails, none of them is left.
       session.staging = undefined;
       let token: CausalToken | undefined;
@@ -207,6 +208,7 @@ export class Uploads {
       }
       request.onStored?.({ digest, size: staging.size() });
       this.#observer?.onCommitted(request, { digest, size: staging.size(), bytes: staging.inlineBytes() });
+      await this.#observer?.awaitCopies(id, staging.size() > session.offset, request.signal);
       this.#end(session, "finished");
       return { digest, token };
     });
@@ -357,6 +359,7 @@ export class Uploads {
   ): Promise<void> {
     const { body, range, signal, declaredBytes = 0, meter } = request;
     const { offset } = session;
+    const bodyBytes = request.declaredBytes ?? Number.POSITIVE_INFINITY;
     if (range !== undefined && range.start !== offset) throw outOfOrder(offset);
     const end = range === undefined ? undefined : range.end + 1;
     session.beginning = session.beginning.slice(0, offset);
@@ -375,6 +378,9 @@ export class Uploads {
       await staging.append(bytes);
       this.#observer?.onGrown(request, staging);
       if (put !== undefined) await put.advance();
+      const chunk = { bytes: bytes.length, bodyBytes, unreadBytes: offset + bodyBytes - staging.size() };
+      const paced = this.#observer?.pace(request.id, chunk, signal);
+      if (paced !== undefined) await paced;
     }
     if (end !== undefined && staging.size() !== end) throw outOfOrder(offset);
   }

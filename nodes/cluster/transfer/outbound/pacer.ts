@@ -13,6 +13,8 @@ const CLIENT_IDLE_MS = 2_000;
 /** How long a *piece* (one range of a split download) counts as active after it was written to the socket buffer. */
 const PIECE_LINGER_MS = 500;
 
+type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
+
 export type PacerDeps = Pick<Ports, "clock" | "timers"> & {
   readonly limiter: Pick<BandwidthLimiter, "acquire">;
 };
@@ -26,7 +28,7 @@ export class Pacer {
     this.#deps = deps;
   }
 
-  async *forClient(chunks: AsyncIterable<Uint8Array>, target: Region, isPiece: boolean): AsyncGenerator<Uint8Array> {
+  async *forClient(chunks: Chunks, target: Region, isPiece: boolean): AsyncGenerator<Uint8Array> {
     const clients = this.#clients.getOrInsert(target, { streams: 0, lastSentMs: 0, activeUntilMs: 0 });
     clients.streams += 1;
     try {
@@ -42,7 +44,7 @@ export class Pacer {
 
   /** Throttles a background stream. Ranges of one blob (`pieceOf`) share a trickle, or they would fill the link. */
   async *inBackground(
-    chunks: AsyncIterable<Uint8Array>,
+    chunks: Chunks,
     target: Region,
     signal: AbortSignal,
     pieceOf?: Digest,

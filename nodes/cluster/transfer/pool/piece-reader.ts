@@ -67,6 +67,8 @@ export type PieceRead = {
   readonly chunks: (end?: number) => AsyncGenerator<Uint8Array>;
   /** Gives a background read the priority of a client, and keeps what has arrived. */
   readonly promote: () => void;
+  /** Moves the end of a read whose source is still growing. Has no effect once `chunks` has ended. */
+  readonly extend: (end: number) => void;
 };
 
 type Read = {
@@ -156,6 +158,10 @@ export class PieceReader {
       chunks: (end = firstEnd) => {
         window.end = end;
         return this.#chunks(window, close, signal);
+      },
+      extend: (end) => {
+        window.end = end;
+        this.#dispatch();
       },
       promote: () => {
         read.isBackground = false;

@@ -14,7 +14,7 @@ export type Piece = {
 
 /** Puts the pieces of one read back in order. */
 export class PieceWindow {
-  /** Where the read ends. It may be raised until `chunks` is called. */
+  /** Where the read ends. It may be raised until `chunks` has ended. */
   end: number;
   readonly #pieces: Piece[] = [];
   readonly #changed = new Notifier();

@@ -26,6 +26,8 @@ import type { SettleAnswer as _meridian_v1_SettleAnswer, SettleAnswer__Output as
 import type { SettleRequest as _meridian_v1_SettleRequest, SettleRequest__Output as _meridian_v1_SettleRequest__Output } from '../../meridian/v1/SettleRequest.ts';
 import type { StoreCheckPage as _meridian_v1_StoreCheckPage, StoreCheckPage__Output as _meridian_v1_StoreCheckPage__Output } from '../../meridian/v1/StoreCheckPage.ts';
 import type { StoreCheckRequest as _meridian_v1_StoreCheckRequest, StoreCheckRequest__Output as _meridian_v1_StoreCheckRequest__Output } from '../../meridian/v1/StoreCheckRequest.ts';
+import type { StreamerReport as _meridian_v1_StreamerReport, StreamerReport__Output as _meridian_v1_StreamerReport__Output } from '../../meridian/v1/StreamerReport.ts';
+import type { UploadProgress as _meridian_v1_UploadProgress, UploadProgress__Output as _meridian_v1_UploadProgress__Output } from '../../meridian/v1/UploadProgress.ts';
 import type { UpstreamReply as _meridian_v1_UpstreamReply, UpstreamReply__Output as _meridian_v1_UpstreamReply__Output } from '../../meridian/v1/UpstreamReply.ts';
 import type { UpstreamRequest as _meridian_v1_UpstreamRequest, UpstreamRequest__Output as _meridian_v1_UpstreamRequest__Output } from '../../meridian/v1/UpstreamRequest.ts';
 
@@ -131,6 +133,15 @@ export interface BlobsClient extends grpc.Client {
   reclaim(argument: _meridian_v1_ReclaimRequest, metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_ReclaimAnswer__Output>;
   reclaim(argument: _meridian_v1_ReclaimRequest, options?: grpc.CallOptions): grpc.ClientReadableStream<_meridian_v1_ReclaimAnswer__Output>;
   
+  ReportUpload(argument: _meridian_v1_StreamerReport, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_UploadProgress__Output>): grpc.ClientUnaryCall;
+  ReportUpload(argument: _meridian_v1_StreamerReport, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_UploadProgress__Output>): grpc.ClientUnaryCall;
+  ReportUpload(argument: _meridian_v1_StreamerReport, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_UploadProgress__Output>): grpc.ClientUnaryCall;
+  ReportUpload(argument: _meridian_v1_StreamerReport, callback: grpc.requestCallback<_meridian_v1_UploadProgress__Output>): grpc.ClientUnaryCall;
+  reportUpload(argument: _meridian_v1_StreamerReport, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_UploadProgress__Output>): grpc.ClientUnaryCall;
+  reportUpload(argument: _meridian_v1_StreamerReport, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_UploadProgress__Output>): grpc.ClientUnaryCall;
+  reportUpload(argument: _meridian_v1_StreamerReport, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_UploadProgress__Output>): grpc.ClientUnaryCall;
+  reportUpload(argument: _meridian_v1_StreamerReport, callback: grpc.requestCallback<_meridian_v1_UploadProgress__Output>): grpc.ClientUnaryCall;
+  
   ReserveBandwidth(argument: _meridian_v1_BandwidthRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_BandwidthSlot__Output>): grpc.ClientUnaryCall;
   ReserveBandwidth(argument: _meridian_v1_BandwidthRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_BandwidthSlot__Output>): grpc.ClientUnaryCall;
   ReserveBandwidth(argument: _meridian_v1_BandwidthRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_BandwidthSlot__Output>): grpc.ClientUnaryCall;
@@ -178,6 +189,8 @@ export interface BlobsHandlers extends grpc.UntypedServiceImplementation {
   
   Reclaim: grpc.handleServerStreamingCall<_meridian_v1_ReclaimRequest__Output, _meridian_v1_ReclaimAnswer>;
   
+  ReportUpload: grpc.handleUnaryCall<_meridian_v1_StreamerReport__Output, _meridian_v1_UploadProgress>;
+  
   ReserveBandwidth: grpc.handleUnaryCall<_meridian_v1_BandwidthRequest__Output, _meridian_v1_BandwidthSlot>;
   
   Settle: grpc.handleUnaryCall<_meridian_v1_SettleRequest__Output, _meridian_v1_SettleAnswer>;
@@ -198,6 +211,7 @@ export interface BlobsDefinition extends grpc.ServiceDefinition {
   ReadBatch: MethodDefinition<_meridian_v1_BatchRequest, _meridian_v1_Chunk, _meridian_v1_BatchRequest__Output, _meridian_v1_Chunk__Output>
   ReadUpload: MethodDefinition<_meridian_v1_ReadUploadRequest, _meridian_v1_Chunk, _meridian_v1_ReadUploadRequest__Output, _meridian_v1_Chunk__Output>
   Reclaim: MethodDefinition<_meridian_v1_ReclaimRequest, _meridian_v1_ReclaimAnswer, _meridian_v1_ReclaimRequest__Output, _meridian_v1_ReclaimAnswer__Output>
+  ReportUpload: MethodDefinition<_meridian_v1_StreamerReport, _meridian_v1_UploadProgress, _meridian_v1_StreamerReport__Output, _meridian_v1_UploadProgress__Output>
   ReserveBandwidth: MethodDefinition<_meridian_v1_BandwidthRequest, _meridian_v1_BandwidthSlot, _meridian_v1_BandwidthRequest__Output, _meridian_v1_BandwidthSlot__Output>
   Settle: MethodDefinition<_meridian_v1_SettleRequest, _meridian_v1_SettleAnswer, _meridian_v1_SettleRequest__Output, _meridian_v1_SettleAnswer__Output>
 }

@@ -9,6 +9,7 @@ export interface Offer {
   'data'?: (Buffer | Uint8Array | string);
   'upload'?: (number | string | Long);
   'follower'?: (string);
+  'isPaced'?: (boolean);
   '_digest'?: "digest";
   '_data'?: "data";
   '_follower'?: "follower";
@@ -21,6 +22,7 @@ export interface Offer__Output {
   'data'?: (Buffer);
   'upload': (string);
   'follower'?: (string);
+  'isPaced': (boolean);
   '_digest'?: "digest";
   '_data'?: "data";
   '_follower'?: "follower";
