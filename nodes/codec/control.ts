@@ -92,6 +92,7 @@ export function reportToMessage(report: NodeReport): NodeReportMessage {
     reachedNonce: report.reachedNonce ?? "",
     isRestored: report.isRestored === true,
     alertsJson: report.alerts === undefined ? "" : JSON.stringify(report.alerts),
+    keepJobs: [...(report.keepJobs ?? [])],
     uploadingTo: [...report.uploadingTo],
     uptimeMs,
     repositories,
@@ -134,6 +135,10 @@ export function reportFromMessage(message: NodeReport__Output): NodeReport {
   const { stateHash } = message;
   const disk = { freeBytes: integer(message.diskFreeBytes), totalBytes: integer(message.diskTotalBytes) };
   const lateEvents = message.lateEvents.map(({ worker, delayMs }) => ({ worker, delayMs: milliseconds(delayMs) }));
+  const keepJobs = message.keepJobs.map((job) => ({
+    digest: decodeDigest(job.digest),
+    idleMs: milliseconds(job.idleMs),
+  }));
   const failing = message.failing.map((one) => ({ ...one, forMs: milliseconds(one.forMs) }));
   if (!STATE_HASH.test(stateHash)) throw new MalformedMessageError("a state's hash is hex");
   return {
@@ -152,6 +157,7 @@ export function reportFromMessage(message: NodeReport__Output): NodeReport {
     ...(message.alertsJson === ""
       ? {}
       : { alerts: required(parseAlerts(message.alertsJson), "a report's alerts are malformed") }),
+    ...(keepJobs.length === 0 ? {} : { keepJobs }),
     uploadingTo: message.uploadingTo,
     writeRefusal: message.writeRefusal === "" ? undefined : message.writeRefusal,
     ...(failing.length === 0 ? {} : { failing }),

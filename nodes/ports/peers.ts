@@ -325,6 +325,8 @@ export type NodeReport = {
   readonly isRestored?: true;
   /** Conditions that need an operator, in the node's own words. Absent if there are none, and before protocol 8. */
   readonly alerts?: readonly AlertJson[];
+  /** What it fetches or hashes for `PeerCalls.keep`. Absent if there is nothing, and before protocol 8. */
+  readonly keepJobs?: readonly KeepJob[];
   /** Repositories to which clients are uploading at the node. Empty before protocol 3. */
   readonly uploadingTo: readonly string[];
   /** Why the node refuses pushes. Absent in protocol version 1. */
@@ -629,3 +631,6 @@ export type DepartureRequest = { readonly node: string; readonly action: "leave"
 
 /** The error for the operator. Unless it is a conflict, another try may succeed. */
 export type DepartureRefusal = { readonly isConflict: boolean; readonly message: string; readonly detail: unknown };
+
+/** `idleMs` is the time since the last byte was received or hashed, or since the job began. */
+export type KeepJob = { readonly digest: Digest; readonly idleMs: number };

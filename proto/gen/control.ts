@@ -8,6 +8,7 @@ import type { ControlClient as _meridian_v1_ControlClient, ControlDefinition as 
 import type { DepartAnswer as _meridian_v1_DepartAnswer, DepartAnswer__Output as _meridian_v1_DepartAnswer__Output } from './meridian/v1/DepartAnswer.ts';
 import type { DepartRequest as _meridian_v1_DepartRequest, DepartRequest__Output as _meridian_v1_DepartRequest__Output } from './meridian/v1/DepartRequest.ts';
 import type { FailingOperation as _meridian_v1_FailingOperation, FailingOperation__Output as _meridian_v1_FailingOperation__Output } from './meridian/v1/FailingOperation.ts';
+import type { KeepJob as _meridian_v1_KeepJob, KeepJob__Output as _meridian_v1_KeepJob__Output } from './meridian/v1/KeepJob.ts';
 import type { LagFrom as _meridian_v1_LagFrom, LagFrom__Output as _meridian_v1_LagFrom__Output } from './meridian/v1/LagFrom.ts';
 import type { LateEvents as _meridian_v1_LateEvents, LateEvents__Output as _meridian_v1_LateEvents__Output } from './meridian/v1/LateEvents.ts';
 import type { MembersHeard as _meridian_v1_MembersHeard, MembersHeard__Output as _meridian_v1_MembersHeard__Output } from './meridian/v1/MembersHeard.ts';
@@ -39,6 +40,7 @@ export interface ProtoGrpcType {
       DepartAnswer: MessageTypeDefinition<_meridian_v1_DepartAnswer, _meridian_v1_DepartAnswer__Output>
       DepartRequest: MessageTypeDefinition<_meridian_v1_DepartRequest, _meridian_v1_DepartRequest__Output>
       FailingOperation: MessageTypeDefinition<_meridian_v1_FailingOperation, _meridian_v1_FailingOperation__Output>
+      KeepJob: MessageTypeDefinition<_meridian_v1_KeepJob, _meridian_v1_KeepJob__Output>
       LagFrom: MessageTypeDefinition<_meridian_v1_LagFrom, _meridian_v1_LagFrom__Output>
       LateEvents: MessageTypeDefinition<_meridian_v1_LateEvents, _meridian_v1_LateEvents__Output>
       MembersHeard: MessageTypeDefinition<_meridian_v1_MembersHeard, _meridian_v1_MembersHeard__Output>

@@ -50,6 +50,7 @@ import type { HoldAnswer as _meridian_v1_HoldAnswer, HoldAnswer__Output as _meri
 import type { HoldRequest as _meridian_v1_HoldRequest, HoldRequest__Output as _meridian_v1_HoldRequest__Output } from './meridian/v1/HoldRequest.ts';
 import type { ImageRequest as _meridian_v1_ImageRequest, ImageRequest__Output as _meridian_v1_ImageRequest__Output } from './meridian/v1/ImageRequest.ts';
 import type { ImageState as _meridian_v1_ImageState, ImageState__Output as _meridian_v1_ImageState__Output } from './meridian/v1/ImageState.ts';
+import type { KeepJob as _meridian_v1_KeepJob, KeepJob__Output as _meridian_v1_KeepJob__Output } from './meridian/v1/KeepJob.ts';
 import type { LagFrom as _meridian_v1_LagFrom, LagFrom__Output as _meridian_v1_LagFrom__Output } from './meridian/v1/LagFrom.ts';
 import type { LastPullsAnswer as _meridian_v1_LastPullsAnswer, LastPullsAnswer__Output as _meridian_v1_LastPullsAnswer__Output } from './meridian/v1/LastPullsAnswer.ts';
 import type { LastPullsRequest as _meridian_v1_LastPullsRequest, LastPullsRequest__Output as _meridian_v1_LastPullsRequest__Output } from './meridian/v1/LastPullsRequest.ts';
@@ -175,6 +176,7 @@ export interface ProtoGrpcType {
       HoldRequest: MessageTypeDefinition<_meridian_v1_HoldRequest, _meridian_v1_HoldRequest__Output>
       ImageRequest: MessageTypeDefinition<_meridian_v1_ImageRequest, _meridian_v1_ImageRequest__Output>
       ImageState: MessageTypeDefinition<_meridian_v1_ImageState, _meridian_v1_ImageState__Output>
+      KeepJob: MessageTypeDefinition<_meridian_v1_KeepJob, _meridian_v1_KeepJob__Output>
       LagFrom: MessageTypeDefinition<_meridian_v1_LagFrom, _meridian_v1_LagFrom__Output>
       LastPullsAnswer: MessageTypeDefinition<_meridian_v1_LastPullsAnswer, _meridian_v1_LastPullsAnswer__Output>
       LastPullsRequest: MessageTypeDefinition<_meridian_v1_LastPullsRequest, _meridian_v1_LastPullsRequest__Output>

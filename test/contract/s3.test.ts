@@ -4,7 +4,7 @@ import { SimDisk } from "../../cluster-sim/ports/sim-disk.ts";
 import { relativeBlobPath } from "../../nodes/platform/blobs/blob-directories.ts";
 import { Bucket } from "../../nodes/platform/s3/bucket.ts";
 import { MigratingBlobStore } from "../../nodes/platform/s3/migrating-blob-store.ts";
-import { ObjectWriter, partsOf } from "../../nodes/platform/s3/object-writer.ts";
+import { ObjectWriter } from "../../nodes/platform/s3/object-writer.ts";
 import { S3BlobStore, type S3BlobStoreOptions } from "../../nodes/platform/s3/s3-blob-store.ts";
 import type { StoredBlob } from "../../nodes/ports/blob-store.ts";
 import { inMemory } from "../../nodes/storage/blobs/blob-cache.ts";
@@ -31,14 +31,6 @@ const LATE_ERROR = { status: 200, code: "InternalError" };
 async function bytesOf(blob: StoredBlob | undefined, start: number, end: number): Promise<Buffer> {
   return Buffer.concat(await Array.fromAsync(blob?.read({ start, end }) ?? [], (chunk) => Buffer.from(chunk)));
 }
-
-test.each([17 * MIB, 200 * 2 ** 30, 5 * 2 ** 40])("the parts of %i bytes are within the limits of S3", (size) => {
-  const sizes = partsOf(size).map(({ start, end }) => end - start);
-
-  expect(sizes.reduce((sum, part) => sum + part)).toBe(size);
-  expect(sizes.length).toBeLessThanOrEqual(10_000);
-  expect(sizes.slice(0, -1).filter((part) => part < 5 * MIB || part > 5 * 2 ** 30)).toEqual([]);
-});
 
 describe("S3", needs("seaweedfs"), () => {
   let server: S3Server;
@@ -268,6 +260,31 @@ describe("S3", needs("seaweedfs"), () => {
 
     const copied = await (await server.client.getObject(target)).Body?.transformToByteArray();
     expect([digestOf(copied ?? Buffer.of()), calls]).toEqual([digestOf(bytes), expectedCalls]);
+  });
+
+  test("waits longer for the copy of an object, the larger it is", async () => {
+    const endpoint = await startFaultyS3(server.config.endpoint, ({ name }) =>
+      name === "copy" ? { delayMs: 1_500 } : undefined,
+    );
+    const bucket = new Bucket({ ...server.config, endpoint }, SILENT, { ...IDLE, slowMs: 100 });
+    onTestFinished(() => bucket.close());
+    const source = { Bucket: bucket.name, Key: randomUUID() };
+    await server.client.putObject({ ...source, Body: SMALL });
+    const copy = async (size: number): Promise<void> =>
+      await new ObjectWriter(bucket).copy(source, { ...source, Key: randomUUID() }, size);
+
+    await expect(copy(4 * 1024 * MIB)).resolves.toBeUndefined();
+    await expect(copy(16 * MIB + 1)).rejects.toThrow("S3 copy failed (TimeoutError)");
+  });
+
+  test("an object that is too large for the server is refused, and is no outage", async () => {
+    const made = await openFaulty({ complete: [{ status: 400, code: "EntityTooLarge" }] });
+
+    await expect(putBlob(made, TWO_PARTS)).rejects.toMatchObject({
+      status: 413,
+      message: "the bucket's server takes no object of 17MiB",
+    });
+    expect(await uploads(made.prefix)).toBe(0);
   });
 
   test("does not take an older object for the result of an upload that the server dropped", async () => {

@@ -1,8 +1,11 @@
 /** Adds a snapshot of a running node to a backup directory. `registry/backup/backups.ts` says why it is consistent. */
+
 import { BACKUP_LEASE_MS, BACKUPS_API, type BackupJson } from "../../../shared/api/backups.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
+import { download } from "../../platform/registry-client/download.ts";
+import type { HttpResponse } from "../../platform/registry-client/http/message.ts";
 import type { DumpedImages } from "../../storage/backup/dumped-images.ts";
-import { verifyStream } from "../images/verify-stream.ts";
+import { ContentMismatchError, verifyStream } from "../images/verify-stream.ts";
 import type { ManagementClient } from "../remote/management-client.ts";
 import { CliError, EXIT, hasExitCode, ignoreErrors } from "../terminal/cli-error.ts";
 import type { TransferProgress } from "../terminal/progress.ts";
@@ -135,8 +138,9 @@ async function copyBlobs(
     run.signal.throwIfAborted();
     if (await hasBlob(run, digest, sizes.get(digest))) return;
     const size = await copyBlob(run, id, digest).catch(async (cause: unknown) => {
-      // A node aborts the download if the blob is corrupt or its holder is lost. A retry gets another copy, or a 404.
-      if (!hasExitCode(cause, EXIT.unreachable)) throw cause;
+      // A node aborts the download if the blob is corrupt or its holder is lost, and the rest then comes from another
+      // copy. A retry gets all of that copy, or a 404.
+      if (!(cause instanceof ContentMismatchError || hasExitCode(cause, EXIT.unreachable))) throw cause;
       return await copyBlob(run, id, digest);
     });
     if (size === undefined) missing.push(digest);
@@ -160,10 +164,13 @@ async function copyBlob(
   id: string,
   digest: Digest,
 ): Promise<number | undefined> {
+  const get = async (headers: Readonly<Record<string, string>>): Promise<HttpResponse> =>
+    await client.stream(BACKUPS_API.blob, { params: { id, digest }, headers }, signal);
   try {
-    const response = await client.stream(BACKUPS_API.blob, { params: { id, digest } }, signal);
-    const blob = { digest, size: Number(response.header("content-length")) };
-    await directory.writeBlob(digest, withProgress(progress, blob, verifyStream(blob, response.body)));
+    const opened = await get({});
+    const blob = { digest, size: Number(opened.header("content-length")) };
+    const chunks = download({ size: blob.size, opened, get }, signal);
+    await directory.writeBlob(digest, withProgress(progress, blob, verifyStream(blob, chunks)));
     return blob.size;
   } catch (cause) {
     if (hasExitCode(cause, EXIT.notFound)) return undefined;

@@ -34,7 +34,7 @@ const NODES_TRIED_MAX = 10;
 
 type ApiCall<E extends Endpoint> = InputOf<E> & CallOptions;
 
-type CallOptions = Pick<HttpRequest, "isAtMostOnce"> & {
+type CallOptions = Pick<HttpRequest, "isAtMostOnce" | "headers"> & {
   /** Requests progress events for a long call, and shows them here. */
   readonly progress?: CountLine;
   /** 1 turns off the retries after 429 and 503. */
@@ -80,7 +80,7 @@ export class ManagementClient {
 
   /** Makes a call and returns its 2xx response, whose body the caller reads or discards. @throws {UserError} */
   async stream<E extends Endpoint>(endpoint: E, call: NoInfer<ApiCall<E>>, signal: AbortSignal): Promise<HttpResponse> {
-    const { params, query = {}, json, progress, isHarmless, ...retries }: Input & CallOptions = call;
+    const { params, query = {}, json, headers, progress, isHarmless, ...retries }: Input & CallOptions = call;
     const url = new URL(pathOf(endpoint, params), this.#base);
     for (const [name, value] of Object.entries(query)) if (value !== undefined) url.searchParams.set(name, value);
     const request: HttpRequest = {
@@ -88,6 +88,7 @@ export class ManagementClient {
       ...retries,
       ...(json === undefined ? {} : { body: { kind: "bytes", bytes: Buffer.from(JSON.stringify(json)) } }),
       headers: {
+        ...headers,
         ...(json === undefined ? {} : { "content-type": "application/json" }),
         ...(progress === undefined ? {} : { accept: `${PROGRESS_TYPE}, application/json` }),
         ...(this.node === undefined ? {} : { [NODE_HEADER]: this.node }),

@@ -1,21 +1,26 @@
 /** Has members verify, and if necessary fetch, their own copies of the blobs that a former member has left. */
+
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import type { BlobFound } from "../../ports/peers.ts";
+import type { BlobFound, KeepJob } from "../../ports/peers.ts";
+import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import { StoredView } from "../../storage/rows/view.ts";
 import { DELETE_WINDOW_MS, LEASE_MS } from "../bucket/prefix-locks.ts";
 import { HandOverPolicy } from "../leaving/hand-over-policy.ts";
 import { askPeer, type PeerCall } from "../membership/ask-members.ts";
+import { askReport } from "../membership/ask-report.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import { type Holders, Inventory } from "../placement/inventory.ts";
+import { stalledMs } from "../placement/keep-progress.ts";
 import type { Replica } from "../placement/placement-map.ts";
 import type { GcDeps } from "./gc-deps.ts";
 import { pinVerified } from "./pin-for-peer.ts";
 
 const POLL_MS = 200;
-/** A member that confirms no blob for this long is passed over. It goes on fetching, so a repeat finds less to do. */
+/** A member that makes no progress for this long is passed over. It goes on fetching, so a repeat finds less to do. */
 const STALL_MS = 60_000;
+const REPORT_TIMEOUT_MS = 2_000;
 
 export class MemberCopies {
   readonly #deps: GcDeps;
@@ -35,7 +40,8 @@ export class MemberCopies {
   }
 
   /** Returns the member that has verified each blob. Omits the blobs for which none has. */
-  async secure(digests: readonly Digest[], holders: Holders): Promise<ReadonlyMap<Digest, NodeId>> {
+  async secure(blobs: readonly SizedBlob[], holders: Holders): Promise<ReadonlyMap<Digest, NodeId>> {
+    const digests = blobs.map(({ digest }) => digest);
     const rules = new HandOverPolicy({ ...this.#deps, store: new StoredView(this.#deps.kv) });
     // The first lookup of a deleted blob only notes that its repositories have to be found.
     for (const digest of digests) await rules.allowedAmong([], digest);
@@ -45,8 +51,8 @@ export class MemberCopies {
 
     const keepers = new Map<Digest, NodeId>();
     for (;;) {
-      const pending = digests.filter((digest) => !keepers.has(digest));
-      const assigned = Map.groupBy(pending, (digest) => candidates.get(digest)?.shift());
+      const pending = blobs.filter(({ digest }) => !keepers.has(digest));
+      const assigned = Map.groupBy(pending, ({ digest }) => candidates.get(digest)?.shift());
       const polls = [...assigned].flatMap(([node, wanted]) =>
         node === undefined ? [] : [this.#poll(node, wanted, keepers)],
       );
@@ -83,18 +89,29 @@ export class MemberCopies {
     return [...new Set(ordered)].slice(0, 3);
   }
 
-  async #poll(node: NodeId, digests: readonly Digest[], keepers: Map<Digest, NodeId>): Promise<void> {
+  async #poll(node: NodeId, blobs: readonly SizedBlob[], keepers: Map<Digest, NodeId>): Promise<void> {
     const { clock, timers } = this.#deps;
-    let pending = digests;
-    let deadlineMs = clock.monotonicMs() + STALL_MS;
-    while (clock.monotonicMs() < deadlineMs) {
-      const kept = await this.#keep(node, pending, undefined);
-      for (const { digest } of kept ?? []) keepers.set(digest, node);
-      pending = pending.filter((digest) => !keepers.has(digest));
-      if (kept === undefined || pending.length === 0) return;
-      if (kept.length > 0) deadlineMs = clock.monotonicMs() + STALL_MS;
+    const pending = new Map(blobs.map((blob) => [blob.digest, blob]));
+    let progressAtMs = clock.monotonicMs();
+    while (clock.monotonicMs() < progressAtMs + STALL_MS) {
+      const kept = await this.#keep(node, [...pending.keys()], undefined);
+      for (const { digest } of kept ?? []) {
+        keepers.set(digest, node);
+        pending.delete(digest);
+      }
+      if (kept === undefined || pending.size === 0) return;
+      const idleMs = kept.length > 0 ? 0 : stalledMs(await this.#jobsAt(node), pending);
+      progressAtMs = Math.max(progressAtMs, clock.monotonicMs() - idleMs);
       await timers.sleep(POLL_MS, this.#signal);
     }
+  }
+
+  async #jobsAt(node: NodeId): Promise<readonly KeepJob[]> {
+    const { metadata, placement, directory } = this.#deps;
+    if (node === metadata.self.node) return placement.keepPromises.jobs();
+    const peer = directory.reachable().find(({ nodeInfo }) => nodeInfo.node === node);
+    const options = { timeoutMs: REPORT_TIMEOUT_MS, signal: this.#signal };
+    return (await askReport(this.#deps, peer, options, "brief"))?.keepJobs ?? [];
   }
 
   /** Returns `undefined` if the member refuses, or does not answer. */

@@ -107,7 +107,7 @@ class ReclaimRun {
     if (this.#job.isDryRun || page.length === 0) return;
 
     // Copying may take long, so it precedes the lock.
-    const keepers = await this.#copies.secure(digestsOf(known), holders);
+    const keepers = await this.#copies.secure(known, holders);
     const condemned = this.#job.deletesUnknown ? [...unknown] : [];
     await this.#deleteLocked(async () => await this.#choose(known, keepers, condemned));
   }

@@ -17,7 +17,7 @@ import { pause, withTimeout } from "../runtime/deadline.ts";
 import type { ActivePushes } from "./active-pushes.ts";
 import { LeaveCluster, type LeaveClusterDeps } from "./leave-cluster.ts";
 
-/** How long a leaving node waits for its ops, or for the next of its blobs, to be copied to other nodes. */
+/** How long a leaving node waits for its ops to reach other nodes, or for any progress with its blobs. */
 const LEAVE_TIMEOUT_MS = 60_000;
 const HANDSHAKE_TIMEOUT_MS = 5_000;
 

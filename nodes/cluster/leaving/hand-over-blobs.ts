@@ -16,7 +16,7 @@ import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import { totalSize } from "../../../shared/collections/total-size.ts";
 import { DIGESTS_PER_CALL_MAX, HANDOVER_QUEUE_MAX, MANIFEST_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import type { BlobFound } from "../../ports/peers.ts";
+import type { BlobFound, KeepJob } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
@@ -24,10 +24,11 @@ import { askPeer, type CallFailure, type PeerCall } from "../membership/ask-memb
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
 import { searchHolders } from "../membership/search-holders.ts";
+import { stalledMs } from "../placement/keep-progress.ts";
 import type { HandOverPolicy } from "./hand-over-policy.ts";
 
 const CALL_TIMEOUT_MS = 2_000;
-/** Time after which a node that has promised nothing is skipped: its disk may be full. */
+/** Time after which a node that makes no progress is skipped: its disk may be full. */
 const REPLICA_TIMEOUT_MS = 20_000;
 
 export type HandOverBlobsDeps = Pick<Ports, "clock" | "timers"> & {
@@ -43,14 +44,14 @@ export type HandOverBlobsDeps = Pick<Ports, "clock" | "timers"> & {
 type LocalBlob = { readonly digest: Digest; readonly size: number; readonly isManifest?: true };
 
 export class HandOverBlobs {
-  /** The monotonic time at which a node last promised to keep something. */
-  lastPromiseAtMs = Number.NEGATIVE_INFINITY;
+  /** The monotonic time at which a node last promised to keep something, or advanced towards that. */
+  lastProgressAtMs = Number.NEGATIVE_INFINITY;
   readonly #deps: HandOverBlobsDeps;
   /** The blobs and manifests not yet examined. */
   readonly #batches: AsyncGenerator<readonly LocalBlob[], void>;
   /** The examined blobs and manifests that no remaining node has promised to keep. */
   readonly #pending = new Map<Digest, LocalBlob>();
-  /** The monotonic time from which each node is skipped, unless it promises something before. */
+  /** The monotonic time from which each node is skipped, unless it makes progress before. */
   readonly #promiseDeadlines = new Map<NodeId, number>();
   #isScanComplete = false;
 
@@ -98,6 +99,15 @@ export class HandOverBlobs {
       barred.push(held.digest);
     }
     return barred;
+  }
+
+  /** Gives a node more time while it fetches or hashes a pending blob, which may take hours. */
+  noteJobs(node: NodeId, jobs: readonly KeepJob[]): void {
+    const progressAtMs = this.#deps.clock.monotonicMs() - stalledMs(jobs, this.#pending);
+    this.lastProgressAtMs = Math.max(this.lastProgressAtMs, progressAtMs);
+    const deadlineMs = this.#promiseDeadlines.get(node);
+    if (deadlineMs === undefined) return;
+    this.#promiseDeadlines.set(node, Math.max(deadlineMs, progressAtMs + REPLICA_TIMEOUT_MS));
   }
 
   /** Stops looking for a node to keep the blob. */
@@ -180,7 +190,7 @@ export class HandOverBlobs {
     const nowMs = this.#deps.clock.monotonicMs();
     if (promised.length === 0) return void this.#promiseDeadlines.getOrInsert(node, nowMs + REPLICA_TIMEOUT_MS);
     this.#promiseDeadlines.delete(node);
-    this.lastPromiseAtMs = nowMs;
+    this.lastProgressAtMs = nowMs;
   }
 
   /** Returns the nodes that are not being skipped, sorted by name. If all are skipped, all are retried. */

@@ -133,7 +133,7 @@ export class LeaveCluster {
     await withTimeout(timers, timeoutMs, finish, signal);
   }
 
-  /** Each blob that is handed over moves the deadline to `timeoutMs` later. @throws {RegistryError} `UNAVAILABLE` */
+  /** Any progress with a blob moves the deadline to `timeoutMs` later. @throws {RegistryError} `UNAVAILABLE` */
   async #handOver(
     requiredOps: VersionVector,
     { deadlineMs, timeoutMs }: { readonly deadlineMs: number; readonly timeoutMs: number },
@@ -155,7 +155,7 @@ export class LeaveCluster {
       for (let why = await this.#findBlocker(requiredOps, handOver, signal); why !== undefined; ) {
         // After an abort, the calls failed because of the signal, so `why` says nothing about the peers.
         signal.throwIfAborted();
-        const giveUpAtMs = Math.max(deadlineMs, handOver.lastPromiseAtMs + timeoutMs);
+        const giveUpAtMs = Math.max(deadlineMs, handOver.lastProgressAtMs + timeoutMs);
         if (clock.monotonicMs() >= giveUpAtMs) throw retryLaterError(why);
         await timers.sleep(POLL_PERIOD_MS, signal);
         why = await this.#findBlocker(requiredOps, handOver, signal);
@@ -218,6 +218,7 @@ export class LeaveCluster {
       const gone = `if it is gone for good, meridian release ${strandedOrigin} merges them`;
       return `changes of origin ${strandedOrigin} are held back here, and its node cannot be reached, or leaves; ${gone}`;
     }
+    for (const { node, report } of successors) handOver.noteJobs(node, report?.keepJobs ?? []);
     await handOver.advance(signal);
     const unresponsive = await this.#skipBarredBlobs(handOver, signal);
     if (unresponsive.length > 0) {

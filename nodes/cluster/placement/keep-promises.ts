@@ -12,7 +12,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { isRestricted } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
-import type { BlobFound, NodeInfo } from "../../ports/peers.ts";
+import type { BlobFound, KeepJob, NodeInfo } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
@@ -23,6 +23,7 @@ import { Notifier } from "../runtime/notifier.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
 import type { CopyQueue } from "./copy-queue.ts";
+import { KeepProgress } from "./keep-progress.ts";
 
 /** Idle time after which verification results are dropped. Until then, the next attempt to leave reuses them. */
 const VERIFIED_TTL_MS = 60 * 60 * 1000;
@@ -32,7 +33,7 @@ const CHECK_MS_MAX = 1_000;
 export type KeepPromisesDeps = Pick<Ports, "clock" | "timers"> & {
   readonly metadata: Pick<Metadata, "self" | "reader" | "fenceReason" | "writeGate">;
   readonly blobs: Pick<Blobs, "scrub" | "size" | "stamp" | "lost" | "concurrency">;
-  readonly fetchBlob: Pick<FetchBlob, "prefetch" | "discard">;
+  readonly fetchBlob: Pick<FetchBlob, "prefetch" | "discard" | "receivedBytes">;
   readonly policy: Pick<PolicyView, "current" | "onChange">;
   readonly queue: CopyQueue;
   readonly workers: Workers;
@@ -45,11 +46,16 @@ export class KeepPromises {
   readonly #deps: KeepPromisesDeps;
   /** File stamps of verified blobs, to detect later changes. Not capped, or a large hand-over would never finish. */
   readonly #verified = new Map<Digest, string | undefined>();
+  readonly #progress: KeepProgress;
   readonly #expiryAlarm: Alarm;
 
   constructor(deps: KeepPromisesDeps) {
     this.#deps = deps;
-    this.#expiryAlarm = new Alarm(deps, () => this.#verified.clear());
+    this.#progress = new KeepProgress(deps.clock);
+    this.#expiryAlarm = new Alarm(deps, () => {
+      this.#verified.clear();
+      this.#progress.forgetFailed();
+    });
     deps.workers.signal.addEventListener("abort", () => this.#expiryAlarm.cancel());
   }
 
@@ -71,6 +77,10 @@ export class KeepPromises {
     if (refused.size === 0 || valid.length > 0) return valid;
     const message = "the replication policy may bar these unreferenced blobs from this region";
     throw new RegistryError("DENIED", undefined, { message });
+  }
+
+  jobs(): readonly KeepJob[] {
+    return this.#progress.jobs((digest) => this.#deps.fetchBlob.receivedBytes(digest));
   }
 
   /** Leaves out the digests that it has not checked in time, so that a slow store cannot make the whole call fail. */
@@ -143,9 +153,11 @@ export class KeepPromises {
   async #fetchAndVerify(digest: Digest, signal: AbortSignal): Promise<void> {
     const { fetchBlob, telemetry } = this.#deps;
     try {
-      if (await this.#verify(digest, signal)) return;
-      await fetchBlob.prefetch(digest, signal);
-      await this.#verify(digest, signal);
+      await this.#progress.track(digest, async () => {
+        if (await this.#verify(digest, signal)) return true;
+        await fetchBlob.prefetch(digest, signal);
+        return await this.#verify(digest, signal);
+      });
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
       telemetry.log("info", "could not secure a blob that this node is to keep", { digest, problem: String(cause) });
@@ -157,7 +169,12 @@ export class KeepPromises {
     const { blobs } = this.#deps;
     if ((await blobs.size(digest)) === undefined) return false;
     const stamp = await blobs.stamp(digest);
-    const check = await blobs.scrub(digest, async () => await Promise.resolve(signal.throwIfAborted()));
+    let hashedBytes = 0;
+    const check = await blobs.scrub(digest, async (bytes) => {
+      signal.throwIfAborted();
+      hashedBytes += bytes;
+      this.#progress.note(digest, "hashed", hashedBytes);
+    });
     if (check === "valid") this.#verified.set(digest, stamp);
     return check === "valid";
   }

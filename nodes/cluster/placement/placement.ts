@@ -53,7 +53,7 @@ export type PlacementDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly bucketNeighbours: BucketNeighbours;
   readonly paths: Paths;
   readonly membership: Membership;
-  readonly fetchBlob: Pick<FetchBlob, "prefetch" | "promote" | "discard" | "partials" | "progress">;
+  readonly fetchBlob: Pick<FetchBlob, "prefetch" | "promote" | "receivedBytes" | "discard" | "partials" | "progress">;
 };
 
 export class Placement {

@@ -80,7 +80,10 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> &
   readonly isolation: Pick<WatchIsolation, "checks">;
   readonly pushes: Pick<ActivePushes, "repositories">;
   readonly watchDisk: Pick<WatchDisk, "shortage" | "space">;
-  readonly placement: Pick<Placement, "images" | "map" | "fill" | "endDeferral" | "attachmentsOf" | "report">;
+  readonly placement: Pick<
+    Placement,
+    "images" | "map" | "fill" | "endDeferral" | "attachmentsOf" | "report" | "keepPromises"
+  >;
   readonly policy: Pick<PolicyView, "current">;
   readonly events: Pick<Events, "webhooks">;
   readonly lateEvents: Pick<LateEvents, "list">;
@@ -192,6 +195,7 @@ export class ClusterView {
     const sync = this.#deps.sync.reports();
     const undialable = directory.undialable();
     const failing = watchOutcomes.report();
+    const keepJobs = this.#deps.placement.keepPromises.jobs();
     const called = caller === undefined ? undefined : directory.peer(caller);
     const lacksStorage = (watchDisk.shortage ?? metadata.writeGate.reason("prefix")) !== undefined;
     return {
@@ -206,6 +210,7 @@ export class ClusterView {
       ...(impairments.isImpaired || this.#deps.isolation.checks().length > 0 ? { isImpaired: true } : {}),
       ...(called !== undefined && isReachable(called) && { reachesCaller: true, reachedNonce: called.nodeInfo.nonce }),
       ...(this.#deps.acceptance.isRestored ? { isRestored: true } : {}),
+      ...(keepJobs.length > 0 ? { keepJobs } : {}),
       uploadingTo: this.#deps.pushes.repositories(),
       writeRefusal:
         writeRefusal(this.#deps) ??

@@ -2,6 +2,7 @@
  * Reports the bytes of unfinished pushes, and discards abandoned ones when disk space is needed: first open sessions,
  * then partial copies, then *unnamed* blobs (in no manifest). Each node decides for its own disk.
  */
+
 import type { UnfinishedUploadsJson } from "../../../shared/api/gc.ts";
 import { totalSize } from "../../../shared/collections/total-size.ts";
 import { UPLOAD_ABANDONED_MS } from "../../../shared/limits.ts";
@@ -19,6 +20,8 @@ import { pause } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { FetchBlob } from "../transfer/fetch-blob.ts";
+import { PinRenewal } from "./pin-renewal.ts";
+import type { Push } from "./pushes.ts";
 import type { UnnamedBlob, UnnamedBlobs } from "./unnamed-blobs.ts";
 
 const CHECK_INTERVAL_MS = 5_000;
@@ -28,7 +31,7 @@ const REMOVAL_RETRY_MS = UPLOAD_ABANDONED_MS / 2;
 
 export type UnfinishedUploadsDeps = Pick<Ports, "timers" | "telemetry"> & {
   readonly metadata: Pick<Metadata, "fenceReason">;
-  readonly blobs: Pick<Blobs, "space">;
+  readonly blobs: Pick<Blobs, "pins" | "space">;
   readonly uploads: Pick<Uploads, "unfinished" | "discardAbandoned">;
   readonly unnamed: UnnamedBlobs;
   readonly fetchBlob: Pick<FetchBlob, "partials">;
@@ -44,6 +47,7 @@ export type UnfinishedUploadsDeps = Pick<Ports, "timers" | "telemetry"> & {
 
 export class UnfinishedUploads {
   readonly #deps: UnfinishedUploadsDeps;
+  readonly #pinRenewal: PinRenewal;
   readonly #removalRequested = new Notifier();
   #listedAtLastCheck: ReadonlySet<UnnamedBlob> = new Set();
   /** Used as an event: aborted when the next removal pass finishes. */
@@ -53,6 +57,7 @@ export class UnfinishedUploads {
   constructor(deps: UnfinishedUploadsDeps) {
     const { blobs, workers, unnamed, timers } = deps;
     this.#deps = deps;
+    this.#pinRenewal = new PinRenewal(blobs.pins);
     blobs.space.reclaimers.unfinished = {
       reclaimableBytes: async (_, priority) => await this.#reclaimableBytes(priority),
       reclaim: async (neededBytes, priority) => await this.#reclaimSingleFlight(neededBytes, priority),
@@ -97,11 +102,18 @@ export class UnfinishedUploads {
     telemetry.set("meridian_unfinished_upload_bytes", { state: "active" }, bytes - abandonedBytes);
     telemetry.set("meridian_unfinished_upload_bytes", { state: "abandoned" }, abandonedBytes);
     await unnamed.save((blob) => this.#listedAtLastCheck.has(blob));
+    const waiting = unnamed.list().filter((blob) => this.#listedAtLastCheck.has(blob));
     this.#listedAtLastCheck = new Set(unnamed.list());
     await this.#pollPeerActivity(signal);
+    await this.#pinRenewal.renew(waiting.filter((blob) => this.#hasActivePush(blob)));
     const isLowOnSpace = watchDisk.shortage !== undefined || placement.pausedCopies.reason !== undefined;
     if (isLowOnSpace) await this.#deps.deltaCache.reclaim();
     if (isLowOnSpace && abandonedBytes > 0) await this.#reclaimSingleFlight(Number.POSITIVE_INFINITY, "background");
+  }
+
+  #hasActivePush({ pushes, isBeingRemoved }: UnnamedBlob): boolean {
+    const idleMs = (push: Push): number => this.#deps.unnamed.pushes.idleMs(push);
+    return !isBeingRemoved && pushes.values().some((push) => !push.wasRefused && idleMs(push) < CHECK_INTERVAL_MS);
   }
 
   /** A push that is idle here may be sending its next layer to another node. */

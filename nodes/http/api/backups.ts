@@ -1,9 +1,11 @@
 /** A backup holds every repository and all accounts, so each of these routes is for administrators only. */
+
 import { BACKUPS_API } from "../../../shared/api/backups.ts";
+import { formatContentRange, parseRange } from "../../../shared/oci/byte-range.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { OCTET_STREAM } from "../../../shared/oci/media-types.ts";
 import { spanBody } from "../oci/blobs.ts";
-import { pathParam, type Route } from "../request/call.ts";
+import { headerOf, pathParam, type Route } from "../request/call.ts";
 import { streamReply } from "../response/reply.ts";
 import { apiRoute, rawApiRoute } from "./api-route.ts";
 
@@ -50,12 +52,18 @@ export const BACKUP_ROUTES: readonly Route[] = [
   }),
   rawApiRoute(BACKUPS_API.blob, {
     access: "manage",
-    summary: "A blob of any repository",
+    summary: "A blob of any repository, or one range of it",
     contentType: OCTET_STREAM,
     handle: async (call, { operations }) => {
       const digest = parseDigest(pathParam(call, "digest"));
       const blob = await operations.backups.blob(pathParam(call, "id"), digest, call.signal);
-      return { status: 200, headers: HEADERS, body: spanBody(blob, { start: 0, end: blob.size }) };
+      const requested = parseRange(headerOf(call, "range"), blob.size);
+      const [span, ...others] = requested.kind === "partial" ? requested.spans : [];
+      if (span === undefined || others.length > 0) {
+        return { status: 200, headers: HEADERS, body: spanBody(blob, { start: 0, end: blob.size }) };
+      }
+      const headers = { ...HEADERS, "Content-Range": formatContentRange(span, blob.size) };
+      return { status: 206, headers, body: spanBody(blob, span) };
     },
   }),
 ];

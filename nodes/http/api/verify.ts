@@ -7,7 +7,7 @@ import { parseDigest } from "../../../shared/oci/digest.ts";
 import type { StateDifference } from "../../cluster/anti-entropy/compare-state.ts";
 import type { Route } from "../request/call.ts";
 import { authorJson } from "../response/json-fields.ts";
-import { apiRoute } from "./api-route.ts";
+import { apiRoute, longApiRoute } from "./api-route.ts";
 
 /** Timeouts for checking every blob file and for counting every image's copies. The CLI waits for both. */
 const CHECK_WAIT_MS = 4 * 60 * 1000;
@@ -35,7 +35,7 @@ export const VERIFY_ROUTES: readonly Route[] = [
       return { node: self.node, nodes, unheard, copies, stores };
     },
   }),
-  apiRoute(VERIFY_API.blobs, {
+  longApiRoute(VERIFY_API.blobs, {
     access: "manage",
     summary: "Hashes the next blobs of one member",
     handle: async ({ json, signal }, { operations }) => {

@@ -5,6 +5,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { MEMBER_WAIT_MS, retryUnanswered, UnansweredError } from "../../cluster/membership/unanswered.ts";
 import { detach } from "../../cluster/runtime/deadline.ts";
+import { withSendTimeout } from "../../cluster/runtime/send-timeout.ts";
 import type { UploadOwner } from "../../registry/blobs/locate-upload.ts";
 import type { Call, HandlerDeps } from "../request/call.ts";
 import { withOwnRealm } from "../request/challenge.ts";
@@ -51,16 +52,20 @@ export async function forwardUpload(
 }
 
 async function forwardOnce(call: Call, owner: UploadOwner, deps: HandlerDeps): Promise<Reply> {
-  const body = call.body.isUnread ? Readable.from(call.body.paced(call.body.chunks()), { objectMode: false }) : null;
+  const stalled = new AbortController();
+  const chunks = (): AsyncIterable<Uint8Array> =>
+    withSendTimeout(deps.timers, call.body.paced(call.body.chunks()), IDLE_TIMEOUT_MS, () => stalled.abort());
+  const body = call.body.isUnread ? Readable.from(chunks(), { objectMode: false }) : null;
   const headerNames = REQUEST_HEADERS.filter((name) => body !== null || name !== "content-length");
-  // The commit of earlier chunks may take any time, so only the deadline ends it.
-  const idleMs = call.method === "PUT" && body === null ? 0 : IDLE_TIMEOUT_MS;
+  // The commit of a large layer may take any time, so only the deadline ends it.
+  const idleMs = call.method === "PUT" ? 0 : IDLE_TIMEOUT_MS;
   const answered = new AbortController();
   if (call.method === "PUT" || call.method === "PATCH") detach(deferToOwner(call, owner, deps, answered.signal));
   try {
     return await abortOnNodeLoss(call, { node: owner.node, forMs: MEMBER_WAIT_MS }, deps, async (request) => {
+      const signal = AbortSignal.any([request.signal, stalled.signal]);
       // The owner may respond before it has read the full body. That response is used, and the rest is not sent.
-      const response = await deps.forwarder.send(request, owner, { headerNames, idleMs, body });
+      const response = await deps.forwarder.send({ ...request, signal }, owner, { headerNames, idleMs, body });
       const bytes = await readBody(response, REPLY_BYTES_MAX);
       const reply = bytesReply(response.statusCode, pickHeaders(response, REPLY_HEADERS), bytes);
       return withOwnRealm({ ...reply, reasonPhrase: response.statusText }, call, deps);

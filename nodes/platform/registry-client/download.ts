@@ -23,16 +23,18 @@ type OpenResponse = { readonly response: HttpResponse; readonly start: number };
 
 type Download = DownloadOptions & {
   readonly size: number;
+  /** A response with the whole blob, if the caller has one already. */
+  readonly opened?: HttpResponse;
   /** @throws {RemoteError} unless the response has one of `statuses`. */
   readonly get: (headers: Readonly<Record<string, string>>, statuses: readonly number[]) => Promise<HttpResponse>;
 };
 
 /** Streams the blob without verifying its digest. An empty chunk means that a Meridian node has queued the download. */
 export async function* download(
-  { size, get, onResume, from = 0, failuresMax = FAILURES_MAX }: Download,
+  { size, opened, get, onResume, from = 0, failuresMax = FAILURES_MAX }: Download,
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array> {
-  let first: OpenResponse | undefined = await openAt(get, from);
+  let first: OpenResponse | undefined = opened === undefined ? await openAt(get, from) : { response: opened, start: 0 };
   const { url } = first.response;
   let [offset, failures] = [from, 0];
   while (true) {

@@ -2,8 +2,10 @@
  * Uploads a blob monolithically, which every registry supports, and falls back to chunks if the body is too large.
  * Source: distribution-spec, "POST then PUT", "Pushing a blob in chunks" and "Mounting a blob from another repository".
  */
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { backoffMs } from "../../../shared/backoff.ts";
+import { commitMsFor } from "../../../shared/commit-time.ts";
 import { OCTET_STREAM } from "../../../shared/oci/media-types.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { type BodyLimit, chunkBytesFor, inChunks } from "./chunks.ts";
@@ -29,6 +31,8 @@ const RETRY = { firstMs: 500 };
 /** Statuses of a rejected mount. The spec says to start an upload instead, but Harbor, for example, fails. */
 const NO_MOUNT_STATUSES = [400, 401, 403, 404, 405];
 const TOO_LARGE = 413;
+const GATEWAY_TIMEOUT = 504;
+const COMMIT_POLL = { firstMs: 500, maxMs: 30_000 };
 /** nginx's default `client_max_body_size`. */
 const COMMON_LIMIT_BYTES = 2 ** 20;
 
@@ -43,8 +47,8 @@ type Upload = BlobToUpload & {
   readonly limit: BodyLimit;
 };
 
-/** `fault` is a retryable error status. */
-type Outcome = "sent" | "fault" | TooLarge;
+/** `fault` is a retryable error status. `late` is a proxy's timeout while the registry may be storing the blob. */
+type Outcome = "sent" | "fault" | "late" | TooLarge;
 type TooLarge = { readonly refusedBytes: number; readonly failure: RemoteError };
 
 export async function uploadBlob(upload: Upload, signal: AbortSignal): Promise<BlobArrival> {
@@ -85,19 +89,28 @@ async function sendWithRetries(upload: Upload, signal: AbortSignal): Promise<Blo
         limit.refusedBytes = Math.min(limit.refusedBytes, refusedBytes);
         return "sent";
       }
-      if (outcome !== "fault") {
+      if (outcome !== "fault" && outcome !== "late") {
         await cancelSession(upload, session);
         // A 413 does not count as an attempt: the chunks shrink each time, down to the minimum size.
         [tooLarge, attempt] = [outcome, attempt - 1];
         continue;
       }
       await sleep(backoffMs(RETRY, attempt), undefined, { signal });
-      // A reverse proxy may have timed out while the registry was still storing a large layer.
-      if (await blobExists(upload)) return "sent";
+      if (await appearsWithin(outcome === "late" ? commitMsFor(descriptor.size) : 0, upload, signal)) return "sent";
     } catch (cause) {
       if (!(cause instanceof UnreachableError) || isLastAttempt || signal.aborted) throw cause;
     }
   }
+}
+
+/** Asks for the blob at least once. A registry may still store it after its client got an error. */
+async function appearsWithin(waitMs: number, upload: Upload, signal: AbortSignal): Promise<boolean> {
+  const untilMs = performance.now() + waitMs;
+  for (let poll = 1; !(await blobExists(upload)); poll += 1) {
+    if (performance.now() >= untilMs) return false;
+    await sleep(backoffMs(COMMIT_POLL, poll), undefined, { signal });
+  }
+  return true;
 }
 
 /** Returns false when in doubt, because uploading a blob again is harmless. */
@@ -167,6 +180,7 @@ async function sendChunks(
 async function outcomeOf(request: HttpRequest, response: HttpResponse, bodyBytes: number): Promise<Outcome> {
   if (response.status !== TOO_LARGE) {
     response.discard();
+    if (response.status === GATEWAY_TIMEOUT && request.method === "PUT") return "late";
     return response.status < 300 ? "sent" : "fault";
   }
   const failure = await failureOf(request, response);
@@ -178,7 +192,7 @@ async function outcomeOf(request: HttpRequest, response: HttpResponse, bodyBytes
 function finalRequest({ descriptor }: Upload, previous: HttpResponse): HttpRequest {
   const url = sessionUrl(previous);
   url.searchParams.append("digest", descriptor.digest);
-  return { method: "PUT", url, headers: { "content-type": OCTET_STREAM } };
+  return { method: "PUT", url, headers: { "content-type": OCTET_STREAM }, commitMs: commitMsFor(descriptor.size) };
 }
 
 function sessionUrl(previous: HttpResponse): URL {

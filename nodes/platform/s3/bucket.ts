@@ -1,9 +1,11 @@
 /** Wraps the S3 client for one bucket, adding retries and mapping all failures to `BlobStoreUnavailableError`. */
+
 import { setMaxListeners } from "node:events";
 import { env } from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { S3, type S3ClientConfig, S3ServiceException } from "@aws-sdk/client-s3";
 import { backoffMs } from "../../../shared/backoff.ts";
+import { commitMsFor } from "../../../shared/commit-time.ts";
 import type { S3Config } from "../../../shared/config/sections/s3.ts";
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
@@ -15,8 +17,8 @@ import { type RetryBudget, shouldRetry } from "./retry-rules.ts";
 
 const CONNECT_TIMEOUT_MS = 3_000;
 /**
- * A server may be silent for minutes while it joins the parts of an object, or copies a large one. TCP keep-alive
- * still finds a dead connection sooner.
+ * A server may be silent for minutes while it joins the parts of an object, or copies a large one, so the time for the
+ * object's size is added to `slowMs`. TCP keep-alive still finds a dead connection sooner.
  */
 const IDLE_TIMEOUTS: IdleTimeouts = { usualMs: 20_000, slowMs: 5 * 60_000 };
 const RETRY = { firstMs: 150, maxMs: 1_500 };
@@ -29,8 +31,9 @@ type Operation = "head" | "get" | "put" | "copy" | "delete" | "list" | "multipar
 export class Bucket {
   readonly name: string;
   readonly #client: S3;
-  /** The SDK has one idle timeout for all requests of a client. */
-  readonly #slowClient: S3;
+  /** The SDK has one idle timeout for all requests of a client. These are by timeout, and share the agents of `#client`. */
+  readonly #slowClients = new Map<number, S3>();
+  readonly #newSlowClient: (commitMs: number) => S3;
   readonly #telemetry: Telemetry;
   readonly #closing = new AbortController();
   #lastLoggedMs = Number.NEGATIVE_INFINITY;
@@ -66,7 +69,10 @@ export class Bucket {
     };
     this.#client = new S3({ ...config, requestHandler: { ...handler, socketTimeout: idle.usualMs } });
     const { credentials } = this.#client.config;
-    this.#slowClient = new S3({ ...config, credentials, requestHandler: { ...handler, socketTimeout: idle.slowMs } });
+    this.#newSlowClient = (commitMs) => {
+      const socketTimeout = idle.slowMs + commitMs;
+      return new S3({ ...config, credentials, requestHandler: { ...handler, socketTimeout } });
+    };
   }
 
   /** Makes a request, and retries transient failures. @throws {BlobStoreUnavailableError} */
@@ -100,9 +106,16 @@ export class Bucket {
     throw new BlobStoreUnavailableError("the node is shutting down");
   }
 
-  /** Like `request`, for a write that the server may take minutes to answer. */
-  async slowRequest<Result>(operation: Operation, send: (client: S3) => Promise<Result>): Promise<Result> {
-    return await this.request(operation, async () => await send(this.#slowClient), "long");
+  /** Like `request`, for a write of `bytes` within the server, which may take minutes to answer. */
+  async slowRequest<Result>(
+    operation: Operation,
+    bytes: number,
+    send: (client: S3) => Promise<Result>,
+  ): Promise<Result> {
+    // Rounded up to a power of two, so that a few clients serve all sizes.
+    const commitMs = 2 ** Math.ceil(Math.log2(commitMsFor(bytes)));
+    const client = this.#slowClients.getOrInsertComputed(commitMs, this.#newSlowClient);
+    return await this.request(operation, async () => await send(client), "long");
   }
 
   /** Returns the error for clients. Only the log gets `cause`, which may name internal addresses. */
@@ -122,7 +135,6 @@ export class Bucket {
   close(): void {
     this.#closing.abort();
     this.#client.destroy();
-    this.#slowClient.destroy();
   }
 }
 

@@ -1,21 +1,22 @@
 /**
  * Writes objects: small ones with one request, others in parts, several at a time. Each part is streamed from its
  * source, so memory does not grow with the size of a part or of the object. An object appears atomically.
- *
- * Limits: "Amazon S3 multipart upload limits" in the S3 user guide (10,000 parts of 5 MiB to 5 GiB).
  */
+
 import { randomUUID } from "node:crypto";
 import type { Readable } from "node:stream";
 import { type CompletedPart, type HeadObjectOutput, type S3, S3ServiceException } from "@aws-sdk/client-s3";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import { formatSize } from "../../../shared/format.ts";
 import { S3_PART_BYTES_MIN } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
 import { type Bucket, ignoreNotFound, type ObjectName } from "./bucket.ts";
 import { type ObjectSource, PartChecksums } from "./part-checksums.ts";
+import { partsOf } from "./part-sizes.ts";
 import { RequestBody } from "./request-body.ts";
 
-export const PARTS_MAX = 10_000;
 const PARTS_IN_FLIGHT = 4;
 /** The limit of CopyObject. Only larger objects are copied in parts, which Google Cloud Storage cannot do. */
 const COPY_BYTES_MAX = 5_000_000_000;
@@ -36,14 +37,6 @@ export type MultipartUpload = {
   /** Aborts the upload unless it is complete. Call it when no part is in flight, to free them all. Never rejects. */
   readonly close: () => Promise<void>;
 };
-
-export function partsOf(size: number): readonly ByteSpan[] {
-  const partBytes = Math.max(S3_PART_BYTES_MIN, Math.ceil(size / PARTS_MAX));
-  return Array.from({ length: Math.ceil(size / partBytes) }, (_, index) => ({
-    start: index * partBytes,
-    end: Math.min(size, (index + 1) * partBytes),
-  }));
-}
 
 export class ObjectWriter {
   readonly #bucket: Bucket;
@@ -97,6 +90,7 @@ export class ObjectWriter {
 
     const upload = { ...object, UploadId: created.UploadId };
     const parts: CompletedPart[] = [];
+    let size = 0;
     let isComplete = false;
     return {
       putPart: async (index, source, span, md5) => {
@@ -104,6 +98,7 @@ export class ObjectWriter {
           await client.uploadPart({ ...upload, PartNumber: index + 1, ...content }, options);
         const { ETag } = await this.#stream(source, span, md5, send);
         parts[index] = { ETag, PartNumber: index + 1 };
+        size = Math.max(size, span.end);
       },
       copyPart: async (index, CopySource, { start, end }) => {
         const input = { ...upload, PartNumber: index + 1, CopySource, CopySourceRange: `bytes=${start}-${end - 1}` };
@@ -112,9 +107,10 @@ export class ObjectWriter {
           async (client) => (await client.uploadPartCopy(input)).CopyPartResult,
         );
         parts[index] = { ETag, PartNumber: index + 1 };
+        size = Math.max(size, end);
       },
       complete: async () => {
-        await this.#complete(upload, parts, writeId);
+        await this.#complete(upload, parts, writeId, size);
         isComplete = true;
       },
       close: async () => {
@@ -153,9 +149,10 @@ export class ObjectWriter {
   }
 
   async #multipart(object: ObjectName, size: number, writePart: WritePart): Promise<void> {
+    const parts = partsOf(size);
     const upload = await this.begin(object);
     try {
-      await forEachConcurrently(partsOf(size).entries(), PARTS_IN_FLIGHT, async ([index, span]) => {
+      await forEachConcurrently(parts.entries(), PARTS_IN_FLIGHT, async ([index, span]) => {
         await writePart(upload, index, span);
       });
       await upload.complete();
@@ -164,16 +161,21 @@ export class ObjectWriter {
     }
   }
 
-  async #complete(upload: Upload, Parts: CompletedPart[], writeId: string): Promise<void> {
+  async #complete(upload: Upload, Parts: CompletedPart[], writeId: string, size: number): Promise<void> {
     const input = { ...upload, MultipartUpload: { Parts } };
     let failure: unknown;
     try {
       const completed = await this.#bucket.slowRequest(
         "multipart",
+        size,
         async (client) => await client.completeMultipartUpload(input).then(expectETag, ignoreNotFound),
       );
       if (completed !== undefined) return;
     } catch (cause) {
+      if (cause instanceof Error && isTooLarge(cause.cause)) {
+        const message = `the bucket's server takes no object of ${formatSize(size)}`;
+        throw new RegistryError("SIZE_INVALID", { size }, { status: 413, message, cause });
+      }
       failure = cause;
     }
 
@@ -186,7 +188,7 @@ export class ObjectWriter {
   /** A small copy keeps the usual timeout, so that one that stalls is soon repeated. */
   async #requestCopy(bytes: number, send: (client: S3) => Promise<Written | undefined>): Promise<Written> {
     const attempt = async (client: S3): Promise<Written> => expectETag(await send(client));
-    if (bytes > S3_PART_BYTES_MIN) return await this.#bucket.slowRequest("copy", attempt);
+    if (bytes > S3_PART_BYTES_MIN) return await this.#bucket.slowRequest("copy", bytes, attempt);
     return await this.#bucket.request("copy", attempt, "long");
   }
 
@@ -222,6 +224,10 @@ export class ObjectWriter {
       throw sourceError ?? cause;
     });
   }
+}
+
+function isTooLarge(cause: unknown): boolean {
+  return cause instanceof S3ServiceException && cause.name === "EntityTooLarge";
 }
 
 /** A copy or a completion can fail after its 200. The SDK notices that only if the body ends exactly in `</Error>`. */

@@ -6,14 +6,17 @@
  * Parts are read from the staging file, so they take no memory and can be retried. They go to the blob's own key, but
  * do not affect its object until `complete`.
  */
+
+import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
-import { S3_STREAMED_PART_BYTES_MIN, UPLOAD_PACED_BYTES_PER_SECOND_MIN } from "../../../shared/limits.ts";
+import { UPLOAD_PACED_BYTES_PER_SECOND_MIN } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Staging } from "../../ports/staging.ts";
-import { type MultipartUpload, PARTS_MAX } from "./object-writer.ts";
+import type { MultipartUpload } from "./object-writer.ts";
 import { type ObjectSource, PartChecksums } from "./part-checksums.ts";
+import { PARTS_MAX, streamedPartSizes } from "./part-sizes.ts";
 
 /** One part at first: on a slow link, each of two could outlast the idle timeout in its socket buffer. */
 const WINDOW_PARTS = { first: 1, max: 8 };
@@ -31,7 +34,7 @@ type StreamingUploadOptions = {
 
 export class StreamingUpload {
   readonly #options: StreamingUploadOptions;
-  readonly #partBytes: number;
+  readonly #partBytes: (index: number) => number;
   readonly #source: ObjectSource;
   readonly #checksums: PartChecksums;
   readonly #inFlight = new Set<Promise<void>>();
@@ -40,14 +43,16 @@ export class StreamingUpload {
   #upload: ReturnType<StreamingUploadOptions["begin"]> | undefined;
   #windowParts = WINDOW_PARTS.first;
   #startedParts = 0;
+  #startedBytes = 0;
   #receivedBytes = 0;
   #hasAllBytes = false;
   #wakeSender: (() => void) | undefined;
 
+  /** @throws {RegistryError} `SIZE_INVALID` (413) if no bucket can hold the declared size. */
   constructor(options: StreamingUploadOptions) {
-    const { digest, staging, declaredBytes = 0 } = options;
+    const { digest, staging, declaredBytes } = options;
     this.#options = options;
-    this.#partBytes = Math.max(S3_STREAMED_PART_BYTES_MIN, Math.ceil(declaredBytes / PARTS_MAX));
+    this.#partBytes = streamedPartSizes(declaredBytes);
     this.#source = {
       get size() {
         return staging.size();
@@ -61,7 +66,6 @@ export class StreamingUpload {
   async advance(): Promise<void> {
     const addedBytes = this.#source.size - this.#receivedBytes;
     this.#receivedBytes += addedBytes;
-    if (this.#receivedBytes > PARTS_MAX * this.#partBytes) this.#stopping.abort();
     this.#startParts();
     if (!this.#mustWait) return;
 
@@ -73,8 +77,8 @@ export class StreamingUpload {
   }
 
   /**
-   * Uploads the rest and completes the object. Returns false, without a request, if the blob fits in one part or the
-   * upload has stopped earlier. @throws as `ObjectWriter.put` does.
+   * Uploads the rest and completes the object. Returns false if the caller must put the whole blob: it fits in one
+   * part, the upload has stopped earlier, or its parts do not suit the server. @throws as `ObjectWriter.put` does.
    */
   async complete(): Promise<boolean> {
     const { signal } = this.#stopping;
@@ -84,8 +88,16 @@ export class StreamingUpload {
     this.#startParts();
     while (this.#inFlight.size > 0) await Promise.all(this.#inFlight);
     signal.throwIfAborted();
-    await (await this.#upload).complete();
-    return true;
+    if (this.#startedBytes < this.#receivedBytes) return false;
+    try {
+      await (await this.#upload).complete();
+      return true;
+    } catch (cause) {
+      // Some servers, such as Cloudflare R2, join only parts of equal size.
+      const hasGrownParts = this.#partBytes(this.#startedParts - 1) > this.#partBytes(0);
+      if (hasGrownParts && cause instanceof BlobStoreUnavailableError) return false;
+      throw cause;
+    }
   }
 
   /** Stops reading the staging file, and frees the parts unless they have become the object. Never rejects. */
@@ -103,23 +115,25 @@ export class StreamingUpload {
   }
 
   #startParts(): void {
-    // The newest part is held back even if it is full: it may be the last, whose checksum also verifies the digest.
-    const readyParts = Math.ceil(this.#receivedBytes / this.#partBytes) - (this.#hasAllBytes ? 0 : 1);
-    while (this.#startedParts < readyParts && !this.#stopping.signal.aborted && !this.#mustWait) {
-      const sending = this.#sendPart(this.#startedParts).finally(() => {
+    while (this.#startedParts < PARTS_MAX && !this.#stopping.signal.aborted && !this.#mustWait) {
+      const start = this.#startedBytes;
+      const end = Math.min(this.#receivedBytes, start + this.#partBytes(this.#startedParts));
+      // The newest part is held back even if it is full: it may be the last, whose checksum also verifies the digest.
+      if (start === end || (end === this.#receivedBytes && !this.#hasAllBytes)) return;
+      const sending = this.#sendPart(this.#startedParts, { start, end }).finally(() => {
         this.#inFlight.delete(sending);
         this.#startParts();
         if (!this.#mustWait) this.#wakeSender?.();
       });
       this.#inFlight.add(sending);
       this.#startedParts += 1;
+      this.#startedBytes = end;
     }
   }
 
   /** Never rejects: a failure stops the upload. */
-  async #sendPart(index: number): Promise<void> {
+  async #sendPart(index: number, span: ByteSpan): Promise<void> {
     const { begin, clock } = this.#options;
-    const span = { start: index * this.#partBytes, end: Math.min(this.#receivedBytes, (index + 1) * this.#partBytes) };
     const startMs = clock.monotonicMs();
     try {
       this.#upload ??= begin();

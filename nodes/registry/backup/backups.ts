@@ -9,12 +9,12 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { VERSION } from "../../../shared/version.ts";
 import type { NewNode } from "../../cluster/replication/new-node.ts";
-import { unlessAborted } from "../../cluster/runtime/deadline.ts";
+import { unlessAborted, waitAtMost } from "../../cluster/runtime/deadline.ts";
 import type { FetchBlob } from "../../cluster/transfer/fetch-blob.ts";
 import type { FetchedBlob } from "../../cluster/transfer/fetched-blob.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Ports } from "../../ports/ports.ts";
-import type { Timer } from "../../ports/timers.ts";
+import type { Timer, Timers } from "../../ports/timers.ts";
 import { dumpMetadata } from "../../storage/backup/metadata-dump.ts";
 import { wholeSpan } from "../../storage/blobs/blob-reader.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
@@ -24,6 +24,8 @@ import { type CatchUpDeps, catchUp } from "./catch-up.ts";
 
 const ID_BYTES = 16;
 const BACKUPS_MAX = 16;
+/** How long a response waits for a layer to be stored. The client gives up after a minute without a byte. */
+const STORE_WAIT_MS = 20_000;
 
 export type BackupsDeps = Pick<Ports, "kv" | "random" | "timers" | "telemetry" | "pki"> &
   CatchUpDeps & {
@@ -76,8 +78,9 @@ export class Backups {
   async metadata(id: string, signal: AbortSignal): Promise<AsyncIterable<Uint8Array>> {
     this.#expectLease(id);
     await this.#deps.newNode.waitBriefly(signal);
-    // A pull can finish before its blob is stored and marked as verified, so wait for those writes.
-    await this.#deps.fetchBlob.settled(signal);
+    // A pull can finish before its blob is stored and marked as verified, so wait for those writes. A layer that
+    // takes longer is left to the next backup.
+    await waitAtMost(this.#deps.timers, STORE_WAIT_MS, this.#deps.fetchBlob.settled(signal));
     return dumpMetadata(this.#deps.kv);
   }
 
@@ -90,13 +93,13 @@ export class Backups {
   }
 
   async #fetch(digest: Digest, signal: AbortSignal): Promise<BackupBlob | undefined> {
-    const { metadata, fetchBlob, residency } = this.#deps;
+    const { metadata, fetchBlob, residency, timers } = this.#deps;
     try {
       // Try verified links first: through an unverified link, the blob can only be fetched from the upstream.
       for (const repos of [metadata.reader.repositoriesGranting(digest), metadata.reader.repositoriesOfBlob(digest)]) {
         for await (const repo of repos) {
           if (residency.allows(repo)) {
-            return await awaitVerification(await fetchBlob.open(repo, digest, signal), signal);
+            return await awaitVerification(timers, await fetchBlob.open(repo, digest, signal), signal);
           }
         }
       }
@@ -126,11 +129,16 @@ export class Backups {
   }
 }
 
-/** Awaits an upstream download, so that its failure skips one image. A broken response would abort the backup. */
-async function awaitVerification(blob: FetchedBlob, signal: AbortSignal): Promise<FetchedBlob> {
+/**
+ * Awaits an upstream download, so that its failure skips one image. A broken response could abort the backup. A long
+ * download is passed on once its bytes arrive.
+ */
+async function awaitVerification(timers: Timers, blob: FetchedBlob, signal: AbortSignal): Promise<FetchedBlob> {
+  if (blob.isUnverified !== true || blob.stored === undefined) return blob;
   try {
     // Wait until the blob is stored, because the client then rereads the metadata to see it marked verified.
-    if (blob.isUnverified === true && blob.stored !== undefined) await unlessAborted(blob.stored, signal);
+    await waitAtMost(timers, STORE_WAIT_MS, unlessAborted(blob.stored, signal));
+    for await (const _ of blob.read(wholeSpan(blob.size), signal)) break;
     return blob;
   } catch (cause) {
     await blob.close();

@@ -1,6 +1,7 @@
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { DiskFullError, DurabilityError, TooManyFilesError } from "../../../shared/disk-errors.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { BlobStore } from "../../ports/blob-store.ts";
 import type { DiskCache } from "../../ports/disk-cache.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -78,6 +79,10 @@ export class BlobState {
   /** Maps a disk error to the client's error: retryable if space or descriptors ran out. A failing disk fences the node. */
   handleDiskError(cause: unknown): unknown {
     if (cause instanceof DiskFullError) return diskFull(cause);
+    if (cause instanceof Error && "code" in cause && cause.code === "EFBIG") {
+      const message = "the blob exceeds the largest file that the node's file system allows";
+      return new RegistryError("SIZE_INVALID", undefined, { status: 413, message, cause });
+    }
     if (cause instanceof TooManyFilesError) return tooManyFiles(cause);
     if (!(cause instanceof DurabilityError)) return cause;
     this.metadata.fence(cause);

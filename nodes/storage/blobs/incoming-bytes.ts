@@ -23,6 +23,8 @@ const EMPTY = new Uint8Array();
 const SYNC_BYTES_PER_MS_MIN = 5_000;
 /** A bucket's driver reads each part for its checksum, and to send it. Further reads are retries, and no progress. */
 const READS_PER_UPLOAD = 2;
+/** Far more than the parts in flight. Readers that follow a growing blob ask for a new span with each chunk. */
+const COUNTED_SPANS_MAX = 256;
 
 type IncomingDeps = {
   readonly clock: Clock;
@@ -172,7 +174,8 @@ export class IncomingBytes implements Staging {
   async *#readFile(span: ByteSpan): AsyncGenerator<Uint8Array, void> {
     const name = `${span.start}-${span.end}`;
     const reads = (this.#readsBySpan.get(name) ?? 0) + 1;
-    this.#readsBySpan.set(name, reads);
+    const [oldest = name] = this.#readsBySpan.set(name, reads).keys();
+    if (this.#readsBySpan.size > COUNTED_SPANS_MAX) this.#readsBySpan.delete(oldest);
     for await (const chunk of (await this.#spillToFile()).read(span)) {
       if (reads <= READS_PER_UPLOAD) this.#noteAdvancing(PROGRESS_TTL_MS);
       yield chunk;

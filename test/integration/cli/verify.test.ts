@@ -1,8 +1,9 @@
 /** `meridian verify` against real nodes that differ. */
-import { expect, test } from "vitest";
-
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import { expect, onTestFinished, test } from "vitest";
 import { openDataDirectory } from "../../../nodes/platform/data-directory/data-directory.ts";
 import { bytesOf, registerRow } from "../../../nodes/storage/schema/keys.ts";
+import { PROGRESS_TYPE } from "../../../shared/api/progress.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { type } from "../../support/clients/cli-session.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -53,4 +54,20 @@ test("verify does not wait for a member that is down, and does not claim that a 
   expect(exitCode).toBe(6);
   expect(err).toContain("not compared: us-1 (unreachable)\n");
   expect(err).toContain("repeat the command when meridian status reaches every member");
+});
+
+test("verify --deep asks for progress events, without which a large layer would outlast its timeout", async () => {
+  await using cluster = await startTestCluster("verify");
+  const server = `${cluster.eu.client.host}:${cluster.eu.client.port}`;
+  const types: unknown[] = [];
+  const onResponse = (message: unknown): void => {
+    const { request, response } = Object(message);
+    if (String(request.path).endsWith("/verify/blobs")) types.push(String(response.headers).includes(PROGRESS_TYPE));
+  };
+  subscribe("undici:request:headers", onResponse);
+  onTestFinished(() => void unsubscribe("undici:request:headers", onResponse));
+
+  await eventually(async () => (await type(["verify", "--deep", "--server", server])).exitCode === 0, WITHIN_MS);
+
+  expect(new Set(types)).toEqual(new Set([true]));
 });

@@ -1,5 +1,6 @@
 import { Type } from "typebox";
 import { describe, expect, test } from "vitest";
+import { COMMIT_MS_MAX } from "../../../shared/commit-time.ts";
 
 import { configOf, objectsIn, renderChart, SECURE_VALUES } from "../../support/deploy/chart.ts";
 import { needs } from "../../support/runner/requirements.ts";
@@ -25,6 +26,12 @@ describe("the chart's network", needs("helm"), () => {
     ],
   ])("advertises %s", async (_, values, url) => {
     expect(configOf(await render(values)).advertise.registry).toBe(url);
+  });
+
+  test("lets ingress-nginx wait for the commit of the largest layer", async () => {
+    expect(ofKind(await render({ ingress }), "Ingress")).toMatchObject([
+      { metadata: { annotations: { "nginx.ingress.kubernetes.io/proxy-read-timeout": `${COMMIT_MS_MAX / 1000}` } } },
+    ]);
   });
 
   test("lets layers through ingress-nginx, and keeps the user's annotations", async () => {

@@ -1,6 +1,7 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { type BucketRequest, blobPathOf } from "../../../cluster-sim/ports/sim-bucket.ts";
 import { DELETE_WINDOW_MS, LEASE_MS } from "../../../nodes/cluster/bucket/prefix-locks.ts";
+import { Blobs } from "../../../nodes/storage/blobs/blobs.ts";
 import { emptyReclaimResult } from "../../../shared/api/reclaim.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
@@ -331,4 +332,23 @@ describe("a purge", () => {
 
     expect([(await purge(scene.us, scene.image)).complete, scene.owners(scene.layer)]).toEqual([true, []]);
   });
+});
+
+test.each([
+  { what: "waits for a member that hashes a layer for minutes", bytesPerStep: 1, layersLeft: 0 },
+  { what: "keeps a layer whose hashing stands still", bytesPerStep: 0, layersLeft: 1 },
+])("a reclaim $what", async ({ bytesPerStep, layersLeft }) => {
+  const scene = await deletedAndEvicted();
+  const slowScrub = vi.spyOn(Blobs.prototype, "scrub").mockImplementation(async (_digest, pace) => {
+    for (let step = 0; step < 10; step += 1) {
+      await scene.world.delay(30_000);
+      await pace(bytesPerStep);
+    }
+    return "valid";
+  });
+  onTestFinished(() => slowScrub.mockRestore());
+
+  await reclaim(scene.eu);
+
+  expect(kindsLeft(scene).filter((kind) => kind === "blob")).toHaveLength(layersLeft);
 });

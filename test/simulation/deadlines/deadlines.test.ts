@@ -24,6 +24,7 @@ import {
   silentUpstream,
   slowVerification,
   stallingBucket,
+  unreadForwardedUpload,
   upstreamLayer,
   upstreamSlot,
   writeConcern,
@@ -106,6 +107,7 @@ test.each<Row<Buffer>>([
 test.each<Row<number>>([
   ["a commit that makes progress", async () => await bucket(10_000), 201],
   ["a commit at a node that still answers", async () => await forwardedUpload(60_000, true), 201],
+  ["the same, after a body", async () => ({ ...(await forwardedUpload(300_000, true)), body: LAYER }), 201],
   ["a verification that makes progress", slowVerification, 206],
   ["an operator's longer timeout", async () => await writeConcern({ timeout: "40s", onTimeout: "degrade" }), 201],
 ])("%s outlasts the deadline", async (_, arrange, statusCode) => {
@@ -133,4 +135,11 @@ test("a plan warns only of a write concern that outlasts the deadline", async ()
   expect(applyPolicy.warningsOf(parsePolicy({ replication }))).toEqual([
     { section: "replication", message: expect.stringContaining("lets a push wait 26s") },
   ]);
+});
+
+test("a forwarded upload whose node stops reading the body ends in 503", async () => {
+  const response = await send(await unreadForwardedUpload());
+
+  expect(response.statusCode).toBe(503);
+  expect(response.waitedMs).toBeGreaterThanOrEqual(120_000);
 });

@@ -9,7 +9,7 @@ import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
-import { startScriptedServer } from "../../support/servers/scripted-server.ts";
+import { type ScriptedServer, startScriptedServer } from "../../support/servers/scripted-server.ts";
 import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, LAZY } from "../placement/placing.ts";
 import { addScanner } from "../security/scanning-cluster.ts";
@@ -180,19 +180,33 @@ export async function cutOffRead(header: "min-version" | "max-staleness-ms"): Pr
 
 /** The session's node is a member, but answers no PUT before `commitMs`, and other requests only if `isAlive`. */
 export async function forwardedUpload(commitMs: number, isAlive: boolean): Promise<TimedRequest> {
-  const { world, eu, us } = await twoRegions();
+  const regions = await twoRegions();
+  const { world, eu } = regions;
   const owner = await startScriptedServer(({ method }) => ({
     status: method === "PUT" ? 201 : 204,
     headers: { "meridian-node": eu.name },
     ...((method === "PUT" || !isAlive) && { after: world.delay(commitMs) }),
   }));
+  return { ...(await uploadOwnedBy(owner, regions)), hasArrived: () => owner.received.length > 0 };
+}
+
+/** The body is larger than all buffers on its way. */
+export async function unreadForwardedUpload(): Promise<TimedRequest> {
+  const owner = await startScriptedServer(() => ({}));
+  let hasArrived = false;
+  owner.server.removeAllListeners("request").on("request", () => void (hasArrived = true));
+  const request = await uploadOwnedBy(owner, await twoRegions());
+  return { ...request, body: Buffer.alloc(64 * 2 ** 20), hasArrived: () => hasArrived };
+}
+
+/** Begins an upload at eu, for whose registry `owner` stands in, and returns its last request, to us. */
+async function uploadOwnedBy(owner: ScriptedServer, { world, eu, us }: Regions): Promise<TimedRequest> {
   onTestFinished(async () => await owner[Symbol.asyncDispose]());
   await eu.stop();
   await eu.start({ registry: `http://${owner.host}` });
   await world.runFor(5_000);
   const { id } = await eu.run(async ({ uploads }) => await uploads.start(REPO, "test"));
-  const path = `/v2/app/blobs/uploads/${id}?digest=${digestOf(LAYER)}`;
-  return { world, at: us, method: "PUT", path, hasArrived: () => owner.received.length > 0 };
+  return { world, at: us, method: "PUT", path: `/v2/app/blobs/uploads/${id}?digest=${digestOf(LAYER)}` };
 }
 
 /** The session's node has been down for `downMs`. */

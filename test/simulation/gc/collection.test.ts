@@ -372,3 +372,43 @@ test("a push by digest, unlike a tag, loses to a later delete that has not seen 
 
   expect([await isServed(eu, image), await isServed(us, image)]).toEqual([false, false]);
 });
+
+describe("the first layer of a push that outlasts the grace period", () => {
+  const repo = parseRepositoryName("app");
+  const SLOW_GC = { config: { gc: { ...GC, grace: "30s" } } };
+
+  /** Takes five minutes. */
+  async function uploadSlowly(member: Member, { world }: SimCluster): Promise<void> {
+    const body = async function* (): AsyncGenerator<Uint8Array> {
+      for (const byte of LAYER) {
+        await world.delay(60_000);
+        yield Buffer.of(byte);
+      }
+    };
+    await member.run(async ({ uploads }) => {
+      const { id } = await uploads.start(repo, "test");
+      const request = { repo, id, digest: digestOf(LAYER), range: undefined, actor: "test", signal: SIGNAL };
+      await uploads.finish({ ...request, body: body() });
+    });
+  }
+
+  test.each(["eu-1", "eu-2"])("stays while the last is uploaded to %s", async (name) => {
+    const cluster = await SimCluster.start(["eu-1", "eu-2"], SLOW_GC);
+    await cluster.at("eu-1").upload(repo, BASE);
+
+    await uploadSlowly(cluster.at(name), cluster);
+
+    const manifest = manifestOf([BASE, LAYER]);
+    expect(await cluster.at(name).putManifest(repo, manifest)).toBe(digestOf(manifest));
+  });
+
+  test("is collected when the push has ended without a manifest", async () => {
+    const cluster = await SimCluster.start(["eu-1"], SLOW_GC);
+    await cluster.at("eu-1").upload(repo, BASE);
+    await uploadSlowly(cluster.at("eu-1"), cluster);
+
+    await cluster.world.runFor(90_000);
+
+    expect([cluster.holders(BASE), cluster.holders(LAYER)]).toEqual([[], []]);
+  });
+});

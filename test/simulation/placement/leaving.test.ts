@@ -211,3 +211,44 @@ describe("a write concern", () => {
     ]);
   });
 });
+
+describe("a layer that takes minutes to hand over", () => {
+  const LARGE = blob("large", 8 * 1024 * 1024);
+
+  async function onSlowLinks(): Promise<SimCluster> {
+    const cluster = await SimCluster.start(THREE, { wan: { bytesPerSecond: 40_000 } });
+    await cluster.apply({ replication: [LAZY] });
+    await cluster.at("eu-1").push("app", LARGE);
+    return cluster;
+  }
+
+  test("is waited for while its bytes arrive, and goes to one node only", async () => {
+    const cluster = await onSlowLinks();
+
+    expect(await leave(cluster.at("eu-1"))).toBe("left");
+
+    expect(cluster.holders(LARGE)).toHaveLength(2);
+    expect(cluster.wanBytes("eu-1", "us-1") + cluster.wanBytes("eu-1", "ap-1")).toBeLessThan(1.2 * LARGE.length);
+  });
+
+  test("is given up a minute after its bytes have stopped", async () => {
+    const cluster = await onSlowLinks();
+    const { world } = cluster;
+    const eu = cluster.at("eu-1");
+    const startedMs = world.nowMs;
+    const { self, peerService } = eu.node;
+    cluster.network.listen(self, (caller) => ({
+      ...peerService(caller),
+      async *readBlob(...request) {
+        for await (const chunk of peerService(caller).readBlob(...request)) {
+          if (world.nowMs > startedMs + 90_000) await world.delay(3_600_000);
+          yield chunk;
+        }
+      },
+    }));
+
+    expect(await leave(eu)).toMatchObject({ message: expect.stringContaining("not yet verified on any other node") });
+    expect(world.nowMs - startedMs).toBeGreaterThan(150_000);
+    expect(world.nowMs - startedMs).toBeLessThan(240_000);
+  });
+});

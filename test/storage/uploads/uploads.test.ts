@@ -302,6 +302,16 @@ describe("a chunk", () => {
     expect(await node.uploads.status(REPO, id)).toEqual({ id, offset: 0 });
   });
 
+  test("that exceeds the largest file of the file system is refused for good", async () => {
+    const tooLarge = Object.assign(new Error("file too large"), { code: "EFBIG" });
+    const node = await StoredNode.started({ fault: (operation) => (operation === "append" ? tooLarge : undefined) });
+
+    await expect(append(node, await started(node), body(FIRST))).rejects.toMatchObject({
+      status: 413,
+      message: "the blob exceeds the largest file that the node's file system allows",
+    });
+  });
+
   test("that does not fit on the disk is refused, and the session continues when there is room again", async () => {
     const state = { isFull: false };
     const node = await StoredNode.started({

@@ -7,7 +7,8 @@
   {{- fail "ingress.sharedTlsSecret needs a sharedUrl with another host name than ingress.host" }}
 {{- end }}
 {{- /* The defaults of ingress-nginx do not let layers through. Its class can have any name, so these are always set. */}}
-{{- $nginx := dict "proxy-body-size" "0" "proxy-request-buffering" "off" "proxy-read-timeout" "900" "proxy-send-timeout" "900" }}
+{{- /* The read timeout is long because a node sends nothing while it moves an uploaded layer into its bucket. */}}
+{{- $nginx := dict "proxy-body-size" "0" "proxy-request-buffering" "off" "proxy-read-timeout" "86400" "proxy-send-timeout" "900" }}
 {{- if .Values.tls.secret }}
   {{- $_ := set $nginx "backend-protocol" "HTTPS" }}
 {{- end }}

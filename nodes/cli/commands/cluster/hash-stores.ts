@@ -5,9 +5,12 @@ import { formatSize, pluralize } from "../../../../shared/format.ts";
 import { parseDigest, positionOf } from "../../../../shared/oci/digest.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
 import { isUserError } from "../../terminal/cli-error.ts";
+import type { CountLine } from "../../terminal/progress.ts";
 import { safeText } from "../../terminal/table.ts";
 
 const PROGRESS_EVERY_MS = 5_000;
+/** The events are not shown. They keep the call alive while a node hashes a large layer. */
+const KEEP_ALIVE: CountLine = { show: () => undefined, end: () => undefined };
 
 export type HashedStore = StoreCheckJson & { readonly blobs: number; readonly bytes: number };
 
@@ -29,7 +32,7 @@ async function hashStore({ client, show, signal }: HashContext, node: string): P
   let after: string | undefined;
   try {
     do {
-      const page = await client.request(VERIFY_API.blobs, { json: { node, after } }, signal);
+      const page = await client.request(VERIFY_API.blobs, { json: { node, after }, progress: KEEP_ALIVE }, signal);
       for (const key of ["blobs", "bytes", "faults"] as const) sums[key] += page[key];
       after = page.next;
       if (after !== undefined && performance.now() - shownAtMs < PROGRESS_EVERY_MS) continue;

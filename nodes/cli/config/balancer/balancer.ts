@@ -1,5 +1,7 @@
 /** Types and constants shared by the generators of load balancer and DNS configurations. */
+
 import { isIP } from "node:net";
+import { COMMIT_MS_MAX } from "../../../../shared/commit-time.ts";
 import { formatHostPort, hostnameOf } from "../../../../shared/host-port.ts";
 import { usageError } from "../../terminal/cli-error.ts";
 import type { NodeAddress } from "../nearest-nodes.ts";
@@ -8,8 +10,11 @@ export const CHECK_PATH = "/healthz/region";
 /** Liveness check. It distinguishes a drained or unhealthy node from one that is down. */
 export const LIVE_PATH = "/livez";
 
-/** Idle timeout. It exceeds `meridian wait` and a write concern, during which a node sends nothing. */
+/** Idle timeout. It exceeds `meridian wait` and a write concern, during which nothing is sent. */
 export const IDLE_TIMEOUT = "1h";
+
+/** Timeout of a node's response. A node sends nothing while it moves an uploaded layer into its bucket. */
+export const RESPONSE_TIMEOUT = `${COMMIT_MS_MAX / 1000}s`;
 
 /** Timeout of a proxy's connection to a node. It includes the TLS handshake, which may take seconds in a rollout. */
 export const CONNECT_SECONDS = 20;

@@ -5,7 +5,7 @@
 import { BACKEND_LIST_HEADER } from "../../../../shared/cluster/backend-list.ts";
 import { TUNNEL_PATH } from "../../../rpc/tunnel/websocket.ts";
 import type { NodeAddress } from "../nearest-nodes.ts";
-import { type BalancerFile, byRegion, CONNECT_SECONDS, IDLE_TIMEOUT, isTls } from "./balancer.ts";
+import { type BalancerFile, byRegion, CONNECT_SECONDS, IDLE_TIMEOUT, isTls, RESPONSE_TIMEOUT } from "./balancer.ts";
 import { hungSeconds, livenessCheckLines, regionCheckLines, relayLines, remoteCheckOptions } from "./haproxy-checks.ts";
 import { type Haproxy, serverLine } from "./haproxy-server.ts";
 
@@ -43,7 +43,7 @@ export function haproxy(proxy: Haproxy): BalancerFile {
     "  timeout http-request 30s",
     `  timeout connect ${CONNECT_SECONDS}s`,
     `  timeout client ${IDLE_TIMEOUT}`,
-    `  timeout server ${IDLE_TIMEOUT}`,
+    `  timeout server ${RESPONSE_TIMEOUT}`,
     "  retries 3",
     "  option redispatch 1",
     "  default-server init-addr last,libc,none",

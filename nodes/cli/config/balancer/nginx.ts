@@ -15,10 +15,10 @@ import {
   CONNECT_SECONDS,
   expectHostName,
   hostPortOf,
-  IDLE_TIMEOUT,
   isTls,
   LIVE_PATH,
   type Proxy,
+  RESPONSE_TIMEOUT,
 } from "./balancer.ts";
 
 /** How long requests pass without a wait, before one tries a failed node again, and waits if it still hangs. */
@@ -80,7 +80,7 @@ export function nginx({ shared, nodes, listen, certPath, caPath, list }: Proxy):
     "    proxy_set_header X-Forwarded-Proto $scheme;",
     '    proxy_set_header X-Forwarded-Host "";',
     `    proxy_set_header ${BACKEND_LIST_HEADER} ${list};`,
-    `    proxy_read_timeout ${IDLE_TIMEOUT};`,
+    `    proxy_read_timeout ${RESPONSE_TIMEOUT};`,
   ];
   const lines = [
     ...NOTES,

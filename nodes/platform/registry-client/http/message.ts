@@ -23,6 +23,8 @@ export type HttpRequest = {
   readonly isRepeatable?: boolean;
   /** Not idempotent: retried only after a Meridian node's explicit rejection, never after a broken connection. */
   readonly isAtMostOnce?: boolean;
+  /** How much longer than the idle timeout the server may take to answer, once it has the whole request. */
+  readonly commitMs?: number;
   /** Maximum number of attempts; five when it is left out. */
   readonly attemptsMax?: number;
   /** Requests with the same number are pipelined on one connection per origin. If unset, any idle one is used. */

@@ -1,14 +1,17 @@
 /**
  * Sends one request through undici. There is an idle timeout but no total one, because a large layer may take an hour.
  */
+
 import { unescape } from "node:querystring";
 import { Readable } from "node:stream";
 import { LRUCache } from "lru-cache";
-import type { Dispatcher } from "undici";
+import { type Dispatcher, errors } from "undici";
 import { VERSION } from "../../../../shared/version.ts";
+import { withSendTimeout } from "../../../cluster/runtime/send-timeout.ts";
 import { type AgentOptions, Agents } from "../../outbound/agents.ts";
 import { chooseProxy, type Environment } from "../../outbound/choose-proxy.ts";
 import { defaultCas } from "../../outbound/default-cas.ts";
+import { SystemTimers } from "../../system/system-timers.ts";
 import { RemoteError } from "../remote-error.ts";
 import { type Body, basicAuthorization, type HttpRequest, type HttpResponse, protocolFailure } from "./message.ts";
 import { isConnectionReset, networkFailure } from "./network-failure.ts";
@@ -26,11 +29,14 @@ export type TransportOptions = Pick<AgentOptions, "onCertificate" | "localOrigin
   readonly agents?: Agents;
 };
 
+type WatchBody = (chunks: AsyncIterable<Uint8Array>) => AsyncIterable<Uint8Array>;
+
 const ORIGINS_MAX = 256;
 
 export class Transport {
   readonly #options: TransportOptions;
   readonly #agents: Agents;
+  readonly #timers = new SystemTimers();
   /** Origins that have responded, and to which a connection may have been kept alive. */
   readonly #connected = new LRUCache<string, true>({ max: ORIGINS_MAX });
 
@@ -44,7 +50,7 @@ export class Transport {
   /** @throws {RemoteError} when the server cannot be reached or stops responding. */
   async send(request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
     signal.throwIfAborted();
-    const { url, method } = request;
+    const { url, method, commitMs = 0 } = request;
     const { idleMs, environment = {}, closesConnections = false } = this.#options;
     const proxy = proxyFor(url, environment);
     const mapError = (cause: unknown): unknown =>
@@ -55,13 +61,23 @@ export class Transport {
     // A server may close an idle connection just as a request is written to it. That is worth one more attempt.
     const mayResend = !closesConnections && request.isAtMostOnce !== true && this.#connected.has(url.origin);
     for (let isResent = false; ; isResent = true) {
-      const body = await openBody(request.body);
+      // undici's timeout for the headers also covers sending. If it is longer, a stalled body needs its own.
+      const stalled = new AbortController();
+      const watch: WatchBody = (chunks) =>
+        withSendTimeout(this.#timers, chunks, idleMs, () => stalled.abort(new errors.HeadersTimeoutError()));
+      const body = await openBody(request.body, commitMs > 0 ? watch : undefined);
+      const timeouts =
+        commitMs > 0
+          ? { headersTimeout: idleMs + commitMs, signal: AbortSignal.any([signal, stalled.signal]) }
+          : { signal };
       try {
         // Without `reset: false`, undici closes the connection after every HEAD.
-        const data = await dispatcher.request({ ...target, ...pipelined, body, signal, reset: closesConnections });
+        const data = await dispatcher.request({ ...target, ...pipelined, ...timeouts, body, reset: closesConnections });
         this.#connected.set(url.origin, true);
         return { ...responseOf(url, data, mapError), isResent };
       } catch (cause) {
+        const wasCommitting = cause instanceof errors.HeadersTimeoutError && !stalled.signal.aborted;
+        if (wasCommitting) throw networkFailure(cause, request, { idleMs: idleMs + commitMs, proxy });
         if (isResent || !mayResend || !isConnectionReset(cause)) throw mapError(cause);
       }
     }
@@ -81,9 +97,12 @@ function headersOf({ url: { username, password }, headers, body }: HttpRequest):
  * Waits for the first chunk of a stream before connecting. The headers are sent only with that chunk, so the server
  * could otherwise time out while a slow source is starting.
  */
-async function openBody(body: Body | undefined): Promise<Readable | Uint8Array | null> {
+async function openBody(
+  body: Body | undefined,
+  watch: WatchBody = (chunks) => chunks,
+): Promise<Readable | Uint8Array | null> {
   if (body?.kind !== "stream") return body?.bytes ?? null;
-  const chunks = body.open()[Symbol.asyncIterator]();
+  const chunks = watch(body.open())[Symbol.asyncIterator]();
   const first = await chunks.next();
   if (first.done === true) return null;
   const stream = Readable.from({ [Symbol.asyncIterator]: () => chunks }, { objectMode: false });

@@ -9,6 +9,7 @@ import type { LateEvents as _meridian_v1_LateEvents, LateEvents__Output as _meri
 import type { FailingOperation as _meridian_v1_FailingOperation, FailingOperation__Output as _meridian_v1_FailingOperation__Output } from '../../meridian/v1/FailingOperation.ts';
 import type { UnlistedMember as _meridian_v1_UnlistedMember, UnlistedMember__Output as _meridian_v1_UnlistedMember__Output } from '../../meridian/v1/UnlistedMember.ts';
 import type { BrokenLink as _meridian_v1_BrokenLink, BrokenLink__Output as _meridian_v1_BrokenLink__Output } from '../../meridian/v1/BrokenLink.ts';
+import type { KeepJob as _meridian_v1_KeepJob, KeepJob__Output as _meridian_v1_KeepJob__Output } from '../../meridian/v1/KeepJob.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface NodeReport {
@@ -48,6 +49,7 @@ export interface NodeReport {
   'reachedNonce'?: (string);
   'isRestored'?: (boolean);
   'alertsJson'?: (string);
+  'keepJobs'?: (_meridian_v1_KeepJob)[];
 }
 
 export interface NodeReport__Output {
@@ -87,4 +89,5 @@ export interface NodeReport__Output {
   'reachedNonce': (string);
   'isRestored': (boolean);
   'alertsJson': (string);
+  'keepJobs': (_meridian_v1_KeepJob__Output)[];
 }

@@ -1,10 +1,15 @@
 import { Readable } from "node:stream";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { partsOf } from "../../../../nodes/platform/s3/part-sizes.ts";
 import { StreamingUpload } from "../../../../nodes/platform/s3/streaming-upload.ts";
+import { BlobStoreUnavailableError } from "../../../../shared/disk-errors.ts";
+import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
 import { digestOf } from "../../../../shared/oci/digest.ts";
 
 const MIB = 2 ** 20;
+const GIB = 2 ** 30;
+const LARGEST = 10_000 * 5 * GIB;
 const TICK_MS = 100;
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "Date"] }));
@@ -108,4 +113,59 @@ test("keeps reading from the sender while a part takes minutes", async () => {
   const { pauseMsMax } = await bucket.run(0.04, push(bucket, 21));
 
   expect([pauseMsMax, bucket.storedBytes]).toEqual([2_000, 21 * MIB]);
+});
+
+describe("the parts of a large layer", () => {
+  /** Returns the parts that a bucket without delays gets, or `undefined` if the upload must be repeated in full. */
+  async function streamedParts(bytes: number, declaredBytes: number | undefined, refusal?: Error) {
+    const parts: ByteSpan[] = [];
+    let size = 0;
+    const upload = new StreamingUpload({
+      digest: digestOf(Buffer.of()),
+      staging: { size: () => size, read: () => Readable.from([]) },
+      declaredBytes,
+      clock: { monotonicMs: () => Date.now() },
+      begin: async () => ({
+        putPart: async (index, _source, span) => void (parts[index] = span),
+        complete: async () => await (refusal && Promise.reject(refusal)),
+        close: async () => undefined,
+      }),
+    });
+    while (size < bytes) {
+      size = Math.min(bytes, size + 10 * GIB);
+      await upload.advance();
+    }
+    return (await upload.complete()) ? parts : undefined;
+  }
+
+  function expectWithinLimits(parts: readonly ByteSpan[] | undefined, bytes: number): void {
+    if (parts === undefined) expect.unreachable("the upload has stopped");
+    expect([...parts.map(({ start }) => start), bytes]).toEqual([0, ...parts.map(({ end }) => end)]);
+    expect(parts.length).toBeLessThanOrEqual(10_000);
+    expect(parts.filter(({ start, end }) => end - start > 5 * GIB)).toEqual([]);
+    expect(parts.slice(0, -1).filter(({ start, end }) => end - start < 5 * MIB)).toEqual([]);
+  }
+
+  test.each([17 * MIB, 200 * GIB, 200 * GIB + 1, LARGEST])("of %i bytes are within the limits of S3", async (bytes) => {
+    expectWithinLimits(partsOf(bytes), bytes);
+    expectWithinLimits(await streamedParts(bytes, bytes), bytes);
+  });
+
+  test.each([200 * GIB, 4_900 * GIB])("of %i bytes and no declared size are sent while it arrives", async (bytes) => {
+    expectWithinLimits(await streamedParts(bytes, undefined), bytes);
+  });
+
+  test("are sent again if their sizes differ, and the server refuses that", async () => {
+    const refusal = new BlobStoreUnavailableError("400 InvalidPart");
+
+    expect(await streamedParts(30 * GIB, undefined, refusal)).toBeUndefined();
+    await expect(streamedParts(30 * GIB, 30 * GIB, refusal)).rejects.toBe(refusal);
+  });
+
+  test("are refused before the first is sent, if no bucket can hold the layer", async () => {
+    const refusal = { status: 413, detail: { size: LARGEST + 1, bytesMax: LARGEST } };
+
+    expect(() => partsOf(LARGEST + 1)).toThrow(expect.objectContaining(refusal));
+    await expect(streamedParts(0, LARGEST + 1)).rejects.toMatchObject(refusal);
+  });
 });
