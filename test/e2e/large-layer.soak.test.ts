@@ -4,19 +4,14 @@
  * Each case has a cluster of its own, so that one layer serves all and is never there already. A layer of a tenth of
  * the size goes first, and fills the buffers that any transfer needs. Both clients verify the digests of what they pull.
  */
-import { copyFile, mkdir, readFile, rm } from "node:fs/promises";
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { residentMiB } from "../bench/harness/processes.ts";
-import {
-  BUILD_MS_MAX,
-  buildContainerdClient,
-  containerdClient,
-} from "../support/containerd-client/containerd-client.ts";
-import { run } from "../support/deploy/programs.ts";
-import { digestOf } from "../support/fixtures/oci-fixtures.ts";
+import { BUILD_MS_MAX, buildContainerdClient } from "../support/containerd-client/containerd-client.ts";
 import { type OciLayout, writeNoiseLayout } from "../support/fixtures/oci-layout.ts";
+import { containerdFor, type ImageClient, skopeoFor } from "../support/rollout/image-clients.ts";
 import { REPOSITORY, type RolloutCluster, startRolloutCluster } from "../support/rollout/rollout-cluster.ts";
 import { needs } from "../support/runner/requirements.ts";
 import { S3Server } from "../support/servers/s3-server.ts";
@@ -27,38 +22,12 @@ const LAYER_MB = Number(process.env["LAYER_MB"] ?? 5_000);
 const GROWTH_MIB_MAX = 128;
 const CASE_MS_MAX = 3_600_000;
 
-type Client = {
-  readonly push: (reference: string, folder: string) => Promise<unknown>;
-  /** Returns the image's digest. */
-  readonly pull: (reference: string, folder: string) => Promise<string>;
-};
-
-function containerdFor({ caFile, adminPassword }: RolloutCluster): Client {
-  const login = [`-ca=${caFile}`, `-user=admin:${adminPassword}`];
-  return {
-    push: async (reference, folder) => await containerdClient(...login, "push", reference, folder),
-    pull: async (reference, folder) => await containerdClient(...login, "pull", reference, folder),
-  };
-}
-
-async function skopeoFor({ caFile, adminPassword }: RolloutCluster, certificates: string): Promise<Client> {
-  await mkdir(certificates);
-  await copyFile(caFile, join(certificates, "ca.crt"));
-  const copy = async (side: "src" | "dest", source: string, target: string): Promise<unknown> => {
-    const login = [`--${side}-cert-dir=${certificates}`, `--${side}-creds=admin:${adminPassword}`];
-    // Without `--preserve-digests`, skopeo compresses the layer.
-    return await run("skopeo", ["--insecure-policy", "copy", "--preserve-digests", ...login, source, target]);
-  };
-  return {
-    push: async (reference, folder) => await copy("dest", `oci:${folder}:1`, `docker://${reference}`),
-    pull: async (reference, folder) => {
-      await copy("src", `docker://${reference}`, `dir:${folder}`);
-      return digestOf(await readFile(join(folder, "manifest.json")));
-    },
-  };
-}
-
-async function pushAndPull(client: Client, cluster: RolloutCluster, layout: OciLayout, pulled: string): Promise<void> {
+async function pushAndPull(
+  client: ImageClient,
+  cluster: RolloutCluster,
+  layout: OciLayout,
+  pulled: string,
+): Promise<void> {
   const { warm, cold } = cluster;
   const tag = `${layout.bytes}`;
   const pullFrom = async (registry: string): Promise<void> => {

@@ -42,8 +42,10 @@ export type RolloutNode = AsyncDisposable & {
   readonly registry: string;
   readonly pid: number;
   readonly logFile: string;
-  /** Bytes of blobs that it has received from the other region. */
+  /** Bytes of blobs that it has received from the other region, since its process started. */
   readonly fetchedBytes: () => Promise<number>;
+  /** Changes `pid`. */
+  readonly killAndRestart: () => Promise<void>;
 };
 
 export type RolloutCluster = AsyncDisposable & {
@@ -111,10 +113,19 @@ async function startNode(
   running.defer(async () => await node.stop());
   await node.start();
   await eventually(async () => (await (await fetch(`http://${ops}/healthz/region`)).text()) === "ok\n");
-  const { pid } = node;
-  if (pid === undefined) throw new Error(`the node in ${folder} has ended`);
+  const currentPid = (): number => {
+    if (node.pid === undefined) throw new Error(`the node in ${folder} has ended`);
+    return node.pid;
+  };
 
   const client = new RegionClient({ registry, ops });
   const fetchedBytes = async (): Promise<number> => await client.metric("meridian_wan_bytes_total", { kind: "blob" });
-  return Object.assign(running.move(), { host: HOST, port, registry, pid, logFile: files.log, fetchedBytes });
+  const killAndRestart = async (): Promise<void> => {
+    await node.kill();
+    await node.start();
+    started.pid = currentPid();
+  };
+  const facts = { host: HOST, port, registry, pid: currentPid(), logFile: files.log };
+  const started = Object.assign(running.move(), { ...facts, fetchedBytes, killAndRestart });
+  return started;
 }
