@@ -30,7 +30,9 @@ async function startBreakingProxy(registry: string, dir: string, spoil: (piece: 
         await eventually(async () => (await sizeOf(join(dir, `${fileOf("v1")}.new`))) === end);
         outgoing.destroy();
       };
-      void buffer(response).then(sendPiece);
+      buffer(response)
+        .then(sendPiece)
+        .catch(() => outgoing.destroy());
     });
     incoming.pipe(forwarded);
   });

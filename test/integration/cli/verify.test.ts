@@ -1,5 +1,7 @@
 /** `meridian verify` against real nodes that differ. */
+
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import type { DiagnosticsChannel } from "undici";
 import { expect, onTestFinished, test } from "vitest";
 import { openDataDirectory } from "../../../nodes/platform/data-directory/data-directory.ts";
 import { bytesOf, registerRow } from "../../../nodes/storage/schema/keys.ts";
@@ -61,8 +63,8 @@ test("verify --deep asks for progress events, without which a large layer would 
   const server = `${cluster.eu.client.host}:${cluster.eu.client.port}`;
   const types: unknown[] = [];
   const onResponse = (message: unknown): void => {
-    const { request, response } = Object(message);
-    if (String(request.path).endsWith("/verify/blobs")) types.push(String(response.headers).includes(PROGRESS_TYPE));
+    const { request, response }: DiagnosticsChannel.RequestHeadersMessage = Object(message);
+    if (request.path.endsWith("/verify/blobs")) types.push(String(response.headers).includes(PROGRESS_TYPE));
   };
   subscribe("undici:request:headers", onResponse);
   onTestFinished(() => void unsubscribe("undici:request:headers", onResponse));
