@@ -215,9 +215,9 @@ export class FetchBlob {
     return from && (this.#transfers.get(keyOf(digest, from)) ?? this.#transfers.get(digest))?.upstreamError;
   }
 
-  /** Returns the bytes received by the blob's running transfer; 0 without one. */
+  /** Returns the bytes that the blob's running or interrupted transfer has received. */
   receivedBytes(digest: Digest): number {
-    return this.#transfers.get(digest)?.target.receivedBytes ?? 0;
+    return Math.max(this.#transfers.get(digest)?.target.receivedBytes ?? 0, this.partials.sizeOf(digest));
   }
 
   isDownloading(from: UpstreamRepository, digest: Digest): boolean {

@@ -1,7 +1,7 @@
 /**
  * Range reads of a blob that this node does not store. Ranges of a parallel download share one transfer of the whole
- * blob. Any other range is read straight from a holder, and not stored. It has no digest, so this node relies on the
- * holder, which completes no read before it has verified its copy.
+ * blob. Any other range is read straight from a holder, and not stored. It has no digest, so the client verifies it
+ * with the rest of the blob.
  */
 
 import { InvariantError } from "../../../shared/invariant.ts";

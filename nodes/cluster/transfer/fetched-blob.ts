@@ -18,8 +18,8 @@ export type FetchedBlob = {
   readonly isFromOutside?: boolean;
   /**
    * The bytes of `span`, each chunk valid until the next is asked for. Waits for bytes that are still in transit. From
-   * a transfer, the last chunk comes only when the blob is verified. Bytes sent by `sendfile` are not yielded.
-   * @throws {RegistryError} `UNAVAILABLE` when the transfer fails; never a clean end after a wrong byte.
+   * a transfer, the blob's last byte comes only when it is verified. Bytes sent by `sendfile` are not yielded.
+   * @throws {RegistryError} `UNAVAILABLE` when the transfer fails; a wrong copy never yields its last byte.
    */
   readonly read: (span: ByteSpan, signal: AbortSignal, sendfile?: Sendfile) => AsyncIterable<Uint8Array>;
   /** Whether a read without bytes is only waiting its turn: for a slot, or for the bytes before its range. */

@@ -6,10 +6,10 @@
  * The alternative, dividing the incoming stream among the readers, needs a queue for each, and either the slowest sets
  * the pace or the queues have no limit.
  *
- * No reader comes to a clean end before the whole blob is verified. The last chunk of *its span* is held back until
- * then, even when the span ends long before the blob does, because a part can't be verified alone. So a wrong copy
- * always ends in a thrown error, which becomes a broken response, never in a complete one. A reader that has been given
- * nothing yet (its span is one chunk or less, or has not arrived) doesn't notice that a wrong copy was dropped, and
+ * No reader gets the blob's last chunk before the whole blob is verified. So a download of a wrong copy always ends in a
+ * thrown error, which becomes a broken response, never in a complete one. A span that stops earlier ends when its bytes
+ * have arrived, and its client verifies it with the rest: a part of a large layer cannot wait hours for the digest. A
+ * reader that has been given nothing yet doesn't notice that a wrong copy was dropped, and
  * continues with the next. Readers don't wait for the fsync or the bucket upload: only this node's copy depends on
  * those. Clients that are still reading then keep the verified file open, and finish from it whatever the commit does.
  */
@@ -25,7 +25,7 @@ import { BUFFERED_PREFIX_BYTES, readStored } from "../../storage/blobs/sendfile.
 import type { ArrivingBlob } from "./single/target.ts";
 import { restartedError } from "./unavailable.ts";
 
-/** Bytes at the end of each reader's span that it gets only when the blob is verified. */
+/** Bytes at the blob's end that a reader whose span reaches that end gets only when the blob is verified. */
 const HELD_BACK_BYTES = BLOB_READ_CHUNK_BYTES;
 
 type State =
@@ -145,6 +145,7 @@ export class GrowingBlob implements ArrivingBlob {
     sendfile?: Sendfile,
   ): AsyncGenerator<Uint8Array, void, undefined> {
     invariant(0 <= span.start && span.start <= span.end && span.end <= announcedSize, "a span lies within its blob");
+    const reachesEnd = span.end === announcedSize;
     let at = span.start;
     let attempt = this.#attempt;
     let zeroCopy = span.end - span.start > SMALL_BLOB_BYTES_MAX ? sendfile : undefined;
@@ -160,7 +161,8 @@ export class GrowingBlob implements ArrivingBlob {
       attempt = this.#attempt;
       const state = this.#state;
       const isVerified = state.kind === "verified";
-      const end = isVerified ? span.end : Math.min(this.#readableBytes, span.end - HELD_BACK_BYTES);
+      const mayFinish = isVerified || !reachesEnd;
+      const end = Math.min(this.#readableBytes, mayFinish ? span.end : span.end - HELD_BACK_BYTES);
       if (!isVerified && end <= at) {
         await this.#waitForChange(signal);
         continue;
@@ -168,7 +170,7 @@ export class GrowingBlob implements ArrivingBlob {
       if (zeroCopy !== undefined && hasBegun && at < end) {
         if (await this.#trySendfile({ start: at, end }, zeroCopy)) at = end;
         else zeroCopy = undefined;
-        if (isVerified && at === span.end) return;
+        if (mayFinish && at === span.end) return;
         continue;
       }
       // The response headers go out with the first chunk, so that one is not sent by `sendfile`.
@@ -178,7 +180,7 @@ export class GrowingBlob implements ArrivingBlob {
         yield chunk;
         signal.throwIfAborted();
       }
-      if (isVerified && at === span.end) return;
+      if (mayFinish && at === span.end) return;
       // The commit has closed the file, so the rest comes from the store.
       if (isVerified && at < buffered.end && this.#state === state) await this.#waitForChange(signal);
     }

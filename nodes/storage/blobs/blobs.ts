@@ -121,6 +121,7 @@ export class Blobs {
 
   /** Records a clean stop, unless there are orphaned blobs: they are not persisted, so startup must rescan. */
   async close(): Promise<void> {
+    await this.#state.verified.stop();
     if (this.orphaned.size === 0) await this.#state.fileSum?.save();
   }
 

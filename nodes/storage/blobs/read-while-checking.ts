@@ -1,9 +1,11 @@
 /**
- * Reads a file that is not verified yet. No read completes successfully until the whole file has matched its digest. A
- * range has no digest of its own, and may be the part that completes a download. So it is sent at once too, but its end
- * waits until the rest of the file is hashed. That can take minutes, and proxies close a silent connection, so the
- * withheld bytes trickle out as the hash advances, the last one after it. Checksums for each block would avoid the
- * wait, but files that are already stored have none.
+ * Reads a file that is not verified yet. A read that reaches the file's end may complete a download, so its tail waits
+ * until the whole file has matched its digest. That can take minutes, and proxies close a silent connection, so the
+ * withheld bytes trickle out as the hash advances, the last one after it.
+ *
+ * A range that stops earlier waits only during the hash's first second, which is enough for most files. After that its
+ * client verifies it, and the hash goes on without it. Checksums for each block would let the node verify every range,
+ * but files that are already stored have none.
  */
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
@@ -45,7 +47,12 @@ export async function* readWhileChecking(
     at += chunk.length;
     if (head.length > 0) yield head;
   }
-  yield* trickleUntilVerified(tail, verifier);
+  if (span.end === blob.size) return yield* trickleUntilVerified(tail, verifier);
+
+  expectValid().catch(() => undefined);
+  if (!check.isSlow) await check.progress();
+  if (check.result !== undefined) await expectValid();
+  yield tail;
 }
 
 async function* trickleUntilVerified(

@@ -30,13 +30,15 @@ export class RunningCheck {
   #finishing: Promise<BlobCheck> | undefined;
   #progress = Promise.withResolvers<undefined>();
   #progressAtMs: number;
+  readonly #startedMs: number;
 
   constructor(digest: Digest, size: number, deps: RunningCheckDeps) {
     this.#digest = digest;
     this.#size = size;
     this.#deps = deps;
     this.#hash = createHash(algorithmOf(digest));
-    this.#progressAtMs = deps.clock.monotonicMs();
+    this.#startedMs = deps.clock.monotonicMs();
+    this.#progressAtMs = this.#startedMs;
   }
 
   get result(): BlobCheck | undefined {
@@ -45,6 +47,16 @@ export class RunningCheck {
 
   get isAdvancing(): boolean {
     return this.#deps.clock.monotonicMs() - this.#progressAtMs < PROGRESS_TTL_MS;
+  }
+
+  /** Whether the check has outlasted its first progress tick. */
+  get isSlow(): boolean {
+    return this.#progressAtMs - this.#startedMs >= PROGRESS_EVERY_MS;
+  }
+
+  /** Whether `finish` has been called, and so needs no other caller's `blob`. */
+  get isFinishing(): boolean {
+    return this.#finishing !== undefined;
   }
 
   get leftBytes(): number {
@@ -64,6 +76,11 @@ export class RunningCheck {
   async finish(blob: StoredBlob, pace?: Pace): Promise<BlobCheck> {
     this.#finishing ??= this.#readRest(blob, pace);
     return await this.#finishing;
+  }
+
+  /** Ends the check without a verdict on the bytes. */
+  abandon(): void {
+    if (this.#result === undefined) this.#settle("unreadable");
   }
 
   /** Resolves at the next progress tick (about once a second), or when the check completes. */

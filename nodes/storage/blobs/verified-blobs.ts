@@ -2,7 +2,7 @@
  * Remembers which blobs on the disk have been found to match their digests.
  *
  * Disks may return other bytes than they were given, and hashing costs more than sending, so it can't be done for every
- * reader. Instead, no read of a blob is completed before this process has hashed all of it. It is hashed again whenever
+ * reader. Instead, no read gets a blob's last byte before this process has hashed all of it. It is hashed again when
  * its stamp (a file version) changes, and when the last hash is too old; a scrubber hashes blobs that are not read. So
  * nothing that happens to a file while the node is down, or through the file system while it is up, goes unnoticed.
  * What is corrupted on the disk after it was hashed is found by the scrubber, and by the client, who hashes too. Small
@@ -33,6 +33,8 @@ export class VerifiedBlobs {
   readonly #clock: Clock;
   readonly #verified = new LRUCache<string, Verified>({ maxSize: VERIFIED_BLOBS_MAX, sizeCalculation: () => 1 });
   readonly #inFlight = new Map<string, SharedCheck>();
+  /** The cleanup of readers that have closed before their check had ended. */
+  readonly #lingering = new Set<Promise<void>>();
   readonly #takeTurn: Pace;
 
   /** With `timers`, the checks that run beside downloads together hash one chunk per iteration of the event loop. */
@@ -70,30 +72,45 @@ export class VerifiedBlobs {
 
   /**
    * Wraps `blob` so that it is hashed while it is read, so it has no zero-copy `sendTo`. If it is invalid, `onFailed`
-   * is called once, and reads throw its error. `close` lets a hash finish that a read was waiting for, so a client that
-   * timed out finds the blob verified when it retries.
+   * is called once, and reads throw its error. A hash that a read has begun to finish goes on after `close`, so a
+   * corrupt file is found by its ranges too, and a client that timed out finds the blob verified when it retries.
    */
   checkWhileRead(digest: Digest, blob: StoredBlob, onFailed: (result: BlobCheck) => Promise<never>): StoredBlob {
     const { check, leave } = this.#join(digest, blob);
     let validating: Promise<void> | undefined;
+    let isReadByCheck = false;
     const validate = async (pace?: Pace): Promise<void> => {
+      isReadByCheck = !check.isFinishing;
       const result = await check.finish(blob, pace);
       if (result !== "valid") await onFailed(result);
     };
     const expectValid = async (): Promise<void> => await (validating ??= validate());
     const expectValidInTurns = async (): Promise<void> => await (validating ??= validate(this.#takeTurn));
+    const release = async (): Promise<void> => {
+      if (isReadByCheck || check.result !== undefined) await validating?.catch(() => undefined);
+      leave();
+      await blob.close();
+    };
     return {
       size: blob.size,
       stamp: blob.stamp,
       read: (span) => readWhileChecking(blob, span, { check, expectValid }),
       readWithSendfile: (span, sendfile) =>
         readWhileChecking(blob, span, { check, expectValid: expectValidInTurns }, sendfile),
-      close: async () => {
-        await validating?.catch(() => undefined);
-        leave();
-        await blob.close();
-      },
+      close: async () => (isReadByCheck && check.result === undefined ? this.#linger(release()) : await release()),
     };
+  }
+
+  /** Abandons the running checks, and waits until those without a reader have closed their files. */
+  async stop(): Promise<void> {
+    for (const { check } of this.#inFlight.values()) check.abandon();
+    await Promise.all(this.#lingering);
+  }
+
+  #linger(releasing: Promise<void>): void {
+    // The file was only read, so a failure to close it loses nothing.
+    const released: Promise<void> = releasing.catch(() => undefined).then(() => void this.#lingering.delete(released));
+    this.#lingering.add(released);
   }
 
   /** Shares the running check of the blob, or starts one. Checks are reference-counted. */

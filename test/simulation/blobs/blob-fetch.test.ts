@@ -177,8 +177,6 @@ describe("many readers", () => {
 describe("a reader of a blob that is being fetched", () => {
   test.each([
     { title: "the whole blob", start: 0, end: SIZE },
-    { title: "a range in the middle", start: 600_000, end: 1_500_001 },
-    { title: "a range of one byte", start: 7, end: 8 },
     { title: "a range at the end", start: SIZE - 100, end: SIZE },
     { title: "an empty range", start: 500, end: 500 },
   ])("gets the last chunk of $title only once the whole blob has arrived", async ({ start, end }) => {
@@ -197,6 +195,19 @@ describe("a reader of a blob that is being fetched", () => {
     expect(Math.max(0, ...early)).toBeLessThanOrEqual(Math.max(0, end - start - CHUNK));
     // What may be served before the blob is verified is indeed served before.
     expect(early.length > 0).toBe(end - start > CHUNK);
+  });
+
+  test.each([
+    { title: "in the middle", start: 600_000, end: 1_500_001 },
+    { title: "of one byte", start: 7, end: 8 },
+  ])("gets a range $title before the rest has arrived", async ({ start, end }) => {
+    const node = await PullingNode.start();
+    const digest = await node.know(BLOB, ["eu"]);
+
+    const bytes = await node.world.run(bytesIn(await node.open(digest), { start, end }));
+
+    expect(bytes.equals(BLOB.subarray(start, end))).toBe(true);
+    expect(node.fetch.receivedBytes(digest)).toBeLessThan(end + CHUNK);
   });
 
   test("can read several ranges one after the other", async () => {
@@ -400,7 +411,7 @@ describe("a holder that sends wrong bytes", () => {
     ["a byte that was given out long ago", 500_000],
     ["the last byte", SIZE - 1],
   ])(
-    "with a flipped bit in %s never completes an answer, and nothing is kept; the next pull succeeds",
+    "with a flipped bit in %s never completes an answer with the last byte, and nothing is kept; the next pull succeeds",
     async (_, at) => {
       const node = await PullingNode.start();
       const digest = await node.know(BLOB, ["us"]);
@@ -409,7 +420,7 @@ describe("a holder that sends wrong bytes", () => {
       const blobs = await Promise.all([node.open(digest), node.open(digest)]);
       const spans = [
         { start: 0, end: SIZE },
-        { start: 0, end: MIB },
+        { start: MIB, end: SIZE },
       ];
       const reading = blobs.map(
         async (blob, index) => await outcomeOf(bytesIn(blob, spans[index] ?? { start: 0, end: 0 })),
@@ -871,8 +882,11 @@ describe("any mixture of faults", () => {
       const size = chance.pick([1, 5_000, CHUNK, CHUNK + 1, 3 * CHUNK, SIZE]);
       const blob = bytesOf(size, `blob ${seed}`);
       const digest = await node.know(blob, []);
+      const flips: number[] = [];
       for (const holder of node.holders) {
-        holder.put(blob, chance.chance(1 / 3) ? flipped(blob, chance.integer(0, size - 1)) : blob);
+        const flip = chance.chance(1 / 3) ? chance.integer(0, size - 1) : undefined;
+        if (flip !== undefined) flips.push(flip);
+        holder.put(blob, flip === undefined ? blob : flipped(blob, flip));
         if (chance.chance(1 / 6)) holder.announces = chance.integer(0, 2 * size);
         if (chance.chance(1 / 6)) holder.silentFrom = chance.integer(0, size);
         holder.chunkBytes = chance.pick([1_000, 65_536, 262_144]);
@@ -892,7 +906,10 @@ describe("any mixture of faults", () => {
         const outcome = await outcomeOf(reading);
         await opened.close();
         if (!isTold) expect(outcome).toEqual({ error: expect.any(RegistryError) });
-        if ("bytes" in outcome) expect(outcome.bytes.equals(blob.subarray(span.start, span.end))).toBe(true);
+        // The client verifies a range that stops before the end.
+        const mayBeWrong = span.end < size && flips.some((at) => span.start <= at && at < span.end);
+        if ("bytes" in outcome)
+          expect(mayBeWrong || outcome.bytes.equals(blob.subarray(span.start, span.end))).toBe(true);
         return outcome;
       });
       const outcomes = await node.world.run(Promise.allSettled(readings));

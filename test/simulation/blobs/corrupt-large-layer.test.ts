@@ -85,6 +85,7 @@ describe("a large layer that is corrupt on one node", () => {
     const cluster = await damaged();
 
     await cluster.at("ap-1").pull("app", LAYER, { start: 100_000, end: 1_000_000 });
+    await cluster.world.runFor(5_000);
 
     expect(cluster.holders(LAYER)).toContain("ap-1");
   });

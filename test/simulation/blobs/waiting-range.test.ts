@@ -22,28 +22,29 @@ async function opened(options: PullingNodeOptions = {}, heldIn = ["eu"]) {
 test.each([
   ["stays", true],
   ["is lost", false],
-])("is never silent for containerd's 30 s, and ends after the whole blob, if its holder %s", async (_, isReachable) => {
-  const { world, blob, eu } = await opened({}, ["eu", "us"]);
-  const startedMs = world.nowMs;
-  let [heardMs, silentMs] = [startedMs, 0];
-  world.after(7_000, () => Object.assign(eu, { isReachable }));
+])(
+  "is never silent for containerd's 30 s, and ends when its bytes have arrived, if its holder %s",
+  async (_, isReachable) => {
+    const { world, blob, eu } = await opened({}, ["eu", "us"]);
+    const startedMs = world.nowMs;
+    let [heardMs, silentMs] = [startedMs, 0];
+    world.after(7_000, () => Object.assign(eu, { isReachable }));
 
-  const reading = bytesIn(blob, SPAN, async () => {
-    [heardMs, silentMs] = [world.nowMs, Math.max(silentMs, world.nowMs - heardMs)];
-  });
+    const reading = bytesIn(blob, SPAN, async () => {
+      [heardMs, silentMs] = [world.nowMs, Math.max(silentMs, world.nowMs - heardMs)];
+    });
 
-  expect((await world.run(reading)).equals(PART)).toBe(true);
-  expect(silentMs).toBeLessThan(30_000);
-  expect(heardMs - startedMs).toBeGreaterThan(120_000);
-});
+    expect((await world.run(reading)).equals(PART)).toBe(true);
+    expect(silentMs).toBeLessThan(30_000);
+    expect(heardMs - startedMs).toBeGreaterThan(80_000);
+    expect(heardMs - startedMs).toBeLessThan(90_000);
+  },
+);
 
-test.each([
-  ["before its first chunk", 1_000],
-  ["before its last", 90_000],
-])("breaks off if it was kept alive with wrong bytes %s", async (_, afterMs) => {
+test("breaks off if it was kept alive with wrong bytes", async () => {
   const { world, blob, eu } = await opened();
   // The transfer's read has begun by then, and goes on with the right bytes.
-  world.after(afterMs, () => eu.put(LAYER, Buffer.alloc(LAYER.length)));
+  world.after(1_000, () => eu.put(LAYER, Buffer.alloc(LAYER.length)));
 
   const reading = bytesIn(blob, SPAN).then(({ length }) => length);
 

@@ -107,11 +107,11 @@ describe("a large file that this process has not hashed", () => {
     expect([pulls.filter(({ isRight }) => isRight).length, disk.reads]).toEqual([8, 8 + CHUNKS]);
   });
 
-  test("sends a range little by little while a slow disk is hashed, so that no proxy gives up", async () => {
+  test("sends the last range little by little while a slow disk is hashed, so that no proxy gives up", async () => {
     const { disk, read } = await restarted();
     disk.pauseMs = 5_000;
 
-    const { chunks, isRight } = await read({ start: 1_000, end: 1_100 });
+    const { chunks, isRight } = await read({ start: BLOB.length - 100, end: BLOB.length });
 
     const gapsMs = chunks.slice(1).map(({ atMs }, index) => atMs - (chunks[index]?.atMs ?? 0));
     expect(isRight).toBe(true);
@@ -119,12 +119,12 @@ describe("a large file that this process has not hashed", () => {
     expect(Math.max(...gapsMs)).toBeLessThanOrEqual(10_000);
   });
 
-  test("keeps the last byte of a range back during the whole of a slow hash", async () => {
+  test("keeps the file's last byte back during the whole of a slow hash", async () => {
     const { node, disk, read } = await restarted();
     node.disk.damage(DIGEST, CORRUPT);
     disk.pauseMs = 5_000;
 
-    const { problem, size } = await read({ start: 70_000, end: 70_010 });
+    const { problem, size } = await read({ start: BLOB.length - 10, end: BLOB.length });
 
     expect([problem, size]).toEqual(["the stored blob is corrupt", 9]);
   });
@@ -163,7 +163,8 @@ describe("a large file that this process has not hashed", () => {
     node.disk.damage(DIGEST, CORRUPT);
     disk.pauseMs = 5_000;
 
-    const { problem, lost } = await read({ start: 1_000, end: 1_100 }, 2);
+    const { problem, lost } = await read({ start: BLOB.length - 100, end: BLOB.length }, 2);
+    await node.world.runFor(2 * CHUNKS * disk.pauseMs);
 
     expect([problem, lost, [...node.blobs.lost]]).toEqual([undefined, [], [DIGEST]]);
   });

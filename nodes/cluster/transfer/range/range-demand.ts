@@ -1,7 +1,7 @@
 /**
  * Heuristic that tells the ranges of a parallel download, which should share one transfer, from sparse reads of a blob.
- * A range served from a shared transfer completes only when the whole blob is verified, so it joins one only if
- * clients have requested a large enough fraction of the blob to justify that wait.
+ * A range in a shared transfer waits for all bytes before it. So it joins one only if clients have requested enough of
+ * the blob to justify that wait, and the transfer is not far behind it.
  */
 import { LRUCache } from "lru-cache";
 import { RPC_BLOB_CHUNK_BYTES } from "../../../../shared/limits.ts";
@@ -20,6 +20,10 @@ const PART_FRACTION = 1 / 16;
 const SINGLE_RANGE_FRACTION = 1 / 8;
 /** The fraction of the missing bytes at which several ranges count as a download. This much may be fetched twice. */
 const DOWNLOAD_FRACTION = 1 / 32;
+/** So many parts are a download in any case. A transfer that began later would need too long to catch up with them. */
+const DOWNLOAD_PARTS = 16;
+/** A range joins a transfer that is at most this many times its length behind it. Dragonfly gives a part 360 s. */
+const PARTS_AHEAD_MAX = 64;
 /** How long to wait for a client's parallel range requests. */
 const GATHER_MS = 25;
 const PARTS_TTL_MS = 10 * 60_000;
@@ -54,7 +58,10 @@ export class RangeDemand {
     demand.lastPartMs = nowMs;
     if (isDownloadByItself) return true;
     await this.#deps.timers.sleep(GATHER_MS, signal);
-    return demand.partBytes - countedBytes >= missingBytes * DOWNLOAD_FRACTION;
+    const isNear = span.start - (size - missingBytes) <= PARTS_AHEAD_MAX * bytes;
+    return (
+      isNear && demand.partBytes - countedBytes >= Math.min(missingBytes * DOWNLOAD_FRACTION, DOWNLOAD_PARTS * bytes)
+    );
   }
 
   /** Records a range read straight from a holder. Returns whether such reads have added up to the blob's size. */

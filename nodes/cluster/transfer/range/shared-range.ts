@@ -1,8 +1,8 @@
 /**
  * One client's range, when it is read from the transfer of the whole blob.
  *
- * A transfer arrives in order, so a range can wait for minutes: for its first byte, and again for the digest before its
- * last ones. containerd waits 30 s for response headers, and proxies close a silent connection. So a waiting range is
+ * A transfer arrives in order, so a range can wait for minutes: for its first byte, and for the digest if it reaches the
+ * blob's end. containerd waits 30 s for response headers, and proxies close a silent connection. So a waiting range is
  * kept alive with its next bytes, read straight from a holder. Whatever the client has from a holder is compared with
  * the transfer's bytes, and the last byte always comes from the transfer.
  */

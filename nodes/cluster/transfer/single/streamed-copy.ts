@@ -2,8 +2,8 @@
  * The target of a transfer on a node with a full disk: one client gets the bytes as they arrive, and nothing is
  * stored. The transfer waits while the client takes a chunk, so the client sets the pace and no queue is needed.
  *
- * Every byte of the blob is hashed, also outside the client's span. The last byte of the span is held back until the
- * digest is known, so a wrong copy ends in a broken response.
+ * Every byte of the blob is hashed, also before the client's span. The blob's last byte is held back until the digest
+ * is known, so a wrong copy ends in a broken response. A span that stops earlier ends when its bytes have arrived.
  */
 import { createHash, type Hash } from "node:crypto";
 import type { ByteSpan } from "../../../../shared/oci/byte-range.ts";
@@ -60,14 +60,14 @@ export class StreamedCopy implements TransferTarget {
   }
 
   async append(chunk: Uint8Array): Promise<void> {
-    const { start, end } = this.#read.span;
+    const { size, span } = this.#read;
     const at = this.#receivedBytes;
     this.#hashChunk(chunk);
     const part = (from: number, to: number): Uint8Array => chunk.subarray(Math.max(0, from - at), Math.max(0, to - at));
-    const last = part(Math.max(start, end - 1), end);
+    const last = part(Math.max(span.start, size - 1), span.end);
     if (last.length > 0) this.#lastByte = Uint8Array.from(last);
 
-    const bytes = part(start, end - 1);
+    const bytes = part(span.start, Math.min(span.end, size - 1));
     if (bytes.length === 0 || this.#failure !== undefined) return;
     const { promise, resolve } = Promise.withResolvers<undefined>();
     this.#hasSentBytes = true;
@@ -102,7 +102,9 @@ export class StreamedCopy implements TransferTarget {
 
   /** Yields the bytes of the span, each chunk valid until the next is asked for. To be called once. */
   async *chunks(signal: AbortSignal): AsyncGenerator<Uint8Array, void> {
-    while (true) {
+    const { size, span } = this.#read;
+    let at = span.start;
+    while (at < span.end || span.end === size) {
       signal.throwIfAborted();
       if (this.#failure !== undefined) throw this.#failure.error;
       if (this.#isVerified) break;
@@ -110,6 +112,7 @@ export class StreamedCopy implements TransferTarget {
       if (pending === undefined) {
         await this.#changed.next(signal);
       } else {
+        at += pending.bytes.length;
         yield pending.bytes;
         this.#pendingChunk = undefined;
         pending.taken();

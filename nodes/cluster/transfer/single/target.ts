@@ -6,8 +6,8 @@ export type ArrivingBlob = {
   /** The size in bytes, as the source announces it. */
   readonly size: number;
   /**
-   * Yields the bytes of `span`, each chunk valid until the next is requested. The last comes only when the whole blob
-   * is verified. Bytes sent by `sendfile` are not yielded.
+   * Yields the bytes of `span`, each chunk valid until the next is requested. The blob's last byte comes only when
+   * the whole blob is verified. Bytes sent by `sendfile` are not yielded.
    *
    * @param announcedSize the blob's size as given to the reader; `span` lies within it.
    * @throws {RegistryError} `UNAVAILABLE` when the transfer failed, or restarted after this reader got a byte.
