@@ -3,7 +3,7 @@
  * replace a lost copy, or for a node that leaves. It limits the bytes in flight, merges duplicates and retries with
  * backoff. Nothing in it is durable: after a restart the work is derived again from the pending images.
  *
- * Each lane (an independent queue) has a byte budget, or window, for each kind of job: new or backfill, small or large.
+ * Each lane (an independent queue) has a byte budget, or window, for each kind of job: new or backfill, and by size.
  * With priorities in one window, a new push would wait for the huge layers that fill it, and steady pushes would starve
  * the backfill.
  */
@@ -25,6 +25,8 @@ const WINDOW_BYTES = 4 * RPC_WINDOW_BYTES;
 /** The minimum cost of a job, which bounds their number. An unbatched job uses a stream and a file. */
 const BATCHED_COST_BYTES_MIN = WINDOW_BYTES / 1024;
 const SINGLE_COST_BYTES_MIN = WINDOW_BYTES / 8;
+/** A larger blob can take hours, so it must not hold the window of ordinary layers. */
+const LARGE_BYTES_MAX = 1024 * 1024 * 1024;
 const REPORT_PERIOD_MS = 1_000;
 export const COPY_RETRY = { firstMs: 250, maxMs: 60_000 };
 
@@ -126,7 +128,7 @@ export class CopyQueue {
     if (this.#deps.workers.signal.aborted) return;
     const { lane, isBackfill = false } = entry.job;
     const windows = this.#lanes.getOrInsertComputed(lane, () => new Map());
-    const kind = `${isBackfill ? "backfill" : "new"} ${isBatched(entry.job) ? "small" : "large"}`;
+    const kind = `${isBackfill ? "backfill" : "new"} ${sizeClassOf(entry.job)}`;
     entry.waitsIn = windows.getOrInsertComputed(kind, () => ({ waiting: new TwoEndedQueue(), bytes: 0 }));
     entry.waitsIn.waiting.add(entry);
     this.#startJobs(entry.waitsIn);
@@ -189,6 +191,11 @@ export class CopyQueue {
 
 function isBatched({ bytes }: CopyJob): boolean {
   return bytes !== undefined && bytes <= BATCHED_BLOB_BYTES_MAX;
+}
+
+function sizeClassOf(job: CopyJob): "small" | "large" | "huge" {
+  if (isBatched(job)) return "small";
+  return (job.bytes ?? 0) > LARGE_BYTES_MAX ? "huge" : "large";
 }
 
 /** However large a blob is, no more than a flow-control window of it is in flight. */

@@ -36,6 +36,15 @@ test.each([
   expect(begun).toHaveLength(jobs);
 });
 
+test("a layer of a few mebibytes does not wait for those that take hours", async () => {
+  const { begun, add } = await recordingQueue();
+  for (let index = 0; index < 10; index += 1) add(`model ${index}`, { bytes: 200 * 1024 * MIB });
+
+  add("app", { bytes: 50 * MIB });
+
+  expect(begun).toEqual(["model 0", "model 1", "model 2", "model 3", "app"]);
+});
+
 test("neither a new push, even of a blob that is waiting, nor another lane waits for the backfill", async () => {
   const { begun, add } = await recordingQueue();
 
