@@ -474,11 +474,13 @@ export class FetchBlob {
     const transfer: StoringTransfer = new BlobTransfer(
       this.#transferDeps,
       { repo, digest, verification, trigger },
-      // A verification must not resume partial bytes, which may be from a peer. An edge has no peers, so it may.
+      // A verification must not resume bytes from a peer or another upstream. An edge has neither.
       new StagedCopy(
         { ...this.#deps, partials: this.partials, nodeRate: this.progress.rate },
         digest,
-        verification === undefined || isHub(verification.rule),
+        verification === undefined || isHub(verification.rule)
+          ? undefined
+          : `${verification.rule.prefix} ${verification.rule.url}`,
       ),
       {
         onUnjoinable: () => {

@@ -22,7 +22,7 @@ export type FetchedBlob = {
    * @throws {RegistryError} `UNAVAILABLE` when the transfer fails; a wrong copy never yields its last byte.
    */
   readonly read: (span: ByteSpan, signal: AbortSignal, sendfile?: Sendfile) => AsyncIterable<Uint8Array>;
-  /** Whether a read without bytes is only waiting its turn: for a slot, or for the bytes before its range. */
+  /** Whether a read without bytes is only waiting its turn: for a slot, the bytes before its range, or the digest. */
   readonly isQueued?: () => boolean;
   /** Present while the blob arrives. Resolves when it is durable here, which may be after the last chunk. */
   readonly stored?: Promise<undefined>;

@@ -29,7 +29,10 @@ type Download = DownloadOptions & {
   readonly get: (headers: Readonly<Record<string, string>>, statuses: readonly number[]) => Promise<HttpResponse>;
 };
 
-/** Streams the blob without verifying its digest. An empty chunk means that a Meridian node has queued the download. */
+/**
+ * Streams the blob without verifying its digest. An empty chunk means that a Meridian node has queued the
+ * download, or that a server without ranges is sending the bytes before `from`.
+ */
 export async function* download(
   { size, opened, get, onResume, from = 0, failuresMax = FAILURES_MAX }: Download,
   signal: AbortSignal,
@@ -48,7 +51,7 @@ export async function* download(
       if (isQueued) yield new Uint8Array();
       for await (const chunk of skipBytes(offset - start, response.body)) {
         offset += chunk.length;
-        failures = 0;
+        if (chunk.length > 0) failures = 0;
         isQueued = false;
         yield chunk;
       }
@@ -95,7 +98,7 @@ async function openAt(get: Download["get"], offset: number): Promise<OpenRespons
 async function* skipBytes(count: number, chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   let left = count;
   for await (const chunk of chunks) {
-    if (left < chunk.length) yield chunk.subarray(left);
+    yield chunk.subarray(left);
     left = Math.max(0, left - chunk.length);
   }
 }

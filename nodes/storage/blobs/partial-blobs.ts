@@ -17,6 +17,12 @@ import { isPartialName, partialName } from "./staging-names.ts";
 const RESUMABLE_BYTES_MIN = 1024 * 1024;
 const IDLE_FILES_MAX = 64;
 export const PARTIAL_TTL_MS = 6 * 60 * 60 * 1000;
+const PARTIAL_TTL_MS_MAX = 7 * 24 * 60 * 60 * 1000;
+
+/** A large file is kept for as long as it would take to fetch again at 1 MiB/s. */
+export function partialTtlMs(bytes: number): number {
+  return Math.min(Math.max(PARTIAL_TTL_MS, Math.ceil((bytes / 2 ** 20) * 1000)), PARTIAL_TTL_MS_MAX);
+}
 
 export type PartialBlobsDeps = {
   readonly disk: StagingArea;
@@ -69,7 +75,7 @@ export class PartialBlobs {
     using reservation = this.#deps.blobs.space.open(priority);
     const admission = { priority, reservation, size };
     const isFirst = this.#admissions.getOrInsert(digest, admission) === admission;
-    const isRunning = (): boolean => this.#inUse.has(partialName(digest));
+    const isRunning = (): boolean => this.#inUse.values().some((name) => name.startsWith(partialName(digest)));
     try {
       // The whole size, because a saved prefix counts as reclaimable until a transfer resumes it.
       if (isFirst && !isRunning()) await reservation.reserve(size);
@@ -85,9 +91,9 @@ export class PartialBlobs {
   }
 
   /** Like `Blobs.stage`, but reserves the missing bytes, and resumes from a saved prefix. The caller must `release` it. */
-  async stage(digest: Digest, size: number, isCopy: boolean): Promise<IncomingBytes> {
+  async stage(digest: Digest, size: number, isCopy: boolean, upstream?: string): Promise<IncomingBytes> {
     const { disk, blobs } = this.#deps;
-    const name = partialName(digest);
+    const name = partialName(digest, upstream);
     if (size < RESUMABLE_BYTES_MIN || this.#inUse.has(name)) return await this.stageFresh(digest, size, isCopy);
 
     const priority = this.#takeOver({ digest, size }, isCopy);
@@ -95,7 +101,7 @@ export class PartialBlobs {
     try {
       await this.#taskQueue;
       // This checks the fence and the space before a prefix is hashed again, and creates no file.
-      await blobs.stage(Math.max(0, size - this.sizeOf(digest)), priority);
+      await blobs.stage(Math.max(0, size - (this.#idle.get(name)?.size ?? 0)), priority);
       const file = await disk.resume(name);
       this.#forget(name);
       if (file !== undefined && file.size() >= size) await file.truncate(size - 1);
@@ -123,7 +129,7 @@ export class PartialBlobs {
     const { name } = staging;
     try {
       const isResumable = (isInterrupted || staging.hasYielded) && isPartialName(name) && staging.size() > 0;
-      if (!isResumable || this.#idle.size >= IDLE_FILES_MAX) return await staging.discard();
+      if (!isResumable || !this.#makeRoomFor(staging.size())) return await staging.discard();
       this.#keep(name, staging.size());
       await staging.close();
     } finally {
@@ -136,7 +142,7 @@ export class PartialBlobs {
     const name = partialName(digest);
     this.#inBackground(async () => {
       const isLargeEnough = staging.size() >= (this.#idle.get(name)?.size ?? RESUMABLE_BYTES_MIN);
-      if (!isLargeEnough || this.#inUse.has(name) || this.#idle.size >= IDLE_FILES_MAX) return;
+      if (!isLargeEnough || this.#inUse.has(name) || !this.#makeRoomFor(staging.size())) return;
       // Flushed before closing, so that the caller can still discard the staging if a write has failed.
       await staging.settle();
       await staging.close();
@@ -160,18 +166,20 @@ export class PartialBlobs {
   }
 
   has(digest: Digest): boolean {
-    return this.#arrivals.has(digest) || this.#idle.has(partialName(digest));
+    return this.#arrivals.has(digest) || this.#idleNamesOf(digest).length > 0;
   }
 
   /** Returns the bytes that an interrupted transfer has left. */
   sizeOf(digest: Digest): number {
-    return this.#idle.get(partialName(digest))?.size ?? 0;
+    return Math.max(0, ...this.#idleNamesOf(digest).map((name) => this.#idle.get(name)?.size ?? 0));
   }
 
   /** Removes the partial copy of the blob. If that fails, `has` stays true. */
   async discard(digest: Digest): Promise<void> {
     await this.waitForArrival(digest);
-    this.#inBackground(async () => await this.#discard(partialName(digest)));
+    this.#inBackground(async () => {
+      for (const name of new Set([partialName(digest), ...this.#idleNamesOf(digest)])) await this.#discard(name);
+    });
     await this.#taskQueue;
   }
 
@@ -198,6 +206,22 @@ export class PartialBlobs {
     return isCopy && admission.priority === "background" ? "background" : "transfer";
   }
 
+  #idleNamesOf(digest: Digest): readonly StagingName[] {
+    const start = partialName(digest);
+    return [...this.#idle.keys()].filter((name) => name.startsWith(start));
+  }
+
+  /** Reports whether a file of `bytes` may be kept. At the limit it replaces the smallest one, if that is smaller. */
+  #makeRoomFor(bytes: number): boolean {
+    if (this.#idle.size < IDLE_FILES_MAX) return true;
+    const smaller = [...this.#idle].filter(([name, { size }]) => size < bytes && !this.#inUse.has(name));
+    const [name] = smaller.toSorted(([, left], [, right]) => left.size - right.size)[0] ?? [];
+    if (name === undefined) return false;
+    this.#forget(name);
+    this.#inBackground(async () => await this.#discard(name));
+    return true;
+  }
+
   async #discard(name: StagingName): Promise<void> {
     if (this.#inUse.has(name)) return;
     await (await this.#deps.disk.resume(name))?.discard();
@@ -207,7 +231,10 @@ export class PartialBlobs {
   #keep(name: StagingName, size: number): void {
     const discard = async (): Promise<void> => await this.#discard(name);
     this.#forget(name);
-    this.#idle.set(name, { size, expiry: this.#deps.timers.after(PARTIAL_TTL_MS, () => this.#inBackground(discard)) });
+    this.#idle.set(name, {
+      size,
+      expiry: this.#deps.timers.after(partialTtlMs(size), () => this.#inBackground(discard)),
+    });
   }
 
   #forget(name: StagingName): void {

@@ -2,6 +2,7 @@
  * Names of staging files. Those of uploads and of background copies outlive the process; all others belong to the boot
  * that created them. So after a crash the name alone shows whether the file may still be needed.
  */
+import { hash } from "node:crypto";
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Random } from "../../ports/random.ts";
@@ -35,9 +36,13 @@ export function uploadName(key: string): StagingName {
   return `upload-${key}`;
 }
 
-/** Returns the staging name of a partially downloaded blob. */
-export function partialName(digest: Digest): StagingName {
-  return PARTIAL_PREFIX + digest.slice(-48);
+/**
+ * Returns the staging name of a partially downloaded blob. Bytes that must all come from one `upstream` have a name of
+ * their own, which begins with the blob's.
+ */
+export function partialName(digest: Digest, upstream?: string): StagingName {
+  const name = PARTIAL_PREFIX + digest.slice(-48);
+  return upstream === undefined ? name : name + hash("sha256", upstream).slice(0, 8);
 }
 
 export function isPartialName(name: StagingName): boolean {

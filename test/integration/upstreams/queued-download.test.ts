@@ -57,3 +57,18 @@ test("the idle timeout does not end a queued download", async () => {
 
   expect(await buffer(chunks)).toEqual(bytes);
 });
+
+test("a download that resumes at a server without ranges reports the bytes that it skips by empty chunks", async () => {
+  const get = async (): Promise<HttpResponse> => ({
+    url: new URL("http://hub.test"),
+    status: 200,
+    header: (name) => (name === "content-length" ? String(bytes.length) : undefined),
+    body: Readable.from([bytes.subarray(0, 2), bytes.subarray(2)]),
+    bytes: async () => bytes,
+    discard: () => undefined,
+  });
+
+  const chunks = download({ size: bytes.length, get, from: 3 }, new AbortController().signal);
+
+  expect(await Array.fromAsync(chunks, (chunk) => Buffer.from(chunk).toString())).toEqual(["", "er"]);
+});

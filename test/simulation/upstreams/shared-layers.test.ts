@@ -57,7 +57,13 @@ test.for(["wrong-bytes", "short", "endless", "silent"] as const)(
       expect(await pull(member)).toBe(PUBLISHED.digest);
       await member.pull("private/app", SHARED);
       await expect(member.pull(REPO, SHARED)).rejects.toMatchObject(UNAVAILABLE);
-      await expect(member.pull(REPO, SHARED, { start: 0, end: 9 })).rejects.toMatchObject(UNAVAILABLE);
+      await expect(member.pull(REPO, SHARED, { start: 9, end: SHARED.length })).rejects.toMatchObject(UNAVAILABLE);
+      // An earlier range has what the upstream has sent, and only a short response begins with the layer's bytes.
+      const earlier = await member.pull(REPO, SHARED, { start: 0, end: 9 }).then(
+        () => "the layer's bytes",
+        () => "none",
+      );
+      expect(earlier).toBe(fault === "short" ? "the layer's bytes" : "none");
       expect(await member.head(REPO, SHARED)).toEqual({ size: SHARED.length, source: "upstream:hub" });
       expect(await member.mount("public/app", REPO, SHARED)).toBe(false);
     }

@@ -250,6 +250,12 @@ export class Member {
 
   /** Cuts the power. */
   async crash(): Promise<void> {
+    await this.kill();
+    this.disk.crash();
+  }
+
+  /** Kills the process. Its staging files keep what it has written. */
+  async kill(): Promise<void> {
     this.#timers?.stop();
     this.#crashes += 1;
     this.#isListening = false;
@@ -257,7 +263,7 @@ export class Member {
     // What the broken calls set off must not run beside the next process.
     await this.#cluster.world.runFor(1);
     this.kv.crash();
-    this.disk.crash();
+    this.disk.exit();
   }
 
   async run<Result>(request: (operations: Operations) => Promise<Result>): Promise<Result> {

@@ -148,7 +148,9 @@ export class ServeBlobs {
     if (length !== undefined && !checksRanges) return await this.#deps.blobs.open(digest);
     const firstSpan = (size: number): ByteSpan => ({ start: offset, end: Math.min(offset + (length ?? size), size) });
     const { blobs, neighbourBlobs, metadata } = this.#deps;
-    const stored = await blobs.open(digest, { firstSpan, isHashedByReader: isPiece });
+    // Only a transfer reads from an offset without a length. It resumes, and must not wait for a hash of the whole file.
+    const isResuming = offset > 0 && length === undefined;
+    const stored = await blobs.open(digest, { firstSpan, isHashedByReader: isPiece || isResuming });
     if (stored !== undefined || !neighbourBlobs.isPossible) return stored;
     const isManifest = (await metadata.reader.contentRow(digest)) !== undefined;
     return isManifest ? undefined : await neighbourBlobs.open(digest, { firstSpan });
@@ -175,7 +177,6 @@ export class ServeBlobs {
     const end = Math.min(offset + length, blob.size);
     let checkedPolicy: unknown;
     let isFirst = isPiece !== true || offset === 0;
-    // Read a single span: an unverified blob withholds the end of every span until it is verified.
     for await (const chunk of blob.read({ start: offset, end }, signal)) {
       if (signal.aborted) return;
       // A throttled transfer can take hours, so recheck data residency whenever the policy changes.

@@ -12,6 +12,7 @@
 import type { LRUCache } from "lru-cache";
 import { PeerError } from "../../../../shared/cluster/peer-error.ts";
 import { Mutex } from "../../../../shared/collections/mutex.ts";
+import { BlobStoreUnavailableError } from "../../../../shared/disk-errors.ts";
 import { InvariantError, invariant, unreachable } from "../../../../shared/invariant.ts";
 import { PROGRESS_TTL_MS } from "../../../../shared/limits.ts";
 import type { Digest } from "../../../../shared/oci/digest.ts";
@@ -33,7 +34,12 @@ import { meteredRead } from "../pool/metered-read.ts";
 import type { ScheduledTransfer, TransferPriority, TransferScheduler } from "../transfer-scheduler.ts";
 import { blobUnavailable, type GiveUpReason, restartedError } from "../unavailable.ts";
 import { type RecordVerificationDeps, recordVerification } from "../upstream/sent-marks.ts";
-import { UpstreamRoutes, type UpstreamRoutesDeps, type UpstreamVerification } from "../upstream/upstream-routes.ts";
+import {
+  UPSTREAM_RESUMABLE_BYTES_MIN,
+  UpstreamRoutes,
+  type UpstreamRoutesDeps,
+  type UpstreamVerification,
+} from "../upstream/upstream-routes.ts";
 import { reportBadSenders } from "../verified-copy.ts";
 import { HolderSources, type HolderSourcesDeps } from "./holder-sources.ts";
 import { type Source, type SourceRead, type Stream, upstreamSource } from "./source.ts";
@@ -198,7 +204,9 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
   /** See `FetchedBlob.isQueued`. A silent gateway is taken to be queued: the transfer soon goes around it. */
   get isQueued(): boolean {
     if (this.#current === undefined) return false;
-    const { read, node } = this.#current.read;
+    const { read, node, size } = this.#current.read;
+    // The digest can take minutes after a resume, for which the earlier bytes are hashed again.
+    if (this.target.receivedBytes === size) return true;
     const isReceiving = this.#deps.clock.monotonicMs() - this.#lastChunkAtMs < PROGRESS_TTL_MS;
     return read === this.#queuedRead || this.#holders.isGateway(node) || isReceiving || this.#isLinkBusy;
   }
@@ -551,8 +559,10 @@ export class BlobTransfer<Target extends TransferTarget = TransferTarget> implem
       const { repo, digest } = this.wanted;
       telemetry.log("warn", "could not fetch a blob", { repo, digest, result, ...why });
     }
-    const isInterrupted = result === "unavailable" || result === "aborted";
-    this.#cleanup = this.#cleanUp(isInterrupted && !this.#routes.mayHaveSentWrongBytes);
+    const isInterrupted =
+      result === "unavailable" || result === "aborted" || error instanceof BlobStoreUnavailableError;
+    const isWorthKeeping = !this.#routes.mayHaveSentWrongBytes || (this.size ?? 0) >= UPSTREAM_RESUMABLE_BYTES_MIN;
+    this.#cleanup = this.#cleanUp(isInterrupted && isWorthKeeping);
   }
 
   async #cleanUp(isInterrupted: boolean): Promise<void> {

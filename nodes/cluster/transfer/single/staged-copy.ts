@@ -8,6 +8,7 @@ import type { PartialBlobs } from "../../../storage/blobs/partial-blobs.ts";
 import { OutOfSpaceError } from "../../../storage/writer/disk-full.ts";
 import { GrowingBlob } from "../growing-blob.ts";
 import { RateMeter } from "../progress/rate-meter.ts";
+import { UPSTREAM_RESUMABLE_BYTES_MIN } from "../upstream/upstream-routes.ts";
 import { type CommitCopyDeps, commitCopy } from "../verified-copy.ts";
 import type { HashedPrefix } from "./streamed-copy.ts";
 import type { TransferTarget } from "./target.ts";
@@ -25,16 +26,17 @@ export class StagedCopy implements TransferTarget {
   readonly rate: RateMeter;
   readonly #deps: StagedCopyDeps;
   readonly #digest: Digest;
-  readonly #mayResume: boolean;
+  readonly #upstream: string | undefined;
   #opened: Opened | undefined;
   /** Size and digest of the bytes staged before the disk filled up, so that readers can resume without the disk. */
   prefix: HashedPrefix | undefined;
 
-  constructor(deps: StagedCopyDeps, digest: Digest, mayResume: boolean) {
+  /** With `upstream`, it resumes only from bytes that this upstream has sent. */
+  constructor(deps: StagedCopyDeps, digest: Digest, upstream?: string) {
     this.rate = new RateMeter(deps.clock);
     this.#deps = deps;
     this.#digest = digest;
-    this.#mayResume = mayResume;
+    this.#upstream = upstream;
   }
 
   get blob(): GrowingBlob | undefined {
@@ -47,8 +49,8 @@ export class StagedCopy implements TransferTarget {
 
   async open(size: number, isCopy: boolean): Promise<void> {
     const { blobs, partials } = this.#deps;
-    const staging = await (this.#mayResume
-      ? partials.stage(this.#digest, size, isCopy)
+    const staging = await (this.#upstream === undefined || size >= UPSTREAM_RESUMABLE_BYTES_MIN
+      ? partials.stage(this.#digest, size, isCopy, this.#upstream)
       : partials.stageFresh(this.#digest, size, isCopy));
     const blob = new GrowingBlob(staging, size, {
       openStored: async (span) => await blobs.open(this.#digest, { firstSpan: () => span }),

@@ -1,7 +1,7 @@
 import { PeerError } from "../../../../shared/cluster/peer-error.ts";
 import { UpstreamError } from "../../../../shared/cluster/upstream-error.ts";
 import { RegistryError } from "../../../../shared/oci/errors.ts";
-import type { Fault } from "../../../protocol/blob-fetch.ts";
+import { BLOB_FETCH_PROGRESS_BYTES, type Fault } from "../../../protocol/blob-fetch.ts";
 import type { PeerDirectory, ReachablePeer } from "../../membership/peer-directory.ts";
 import type { UpstreamAccess } from "../../upstreams/upstream-access.ts";
 import type { OpenStream } from "../pool/connection-pool.ts";
@@ -55,8 +55,10 @@ export class RouteAttempt {
     return this.#error ?? new UpstreamError("unreachable", "it sent nothing for too long");
   }
 
-  get hasLostConnection(): boolean {
+  /** Whether the connection was lost, or has stalled after making progress, so that a new one may succeed. */
+  get isInterrupted(): boolean {
     const error = this.#error;
+    if (error === undefined) return this.#receivedBytes >= BLOB_FETCH_PROGRESS_BYTES;
     return error instanceof PeerError
       ? error.kind !== "refused"
       : error instanceof UpstreamError && error.kind === "unreachable";

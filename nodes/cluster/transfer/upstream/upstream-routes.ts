@@ -25,6 +25,8 @@ import { RouteAttempt, type RouteAttemptDeps, type UpstreamRoute } from "./route
 
 /** The maximum number of times that an interrupted download resumes on the same route without making progress. */
 const RESUMPTIONS_MAX = 4;
+/** A smaller blob is downloaded anew after a failure, which is cheaper than a pull that wrong bytes break. */
+export const UPSTREAM_RESUMABLE_BYTES_MIN = 16 * 1024 * 1024;
 
 export type UpstreamRoutesDeps = RouteAttemptDeps & {
   readonly fetchers: Fetchers;
@@ -168,11 +170,11 @@ export class UpstreamRoutes {
     const source = this.#current;
     if (source === undefined) return;
     this.#current = undefined;
-    const { route, failure, receivedBytes, hasLostConnection } = source;
+    const { route, failure, receivedBytes, isInterrupted } = source;
     this.#hasReceived ||= receivedBytes > 0;
     if (receivedBytes >= BLOB_FETCH_PROGRESS_BYTES) this.#resumptions = 0;
     const hasBegun = receivedBytes > 0 || this.#resumptions > 0;
-    if (hasLostConnection && hasBegun && this.#resumptions < RESUMPTIONS_MAX) {
+    if (isInterrupted && hasBegun && this.#resumptions < RESUMPTIONS_MAX) {
       this.#resumptions += 1;
       const pauseMs = backoffMs({ firstMs: BLOB_FETCH_PAUSE_MS }, this.#resumptions);
       return await pause(this.#deps.timers, pauseMs, this.#transfer.ending);
