@@ -98,6 +98,7 @@ const SLOW = [
   "registry-api/three-nodes",
   "simulation/accounts/{admission,seeds}",
   "simulation/blobs/{batches,blob-repair,corrupt-large-layer,fetch-ahead,long-links,parallel-ranges,resume}",
+  "simulation/blobs/five-hours",
   "simulation/blobs/{broken-links,seeds,short-disk,slow-bucket,traffic,transfers}",
   "simulation/bucket/{duplicates,ownership,reclaim,seeds,truth}",
   "simulation/feed/rows-read",
