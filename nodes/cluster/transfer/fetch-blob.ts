@@ -27,7 +27,7 @@ import { type GatewayOverrides, gatewayFor } from "./gateway.ts";
 import type { HolderCache } from "./holder-cache.ts";
 import type { NeighbourBlobs } from "./neighbour-blobs.ts";
 import type { PeerPools } from "./pool/peer-pools.ts";
-import { TransferProgress } from "./progress/transfer-progress.ts";
+import { TransferProgress } from "./single/transfer-progress.ts";
 import type { Residency } from "./residency.ts";
 import { BlobTransfer, type BlobTransferDeps, type Trigger } from "./single/blob-transfer.ts";
 import { joinTransfer, type StoringTransfer } from "./single/join-transfer.ts";

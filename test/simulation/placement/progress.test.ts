@@ -1,6 +1,6 @@
 /** What `replication` and `status` show while a layer is copied. Both are asked in the region that sends it. */
 import { expect, test } from "vitest";
-import { FAILURE_SHOWN_MS } from "../../../nodes/cluster/transfer/progress/transfer-progress.ts";
+import { FAILURE_SHOWN_MS } from "../../../nodes/cluster/transfer/single/transfer-progress.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, censusAt, EAGER, LAZY, push } from "./placing.ts";

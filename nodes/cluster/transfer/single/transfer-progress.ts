@@ -9,11 +9,11 @@ import { RegistryError } from "../../../../shared/oci/errors.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { TransferReport } from "../../../ports/peers.ts";
 import type { PartialBlobs } from "../../../storage/blobs/partial-blobs.ts";
-import type { StoringTransfer } from "../single/join-transfer.ts";
-import { RATE_PERIOD_MS, RateMeter } from "./rate-meter.ts";
+import type { StoringTransfer } from "./join-transfer.ts";
+import { RATE_PERIOD_MS, RateMeter } from "../../runtime/rate-meter.ts";
 
 /** Bounds the size of a report. The transfers with the most bytes are listed. */
-export const TRANSFERS_LISTED_MAX = 64;
+const TRANSFERS_LISTED_MAX = 64;
 /** Longer than the longest pause between two attempts at a copy. */
 export const FAILURE_SHOWN_MS = 120_000;
 

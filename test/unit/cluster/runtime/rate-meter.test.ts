@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { RATE_PERIOD_MS, RateMeter } from "../../../../nodes/cluster/transfer/progress/rate-meter.ts";
+import { RATE_PERIOD_MS, RateMeter } from "../../../../nodes/cluster/runtime/rate-meter.ts";
 
 /** Returns the rate after each phase, in which so many bytes arrive at the end of every second. */
 function ratesAfter(...phases: readonly (readonly [seconds: number, bytesPerSecond: number])[]): number[] {

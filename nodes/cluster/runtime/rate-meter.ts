@@ -1,4 +1,4 @@
-import type { Clock } from "../../../ports/clock.ts";
+import type { Clock } from "../../ports/clock.ts";
 
 /** The rate is the mean of one to two such periods. A whole period without a byte makes it 0. */
 export const RATE_PERIOD_MS = 10_000;
