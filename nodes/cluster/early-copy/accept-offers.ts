@@ -23,6 +23,7 @@ import type { GatewayOverrides } from "../transfer/gateway.ts";
 import { countCopied } from "../transfer/pool/metered-read.ts";
 import { type BlobSender, commitCopy } from "../transfer/verified-copy.ts";
 import type { UnnamedBlobs } from "../uploads/unnamed-blobs.ts";
+import { streamIdentifier } from "./identify-streams.ts";
 import { STREAMED_UPLOADS_MAX, UploadStreamer, type UploadStreamerDeps } from "./upload-streamer.ts";
 
 /** Limit on concurrent writes of blobs inlined in offers. Senders apply no backpressure, so this bounds memory. */
@@ -58,6 +59,7 @@ export class AcceptOffers {
   constructor(deps: AcceptOffersDeps) {
     this.#deps = deps;
     this.#links = new OfferedLinks(deps.metadata);
+    deps.fetchBlob.partials.identifyStream = streamIdentifier(deps);
   }
 
   /** Synchronous, so that a manifest that arrives right after the offers finds their blobs registered as incoming. */
@@ -153,7 +155,9 @@ export class AcceptOffers {
     const source = sender.region;
     const { blobs, fetchBlob, metadata, telemetry } = this.#deps;
     await this.#bestEffort(async () => {
-      const staging = await blobs.stage(0, "background");
+      const staging = await (streamer === undefined
+        ? blobs.stage(0, "background")
+        : fetchBlob.partials.stageStream(streamer.stagingName));
       await using cleanup = new AsyncDisposableStack();
       cleanup.defer(async () => await this.#bestEffort(async () => await staging.discard()));
       cleanup.use(streamer);

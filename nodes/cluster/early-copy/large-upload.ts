@@ -148,7 +148,7 @@ export class LargeUpload {
   report(caller: NodeInfo, { receivedBytes, isStoring }: StreamerReport): UploadProgress {
     const streamer = this.#streamerOf(caller);
     const isAbandoned = this.#deps.clock.monotonicMs() - this.#activeAtMs >= UPLOAD_ABANDONED_MS;
-    if (isAbandoned) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
+    if (isAbandoned && this.#commit === undefined) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
     streamer.hasReported = true;
     this.#pacing?.report(caller.region, { receivedBytes, isStoring, sinceMs: streamer.startedAtMs });
     const [isUrgent, isCommitted] = [this.#isUrgent(caller.region), this.#commit !== undefined];

@@ -1,3 +1,4 @@
+import { LRUCache } from "lru-cache";
 import type { Region } from "../../../shared/cluster/identity.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
 import { PACED_BYTES_MIN, PACED_UPLOAD_TAIL_MS } from "../../../shared/limits.ts";
@@ -31,6 +32,8 @@ const STREAM_THRESHOLD: StreamThreshold = { bytes: 4 * 1024 * 1024, delayMs: 50 
  */
 const WRITE_CONCERN_THRESHOLD: StreamThreshold = { bytes: 64 * 1024, delayMs: 5 };
 
+const COMMITTED_CACHE = { maxSize: 256, sizeCalculation: () => 1 };
+
 export type OfferUploadsDeps = OfferOutboxDeps &
   Omit<LargeUploadDeps, "outbox" | "pacedBytesMin"> & {
     readonly streamThreshold?: StreamThreshold | undefined;
@@ -49,6 +52,8 @@ export class OfferUploads implements UploadObserver {
   readonly #sessions = new Map<string, Session>();
   /** Also has paced uploads that have just ended, so that their streamers can finish. */
   readonly #uploads = new Map<UploadNumber, LargeUpload>();
+  /** The latest paced uploads that were committed. A streamer that has crashed asks which blobs they became. */
+  readonly #committed = new LRUCache<UploadNumber, LargeUpload>(COMMITTED_CACHE);
   #lastNumber: number;
 
   constructor(deps: OfferUploadsDeps) {
@@ -87,6 +92,7 @@ export class OfferUploads implements UploadObserver {
   onCommitted({ id, repo }: UploadName, blob: CommittedBlob): void {
     const upload = this.#sessions.get(id)?.upload;
     upload?.commit(blob);
+    if (upload?.isPaced === true) this.#committed.set(upload.number, upload);
     this.#offer(repo, blob, upload);
   }
 
@@ -140,7 +146,7 @@ export class OfferUploads implements UploadObserver {
 
   /** Answers `PeerCalls.reportUpload`. */
   report(caller: NodeInfo, report: StreamerReport): UploadProgress {
-    return this.#uploadOf(report.upload).report(caller, report);
+    return (this.#committed.get(report.upload) ?? this.#uploadOf(report.upload)).report(caller, report);
   }
 
   #uploadOf(number: UploadNumber): LargeUpload {

@@ -6,8 +6,10 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { StreamingPut } from "../../ports/blob-store.ts";
 import type { StoredBlobOffer, UploadOffer, UploadProgress } from "../../ports/offers.ts";
 import type { Ports } from "../../ports/ports.ts";
+import type { StagingName } from "../../ports/staging.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { IncomingBytes } from "../../storage/blobs/incoming-bytes.ts";
+import { streamedName } from "../../storage/blobs/staging-names.ts";
 import type { SizedBlob } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { askPeer, type PeerCall } from "../membership/ask-members.ts";
@@ -68,6 +70,10 @@ export class UploadStreamer {
     this.#idle = new IdleTimeout(deps, UPLOAD_STREAM_IDLE_MS, () => this.#stopReading());
   }
 
+  get stagingName(): StagingName {
+    return streamedName(this.#source.nodeInfo.node, this.#offer.upload);
+  }
+
   get isPaced(): boolean {
     return this.#isPaced;
   }
@@ -120,11 +126,13 @@ export class UploadStreamer {
     this.#tail?.cancel();
   }
 
-  /** Reads one stream. When that ends early, the rest of a paced upload is read in pieces. */
+  /** Reads one stream. When that ends early, or a crash has ended it, the rest of a paced upload is read in pieces. */
   async *#chunks(staging: IncomingBytes, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const { pools, timers } = this.#deps;
     const open: OpenStream = (via) => this.#source.link.readUpload(this.#offer.upload, signal, via);
-    let outcome = yield* this.#untilFailure(pools.stream(this.#source, open, { isBackground: true }));
+    let outcome: "ended" | "failed" | "refused" = "ended";
+    if (staging.size() === 0)
+      outcome = yield* this.#untilFailure(pools.stream(this.#source, open, { isBackground: true }));
     while (this.#isPaced && outcome !== "refused" && !signal.aborted) {
       const [start, end] = [staging.size(), this.#blob?.size ?? this.#progress?.size ?? 0];
       if (start >= end && this.#blob !== undefined) return;

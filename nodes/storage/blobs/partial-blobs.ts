@@ -2,8 +2,9 @@
  * Keeps the bytes of interrupted blob transfers, so that the next attempt resumes, also after a restart. They are
  * staged under a name derived from the digest. Nothing here is synced: the digest is verified at the end.
  */
+import { PACED_BYTES_MIN } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import type { StagingArea, StagingName } from "../../ports/staging.ts";
+import type { StagedEntry, StagingArea, StagingName } from "../../ports/staging.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
 import type { SizedBlob } from "../images/repository-graph.ts";
@@ -11,11 +12,13 @@ import { OutOfSpaceError } from "../writer/disk-full.ts";
 import type { Blobs } from "./blobs.ts";
 import type { IncomingBytes } from "./incoming-bytes.ts";
 import type { Reservation, SpacePriority } from "./reservation.ts";
-import { isPartialName, partialName } from "./staging-names.ts";
+import { isPartialName, isStreamedName, partialName } from "./staging-names.ts";
 
 /** Downloads of smaller blobs restart from the beginning. */
 const RESUMABLE_BYTES_MIN = 1024 * 1024;
 const IDLE_FILES_MAX = 64;
+/** Shorter than that of other partial blobs, because a purge cannot find a file without a digest. */
+const STREAMED_TTL_MS = 60 * 60 * 1000;
 export const PARTIAL_TTL_MS = 6 * 60 * 60 * 1000;
 const PARTIAL_TTL_MS_MAX = 7 * 24 * 60 * 60 * 1000;
 
@@ -38,6 +41,8 @@ type Admission = { readonly priority: SpacePriority; readonly reservation: Reser
 export type RefusedCopy = { readonly size: number; readonly refusal: OutOfSpaceError };
 
 export class PartialBlobs {
+  /** Returns the digest of the blob that begins with a file of `stageStream`, if that is known by now. */
+  identifyStream: (file: StagedEntry) => Promise<Digest | undefined> = async () => undefined;
   readonly #deps: PartialBlobsDeps;
   readonly #inUse = new Set<StagingName>();
   readonly #idle = new Map<StagingName, { readonly size: number; readonly expiry: Timer }>();
@@ -52,7 +57,10 @@ export class PartialBlobs {
   /** Finds the partial blobs that earlier processes left. */
   start(): void {
     this.#inBackground(async () => {
-      for (const { name, size } of await this.#deps.disk.staged()) if (isPartialName(name)) this.#keep(name, size);
+      for (const { name, size } of await this.#deps.disk.staged()) {
+        if (isStreamedName(name) && size < PACED_BYTES_MIN) await this.#discard(name);
+        else if (isPartialName(name)) this.#keep(name, size);
+      }
     });
   }
 
@@ -100,6 +108,7 @@ export class PartialBlobs {
     this.#inUse.add(name);
     try {
       await this.#taskQueue;
+      if (name === partialName(digest) && !this.#idle.has(name)) await this.#adoptStreamOf(digest);
       // This checks the fence and the space before a prefix is hashed again, and creates no file.
       await blobs.stage(Math.max(0, size - (this.#idle.get(name)?.size ?? 0)), priority);
       const file = await disk.resume(name);
@@ -115,6 +124,20 @@ export class PartialBlobs {
       this.#inUse.delete(name);
       throw cause;
     }
+  }
+
+  /**
+   * Stages the copy of an upload under its `streamedName`, with the bytes that a crashed process has left there. The
+   * caller commits, adopts or discards it.
+   */
+  async stageStream(name: StagingName): Promise<IncomingBytes> {
+    const { disk, blobs } = this.#deps;
+    const fresh = await blobs.stage(0, "background", () => name);
+    await this.#taskQueue;
+    if (!this.#idle.has(name)) return fresh;
+    this.#forget(name);
+    const file = await disk.resume(name);
+    return file === undefined ? fresh : blobs.resumeStaging(file, "background");
   }
 
   /** Like `stage`, but always starts empty and cannot be resumed. */
@@ -222,6 +245,16 @@ export class PartialBlobs {
     return true;
   }
 
+  /** Gives a file of `stageStream` the blob's name, if a crashed process has left one with its first bytes. */
+  async #adoptStreamOf(digest: Digest): Promise<void> {
+    for (const [name, { size }] of [...this.#idle].filter(([idle]) => isStreamedName(idle))) {
+      if ((await this.identifyStream({ name, size })) !== digest || !this.#idle.has(name)) continue;
+      this.#forget(name);
+      await this.#deps.disk.rename(name, partialName(digest));
+      return this.#keep(partialName(digest), size);
+    }
+  }
+
   async #discard(name: StagingName): Promise<void> {
     if (this.#inUse.has(name)) return;
     await (await this.#deps.disk.resume(name))?.discard();
@@ -230,10 +263,11 @@ export class PartialBlobs {
 
   #keep(name: StagingName, size: number): void {
     const discard = async (): Promise<void> => await this.#discard(name);
+    const ttlMs = isStreamedName(name) ? STREAMED_TTL_MS : partialTtlMs(size);
     this.#forget(name);
     this.#idle.set(name, {
       size,
-      expiry: this.#deps.timers.after(partialTtlMs(size), () => this.#inBackground(discard)),
+      expiry: this.#deps.timers.after(ttlMs, () => this.#inBackground(discard)),
     });
   }
 

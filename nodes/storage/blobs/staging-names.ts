@@ -12,6 +12,7 @@ import type { StagingName } from "../../ports/staging.ts";
 type Boot = Pick<NodeIdentity, "node" | "boot">;
 
 const PARTIAL_PREFIX = "partial-";
+const STREAMED_PREFIX = `${PARTIAL_PREFIX}upload-`;
 const CACHE_SUFFIX = "-cache";
 const NAME_BYTES = 12;
 /** How many characters of the node's name fit into a staging name. */
@@ -43,6 +44,19 @@ export function uploadName(key: string): StagingName {
 export function partialName(digest: Digest, upstream?: string): StagingName {
   const name = PARTIAL_PREFIX + digest.slice(-48);
   return upstream === undefined ? name : name + hash("sha256", upstream).slice(0, 8);
+}
+
+/** Returns the staging name of a partial blob whose digest is not known yet: the copy of an upload at `source`. */
+export function streamedName(source: string, upload: number): StagingName {
+  return `${STREAMED_PREFIX}${upload}-${hash("sha256", source).slice(0, 16)}`;
+}
+
+export function isStreamedName(name: StagingName): boolean {
+  return name.startsWith(STREAMED_PREFIX);
+}
+
+export function uploadOfStreamedName(name: StagingName): number {
+  return Number.parseInt(name.slice(STREAMED_PREFIX.length), 10);
 }
 
 export function isPartialName(name: StagingName): boolean {

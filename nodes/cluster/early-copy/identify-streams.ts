@@ -1,0 +1,30 @@
+import type { UploadProgress } from "../../ports/offers.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { PartialBlobs } from "../../storage/blobs/partial-blobs.ts";
+import { streamedName, uploadOfStreamedName } from "../../storage/blobs/staging-names.ts";
+import { askPeer, type PeerCall } from "../membership/ask-members.ts";
+import type { PeerDirectory } from "../membership/peer-directory.ts";
+import type { Workers } from "../runtime/worker.ts";
+
+const CALL_TIMEOUT_MS = 2_000;
+
+type IdentifyDeps = Pick<Ports, "timers"> & {
+  readonly directory: Pick<PeerDirectory, "reachable">;
+  readonly workers: Pick<Workers, "signal">;
+};
+
+/**
+ * Returns the lookup that tells which blob an upload has become, for the bytes of it that a crashed process had
+ * streamed. Only the upload's node knows that, and its offer of the blob is lost if this node was down then.
+ */
+export function streamIdentifier(deps: IdentifyDeps): PartialBlobs["identifyStream"] {
+  return async ({ name, size }) => {
+    const upload = uploadOfStreamedName(name);
+    const source = deps.directory.reachable().find(({ nodeInfo }) => streamedName(nodeInfo.node, upload) === name);
+    const report = { upload, receivedBytes: size, isStoring: false };
+    const call: PeerCall<UploadProgress> = async (link, deadline) => await link.reportUpload(report, deadline);
+    const options = { needs: "reportUpload", timeoutMs: CALL_TIMEOUT_MS, signal: deps.workers.signal } as const;
+    const { answer } = await askPeer(deps, source, options, call);
+    return answer?.isCommitted === true ? answer.expected?.digest : undefined;
+  };
+}
