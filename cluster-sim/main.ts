@@ -143,7 +143,8 @@ async function main(): Promise<number> {
   for await (const { spec, outcome } of runAll(options)) {
     if (outcome.story.settings.buildMs !== undefined) runsWithJobs += 1;
     if (outcome.story.settings.edgePlan?.deltaFaults !== undefined) runsWithDeltas += 1;
-    for (const name of judgedIn(outcome.story)) mustJudge.add(name);
+    // A story file is about one failure, and need not meet all that a sweep must.
+    if (!("file" in spec)) for (const name of judgedIn(outcome.story)) mustJudge.add(name);
     add(sums, outcome);
     if (outcome.findings.length > 0) {
       failed.push(spec.name);

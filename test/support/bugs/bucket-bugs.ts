@@ -8,8 +8,7 @@ export const BUCKET_BUGS = [
     file: "nodes/cluster/transfer/neighbour-blobs.ts",
     correct: "!isCorrupt(one)",
     wrong: "ring().nodesFor(metadata.self.region, digest).includes(one.node) && !isCorrupt(one)",
-    seed: 6,
-    scenario,
+    story: "pull-while-owner-is-down",
   },
   {
     name: "count a copy inside the bucket without hashing it",

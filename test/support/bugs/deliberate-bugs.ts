@@ -26,6 +26,8 @@ export type DeliberateBug = SourceChange & {
   readonly scenario?: Scenario | `story-${number}`;
   /** The seed that found the bug last, where the search begins. It only saves time: the search goes on from there. */
   readonly seed?: number;
+  /** A file of `simulation/runner/stories/` that finds the bug, where seeds would first break another invariant. */
+  readonly story?: string;
 };
 
 const METADATA = "nodes/storage/metadata/metadata.ts";

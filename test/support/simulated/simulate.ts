@@ -8,6 +8,9 @@ import { Mutex } from "../../../shared/collections/mutex.ts";
 const SIMULATOR = fileURLToPath(new URL("../../../cluster-sim/main.ts", import.meta.url));
 const PLANT_BUG = new URL("../bugs/plant-bug.ts", import.meta.url).href;
 
+/** Stories that once failed, as `SHRINK=1` writes them. */
+export const KEPT_STORIES = fileURLToPath(new URL("../../simulation/runner/stories/", import.meta.url));
+
 const RUN_MS_MAX = 280_000;
 
 export type Simulated = { readonly code: number | null; readonly told: string };
