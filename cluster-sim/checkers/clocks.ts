@@ -11,8 +11,11 @@ import type { NodeHost } from "../host/node-host.ts";
 /** Accuracy with which nodes can compare their clocks: the latencies of the two directions may differ this much. */
 const UNSURE_MS = 250;
 
+type NodeHealth = { readonly health: () => Pick<ReturnType<Node["health"]>, "checks"> };
+export type ClockHost = Pick<NodeHost, "name" | "clock" | "isGone"> & { readonly node: NodeHealth | undefined };
+
 /** Describes each node that wrongly takes or refuses writes. Leaves out clocks near the limit. */
-export function clocksMisjudged(hosts: readonly NodeHost[]): readonly string[] {
+export function clocksMisjudged(hosts: readonly ClockHost[]): readonly string[] {
   return hosts.flatMap((host) => {
     const isHeld = host.node !== undefined && isHeldByClock(host.node);
     const isWrong = isClockWrong(host, hosts);
@@ -22,12 +25,12 @@ export function clocksMisjudged(hosts: readonly NodeHost[]): readonly string[] {
   });
 }
 
-export function isHeldByClock(node: Node): boolean {
+export function isHeldByClock(node: NodeHealth): boolean {
   return node.health().checks.some(({ name, isPassing }) => name === "clock" && !isPassing);
 }
 
 /** `undefined` when either answer is acceptable: near the limit, or when it depends on which lost nodes count. */
-function isClockWrong(host: NodeHost, hosts: readonly NodeHost[]): boolean | undefined {
+function isClockWrong(host: ClockHost, hosts: readonly ClockHost[]): boolean | undefined {
   if (host.clock.wallMs() < CLOCK_EARLIEST_MS) return true;
   const verdicts = clocksCounted(hosts).map((counted) => {
     const aheadMs = Math.abs(medianOf(counted.map((otherMs) => host.clock.aheadMs() - otherMs)));
@@ -41,7 +44,7 @@ function isClockWrong(host: NodeHost, hosts: readonly NodeHost[]): boolean | und
  * Lists the sets of clocks that a node may go by. It may never have compared its own with that of a node that is gone,
  * or done so before that was set.
  */
-function clocksCounted(hosts: readonly NodeHost[]): readonly (readonly number[])[] {
+function clocksCounted(hosts: readonly ClockHost[]): readonly (readonly number[])[] {
   let sets: readonly (readonly number[])[] = [[]];
   for (const { clock, isGone } of hosts) {
     const former = isGone ? [[], ...clock.formerAheadMs.values().map((aheadMs) => [aheadMs])] : [];

@@ -101,7 +101,13 @@ class Shrinking {
       ...this.story,
       settings: { ...settings, immutableSteps },
     }));
-    const { edgePlan, pullPlan } = settings;
+    const { bucketPlan, edgePlan, pullPlan } = settings;
+    if (bucketPlan !== undefined) {
+      await this.#dropItems(bucketPlan.steps, (steps) => ({
+        ...this.story,
+        settings: { ...settings, bucketPlan: { ...bucketPlan, steps } },
+      }));
+    }
     if (pullPlan !== undefined) {
       await this.#dropItems(pullPlan.steps, (steps) => ({
         ...this.story,

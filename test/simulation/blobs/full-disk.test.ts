@@ -20,12 +20,12 @@ const NOBODY = {
   onChanged: () => () => undefined,
 };
 
-/** A store that refuses batches for lack of space, each after a moment. */
+/** A store that can refuse batches for lack of space, each after a moment, and fail reads. */
 class FullKv implements Kv {
   readonly #kv = new SimKv();
   readonly #timers: SimTimers;
   isFull = false;
-  readonly get = this.#kv.get;
+  isUnreadable = false;
   readonly getMany = this.#kv.getMany;
   readonly entries = this.#kv.entries;
   readonly onFailed = this.#kv.onFailed;
@@ -34,6 +34,11 @@ class FullKv implements Kv {
   constructor(timers: SimTimers) {
     this.#timers = timers;
   }
+
+  readonly get: Kv["get"] = async (key) => {
+    if (this.isUnreadable) throw new Error("EIO: a row cannot be read");
+    return await this.#kv.get(key);
+  };
 
   readonly commit = async (writes: readonly KvWrite[]): Promise<void> => {
     await this.#timers.sleep(10);
@@ -69,6 +74,22 @@ test("a node whose data directory was restored from a backup takes a new origin 
 
   expect(metadata.self.origin).not.toBe(origin);
   expect(metadata.writeGate.reason("identity")).toBeUndefined();
+  await world.run(rollbackCheck.stop());
+});
+
+test("a restored node takes a new origin once it can read its rows again", async () => {
+  const { world, kv, metadata, deps } = await startNode();
+  const { origin } = metadata.self;
+  const rollbackCheck = new RollbackCheck({ ...deps, onNewOrigin: () => undefined });
+
+  kv.isUnreadable = true;
+  rollbackCheck.reportRollback(origin, 100);
+  await world.runFor(1_000);
+  expect([metadata.self.origin, metadata.writeGate.reason("identity")]).toEqual([origin, expect.any(String)]);
+  kv.isUnreadable = false;
+  await world.runFor(60_000);
+
+  expect(metadata.self.origin).not.toBe(origin);
   await world.run(rollbackCheck.stop());
 });
 

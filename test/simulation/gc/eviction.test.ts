@@ -1,6 +1,7 @@
 import { describe, expect, test, vi } from "vitest";
 import { EVICTION_FREE_BYTES_MIN } from "../../../nodes/storage/blobs/reservation.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
+import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 
@@ -133,6 +134,17 @@ describe("copies in a region that became never", () => {
     await cluster.apply(neverIn("us"));
 
     expect(await holdersLater()).toEqual(["eu-1,us-1", "eu-1", "eu-1"]);
+  });
+
+  test("go if the allowed repository that they were uploaded to has deleted them", async () => {
+    const { cluster, us, holdersLater } = await cached();
+    await us.upload("open", A);
+    const request = { repo: parseRepositoryName("open"), digest: digestOf(A), actor: "test" };
+    await us.run(async ({ deleteBlob }) => await deleteBlob(request, SIGNAL));
+
+    await cluster.apply(neverIn("us"));
+
+    expect(await holdersLater()).toEqual(["eu-1", "eu-1", "eu-1"]);
   });
 
   test("stay while they are pinned for another node", async () => {

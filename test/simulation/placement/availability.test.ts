@@ -5,8 +5,8 @@ import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
 import { type Built, built, push } from "../../support/simulated/exporting.ts";
-import { type Member, SimCluster } from "../../support/simulated/sim-cluster.ts";
-import { THREE } from "./placing.ts";
+import { type Member, ROUND_TRIP_MS, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { LAZY, THREE } from "./placing.ts";
 
 const repo = parseRepositoryName("app");
 const LAYER = Buffer.from("layer");
@@ -86,4 +86,22 @@ test.for(["missing", "corrupt"])("a %s layer is replaced from another node, with
 
   expect(cluster.holders(LAYER)).toContain("eu-1");
   await eu.pull(repo, LAYER);
+});
+
+test("a node confirms no image with a layer that it finds damaged while it fetches another", async () => {
+  const cluster = await SimCluster.start(["eu-1", "us-1"]);
+  const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+  const other = Buffer.from("other");
+  await cluster.apply({ replication: [LAZY] });
+  const manifest = await eu.push(repo, LAYER, other);
+  await us.pull(repo, LAYER);
+  const request = { repo, manifest, token: undefined, blobs: [digestOf(LAYER), digestOf(other)], isUrgent: true };
+
+  const holding = us.node.peerService(eu.node.self).hold(request, SIGNAL);
+  await cluster.world.runFor(ROUND_TRIP_MS / 2);
+  us.disk.damage(digestOf(LAYER), Buffer.from("LAYER"));
+  const checking = us.node.peerService(eu.node.self).checkStore({ after: undefined, isDeep: true }, SIGNAL);
+
+  expect(await cluster.world.run(holding)).toBe(false);
+  await cluster.world.run(checking);
 });

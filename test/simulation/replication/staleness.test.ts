@@ -7,6 +7,7 @@ import { ByteWriter } from "../../../shared/encoding/bytes.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { parseTag } from "../../../shared/oci/reference.ts";
 import { imageNamed, push, REPO } from "../../support/fixtures/metadata-fixture.ts";
+import { refusingLink } from "../../support/fixtures/refusing-link.ts";
 import { ReplicatingCluster } from "../../support/simulated/replicating-cluster.ts";
 
 const NEVER = new AbortController().signal;
@@ -132,6 +133,24 @@ describe("the possible staleness of an answer", () => {
 
     expect([alone, withAnother]).toEqual([Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY]);
     expect(view.stalenessMs()).toBeLessThanOrEqual(1_500);
+    await cluster.stopAll();
+  });
+
+  test("stays unknown to a new node if a seed has answered a handshake, but is not listed as a member", async () => {
+    const cluster = new ReplicatingCluster({
+      nodes: 3,
+      wrapPeers: (peers, { node }) => ({
+        dial: (address) => {
+          if (node === "n3") return refusingLink({});
+          const link = peers.dial(address);
+          return address === "n3:7000" ? refusingLink({ handshake: link.handshake, close: link.close }) : link;
+        },
+      }),
+    });
+    for (const name of cluster.names) await cluster.start(name);
+    await cluster.world.runFor(3_000);
+
+    expect(cluster.node(0).view.stalenessMs()).toBe(Number.POSITIVE_INFINITY);
     await cluster.stopAll();
   });
 

@@ -232,6 +232,24 @@ describe("pushes of an unchanged image", () => {
   });
 });
 
+test("a node whose clock is behind does not leave while only it can close the gap of a peer", async () => {
+  const { pass, without, eu, us } = await start();
+  const behindMs = 3_600_000;
+  await eu.release([one]);
+  eu.member.clock.shift(-behindMs);
+  // It quarantines this op, so a copy of its histories closes no gap.
+  await us.release([four], "other");
+  await without(us, async () => await eu.release([two, three]));
+  await pass();
+
+  await expect(eu.leave()).rejects.toThrow("check this node's clock");
+  eu.member.clock.shift(behindMs);
+  await pass();
+  await eu.leave();
+
+  expect(await us.rollBack()).toBe(two.digest);
+});
+
 describe("with peers of protocol 3", () => {
   test("a rollback across a gap is refused, and works again after the upgrade", async () => {
     const { pass, without, eu, us } = await start(EARLIER);

@@ -73,6 +73,16 @@ describe("a simulated world", () => {
     expect([left, world.nowMs]).toEqual([0, 700]);
   });
 
+  test("does not take the backlog of a long stall in a large cluster for an endless loop", async () => {
+    const world = new World();
+    let delivered = 0;
+    for (let message = 0; message < 50_000; message += 1) world.after(7, () => (delivered += 1));
+
+    await world.runFor(100);
+
+    expect(delivered).toBe(50_000);
+  });
+
   test("reports an endless loop in which time does not advance", async () => {
     const world = new World();
     const again = (): void => void world.after(0, again);

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 
+import { SimLine } from "../../../../cluster-sim/network/sim-line.ts";
 import { SimNetwork } from "../../../../cluster-sim/network/sim-network.ts";
 import { World } from "../../../../cluster-sim/world.ts";
 import type { PeerCalls, PeerLink } from "../../../../nodes/ports/peers.ts";
@@ -150,6 +151,24 @@ describe("a link that stalls", () => {
     });
 
     expect(await made.world.run(Promise.all(answers))).toEqual([9_000, 9_000, 9_000, 9_000, 9_000]);
+  });
+
+  test("keeps the order of its messages when a cut heals meanwhile", async () => {
+    const world = new World(1);
+    const line = new SimLine(world, world.prngFor("line"));
+    const send = line.transport();
+    const arrived: string[] = [];
+    line.stall(1_000);
+    send(() => arrived.push("stalled"));
+    await world.runFor(100);
+
+    line.cut();
+    send(() => arrived.push("cut"));
+    await world.runFor(100);
+    line.heal();
+    await world.runFor(1_000);
+
+    expect(arrived).toEqual(["stalled", "cut"]);
   });
 });
 

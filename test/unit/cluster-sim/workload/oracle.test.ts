@@ -1,7 +1,10 @@
 import { describe, expect, test } from "vitest";
 
+import { Sessions } from "../../../../cluster-sim/checkers/sessions.ts";
+import { Findings } from "../../../../cluster-sim/model/findings.ts";
 import { Oracle } from "../../../../cluster-sim/model/oracle.ts";
 import { parseNodeId, parseOrigin, parseRegion } from "../../../../shared/cluster/identity.ts";
+import { encodeCausalToken } from "../../../../shared/crdt/causal-token.ts";
 import { encodeChange, opOf } from "../../../../shared/crdt/change.ts";
 import { hlcOf } from "../../../../shared/crdt/hlc.ts";
 import type { RegisterKey, Version } from "../../../../shared/crdt/register.ts";
@@ -62,4 +65,17 @@ describe("the expected result of all ops", () => {
     expect(oracle.learn(op(first))).toEqual({ dot: first.dot, isNew: false, isSame: true });
     expect(oracle.learn(op(version(EU, 1, 11)))).toEqual({ dot: first.dot, isNew: false, isSame: false });
   });
+});
+
+test("a client whose latest op is lost keeps the earlier ones in its token", () => {
+  const [kept, lost] = [version(EU, 1, 10), version(EU, 2, 20)];
+  const oracle = new Oracle();
+  for (const bytes of [op(kept), op(lost, [kept])]) oracle.learn(bytes);
+  const sessions = new Sessions(oracle, new Findings(() => undefined));
+  sessions.read("client", KEY, encodeCausalToken([lost.dot]), []);
+
+  oracle.lose(({ seq }) => seq === kept.dot.seq);
+  sessions.lost("n1");
+
+  expect(sessions.seenBy("client")).toBe(encodeCausalToken([kept.dot]));
 });
