@@ -502,9 +502,8 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "serve bytes before they are verified",
     breaks: "I12 blob integrity",
     file: GROWING,
-    correct: "Math.min(this.#readableBytes, span.end - HELD_BACK_BYTES);",
-    wrong: "Math.min(this.#readableBytes, span.end);",
-    also: [{ file: GROWING, correct: "while (true) {", wrong: "while (at < span.end) {" }],
+    correct: "const mayFinish = isVerified || !reachesEnd;",
+    wrong: "const mayFinish = true;",
     scenario: "story-76",
   },
   {
