@@ -908,8 +908,9 @@ describe("any mixture of faults", () => {
         if (!isTold) expect(outcome).toEqual({ error: expect.any(RegistryError) });
         // The client verifies a range that stops before the end.
         const mayBeWrong = span.end < size && flips.some((at) => span.start <= at && at < span.end);
-        if ("bytes" in outcome)
-          expect(mayBeWrong || outcome.bytes.equals(blob.subarray(span.start, span.end))).toBe(true);
+        if ("bytes" in outcome && !mayBeWrong) {
+          expect(outcome.bytes.equals(blob.subarray(span.start, span.end))).toBe(true);
+        }
         return outcome;
       });
       const outcomes = await node.world.run(Promise.allSettled(readings));

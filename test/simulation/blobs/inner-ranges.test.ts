@@ -1,6 +1,5 @@
 /** Ranges that stop before the end of a layer which takes minutes to arrive, or to be hashed. */
-import { describe, expect, test, vi } from "vitest";
-import { RunningCheck } from "../../../nodes/storage/blobs/running-check.ts";
+import { describe, expect, test } from "vitest";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
@@ -83,6 +82,7 @@ describe("from an upstream", () => {
 
 describe("just after the holder has restarted, and needs 20 s to hash the layer", () => {
   const HASH_MS = 20_000;
+  const CORRUPT = Buffer.from(LAYER).fill(0, 9 * MIB, 10 * MIB);
 
   async function restarted(stored = LAYER): Promise<SimCluster> {
     const cluster = await pushed();
@@ -105,7 +105,7 @@ describe("just after the holder has restarted, and needs 20 s to hash the layer"
   });
 
   test("the hash goes on after the range, and finds a corrupt copy", async () => {
-    const cluster = await restarted(Buffer.from(LAYER).fill(0, 9 * MIB, 10 * MIB));
+    const cluster = await restarted(CORRUPT);
     const lostCount = (): number => cluster.at("eu-1").telemetry.read("meridian_blobs_lost");
 
     await readRange(cluster.at("us-1"), { start: 0, end: 100_000 });
@@ -116,17 +116,15 @@ describe("just after the holder has restarted, and needs 20 s to hash the layer"
   });
 
   test("the holder stops without finishing that hash", async () => {
-    const cluster = await restarted();
+    const cluster = await restarted(CORRUPT);
     const eu = cluster.at("eu-1");
     await readRange(eu, { start: 0, end: 100_000 });
     const stoppingMs = cluster.world.nowMs;
-    using reads = vi.spyOn(RunningCheck.prototype, "add");
 
     await eu.stop();
     expect(cluster.world.nowMs - stoppingMs).toBeLessThan(HASH_MS / 4);
-    reads.mockClear();
-    await cluster.world.runFor(HASH_MS);
+    await cluster.world.runFor(2 * HASH_MS);
 
-    expect(reads).not.toHaveBeenCalled();
+    expect(eu.telemetry.read("meridian_blobs_lost")).toBe(0);
   });
 });

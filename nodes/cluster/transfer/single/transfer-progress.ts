@@ -9,8 +9,8 @@ import { RegistryError } from "../../../../shared/oci/errors.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { TransferReport } from "../../../ports/peers.ts";
 import type { PartialBlobs } from "../../../storage/blobs/partial-blobs.ts";
-import type { StoringTransfer } from "./join-transfer.ts";
 import { RATE_PERIOD_MS, RateMeter } from "../../runtime/rate-meter.ts";
+import type { StoringTransfer } from "./join-transfer.ts";
 
 /** Bounds the size of a report. The transfers with the most bytes are listed. */
 const TRANSFERS_LISTED_MAX = 64;
