@@ -59,21 +59,25 @@ export class Evictor {
         const pauseMs = Math.max(alignDelayMs(deps.clock, POLL_MS), PAUSE_FACTOR * this.#lastPassMs);
         await this.#spaceRequested.nextWithin(deps.timers, pauseMs, signal);
       },
-      close: async () => await this.#save(),
+      close: async () => {
+        this.#answerRequest();
+        await this.#save();
+      },
     });
   }
 
   /** Returns whether a copy was evicted. */
   async #reclaim(priority: SpacePriority): Promise<boolean> {
     const evictedBytes = this.#evictedBytes;
-    if ((await this.#evictable.read(1, priority)) > 0) {
+    const evictableBytes = await this.#evictable.read(1, priority);
+    if (evictableBytes > 0 && !this.#deps.workers.signal.aborted) {
       this.#request ??= Promise.withResolvers();
       this.#spaceRequested.notify();
       await waitAtMost(this.#deps.timers, RECLAIM_WAIT_MS, this.#request.promise);
     }
     if (this.#evictedBytes > evictedBytes) return true;
     // Otherwise each further write would wait for a pass that frees nothing.
-    if (priority !== "background") this.#evictable.subtract(Number.POSITIVE_INFINITY);
+    this.#evictable.subtract(evictableBytes);
     return false;
   }
 

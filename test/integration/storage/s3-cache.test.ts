@@ -411,6 +411,23 @@ describe("the disk cache of a node on S3", needs("seaweedfs"), () => {
     expect(await Promise.all(opened.map(async (blob) => await drain(blob)))).toEqual(digests);
   });
 
+  test("adds no layer in space that is reserved, but drops none for a reservation", async () => {
+    const { blobs, volume, push, pull, files } = await openNode(server);
+    const [a, b] = [await push("a"), await push("b")];
+    volume.bytes = CACHE_FREE_BYTES_MIN + 4 * SIZE;
+    await pull(a);
+    const cached = await files();
+    const reservation = blobs.space.open("transfer");
+    await reservation.reserve(2 * SIZE + 1);
+
+    await pull(b);
+    expect(await files()).toEqual(cached);
+    reservation[Symbol.dispose]();
+    await pull(b);
+
+    expect(await files()).toHaveLength(2);
+  });
+
   test("gives all its room to uploads, while its clients go on from the bucket", async () => {
     const { blobs, volume, push, pull, files, hold } = await openNode(server);
     await pull(await push("whole"));
