@@ -1,5 +1,4 @@
 /** Adds a snapshot of a running node to a backup directory. `registry/backup/backups.ts` says why it is consistent. */
-
 import { BACKUP_LEASE_MS, BACKUPS_API, type BackupJson } from "../../../shared/api/backups.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { download } from "../../platform/registry-client/download.ts";

@@ -1,5 +1,4 @@
 /** Has members verify, and if necessary fetch, their own copies of the blobs that a former member has left. */
-
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";

@@ -2,7 +2,6 @@
  * Reports the bytes of unfinished pushes, and discards abandoned ones when disk space is needed: first open sessions,
  * then partial copies, then *unnamed* blobs (in no manifest). Each node decides for its own disk.
  */
-
 import type { UnfinishedUploadsJson } from "../../../shared/api/gc.ts";
 import { totalSize } from "../../../shared/collections/total-size.ts";
 import { UPLOAD_ABANDONED_MS } from "../../../shared/limits.ts";

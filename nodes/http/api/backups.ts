@@ -1,5 +1,4 @@
 /** A backup holds every repository and all accounts, so each of these routes is for administrators only. */
-
 import { BACKUPS_API } from "../../../shared/api/backups.ts";
 import { formatContentRange, parseRange } from "../../../shared/oci/byte-range.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";

@@ -2,7 +2,6 @@
  * Uploads a blob monolithically, which every registry supports, and falls back to chunks if the body is too large.
  * Source: distribution-spec, "POST then PUT", "Pushing a blob in chunks" and "Mounting a blob from another repository".
  */
-
 import { setTimeout as sleep } from "node:timers/promises";
 import { backoffMs } from "../../../shared/backoff.ts";
 import { commitMsFor } from "../../../shared/commit-time.ts";

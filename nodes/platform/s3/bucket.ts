@@ -1,5 +1,4 @@
 /** Wraps the S3 client for one bucket, adding retries and mapping all failures to `BlobStoreUnavailableError`. */
-
 import { setMaxListeners } from "node:events";
 import { env } from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";

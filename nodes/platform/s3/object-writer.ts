@@ -2,7 +2,6 @@
  * Writes objects: small ones with one request, others in parts, several at a time. Each part is streamed from its
  * source, so memory does not grow with the size of a part or of the object. An object appears atomically.
  */
-
 import { randomUUID } from "node:crypto";
 import type { Readable } from "node:stream";
 import { type CompletedPart, type HeadObjectOutput, type S3, S3ServiceException } from "@aws-sdk/client-s3";

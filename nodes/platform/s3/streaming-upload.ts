@@ -6,7 +6,6 @@
  * Parts are read from the staging file, so they take no memory and can be retried. They go to the blob's own key, but
  * do not affect its object until `complete`.
  */
-
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { UPLOAD_PACED_BYTES_PER_SECOND_MIN } from "../../../shared/limits.ts";

@@ -1,5 +1,4 @@
 /** Types and constants shared by the generators of load balancer and DNS configurations. */
-
 import { isIP } from "node:net";
 import { COMMIT_MS_MAX } from "../../../../shared/commit-time.ts";
 import { formatHostPort, hostnameOf } from "../../../../shared/host-port.ts";

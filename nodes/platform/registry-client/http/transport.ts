@@ -1,7 +1,6 @@
 /**
  * Sends one request through undici. There is an idle timeout but no total one, because a large layer may take an hour.
  */
-
 import { unescape } from "node:querystring";
 import { Readable } from "node:stream";
 import { LRUCache } from "lru-cache";
