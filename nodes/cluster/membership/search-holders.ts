@@ -61,35 +61,38 @@ async function askInGroups(
 ): Promise<HolderSearch> {
   const { fanout = query.peers.length, timeoutMs = BATCH_TIMEOUT_MS, needsLink = false, onFound, onSilent } = query;
   const missing = new Set(query.digests);
-  const ask = async (member: ReachablePeer, callTimeoutMs: number): Promise<Answer> => {
+  // Each is recorded on arrival: a late answer can end the search, so the result must have it.
+  const answers = new Map<ReachablePeer, Answer>();
+  const ask = async (member: ReachablePeer, callTimeoutMs: number): Promise<void> => {
     const asked = new Set(missing);
     const request = { ...query, digests: [...asked], timeoutMs: callTimeoutMs };
     const answer = await queryBlobs(timers, member, request, signal);
     const found = answer.found.filter(({ digest, isLinked }) => asked.delete(digest) && (isLinked || !needsLink));
+    answers.set(member, { found, reason: answer.failure?.reason });
     for (const { digest } of found) missing.delete(digest);
     const [first, ...others] = found;
     if (first !== undefined && !signal.aborted) onFound?.(member, [first, ...others]);
     if (missing.size === 0) onAllFound();
-    return { found, reason: answer.failure?.reason };
   };
-  const awaitAnswer = async (member: ReachablePeer): Promise<Answer> => {
+  const awaitAnswer = async (member: ReachablePeer): Promise<void> => {
     if (onSilent === undefined) return await ask(member, timeoutMs);
-    const waitMs = Math.max(timeoutMs, member.timeoutMsMin);
-    const answer = (await waitAtMost(timers, waitMs, ask(member, LATE_ANSWER_MS_MAX))) ?? LATE;
-    if (answer.reason === "late" || answer.reason === "unreachable") onSilent(member);
-    return answer;
+    await waitAtMost(timers, Math.max(timeoutMs, member.timeoutMsMin), ask(member, LATE_ANSWER_MS_MAX));
+    const { reason } = answers.get(member) ?? LATE;
+    if (reason === "late" || reason === "unreachable") onSilent(member);
   };
 
   const peers = [...query.peers];
+  while (peers.length > 0 && missing.size > 0) {
+    await Promise.all(peers.splice(0, fanout).map(awaitAnswer));
+    if (signal.aborted) break;
+  }
+
   const holders = new Map<Digest, readonly [HolderFound, ...HolderFound[]]>();
   const unanswered = new Map<ReachablePeer, CallFailure["reason"]>();
-  while (peers.length > 0 && missing.size > 0) {
-    const calls = peers.splice(0, fanout).map(async (member) => ({ member, ...(await awaitAnswer(member)) }));
-    for (const { member, found, reason } of await Promise.all(calls)) {
-      for (const blob of found) holders.set(blob.digest, [...(holders.get(blob.digest) ?? []), { member, blob }]);
-      if (reason !== undefined) unanswered.set(member, reason);
-    }
-    if (signal.aborted) break;
+  for (const member of query.peers.slice(0, query.peers.length - peers.length)) {
+    const { found, reason } = answers.get(member) ?? LATE;
+    for (const blob of found) holders.set(blob.digest, [...(holders.get(blob.digest) ?? []), { member, blob }]);
+    if (reason !== undefined) unanswered.set(member, reason);
   }
   return { holders, unanswered, peersLeft: peers.length };
 }

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { SimClock } from "../../../cluster-sim/ports/sim-clock.ts";
-import type { HolderQuery } from "../../../nodes/cluster/membership/search-holders.ts";
+import { type HolderQuery, searchHolders } from "../../../nodes/cluster/membership/search-holders.ts";
 import { HolderCache } from "../../../nodes/cluster/transfer/holder-cache.ts";
 import { REPO } from "../../support/fixtures/metadata-fixture.ts";
 import { bytesOf, PullingNode } from "../../support/simulated/pulling-node.ts";
@@ -29,4 +29,22 @@ test.each([
   await world.run(cache.find({ repo: REPO, digests, peers: directory.reachable(), onFound }, NEVER));
 
   expect(Object.fromEntries(foundMs)).toEqual(expected);
+});
+
+test("a holder counts if it answers after its timeout, while the search waits for another peer", async () => {
+  const node = await PullingNode.start({ holders });
+  const digest = await node.know(bytesOf(10), ["eu", "us"]);
+  // Asked in the order us, sa, eu. The answer of us ends the search before eu is asked.
+  const reachable = node.directory.reachable().map((peer) => ({ ...peer, timeoutMsMin: 0 }));
+  const peers = [...reachable.slice(1), ...reachable.slice(0, 1)];
+  const silent: string[] = [];
+  const onSilent: HolderQuery["onSilent"] = ({ nodeInfo }) => void silent.push(nodeInfo.node);
+
+  const query = { digests: [digest], peers, fanout: 1, timeoutMs: 500, onSilent };
+  const search = await node.world.run(searchHolders(node.timers, query, NEVER));
+
+  expect(silent).toEqual(["us-1", "sa-1"]);
+  expect(search.holders.get(digest)?.map(({ member }) => member.nodeInfo.node)).toEqual(["us-1"]);
+  expect([...search.unanswered.keys()].map(({ nodeInfo }) => nodeInfo.node)).toEqual(["sa-1"]);
+  expect(search.peersLeft).toBe(1);
 });
