@@ -206,6 +206,8 @@ policy:
     - integration/cli/policy: a mistake gets its line
   A push that has met:
     - simulation/placement/availability: a signed image under a write concern
+  On a healthy link:
+    - simulation/placement/paced-upload: is pushed in
   Of two pushes:
     - simulation/region/claims: that all regions push at once has one winner
     - simulation/region/seeds: clients that change node at each request

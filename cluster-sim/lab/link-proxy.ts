@@ -35,13 +35,13 @@ export class LinkProxy {
     this.#server = server;
   }
 
-  /** Listens on a free port of the loopback address. */
-  static async listen(ends: LinkEnds): Promise<LinkProxy> {
+  /** Listens on the loopback address, by default on a free port. */
+  static async listen(ends: LinkEnds, port = 0): Promise<LinkProxy> {
     const server = createServer({ allowHalfOpen: true, noDelay: true });
     server.maxConnections = CONNECTIONS_MAX;
     const proxy = new LinkProxy(ends, server);
     server.on("connection", (near) => proxy.#accept(near));
-    server.listen(0, LOOPBACK);
+    server.listen(port, LOOPBACK);
     await once(server, "listening");
     return proxy;
   }

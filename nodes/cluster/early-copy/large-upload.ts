@@ -133,7 +133,9 @@ export class LargeUpload {
   }
 
   async awaitCopies(hasBody: boolean, signal: AbortSignal): Promise<void> {
-    if (!this.#isWithdrawn) await this.#pacing?.awaitCopies(hasBody, signal);
+    // An upload that has ended before its streamers could begin is copied by ordinary transfers, which make no reports.
+    const isStreamed = this.#urgentRegions().every((region) => (this.#streamers.get(region)?.starts ?? 0) > 0);
+    if (isStreamed) await this.#pacing?.awaitCopies(hasBody, signal);
   }
 
   /** Ends the copies, unless the upload was committed. */

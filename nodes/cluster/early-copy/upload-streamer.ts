@@ -52,7 +52,8 @@ export class UploadStreamer {
   readonly #offer: UploadOffer;
   readonly #reading = new AbortController();
   readonly #disposed = new AbortController();
-  readonly #changed = new Notifier();
+  readonly #grown = new Notifier();
+  readonly #blobKnown = new Notifier();
   /** The idle timeout and the deadline after the commit. Either ends the reading. */
   readonly #idle: IdleTimeout;
   #tail: IdleTimeout | undefined;
@@ -89,7 +90,8 @@ export class UploadStreamer {
   setBlob(blob: StoredBlobOffer): void {
     this.#blob ??= blob;
     this.#pieces?.extend(this.#blob.size);
-    this.#changed.notify();
+    this.#grown.notify();
+    this.#blobKnown.notify();
     const tailMs = this.#isPaced ? PACED_UPLOAD_TAIL_MS : UPLOAD_TAIL_MS + REORDER_TIMEOUT_MS;
     if (!this.#reading.signal.aborted) this.#tail ??= new IdleTimeout(this.#deps, tailMs, () => this.#stopReading());
   }
@@ -137,12 +139,11 @@ export class UploadStreamer {
       const [start, end] = [staging.size(), this.#blob?.size ?? this.#progress?.size ?? 0];
       if (start >= end && this.#blob !== undefined) return;
       if (outcome === "failed") await pause(timers, RETRY_PAUSE_MS, signal);
-      if (start >= end) await this.#changed.next(signal);
+      if (start >= end) await this.#grown.next(signal);
       else outcome = yield* this.#untilFailure(this.#readPieces({ start, end }, signal));
     }
     // Do not wait if the upload ended before the stream began: that would occupy a stream slot.
-    if (staging.size() > 0 && this.#blob === undefined)
-      await this.#changed.nextWithin(timers, REORDER_TIMEOUT_MS, signal);
+    if (staging.size() > 0) await this.#blobKnown.nextWithin(timers, REORDER_TIMEOUT_MS, signal);
   }
 
   /** The read goes on beyond `span` while the upload grows faster than it is read. */
@@ -199,7 +200,7 @@ export class UploadStreamer {
     this.#progress = progress;
     this.#pieces?.extend(this.#blob?.size ?? size);
     this.#idle.reset();
-    this.#changed.notify();
+    this.#grown.notify();
     // The offer of the blob may be lost, and the sender's client may be waiting for this copy.
     if (isCommitted && expected !== undefined) this.setBlob({ kind: "blob", repo: this.#offer.repo, ...expected });
   }

@@ -90,13 +90,13 @@ async function holdInRegion(
   return true;
 }
 
-/** Returns a node of the region for each blob, or `undefined` unless the region has them all. Starts no transfer. */
+/** Returns a node for each of the blobs that the region has. Starts no transfer. */
 export async function holdersIn(
   deps: RegionFillDeps,
   region: Region,
   digests: readonly Digest[],
   signal: AbortSignal,
-): Promise<ReadonlyMap<Digest, NodeId> | undefined> {
+): Promise<ReadonlyMap<Digest, NodeId>> {
   const holders = new Map<Digest, NodeId>();
   const queries = nodesIn(deps, region).map(async ([node, peer]) => {
     const found =
@@ -108,7 +108,7 @@ export async function holdersIn(
     for (const digest of found) holders.set(digest, node);
   });
   await Promise.all(queries);
-  return digests.every((digest) => holders.has(digest)) ? holders : undefined;
+  return holders;
 }
 
 function nodesIn({ self, directory }: RegionFillDeps, region: Region): readonly (readonly [NodeId, Holder])[] {

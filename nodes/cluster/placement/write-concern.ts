@@ -37,8 +37,11 @@ import {
 import type { MetConcerns } from "./met-concerns.ts";
 import type { PlacementMap } from "./placement-map.ts";
 import { fillRegion, holdersIn, type RegionFillDeps } from "./region-fill.ts";
+import { describeCopy, detailOf, type RunningCopy, runningCopyIn } from "./running-copy.ts";
 
 const RETRY_PAUSE_MS = 250;
+/** Progress is queried this long before the timeout, because the response cannot wait for it afterwards. */
+const PROGRESS_QUERY_MS = 2_000;
 /** How long, and for how many images at once, the copies of a failed release go on. */
 const LATE_COPY_MS = 5 * 60 * 1000;
 const LATE_COPIES_MAX = 32;
@@ -66,6 +69,8 @@ type Outcome = {
   readonly defect?: string;
   readonly hasAttachments?: boolean;
   readonly omissions?: readonly string[];
+  /** How far the copies of large layers were shortly before the timeout. */
+  readonly copies?: readonly RunningCopy[];
 };
 
 /**
@@ -105,7 +110,7 @@ export async function awaitWriteConcern(
   const sequel = outcome.defect === undefined ? "; it stays visible and replication continues" : "";
   const message = describeUnmet(outcome, { regions: required, timeoutMs }) + sequel;
   if (!isFailed) return message;
-  const detail = { digest: push.digest, required, regions: held };
+  const detail = { digest: push.digest, required, regions: held, ...detailOf(outcome.copies) };
   throw retryableError(message, detail);
 }
 
@@ -142,7 +147,13 @@ export async function awaitReleaseCopies(
   if (outcome.held.length >= concern.regions) return;
   deps.telemetry.count("meridian_write_concern_total", { result: "failed" });
   if (outcome.defect === undefined) continueCopies(deps, scope, concern.regions);
-  const detail = { digest: push.digest, required: concern.regions, regions: outcome.held, tagMayExist: false };
+  const detail = {
+    digest: push.digest,
+    required: concern.regions,
+    regions: outcome.held,
+    tagMayExist: false,
+    ...detailOf(outcome.copies),
+  };
   throw retryableError(`${describeUnmet(outcome, concern)}; no tag was set`, detail);
 }
 
@@ -173,12 +184,13 @@ export function describeReached(regions: readonly Region[], required: number): s
 }
 
 function describeUnmet(
-  { held, defect, hasAttachments = false }: Outcome,
+  { held, defect, hasAttachments = false, copies = [] }: Outcome,
   { regions: required, timeoutMs }: Omit<WriteConcern, "onTimeout">,
 ): string {
   if (defect !== undefined) return `write concern not met: the image cannot be pulled, because ${defect}`;
   const what = hasAttachments ? "the image with its attachments" : "the image";
-  return `write concern not met: ${what} is in ${describeReached(held, required)} after ${formatDuration(timeoutMs)}`;
+  const summary = `write concern not met: ${what} is in ${describeReached(held, required)} after ${formatDuration(timeoutMs)}`;
+  return [summary, ...copies.map(describeCopy)].join("; ");
 }
 
 /** Returns the regions that hold the image, as soon as there are enough or the timeout expires. */
@@ -216,11 +228,11 @@ async function replicate(
     requests: readonly HoldRequest[],
     large: readonly Digest[],
   ): Promise<void> => {
-    while (large.length > 0) {
+    while (true) {
       await pause(timers, RETRY_PAUSE_MS, doneSignal);
       if (doneSignal.aborted || held.has(region)) return;
       const holders = await holdersIn(deps, region, large, doneSignal);
-      if (holders === undefined || withLargeLayers.union(held).size >= required) continue;
+      if (holders.size < large.length || withLargeLayers.union(held).size >= required) continue;
       withLargeLayers.add(region);
       if (await fillRegion(deps, region, requests, doneSignal, holders)) return addHeld(region);
       withLargeLayers.delete(region);
@@ -238,11 +250,24 @@ async function replicate(
     const delays = [...candidates.slice(0, required).map(() => 0), timeoutMs / 2];
     const holds = requests.map((request) => ({ ...request, isUrgent }));
     const large = digestsOf("blob", isUrgent ? parts.filter(({ size }) => size > PACED_BYTES_MIN) : []);
+    const copies: RunningCopy[] = [];
+    const noteProgress = async (region: Region): Promise<void> => {
+      await pause(timers, Math.max(timeoutMs / 2, timeoutMs - PROGRESS_QUERY_MS), doneSignal);
+      const copy =
+        doneSignal.aborted || held.has(region) ? undefined : await runningCopyIn(deps, region, parts, doneSignal);
+      if (copy !== undefined) copies.push(copy);
+    };
     await Promise.all([
       ...delays.map(async (delayMs) => await fillOneRegion(holds, delayMs)),
-      ...ordered.map(async (region) => await watchRegion(region, holds, large)),
+      ...(large.length === 0 ? [] : ordered).flatMap((region) => [
+        watchRegion(region, holds, large),
+        noteProgress(region),
+      ]),
     ]);
-    return { held: [...held].toSorted(), hasAttachments: requests.length > 1, omissions };
+    const unfinished = ordered.flatMap((region) =>
+      copies.filter((copy) => copy.region === region && !held.has(region)),
+    );
+    return { held: [...held].toSorted(), copies: unfinished, hasAttachments: requests.length > 1, omissions };
   } finally {
     deadline.cancel();
     finished.abort();

@@ -308,9 +308,39 @@ describe("a paced upload", () => {
   });
 });
 
+describe("a large layer that is not uploaded", () => {
+  test.each([
+    ["a mount", false, []],
+    ["a mount for a release", false, [{ match: "app", tags: "v*" }]],
+    ["a promotion to a release", true, [{ match: "app", tags: "v*" }]],
+  ])(
+    "is copied after %s, whose error says how far it is, until a retry succeeds",
+    async (_, isPromotion, immutable) => {
+      const replication = [{ ...LAZY, match: "app", tags: "v*", writeConcern }, LAZY];
+      const { cluster, world, eu } = await started(BOTH, { replication, immutable });
+      await eu.push("base", LAYER);
+      expect(await eu.mount("app", "base", LAYER)).toBe(true);
+      if (isPromotion) await tag(eu, "app:dev", manifestOf([LAYER]));
+
+      await expect(tag(eu, "app:v1", manifestOf([LAYER]))).rejects.toMatchObject({
+        code: "UNAVAILABLE",
+        message: expect.stringMatching(
+          /after 6s; us still lacks 4\d(\.\d)?MiB, at [\d.]+MiB\/s, about 2\d(\.\d)?s left; /,
+        ),
+        detail: { regions: ["eu"], copies: [{ region: "us", bytesLeft: expect.closeTo(40 * MIB, -7) }] },
+      });
+      await world.runFor(LINK_MS - 6_000);
+
+      expect(await tag(eu, "app:v1", manifestOf([LAYER]))).toBeUndefined();
+      expect(sentFromEu(cluster)).toEqual([48, 0]);
+    },
+  );
+});
+
 describe("an upload waits for nothing", () => {
   test.each([
     ["if it is small", CONCERN, PACED_BYTES_MIN],
+    ["if it ends before another region can join", CONCERN, PACED_BYTES_MIN + MIB],
     ["without a write concern", EAGER, LAYER.length],
   ])("%s", async (_, rule, size) => {
     const { cluster } = await started(BOTH, { replication: [rule] });

@@ -76,7 +76,7 @@ export class DeployedRegion implements AsyncDisposable {
   }
 
   /** Sets up a node, of the region that its name begins with, and starts it. The first must be eu-1. */
-  async add(node: string, program = "meridian"): Promise<void> {
+  async add(node: string, program = "meridian", ownSettings: object = {}): Promise<void> {
     const port = this.#assignPort(node);
     const place = `--region ${node.slice(0, node.indexOf("-"))} --host 127.0.0.1`;
     const files = `--dir ${node} --ports ${port},${port + 1},${port + 2}`;
@@ -87,7 +87,7 @@ export class DeployedRegion implements AsyncDisposable {
       await this.shell(`${program} join - ${files} < ${node}.token`, { XDG_CONFIG_HOME: `${node}.home` });
     }
     const storage = this.#hasBucket && node.startsWith("eu-") ? { storage: ON_BUCKET } : {};
-    const settings = Object.entries({ ...this.#settings, ...storage }).map(
+    const settings = Object.entries({ ...this.#settings, ...storage, ...ownSettings }).map(
       ([key, value]) => `${key}: ${JSON.stringify(value)}\n`,
     );
     await this.write(`${node}/config.yaml`, `${await this.read(`${node}/config.yaml`)}${settings.join("")}`);
