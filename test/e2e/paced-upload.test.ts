@@ -23,7 +23,7 @@ import { LinkDirection } from "${PROJECT}/cluster-sim/lab/link-direction.ts";
 import { LinkProxy } from "${PROJECT}/cluster-sim/lab/link-proxy.ts";
 const toxics = { latency: { latencyMs: 20, jitterMs: 0 }, bandwidth: { bytesPerSecond: ${LINK_BYTES_PER_SECOND} } };
 const [upstream, downstream] = [new LinkDirection(toxics), new LinkDirection(toxics)];
-for (const port of [${Object.values(PEER_PORTS)}]) {
+for (const port of ${JSON.stringify(Object.values(PEER_PORTS))}) {
   await LinkProxy.listen({ target: { host: "127.0.0.1", port }, upstream, downstream }, port + 1000);
 }`;
 

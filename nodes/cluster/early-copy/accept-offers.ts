@@ -169,8 +169,8 @@ export class AcceptOffers {
       if (staging.size() < size) return await fetchBlob.partials.adopt(staging, digest);
       const options = { repo: undefined, actor: metadata.self.node, put: streamer?.putFor(digest) };
       const commit = async (): Promise<void> => void (await blobs.commitWith(staging, digest, options));
-      if (await commitCopy({ telemetry, blobs: { commit } }, { staging, digest, senders: [sender] }))
-        this.#countCopy(offer, source);
+      const isStored = await commitCopy({ telemetry, blobs: { commit } }, { staging, digest, senders: [sender] });
+      if (isStored) this.#countCopy(offer, source);
     });
   }
 

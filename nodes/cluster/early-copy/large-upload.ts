@@ -164,13 +164,14 @@ export class LargeUpload {
     if (span !== undefined) {
       const isHandedOver = this.#commit !== undefined && !this.#mayFinish(region);
       if (!streamer.hasReported || isHandedOver) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
-      return yield* this.#send(region, span, signal);
+      yield* this.#send(region, span, signal);
+      return;
     }
 
     if (!streamer.isInvited) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
     Object.assign(streamer, { isInvited: false, isReading: true, hasReported: false, starts: streamer.starts + 1 });
     streamer.startedAtMs = this.#deps.clock.monotonicMs();
-    using _ = { [Symbol.dispose]: () => Object.assign(streamer, { isReading: false }) };
+    using _ = { [Symbol.dispose]: () => (streamer.isReading = false) };
     const sent = { sinceMs: streamer.startedAtMs, bytes: 0 };
     for await (const chunk of this.#send(region, undefined, signal)) {
       yield chunk;
@@ -261,15 +262,13 @@ export class LargeUpload {
     };
     const isUnlimited = (region: Region): boolean =>
       bandwidthLimitAt(policy.current().bandwidth, self.region, region, clock.wallMs()) === undefined;
+    // Each criterion outweighs those after it.
+    const scoreOf = (region: Region): number =>
+      4 * Number(targets.includes(region)) + 2 * Number(isUnlimited(region)) + Number(early.includes(region));
     const candidates = map.ring
       .regionsFor(this.#repo)
       .filter((region) => region !== self.region && allowed.includes(region) && accepts(region))
-      .toSorted(
-        (left, right) =>
-          Number(targets.includes(right)) - Number(targets.includes(left)) ||
-          Number(isUnlimited(right)) - Number(isUnlimited(left)) ||
-          Number(early.includes(right)) - Number(early.includes(left)),
-      );
+      .toSorted((left, right) => scoreOf(right) - scoreOf(left));
     return {
       needed: Math.max(...rules.map(({ writeConcern }) => writeConcern.regions)) - 1,
       timeoutMs: Math.min(...rules.map(({ writeConcern }) => writeConcern.timeoutMs)),
@@ -280,16 +279,10 @@ export class LargeUpload {
   #invite(peer: ReachablePeer): void {
     const { node, region } = peer.nodeInfo;
     const known = this.#streamers.get(region);
-    if (known?.node === node) known.isInvited = true;
-    else
-      this.#streamers.set(region, {
-        node,
-        isInvited: true,
-        isReading: false,
-        hasReported: false,
-        starts: known?.starts ?? 0,
-        startedAtMs: Number.NEGATIVE_INFINITY,
-      });
+    const fresh = { node, isReading: false, hasReported: false, startedAtMs: Number.NEGATIVE_INFINITY };
+    const streamer = known?.node === node ? known : { ...fresh, isInvited: true, starts: known?.starts ?? 0 };
+    streamer.isInvited = true;
+    this.#streamers.set(region, streamer);
     const isPaced = this.isPaced && supports(peer.nodeInfo, "reportUpload");
     this.#deps.outbox.send(peer, { kind: "upload", repo: this.#repo, upload: this.number, isPaced });
   }

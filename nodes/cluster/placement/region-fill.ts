@@ -19,12 +19,6 @@ const MANIFEST_CONCURRENCY = 16;
 
 type Holder = ReachablePeer | "self";
 
-type ManifestFill = {
-  readonly request: HoldRequest;
-  readonly isOptional: boolean;
-  readonly holders: ReadonlyMap<Digest, NodeId> | undefined;
-};
-
 export type RegionFillDeps = {
   readonly self: Replica;
   readonly map: Pick<PlacementMap, "ring">;
@@ -32,24 +26,24 @@ export type RegionFillDeps = {
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly holdImage: Pick<HoldImage, "run">;
   readonly timers: Timers;
+  /** Nodes that are known to have a blob. They are asked for it before those on the ring. */
+  readonly holders?: ReadonlyMap<Digest, NodeId>;
 };
 
 /**
  * Makes a region store every requested manifest; all but the first are skipped if deleted meanwhile. Resolves with true
- * when everything is durable there; with false when no node is left to ask, or `signal` aborts. `holders` names
- * nodes of the region that are known to have a blob.
+ * when everything is durable there; with false when no node is left to ask, or `signal` aborts.
  */
 export async function fillRegion(
   deps: RegionFillDeps,
   region: Region,
   requests: readonly HoldRequest[],
   signal: AbortSignal,
-  holders?: ReadonlyMap<Digest, NodeId>,
 ): Promise<boolean> {
   const failed = new AbortController();
   const doneSignal = AbortSignal.any([signal, failed.signal]);
   await forEachConcurrently(requests, MANIFEST_CONCURRENCY, async (request) => {
-    if (!(await holdInRegion(deps, region, { request, isOptional: request !== requests[0], holders }, doneSignal))) {
+    if (!(await holdInRegion(deps, region, { request, isOptional: request !== requests[0] }, doneSignal))) {
       failed.abort();
     }
   });
@@ -60,10 +54,10 @@ export async function fillRegion(
 async function holdInRegion(
   deps: RegionFillDeps,
   region: Region,
-  { request, isOptional, holders }: ManifestFill,
+  { request, isOptional }: { readonly request: HoldRequest; readonly isOptional: boolean },
   signal: AbortSignal,
 ): Promise<boolean> {
-  const { self, map, images } = deps;
+  const { self, map, images, holders } = deps;
   const failed = new Set<NodeId>();
   const local = region === self.region ? await images.stored(request.blobs) : new Set<Digest>();
   // An index may have no blobs at all, and still some node has to confirm the manifest.

@@ -5,17 +5,14 @@
  *
  * Only as many regions are asked as are needed, because these transfers bypass bandwidth limits. Those that keep the
  * image anyway come first. Another is asked for each that fails, and one more when half of the time has passed.
- *
- * Large layers may have been copied during their upload to other regions, or to other nodes, than those asked, and
- * copying them again would outlast the timeout. So a push that has to wait also looks for them everywhere.
+ * Regions that already have the image's large layers are asked as well: see `large-layers.ts`.
  */
 
 import type { Region } from "../../../shared/cluster/identity.ts";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { formatDuration } from "../../../shared/format.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
-import { PACED_BYTES_MIN, RESPONSE_DEADLINE_MS } from "../../../shared/limits.ts";
-import type { Digest } from "../../../shared/oci/digest.ts";
+import { RESPONSE_DEADLINE_MS } from "../../../shared/limits.ts";
 import { retryableError } from "../../../shared/oci/errors.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import { canFail, type WriteConcern } from "../../../shared/policy/sections/replication.ts";
@@ -26,7 +23,6 @@ import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import { pause } from "../runtime/deadline.ts";
 import type { RequestDeadline } from "../runtime/request-deadline.ts";
 import type { Workers } from "../runtime/worker.ts";
-import { digestsOf } from "./attachments.ts";
 import {
   type ConcernScope,
   type ConcernScopeDeps,
@@ -34,14 +30,12 @@ import {
   scopeOf,
   type TaggedManifest,
 } from "./concern-scope.ts";
+import { describeCopy, detailOf, type RunningCopy, watchLargeLayers } from "./large-layers.ts";
 import type { MetConcerns } from "./met-concerns.ts";
 import type { PlacementMap } from "./placement-map.ts";
-import { fillRegion, holdersIn, type RegionFillDeps } from "./region-fill.ts";
-import { describeCopy, detailOf, type RunningCopy, runningCopyIn } from "./running-copy.ts";
+import { fillRegion, type RegionFillDeps } from "./region-fill.ts";
 
 const RETRY_PAUSE_MS = 250;
-/** Progress is queried this long before the timeout, because the response cannot wait for it afterwards. */
-const PROGRESS_QUERY_MS = 2_000;
 /** How long, and for how many images at once, the copies of a failed release go on. */
 const LATE_COPY_MS = 5 * 60 * 1000;
 const LATE_COPIES_MAX = 32;
@@ -221,23 +215,6 @@ async function replicate(
       await pause(timers, RETRY_PAUSE_MS, doneSignal);
     }
   };
-  // The first regions that have all large layers are asked for the rest, but no more regions than are needed.
-  const withLargeLayers = new Set<Region>();
-  const watchRegion = async (
-    region: Region,
-    requests: readonly HoldRequest[],
-    large: readonly Digest[],
-  ): Promise<void> => {
-    while (true) {
-      await pause(timers, RETRY_PAUSE_MS, doneSignal);
-      if (doneSignal.aborted || held.has(region)) return;
-      const holders = await holdersIn(deps, region, large, doneSignal);
-      if (holders.size < large.length || withLargeLayers.union(held).size >= required) continue;
-      withLargeLayers.add(region);
-      if (await fillRegion(deps, region, requests, doneSignal, holders)) return addHeld(region);
-      withLargeLayers.delete(region);
-    }
-  };
 
   const deadline = timers.after(timeoutMs, () => finished.abort());
   try {
@@ -249,25 +226,12 @@ async function replicate(
     const { requests, omissions } = await holdRequestsFor(deps, push, { parts, token: push.token }, doneSignal);
     const delays = [...candidates.slice(0, required).map(() => 0), timeoutMs / 2];
     const holds = requests.map((request) => ({ ...request, isUrgent }));
-    const large = digestsOf("blob", isUrgent ? parts.filter(({ size }) => size > PACED_BYTES_MIN) : []);
-    const copies: RunningCopy[] = [];
-    const noteProgress = async (region: Region): Promise<void> => {
-      await pause(timers, Math.max(timeoutMs / 2, timeoutMs - PROGRESS_QUERY_MS), doneSignal);
-      const copy =
-        doneSignal.aborted || held.has(region) ? undefined : await runningCopyIn(deps, region, parts, doneSignal);
-      if (copy !== undefined) copies.push(copy);
-    };
-    await Promise.all([
+    const wait = { regions: isUrgent ? ordered : [], parts, requests: holds, required, timeoutMs, held, addHeld };
+    const [copies] = await Promise.all([
+      watchLargeLayers(deps, wait, doneSignal),
       ...delays.map(async (delayMs) => await fillOneRegion(holds, delayMs)),
-      ...(large.length === 0 ? [] : ordered).flatMap((region) => [
-        watchRegion(region, holds, large),
-        noteProgress(region),
-      ]),
     ]);
-    const unfinished = ordered.flatMap((region) =>
-      copies.filter((copy) => copy.region === region && !held.has(region)),
-    );
-    return { held: [...held].toSorted(), copies: unfinished, hasAttachments: requests.length > 1, omissions };
+    return { held: [...held].toSorted(), copies, hasAttachments: requests.length > 1, omissions };
   } finally {
     deadline.cancel();
     finished.abort();

@@ -39,7 +39,8 @@ async function uploading(cluster: SimCluster, at: Member, bytes: Buffer, style: 
   const { id } = await uploads.start(repo, "test");
   const request = { repo, id, range: undefined, signal: SIGNAL };
   if (style === "one PATCH") await uploads.append({ ...request, body: bodyOf(bytes) });
-  for (let offset = 0; style === "several PATCHes" && offset < bytes.length; offset += 5 * MIB) {
+  const chunkedBytes = style === "several PATCHes" ? bytes.length : 0;
+  for (let offset = 0; offset < chunkedBytes; offset += 5 * MIB) {
     const part = bytes.subarray(offset, offset + 5 * MIB);
     await uploads.append({ ...request, body: bodyOf(part), declaredBytes: part.length });
   }
@@ -291,9 +292,9 @@ describe("a paced upload", () => {
   test("is known only to its streamer", async () => {
     const { cluster, eu, streamer } = await underWay(THREE, LAZY_CONCERN);
     const other = cluster.at(streamer.name === "us-1" ? "ap-1" : "us-1");
-    const upload = 2 ** 32 + 1;
+    const number = 2 ** 32 + 1;
     const [report, span] = [
-      { upload, receivedBytes: 0, isStoring: false },
+      { upload: number, receivedBytes: 0, isStoring: false },
       { start: 0, end: 10 },
     ];
     const calls = eu.node.peerService(other.node.self);
@@ -302,7 +303,7 @@ describe("a paced upload", () => {
       isUrgent: true,
     });
     await expect(calls.reportUpload(report, SIGNAL)).rejects.toMatchObject({ code: "BLOB_UPLOAD_UNKNOWN" });
-    await expect(Array.fromAsync(calls.readUpload(upload, SIGNAL, { span }))).rejects.toMatchObject({
+    await expect(Array.fromAsync(calls.readUpload(number, SIGNAL, { span }))).rejects.toMatchObject({
       code: "BLOB_UPLOAD_UNKNOWN",
     });
   });
