@@ -786,10 +786,11 @@ describe("the node's own limits", () => {
     await node.know(wanted, ["eu"], "sa");
     for (const blob of busy) await node.open(fixtureDigest(blob));
     await node.world.runFor(5_000);
-    const stage = node.blobs.stage.bind(node.blobs);
-    node.blobs.stage = async (bytes) => {
-      if (bytes === left.length) await node.timers.sleep(100);
-      return await stage(bytes);
+    const { partials } = node.fetch;
+    const stage = partials.stageFresh.bind(partials);
+    partials.stageFresh = async (digest, size, isCopy) => {
+      if (size === left.length) await node.timers.sleep(100);
+      return await stage(digest, size, isCopy);
     };
     const other = node.fetch.open(REPO, digestOf(wanted), NEVER);
     await node.world.runFor(1);
