@@ -4,7 +4,7 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PlacementReport } from "../../ports/peers.ts";
 import { defectOf, formatManifestName, type Image } from "../../storage/images/images.ts";
 import type { Replica } from "../placement/placement-map.ts";
-import { type CopyProgress, progressOf } from "../status/copy-progress.ts";
+import { type CopyProgress, progressOf } from "../placement/copy-progress.ts";
 import type { Reports } from "./baseline.ts";
 import type { BlobCopy, ImageFinding } from "./survey.ts";
 

@@ -9,7 +9,7 @@ import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { type CopyCount, countCopies } from "../../protocol/image-targets.ts";
 import type { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { Placement } from "../placement/placement.ts";
-import { whyNotBegun } from "./copy-progress.ts";
+import { whyNotBegun } from "../placement/copy-progress.ts";
 import {
   holdersAmong,
   type ImageReplication,

@@ -4,7 +4,7 @@ import { totalSize } from "../../../shared/collections/total-size.ts";
 import { defined } from "../../../shared/defined.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { ImageState, NodeReport } from "../../ports/peers.ts";
-import { type CopyProgress, copyStateOf } from "./copy-progress.ts";
+import { type CopyProgress, copyStateOf } from "../placement/copy-progress.ts";
 
 export type ReplicationLevel = (typeof REPLICATION_LEVELS)[number];
 export type WaitedLevel = Exclude<ReplicationLevel, "unknown">;

@@ -64,7 +64,8 @@ test("verify --deep asks for progress events, without which a large layer would 
   const types: unknown[] = [];
   const onResponse = (message: unknown): void => {
     const { request, response }: DiagnosticsChannel.RequestHeadersMessage = Object(message);
-    if (request.path.endsWith("/verify/blobs")) types.push(String(response.headers).includes(PROGRESS_TYPE));
+    const headers: readonly Buffer[] = Object(response.headers);
+    if (request.path.endsWith("/verify/blobs")) types.push(headers.some((field) => field.includes(PROGRESS_TYPE)));
   };
   subscribe("undici:request:headers", onResponse);
   onTestFinished(() => void unsubscribe("undici:request:headers", onResponse));

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { copyStateOf, type Reporting, whyNotBegun } from "../../../../nodes/cluster/status/copy-progress.ts";
+import { copyStateOf, type Reporting, whyNotBegun } from "../../../../nodes/cluster/placement/copy-progress.ts";
 import type { TransferReport } from "../../../../nodes/ports/peers.ts";
 import { BATCHED_BLOB_BYTES_MAX } from "../../../../shared/limits.ts";
 import { digestOf } from "../../../../shared/oci/digest.ts";
