@@ -23,13 +23,19 @@ const REPLICA_PIN_MS_MAX = 60_000;
 const CONFIRM_TIMEOUT_MS = 5_000;
 const CONFIRM_POLL_MS = 200;
 
-/** Returns those of `copies` that were dropped; in a dry run, those that all replicas hold. */
+type Eviction = {
+  /** The copies that were dropped; in a dry run, those that all replicas hold. */
+  readonly evicted: readonly SurplusCopy[];
+  /** The copies that stay because a replica is still hashing its own, which it goes on doing. */
+  readonly hashing: readonly SurplusCopy[];
+};
+
 export async function evictCopies(
   deps: GcDeps,
   copies: readonly SurplusCopy[],
   isDryRun: boolean,
   signal: AbortSignal,
-): Promise<readonly SurplusCopy[]> {
+): Promise<Eviction> {
   const { blobs, placement } = deps;
   const { pins } = blobs;
   const { version } = placement.map;
@@ -42,9 +48,9 @@ export async function evictCopies(
   const pinMs = Math.min(pins.remoteMs, REPLICA_PIN_MS_MAX);
   const requestedAtMs = pins.nowMs();
   const pinnedUntilMs = requestedAtMs + pinMs;
-  const confirmed = await confirmAtReplicas(deps, replicas, isDryRun ? undefined : pinMs, signal);
+  const { confirmed, hashing } = await confirmAtReplicas(deps, replicas, isDryRun ? undefined : pinMs, signal);
   const safe = copies.filter(({ digest }) => confirmed.has(digest));
-  if (isDryRun) return safe;
+  if (isDryRun) return { evicted: safe, hashing: [] };
 
   const drop = async (copy: SurplusCopy): Promise<boolean> =>
     !(await placement.map.isWantedHere(copy)) &&
@@ -61,7 +67,7 @@ export async function evictCopies(
   await forEachConcurrently(safe, blobs.concurrency, async (copy) => {
     if (await drop(copy)) dropped.push(copy);
   });
-  return dropped;
+  return { evicted: dropped, hashing: copies.filter(({ digest }) => hashing.has(digest)) };
 }
 
 /** Whether a pin or lease protects the copy. Any puller can take a lease, so leases are ignored when space is low. */
@@ -82,8 +88,9 @@ async function confirmAtReplicas(
   replicas: ReadonlyMap<Digest, readonly NodeId[]>,
   pinMs: number | undefined,
   signal: AbortSignal,
-): Promise<ReadonlySet<Digest>> {
+): Promise<Record<"confirmed" | "hashing", ReadonlySet<Digest>>> {
   const unconfirmed = new Map([...replicas].map(([digest, nodes]) => [digest, new Set(nodes)]));
+  const postponed = new Set<Digest>();
   const confirmAt = async (peer: ReachablePeer, link: PeerLink, deadline: AbortSignal): Promise<void> => {
     const { node } = peer.nodeInfo;
     const isUnconfirmed = (digest: Digest): boolean => unconfirmed.get(digest)?.has(node) === true;
@@ -94,6 +101,7 @@ async function confirmAtReplicas(
       const kept = pinMs === undefined ? held : await link.keep(remaining, deadline, pinMs);
       for (const { digest } of kept) unconfirmed.get(digest)?.delete(node);
       remaining = remaining.filter(isUnconfirmed);
+      for (const digest of remaining) postponed.add(digest);
       if (remaining.length > 0) await timers.sleep(CONFIRM_POLL_MS, deadline);
     }
   };
@@ -103,5 +111,6 @@ async function confirmAtReplicas(
     await askPeer({ timers }, peer, options, async (link, deadline) => await confirmAt(peer, link, deadline));
   await Promise.all(directory.reachable().map(ask));
   signal.throwIfAborted();
-  return new Set([...unconfirmed].filter(([, nodes]) => nodes.size === 0).map(([digest]) => digest));
+  const confirmed = new Set([...unconfirmed].filter(([, nodes]) => nodes.size === 0).map(([digest]) => digest));
+  return { confirmed, hashing: postponed.difference(confirmed) };
 }

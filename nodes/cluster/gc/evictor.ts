@@ -5,13 +5,14 @@
  */
 
 import { totalSize } from "../../../shared/collections/total-size.ts";
+import { commitMsFor } from "../../../shared/commit-time.ts";
 import { formatSize } from "../../../shared/format.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { modeInRule } from "../../../shared/policy/sections/replication.ts";
 import { EVICTION_FREE_BYTES_MIN, type SpacePriority } from "../../storage/blobs/reservation.ts";
 import { readState, saveState } from "../../storage/metadata/saved-state.ts";
 import type { TableScan } from "../../storage/rows/table-scan.ts";
-import { waitAtMost } from "../runtime/deadline.ts";
+import { pause, waitAtMost } from "../runtime/deadline.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import { alignDelayMs } from "../runtime/schedule.ts";
 import { removalState } from "./barrier.ts";
@@ -23,6 +24,8 @@ import { findSurplus, type SurplusCopy, type SurplusWindow } from "./surplus.ts"
 
 /** How long a write waits for eviction, which may itself wait for a collection cycle. Proxies allow a minute. */
 const RECLAIM_WAIT_MS = 30_000;
+/** The longest wait of an upload for replicas that hash large copies. Its client cannot end that wait. */
+const HASH_WAIT_MS_MAX = 10 * 60_000;
 const BACKOFF_STEP_MS = 2_000;
 const BACKOFF_MS_MAX = 5 * 60_000;
 const POLL_MS = 2_000;
@@ -43,6 +46,8 @@ export class Evictor {
   /** Set while writes wait for a pass. Resolves when one has evicted something, or has ended. */
   #request: PromiseWithResolvers<undefined> | undefined;
   #evictedBytes = 0;
+  /** When a pass last had to leave copies because their replicas were still hashing theirs, and their size. */
+  #hashing = { atMs: Number.NEGATIVE_INFINITY, bytes: 0 };
 
   constructor(deps: PassDeps) {
     this.#deps = deps;
@@ -68,17 +73,30 @@ export class Evictor {
 
   /** Returns whether a copy was evicted. */
   async #reclaim(priority: SpacePriority): Promise<boolean> {
-    const evictedBytes = this.#evictedBytes;
+    const { clock, timers, workers } = this.#deps;
+    const [evictedBytes, startedMs] = [this.#evictedBytes, clock.monotonicMs()];
     const evictableBytes = await this.#evictable.read(1, priority);
-    if (evictableBytes > 0 && !this.#deps.workers.signal.aborted) {
+    if (evictableBytes === 0) return this.#evictedBytes > evictedBytes;
+    while (!workers.signal.aborted) {
       this.#request ??= Promise.withResolvers();
       this.#spaceRequested.notify();
-      await waitAtMost(this.#deps.timers, RECLAIM_WAIT_MS, this.#request.promise);
+      await waitAtMost(timers, RECLAIM_WAIT_MS, this.#request.promise);
+      if (this.#evictedBytes > evictedBytes) return true;
+      // The hash of a large layer outlasts a pass. A refused upload would lose all its bytes, so it waits for the next.
+      if (priority !== "upload" || !this.#mayAwaitHash(startedMs)) break;
+      await pause(timers, POLL_MS, workers.signal);
+      if (this.#evictedBytes > evictedBytes) return true;
     }
-    if (this.#evictedBytes > evictedBytes) return true;
     // Otherwise each further write would wait for a pass that frees nothing.
     this.#evictable.subtract(evictableBytes);
     return false;
+  }
+
+  /** A replica that is busy hashing may miss a call, so it is enough that it has answered lately. */
+  #mayAwaitHash(startedMs: number): boolean {
+    const nowMs = this.#deps.clock.monotonicMs();
+    const limitMs = Math.min(HASH_WAIT_MS_MAX, RECLAIM_WAIT_MS + commitMsFor(this.#hashing.bytes));
+    return nowMs - this.#hashing.atMs < RECLAIM_WAIT_MS && nowMs - startedMs < limitMs;
   }
 
   #answerRequest(): void {
@@ -140,8 +158,9 @@ export class Evictor {
     const evict = async (batch: readonly SurplusCopy[]): Promise<number> => {
       const copies = batch.filter(({ digest }) => !planned.has(digest));
       // Nothing is evicted while the policy is unreadable or has concurrent versions.
-      const evicted =
-        policy.whyUnsettled() === undefined ? await evictCopies(this.#deps, copies, isDryRun, workers.signal) : [];
+      if (policy.whyUnsettled() !== undefined) return 0;
+      const { evicted, hashing } = await evictCopies(this.#deps, copies, isDryRun, workers.signal);
+      if (hashing.length > 0) this.#hashing = { atMs: this.#deps.clock.monotonicMs(), bytes: totalSize(hashing) };
       for (const copy of evicted) {
         onEvicted?.(copy);
         if (isDryRun) planned.add(copy.digest);

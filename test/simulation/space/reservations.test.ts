@@ -1,4 +1,5 @@
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
+import { Blobs } from "../../../nodes/storage/blobs/blobs.ts";
 import { COPY_FREE_BYTES_MIN } from "../../../nodes/storage/blobs/reservation.ts";
 import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
@@ -134,4 +135,43 @@ test("a lazy copy that is pinned for another node makes no room", async () => {
   await expect(world.run(client.whole(MODEL, MODEL.length))).rejects.toMatchObject({
     detail: { availableBytes: 2 * MB },
   });
+});
+
+/** Makes a replica's hash of its copy take `ms`, as that of a layer of many gigabytes does. */
+function slowDownHashing({ world }: SimCluster, ms: number): Disposable {
+  return vi.spyOn(Blobs.prototype, "scrub").mockImplementation(async () => {
+    await world.delay(ms);
+    return "valid";
+  });
+}
+
+test("a push waits while the replica hashes the lazy copies that must make room for it", async () => {
+  const { cluster, world, client, cachedCount } = await withFullCache();
+  using _ = slowDownHashing(cluster, 20_000);
+
+  await world.run(client.whole(MODEL, MODEL.length));
+
+  expect([cluster.holders(MODEL), cachedCount()]).toEqual([["us-1"], 0]);
+});
+
+test("a push is refused, and evicts nothing, if the replica's hash takes far longer than the size explains", async () => {
+  const { cluster, world, client, cachedCount } = await withFullCache();
+  using _ = slowDownHashing(cluster, 120_000);
+  const startedMs = world.nowMs;
+
+  await expect(world.run(client.whole(MODEL, MODEL.length))).rejects.toThrow("disk full");
+
+  expect([world.nowMs - startedMs < 45_000, cachedCount()]).toEqual([true, 3]);
+});
+
+test("a push goes on waiting for the replica's hash if one call to the replica times out", async () => {
+  const { cluster, world, eu, us, client, cachedCount } = await withFullCache();
+  using _ = slowDownHashing(cluster, 20_000);
+  const pushed = client.whole(MODEL, MODEL.length);
+  await world.runFor(3_000);
+  cluster.network.stall(eu.name, us.name, 10_000);
+
+  await world.run(pushed);
+
+  expect([cluster.holders(MODEL), cachedCount()]).toEqual([["us-1"], 0]);
 });
