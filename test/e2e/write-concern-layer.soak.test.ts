@@ -2,7 +2,8 @@
  * `LAYER_MIB` sets the size of the layer. The temporary folder needs five times as much on SeaweedFS, and three on disk.
  *
  * Each case has a cluster of its own, so that one layer serves all and is never there already. A layer of a tenth of
- * the size goes first, and sets the memory with which that of the large one is compared.
+ * the size goes first, and sets the memory with which that of the large one is compared. It meets the same kill, because
+ * a copy that catches up uses the connection pool, whose buffers take memory at any size.
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -63,6 +64,23 @@ async function killAfter(node: RolloutNode, bytes: number): Promise<{ peakMiB: n
   return killed;
 }
 
+/** Pushes and pulls the image. Returns the peak memory of both nodes so far, and the bytes that crossed for it. */
+async function measure(scene: Scene, layout: OciLayout, isKilled: boolean) {
+  const { warm, cold } = scene.cluster;
+  const earlierBytes = await cold.fetchedBytes();
+  const killing = isKilled ? killAfter(cold, earlierBytes + layout.bytes / 3) : undefined;
+  const pushing = isKilled ? pushUntilAcknowledged(scene, layout) : push(scene, layout);
+  const [killed] = await Promise.all([killing, timed(`push of ${Math.round(layout.bytes / MIB)} MiB`, pushing)]);
+  await timed("pull", pull(scene, layout));
+
+  const [warmMiB, coldMiB] = [await peakOf(warm), Math.max(await peakOf(cold), killed?.peakMiB ?? 0)];
+  const crossedBytes = (killed?.fetchedBytes ?? 0) + (await cold.fetchedBytes()) - earlierBytes;
+  report(`peak memory: ${warmMiB} MiB at the node of the push, ${coldMiB} MiB at the copying node`);
+  report(`crossed: ${Math.round(crossedBytes / MIB)} MiB`);
+  expect(killed?.fetchedBytes ?? 0).toBeLessThan(earlierBytes + layout.bytes);
+  return { warmMiB, coldMiB, crossedBytes };
+}
+
 async function peakOf({ pid }: RolloutNode): Promise<number> {
   return Math.round(await residentMiB(pid, "VmHWM"));
 }
@@ -104,28 +122,15 @@ describe(`a layer of ${LAYER_MIB} MiB under a write concern`, needs("linux", "cu
       // Without the disk cache, pulls must read the bucket.
       const storage = bucket && { driver: "s3", s3: { ...bucket.config, diskCacheSize: 0 } };
       await using cluster = await startRolloutCluster(path, { storage });
-      const { warm, cold } = cluster;
       const client = program === "crane" ? await craneFor(cluster, join(path, "crane")) : containerdFor(cluster);
       const scene = { cluster, client, pulled: join(path, "pulled") };
       report(`${program} on ${store}; the copying node ${copier}`);
-      await timed("small push", push(scene, small));
-      await pull(scene, small);
-      const before = { warm: await peakOf(warm), cold: await peakOf(cold), fetchedBytes: await cold.fetchedBytes() };
+      const before = await measure(scene, small, copier === "is killed once");
+      const after = await measure(scene, large, copier === "is killed once");
 
-      const killing = copier === "stays up" ? undefined : killAfter(cold, before.fetchedBytes + large.bytes / 3);
-      const pushing = killing === undefined ? push(scene, large) : pushUntilAcknowledged(scene, large);
-      const [killed] = await Promise.all([killing, timed("large push", pushing)]);
-      await timed("large pull", pull(scene, large));
-
-      const after = { warm: await peakOf(warm), cold: Math.max(await peakOf(cold), killed?.peakMiB ?? 0) };
-      const crossedBytes = (killed?.fetchedBytes ?? 0) + (await cold.fetchedBytes()) - before.fetchedBytes;
-      report(`peak memory: ${before.warm} and ${after.warm} MiB at the node of the push`);
-      report(`peak memory: ${before.cold} and ${after.cold} MiB at the copying node`);
-      report(`crossed: ${Math.round(crossedBytes / MIB)} MiB`);
-      expect(killed?.fetchedBytes ?? 0).toBeLessThan(before.fetchedBytes + large.bytes);
-      expect(crossedBytes).toBeLessThan(large.bytes + REPEATED_BYTES_MAX);
-      expect(after.warm - before.warm).toBeLessThan(GROWTH_MIB_MAX);
-      expect(after.cold - before.cold).toBeLessThan(GROWTH_MIB_MAX);
+      expect(after.crossedBytes).toBeLessThan(large.bytes + REPEATED_BYTES_MAX);
+      expect(after.warmMiB - before.warmMiB).toBeLessThan(GROWTH_MIB_MAX);
+      expect(after.coldMiB - before.coldMiB).toBeLessThan(GROWTH_MIB_MAX);
     },
   );
 });

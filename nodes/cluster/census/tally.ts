@@ -3,8 +3,8 @@ import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PlacementReport } from "../../ports/peers.ts";
 import { defectOf, formatManifestName, type Image } from "../../storage/images/images.ts";
-import type { Replica } from "../placement/placement-map.ts";
 import { type CopyProgress, progressOf } from "../placement/copy-progress.ts";
+import type { Replica } from "../placement/placement-map.ts";
 import type { Reports } from "./baseline.ts";
 import type { BlobCopy, ImageFinding } from "./survey.ts";
 

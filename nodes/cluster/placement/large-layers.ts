@@ -12,8 +12,8 @@ import type { HoldRequest } from "../../ports/peers.ts";
 import type { Part } from "../../storage/images/direct-parts.ts";
 import { askReport } from "../membership/ask-report.ts";
 import { pause } from "../runtime/deadline.ts";
-import { type CopyProgress, copyStateOf } from "./copy-progress.ts";
 import { digestsOf } from "./attachments.ts";
+import { type CopyProgress, copyStateOf } from "./copy-progress.ts";
 import { fillRegion, holdersIn, type RegionFillDeps } from "./region-fill.ts";
 
 const POLL_PERIOD_MS = 250;

@@ -8,8 +8,8 @@ import type { ReplicationMode } from "../../../shared/policy/sections/replicatio
 import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { type CopyCount, countCopies } from "../../protocol/image-targets.ts";
 import type { RepositoryGraph } from "../../storage/images/repository-graph.ts";
-import type { Placement } from "../placement/placement.ts";
 import { whyNotBegun } from "../placement/copy-progress.ts";
+import type { Placement } from "../placement/placement.ts";
 import {
   holdersAmong,
   type ImageReplication,
