@@ -122,7 +122,7 @@ export async function slowVerification(): Promise<TimedRequest> {
   await eu.start();
   await world.runFor(5_000);
   eu.storageFaults.diskMs = 3_000;
-  return { world, at: eu, path: `/v2/app/blobs/${digestOf(large)}`, headers: { range: "bytes=0-0" } };
+  return { world, at: eu, path: `/v2/app/blobs/${digestOf(large)}`, headers: { range: "bytes=-1" } };
 }
 
 export async function upstreamLayer(bytesPerMs: number, headers = {}): Promise<TimedRequest> {
