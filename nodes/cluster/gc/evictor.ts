@@ -82,8 +82,8 @@ export class Evictor {
       this.#spaceRequested.notify();
       await waitAtMost(timers, RECLAIM_WAIT_MS, this.#request.promise);
       if (this.#evictedBytes > evictedBytes) return true;
-      // The hash of a large layer outlasts a pass. A refused upload would lose all its bytes, so it waits for the next.
-      if (priority !== "upload" || !this.#mayAwaitHash(startedMs)) break;
+      // A replica may miss a call, or hash for longer than a pass. A refused upload loses all its bytes, so it waits.
+      if (priority !== "upload" || !this.#mayAwaitNextPass(startedMs)) break;
       await pause(timers, POLL_MS, workers.signal);
       if (this.#evictedBytes > evictedBytes) return true;
     }
@@ -93,8 +93,9 @@ export class Evictor {
   }
 
   /** A replica that is busy hashing may miss a call, so it is enough that it has answered lately. */
-  #mayAwaitHash(startedMs: number): boolean {
+  #mayAwaitNextPass(startedMs: number): boolean {
     const nowMs = this.#deps.clock.monotonicMs();
+    if (nowMs + POLL_MS - startedMs < RECLAIM_WAIT_MS) return true;
     const limitMs = Math.min(HASH_WAIT_MS_MAX, RECLAIM_WAIT_MS + commitMsFor(this.#hashing.bytes));
     return nowMs - this.#hashing.atMs < RECLAIM_WAIT_MS && nowMs - startedMs < limitMs;
   }

@@ -175,3 +175,12 @@ test("a push goes on waiting for the replica's hash if one call to the replica t
 
   expect([cluster.holders(MODEL), cachedCount()]).toEqual([["us-1"], 0]);
 });
+
+test("a push waits for a further pass if the replica misses the first call", async () => {
+  const { cluster, world, eu, us, client, cachedCount } = await withFullCache();
+  cluster.network.stall(eu.name, us.name, 8_000);
+
+  await world.run(client.whole(MODEL, MODEL.length));
+
+  expect([cluster.holders(MODEL), cachedCount()]).toEqual([["us-1"], 0]);
+});
