@@ -1,6 +1,8 @@
 /** Checks that an edge which says `current` holds what the hub has last listed to it, or something newer. */
+
 import type { Node } from "../../nodes/node.ts";
 import type { SyncRuleJson } from "../../shared/api/sync.ts";
+import { PAGE_ENTRIES_MAX } from "../../shared/limits.ts";
 import { parseRepositoryName, type RepositoryName } from "../../shared/oci/reference.ts";
 import type { HubRequest } from "../network/hub-link.ts";
 import type { Checking } from "./checking.ts";
@@ -28,6 +30,7 @@ export class CurrentState {
 
   /** For `HubLink.onRequest`. It reads the listing just before the edge does. */
   readonly onRequest = ({ call, remote = "" }: HubRequest, node: Node): (() => void) | undefined => {
+    if (call === "catalog") return this.#onCatalog(node);
     if (call !== "digests") return undefined;
     const repo = parseRepositoryName(remote);
     let listing: Listing | undefined;
@@ -53,6 +56,20 @@ export class CurrentState {
       count("checked states");
       for (const what of this.#lacking(repo, listing)) findings.add("current is true", what);
     }
+  }
+
+  /** A catalog without a repository replaces its listing, as an empty listing by the same lagging node would. */
+  #onCatalog({ operations }: Node): () => void {
+    let names: readonly string[] | undefined;
+    operations.listRepositories({ after: undefined, limit: PAGE_ENTRIES_MAX }).then(
+      ({ entries }) => (names = entries),
+      () => undefined,
+    );
+    return () => {
+      for (const [repo, known] of this.#listings) {
+        if (names?.includes(repo) === false) this.#listings.set(repo, { ...known, listing: undefined });
+      }
+    };
   }
 
   #noteUnsigned({ tags, referrers }: Listing): void {
