@@ -155,6 +155,7 @@ describe("a range of a blob that is not here", () => {
       cluster.world.after(270, () => cluster.network.reset(eu.name, us.name, false));
 
       await us.pull("app", LARGE, { start: 1, end });
+      await cluster.world.runFor(5_000);
 
       expect(cluster.holders(LARGE)).toEqual(["eu-1", "us-1"]);
     },

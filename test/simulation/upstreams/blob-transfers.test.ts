@@ -1,5 +1,6 @@
 import { describe, expect, test, vi } from "vitest";
 import { Prng } from "../../../cluster-sim/prng.ts";
+import { COPY_FREE_BYTES_MIN } from "../../../nodes/storage/blobs/reservation.ts";
 import { MetadataReader } from "../../../nodes/storage/reader/metadata-reader.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
@@ -225,9 +226,11 @@ describe("the next node goes to the upstream", () => {
 
   test("but none with a full disk or in a `never` region", async () => {
     const { cluster, hub } = await startCache(THREE, { ...LAZY, regions: { ap: "never" } });
+    // There is room for the manifest, but not for a copy, which would begin before the disk is measured again.
+    cluster.at("eu-1").storageFaults.takenBytes = 2 ** 40 - COPY_FREE_BYTES_MIN;
     await pullManifest(cluster.at("eu-1"));
     cluster.at("eu-1").storageFaults.takenBytes = 2 ** 40 - 1024 * 1024;
-    await cluster.world.runFor(100);
+    await cluster.world.runFor(200);
 
     await cluster.at("us-1").pull(APP, LAYER);
 
