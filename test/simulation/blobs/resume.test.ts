@@ -16,8 +16,11 @@ const REGISTERS = TAGS + 2;
 const TAGS_PER_PUSH = 500;
 /** Number of frames after which a session is cut; they bring a fifth of the changes. */
 const FRAMES_UNTIL_CUT = 3;
-/** Received changes that a crash can lose: the commits in progress, and the one being gathered. */
-const LOST_IN_CRASH_MAX = 4 * PULL_COMMIT_CHANGES;
+/**
+ * Received changes that a crash can lose: three commits in progress, or two and the one being gathered. A commit takes
+ * whole frames, so it has up to twice the number at which it begins.
+ */
+const LOST_IN_CRASH_MAX = 3 * 2 * PULL_COMMIT_CHANGES;
 
 /** What the sessions of a newcomer have brought, and how many of them are still to be cut. */
 type Meter = { changes: number; sessions: number; cutsLeft: number };
