@@ -23,6 +23,8 @@ export type Push = {
   readonly running: Set<Request>;
   lastActiveMs: number;
   wasRefused: boolean;
+  /** Whether it is known only from before the restart. Its idle time then counts from the start of the process. */
+  isRestored: boolean;
 };
 
 export class Pushes {
@@ -44,7 +46,15 @@ export class Pushes {
     return push;
   }
 
+  /** Returns a push for the blobs that an earlier process has saved. */
+  restore(repo: RepositoryName): Push {
+    const push = this.join(repo);
+    push.isRestored = true;
+    return push;
+  }
+
   touch(push: Push): void {
+    push.isRestored = false;
     push.lastActiveMs = this.#clock.monotonicMs();
   }
 
@@ -95,7 +105,8 @@ export class Pushes {
     const known = this.#byRepo.get(repo) ?? [];
     const [latest] = known;
     if (latest !== undefined && !latest.wasRefused && !this.isAbandoned(latest)) return latest;
-    const push = { repo, running: latest?.running ?? new Set<Request>(), lastActiveMs: 0, wasRefused: false };
+    const running = latest?.running ?? new Set<Request>();
+    const push = { repo, running, lastActiveMs: 0, wasRefused: false, isRestored: false };
     this.#byRepo.set(repo, [push, ...known.filter((one) => !this.isAbandoned(one)).slice(-EARLIER_PUSHES_MAX)]);
     return push;
   }

@@ -111,8 +111,9 @@ export class UnfinishedUploads {
   }
 
   #hasActivePush({ pushes, isBeingRemoved }: UnnamedBlob): boolean {
-    const idleMs = (push: Push): number => this.#deps.unnamed.pushes.idleMs(push);
-    return !isBeingRemoved && pushes.values().some((push) => !push.wasRefused && idleMs(push) < CHECK_INTERVAL_MS);
+    const isActive = (push: Push): boolean =>
+      !push.wasRefused && !push.isRestored && this.#deps.unnamed.pushes.idleMs(push) < CHECK_INTERVAL_MS;
+    return !isBeingRemoved && pushes.values().some(isActive);
   }
 
   /** A push that is idle here may be sending its next layer to another node. */

@@ -51,7 +51,7 @@ export class UnnamedBlobs {
   static async open(deps: UnnamedBlobsDeps): Promise<UnnamedBlobs> {
     const unnamed = new UnnamedBlobs(deps);
     const { blobs = [], isFinal, isOfLastProcess } = (await readState(deps.metadata, "unnamed")) ?? {};
-    for (const blob of blobs) for (const repo of blob.repos) unnamed.add(unnamed.pushes.join(repo), blob);
+    for (const blob of blobs) for (const repo of blob.repos) unnamed.add(unnamed.pushes.restore(repo), blob);
     // The list from a clean stop is exact, so its blobs need no recheck.
     if (isFinal === true && isOfLastProcess === true) unnamed.#newBlobs.clear();
     unnamed.#savedJson = JSON.stringify(blobs);
