@@ -110,10 +110,11 @@ describe("a node whose disk is full", () => {
     const node = await PullingNode.start(FULL);
     const digest = await node.know(BLOB, ["us"]);
     node.holder("eu").put(BLOB, WRONG);
+    const lastByte = { start: BLOB.length - 1, end: BLOB.length };
 
-    const bytes = await node.world.run(bytesIn(await node.open(digest), { start: 150, end: 151 }));
+    const bytes = await node.world.run(bytesIn(await node.open(digest), lastByte));
 
-    expect(bytes).toEqual(BLOB.subarray(150, 151));
+    expect(bytes).toEqual(BLOB.subarray(-1));
     expect(node.telemetry.valueOf("meridian_blob_mismatches_total", { source: "eu" })).toBe(1);
   });
 
