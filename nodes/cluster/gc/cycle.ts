@@ -3,6 +3,7 @@ import { GC_LISTED_MAX, type GcCycle, type GcState } from "../../../shared/api/g
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { Sweep, type SweepDeps } from "../../storage/gc/sweep.ts";
 import type { TableScan } from "../../storage/rows/table-scan.ts";
+import { emptyFormerLogs } from "../replication/former-logs.ts";
 import { passBarrier } from "./barrier.ts";
 import type { Evictor } from "./evictor.ts";
 import type { PassDeps } from "./gc-deps.ts";
@@ -16,7 +17,9 @@ export async function runCycle(
 ): Promise<CycleOutcome> {
   const { blobs, config, clock, metadata, policy, transfers, evictor, workers, onFreed } = deps;
   const startedMs = blobs.pins.nowMs();
+  const heldBefore = metadata.versionVector();
   const state = await passBarrier(deps, workers.signal);
+  if (!isDryRun && state.state === "on") await emptyFormerLogs(deps, heldBefore);
   if (!isDryRun && (state.state === "off" || metadata.fenceReason() !== undefined)) return state;
 
   const tally = new CycleTally();

@@ -230,6 +230,14 @@ export class OpLog {
     await this.#restartRing(origin, { ...row, chain: NO_BYTES });
   }
 
+  /** Deletes all ops of `origin`, unless one is not `dispensable`. Keeps its head and chain. @returns whether it did. */
+  async empty(origin: Origin, dispensable: VersionVector): Promise<boolean> {
+    const row = await readOrigin(this.#rows, origin);
+    if (!dispensable.coversEntry({ origin, ...row })) return false;
+    await this.#restartRing(origin, row);
+    return true;
+  }
+
   async #restartRing(origin: Origin, row: HeldOrigin): Promise<void> {
     const before = originIn(await this.#rows.get(keys.ORIGINS.row(origin)));
     await this.#deleteRuns(origin, before, before.upto + 2);

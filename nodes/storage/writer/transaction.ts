@@ -1,5 +1,5 @@
 import type { EventData, EventType } from "../../../shared/api/events.ts";
-import type { NodeId, NodeIdentity } from "../../../shared/cluster/identity.ts";
+import type { NodeId, NodeIdentity, Origin } from "../../../shared/cluster/identity.ts";
 import type { MemberUpdate } from "../../../shared/cluster/member.ts";
 import { encodeMemberUpdates } from "../../../shared/cluster/member-updates.ts";
 import { encodeChange, inlineContent, opOf } from "../../../shared/crdt/change.ts";
@@ -208,6 +208,11 @@ export class Transaction extends MetadataReader {
     const { rows } = this.#deps;
     await rows.fetch(rowKeys);
     for (const rowKey of rowKeys) await rows.decide(() => indexRegister(rows, rowKey));
+  }
+
+  /** See `OpLog.empty`. */
+  async emptyLog(origin: Origin, dispensable: VersionVector): Promise<boolean> {
+    return await this.#deps.log.empty(origin, dispensable);
   }
 
   putScrub(scrub: ScrubRow): void {
