@@ -9,6 +9,7 @@ import type { Blobs } from "../storage/blobs/blobs.ts";
 import { lastValues } from "../storage/images/deletions.ts";
 import type { Metadata } from "../storage/metadata/metadata.ts";
 import { readHistoriesPage } from "../storage/replication/history-pages.ts";
+import type { Freeze } from "./absence/freeze.ts";
 import type { AntiEntropy } from "./anti-entropy/anti-entropy.ts";
 import type { DemandRecords } from "./demand/demand-records.ts";
 import type { EarlyCopy } from "./early-copy/early-copy.ts";
@@ -42,6 +43,7 @@ export type PeerServiceDeps = EarlyCopy & {
   readonly transfers: Pick<Transfers, "serveBlobs" | "serveBatch" | "relayRead" | "limiter" | "fetchers">;
   readonly upstreamAccess: Pick<UpstreamAccess, "proxyForPeer">;
   readonly blobs: Blobs;
+  readonly freeze: Pick<Freeze, "contacts" | "answer">;
   readonly addWins: GcDeps["addWins"];
   readonly gc: Pick<Collector, "perform" | "purgeStep" | "reclaim">;
   readonly edgeExchange: Pick<EdgeExchange, "answer">;
@@ -64,6 +66,7 @@ export type PeerServiceDeps = EarlyCopy & {
 export function createPeerService(deps: PeerServiceDeps): PeerService {
   return (caller: NodeInfo): PeerCalls => {
     assertUniqueName(deps, caller);
+    deps.freeze.contacts.recordCall(caller);
     return createHandlers(deps, caller);
   };
 }
@@ -81,7 +84,7 @@ function assertUniqueName({ directory }: PeerServiceDeps, caller: NodeInfo): voi
 }
 
 function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
-  const { metadata, replicate, membership, placement } = deps;
+  const { metadata, membership, placement } = deps;
   const { serveBlobs, serveBatch, relayRead, limiter, fetchers } = deps.transfers;
   return {
     handshake: async (nodeInfo) => {
@@ -94,9 +97,7 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     compareMembers: async (compared) => await Promise.resolve(membership.driver.compare(caller.node, compared)),
     reaches: async (nodes) => await Promise.resolve(reachedFor(deps, caller, nodes)),
     forward: async (node, call, signal) => await forwardCall(deps, { caller, node }, call, signal),
-    replicate: (acks, signal) => replicate.publish(caller, acks, signal),
-    pull: (have, signal) => replicate.servePull(have, signal),
-    lookup: async (repo, reference) => await metadata.lookup(repo, reference),
+    ...replicationHandlers(deps, caller),
     ...regionHandlers(deps, caller),
     lastValues: async (question) => await lastValues(metadata.reader, question),
     historyCoverage: async () => await historyCoverage(metadata),
@@ -111,7 +112,6 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     report: async (_signal, detail) =>
       await Promise.resolve(detail === "brief" ? deps.clusterView.briefReport(caller.node) : deps.clusterView.report()),
     audit: async (question) => await Promise.resolve(deps.audit.answer(question)),
-    auditLane: (lane, known, signal) => deps.audit.answerLane(lane, known, signal),
     // A leaving node serves blobs, but does not report them as linked to a repository: those links leave with it.
     have: async (...[repo, digests, , pinMs, withSources]) => {
       if (pinMs === 0) return await confirmFound(deps, await serveBlobs.have(caller.region, repo, digests));
@@ -135,7 +135,8 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     offer: async (offers) => await Promise.resolve(deps.acceptOffers.run(caller, offers)),
     readUpload: (upload, signal, options) => deps.offerUploads.read(caller, upload, options?.span, signal),
     reportUpload: async (report) => await Promise.resolve(deps.offerUploads.report(caller, report)),
-    settle: async (members) => await answerBarrier(deps, members),
+    settle: async (members, _, sparesFrozen = false) => await answerBarrier(deps, members, sparesFrozen),
+    frozen: async (query) => await deps.freeze.answer(query),
     collect: async (action) => await deps.gc.perform(action),
     purge: async (step, signal) => await deps.gc.purgeStep(step, signal),
     reclaim: (request, signal) => deps.gc.reclaim(request, signal),
@@ -150,6 +151,24 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     chooseFetcher: async (digest, proposed) => await Promise.resolve(fetchers.choose(digest, proposed)),
     askUpstream: async (question, signal) => await deps.upstreamAccess.proxyForPeer(caller.region, question, signal),
     reserveBandwidth: async (target) => await Promise.resolve(limiter.reserve(target)),
+  };
+}
+
+/** The calls that send registers. They count as contact even with a node that is no member. */
+function replicationHandlers(
+  { metadata, replicate, audit, freeze: { contacts } }: PeerServiceDeps,
+  caller: NodeInfo,
+): Pick<PeerCalls, "replicate" | "pull" | "auditLane" | "lookup"> {
+  return {
+    replicate: (acks, signal) =>
+      contacts.recordFrames(caller, replicate.publish(caller, acks, signal), ({ kind }) => kind === "ops"),
+    pull: (have, signal) => contacts.recordFrames(caller, replicate.servePull(have, signal)),
+    auditLane: (lane, known, signal) => contacts.recordFrames(caller, audit.answerLane(lane, known, signal)),
+    lookup: async (repo, reference) => {
+      const changes = await metadata.lookup(repo, reference);
+      contacts.record(caller);
+      return changes;
+    },
   };
 }
 

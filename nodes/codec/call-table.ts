@@ -39,6 +39,9 @@ import { bytes, decodeDigest, integer, jsonToMessage, milliseconds } from "./fie
 import {
   collectAnswerFromMessage,
   collectRequestFromMessage,
+  frozenAnswerFromMessage,
+  frozenQueryFromMessage,
+  frozenQueryToMessage,
   purgeAnswerFromMessage,
   purgeAnswerToMessage,
   purgeStepFromMessage,
@@ -298,10 +301,14 @@ const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = 
   }),
   settle: unary((proto: Proto) => proto.blobs.Settle, "metadata", {
     request: [
-      (members) => ({ members: [...members] }),
-      (message, signal) => [settleRequestFromMessage(message), signal],
+      (members, _signal, sparesFrozen = false) => ({ members: [...members], sparesFrozen }),
+      (message, signal) => [settleRequestFromMessage(message), signal, message.sparesFrozen],
     ],
     response: [(held) => ({ held: encodeVersionVector(held) }), ({ held }) => decodeVersionVector(held)],
+  }),
+  frozen: unary((proto: Proto) => proto.blobs.Frozen, "metadata", {
+    request: [frozenQueryToMessage, (message, signal) => [frozenQueryFromMessage(message), signal]],
+    response: [(digests) => ({ digests: [...digests] }), frozenAnswerFromMessage],
   }),
   purge: unary((proto: Proto) => proto.blobs.Purge, "metadata", {
     request: [purgeStepToMessage, (message, signal) => [purgeStepFromMessage(message), signal]],

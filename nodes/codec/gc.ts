@@ -1,6 +1,8 @@
 /** Messages of garbage collection and purges (immediate removals). `Settle` is the call that runs a barrier. */
 import type { CollectAnswer__Output } from "../../proto/gen/meridian/v1/CollectAnswer.ts";
 import type { CollectRequest__Output } from "../../proto/gen/meridian/v1/CollectRequest.ts";
+import type { FrozenAnswer__Output } from "../../proto/gen/meridian/v1/FrozenAnswer.ts";
+import type { FrozenRequest, FrozenRequest__Output } from "../../proto/gen/meridian/v1/FrozenRequest.ts";
 import type { PurgeAnswer as AnswerMessage, PurgeAnswer__Output } from "../../proto/gen/meridian/v1/PurgeAnswer.ts";
 import type { PurgeRequest, PurgeRequest__Output } from "../../proto/gen/meridian/v1/PurgeRequest.ts";
 import type { ReclaimAnswer__Output } from "../../proto/gen/meridian/v1/ReclaimAnswer.ts";
@@ -10,13 +12,32 @@ import { GC_ACTIONS, type GcAction, type GcReport, isGcReport } from "../../shar
 import { isReclaimResult, type ReclaimResult } from "../../shared/api/reclaim.ts";
 import { isNodeId, type NodeId } from "../../shared/cluster/identity.ts";
 import { DIGEST_STEPS, type PurgeAnswer, type PurgeStep } from "../../shared/cluster/purge-step.ts";
+import { decodeVersionVector, encodeVersionVector } from "../../shared/crdt/version-vector.ts";
+import type { Digest } from "../../shared/oci/digest.ts";
 import { isRepositoryName } from "../../shared/oci/reference.ts";
-import type { ReclaimRequest } from "../ports/peers.ts";
+import type { FrozenQuery, ReclaimRequest } from "../ports/peers.ts";
 import { decodeDigest, decodeJson, integer, MalformedMessageError, required } from "./fields.ts";
 
 export function settleRequestFromMessage({ members }: SettleRequest__Output): readonly NodeId[] {
   if (members.every(isNodeId)) return members;
   throw new MalformedMessageError("a request names no member");
+}
+
+export function frozenQueryToMessage({ group, digests, settled }: FrozenQuery): FrozenRequest {
+  const lists = { group: [...group], digests: [...digests] };
+  return settled === undefined ? lists : { ...lists, settled: encodeVersionVector(settled.truncated(0)) };
+}
+
+export function frozenQueryFromMessage({ group, digests, settled }: FrozenRequest__Output): FrozenQuery {
+  return {
+    group,
+    digests: digests.map((text) => decodeDigest(text)),
+    settled: settled === undefined ? undefined : decodeVersionVector(settled),
+  };
+}
+
+export function frozenAnswerFromMessage({ digests }: FrozenAnswer__Output): readonly Digest[] {
+  return digests.map((text) => decodeDigest(text));
 }
 
 export function collectRequestFromMessage({ action }: CollectRequest__Output): GcAction {

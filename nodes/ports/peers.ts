@@ -471,6 +471,14 @@ export type ForwardedAnswer = {
   readonly report?: NodeReport;
 };
 
+export type FrozenQuery = {
+  /** The processes that the caller reaches, and its own. The callee refuses unless it has frozen for the same. */
+  readonly group: readonly string[];
+  readonly digests: readonly Digest[];
+  /** Ops that the whole group holds. The callee drops them from its op log. */
+  readonly settled: VersionVector | undefined;
+};
+
 export type ReclaimRequest = { readonly node: NodeId; readonly isDryRun: boolean; readonly deletesUnknown: boolean };
 
 /**
@@ -566,8 +574,11 @@ export type PeerCalls = {
   /**
    * Returns the callee's version vector once the writes that it has begun are durable. Refused with `UNAVAILABLE` when
    * garbage collection must not rely on this node, or it knows a member that is not among `members`.
+   * With `sparesFrozen`, deletes of what is frozen for absent members may still be open.
    */
-  readonly settle: (members: readonly NodeId[], signal: AbortSignal) => Promise<VersionVector>;
+  readonly settle: (members: readonly NodeId[], signal: AbortSignal, sparesFrozen?: boolean) => Promise<VersionVector>;
+  /** Returns the digests that the callee keeps for absent members: see `cluster/absence/freeze.ts`. Since protocol 8. */
+  readonly frozen: (query: FrozenQuery, signal: AbortSignal) => Promise<readonly Digest[]>;
   /** Resolves at once; the callee copies the blobs that its policy places there. Since protocol 3. */
   readonly offer: (offers: readonly Offer[], signal: AbortSignal) => Promise<void>;
   /** Like `readBlob`, for an upload that was offered to the caller. Ends soon after its commit, perhaps incomplete. */

@@ -16,6 +16,7 @@ import { hubRule } from "../../shared/config/sections/edge.ts";
 import { refusesInvitations } from "../../shared/config/sections/tls.ts";
 import { PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from "../../shared/limits.ts";
 import { VERSION } from "../../shared/version.ts";
+import { Freeze } from "../cluster/absence/freeze.ts";
 import { Enforcement } from "../cluster/accounts/enforcement.ts";
 import { Accounts } from "../cluster/accounts.ts";
 import { UntrustedNodes } from "../cluster/admission/untrusted-nodes.ts";
@@ -273,10 +274,11 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
   const replicate = new Replicate({ ...runtime, ...members, metadata, onContradicted, receivedRate });
   const audit = await AntiEntropy.open({ ...runtime, metadata, directory, periodMs: auditPeriodMs, laneRegistersMax });
   const newNode = await NewNode.open({ ...runtime, ...members, metadata, policy, config, isRescue });
+  const freeze = new Freeze({ ...runtime, ...storage, ...members, config });
   return {
     ...lower,
     members,
-    core: { ...runtime, ...storage, ...members, policy, inUse },
+    core: { ...runtime, ...storage, ...members, policy, inUse, freeze },
     baseInfo,
     ownInfo,
     access: { enforcement, untrustedNodes },

@@ -12,6 +12,8 @@ import type { CollectAnswer as _meridian_v1_CollectAnswer, CollectAnswer__Output
 import type { CollectRequest as _meridian_v1_CollectRequest, CollectRequest__Output as _meridian_v1_CollectRequest__Output } from './meridian/v1/CollectRequest.ts';
 import type { FetcherChoice as _meridian_v1_FetcherChoice, FetcherChoice__Output as _meridian_v1_FetcherChoice__Output } from './meridian/v1/FetcherChoice.ts';
 import type { FetcherProposal as _meridian_v1_FetcherProposal, FetcherProposal__Output as _meridian_v1_FetcherProposal__Output } from './meridian/v1/FetcherProposal.ts';
+import type { FrozenAnswer as _meridian_v1_FrozenAnswer, FrozenAnswer__Output as _meridian_v1_FrozenAnswer__Output } from './meridian/v1/FrozenAnswer.ts';
+import type { FrozenRequest as _meridian_v1_FrozenRequest, FrozenRequest__Output as _meridian_v1_FrozenRequest__Output } from './meridian/v1/FrozenRequest.ts';
 import type { HaveAnswer as _meridian_v1_HaveAnswer, HaveAnswer__Output as _meridian_v1_HaveAnswer__Output } from './meridian/v1/HaveAnswer.ts';
 import type { HaveRequest as _meridian_v1_HaveRequest, HaveRequest__Output as _meridian_v1_HaveRequest__Output } from './meridian/v1/HaveRequest.ts';
 import type { HoldAnswer as _meridian_v1_HoldAnswer, HoldAnswer__Output as _meridian_v1_HoldAnswer__Output } from './meridian/v1/HoldAnswer.ts';
@@ -56,6 +58,8 @@ export interface ProtoGrpcType {
       CollectRequest: MessageTypeDefinition<_meridian_v1_CollectRequest, _meridian_v1_CollectRequest__Output>
       FetcherChoice: MessageTypeDefinition<_meridian_v1_FetcherChoice, _meridian_v1_FetcherChoice__Output>
       FetcherProposal: MessageTypeDefinition<_meridian_v1_FetcherProposal, _meridian_v1_FetcherProposal__Output>
+      FrozenAnswer: MessageTypeDefinition<_meridian_v1_FrozenAnswer, _meridian_v1_FrozenAnswer__Output>
+      FrozenRequest: MessageTypeDefinition<_meridian_v1_FrozenRequest, _meridian_v1_FrozenRequest__Output>
       HaveAnswer: MessageTypeDefinition<_meridian_v1_HaveAnswer, _meridian_v1_HaveAnswer__Output>
       HaveRequest: MessageTypeDefinition<_meridian_v1_HaveRequest, _meridian_v1_HaveRequest__Output>
       HoldAnswer: MessageTypeDefinition<_meridian_v1_HoldAnswer, _meridian_v1_HoldAnswer__Output>

@@ -38,6 +38,8 @@ import type { FetcherChoice as _meridian_v1_FetcherChoice, FetcherChoice__Output
 import type { FetcherProposal as _meridian_v1_FetcherProposal, FetcherProposal__Output as _meridian_v1_FetcherProposal__Output } from './meridian/v1/FetcherProposal.ts';
 import type { ForwardAnswer as _meridian_v1_ForwardAnswer, ForwardAnswer__Output as _meridian_v1_ForwardAnswer__Output } from './meridian/v1/ForwardAnswer.ts';
 import type { ForwardRequest as _meridian_v1_ForwardRequest, ForwardRequest__Output as _meridian_v1_ForwardRequest__Output } from './meridian/v1/ForwardRequest.ts';
+import type { FrozenAnswer as _meridian_v1_FrozenAnswer, FrozenAnswer__Output as _meridian_v1_FrozenAnswer__Output } from './meridian/v1/FrozenAnswer.ts';
+import type { FrozenRequest as _meridian_v1_FrozenRequest, FrozenRequest__Output as _meridian_v1_FrozenRequest__Output } from './meridian/v1/FrozenRequest.ts';
 import type { HaveAnswer as _meridian_v1_HaveAnswer, HaveAnswer__Output as _meridian_v1_HaveAnswer__Output } from './meridian/v1/HaveAnswer.ts';
 import type { HaveRequest as _meridian_v1_HaveRequest, HaveRequest__Output as _meridian_v1_HaveRequest__Output } from './meridian/v1/HaveRequest.ts';
 import type { Heads as _meridian_v1_Heads, Heads__Output as _meridian_v1_Heads__Output } from './meridian/v1/Heads.ts';
@@ -164,6 +166,8 @@ export interface ProtoGrpcType {
       FetcherProposal: MessageTypeDefinition<_meridian_v1_FetcherProposal, _meridian_v1_FetcherProposal__Output>
       ForwardAnswer: MessageTypeDefinition<_meridian_v1_ForwardAnswer, _meridian_v1_ForwardAnswer__Output>
       ForwardRequest: MessageTypeDefinition<_meridian_v1_ForwardRequest, _meridian_v1_ForwardRequest__Output>
+      FrozenAnswer: MessageTypeDefinition<_meridian_v1_FrozenAnswer, _meridian_v1_FrozenAnswer__Output>
+      FrozenRequest: MessageTypeDefinition<_meridian_v1_FrozenRequest, _meridian_v1_FrozenRequest__Output>
       HaveAnswer: MessageTypeDefinition<_meridian_v1_HaveAnswer, _meridian_v1_HaveAnswer__Output>
       HaveRequest: MessageTypeDefinition<_meridian_v1_HaveRequest, _meridian_v1_HaveRequest__Output>
       Heads: MessageTypeDefinition<_meridian_v1_Heads, _meridian_v1_Heads__Output>

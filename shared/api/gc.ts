@@ -18,10 +18,21 @@ function amount(description: string) {
   return Type.Object({ count: count("Blobs and manifests."), bytes: count("Their size.") }, { description });
 }
 
+export const FrozenSchema = Type.Object(
+  {
+    members: listOf(Type.String(), "The absent members."),
+    at: text("When the node last froze what it stored. Clean-up goes on for what was pushed later."),
+    bytes: count("The size of the blobs and manifests that it stored then."),
+  },
+  { description: "What the node keeps from retention and collection, because absent members may need it." },
+);
+export type FrozenJson = Static<typeof FrozenSchema>;
+
 export const GcStateSchema = Type.Object({
   state: Type.Enum(["on", "waiting", "off"]),
   reason: optionalText("Why collection waits, or is off."),
   waitingFor: listOf(Type.String(), "Members that block collection."),
+  frozen: Type.Optional(FrozenSchema),
 });
 export type GcState = Static<typeof GcStateSchema>;
 

@@ -99,6 +99,8 @@ export const FIRST_PROTOCOL_WITH = {
   reserveTags: 8,
   /** Reports its progress with a paced upload, reads it in pieces, and accepts it for any possible write concern. */
   reportUpload: 8,
+  /** Answers `frozen`, and a barrier that skips absent members. */
+  frozen: 8,
 } as const;
 
 invariant(Math.max(...Object.values(FIRST_PROTOCOL_WITH)) <= PROTOCOL_VERSION_MAX, "this node has every feature");

@@ -40,12 +40,25 @@ export function durationField(options: TSchemaOptions = {}): TString {
   return checkedString((text) => parseDuration(text) !== undefined, "a duration such as 30s or 24h", options);
 }
 
+/** A duration, or a bare 0 that switches something off. Read it with `millisecondsOrZeroOf`. */
+export function durationOrZeroField(options: TSchemaOptions = {}): TUnsafe<string | number> {
+  return Type.Refine(
+    Type.Unsafe<string | number>({ type: ["string", "integer"], ...options }),
+    (value) => String(value) === "0" || parseDuration(String(value)) !== undefined,
+    (value) => `must be 0, or a duration such as 30s or 24h, not ${quoted(value)}`,
+  );
+}
+
 export function bytesOf(size: string | number): number {
   return validated(parseSize(String(size)));
 }
 
 export function millisecondsOf(duration: string): number {
   return validated(parseDuration(duration));
+}
+
+export function millisecondsOrZeroOf(value: string | number): number {
+  return String(value) === "0" ? 0 : millisecondsOf(String(value));
 }
 
 /** Unwraps the result of a parser whose input the schema has already accepted. */

@@ -4,12 +4,15 @@
  * A member accepts a manifest if it (1) stores the blobs, (2) has pinned them at a holder, or (3) already has the
  * manifest and only tags it. Cases 1 and 2 already protect a copy. The barrier covers case 3: a member that has seen
  * the delete can no longer tag the manifest, and its earlier tags are replicated here before the scan begins.
+ *
+ * A barrier that is given an `Absence` skips those members. Its caller must then spare what is frozen for them.
  */
 import type { GcState } from "../../../shared/api/gc.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { findIncomplete } from "../../storage/gc/references.ts";
+import type { Absence } from "../absence/contacts.ts";
 import { formerMembers, otherMembers } from "../membership/other-members.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
 import { syncBarrier } from "../replication/sync-barrier.ts";
@@ -50,33 +53,41 @@ export function removalState(deps: GcDeps): GcState {
 }
 
 /** Returns whether collection may run, as far as this node knows without asking a peer. */
-export function collectionState(deps: GcDeps): GcState {
+export function collectionState(deps: GcDeps, absence?: Absence): GcState {
   const state = removalState(deps);
   const reachable = new Set(deps.directory.reachable().map(({ nodeInfo }) => nodeInfo.node));
-  const unreachable = otherMemberIds(deps).filter((node) => !reachable.has(node));
+  const unreachable = otherMemberIds(deps).filter((node) => !reachable.has(node) && !absence?.absent.includes(node));
   return state.state !== "on" || unreachable.length === 0
     ? state
     : waitingState(`${unreachable.join(", ")} cannot be reached`, unreachable);
 }
 
+/** Adds to the state of a cycle what is frozen, or why collection cannot go on without the unreachable members. */
+export function withFreeze(deps: GcDeps, state: GcState): GcState {
+  const frozen = deps.freeze.status();
+  const why = state.waitingFor.length > 0 && removalState(deps).state === "on" ? deps.freeze.whyWaiting() : undefined;
+  return { ...state, ...(why !== undefined && { reason: `${state.reason}; ${why}` }), ...(frozen && { frozen }) };
+}
+
 /** Resolves with `on` once this node and every member hold each other's ops from before the call. */
-export async function passBarrier(deps: GcDeps, signal: AbortSignal): Promise<GcState> {
+export async function passBarrier(deps: GcDeps, signal: AbortSignal, absence?: Absence): Promise<GcState> {
   const { metadata } = deps;
-  const before = collectionState(deps);
+  const sparesFrozen = absence !== undefined;
+  const before = collectionState(deps, absence);
   if (before.state !== "on") return before;
 
   await metadata.writeGate.releaseDiskReserve();
   const members = [metadata.self.node, ...otherMemberIds(deps)];
   const behind = await syncBarrier(
-    deps,
+    { ...deps, absence },
     BARRIER_TIMEOUT_MS,
     signal,
-    async (link, deadline) => await link.settle(members, deadline),
+    async (link, deadline) => await link.settle(members, deadline, sparesFrozen),
   );
   if (behind.length > 0) return waitingState(`no confirmation from ${behind.join(", ")}`, behind);
   const incomplete = await findIncomplete(metadata.reader.view);
   if (incomplete !== undefined) return waitingState(`the manifest ${incomplete} has not arrived whole`);
-  const unsettled = await deps.addWins.settle();
+  const unsettled = await deps.addWins.settle(sparesFrozen);
   return unsettled === undefined ? removalState(deps) : waitingState(unsettled);
 }
 
@@ -84,11 +95,12 @@ export async function passBarrier(deps: GcDeps, signal: AbortSignal): Promise<Gc
 export async function answerBarrier(
   deps: Pick<GcDeps, "metadata" | "blobs" | "directory" | "membership" | "addWins">,
   members: readonly NodeId[],
+  sparesFrozen: boolean,
 ): Promise<VersionVector> {
   const { metadata } = deps;
   // Free some disk space if necessary: the caller waits until its deletes are stored here.
   await metadata.writeGate.releaseDiskReserve();
-  const unsettled = await deps.addWins.settle();
+  const unsettled = await deps.addWins.settle(sparesFrozen);
   let held = metadata.versionVector();
   await metadata.settled(() => {
     held = metadata.versionVector();

@@ -26,7 +26,7 @@ import { eachLiveManifest, findReferences } from "../../storage/gc/references.ts
 import { readState, saveState } from "../../storage/metadata/saved-state.ts";
 import { pause } from "../runtime/deadline.ts";
 import { untilDueMs } from "../runtime/schedule.ts";
-import { collectionState, removalState, waitingState } from "./barrier.ts";
+import { collectionState, removalState, waitingState, withFreeze } from "./barrier.ts";
 import { type CycleOutcome, runCycle } from "./cycle.ts";
 import { Evictor } from "./evictor.ts";
 import { createTableScan, type GcDeps, type PassDeps } from "./gc-deps.ts";
@@ -80,9 +80,10 @@ export class Collector {
   }
 
   state(): GcState {
-    const now = collectionState(this.#deps);
-    if (now.state !== "on" || this.#lastState?.state !== "waiting") return now;
-    return { ...this.#lastState, reason: `in the last cycle, ${this.#lastState.reason ?? ""}` };
+    const now = collectionState(this.#deps, this.#deps.freeze.absence());
+    if (now.state !== "on" || this.#lastState?.state !== "waiting") return withFreeze(this.#deps, now);
+    const { reason = "", waitingFor } = this.#lastState;
+    return withFreeze(this.#deps, waitingState(`in the last cycle, ${reason}`, waitingFor));
   }
 
   async why(digest: Digest, signal: AbortSignal): Promise<GcWhy> {

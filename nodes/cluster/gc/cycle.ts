@@ -1,10 +1,14 @@
 /** One garbage collection cycle on this node: the barrier, the sweep for garbage, and eviction of surplus copies. */
 import { GC_LISTED_MAX, type GcCycle, type GcState } from "../../../shared/api/gc.ts";
+import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
 import { Sweep, type SweepDeps } from "../../storage/gc/sweep.ts";
+import { markedGarbage } from "../../storage/gc/tables.ts";
 import type { TableScan } from "../../storage/rows/table-scan.ts";
+import type { Absence } from "../absence/contacts.ts";
 import { emptyFormerLogs } from "../replication/former-logs.ts";
-import { passBarrier } from "./barrier.ts";
+import { passBarrier, waitingState, withFreeze } from "./barrier.ts";
 import type { Evictor } from "./evictor.ts";
 import type { PassDeps } from "./gc-deps.ts";
 
@@ -18,8 +22,14 @@ export async function runCycle(
   const { blobs, config, clock, metadata, policy, transfers, evictor, workers, onFreed } = deps;
   const startedMs = blobs.pins.nowMs();
   const heldBefore = metadata.versionVector();
-  const state = await passBarrier(deps, workers.signal);
-  if (!isDryRun && state.state === "on") await emptyFormerLogs(deps, heldBefore);
+  const absence = deps.freeze.absence();
+  const barrier = await passBarrier(deps, workers.signal, absence);
+  if (!isDryRun && barrier.state === "on" && absence === undefined) await emptyFormerLogs(deps, heldBefore);
+  const unfrozen =
+    barrier.state === "on" && absence !== undefined
+      ? await findUnfrozenGarbage(deps, absence, tableScan, isDryRun ? undefined : heldBefore)
+      : undefined;
+  const state = withFreeze(deps, typeof unfrozen === "string" ? waitingState(unfrozen) : barrier);
   if (!isDryRun && (state.state === "off" || metadata.fenceReason() !== undefined)) return state;
 
   const tally = new CycleTally();
@@ -29,11 +39,33 @@ export async function runCycle(
   };
   const stableAtMs = state.state === "on" ? startedMs : 0;
   const isBarred: SweepDeps["isBarred"] = (repo) => !policy.current().isUnknown && !transfers.residency.allows(repo);
-  const sweep = new Sweep({ ...deps, periods: config.gc, tableScan, stableAtMs, isBarred, isDryRun, onGarbage });
+  const isFrozen: SweepDeps["isFrozen"] = (digest) => typeof unfrozen === "object" && !unfrozen.has(digest);
+  const rules = { periods: config.gc, stableAtMs, isBarred, isFrozen };
+  const sweep = new Sweep({ ...deps, ...rules, tableScan, isDryRun, onGarbage });
   await sweep.run();
   await evictor.run(isDryRun, tableScan, ({ digest, size }) => tally.add(digest, size, "evicted"));
   if (!isDryRun) await blobs.pins.save();
   return { ...state, cycle: tally.finish(clock.wallMs(), sweep.visitedBytes) };
+}
+
+/**
+ * Returns the marked garbage that no absent member knows, or why that cannot be told. Garbage without a mark only gets
+ * one in this cycle, so it need not be asked for.
+ */
+async function findUnfrozenGarbage(
+  { freeze, workers }: PassDeps,
+  absence: Absence,
+  tableScan: TableScan,
+  settled: VersionVector | undefined,
+): Promise<ReadonlySet<Digest> | string> {
+  const marked = new Set<Digest>();
+  for await (const digest of markedGarbage(tableScan)) if (!freeze.has(digest)) marked.add(digest);
+  try {
+    return marked.difference(await freeze.frozenAmong(absence, marked, workers.signal, settled));
+  } catch (cause) {
+    if (!(cause instanceof RegistryError)) throw cause;
+    return `collection cannot go on without ${absence.absent.join(", ")}: ${cause.message}`;
+  }
 }
 
 type Item = GcCycle["items"][number];

@@ -9,6 +9,7 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { TableScan, type TableScanOptions } from "../../storage/rows/table-scan.ts";
 import { StoredView } from "../../storage/rows/view.ts";
 import type { Uploads } from "../../storage/uploads/uploads.ts";
+import type { Freeze } from "../absence/freeze.ts";
 import type { BucketNeighbours } from "../bucket/bucket-neighbours.ts";
 import type { PrefixLocks } from "../bucket/prefix-locks.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
@@ -34,7 +35,8 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "diskCache" | "clock" | "timers
   readonly bucketNeighbours: BucketNeighbours;
   readonly prefixLocks: PrefixLocks;
   /** `settle` returns a reason if a tag may still override a concurrent delete of its image (add-wins). */
-  readonly addWins: { readonly settle: () => Promise<string | undefined> };
+  readonly addWins: { readonly settle: (sparesFrozen: boolean) => Promise<string | undefined> };
+  readonly freeze: Freeze;
   readonly retention: Pick<Retention, "run">;
   readonly transfers: Pick<Transfers, "residency" | "fetchBlob">;
   /** Overrides how many eviction candidates one scan selects. Only simulations set it. */

@@ -20,6 +20,8 @@ export type AskMembersDeps = {
   readonly directory: Pick<PeerDirectory, "peers" | "reachable">;
   readonly membership: Pick<Membership, "members">;
   readonly timers: Timers;
+  /** Members to leave out, as if they were none. Only for clean-up that spares what is frozen for them. */
+  readonly absence?: { readonly absent: readonly NodeId[] } | undefined;
 };
 
 /** `timeoutMs` covers all of `call`, and grows on a congested link. Omit it only if `signal` bounds the call. */
@@ -89,7 +91,9 @@ export async function askMembers<Answer>(
   call: (link: PeerLink, deadline: AbortSignal, node: NodeId) => Promise<Answer>,
 ): Promise<{ readonly answers: ReadonlyMap<NodeId, Answer>; readonly unanswered: ReadonlyMap<NodeId, CallFailure> }> {
   const reachable = new Map(deps.directory.reachable().map((peer) => [peer.nodeInfo.node, peer]));
-  const calls = otherMembers(deps.directory, deps.membership).map(async ({ node }) => ({
+  const { directory, membership, absence } = deps;
+  const members = otherMembers(directory, membership).filter(({ node }) => absence?.absent.includes(node) !== true);
+  const calls = members.map(async ({ node }) => ({
     node,
     asked: await askPeer(
       deps,

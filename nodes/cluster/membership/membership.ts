@@ -80,6 +80,12 @@ export class Membership {
     return this.#swim.members().map((view) => this.#memberOf(view));
   }
 
+  /** Whether the node is known, and has neither left nor been evicted. */
+  isMember(node: NodeId): boolean {
+    const known = this.#swim.updateFor(node);
+    return known !== undefined && known.standing !== "left" && !isEvicted(known);
+  }
+
   /** Whether another node needs an admission to return. That includes an invited node that has left. */
   isEvicted(node: NodeId): boolean {
     if (node === this.#deps.metadata.self.node) return false;

@@ -33,7 +33,7 @@ export class DueRepositories {
   readonly #rulesHashes = new WeakMap<Policy, SectionFingerprint>();
   /** The repositories from the last `list` that have neither changed nor been postponed since. */
   #dueEntries = new Map<RepositoryName, readonly QueueEntry[]>();
-  /** Repositories whose images in use have changed since the last `list`. After a restart, the daily rescan finds them. */
+  /** Repositories passed to `rescan` since the last `list`. After a restart, the daily rescan finds them. */
   #relisted = new Set<RepositoryName>();
 
   constructor(deps: DueRepositoriesDeps) {
@@ -45,15 +45,18 @@ export class DueRepositories {
       batchMs: BATCH_MS,
     });
     deps.workers.add(subscription);
-    deps.inUse.onChange((repos) => {
-      for (const repo of repos) if (hasRetention(deps.policy.current(), repo)) this.#relisted.add(repo);
-    });
+    deps.inUse.onChange((repos) => this.rescan(repos));
     deps.policy.onChange(() => subscription.wake());
     deps.membership.onChanged(() => subscription.wake());
   }
 
   get size(): number {
     return this.#dueEntries.size;
+  }
+
+  /** Makes repositories due for a reason that the feed does not show. */
+  rescan(repos: Iterable<RepositoryName>): void {
+    for (const repo of repos) if (hasRetention(this.#deps.policy.current(), repo)) this.#relisted.add(repo);
   }
 
   async list(): Promise<readonly RepositoryName[]> {
@@ -100,7 +103,7 @@ export class DueRepositories {
   #fingerprint(): Fingerprint | "off" {
     const policy = this.#deps.policy.current();
     if (expiryRules(policy).length === 0) return "off";
-    // Treat all members as alive: nothing is deleted while one is down, so a restart need not change any owner.
+    // Treat all members as alive: what has expired before one went down is frozen, so its outage need not cause a sweep.
     const members = this.#deps.membership.members().filter(({ status }) => isInCluster(status));
     const ring = new Ring(
       members.map(({ node, region, labels, protocol }) => ({ node, region, labels, protocol, status: "alive" })),

@@ -2,7 +2,8 @@
  * Carries out the retention rules. Every node scans, so that any can take over; the ring picks the one that deletes
  * from a repository. Three things keep it from breaking an image that is pushed elsewhere at the same time:
  *
- * - It deletes only just after a barrier with every member, under a policy without conflict.
+ * - It deletes only just after a barrier, under a policy without conflict. If the barrier has skipped absent members,
+ *   it spares what is frozen for them.
  * - Its deletes lose against any concurrent write (`isRetentionDelete`), and a push rewrites the manifests it relies on.
  * - It deletes top down, one level between two barriers. So if an image survives, that is known here before its
  *   children and signatures are touched.
@@ -24,6 +25,8 @@ import type { Ring } from "../../protocol/placement.ts";
 import { ownersOf } from "../../protocol/placement.ts";
 import { type Expired, nameOf, namesOf } from "../../protocol/retention.ts";
 import { DamagedRowError } from "../../storage/schema/envelope.ts";
+import type { Absence } from "../absence/contacts.ts";
+import type { Freeze } from "../absence/freeze.ts";
 import { currentRing } from "../membership/current-ring.ts";
 import type { MemberSources } from "../membership/outdated-members.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
@@ -63,7 +66,7 @@ const DELETE_PAUSE_MS = 2;
 export type RetentionDeps = RetentionPausesDeps &
   DueRepositoriesDeps &
   MemberSources &
-  SyncBarrierDeps & { readonly policy: PolicyView; readonly telemetry: Telemetry };
+  SyncBarrierDeps & { readonly policy: PolicyView; readonly telemetry: Telemetry; readonly freeze: Freeze };
 
 export type RetentionRun = {
   readonly tags: number;
@@ -85,6 +88,8 @@ type RunState = {
   listed: ReadonlySet<string>;
   /** The version vector from before the last barrier. */
   settled: VersionVector;
+  /** The members that the last barrier has skipped. */
+  absence: Absence | undefined;
 };
 
 export class Retention {
@@ -93,6 +98,8 @@ export class Retention {
   readonly #ring: () => Ring;
   readonly #due: DueRepositories;
   readonly #mutex = new Mutex();
+  /** Repositories in which frozen images have expired. */
+  readonly #spared = new Set<RepositoryName>();
   #scanMs = 0;
   /** The members that failed the last barrier. */
   #behind: readonly NodeId[] = [];
@@ -102,6 +109,10 @@ export class Retention {
     this.pauses = new RetentionPauses(deps);
     this.#ring = currentRing(deps.membership);
     this.#due = new DueRepositories(deps);
+    deps.freeze.onThawed(() => {
+      this.#due.rescan(this.#spared);
+      this.#spared.clear();
+    });
     deps.workers.add({
       name: "retention",
       startDelayMs: PERIOD_MS_MIN,
@@ -115,10 +126,12 @@ export class Retention {
 
   /** Lists what `policy` would delete now, and what retention would have to wait for. */
   async plan(policy: Policy, signal: AbortSignal, onRead?: OnScanProgress): Promise<RetentionPlanJson> {
-    const plan = await planRetention(this.#deps, policy, signal, onRead);
+    // The plan lists frozen images too, because the policy will delete them once the absent members are back.
+    const absence = this.#deps.freeze.absence();
+    const plan = await planRetention({ ...this.#deps, absence }, policy, signal, onRead);
     const { onProbation: jump } = this.#deps.ageClock.now();
     if (jump !== undefined) plan.clockJump = { byMs: jump.byMs, until: new Date(jump.untilMs).toISOString() };
-    const waitingFor = plan.deletes.length === 0 ? undefined : await this.#findBlocker(signal);
+    const waitingFor = plan.deletes.length === 0 ? undefined : await this.#findBlocker(absence, signal);
     return waitingFor === undefined ? plan : { ...plan, waitingFor };
   }
 
@@ -153,6 +166,7 @@ export class Retention {
       scannedAtMs: 0,
       listed: new Set(),
       settled: new VersionVector(),
+      absence: undefined,
     };
     let waitingFor: string | undefined;
     try {
@@ -186,24 +200,39 @@ export class Retention {
     return expiring;
   }
 
-  #isResponsible(repo: RepositoryName): boolean {
+  #isResponsible(repo: RepositoryName, absence: Absence | undefined): boolean {
     const { membership, metadata } = this.#deps;
-    return ownersOf({ kind: "repository", ring: this.#ring(), repo }, membership.members())[0] === metadata.self.node;
+    const present = membership.members().filter(({ node }) => absence?.absent.includes(node) !== true);
+    return ownersOf({ kind: "repository", ring: this.#ring(), repo }, present)[0] === metadata.self.node;
   }
 
   /** Returns the top level of what has expired, if this node is to delete it. */
-  async #expiredIn(repo: RepositoryName, { policy, signal }: RunState): Promise<readonly Expired[]> {
+  async #expiredIn(repo: RepositoryName, progress: RunState): Promise<readonly Expired[]> {
+    const { policy, signal, absence } = progress;
     if (!hasRetention(policy, repo)) {
       await this.#due.postpone(repo, policy, undefined);
       return [];
     }
-    const isMarkingOnly = !this.#isResponsible(repo);
-    const scanned = await scanRepository(this.#deps, policy, repo, { signal, isMarkingOnly });
+    const isMarkingOnly = !this.#isResponsible(repo, absence);
+    const scanned = await scanRepository({ ...this.#deps, absence }, policy, repo, { signal, isMarkingOnly });
     await storeMarks(this.#deps.metadata, scanned);
     assertPullsKnown(scanned.pulls);
-    const topLevel = isMarkingOnly ? [] : scanned.expired.filter(isTopLevel);
+    const topLevel = isMarkingOnly ? [] : await this.#unfrozen(repo, scanned.expired.filter(isTopLevel), progress);
     if (topLevel.length === 0) await this.#due.postpone(repo, policy, nextScanMs(scanned));
     return topLevel;
+  }
+
+  /** A frozen image keeps its tags, and thereby its children and signatures, which never become the top level. */
+  async #unfrozen(
+    repo: RepositoryName,
+    expired: readonly Expired[],
+    { absence, signal }: RunState,
+  ): Promise<readonly Expired[]> {
+    if (absence === undefined) return expired;
+    const digests = expired.map(({ digest }) => digest);
+    const frozen = await this.#deps.freeze.frozenAmong(absence, digests, signal);
+    if (frozen.size > 0) this.#spared.add(repo);
+    return expired.filter(({ digest }) => !frozen.has(digest));
   }
 
   async #deleteInRounds(repositories: readonly RepositoryName[], progress: RunState): Promise<void> {
@@ -225,7 +254,8 @@ export class Retention {
   async #deleteBatch(repo: RepositoryName, batch: readonly Expired[], progress: RunState): Promise<void> {
     const { metadata, policy, clock, timers, telemetry } = this.#deps;
     if (clock.monotonicMs() - progress.barrierAtMs > BARRIER_VALID_MS) await this.#passBarrier(progress);
-    const unused = await this.#stillUnused(repo, batch, progress);
+    // A member may have called, or become absent, since the scan.
+    const unused = await this.#unfrozen(repo, await this.#stillUnused(repo, batch, progress), progress);
     for (const [rule, items] of Map.groupBy(unused, (one) => one.rule)) {
       const reason = "prefix" in rule ? `unusedFor of ${rule.prefix}` : formatRule(ruleJson(rule));
       const actor = `${RETENTION_ACTOR_PREFIX}${reason}`.slice(0, ACTOR_LENGTH_MAX);
@@ -249,10 +279,10 @@ export class Retention {
   async #stillUnused(
     repo: RepositoryName,
     batch: readonly Expired[],
-    { signal, scannedAtMs }: RunState,
+    { signal, scannedAtMs, absence }: RunState,
   ): Promise<readonly Expired[]> {
     const ask = batch.every(({ pulledForMs }) => pulledForMs === 0) ? askLastPushes : askLastPulls;
-    const pulls = await ask(this.#deps, repo, batch.flatMap(namesOf), signal);
+    const pulls = await ask({ ...this.#deps, absence }, repo, batch.flatMap(namesOf), signal);
     assertPullsKnown(pulls);
     const ages = this.#deps.ageClock.now();
     return batch.filter((one) => {
@@ -265,16 +295,20 @@ export class Retention {
 
   async #passBarrier(progress: RunState): Promise<void> {
     progress.settled = this.#deps.metadata.versionVector();
-    const blocker = await this.#findBlocker(progress.signal);
+    progress.absence = this.#deps.freeze.absence();
+    const blocker = await this.#findBlocker(progress.absence, progress.signal);
     if (blocker !== undefined) throw blockedError(blocker);
     progress.barrierAtMs = this.#deps.clock.monotonicMs();
   }
 
-  async #findBlocker(signal: AbortSignal): Promise<string | undefined> {
+  async #findBlocker(absence: Absence | undefined, signal: AbortSignal): Promise<string | undefined> {
     const { metadata, policy } = this.#deps;
-    const behind = await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, signal);
+    const behind = await syncBarrier({ ...this.#deps, absence }, BARRIER_TIMEOUT_MS, signal);
     this.#behind = behind;
-    if (behind.length > 0) return `not caught up with ${behind.join(", ")}`;
+    if (behind.length > 0) {
+      const why = this.#deps.freeze.whyWaiting();
+      return `not caught up with ${behind.join(", ")}${why === undefined ? "" : `; ${why}`}`;
+    }
     const outdated = outdatedMembers(this.#deps).map(({ name }) => name);
     if (outdated.length > 0) return `too old, or of unknown version: ${outdated.join(", ")}`;
     if (metadata.unapplied.size > 0) return `${metadata.self.node} holds changes that it cannot apply`;

@@ -9,6 +9,8 @@
  * Collection and purges must leave the bytes that a repair needs, and pass two barriers before they remove anything.
  * The first brings the delete and the tag to the collecting node. No member confirms the second before it holds both
  * writes and has judged them: see `settle`.
+ *
+ * While members are absent, a run closes only the deletes of what they cannot know. The others stay pending.
  */
 
 import { supports } from "../../../shared/cluster/protocol-features.ts";
@@ -17,9 +19,12 @@ import { winnerOf } from "../../../shared/crdt/register.ts";
 import { nameInScope } from "../../../shared/crdt/register-kinds.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
+import type { Absence } from "../../cluster/absence/contacts.ts";
+import type { Freeze } from "../../cluster/absence/freeze.ts";
 import { otherMembers } from "../../cluster/membership/other-members.ts";
 import { type MemberSources, outdatedMembers } from "../../cluster/membership/outdated-members.ts";
 import { type SyncBarrierDeps, syncBarrier } from "../../cluster/replication/sync-barrier.ts";
@@ -28,6 +33,7 @@ import { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { Progress, Workers } from "../../cluster/runtime/worker.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { findIncomplete } from "../../storage/gc/references.ts";
+import { subjectOfTag } from "../../storage/images/repository-graph.ts";
 import {
   addsPendingDelete,
   countMiss,
@@ -57,16 +63,23 @@ const LOOKUP_ATTEMPTS_MAX = 5;
 export type AddWinsRepairDeps = DeletedContentDeps &
   SyncBarrierDeps &
   MemberSources &
-  Pick<Ports, "telemetry"> & { readonly policy: Pick<PolicyView, "current">; readonly workers: Workers };
+  Pick<Ports, "telemetry"> & {
+    readonly policy: Pick<PolicyView, "current">;
+    readonly workers: Workers;
+    readonly freeze: Freeze;
+  };
 
 /** `isDue`: a repair is outstanding. `isNeeded`: some tag needs the part, whether or not it overrides the delete. */
 type Evaluation = { readonly key: PartKey; readonly isDue: boolean; readonly isNeeded: boolean };
+
+/** Why a tag may still override a delete. With `isOnlyFrozen`, it can only be a tag of an absent member. */
+type Unsettled = { readonly reason: string; readonly isOnlyFrozen?: boolean };
 
 export class AddWinsRepair {
   readonly #deps: AddWinsRepairDeps;
   readonly #runs = new Mutex();
   readonly #wake = new Notifier();
-  #nextRun: Promise<string | undefined> | undefined;
+  #nextRun: Promise<Unsettled | undefined> | undefined;
   #pendingCount = 0;
   #isSettled = false;
 
@@ -94,12 +107,16 @@ export class AddWinsRepair {
     return (await pendingDeletes(this.#deps.metadata.reader.view).next()).done !== true;
   }
 
-  /** Judges every pending delete. Returns why a tag may still override one, or `undefined` if no tag can. */
-  async settle(): Promise<string | undefined> {
-    return await this.#sharedRun().catch((cause: unknown) => {
+  /**
+   * Judges every pending delete. Returns why a tag may still override one, or `undefined` if no tag can. With
+   * `sparesFrozen`, the caller removes nothing that is frozen, so the deletes of that do not count.
+   */
+  async settle(sparesFrozen = false): Promise<string | undefined> {
+    const unsettled = await this.#sharedRun().catch((cause: unknown): Unsettled => {
       if (cause instanceof InvariantError) throw cause;
-      return `deletes could not be compared with tags: ${messageOf(cause)}`;
+      return { reason: `deletes could not be compared with tags: ${messageOf(cause)}` };
     });
+    return sparesFrozen && unsettled?.isOnlyFrozen === true ? undefined : unsettled?.reason;
   }
 
   async #work(): Promise<Progress> {
@@ -114,7 +131,7 @@ export class AddWinsRepair {
   }
 
   /** The members' barriers call `settle` at about the same time, so callers share the next run that has not begun. */
-  async #sharedRun(): Promise<string | undefined> {
+  async #sharedRun(): Promise<Unsettled | undefined> {
     this.#nextRun ??= this.#runs.run(async () => {
       await Promise.resolve();
       this.#nextRun = undefined;
@@ -123,26 +140,49 @@ export class AddWinsRepair {
     return await this.#nextRun;
   }
 
-  async #run(): Promise<string | undefined> {
-    const { metadata, directory, membership } = this.#deps;
+  async #run(): Promise<Unsettled | undefined> {
+    const { metadata, freeze } = this.#deps;
     this.#deps.workers.signal.throwIfAborted();
     if (!(await this.hasPending())) return undefined;
     await this.#repairAll(this.#clusterState(new VersionVector()));
 
+    const absence = freeze.absence();
+    const onlyFrozen = absence && { reason: mayHaveTagged(absence.absent), isOnlyFrozen: true };
+    if (absence !== undefined && (await this.#pages(absence).next()).done === true) return onlyFrozen;
+
     const settled = metadata.versionVector();
-    const reachable = new Set(directory.reachable().map(({ nodeInfo }) => nodeInfo.node));
-    const unreachable = otherMembers(directory, membership).flatMap(({ node }) => (reachable.has(node) ? [] : node));
-    const behind =
-      unreachable.length > 0
-        ? unreachable
-        : await syncBarrier(this.#deps, BARRIER_TIMEOUT_MS, this.#deps.workers.signal);
-    if (behind.length > 0) return `${behind.join(", ")} may have tagged a deleted image`;
+    const behind = await this.#passBarrier(absence);
+    if (behind.length > 0) return { reason: mayHaveTagged(behind) };
     const incomplete = await findIncomplete(metadata.reader.view);
 
     const cluster = this.#clusterState(settled);
-    await this.#repairAll(cluster);
-    if (incomplete !== undefined) return `the manifest ${incomplete} has not arrived whole`;
-    return (await this.#closeAll(cluster)) ? undefined : "a deleted image that a tag needs is not restored yet";
+    await this.#repairAll(cluster, absence);
+    if (incomplete !== undefined) return { reason: `the manifest ${incomplete} has not arrived whole` };
+    if (!(await this.#closeAll(cluster, absence))) {
+      return { reason: "a deleted image that a tag needs is not restored yet" };
+    }
+    return (await this.hasPending()) ? onlyFrozen : undefined;
+  }
+
+  /** Returns the members that have not passed. Calls none while one is unreachable, since this runs twice a second. */
+  async #passBarrier(absence: Absence | undefined): Promise<readonly string[]> {
+    const { directory, membership, workers } = this.#deps;
+    const reachable = new Set(directory.reachable().map(({ nodeInfo }) => nodeInfo.node));
+    const unreachable = otherMembers(directory, membership).flatMap(({ node }) => (reachable.has(node) ? [] : node));
+    if (unreachable.length > 0 && absence === undefined) return unreachable;
+    return await syncBarrier({ ...this.#deps, absence }, BARRIER_TIMEOUT_MS, workers.signal);
+  }
+
+  /** Yields the pending deletes. With `absence`, leaves out those of what is frozen. */
+  async *#pages(absence: Absence | undefined): AsyncGenerator<readonly PendingDelete[], void> {
+    const { metadata, freeze, workers } = this.#deps;
+    for await (const page of pendingDeletes(metadata.reader.view)) {
+      const digests = page.flatMap(({ key }) => imageOf(key) ?? []);
+      const frozen: ReadonlySet<Digest | undefined> =
+        absence === undefined ? new Set() : await freeze.frozenAmong(absence, digests, workers.signal);
+      const unfrozen = page.filter(({ key }) => !frozen.has(imageOf(key)));
+      if (unfrozen.length > 0) yield unfrozen;
+    }
   }
 
   #clusterState(settled: VersionVector): ClusterState {
@@ -162,11 +202,11 @@ export class AddWinsRepair {
   }
 
   /** Repeats until a pass writes nothing: only a restored image shows that its signatures are needed too. */
-  async #repairAll(cluster: ClusterState): Promise<void> {
+  async #repairAll(cluster: ClusterState, absence?: Absence): Promise<void> {
     for (let hasWritten = true; hasWritten; ) {
       hasWritten = false;
       this.#pendingCount = 0;
-      for await (const page of pendingDeletes(this.#deps.metadata.reader.view)) {
+      for await (const page of this.#pages(absence)) {
         this.#pendingCount += page.length;
         for (const pending of page) if (await this.#repair(pending, cluster)) hasWritten = true;
       }
@@ -233,12 +273,12 @@ export class AddWinsRepair {
   }
 
   /** Closes the pending deletes that need nothing more, and reports whether no repair is outstanding. */
-  async #closeAll(cluster: ClusterState): Promise<boolean> {
+  async #closeAll(cluster: ClusterState, absence: Absence | undefined): Promise<boolean> {
     const { metadata } = this.#deps;
     let isDone = true;
     // Evaluate against the current version vector, because writes received during the barrier may need another repair.
     const next = { ...cluster, settled: metadata.versionVector() };
-    for await (const page of pendingDeletes(metadata.reader.view)) {
+    for await (const page of this.#pages(absence)) {
       this.#deps.workers.signal.throwIfAborted();
       // Deletes are judged outside the transaction, so that pushes do not wait.
       const judged: Evaluation[] = [];
@@ -269,6 +309,15 @@ export class AddWinsRepair {
     // Keep the record that this node deleted a needed part on purpose: another delete's repair may yet undo it.
     if (!isNeeded || winnerOf(register)?.value.kind !== "removed") dropOwnDelete(transaction, key);
   }
+}
+
+function mayHaveTagged(members: readonly string[]): string {
+  return `${members.join(", ")} may have tagged a deleted image`;
+}
+
+/** Returns the digest that a member must know to need the part. For a signature's tag, that is the signed image. */
+function imageOf(key: PartKey): Digest | undefined {
+  return key.kind === "tag" ? subjectOfTag(key.tag) : key.digest;
 }
 
 function logFieldsOf(key: PartKey): Readonly<Record<string, string>> {

@@ -30,6 +30,8 @@ export type SweepDeps = {
   readonly stableAtMs: number;
   /** Whether the policy keeps the repository out of this region. */
   readonly isBarred: IsBarred;
+  /** Whether a member that the barrier has skipped may need the digest. Such garbage is only marked. */
+  readonly isFrozen: (digest: Digest) => boolean;
   readonly isDryRun: boolean;
   readonly onGarbage: (digest: Digest, bytes: number, stage: GarbageStage) => void;
 };
@@ -102,6 +104,7 @@ export class Sweep {
       return "grace";
     }
 
+    if (this.#deps.isFrozen(digest)) return mark.stage;
     const stage = stageAt(stableAtMs, mark, await blobs.pins.lastExpiry(digest), periods);
     if (stage === mark.stage || isDryRun) return stage;
     const isMoved = stage === "trash" ? await this.#trash(digest) : await this.#remove(digest);

@@ -21,6 +21,13 @@ export async function* storedManifests(tableScan: TableScan): AsyncGenerator<rea
   }
 }
 
+/** Yields the digests that are in their grace period or in the trash. */
+export async function* markedGarbage(tableScan: TableScan): AsyncGenerator<Digest, void> {
+  for await (const page of tableScan.pages(keys.GARBAGE_MARKS.all)) {
+    for (const { key } of page) yield keys.digestPart(key, 0);
+  }
+}
+
 /** Yields the links of blobs that were uploaded or mounted at this node. These rows outlive a delete of the blob. */
 export function uploadLinks(tableScan: TableScan): AsyncGenerator<RepoDigest, void> {
   return namesIn(tableScan, keys.BLOB_LINKS.all);

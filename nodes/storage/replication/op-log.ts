@@ -52,6 +52,8 @@ export class EquivocationError extends Error {
 export async function readBatch(view: View, origin: Origin, seq: number): Promise<OpBatch | undefined> {
   const start = { origin, from: seq, base: await chainAt(view, { origin, seq: seq - 1 }) };
   if (start.base.length === 0) return undefined;
+  // The chain before the first op is always known, and the run that is kept for its last chain may begin with that op.
+  if (seq === 1 && originIn(await view.get(keys.ORIGINS.row(origin))).logFrom > 1) return undefined;
   const rows = view.rows(keys.OP_LOG.from(origin, seq), { limit: OP_BATCH_OPS_MAX });
   for await (const batch of batchesOf(rows, start)) return batch;
   return undefined;
@@ -236,6 +238,15 @@ export class OpLog {
     if (!dispensable.coversEntry({ origin, ...row })) return false;
     await this.#restartRing(origin, row);
     return true;
+  }
+
+  /** Drops the ops up to `dot` from the ring, so that a peer without them gets a catch-up session. */
+  async trimUpto({ origin, seq }: Dot): Promise<void> {
+    const row = await readOrigin(this.#rows, origin);
+    const logFrom = Math.min(seq, row.upto) + 1;
+    if (logFrom <= row.logFrom) return;
+    await this.#deleteRuns(origin, row, logFrom);
+    putOrigin(this.#rows, origin, withRingFrom(row, logFrom));
   }
 
   async #restartRing(origin: Origin, row: HeldOrigin): Promise<void> {

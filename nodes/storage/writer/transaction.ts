@@ -215,6 +215,11 @@ export class Transaction extends MetadataReader {
     return await this.#deps.log.empty(origin, dispensable);
   }
 
+  /** See `OpLog.trimUpto`. */
+  async trimLog(dot: Dot): Promise<void> {
+    await this.#deps.log.trimUpto(dot);
+  }
+
   putScrub(scrub: ScrubRow): void {
     this.#deps.rows.put(keys.SCRUB, encodeScrub(scrub));
   }

@@ -1,10 +1,17 @@
 import { Type } from "typebox";
 
-import { closedObject, durationField, millisecondsOf } from "../../yaml/fields.ts";
+import {
+  closedObject,
+  durationField,
+  durationOrZeroField,
+  millisecondsOf,
+  millisecondsOrZeroOf,
+} from "../../yaml/fields.ts";
 import { section } from "../section.ts";
 
 const GRACE_DEFAULT = "24h";
 const TRASH_DEFAULT = "48h";
+const ABSENT_AFTER_DEFAULT = "1h";
 const PERIOD_MS_MIN = 1_000;
 const HOUR_MS = 60 * 60 * 1000;
 
@@ -34,6 +41,13 @@ export const GC = section({
         interval: Type.Optional(
           durationField({ description: "Interval between cycles; by default a quarter of grace, between 1s and 1h." }),
         ),
+        absentAfter: Type.Optional(
+          durationOrZeroField({
+            default: ABSENT_AFTER_DEFAULT,
+            description:
+              "How long a member must be silent before retention and collection go on without it. With 0 they wait for it.",
+          }),
+        ),
       }),
     ),
   },
@@ -43,14 +57,20 @@ export const GC = section({
     const intervalMs = gc.interval === undefined ? defaultIntervalMs : millisecondsOf(gc.interval);
     if (graceMs < PERIOD_MS_MIN) report({ path: ["gc", "grace"], message: "must be at least 1s" });
     if (intervalMs === 0) report({ path: ["gc", "interval"], message: "must be more than 0" });
-    return { gc: { enabled: gc.enabled, graceMs, trashMs: millisecondsOf(gc.trash ?? TRASH_DEFAULT), intervalMs } };
+    const absentAfterMs = millisecondsOrZeroOf(gc.absentAfter ?? ABSENT_AFTER_DEFAULT);
+    if (absentAfterMs > 0 && absentAfterMs < PERIOD_MS_MIN) {
+      report({ path: ["gc", "absentAfter"], message: "must be at least 1s, or 0 to wait for every member" });
+    }
+    const trashMs = millisecondsOf(gc.trash ?? TRASH_DEFAULT);
+    return { gc: { enabled: gc.enabled, graceMs, trashMs, intervalMs, absentAfterMs } };
   },
-  write: ({ gc: { enabled, graceMs, trashMs, intervalMs } }) => ({
+  write: ({ gc: { enabled, graceMs, trashMs, intervalMs, absentAfterMs } }) => ({
     gc: {
       ...(enabled === undefined ? {} : { enabled }),
       grace: exactDuration(graceMs),
       trash: exactDuration(trashMs),
       interval: exactDuration(intervalMs),
+      absentAfter: exactDuration(absentAfterMs),
     },
   }),
 });

@@ -10,6 +10,8 @@ import type { CollectAnswer as _meridian_v1_CollectAnswer, CollectAnswer__Output
 import type { CollectRequest as _meridian_v1_CollectRequest, CollectRequest__Output as _meridian_v1_CollectRequest__Output } from '../../meridian/v1/CollectRequest.ts';
 import type { FetcherChoice as _meridian_v1_FetcherChoice, FetcherChoice__Output as _meridian_v1_FetcherChoice__Output } from '../../meridian/v1/FetcherChoice.ts';
 import type { FetcherProposal as _meridian_v1_FetcherProposal, FetcherProposal__Output as _meridian_v1_FetcherProposal__Output } from '../../meridian/v1/FetcherProposal.ts';
+import type { FrozenAnswer as _meridian_v1_FrozenAnswer, FrozenAnswer__Output as _meridian_v1_FrozenAnswer__Output } from '../../meridian/v1/FrozenAnswer.ts';
+import type { FrozenRequest as _meridian_v1_FrozenRequest, FrozenRequest__Output as _meridian_v1_FrozenRequest__Output } from '../../meridian/v1/FrozenRequest.ts';
 import type { HaveAnswer as _meridian_v1_HaveAnswer, HaveAnswer__Output as _meridian_v1_HaveAnswer__Output } from '../../meridian/v1/HaveAnswer.ts';
 import type { HaveRequest as _meridian_v1_HaveRequest, HaveRequest__Output as _meridian_v1_HaveRequest__Output } from '../../meridian/v1/HaveRequest.ts';
 import type { HoldAnswer as _meridian_v1_HoldAnswer, HoldAnswer__Output as _meridian_v1_HoldAnswer__Output } from '../../meridian/v1/HoldAnswer.ts';
@@ -67,6 +69,15 @@ export interface BlobsClient extends grpc.Client {
   collect(argument: _meridian_v1_CollectRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_CollectAnswer__Output>): grpc.ClientUnaryCall;
   collect(argument: _meridian_v1_CollectRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_CollectAnswer__Output>): grpc.ClientUnaryCall;
   collect(argument: _meridian_v1_CollectRequest, callback: grpc.requestCallback<_meridian_v1_CollectAnswer__Output>): grpc.ClientUnaryCall;
+  
+  Frozen(argument: _meridian_v1_FrozenRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_FrozenAnswer__Output>): grpc.ClientUnaryCall;
+  Frozen(argument: _meridian_v1_FrozenRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_FrozenAnswer__Output>): grpc.ClientUnaryCall;
+  Frozen(argument: _meridian_v1_FrozenRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_FrozenAnswer__Output>): grpc.ClientUnaryCall;
+  Frozen(argument: _meridian_v1_FrozenRequest, callback: grpc.requestCallback<_meridian_v1_FrozenAnswer__Output>): grpc.ClientUnaryCall;
+  frozen(argument: _meridian_v1_FrozenRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_FrozenAnswer__Output>): grpc.ClientUnaryCall;
+  frozen(argument: _meridian_v1_FrozenRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_FrozenAnswer__Output>): grpc.ClientUnaryCall;
+  frozen(argument: _meridian_v1_FrozenRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_FrozenAnswer__Output>): grpc.ClientUnaryCall;
+  frozen(argument: _meridian_v1_FrozenRequest, callback: grpc.requestCallback<_meridian_v1_FrozenAnswer__Output>): grpc.ClientUnaryCall;
   
   Have(argument: _meridian_v1_HaveRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_HaveAnswer__Output>): grpc.ClientUnaryCall;
   Have(argument: _meridian_v1_HaveRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_HaveAnswer__Output>): grpc.ClientUnaryCall;
@@ -171,6 +182,8 @@ export interface BlobsHandlers extends grpc.UntypedServiceImplementation {
   
   Collect: grpc.handleUnaryCall<_meridian_v1_CollectRequest__Output, _meridian_v1_CollectAnswer>;
   
+  Frozen: grpc.handleUnaryCall<_meridian_v1_FrozenRequest__Output, _meridian_v1_FrozenAnswer>;
+  
   Have: grpc.handleUnaryCall<_meridian_v1_HaveRequest__Output, _meridian_v1_HaveAnswer>;
   
   Hold: grpc.handleUnaryCall<_meridian_v1_HoldRequest__Output, _meridian_v1_HoldAnswer>;
@@ -202,6 +215,7 @@ export interface BlobsDefinition extends grpc.ServiceDefinition {
   CheckStore: MethodDefinition<_meridian_v1_StoreCheckRequest, _meridian_v1_StoreCheckPage, _meridian_v1_StoreCheckRequest__Output, _meridian_v1_StoreCheckPage__Output>
   ChooseFetcher: MethodDefinition<_meridian_v1_FetcherProposal, _meridian_v1_FetcherChoice, _meridian_v1_FetcherProposal__Output, _meridian_v1_FetcherChoice__Output>
   Collect: MethodDefinition<_meridian_v1_CollectRequest, _meridian_v1_CollectAnswer, _meridian_v1_CollectRequest__Output, _meridian_v1_CollectAnswer__Output>
+  Frozen: MethodDefinition<_meridian_v1_FrozenRequest, _meridian_v1_FrozenAnswer, _meridian_v1_FrozenRequest__Output, _meridian_v1_FrozenAnswer__Output>
   Have: MethodDefinition<_meridian_v1_HaveRequest, _meridian_v1_HaveAnswer, _meridian_v1_HaveRequest__Output, _meridian_v1_HaveAnswer__Output>
   Hold: MethodDefinition<_meridian_v1_HoldRequest, _meridian_v1_HoldAnswer, _meridian_v1_HoldRequest__Output, _meridian_v1_HoldAnswer__Output>
   Keep: MethodDefinition<_meridian_v1_HaveRequest, _meridian_v1_HaveAnswer, _meridian_v1_HaveRequest__Output, _meridian_v1_HaveAnswer__Output>

@@ -3,8 +3,10 @@
 
 export interface SettleRequest {
   'members'?: (string)[];
+  'sparesFrozen'?: (boolean);
 }
 
 export interface SettleRequest__Output {
   'members': (string)[];
+  'sparesFrozen': (boolean);
 }

@@ -24,6 +24,7 @@ const NODE_KEYS = {
   "is set together with a compared key": ["tls.keyFile"],
   "only matters at the start": ["insecure", "auth.initialPasswordFile"],
   "takes effect in the whole cluster": [
+    ["gc.absentAfter"],
     below("auth", "required htpasswdFile oidc"),
     below("scanner", "concurrency timeout refresh"),
     below("scanner.trivy", "command dbRepository javaDbRepository cacheDir skipDbUpdate server"),
