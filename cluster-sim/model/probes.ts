@@ -16,6 +16,7 @@ const LOGGED = {
   "an older data directory was restored: continuing under a new origin": "a restored directory noticed",
   "not every member has confirmed that this node's data is up to date: continuing under a new origin":
     "an origin sealed on suspicion",
+  "emptying the op log of a former origin": "a former origin's log emptied",
   "fenced: this node accepts no more writes until it is restarted": "a fence",
   "a peer sent wrong bytes for a blob": "a wrong copy dropped",
   "could not fetch a blob": "a blob not to be had",
@@ -70,8 +71,8 @@ export type Probe =
   | (typeof LOGGED)[keyof typeof LOGGED]
   | (typeof COUNTED)[keyof typeof COUNTED];
 
-/** Probes that are not required: sessions are so short that hundreds of seeds may miss them. */
-export const RARE_PROBES: readonly Probe[] = ["a crash during a catch-up"];
+/** Probes that are not required: hundreds of seeds may miss the short sessions, and a swarm runs no collection. */
+export const RARE_PROBES: readonly Probe[] = ["a crash during a catch-up", "a former origin's log emptied"];
 
 /** A long list of seeds must hit each of these, unless it is rare. */
 export const PROBES: readonly Probe[] = [...SEEN, ...Object.values(LOGGED), ...Object.values(COUNTED)];

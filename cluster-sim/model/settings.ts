@@ -143,7 +143,7 @@ export type Settings = {
   readonly bucketPlan?: BucketPlan;
   /** Whether the cluster counts as upgraded, so that without a policy blobs move only when they are pulled. */
   readonly isUpgraded?: boolean;
-  /** Keys of every node's configuration. With `gc`, garbage must be gone at the end. */
+  /** Keys of every node's configuration. With `gc.grace`, garbage must be gone at the end. */
   readonly config?: { readonly gc?: object; readonly storage?: object; readonly follow?: object };
   /** Share of a client's requests that go to its home node. */
   readonly loyalty: number;
@@ -339,6 +339,10 @@ export function drawSettings(prng: Prng, scenario: Scenario, safetyMs: number): 
   if (scenario === "lifecycle") {
     const garbage = drawGarbage(prng.branch("garbage"), drawn);
     return { ...drawn, ...garbage, faults, faultEveryMs: safetyMs / 3, operatorMs: 1_000 };
+  }
+  // Collection then empties the logs of former origins, but its grace period outlasts the run.
+  if ((scenario === "restores" || scenario === "outages") && prng.branch("logs").chance(0.5)) {
+    return { ...drawn, config: { gc: { enabled: true, interval: "1s" } } };
   }
   if (scenario !== "swarm") return { ...drawn, ...FIXED[scenario] };
   return {

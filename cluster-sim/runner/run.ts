@@ -394,7 +394,7 @@ class Run {
       await this.#world.run(checkHealedPlacement(deps, policy));
     } else if (!this.#hasLost) checkNothingCopied(deps);
     this.#garbage.checkNothingNeededIsGone();
-    if (this.#story.settings.config?.gc !== undefined) await this.#world.run(this.#garbage.checkCollected(policy));
+    if ("grace" in (this.#story.settings.config?.gc ?? {})) await this.#world.run(this.#garbage.checkCollected(policy));
   }
 
   async #liveness(): Promise<number | undefined> {

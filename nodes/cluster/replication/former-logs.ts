@@ -28,10 +28,9 @@ export async function emptyFormerLogs(deps: FormerLogsDeps, heldByAll: VersionVe
   const kept = new Set([...writers, ...metadata.quarantined()].map(({ origin }) => origin));
   for (const { origin, logFrom, upto } of await readOrigins(metadata.reader.view)) {
     if (kept.has(origin) || logFrom > upto) continue;
-    let isEmptied = false;
-    const isStored = await writeIfPossible(metadata, async (transaction) => {
-      isEmptied = await transaction.emptyLog(origin, heldByAll);
+    await writeIfPossible(metadata, async (transaction) => {
+      const isEmptied = await transaction.emptyLog(origin, heldByAll);
+      if (isEmptied) telemetry.log("info", "emptying the op log of a former origin", { origin });
     });
-    if (isStored && isEmptied) telemetry.log("info", "emptied the op log of a former origin", { origin });
   }
 }
