@@ -119,6 +119,7 @@ export function nodeOf(parts: Parts): Node {
       await directory.stop();
       await uploads.close();
       await blobs.close();
+      await parts.rollbackCheck.recordStop();
       await metadata.close();
     },
   };

@@ -71,6 +71,7 @@ import { openPolicyView } from "../cluster/policy/current-policy.ts";
 import { withProtocolFloor } from "../cluster/policy/guard-policy.ts";
 import { PullRecorder } from "../cluster/pulls/pull-recorder.ts";
 import { createRegion } from "../cluster/region/region.ts";
+import { CleanRestart } from "../cluster/replication/clean-restart.ts";
 import { CopyHistories } from "../cluster/replication/copy-histories.ts";
 import { FetchContent } from "../cluster/replication/fetch-content.ts";
 import { NewNode } from "../cluster/replication/new-node.ts";
@@ -79,6 +80,7 @@ import { Replicate } from "../cluster/replication/replicate.ts";
 import { RollbackCheck } from "../cluster/replication/rollback-check.ts";
 import { Retention } from "../cluster/retention/retention.ts";
 import { Workers } from "../cluster/runtime/worker.ts";
+import { SCANNER_FEATURE } from "../cluster/scanning/scan-owner.ts";
 import { VulnerabilityIndex } from "../cluster/scanning/vulnerability-index.ts";
 import { ClusterView } from "../cluster/status/cluster-view.ts";
 import { SyncRules } from "../cluster/sync/sync-rules.ts";
@@ -227,11 +229,10 @@ async function openRules(lower: Awaited<ReturnType<typeof openStorage>>) {
 
 /** Builds peer discovery, membership and metadata replication. */
 async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, advertise: Advertised) {
-  const { config, isRescue, ports, tunables, runtime, storage } = lower;
+  const { config, isRescue, ports, tunables, runtime, storage, policy, inUse, protocolFloor } = lower;
   const { metadata, writeGate, unnamed } = storage;
   const { join, forceSolo, labels, routes } = config;
   const { protocol = PROTOCOL, auditPeriodMs, laneRegistersMax, receivedRate } = tunables;
-  const { policy, inUse, protocolFloor } = lower;
   const enforcement = await Enforcement.open(config, metadata);
   const inbound = inboundOf(config.peers);
   const announced = { protocol, advertise, version: VERSION, ...(inbound !== undefined && { inbound }) };
@@ -254,8 +255,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
   });
   for (const source of [policy, inUse]) source.onChange(() => directory.updateHandshake(ownInfo()));
   const upgraded = await openUpgradeState(metadata, tunables.isUpgraded);
-  const features = [...upgraded, ...configuredFeatures(config)];
-  const memberInfo = { ownInfo, labels, features };
+  const memberInfo = { ownInfo, labels, features: [...upgraded, ...configuredFeatures(config)] };
   const membership = await Membership.open({ ...runtime, ...memberInfo, metadata, directory, routes, isAuthenticated });
   const members = await openMembers(lower, directory, membership);
 
@@ -266,7 +266,8 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
     membership.announceSelf();
     replicate.rotateOrigin();
   };
-  const rollbackCheck = new RollbackCheck({ ...runtime, ...members, metadata, onNewOrigin });
+  const cleanRestart = await CleanRestart.open({ metadata, membership });
+  const rollbackCheck = new RollbackCheck({ ...runtime, ...members, metadata, cleanRestart, onNewOrigin });
   const isAlone = isRescue || (join.length === 0 && membership.members().length <= 1);
   // Block writes until peers confirm that the store was not rolled back. A new origin has no history to lose.
   if (!isAlone && !metadata.isNew && !forceSolo) rollbackCheck.deferWrites();
@@ -489,7 +490,8 @@ async function openEdges(lower: Awaited<ReturnType<typeof openRegistry>>) {
   };
 }
 
-function* configuredFeatures({ readOnly, peers }: NodeConfig): Iterable<string> {
+function* configuredFeatures({ readOnly, peers, scanner }: NodeConfig): Iterable<string> {
+  if (scanner !== undefined) yield SCANNER_FEATURE;
   if (readOnly) yield READ_ONLY_FEATURE;
   if (peers?.tls?.caKeyFile !== undefined) yield CA_KEY_FEATURE;
   if (peers?.tls?.renew === true) yield INVITED_FEATURE;

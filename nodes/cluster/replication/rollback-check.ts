@@ -10,13 +10,14 @@ import {
   type RollbackInput,
 } from "../../protocol/replication/rollback-detector.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
-import { askReport } from "../membership/ask-report.ts";
+import { askPeer } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
 import { formerMembers } from "../membership/other-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { Alarm } from "../runtime/alarm.ts";
 import { Driver } from "../runtime/driver.ts";
 import { Tasks } from "../runtime/tasks.ts";
+import type { CleanRestart } from "./clean-restart.ts";
 
 const CALL_TIMEOUT_MS = 2_000;
 const ROTATE_ORIGIN_RETRY_MS = 10_000;
@@ -31,6 +32,7 @@ export type RollbackCheckDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & 
   readonly metadata: Metadata;
   readonly directory: Pick<PeerDirectory, "peers" | "onChanged">;
   readonly membership: Pick<Membership, "members" | "membersByAddress" | "onChanged">;
+  readonly cleanRestart: Pick<CleanRestart, "isWitness" | "announce" | "observe" | "recordStop">;
   /** Called when `metadata.self` has a new origin, before anything is written under it. */
   readonly onNewOrigin: () => void;
 };
@@ -49,6 +51,8 @@ export class RollbackCheck {
   readonly #stopping = new AbortController();
   /** Origins that this process has retired, or is about to. */
   readonly #retired = new Set<Origin>();
+  /** Whether no peer can hold an op of `#origin` that is missing here. */
+  #isConfirmed = false;
   #onContradicted = (): void => undefined;
   #retry: Timer | undefined;
   #stopListening = (): void => undefined;
@@ -68,7 +72,8 @@ export class RollbackCheck {
   }
 
   start(): void {
-    if (!this.#deps.metadata.writeGate.isDeferring) return;
+    this.#isConfirmed = !this.#deps.metadata.writeGate.isDeferring;
+    if (this.#isConfirmed) return;
     const { directory, membership } = this.#deps;
     const unsubscribers = [directory, membership].map((source) => source.onChanged(() => this.#reportMembers()));
     this.#stopListening = () => {
@@ -84,6 +89,14 @@ export class RollbackCheck {
     this.#retry?.cancel();
     await this.#tasks.ended();
     if (this.#deps.metadata.writeGate.isDeferring) this.#refuseWrites("it is shutting down");
+  }
+
+  /** Spares the next start from waiting for former members. To be called last, before the store closes. */
+  async recordStop(): Promise<void> {
+    const { metadata, cleanRestart } = this.#deps;
+    const { origin } = metadata.self;
+    const isCurrent = (this.#isConfirmed || origin !== this.#origin) && !this.#retired.has(origin);
+    if (isCurrent) await cleanRestart.recordStop();
   }
 
   #refuseWrites(reason: string): void {
@@ -118,7 +131,7 @@ export class RollbackCheck {
   }
 
   #reportMembers(): void {
-    const { directory, membership } = this.#deps;
+    const { directory, membership, cleanRestart } = this.#deps;
     const departed = formerMembers(membership);
     const others = membership.members().filter(({ isSelf }) => !isSelf);
     // An address that matches no member may be any member's, so it counts as departed only if all members are.
@@ -128,8 +141,9 @@ export class RollbackCheck {
       const node = nodeInfo?.node ?? byAddress.get(address)?.node;
       return { peer: address, reachability, isGone: node === undefined ? haveAllDeparted : departed.has(node) };
     });
-    // `witnesses` may hold this node's ops. Include former members: a restored store may not know that one rejoined.
-    const witnesses = others.map(({ node }) => node);
+    const witnesses = others
+      .map(({ node }) => node)
+      .filter((node) => !departed.has(node) || cleanRestart.isWitness(node));
     this.#dispatch({ kind: "members", members, witnesses, nowMs: this.#nowMs() });
   }
 
@@ -144,17 +158,25 @@ export class RollbackCheck {
       case "settle":
         this.#alarm.cancel();
         this.#stopListening();
+        this.#isConfirmed = effect.doubt === undefined;
         if (effect.doubt !== undefined) this.#retire(this.#origin, effect.doubt);
         else if (this.#retired.size === 0) this.#deps.metadata.writeGate.resume();
     }
   }
 
   async #queryPeer(peer: string): Promise<void> {
-    const { metadata, directory } = this.#deps;
+    const { metadata, directory, cleanRestart } = this.#deps;
     const target = directory.peers().find(({ address }) => address === peer);
-    const report = await askReport(this.#deps, target, { timeoutMs: CALL_TIMEOUT_MS, signal: this.#stopping.signal });
+    const options = { timeoutMs: CALL_TIMEOUT_MS, signal: this.#stopping.signal };
+    const { answer } = await askPeer(this.#deps, target, options, async (link, deadline) => {
+      return await Promise.all([link.report(deadline), cleanRestart.announce(link, deadline)]);
+    });
     const nowMs = this.#nowMs();
-    if (report === undefined) return this.#dispatch({ kind: "failed", peer, nowMs });
+    if (answer === undefined) return this.#dispatch({ kind: "failed", peer, nowMs });
+    const [report, listed] = answer;
+    cleanRestart.observe(report.nodeInfo, listed);
+    // The former members may have become witnesses, which must be known before this answer can end the check.
+    this.#reportMembers();
     const head = Math.max(report.held.highest(this.#origin), report.parked.upto(this.#origin));
     const witnesses = report.lag.map(({ source }) => source).filter((node) => node !== metadata.self.node);
     this.#dispatch({ kind: "answered", peer, node: report.nodeInfo.node, head, witnesses, nowMs });

@@ -13,13 +13,11 @@ import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
 import type { FeedPage } from "../images/subscriber.ts";
 import type { Subscription } from "../images/subscription.ts";
-import type { Membership } from "../membership/membership.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
 import { pause, withTimeout } from "../runtime/deadline.ts";
 import type { Progress, Workers } from "../runtime/worker.ts";
 import type { Database } from "./scan-image.ts";
 import { jobFor } from "./scan-job.ts";
-import { SCANNER_FEATURE } from "./scan-owner.ts";
 import { POLL_PERIOD_MS, ScanQueue, type ScanQueueDeps } from "./scan-queue.ts";
 import { ScanReader } from "./scan-reader.ts";
 
@@ -29,7 +27,6 @@ const DOWNLOAD_TIMEOUT_MS = 15 * 60_000;
 
 type ScanWatcherDeps = ScanQueueDeps & {
   readonly feed: ImageFeed;
-  readonly membership: Pick<Membership, "addFeature">;
   readonly refreshMs: number;
 };
 
@@ -39,7 +36,6 @@ export class ScanWatcher {
   readonly #queue: ScanQueue;
   /** When the last usable database was built. It outlasts a restart and an outage, so that neither causes a sweep. */
   #lastBuiltMs: number | undefined;
-  #isAnnounced = false;
 
   constructor(deps: ScanWatcherDeps) {
     this.#deps = deps;
@@ -109,8 +105,6 @@ export class ScanWatcher {
   }
 
   async #refreshDatabase(signal: AbortSignal): Promise<Progress> {
-    if (!this.#isAnnounced) this.#deps.membership.addFeature(SCANNER_FEATURE);
-    this.#isAnnounced = true;
     const { builtMs, problem } = await this.#queue.replaceDatabase(async () => await this.#download(signal));
     if (problem === undefined || this.#lastBuiltMs === undefined) this.#lastBuiltMs = builtMs;
     this.#subscription.wake();

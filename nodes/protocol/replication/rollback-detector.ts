@@ -12,6 +12,8 @@
  * origin is retired as a precaution, even without any answer, because an absent witness may be the only holder of lost
  * ops. With no write pending, the node keeps asking, so a restart in an outage does not by itself retire the origin.
  *
+ * Former members are witnesses too, except after a clean restart: see `cluster/replication/clean-restart.ts`.
+ *
  * A new origin at every start would need no check, but each one that writes stays in vectors and contexts for ever.
  * Comparing with a number kept outside of the directory only moves the problem: that place is restored, wiped or copied
  * as well.

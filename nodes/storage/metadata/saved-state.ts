@@ -22,6 +22,8 @@ type States = {
   /** The nonces that were found in the bucket, while this node had `locationId`. */
   readonly bucket: { readonly locationId: string; readonly nonces: readonly string[] };
   readonly "issuer-keys": { readonly issuers: readonly (readonly [issuer: string, FetchedKeys])[] };
+  /** The last write of a process whose origin was confirmed: see `cluster/replication/clean-restart.ts`. */
+  readonly "clean-stop": object;
   /** Uploaded blobs that no manifest references yet. */
   readonly unnamed: {
     readonly blobs: readonly (SizedBlob & { readonly repos: readonly RepositoryName[] })[];

@@ -55,7 +55,13 @@ async function startNode() {
   // Opened again, so that this process has not written anything yet.
   const clock = new SimClock(world);
   const metadata = await world.run(openMetadata(kv, "eu", { clock }));
-  const deps = { metadata, directory: NOBODY, membership: NOBODY, clock, timers, telemetry: SILENT };
+  const cleanRestart = {
+    isWitness: () => true,
+    announce: async () => undefined,
+    observe: () => {},
+    recordStop: async () => {},
+  };
+  const deps = { metadata, directory: NOBODY, membership: NOBODY, cleanRestart, clock, timers, telemetry: SILENT };
   return { world, kv, metadata, deps };
 }
 
