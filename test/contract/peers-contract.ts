@@ -168,6 +168,30 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
       expect(asked).toEqual([options, undefined, 5, 6, US.region, [US.node], "plan"]);
     });
 
+    test("carries a barrier that spares what is frozen, and the query for that", async () => {
+      const asked: unknown[] = [];
+      const link = await linkTo({
+        settle: async (_members, _signal, sparesFrozen) => {
+          asked.push(sparesFrozen);
+          return new VersionVector();
+        },
+        frozen: async ({ settled, ...query }) => {
+          asked.push({ ...query, settled: settled?.entries() });
+          return query.digests;
+        },
+      });
+      const query = { group: ["eu-1 a", "us-1 b"], digests: [LAYER] };
+      const settled = VersionVector.upto([[EU_ORIGIN, 2 ** 40]]);
+
+      await pair.run(async () => {
+        await link.settle([US.node], NEVER);
+        await link.settle([US.node], NEVER, true);
+        expect(await link.frozen({ ...query, settled: undefined }, NEVER)).toEqual([LAYER]);
+        await link.frozen({ ...query, settled }, NEVER);
+      });
+      expect(asked).toEqual([false, true, query, { ...query, settled: settled.entries() }]);
+    });
+
     test("carries writes to confirm, and claims with each kind of frame", async () => {
       const writes = { head: { origin: EU_ORIGIN, seq: 2 ** 40 }, manifests: [{ repo: REPO, digest: LAYER }] };
       const claim = { repo: REPO, tags: [{ tag: parseTag("v1"), digest: LAYER }] };

@@ -104,7 +104,7 @@ export class Freeze {
     if (old.length > 0) return `${old.map(({ name }) => name).join(", ")} must be upgraded to go on without a member`;
     const heard = this.#contacts.heardWithin(absentAfterMs);
     if (heard.length === 0) return undefined;
-    return `clean-up goes on once ${heard.join(", ")} has been silent for ${formatDuration(absentAfterMs)}`;
+    return `clean-up goes on after ${formatDuration(absentAfterMs)} without contact with ${heard.join(", ")}`;
   }
 
   /** Whether this node has marked the digest. Other nodes may have marked more. */

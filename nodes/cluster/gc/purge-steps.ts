@@ -5,6 +5,8 @@
  * the barrier, and removes what is still marked and unreferenced. A push that relies on a copy here has either
  * committed before its node's notice, so the barrier replicates its manifest; or pinned before the notice, and is
  * refused; or pinned after the notice, which clears the mark.
+ *
+ * Absent members get no notice, so what is frozen for them stays.
  */
 import type { PurgeAnswer, PurgeItem, PurgeStep, PurgeTarget } from "../../../shared/cluster/purge-step.ts";
 import { InvariantError, unreachable } from "../../../shared/invariant.ts";
@@ -17,10 +19,11 @@ import { referencedBy } from "../../storage/gc/references.ts";
 import { storedManifests } from "../../storage/gc/tables.ts";
 import { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { StoredView } from "../../storage/rows/view.ts";
-import { collectionState, passBarrier } from "./barrier.ts";
+import type { Absence } from "../absence/contacts.ts";
+import { collectionState, passBarrier, withFreeze } from "./barrier.ts";
 import { createTableScan, type PassDeps } from "./gc-deps.ts";
 import { purgeLeftovers } from "./purge-leftovers.ts";
-import { recordNotice, revokePins } from "./revoke-pins.ts";
+import { frozenProblem, recordNotice, revokePins } from "./revoke-pins.ts";
 
 export class PurgeSteps {
   readonly #deps: PassDeps;
@@ -87,15 +90,35 @@ export class PurgeSteps {
   }
 
   async #list(target: PurgeTarget, signal: AbortSignal, among?: ReadonlySet<Digest>): Promise<PurgeAnswer> {
-    const { blobs, kv } = this.#deps;
-    const { state, reason = state } = await passBarrier(this.#deps, signal);
+    const { blobs, kv, freeze } = this.#deps;
+    const absence = freeze.absence();
+    const { state, reason = state } = withFreeze(this.#deps, await passBarrier(this.#deps, signal, absence));
     if (state !== "on") return { items: [], problem: reason };
     const tableScan = createTableScan(this.#deps, signal);
     const reader = new MetadataReader(new StoredView(kv));
     const isAbandoned = (digest: Digest): boolean => this.#deps.unnamed.isAbandoned(digest);
+    const isFrozen = (digest: Digest): boolean => absence !== undefined && freeze.has(digest);
     const { pins, lost, orphaned } = blobs;
-    if (target === "trash") return await listTrash(tableScan, reader, { pins, lost, orphaned, isAbandoned }, among);
-    return { items: await listImage(tableScan, reader, target) };
+    const listed =
+      target === "trash"
+        ? await listTrash(tableScan, reader, { pins, lost, orphaned, isAbandoned, isFrozen }, among)
+        : { items: await listImage(tableScan, reader, target) };
+    return absence === undefined ? listed : await this.#keepFrozen(listed, target, absence, signal);
+  }
+
+  async #keepFrozen(
+    listed: PurgeAnswer,
+    target: PurgeTarget,
+    absence: Absence,
+    signal: AbortSignal,
+  ): Promise<PurgeAnswer> {
+    const garbage = listed.items.flatMap(({ digest, keptBy }) => (keptBy.length === 0 ? digest : []));
+    const frozen = await this.#deps.freeze.frozenAmong(absence, garbage, signal);
+    if (target !== "trash" && frozen.has(target.digest)) {
+      return { items: [], problem: frozenProblem(target.digest, absence) };
+    }
+    const keptBy = absence.absent.map((node) => `the absent member ${node}`);
+    return { ...listed, items: listed.items.map((item) => (frozen.has(item.digest) ? { ...item, keptBy } : item)) };
   }
 
   async #removeUploadSessions(): Promise<PurgeAnswer> {
@@ -115,7 +138,7 @@ export class PurgeSteps {
     const sweep = new PurgeSweep({ ...this.#deps, tableScan: createTableScan(this.#deps, signal), onRemoved }, digests);
 
     await sweep.mark();
-    const problem = await revokePins(this.#deps, digests, signal);
+    const problem = await revokePins(this.#deps, digests, signal, this.#deps.freeze.absence());
     if (problem !== undefined) return { items, problem };
     await (areBlobs ? sweep.removeBlobs() : sweep.removeManifests());
     for (const digest of digests.filter((one) => transfers.fetchBlob.hasPartOf(one))) {

@@ -1,6 +1,7 @@
 /** Makes the members stop relying on their pins, so that blobs can go at once. `purge-steps.ts` shows why that is safe. */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { writePurgeNotices } from "../../storage/gc/purge-notice.ts";
+import type { Absence } from "../absence/contacts.ts";
 import { askMembers } from "../membership/ask-members.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import { passBarrier } from "./barrier.ts";
@@ -13,21 +14,32 @@ export async function revokePins(
   deps: GcDeps,
   digests: readonly Digest[],
   signal: AbortSignal,
+  absence?: Absence,
 ): Promise<string | undefined> {
-  const { directory, membership } = deps;
+  const { metadata, directory, membership, freeze } = deps;
   await recordNotice(deps, digests);
   const { answers } = await askMembers(
-    deps,
+    { ...deps, absence },
     { timeoutMs: NOTICE_TIMEOUT_MS, signal },
     async (link, deadline) => await link.purge({ kind: "notice", digests }, deadline),
   );
-  const { state, reason = state } = await passBarrier(deps, signal);
+  const settled = metadata.versionVector();
+  const { state, reason = state } = await passBarrier(deps, signal, absence);
   if (state !== "on") return reason;
+  if (absence !== undefined) {
+    const [frozen] = await freeze.frozenAmong(absence, digests, signal, settled);
+    if (frozen !== undefined) return frozenProblem(frozen, absence);
+  }
 
   // Listed again, because a node may have joined since the notices were sent.
   const unconfirmed = new Set(otherMembers(directory, membership).map(({ node }) => node));
   for (const [node, { problem }] of answers) if (problem === undefined) unconfirmed.delete(node);
+  for (const node of absence?.absent ?? []) unconfirmed.delete(node);
   return unconfirmed.size === 0 ? undefined : `no confirmation from ${[...unconfirmed].join(", ")}`;
+}
+
+export function frozenProblem(digest: Digest, { absent }: Absence): string {
+  return `${digest} is frozen, because ${absent.join(", ")} may need it and cannot be reached`;
 }
 
 export async function recordNotice({ metadata, blobs }: GcDeps, digests: readonly Digest[]): Promise<void> {

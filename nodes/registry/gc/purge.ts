@@ -13,6 +13,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
+import type { Freeze } from "../../cluster/absence/freeze.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import { type Collector, CYCLE_TIMEOUT_MS } from "../../cluster/gc/collector.ts";
 import { type AskMembersDeps, askMembers } from "../../cluster/membership/ask-members.ts";
@@ -38,6 +39,7 @@ export type PurgeDeps = AskMembersDeps &
   DeleteOrphansDeps & {
     readonly accounts: Pick<Accounts, "auditLog">;
     readonly gc: Pick<Collector, "purgeStep">;
+    readonly freeze: Pick<Freeze, "absence">;
     readonly telemetry: Pick<Telemetry, "log">;
   };
 
@@ -49,7 +51,7 @@ export type PurgeDeps = AskMembersDeps &
 export async function purge(deps: PurgeDeps, request: PurgeRequest, signal: AbortSignal): Promise<PurgeResult> {
   const { target, actor } = request;
   expectNoOutdatedMembers(deps, "purge", "purge");
-  const result = await new PurgeRun(deps, request, signal).run();
+  const result = await new PurgeRun({ ...deps, absence: deps.freeze.absence() }, request, signal).run();
   const subject = subjectOf(target);
   const detail = result.complete ? "complete" : "incomplete";
   deps.telemetry.log("info", `a purge is ${detail}`, { subject, actor, problems: result.problems });
@@ -91,6 +93,10 @@ class PurgeRun {
     } catch (cause) {
       if (!(cause instanceof IncompleteError)) throw cause;
       problems.push(...cause.problems);
+    }
+    // A client may have pushed the same image there, so the purge cannot vouch for an absent member.
+    for (const node of this.#deps.absence?.absent ?? []) {
+      problems.push(`${node}: it is absent, so it was not asked, and what is frozen for it stays`);
     }
     if (this.#hasStarted) await this.#audit(problems.length === 0 ? "complete" : "incomplete");
     return {
@@ -220,6 +226,9 @@ class PurgeRun {
 
   async #refusal(target: ManifestName): Promise<Error> {
     const keptBy = this.#kept.get(target.digest);
+    if (keptBy === undefined && this.#deps.absence !== undefined) {
+      return new IncompleteError([`no reachable node stores ${formatManifestName(target)}`]);
+    }
     const refusal =
       keptBy === undefined
         ? notStored(target, await possibleChildren(this.#deps.metadata.reader, target))

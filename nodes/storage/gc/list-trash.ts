@@ -21,19 +21,24 @@ import { manifestNames, storedBlobs, storedManifests } from "./tables.ts";
 /** The batch size keeps messages small, and transactions within the space that is reserved on a full disk. */
 const BATCH_DIGESTS = 4_000;
 
-type TrashDeps = Pick<Blobs, "pins" | "lost" | "orphaned"> & { readonly isAbandoned: (digest: Digest) => boolean };
+type TrashDeps = Pick<Blobs, "pins" | "lost" | "orphaned"> & {
+  readonly isAbandoned: (digest: Digest) => boolean;
+  /** What is frozen for absent members is left out, since it may be more than a batch. */
+  readonly isFrozen: (digest: Digest) => boolean;
+};
 
 /** Lists the garbage and up to `PURGE_LISTED_MAX` kept items. With `keptFilter`, only the kept items in that set. */
 export async function listTrash(
   tableScan: TableScan,
   reader: MetadataReader,
-  { pins, lost, orphaned, isAbandoned }: TrashDeps,
+  { pins, lost, orphaned, isAbandoned, isFrozen }: TrashDeps,
   keptFilter?: ReadonlySet<Digest>,
 ): Promise<PurgeAnswer> {
   const { needed, live } = await findReferences(tableScan);
+  const isNeeded = (digest: Digest): boolean => needed.has(digest) || isFrozen(digest);
   const deletedParts = new FingerprintSet();
   // A removal that was interrupted has left bytes without a row.
-  const batch = new Set((await reader.pendingRemovals()).filter((digest) => !needed.has(digest)));
+  const batch = new Set((await reader.pendingRemovals()).filter((digest) => !isNeeded(digest)));
   const kept: PurgeItem[] = [];
   const keep = (digest: Digest, reason: string): void => {
     if (keptFilter?.has(digest) ?? kept.length < PURGE_LISTED_MAX) kept.push({ digest, bytes: 0, keptBy: [reason] });
@@ -48,9 +53,9 @@ export async function listTrash(
 
   for await (const [digest, content] of storedManifests(tableScan)) {
     if (live.has(digest)) continue;
-    const parts = referencedBy(content, true).filter((part) => !needed.has(part));
+    const parts = referencedBy(content, true).filter((part) => !isNeeded(part));
     for (const part of parts) deletedParts.add(part);
-    if (needed.has(digest) || servedChildren.has(digest) || batch.size >= BATCH_DIGESTS) continue;
+    if (isNeeded(digest) || servedChildren.has(digest) || batch.size >= BATCH_DIGESTS) continue;
     batch.add(digest);
     maybeNeverPushed.delete(digest);
     // Include parts that only peers store: without the manifest, they would look like uploads in progress.
@@ -61,7 +66,7 @@ export async function listTrash(
     hasIndex ||= referencedBy(content, false).some((child) => !live.has(child));
   }
   for await (const { digest } of storedBlobs(tableScan)) {
-    if (needed.has(digest)) continue;
+    if (isNeeded(digest)) continue;
     if (deletedParts.has(digest) || isAbandoned(digest) || (await pins.lastExpiry(digest)) <= pins.nowMs()) {
       if (batch.size < BATCH_DIGESTS) batch.add(digest);
     } else keep(digest, "a push that may be in progress");
