@@ -275,11 +275,10 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
   const replicate = new Replicate({ ...runtime, ...members, metadata, onContradicted, receivedRate });
   const audit = await AntiEntropy.open({ ...runtime, metadata, directory, periodMs: auditPeriodMs, laneRegistersMax });
   const newNode = await NewNode.open({ ...runtime, ...members, metadata, policy, config, isRescue });
-  const freeze = new Freeze({ ...runtime, ...storage, ...members, config });
   return {
     ...lower,
     members,
-    core: { ...runtime, ...storage, ...members, policy, inUse, freeze },
+    core: { ...runtime, ...storage, ...members, policy, inUse },
     baseInfo,
     ownInfo,
     access: { enforcement, untrustedNodes },
@@ -302,7 +301,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
   };
 }
 
-/** Builds what tells how each member can be reached (directly, on a detour, or in the bucket), and who owns this prefix. */
+/** Builds what tells how each member can be reached (directly, on a detour, in the bucket or not at all), and who owns this prefix. */
 async function openMembers(
   { config, ports, runtime, storage }: Awaited<ReturnType<typeof openStorage>>,
   directory: PeerDirectory,
@@ -313,7 +312,9 @@ async function openMembers(
   const bucketNeighbours = await BucketNeighbours.open({ ...deps, ownership: storage.blobs.ownership });
   const acceptance = await PeerAcceptance.open(deps);
   const prefixOwner = new PrefixOwner({ ...deps, blobs: storage.blobs, ownPrefix: ports.ownPrefix, acceptance });
-  return { directory, membership, knownSeeds, paths: new Paths(deps), bucketNeighbours, acceptance, prefixOwner };
+  const paths = new Paths(deps);
+  const freeze = new Freeze({ ...deps, store: storage.store, config });
+  return { directory, membership, knownSeeds, paths, freeze, bucketNeighbours, acceptance, prefixOwner };
 }
 
 /** Builds accounts, blob transfers, placement and the other background work driven by replicated metadata. */

@@ -56,7 +56,9 @@ export function removalState(deps: GcDeps): GcState {
 export function collectionState(deps: GcDeps, absence?: Absence): GcState {
   const state = removalState(deps);
   const reachable = new Set(deps.directory.reachable().map(({ nodeInfo }) => nodeInfo.node));
-  const unreachable = otherMemberIds(deps).filter((node) => !reachable.has(node) && !absence?.absent.includes(node));
+  const unreachable = otherMemberIds(deps).filter(
+    (node) => !reachable.has(node) && absence?.absent.includes(node) !== true,
+  );
   return state.state !== "on" || unreachable.length === 0
     ? state
     : waitingState(`${unreachable.join(", ")} cannot be reached`, unreachable);

@@ -55,7 +55,7 @@ async function isServed(member: Member, reference: string): Promise<boolean> {
     .run(async ({ pullManifest }) => await pullManifest.run(repo, parseReference(reference)))
     .then(
       () => true,
-      (cause) => {
+      (cause: unknown) => {
         expect(cause).toMatchObject({ status: 404 });
         return false;
       },
