@@ -301,7 +301,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
   };
 }
 
-/** Builds what tells how each member can be reached (directly, on a detour, in the bucket or not at all), and who owns this prefix. */
+/** Builds what tells how each member can be reached, what is kept for absent ones, and who owns this prefix. */
 async function openMembers(
   { config, ports, runtime, storage }: Awaited<ReturnType<typeof openStorage>>,
   directory: PeerDirectory,

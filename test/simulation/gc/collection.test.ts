@@ -269,7 +269,7 @@ describe("collection", () => {
     await us.putManifest("app", manifestOf([BASE, LAYER]));
     expect(eu.node.operations.gc.state()).toEqual({
       state: "waiting",
-      reason: "us-1 cannot be reached",
+      reason: "us-1 cannot be reached; clean-up goes on after 1h without contact with us-1",
       waitingFor: ["us-1"],
     });
     expect(eu.telemetry.read("meridian_gc_stalled_seconds")).toBeGreaterThan(30);

@@ -224,7 +224,7 @@ test("while a member is down, a full quota's refusal and the metrics say that re
   await cluster.world.runFor(2 * PASS_MS);
 
   expect(await refusal(repo)).toMatch(
-    /^quota exceeded.*; retention is paused: not caught up with us-1; bring back us-1, or/,
+    /^quota exceeded.*; retention is paused: not caught up with us-1; clean-up goes on after 1h without contact with us-1; bring back us-1, or/,
   );
   expect(await refusal("without/rule")).toMatch(/^quota exceeded[^;]*$/);
   expect(eu.telemetry.read("meridian_retention_paused", { kind: "waiting" })).toBe(1);

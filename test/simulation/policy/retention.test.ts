@@ -138,7 +138,7 @@ test("nothing goes during a cut or a conflict of policies, and the loser of a ta
   expect(await owner.runRetention()).toEqual({
     tags: 0,
     manifests: 0,
-    waitingFor: `not caught up with ${other.member.name}`,
+    waitingFor: `not caught up with ${other.member.name}; clean-up goes on after 1h without contact with ${other.member.name}`,
   });
 
   heal();

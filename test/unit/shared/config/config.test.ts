@@ -26,7 +26,13 @@ const DEFAULTS = {
   labels: { zone: "", role: "full", capacityBytes: undefined, costClass: "" },
   storage: { driver: "filesystem", scrubBytesPerSecond: 16 * 1024 * 1024 },
   history: { deletedTagsMs: undefined, auditLogMs: undefined },
-  gc: { enabled: undefined, graceMs: 86_400_000, trashMs: 172_800_000, intervalMs: 3_600_000 },
+  gc: {
+    enabled: undefined,
+    graceMs: 86_400_000,
+    trashMs: 172_800_000,
+    intervalMs: 3_600_000,
+    absentAfterMs: 3_600_000,
+  },
   log: { level: "info" },
   limits: {
     connections: 16_384,
@@ -335,6 +341,23 @@ describe("the advertised address of a node", () => {
     const everywhere = { registry: { host: "0.0.0.0", port: 5000 }, peer: { host: "::", port: 7000 } };
 
     expect(advertisedBy(configOf({}), everywhere)).toEqual({ registry: "http://127.0.0.1:5000", peer: "[::1]:7000" });
+  });
+});
+
+describe("gc.absentAfter", () => {
+  test.each([0, "0", "0s"])("is switched off by %j, also in a variable and after config print", (absentAfter) => {
+    const config = configOf({ gc: { absentAfter } });
+    const { value } = applyEnvironment({}, { MERIDIAN_GC_ABSENT_AFTER: String(absentAfter) });
+
+    for (const one of [config, configOf(value), configOf(serializeConfig(config))])
+      expect(one.gc.absentAfterMs).toBe(0);
+  });
+
+  test.each([
+    [60, "must be 0, or a duration"],
+    ["999ms", "must be at least 1s, or 0"],
+  ])("refuses %j", (absentAfter, message) => {
+    expect(linesOf({ gc: { absentAfter } })).toEqual([expect.stringContaining(message)]);
   });
 });
 
