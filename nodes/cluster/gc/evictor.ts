@@ -18,12 +18,10 @@ import { alignDelayMs } from "../runtime/schedule.ts";
 import { removalState } from "./barrier.ts";
 import { findDuplicates } from "./duplicates.ts";
 import { evictCopies } from "./evict-copies.ts";
-import { EvictableBytes } from "./evictable-bytes.ts";
+import { EvictableBytes, RECLAIM_WAIT_MS } from "./evictable-bytes.ts";
 import { createTableScan, type PassDeps } from "./gc-deps.ts";
 import { findSurplus, type SurplusCopy, type SurplusWindow } from "./surplus.ts";
 
-/** How long a write waits for eviction, which may itself wait for a collection cycle. Proxies allow a minute. */
-const RECLAIM_WAIT_MS = 30_000;
 /** The longest wait of an upload for replicas that hash large copies. Its client cannot end that wait. */
 const HASH_WAIT_MS_MAX = 10 * 60_000;
 const BACKOFF_STEP_MS = 2_000;
@@ -82,7 +80,7 @@ export class Evictor {
       this.#spaceRequested.notify();
       await waitAtMost(timers, RECLAIM_WAIT_MS, this.#request.promise);
       if (this.#evictedBytes > evictedBytes) return true;
-      // A replica may miss a call, or hash for longer than a pass. A refused upload loses all its bytes, so it waits.
+      // A replica may be briefly away, or hash for longer than a pass. A refused upload loses its bytes, so it waits.
       if (priority !== "upload" || !this.#mayAwaitNextPass(startedMs)) break;
       await pause(timers, POLL_MS, workers.signal);
       if (this.#evictedBytes > evictedBytes) return true;

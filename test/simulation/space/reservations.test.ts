@@ -1,25 +1,26 @@
 import { expect, test, vi } from "vitest";
+import { RECLAIM_WAIT_MS } from "../../../nodes/cluster/gc/evictable-bytes.ts";
 import { Blobs } from "../../../nodes/storage/blobs/blobs.ts";
 import { COPY_FREE_BYTES_MIN } from "../../../nodes/storage/blobs/reservation.ts";
 import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
-import { LAZY } from "../placement/placing.ts";
+import { LAZY, THREE } from "../placement/placing.ts";
 import { layer, leaveFree, MB, stagedBytes, Uploader } from "./uploader.ts";
 
 const CACHED = ["a", "b", "c"].map((name) => layer(name, 1));
 const MODEL = layer("model", 3);
 
-async function started() {
-  const cluster = await SimCluster.start(["eu-1", "us-1"]);
+async function started(names = ["eu-1", "us-1"]) {
+  const cluster = await SimCluster.start(names);
   await cluster.world.runFor(20_000);
   const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
   return { cluster, world: cluster.world, eu, us, client: new Uploader(cluster, "us-1", "model") };
 }
 
 /** us has 3 MB of lazy copies, and has not yet noticed that its disk has only 1 MB above `marginBytes`. */
-async function withFullCache(marginBytes = UPLOAD_FREE_BYTES_MIN) {
-  const parts = await started();
+async function withFullCache(marginBytes = UPLOAD_FREE_BYTES_MIN, names?: string[]) {
+  const parts = await started(names);
   const { cluster, world, eu, us } = parts;
   await cluster.apply({ replication: [LAZY] });
   await eu.push("app", ...CACHED);
@@ -53,15 +54,49 @@ test("a declared size that exceeds the free space and the lazy copies is refused
   expect([client.freeBytesMin, cachedCount()]).toEqual([Number.POSITIVE_INFINITY, 3]);
 });
 
-test("lazy copies stay, and count as no room, while their replica is out of reach", async () => {
-  const { world, eu, us, client, cachedCount } = await withFullCache(4 * COPY_FREE_BYTES_MIN);
-  await eu.crash();
-  await world.runFor(5_000);
+test("lazy copies stay, and count as no room, once their replica has been out of reach for a while", async () => {
+  // The third node keeps the replica alive. The copies of a dead one would be required here, and no longer lazy.
+  const { cluster, world, eu, us, client, cachedCount } = await withFullCache(4 * COPY_FREE_BYTES_MIN, THREE);
+  cluster.network.cut(eu.name, us.name);
+  await world.runFor(RECLAIM_WAIT_MS + 15_000);
   leaveFree(us, UPLOAD_FREE_BYTES_MIN + MB);
 
-  await expect(world.run(client.whole(MODEL, MODEL.length))).rejects.toMatchObject({ detail: { availableBytes: MB } });
+  await expect(world.run(client.whole(MODEL, MODEL.length))).rejects.toMatchObject({
+    detail: { neededBytes: MODEL.length, availableBytes: MB },
+  });
   await expect(world.run(client.whole(MODEL))).rejects.toThrow("disk full");
 
+  expect(cachedCount()).toBe(3);
+});
+
+/** Like `withFullCache`, a few seconds after the replica has crashed. */
+async function withReplicaJustLost() {
+  const parts = await withFullCache(4 * COPY_FREE_BYTES_MIN);
+  await parts.eu.crash();
+  await parts.world.runFor(5_000);
+  leaveFree(parts.us, UPLOAD_FREE_BYTES_MIN + MB);
+  return parts;
+}
+
+test.each([MODEL.length, undefined])("a push of the size %s waits for a replica that is briefly away", async (size) => {
+  const { cluster, world, eu, client, cachedCount } = await withReplicaJustLost();
+
+  const pushed = Promise.allSettled([client.whole(MODEL, size)]);
+  await world.runFor(8_000);
+  expect(cachedCount()).toBe(3);
+  await eu.start();
+
+  expect(await world.run(pushed)).toEqual([{ status: "fulfilled" }]);
+  expect([cluster.holders(MODEL), cachedCount()]).toEqual([["us-1"], 0]);
+});
+
+test("a push is refused, and evicts nothing, if the replica does not come back", async () => {
+  const { world, client, cachedCount } = await withReplicaJustLost();
+  const startedMs = world.nowMs;
+
+  await expect(world.run(client.whole(MODEL, MODEL.length))).rejects.toThrow("disk full");
+
+  expect((world.nowMs - startedMs) / RECLAIM_WAIT_MS).toBeCloseTo(1, 0);
   expect(cachedCount()).toBe(3);
 });
 
@@ -133,7 +168,7 @@ test("a lazy copy that is pinned for another node makes no room", async () => {
   leaveFree(us, UPLOAD_FREE_BYTES_MIN + MB);
 
   await expect(world.run(client.whole(MODEL, MODEL.length))).rejects.toMatchObject({
-    detail: { availableBytes: 2 * MB },
+    detail: { neededBytes: MODEL.length, availableBytes: 2 * MB },
   });
 });
 
