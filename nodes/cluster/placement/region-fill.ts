@@ -6,9 +6,9 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { HoldRequest } from "../../ports/peers.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Images } from "../../storage/images/images.ts";
-import { queryBlobs } from "../membership/ask-have.ts";
 import { askPeer } from "../membership/ask-members.ts";
 import type { PeerDirectory, ReachablePeer } from "../membership/peer-directory.ts";
+import { searchHolders } from "../membership/search-holders.ts";
 import { withTimeout } from "../runtime/deadline.ts";
 import { HOLD_LONG_POLL_MS, type HoldImage } from "./hold-image.ts";
 import type { PlacementMap, Replica } from "./placement-map.ts";
@@ -91,18 +91,14 @@ export async function holdersIn(
   digests: readonly Digest[],
   signal: AbortSignal,
 ): Promise<ReadonlyMap<Digest, NodeId>> {
-  const holders = new Map<Digest, NodeId>();
-  const queries = nodesIn(deps, region).map(async ([node, peer]) => {
-    const found =
-      peer === "self"
-        ? await deps.images.stored(digests)
-        : (await queryBlobs(deps.timers, peer, { digests, timeoutMs: CALL_TIMEOUT_MS }, signal)).found.map(
-            ({ digest }) => digest,
-          );
-    for (const digest of found) holders.set(digest, node);
-  });
-  await Promise.all(queries);
-  return holders;
+  const { self, images, directory, timers } = deps;
+  const local = region === self.region ? await images.stored(digests) : new Set<Digest>();
+  const peers = directory.reachable().filter(({ nodeInfo }) => nodeInfo.region === region);
+  const query = { peers, digests: digests.filter((digest) => !local.has(digest)), timeoutMs: CALL_TIMEOUT_MS };
+  const { holders } = await searchHolders(timers, query, signal);
+  const nodes = new Map(local.values().map((digest) => [digest, self.node]));
+  for (const [digest, [{ member }]] of holders) nodes.set(digest, member.nodeInfo.node);
+  return nodes;
 }
 
 function nodesIn({ self, directory }: RegionFillDeps, region: Region): readonly (readonly [NodeId, Holder])[] {
