@@ -87,6 +87,10 @@ export class LargeUpload {
     return this.#pacing !== undefined;
   }
 
+  get isCommitted(): boolean {
+    return this.#commit !== undefined;
+  }
+
   /** Returns the node that is copying the upload into `region`, or has copied it. */
   streamerIn(region: Region): NodeId | undefined {
     const streamer = this.#streamers.get(region);
@@ -153,8 +157,8 @@ export class LargeUpload {
     if (isAbandoned && this.#commit === undefined) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
     streamer.hasReported = true;
     this.#pacing?.report(caller.region, { receivedBytes, isStoring, sinceMs: streamer.startedAtMs });
-    const [isUrgent, isCommitted] = [this.#isUrgent(caller.region), this.#commit !== undefined];
-    return { size: this.#bytes.size, isUrgent, expected: this.#expected, isCommitted };
+    const isUrgent = this.#isUrgent(caller.region);
+    return { size: this.#bytes.size, isUrgent, expected: this.#expected, isCommitted: this.isCommitted };
   }
 
   /** Answers `PeerCalls.readUpload`. */

@@ -1,7 +1,7 @@
 import { LRUCache } from "lru-cache";
 import type { Region } from "../../../shared/cluster/identity.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
-import { PACED_BYTES_MIN, PACED_UPLOAD_TAIL_MS } from "../../../shared/limits.ts";
+import { PACED_BYTES_MIN } from "../../../shared/limits.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
@@ -19,7 +19,6 @@ import type {
   UploadObserver,
 } from "../../storage/uploads/upload-observer.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
-import { pause } from "../runtime/deadline.ts";
 import { LargeUpload, type LargeUploadDeps } from "./large-upload.ts";
 import { OfferOutbox, type OfferOutboxDeps } from "./offer-outbox.ts";
 
@@ -32,7 +31,7 @@ const STREAM_THRESHOLD: StreamThreshold = { bytes: 4 * 1024 * 1024, delayMs: 50 
  */
 const WRITE_CONCERN_THRESHOLD: StreamThreshold = { bytes: 64 * 1024, delayMs: 5 };
 
-const COMMITTED_CACHE = { maxSize: 256, sizeCalculation: () => 1 };
+const FINISHED_CACHE = { maxSize: 256, sizeCalculation: () => 1 };
 
 export type OfferUploadsDeps = OfferOutboxDeps &
   Omit<LargeUploadDeps, "outbox" | "pacedBytesMin"> & {
@@ -50,10 +49,10 @@ export class OfferUploads implements UploadObserver {
   readonly #pacedBytesMin: number;
   /** By upload session ID. */
   readonly #sessions = new Map<string, Session>();
-  /** Also has paced uploads that have just ended, so that their streamers can finish. */
-  readonly #uploads = new Map<UploadNumber, LargeUpload>();
-  /** The latest paced uploads that were committed. A streamer that has crashed asks which blobs they became. */
-  readonly #committed = new LRUCache<UploadNumber, LargeUpload>(COMMITTED_CACHE);
+  /** The uploads of `#sessions`, by the number that streamers know. */
+  readonly #running = new Map<UploadNumber, LargeUpload>();
+  /** The latest paced uploads that became blobs. Their streamers read the rest, or ask after a crash for the digest. */
+  readonly #finished = new LRUCache<UploadNumber, LargeUpload>(FINISHED_CACHE);
   #lastNumber: number;
 
   constructor(deps: OfferUploadsDeps) {
@@ -92,7 +91,6 @@ export class OfferUploads implements UploadObserver {
   onCommitted({ id, repo }: UploadName, blob: CommittedBlob): void {
     const upload = this.#sessions.get(id)?.upload;
     upload?.commit(blob);
-    if (upload?.isPaced === true) this.#committed.set(upload.number, upload);
     this.#offer(repo, blob, upload);
   }
 
@@ -122,16 +120,12 @@ export class OfferUploads implements UploadObserver {
   }
 
   onEnded(id: string): void {
-    const { workers, timers } = this.#deps;
     const upload = this.#sessions.get(id)?.upload;
     if (upload === undefined) return;
     this.#sessions.delete(id);
-    upload.withdraw();
-    if (!upload.isPaced) return void this.#uploads.delete(upload.number);
-    workers.begin(async () => {
-      await pause(timers, PACED_UPLOAD_TAIL_MS, workers.signal);
-      this.#uploads.delete(upload.number);
-    });
+    this.#running.delete(upload.number);
+    if (!upload.isCommitted) upload.withdraw();
+    else if (upload.isPaced) this.#finished.set(upload.number, upload);
   }
 
   /** Answers `PeerCalls.readUpload`. */
@@ -146,11 +140,11 @@ export class OfferUploads implements UploadObserver {
 
   /** Answers `PeerCalls.reportUpload`. */
   report(caller: NodeInfo, report: StreamerReport): UploadProgress {
-    return (this.#committed.get(report.upload) ?? this.#uploadOf(report.upload)).report(caller, report);
+    return this.#uploadOf(report.upload).report(caller, report);
   }
 
   #uploadOf(number: UploadNumber): LargeUpload {
-    const upload = this.#uploads.get(number);
+    const upload = this.#running.get(number) ?? this.#finished.get(number);
     if (upload === undefined) throw new RegistryError("BLOB_UPLOAD_UNKNOWN");
     return upload;
   }
@@ -166,7 +160,7 @@ export class OfferUploads implements UploadObserver {
     this.#lastNumber += 1;
     const deps = { ...this.#deps, outbox: this.#outbox, pacedBytesMin: this.#pacedBytesMin };
     const upload = new LargeUpload(deps, this.#lastNumber, name, staged);
-    this.#uploads.set(upload.number, upload);
+    this.#running.set(upload.number, upload);
     return this.#sessions.getOrInsert(name.id, { upload, offerAtMs: this.#deps.clock.monotonicMs() + delayMs });
   }
 
