@@ -207,6 +207,7 @@ policy:
   A push that has met:
     - simulation/placement/availability: a signed image under a write concern
   On a healthy link:
+    - simulation/placement/pacing: a layer that needs longer on the link
     - simulation/placement/paced-upload: is pushed in
   Of two pushes:
     - simulation/region/claims: that all regions push at once has one winner

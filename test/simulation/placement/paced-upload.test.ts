@@ -1,15 +1,13 @@
+/** The variants and faults of a paced upload. `pacing.test.ts` has the two main cases. */
 import { describe, expect, test } from "vitest";
 import { PACED_BYTES_MIN } from "../../../shared/limits.ts";
-import { digestOf } from "../../../shared/oci/digest.ts";
-import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { startOnBucket } from "../../support/simulated/bucket-cluster.ts";
 import { bytesOf } from "../../support/simulated/pulling-node.ts";
-import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { CHUNK_BYTES, MIB, repo, type Style, uploading } from "./fast-client.ts";
 import { blob, EAGER, LAZY, SETTLE_MS, THREE, tag } from "./placing.ts";
 
-const MIB = 1024 * 1024;
-const CHUNK_BYTES = MIB / 8;
 const wan = { bytesPerSecond: 2 * MIB };
 const LAYER = bytesOf(48 * MIB);
 /** What the layer needs on the link: four times the timeout. */
@@ -17,41 +15,11 @@ const LINK_MS = (1000 * LAYER.length) / wan.bytesPerSecond;
 const writeConcern = { regions: 2, timeout: "6s" } as const;
 const CONCERN = { ...EAGER, writeConcern };
 const BOTH = ["eu-1", "us-1"];
-const repo = parseRepositoryName("app");
-
-type Style = "one PUT" | "one PATCH" | "several PATCHes";
 
 async function started(names: readonly string[], policy: PolicyDocument = {}, quality: object = wan) {
   const cluster = await SimCluster.start(names, { wan: quality });
   await cluster.apply({ replication: [CONCERN], ...policy });
   return { cluster, world: cluster.world, eu: cluster.at("eu-1") };
-}
-
-/** Uploads as a client that could send 125 MiB/s. The caller lets the time pass. */
-async function uploading(cluster: SimCluster, at: Member, bytes: Buffer, style: Style = "one PUT"): Promise<void> {
-  const { uploads } = at.node.operations;
-  async function* bodyOf(part: Buffer): AsyncGenerator<Uint8Array> {
-    for (let offset = 0; offset < part.length; offset += CHUNK_BYTES) {
-      await cluster.world.delay(1);
-      yield part.subarray(offset, offset + CHUNK_BYTES);
-    }
-  }
-  const { id } = await uploads.start(repo, "test");
-  const request = { repo, id, range: undefined, signal: SIGNAL };
-  if (style === "one PATCH") await uploads.append({ ...request, body: bodyOf(bytes) });
-  const chunkedBytes = style === "several PATCHes" ? bytes.length : 0;
-  for (let offset = 0; offset < chunkedBytes; offset += 5 * MIB) {
-    const part = bytes.subarray(offset, offset + 5 * MIB);
-    await uploads.append({ ...request, body: bodyOf(part), declaredBytes: part.length });
-  }
-  const last = style === "one PUT" ? bytes : Buffer.alloc(0);
-  await uploads.finish({
-    ...request,
-    body: bodyOf(last),
-    declaredBytes: last.length,
-    digest: digestOf(bytes),
-    actor: "test",
-  });
 }
 
 /** Returns the ms that the upload took. */
@@ -74,17 +42,14 @@ function sentFromEu(cluster: SimCluster): readonly number[] {
 }
 
 describe("a layer that needs longer on the link than the write concern's timeout", () => {
-  test.each<Style>(["one PUT", "one PATCH", "several PATCHes"])(
-    "is pushed in %s, as fast as the link allows",
-    async (style) => {
-      const { cluster } = await started(BOTH);
+  test.each<Style>(["one PUT", "several PATCHes"])("is pushed in %s, as fast as the link allows", async (style) => {
+    const { cluster } = await started(BOTH);
 
-      expect(await push(cluster, style)).toBeLessThan(1.1);
+    expect(await push(cluster, style)).toBeLessThan(1.1);
 
-      expect(cluster.holders(LAYER)).toEqual(BOTH);
-      expect(sentFromEu(cluster)).toEqual([48, 0]);
-    },
-  );
+    expect(cluster.holders(LAYER)).toEqual(BOTH);
+    expect(sentFromEu(cluster)).toEqual([48, 0]);
+  });
 
   test("fills a link that one connection cannot", async () => {
     const { cluster } = await started(BOTH, {}, { ...wan, connectionBytesPerSecond: wan.bytesPerSecond / 2 });
@@ -241,14 +206,6 @@ describe("a paced upload", () => {
 
     expect(await tag(eu, "app:v1", manifestOf([LAYER]))).toBeUndefined();
     expect(cluster.holders(LAYER)).not.toContain(streamer.name);
-  });
-
-  test("goes on at full speed if there is no other", async () => {
-    const { cluster, eu, streamer, finish } = await underWay(BOTH);
-
-    cluster.network.lay(eu.name, streamer.name, { messageBytesMax: 1_400 });
-
-    expect(await finish()).toBeLessThan(7_000);
   });
 
   test("resumes its copy when the connection breaks", async () => {
