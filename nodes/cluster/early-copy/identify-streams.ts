@@ -1,3 +1,9 @@
+/**
+ * Lets a streamer that was killed resume. `PartialBlobs` keeps its file for an hour after the restart, if that has
+ * `PACED_BYTES_MIN` or more. While the upload runs, the sender invites the streamer again, which continues the file.
+ * If the upload has ended, the sender is asked for its digest, and an ordinary transfer continues the file. The sender
+ * keeps that digest only in memory, so the copy begins again if it has restarted too.
+ */
 import type { UploadProgress } from "../../ports/offers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { PartialBlobs } from "../../storage/blobs/partial-blobs.ts";
