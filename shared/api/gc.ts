@@ -3,7 +3,8 @@
 import { type Static, Type } from "typebox";
 import { Check } from "typebox/schema";
 import { ClaimRequestSchema, ClaimResultSchema } from "./claim.ts";
-import { count, listOf, optionalText, text } from "./fields.ts";
+import { count, flag, listOf, optionalText, text } from "./fields.ts";
+import { FrozenSchema } from "./frozen.ts";
 import { PurgeRequestSchema, PurgeResultSchema } from "./purge.ts";
 import { ReclaimRequestSchema, ReclaimResultSchema } from "./reclaim.ts";
 import { NodeUsageSchema } from "./usage.ts";
@@ -18,20 +19,11 @@ function amount(description: string) {
   return Type.Object({ count: count("Blobs and manifests."), bytes: count("Their size.") }, { description });
 }
 
-export const FrozenSchema = Type.Object(
-  {
-    members: listOf(Type.String(), "The absent members."),
-    at: text("When the node last froze what it stored. Clean-up goes on for what was pushed later."),
-    bytes: count("The size of the blobs and manifests that it stored then."),
-  },
-  { description: "What the node keeps from retention and collection, because absent members may need it." },
-);
-export type FrozenJson = Static<typeof FrozenSchema>;
-
 export const GcStateSchema = Type.Object({
   state: Type.Enum(["on", "waiting", "off"]),
   reason: optionalText("Why collection waits, or is off."),
   waitingFor: listOf(Type.String(), "Members that block collection."),
+  waitsForSilence: Type.Optional(flag("Present if the wait ends once they have been silent for `gc.absentAfter`.")),
   frozen: Type.Optional(FrozenSchema),
 });
 export type GcState = Static<typeof GcStateSchema>;
@@ -114,7 +106,8 @@ export const GcWhySchema = Type.Object({
   keepers: listOf(Type.String(), "Nodes on which the policy places the blob."),
   pinnedForMs: count("Time left of the pin for this node's clients."),
   pinnedForPeerMs: count("Time left of the pins for other nodes."),
-  removableInMs: Type.Optional(count("Earliest removal as garbage.")),
+  removableInMs: Type.Optional(count("Earliest removal as garbage. Absent if the digest is or may be frozen.")),
+  isFrozen: Type.Optional(flag("Present if it is kept for the absent members in `collection.frozen`.")),
   collection: GcStateSchema,
 });
 export type GcWhy = Static<typeof GcWhySchema>;

@@ -1,5 +1,6 @@
 import { type Static, Type } from "typebox";
 import { AUTHOR_FIELDS, count, flag, listOf, optionalList, optionalText, strictObject, text } from "./fields.ts";
+import { FrozenSchema } from "./frozen.ts";
 import { AutoDecisionSchema } from "./replication.ts";
 import { MOVE_OUTCOMES } from "./repositories.ts";
 import { UPSTREAM_FIELDS, UpstreamSchema } from "./upstreams.ts";
@@ -98,6 +99,12 @@ export const RetentionPlanSchema = Type.Object({
       tags: count("Tags that it would delete now."),
       manifests: count("Manifests that it would delete now."),
       manifestsLater: count("Manifests that it would delete once they have been untagged for long enough."),
+      frozen: Type.Optional(
+        Type.Object({
+          tags: count("Expired tags that it would delete only once no member is absent."),
+          manifests: count("Likewise, expired manifests."),
+        }),
+      ),
       ofKeptImages: Type.Optional(
         Type.Object({
           tags: count("Those of its `tags` whose image stays under another tag."),
@@ -115,12 +122,14 @@ export const RetentionPlanSchema = Type.Object({
       digest: Type.String(),
       keptAs: Type.Optional(KEPT_AS),
       pushed: text("When it was last pushed."),
+      isFrozen: Type.Optional(flag("Present if it would be deleted only once no member is absent.")),
       rule: count("Number of the rule."),
       upstream: BY_UPSTREAM,
     }),
     "The first 1,000.",
   ),
   waitingFor: optionalText("Why retention cannot run now."),
+  frozen: Type.Optional(FrozenSchema),
   clockJump: Type.Optional(
     Type.Object({
       byMs: count("Downtime of this node, and jumps of its clock, that do not count towards ages yet."),

@@ -1,6 +1,7 @@
 /** What the nodes store, and the largest repositories. */
 import { type Static, Type } from "typebox";
 import { count, flag, listOf, optionalList, optionalText, text } from "./fields.ts";
+import { FrozenSchema } from "./frozen.ts";
 
 const StoredSchema = Type.Object({
   at: text("When the count began."),
@@ -46,7 +47,10 @@ const MatchedSchema = Type.Object(
 );
 
 const UsageSchema = Type.Object({
-  nodes: listOf(Type.Object({ node: Type.String(), ...NodeUsageSchema.properties }), "Every member, by name."),
+  nodes: listOf(
+    Type.Object({ node: Type.String(), ...NodeUsageSchema.properties, frozen: Type.Optional(FrozenSchema) }),
+    "Every member, by name.",
+  ),
   repositories: listOf(
     Type.Object({
       name: Type.String(),

@@ -2,6 +2,7 @@ import { counter, gauge, type MetricTable } from "./metric.ts";
 
 export const GC_METRICS = {
   meridian_gc_enabled: gauge("1 if this node collects garbage."),
+  meridian_gc_frozen_bytes: gauge("What the node stored when it last froze for absent members; 0 after the thaw."),
   meridian_gc_stalled_seconds: gauge(
     "How long collection has been waiting for a member or failing, as of the last cycle; 0 when it works or is off.",
   ),

@@ -9,6 +9,7 @@ import type {
 } from "../api/policies.ts";
 import { DEMAND_DAYS } from "../cluster/demand.ts";
 import { formatDuration, formatSize, pluralize } from "../format.ts";
+import { describeFreeze } from "../status/frozen-text.ts";
 import { NOT_MEASURED } from "../status/throughput.ts";
 
 type DeletedTags = NonNullable<RetentionPlanJson["rules"][number]["ofKeptImages"]>;
@@ -17,6 +18,16 @@ type DeletedTags = NonNullable<RetentionPlanJson["rules"][number]["ofKeptImages"
 export function describeDeletedTags({ tags, first: { name, tag, keptAs }, byKeepLast }: DeletedTags): string {
   const remedy = byKeepLast ? "; keepLast counts tags, and keepImages keeps an image with all its tags" : "";
   return `takes ${pluralize(tags, "tag")} from images that stay, such as ${name}:${tag}, which is also ${keptAs}${remedy}`;
+}
+
+/** Describes what has expired but is frozen, in all rules together. */
+export function describeSpared({ rules, frozen }: RetentionPlanJson): string | undefined {
+  const amounts = (["tag", "manifest"] as const).flatMap((kind) => {
+    const total = rules.reduce((sum, rule) => sum + (rule.frozen?.[`${kind}s`] ?? 0), 0);
+    return total === 0 ? [] : pluralize(total, `expired ${kind}`);
+  });
+  if (frozen === undefined || amounts.length === 0) return undefined;
+  return `retention spares ${amounts.join(" and ")}, ${describeFreeze(frozen)}, until every member is back or evicted`;
 }
 
 export function describeClockJump({ byMs, until }: NonNullable<RetentionPlanJson["clockJump"]>): string {

@@ -1,9 +1,11 @@
 /** Alerts about what only the answering node reports: its changes, policy, background work and robots. */
 import type { ClusterJson } from "../api/cluster.ts";
+import type { GcState } from "../api/gc.ts";
 import type { WorkerJson } from "../api/workers.ts";
 import { formatSize, pluralize } from "../format.ts";
 import { type Alert, critical, warning } from "./alert.ts";
 import { RENEWAL_WORKER } from "./certificates.ts";
+import { describeFrozenQuota } from "./frozen-text.ts";
 
 /** Fewer consecutive failures raise no alert, because a retry may succeed. */
 const WORKER_FAILURES_MIN = 3;
@@ -73,25 +75,27 @@ export function* workAlerts(cluster: ClusterJson): Iterable<Alert> {
     yield warning("blobs-lost", `${pluralize(scrub.lost, "blob")} missing or corrupt on ${node}`, { node, advice });
   }
   if (gc?.state !== "waiting") return;
-  const advice = `garbage accumulates until a cycle completes; ${collectionRemedy(gc.waitingFor, cluster)}`;
+  const advice = `garbage accumulates until a cycle completes; ${collectionRemedy(gc, cluster)}`;
   yield warning("collection-stalled", `garbage collection is stalled on ${node}`, { node, cause: gc.reason, advice });
 }
 
-function collectionRemedy(waitingFor: readonly string[], { members }: ClusterJson): string {
+function collectionRemedy({ waitingFor, waitsForSilence }: GcState, { members }: ClusterJson): string {
   if (waitingFor.length === 0) return "once the cause has ended, meridian gc run starts one";
   const names = waitingFor.join(", ");
   // A member behind a detour is running, and must not be evicted.
   const haveDetours = waitingFor.every((name) => members.some(({ node, via }) => node === name && via !== undefined));
   if (haveDetours) return `that needs the direct link to ${names} back`;
+  if (waitsForSilence === true) return `that needs ${names} back, or silent for that long`;
   return `that needs ${names} back, or removed with meridian members evict`;
 }
 
-export function* cleanUpAlerts({ retentionPauses = [], nearlyFullQuotas = [] }: ClusterJson): Iterable<Alert> {
+export function* cleanUpAlerts({ retentionPauses = [], nearlyFullQuotas = [], gc }: ClusterJson): Iterable<Alert> {
   for (const { cause, advice } of retentionPauses) {
     yield warning("retention-paused", "retention is paused", { cause, advice });
   }
   for (const { rule, usedBytes, limitBytes } of nearlyFullQuotas) {
-    const cause = `${formatSize(usedBytes)} of ${formatSize(limitBytes)} used`;
+    const frozen = gc?.frozen === undefined ? "" : `; ${describeFrozenQuota(gc.frozen)}`;
+    const cause = `${formatSize(usedBytes)} of ${formatSize(limitBytes)} used${frozen}`;
     const remedies = "delete images with meridian rm NAME@DIGEST, or raise its size in the policy";
     const advice = retentionPauses.length === 0 ? remedies : `end the pause of retention, ${remedies}`;
     yield warning("quota-nearly-full", `the quota for ${rule.match} is nearly full`, { cause, advice });

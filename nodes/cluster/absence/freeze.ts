@@ -14,7 +14,8 @@
  * - A member that replayed the op log would see a push before its delete, and could tag an image whose layers are gone.
  *   So the group trims its logs before it removes anything, and the member gets a catch-up session instead.
  */
-import type { FrozenJson } from "../../../shared/api/gc.ts";
+import type { FrozenJson } from "../../../shared/api/frozen.ts";
+import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 import { Listeners } from "../../../shared/collections/listeners.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
@@ -96,15 +97,26 @@ export class Freeze {
 
   /** Says what keeps this node from freezing for its unreachable members, if it has any. */
   whyWaiting(): string | undefined {
+    if (this.#contacts.absence() === undefined) return undefined;
+    const { absentAfterMs } = this.#deps.config.gc;
+    const heard = this.#contacts.heardWithin(absentAfterMs);
+    const silence = `clean-up goes on after ${formatDuration(absentAfterMs)} without contact with ${heard.join(", ")}`;
+    return this.#obstacle() ?? (heard.length === 0 ? undefined : silence);
+  }
+
+  /** Whether clean-up waits only until the unreachable members have been silent for long enough. */
+  waitsForSilence(): boolean {
+    return this.whyWaiting() !== undefined && this.#obstacle() === undefined;
+  }
+
+  /** Says what rules out a freeze, however long the unreachable members stay silent. */
+  #obstacle(): string | undefined {
     const { absentAfterMs } = this.#deps.config.gc;
     const absent = new Set<string>(this.#contacts.absence()?.absent);
-    if (absent.size === 0) return undefined;
     if (absentAfterMs === 0) return "gc.absentAfter is 0";
     const old = outdatedMembers(this.#deps, "frozen").filter(({ name }) => !absent.has(name));
-    if (old.length > 0) return `${old.map(({ name }) => name).join(", ")} must be upgraded to go on without a member`;
-    const heard = this.#contacts.heardWithin(absentAfterMs);
-    if (heard.length === 0) return undefined;
-    return `clean-up goes on after ${formatDuration(absentAfterMs)} without contact with ${heard.join(", ")}`;
+    if (old.length === 0) return undefined;
+    return `${old.map(({ name }) => name).join(", ")} must be upgraded to go on without a member`;
   }
 
   /** Whether this node has marked the digest. Other nodes may have marked more. */
@@ -152,7 +164,7 @@ export class Freeze {
   #expectFrozenFor(group: Absence["group"]): void {
     const own = this.#contacts.absence();
     if (own === undefined || !isSameGroup(own.group, group)) throw refusal("the nodes do not reach the same members");
-    if (this.absence() === undefined) throw refusal(this.whyWaiting() ?? "what it stores is not frozen yet");
+    if (this.absence() === undefined) throw refusal(this.whyWaiting() ?? "the freeze is not complete yet");
   }
 
   #isFrozenFor(group: Absence["group"]): boolean {
@@ -180,6 +192,7 @@ export class Freeze {
     const bytes = await addStoredDigests(new TableScan(this.#deps, signal), this.#marks);
     pass.isComplete = true;
     this.#status = { members: [...absence.absent], at, bytes };
+    telemetry.set("meridian_gc_frozen_bytes", NO_LABELS, bytes);
     telemetry.log("info", "froze the stored images for absent members", { members: absence.absent, bytes });
   }
 
@@ -190,6 +203,7 @@ export class Freeze {
     if ((await syncBarrier(this.#deps, CALL_TIMEOUT_MS, signal)).length > 0) return;
     this.#marks = undefined;
     this.#status = undefined;
+    this.#deps.telemetry.set("meridian_gc_frozen_bytes", NO_LABELS, 0);
     this.#deps.telemetry.log("info", "no member is absent any more, so nothing stays frozen");
     this.#thawListeners.notify();
   }

@@ -68,7 +68,12 @@ export function collectionState(deps: GcDeps, absence?: Absence): GcState {
 export function withFreeze(deps: GcDeps, state: GcState): GcState {
   const frozen = deps.freeze.status();
   const why = state.waitingFor.length > 0 && removalState(deps).state === "on" ? deps.freeze.whyWaiting() : undefined;
-  return { ...state, ...(why !== undefined && { reason: `${state.reason}; ${why}` }), ...(frozen && { frozen }) };
+  const silence = deps.freeze.waitsForSilence() && { waitsForSilence: true };
+  return {
+    ...state,
+    ...(why !== undefined && { reason: `${state.reason}; ${why}`, ...silence }),
+    ...(frozen && { frozen }),
+  };
 }
 
 /** Resolves with `on` once this node and every member hold each other's ops from before the call. */

@@ -18,7 +18,7 @@ import type { PurgeAnswer, PurgeStep } from "../../../shared/cluster/purge-step.
 import { Mutex } from "../../../shared/collections/mutex.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { messageOf } from "../../../shared/oci/errors.ts";
+import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { ReclaimRequest } from "../../ports/peers.ts";
 import { stageEndMs } from "../../protocol/garbage.ts";
 import { readMark } from "../../storage/blobs/garbage-mark.ts";
@@ -80,14 +80,21 @@ export class Collector {
   }
 
   state(): GcState {
-    const now = collectionState(this.#deps, this.#deps.freeze.absence());
+    const absence = this.#deps.freeze.absence();
+    const now = collectionState(this.#deps, absence);
     if (now.state !== "on" || this.#lastState?.state !== "waiting") return withFreeze(this.#deps, now);
     const { reason = "", waitingFor } = this.#lastState;
+    // The next cycle may be an hour away, and will not wait for members that have become absent since the last.
+    const absent = new Set<string>(absence?.absent);
+    if (waitingFor.length > 0 && waitingFor.every((node) => absent.has(node))) return withFreeze(this.#deps, now);
     return withFreeze(this.#deps, waitingState(`in the last cycle, ${reason}`, waitingFor));
   }
 
   async why(digest: Digest, signal: AbortSignal): Promise<GcWhy> {
-    return { ...(await explain(this.#deps, digest, signal)), collection: this.state() };
+    const { removableInMs, ...facts } = await explain(this.#deps, digest, signal);
+    const isFrozen = await askIsFrozen(this.#deps, digest, signal);
+    const removal = isFrozen === false && removableInMs !== undefined && { removableInMs };
+    return { ...facts, ...removal, ...(isFrozen === true && { isFrozen }), collection: this.state() };
   }
 
   async perform(action: GcAction, onRead?: OnScanProgress): Promise<GcReport> {
@@ -207,6 +214,18 @@ export class Collector {
 
 function failedState(cause: unknown): GcState {
   return waitingState(`collection failed: ${messageOf(cause)}`);
+}
+
+/** Returns whether any node has frozen the digest, or `undefined` if one of them cannot tell now. */
+async function askIsFrozen({ freeze }: GcDeps, digest: Digest, signal: AbortSignal): Promise<boolean | undefined> {
+  const absence = freeze.absence();
+  if (absence === undefined) return freeze.has(digest);
+  try {
+    return (await freeze.frozenAmong(absence, [digest], signal)).has(digest);
+  } catch (cause) {
+    if (!(cause instanceof RegistryError)) throw cause;
+    return undefined;
+  }
 }
 
 /** Explains what keeps a blob or manifest on this node, or when it can be removed. */

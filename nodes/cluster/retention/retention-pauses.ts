@@ -4,12 +4,14 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { longestPulledForMs, type Policy } from "../../../shared/policy/policy.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
+import type { Freeze } from "../absence/freeze.ts";
 import { askLastPulls, pauseEndMs } from "../pulls/last-pulls.ts";
 import type { PullRecorder } from "../pulls/pull-recorder.ts";
 import type { RetentionScanDeps } from "./retention-scan.ts";
 
 export type RetentionPausesDeps = RetentionScanDeps & {
   readonly telemetry: Telemetry;
+  readonly freeze: Pick<Freeze, "waitsForSilence">;
   readonly pulls: Pick<PullRecorder, "markIncomplete">;
 };
 
@@ -31,10 +33,13 @@ export class RetentionPauses {
     if (cause !== this.#pauses.get("waiting")?.cause) {
       this.#deps.telemetry.log("warn", "retention waits", { reason: cause });
     }
+    const alternative = this.#deps.freeze.waitsForSilence()
+      ? "wait for that long"
+      : "remove a member that is gone for good with meridian members evict";
     const advice =
       behind.length === 0
         ? "it resumes by itself when that is resolved"
-        : `bring back ${behind.join(", ")}, or remove a member that is gone for good with meridian members evict`;
+        : `bring back ${behind.join(", ")}, or ${alternative}`;
     this.#set("waiting", { cause, advice });
   }
 

@@ -4,6 +4,8 @@ import type { RetentionPlanJson } from "../../../shared/api/policies.ts";
 import type { OnScanProgress } from "../../../shared/api/progress.ts";
 import { mapAhead } from "../../../shared/collections/map-ahead.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { ruleJson } from "../../../shared/policy/rule.ts";
@@ -23,6 +25,8 @@ import type { StoredFacts } from "../../storage/images/retention-facts.ts";
 import { putUntaggedMark, readRetentionFacts } from "../../storage/images/retention-facts.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Store } from "../../storage/rows/view.ts";
+import type { Absence } from "../absence/contacts.ts";
+import type { Freeze } from "../absence/freeze.ts";
 import type { InUseLists } from "../in-use/in-use-lists.ts";
 import { askLastPulls, askLastPushes, type LastPulls, type LastPullsDeps, pauseEndMs } from "../pulls/last-pulls.ts";
 
@@ -50,6 +54,8 @@ export type ScannedRepository = RetentionDecision &
     /** The last pull times, fetched only if they matter. Nothing may be deleted while a member has not answered. */
     readonly pulls?: LastPulls;
   };
+
+type PlanDeps = RetentionScanDeps & { readonly freeze: Freeze; readonly absence: Absence | undefined };
 
 type ScanOptions = { readonly signal: AbortSignal; readonly isMarkingOnly?: boolean };
 
@@ -167,9 +173,9 @@ export async function storeMarks(
   }
 }
 
-/** Lists what `policy` would delete now, in all repositories. */
+/** Lists what `policy` would delete now, in all repositories, and what it spares only because that is frozen. */
 export async function planRetention(
-  deps: RetentionScanDeps,
+  deps: PlanDeps,
   policy: Policy,
   signal: AbortSignal,
   onRead?: OnScanProgress,
@@ -182,9 +188,17 @@ export async function planRetention(
     ]),
   );
   const deletes: RetentionPlanJson["deletes"] = [];
-  const scan = async (repo: RepositoryName) => await scanRepository(deps, policy, repo, { signal });
+  const scan = async (repo: RepositoryName) => {
+    const scanned = await scanRepository(deps, policy, repo, { signal });
+    const frozen = await findFrozen(deps, scanned.expired, signal).catch((cause: unknown) => {
+      if (!(cause instanceof RegistryError)) throw cause;
+      waitingFor ??= cause.message;
+      return new Set<Expired>();
+    });
+    return { ...scanned, frozen };
+  };
   const scans = mapAhead(repositoriesWithRetention(deps.metadata, policy), PLAN_CONCURRENCY, scan);
-  for await (const { repo, expired, unreachable, pulls, atMs, tags = [] } of scans) {
+  for await (const { repo, expired, unreachable, pulls, atMs, tags = [], frozen } of scans) {
     onRead?.("repositories", 1);
     waitingFor ??= whyIncomplete(pulls);
     for (const rule of expiryRulesFor(policy, repo)) {
@@ -197,12 +211,8 @@ export async function planRetention(
     for (const one of expired) {
       const totals = rules.get(one.rule);
       const keptAs = remaining.get(one.digest);
-      if (totals !== undefined) totals[`${one.kind}s`] += 1;
-      if (totals !== undefined && one.kind === "tag" && keptAs !== undefined) {
-        const byKeepLast = "keep" in one.rule && (one.rule.keep?.last ?? 0) > 0;
-        totals.ofKeptImages ??= { tags: 0, first: { name: repo, tag: one.tag, keptAs }, byKeepLast };
-        totals.ofKeptImages.tags += 1;
-      }
+      const isFrozen = frozen.has(one);
+      if (totals !== undefined) countExpired(totals, one, { repo, keptAs, isFrozen });
       if (deletes.length === PLAN_DELETES_MAX) continue;
       const pushed = new Date(wallMsOf(one.hlc)).toISOString();
       deletes.push({
@@ -211,6 +221,7 @@ export async function planRetention(
         digest: one.digest,
         ...(keptAs === undefined ? {} : { keptAs }),
         pushed,
+        ...(isFrozen && { isFrozen }),
         rule: one.rule.number,
         ...upstreamField(one.rule),
       });
@@ -222,6 +233,39 @@ export async function planRetention(
     }
   }
   return { rules: [...rules.values()], deletes, ...(waitingFor === undefined ? {} : { waitingFor }) };
+}
+
+/** A later signature of a frozen image is not frozen itself, but stays with that image. */
+async function findFrozen(
+  { freeze, absence }: PlanDeps,
+  expired: readonly Expired[],
+  signal: AbortSignal,
+): Promise<ReadonlySet<Expired>> {
+  if (absence === undefined) return new Set();
+  const keepersOf = (one: Expired): Digest[] => [one.digest, ...(one.kind === "manifest" ? one.parents : [])];
+  const frozen = await freeze.frozenAmong(absence, expired.flatMap(keepersOf), signal);
+  return new Set(expired.filter((one) => keepersOf(one).some((digest) => frozen.has(digest))));
+}
+
+function countExpired(
+  totals: RetentionPlanJson["rules"][number],
+  one: Expired,
+  {
+    repo,
+    keptAs,
+    isFrozen,
+  }: { readonly repo: string; readonly keptAs: string | undefined; readonly isFrozen: boolean },
+): void {
+  if (isFrozen) {
+    totals.frozen ??= { tags: 0, manifests: 0 };
+    totals.frozen[`${one.kind}s`] += 1;
+    return;
+  }
+  totals[`${one.kind}s`] += 1;
+  if (one.kind !== "tag" || keptAs === undefined) return;
+  const byKeepLast = "keep" in one.rule && (one.rule.keep?.last ?? 0) > 0;
+  totals.ofKeptImages ??= { tags: 0, first: { name: repo, tag: one.tag, keptAs }, byKeepLast };
+  totals.ofKeptImages.tags += 1;
 }
 
 function upstreamField(rule: Expired["rule"]): { readonly upstream?: string } {

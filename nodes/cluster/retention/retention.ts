@@ -126,9 +126,10 @@ export class Retention {
 
   /** Lists what `policy` would delete now, and what retention would have to wait for. */
   async plan(policy: Policy, signal: AbortSignal, onRead?: OnScanProgress): Promise<RetentionPlanJson> {
-    // The plan lists frozen images too, because the policy will delete them once the absent members are back.
     const absence = this.#deps.freeze.absence();
     const plan = await planRetention({ ...this.#deps, absence }, policy, signal, onRead);
+    const frozen = this.#deps.freeze.status();
+    if (frozen !== undefined) plan.frozen = frozen;
     const { onProbation: jump } = this.#deps.ageClock.now();
     if (jump !== undefined) plan.clockJump = { byMs: jump.byMs, until: new Date(jump.untilMs).toISOString() };
     const waitingFor = plan.deletes.length === 0 ? undefined : await this.#findBlocker(absence, signal);

@@ -10,6 +10,7 @@
     describeEstimate,
     describeExport,
     describeRelease,
+    describeSpared,
   } from "../../../shared/policy/plan-text.ts";
   import Card from "../ui/card.svelte";
   import { shorten } from "../ui/format.ts";
@@ -115,6 +116,9 @@
       {/if}
     </p>
   {/each}
+  {#if describeSpared(retention)}
+    <p class="footer note bad">{describeSpared(retention)}.</p>
+  {/if}
   {#if retention.clockJump}
     <p class="footer muted">Note: {describeClockJump(retention.clockJump)}.</p>
   {/if}
@@ -124,9 +128,12 @@
   {#if retention.deletes.length > 0}
     <details class="footer">
       <summary>What retention would delete</summary>
-      {#each retention.deletes as { name, tag, digest, keptAs }}
+      {#each retention.deletes as { name, tag, digest, keptAs, isFrozen }}
         <p>
           <code>{tag ? `${name}:${tag}` : `${name}@${shorten(digest)}`}</code>
+          {#if isFrozen}
+            <span class="badge">frozen</span>
+          {/if}
           {#if keptAs}
             – the image stays as <code>{keptAs}</code>
           {/if}

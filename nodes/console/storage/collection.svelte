@@ -31,12 +31,18 @@
           </tr>
         </thead>
         <tbody>
-          {#each nodes as { node, state, reason, evictionWaits, cycle, uploads, graceMs, trashMs, freedBytes } (node)}
+          {#each nodes as { node, state, reason, frozen, evictionWaits, cycle, uploads, graceMs, trashMs, freedBytes } (node)}
             <tr>
               <td><strong class="nowrap">{node}</strong></td>
               <td data-label="State">
                 <span class="badge dot {state === "on" && !cycle ? "neutral" : TONES[state]}">{state}</span>
                 <p class="muted small">{reason}</p>
+                {#if frozen}
+                  <p class="muted small">
+                    {spacedSize(frozen.bytes)} kept for {frozen.members.join(", ")} (absent), frozen
+                    <Time at={frozen.at} />
+                  </p>
+                {/if}
                 {#if evictionWaits}
                   <p class="muted small">Eviction is delayed: {evictionWaits}</p>
                 {/if}

@@ -34,7 +34,11 @@ export class CollectEverywhere {
       askMembers(this.#deps, options, async (link, deadline) => await link.collect("usage", deadline)),
       this.#deps.gc.perform("usage"),
     ]);
-    const counted = [localReport, ...answers.values()].map(({ node, usage }) => ({ node, ...usage }));
+    const counted = [localReport, ...answers.values()].map(({ node, usage, frozen }) => ({
+      node,
+      ...usage,
+      ...(frozen && { frozen }),
+    }));
     const missing = Array.from(unanswered, ([node, { reason }]) => ({
       node,
       note: reason === "too-old" ? "its release is too old to report its usage" : "it did not answer",

@@ -3,7 +3,6 @@
  * ones at this node cannot overshoot. While a ledger is being built, its partial total is enforced.
  */
 
-import type { RetentionPauseJson } from "../../../shared/api/gc.ts";
 import type { QuotaUsageJson } from "../../../shared/api/policies.ts";
 import { formatDuration, formatSize } from "../../../shared/format.ts";
 import { UPLOAD_ABANDONED_MS, UPLOAD_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
@@ -14,6 +13,8 @@ import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch, ruleJson } from "../../../shared/policy/rule.ts";
 import { isNearlyFull } from "../../../shared/policy/sections/quotas.ts";
+import { describeFrozenQuota } from "../../../shared/status/frozen-text.ts";
+import type { Freeze } from "../../cluster/absence/freeze.ts";
 import type { Retention } from "../../cluster/retention/retention.ts";
 import { expiryRulesFor, pulledForMsOf } from "../../cluster/retention/retention-scan.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
@@ -38,6 +39,7 @@ export type QuotasDeps = QuotaTotalsDeps &
     readonly workers: Pick<Workers, "every">;
     readonly telemetry: Pick<Telemetry, "set">;
     readonly retention: Pick<Retention, "pauses">;
+    readonly freeze: Pick<Freeze, "status">;
   };
 
 type Reservation = {
@@ -104,7 +106,7 @@ export class Quotas {
         );
         const addedBytes = addParts(usage.sizes, parts);
         if (addedBytes > 0 && usage.usedBytes + addedBytes > limitBytes) {
-          throw isBehind ? stillCounting(quota) : quotaExceeded(quota, usage, addedBytes, this.#pauseOf(repo));
+          throw isBehind ? stillCounting(quota) : quotaExceeded(quota, usage, addedBytes, this.#whyNoRoom(repo));
         }
       }
       this.#reservations.add(reservation);
@@ -189,11 +191,15 @@ export class Quotas {
       .map((quota) => ({ rule: ruleJson(quota), usedBytes: quota.ledger.usedBytes, limitBytes: quota.limitBytes }));
   }
 
-  /** Returns why retention frees no space in the repository, if it has a rule that is paused. */
-  #pauseOf(repo: RepositoryName): RetentionPauseJson | undefined {
+  /** Returns why retention frees less space in the repository than its rules ask for, if it does. */
+  #whyNoRoom(repo: RepositoryName): string | undefined {
     const rules = expiryRulesFor(this.#deps.policy.current(), repo);
+    if (rules.length === 0) return undefined;
     const usesPulls = rules.some((rule) => pulledForMsOf(rule) > 0);
-    return this.#deps.retention.pauses.list().find(({ kind }) => (kind === "waiting" ? rules.length > 0 : usesPulls));
+    const pause = this.#deps.retention.pauses.list().find(({ kind }) => kind === "waiting" || usesPulls);
+    if (pause !== undefined) return `retention is paused: ${pause.cause}; ${pause.advice}`;
+    const frozen = this.#deps.freeze.status();
+    return frozen && describeFrozenQuota(frozen);
   }
 
   async #admit(upload: ActiveUpload, check: SizeCheck): Promise<void> {
@@ -203,7 +209,7 @@ export class Quotas {
       if (refusal.reason === "crowded") throw tooManyOpenUploads(quota);
       throw isBehind
         ? stillCounting(quota)
-        : quotaExceeded(quota, { ...refusal, isBuilt: quota.ledger.isBuilt }, check.size, this.#pauseOf(upload.repo));
+        : quotaExceeded(quota, { ...refusal, isBuilt: quota.ledger.isBuilt }, check.size, this.#whyNoRoom(upload.repo));
     };
     await this.#totals.withQuota(() => this.#totals.quotaOf(upload.repo), admit);
   }
@@ -273,15 +279,15 @@ function quotaExceeded(
   quota: Quota,
   usage: Omit<Usage, "sizes"> & { uploadBytes?: number },
   addedBytes: number,
-  pause: RetentionPauseJson | undefined,
+  whyNoRoom: string | undefined,
 ): RegistryError {
   const { limitBytes, match } = quota;
   const { usedBytes, isBuilt, uploadBytes = 0 } = usage;
   const used = `${isBuilt ? "" : "at least "}${formatSize(usedBytes)} of ${formatSize(limitBytes)} used`;
   const uploads = `; ${formatSize(uploadBytes)} of the use is unfinished uploads, which can be reclaimed after ${formatDuration(UPLOAD_ABANDONED_MS)} of inactivity`;
   // In the message, because Docker prints no detail.
-  const paused = pause === undefined ? "" : `; retention is paused: ${pause.cause}; ${pause.advice}`;
-  const message = `quota exceeded for ${match.pattern}: ${used}, and this push adds ${formatSize(addedBytes)}${uploadBytes > 0 ? uploads : ""}${paused}`;
+  const retention = whyNoRoom === undefined ? "" : `; ${whyNoRoom}`;
+  const message = `quota exceeded for ${match.pattern}: ${used}, and this push adds ${formatSize(addedBytes)}${uploadBytes > 0 ? uploads : ""}${retention}`;
   const hint = "delete images by digest (meridian rm NAME@DIGEST), or ask for a larger quota";
   const detail = { rule: ruleJson(quota), usedBytes, addedBytes, limitBytes, hint };
   return new QuotaExceededError("DENIED", uploadBytes > 0 ? { ...detail, uploadBytes } : detail, { message });

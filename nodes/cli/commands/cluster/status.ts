@@ -2,6 +2,7 @@ import type { ClusterJson, LagJson, MemberJson, ScrubJson } from "../../../../sh
 import { REPOSITORIES_API } from "../../../../shared/api/repositories.ts";
 import { formatDuration, formatSize } from "../../../../shared/format.ts";
 import { alertsOf, type ClusterFacts, CONFLICTS_QUERY } from "../../../../shared/status/alerts.ts";
+import { describeFrozenNodes } from "../../../../shared/status/frozen-text.ts";
 import { groupedAlertsOf } from "../../../../shared/status/grouped-alerts.ts";
 import { isFormerMember, linkLabel } from "../../../../shared/status/members.ts";
 import { lastErrorOf } from "../../../../shared/status/node-alerts.ts";
@@ -12,7 +13,7 @@ import type { ManagementClient } from "../../remote/management-client.ts";
 import { ObservedCertificates } from "../../remote/observed-certificates.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { alignRight, formatTable, safeText } from "../../terminal/table.ts";
+import { alignRight, formatLines, formatTable, safeText } from "../../terminal/table.ts";
 import { alertsText } from "../alerts-text.ts";
 import { copiesText } from "../copies-text.ts";
 import { stateLine, uploadsLine } from "../gc/gc-text.ts";
@@ -93,13 +94,14 @@ export function statusText(facts: ClusterFacts): string {
     member.self ? "" : throughputOf(member.node, cluster.node, lag),
   ]);
   const gc = cluster.gc === undefined ? "" : stateLine(cluster.gc) + uploadsLine(cluster.node, cluster.uploads);
+  const frozen = formatLines(describeFrozenNodes([{ node: cluster.node, frozen: cluster.gc?.frozen }]));
   const scrub = cluster.scrub === undefined ? "" : scrubLine(cluster.scrub);
   // `copies.unreachable` has only named members, so add the addresses that never responded.
   const unheard = members.flatMap(({ node, address }) => (node === undefined ? address : []));
   const copies = cluster.copies && { ...cluster.copies, unreachable: [...cluster.copies.unreachable, ...unheard] };
   const legend = members.some(({ stateHash }) => stateHash !== undefined) ? CONTENT_LEGEND : "";
   const alerts = alertsText(groupedAlertsOf(facts), IMAGES_LISTED);
-  return `${head}${formatTable(COLUMNS, rows)}${legend}${copiesText(copies)}${scrub}${gc}${alerts}`;
+  return `${head}${formatTable(COLUMNS, rows)}${legend}${copiesText(copies)}${scrub}${gc}${frozen}${alerts}`;
 }
 
 function contentOf({ stateHash = "" }: MemberJson): string {

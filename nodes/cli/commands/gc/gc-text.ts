@@ -1,5 +1,6 @@
 import type { GcCluster, GcCycle, GcReport, GcState, GcWhy, UnfinishedUploadsJson } from "../../../../shared/api/gc.ts";
 import { formatDuration, formatSize } from "../../../../shared/format.ts";
+import { describeFreeze, describeFrozenNodes } from "../../../../shared/status/frozen-text.ts";
 import { alignRight, formatLines, formatTable, safeText } from "../../terminal/table.ts";
 
 export type GcCommand = "status" | "plan" | "run";
@@ -41,6 +42,7 @@ export function clusterText({ nodes, unreachable }: GcCluster, action: GcCommand
   const notes = [
     ...(action === "run" ? [retentionLine(nodes)] : []),
     ...nodes.flatMap(notesOf),
+    ...describeFrozenNodes(nodes),
     ...unreachable.map((node) => `! ${node} did not answer`),
   ];
   return [
@@ -53,7 +55,7 @@ export function clusterText({ nodes, unreachable }: GcCluster, action: GcCommand
 }
 
 export function whyText(why: GcWhy): string {
-  const { node, digest, bytes, stage, references, keepers, pinnedForMs, pinnedForPeerMs, removableInMs = 0 } = why;
+  const { node, digest, bytes, stage, references, keepers, pinnedForMs, pinnedForPeerMs, isFrozen, collection } = why;
   const lines = [`${digest} on ${node}: ${bytes === undefined ? "not stored" : formatSize(bytes)}`];
   if (stage !== "referenced") lines.push("no manifest names it");
   else if (references.length === 0) {
@@ -62,11 +64,18 @@ export function whyText(why: GcWhy): string {
   if (keepers.length > 0) lines.push(`the policy keeps it on ${keepers.join(", ")}; other copies may be evicted`);
   if (pinnedForMs > 0) lines.push(`pinned by an upload, mount or HEAD for ${formatDuration(pinnedForMs)} more`);
   if (pinnedForPeerMs > 0) lines.push(`pinned by another node for ${formatDuration(pinnedForPeerMs)} more`);
+  if (isFrozen === true && collection.frozen !== undefined) lines.push(describeFreeze(collection.frozen));
   if (stage === "referenced" || stage === "absent") return formatLines(lines);
-  lines.push(
-    `${STAGES[stage]}; removed ${removableInMs === 0 ? "by the next complete cycle" : `in ${formatDuration(removableInMs)} at the earliest`}`,
-  );
-  return formatLines(lines) + stateLine(why.collection);
+  lines.push(`${STAGES[stage]}; ${removalText(why)}`);
+  return formatLines(lines) + stateLine(collection);
+}
+
+function removalText({ isFrozen, removableInMs, collection }: GcWhy): string {
+  if (isFrozen === true || collection.waitsForSilence === true) {
+    return "not removed until every member is back or evicted";
+  }
+  if (removableInMs === undefined) return "another node may have frozen it, and cannot tell now";
+  return `removed ${removableInMs === 0 ? "by the next complete cycle" : `in ${formatDuration(removableInMs)} at the earliest`}`;
 }
 
 function notesOf({ node, reason, evictionWaits, retention, graceMs, trashMs }: GcReport): readonly string[] {

@@ -24,7 +24,7 @@ type Subcommand = {
 const SUBCOMMANDS: readonly Subcommand[] = [
   {
     action: "status",
-    description: "Show whether each node collects, what it waits for, and what its last cycle found.",
+    description: "Show whether each node collects, what it waits for or keeps frozen, and what its last cycle found.",
     example: "all nodes",
   },
   {
@@ -75,12 +75,10 @@ function defineAction(gc: CliCommand, { action, description, example }: Subcomma
       ];
       if (action !== "run" || uncollected.length === 0) return;
       const what = `garbage was not collected on ${uncollected.join(", ")}`;
-      throw new CliError({
-        exitCode: EXIT.partial,
-        what,
-        where: client.host,
-        hint: "meridian gc status says what each node waits for",
-      });
+      const hint = cluster.nodes.every(({ state }) => state === "on")
+        ? "the nodes that answered have collected theirs; meridian status shows which are unreachable"
+        : "meridian gc status says what each node waits for";
+      throw new CliError({ exitCode: EXIT.partial, what, where: client.host, hint });
     });
 }
 

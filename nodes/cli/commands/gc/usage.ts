@@ -2,6 +2,7 @@ import { USAGE_API, type UsageJson } from "../../../../shared/api/usage.ts";
 import { formatAge, formatSize, pluralize } from "../../../../shared/format.ts";
 import { globProblem } from "../../../../shared/glob/syntax.ts";
 import { isRepositoryName } from "../../../../shared/oci/reference.ts";
+import { describeFrozenNodes } from "../../../../shared/status/frozen-text.ts";
 import {
   describeLeftovers,
   STORED_COLUMNS,
@@ -59,7 +60,7 @@ function nodesText({ nodes }: UsageJson): string {
     }
     if (note !== undefined) notes.push(`! ${node}: ${note}`);
   }
-  notes.push(...describeLeftovers(nodes).map((line) => `! ${line}`));
+  notes.push(...describeFrozenNodes(nodes), ...describeLeftovers(nodes).map((line) => `! ${line}`));
   return `${formatTable(NODE_COLUMNS, rows)}\n${formatLines(notes)}`;
 }
 

@@ -1,5 +1,5 @@
 import { POLICIES_API, type RetentionPlanJson } from "../../../../shared/api/policies.ts";
-import { describeClockJump, describeDeletedTags } from "../../../../shared/policy/plan-text.ts";
+import { describeClockJump, describeDeletedTags, describeSpared } from "../../../../shared/policy/plan-text.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
 import { type CliCommand, type Example, type ServerOptions, serverCommand } from "../../options.ts";
 import { printResult } from "../../terminal/output.ts";
@@ -42,13 +42,16 @@ export function retentionText(plan: RetentionPlanJson, rowsMax: number): string 
   const { rules, deletes, waitingFor, clockJump } = plan;
   const rows = deletes
     .slice(0, rowsMax)
-    .map(({ name, tag, digest, pushed, rule, upstream, keptAs = "" }) => [
-      ...(tag === undefined ? ["manifest", `${name}@${digest}`] : ["tag", `${name}:${tag}`]),
+    .map(({ name, tag, digest, pushed, rule, upstream, keptAs = "", isFrozen }) => [
+      `${tag === undefined ? "manifest" : "tag"}${isFrozen === true ? " (frozen)" : ""}`,
+      tag === undefined ? `${name}@${digest}` : `${name}:${tag}`,
       pushed,
       upstream === undefined ? String(rule) : "unusedFor",
       keptAs,
     ]);
-  const unlisted = rules.reduce((sum, { tags, manifests }) => sum + tags + manifests, 0) - rows.length;
+  const counts = rules.flatMap((rule) => (rule.frozen === undefined ? [rule] : [rule, rule.frozen]));
+  const unlisted = counts.reduce((sum, { tags, manifests }) => sum + tags + manifests, 0) - rows.length;
+  const spared = describeSpared(plan);
   const lines = [
     ...(unlisted > 0 ? [`… and ${unlisted} more`] : []),
     ...rules.map(({ rule, upstream, tags, manifests, manifestsLater }) =>
@@ -64,6 +67,7 @@ export function retentionText(plan: RetentionPlanJson, rowsMax: number): string 
         ? []
         : `! ${upstream === undefined ? `retention ${formatRule(rule)}` : `unusedFor of ${upstream}`} keeps everything until ${pausedUntil}: pulls from before an upgrade, a crash or the loss of a member are unknown`,
     ),
+    ...(spared === undefined ? [] : [`! ${spared}`]),
     ...(clockJump === undefined ? [] : [`! ${describeClockJump(clockJump)}`]),
     ...(waitingFor === undefined ? [] : [`! retention waits: ${waitingFor}`]),
   ];
