@@ -49,6 +49,10 @@ clean-up:
     - simulation/gc/collection: a push by digest, unlike a tag
   A node that was offline:
     - simulation/gc/collection: a node that was offline
+  While a member is absent:
+    - simulation/gc/absent-member: removes what was pushed after it went
+    - simulation/gc/frozen-reports: the plan marks what is frozen
+    - simulation/gc/frozen-reports: status, gc status and usage say
   A clock that jumps:
     - simulation/gc/clock-jumps: a clock that jumps a year ahead
   "`gc reclaim` loses no layer":

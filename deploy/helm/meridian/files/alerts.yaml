@@ -188,7 +188,7 @@ groups:
         annotations:
           summary: "The CronJob {{ $labels.namespace }}/{{ $labels.cronjob }} has stopped taking backups."
       - alert: MeridianRetentionPaused
-        # Longer than the hour's pause after a crash.
+        # Longer than the hour's pause after a crash, and than the default of gc.absentAfter.
         expr: max by (kind) (meridian_retention_paused) > 0
         for: 90m
         labels: { severity: warning }
