@@ -118,7 +118,9 @@ describe("collection without a member", () => {
     await world.runFor(UNTIL_REMOVED_MS);
 
     expect(cluster.holders(NEW)).toEqual(["eu-1"]);
-    expect(stateOf(eu)).toEqual({ state: "waiting", reason: `ap-1 cannot be reached; ${why}`, waitingFor: ["ap-1"] });
+    const reason = `ap-1 cannot be reached; ${why}`;
+    expect(stateOf(eu)).toMatchObject({ state: "waiting", reason, waitingFor: ["ap-1"] });
+    expect(stateOf(eu).waitsForSilence ?? false).toBe(why.startsWith("clean-up goes on"));
   });
 
   test("goes on if only the absent member runs 0.6.0", async () => {

@@ -271,6 +271,7 @@ describe("collection", () => {
       state: "waiting",
       reason: "us-1 cannot be reached; clean-up goes on after 1h without contact with us-1",
       waitingFor: ["us-1"],
+      waitsForSilence: true,
     });
     expect(eu.telemetry.read("meridian_gc_stalled_seconds")).toBeGreaterThan(30);
 
