@@ -7,6 +7,7 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import process from "node:process";
+import { AWAY_COUNTS } from "./away/away-run.ts";
 import { PULLS_WITHOUT_OWNER } from "./bucket/bucket-run.ts";
 import { LOSSES_JUDGED } from "./bucket/ledger.ts";
 import { MISTAKES_MADE } from "./bucket/mistakes.ts";
@@ -122,6 +123,7 @@ function msOf(duration: number | undefined): string {
 /** Returns the counts without which a sweep of the story's scenario has checked nothing. */
 function judgedIn({ settings }: Story): readonly string[] {
   if (settings.pullPlan !== undefined) return [PULLS_JUDGED];
+  if (settings.awayPlan !== undefined) return AWAY_COUNTS;
   if (settings.inUseSteps !== undefined) return [DELETES_JUDGED, LISTED_JUDGED];
   if (settings.immutableSteps !== undefined) return [RELEASES_JUDGED, LAST_STEP_FAILURES];
   if (settings.bucketPlan !== undefined) return [LOSSES_JUDGED, PULLS_WITHOUT_OWNER, MISTAKES_MADE];

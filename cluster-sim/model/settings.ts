@@ -10,6 +10,7 @@ import { REGION_NAMES, type RegionName } from "../network/regions.ts";
 import type { Prng } from "../prng.ts";
 import type { AccountStep } from "./account-step.ts";
 import type { AutoStep } from "./auto-plan.ts";
+import type { AwayPlan } from "./away-plan.ts";
 import { BUCKET_REGION, type BucketPlan } from "./bucket-plan.ts";
 import type { EdgePlan } from "./edge-plan.ts";
 import type { ImmutableStep } from "./immutable-plan.ts";
@@ -51,6 +52,7 @@ export const SCENARIOS = [
   "region",
   "immutable",
   "bucket",
+  "away",
   "sessions",
   "lite",
   "performance",
@@ -141,6 +143,8 @@ export type Settings = {
   readonly immutableSteps?: readonly ImmutableStep[];
   /** The whole run of the scenario `bucket`. */
   readonly bucketPlan?: BucketPlan;
+  /** The steps of the scenario `away`. Its faults of processes and members are the story's. */
+  readonly awayPlan?: AwayPlan;
   /** Whether the cluster counts as upgraded, so that without a policy blobs move only when they are pulled. */
   readonly isUpgraded?: boolean;
   /** Keys of every node's configuration. With `gc.grace`, garbage must be gone at the end. */
@@ -173,7 +177,7 @@ export type Settings = {
 const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   swarm: ["cut", "cut", "slow", "weather", "stall", "reset", "crash", "exit", "stop", "clock", "lie"],
   calm: [],
-  // These seven have their faults among their steps.
+  // These have their faults among their steps.
   accounts: [],
   upstreams: [],
   edges: [],
@@ -183,6 +187,7 @@ const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   region: [],
   immutable: [],
   bucket: [],
+  away: [],
   cuts: ["cut", "slow"],
   weather: ["weather", "stall", "reset", "cut"],
   disks: ["ailment", "ailment", "rot", "crash"],
@@ -335,6 +340,7 @@ export function drawSettings(prng: Prng, scenario: Scenario, safetyMs: number): 
   if (scenario === "region") return { ...drawn, ...drawNeighbours(prng.branch("neighbours")) };
   if (scenario === "immutable") return { ...drawn, ...drawVoters(prng.branch("voters")) };
   if (scenario === "bucket") return { ...drawn, ...drawBucketRegion(prng.branch("bucket")) };
+  if (scenario === "away") return { ...drawn, ...drawAbsence(prng.branch("absence")) };
   if (scenario === "garbage") return { ...drawn, ...drawGarbage(prng.branch("garbage"), drawn) };
   if (scenario === "lifecycle") {
     const garbage = drawGarbage(prng.branch("garbage"), drawn);
@@ -393,6 +399,29 @@ function drawBucketRegion(prng: Prng): Partial<Settings> {
     places: placesIn(prng.chance(0.5) ? [...neighbours, "us-east"] : neighbours),
     config: { gc, storage: prng.pick([{}, {}, {}, { cacheSize: 0 }]) },
     blobInlineBytesMax: BLOB_INLINE_BYTES_MAX,
+    // The checkers read the store of a node that is down.
+    isJournaled: false,
+    isUpgraded: false,
+    auditPeriodMs: ANTI_ENTROPY_PERIOD_MS,
+  };
+}
+
+/** Three or four nodes, of which two may share a region, and one that may join. All periods are short. */
+function drawAbsence(prng: Prng): Partial<Settings> {
+  const founders = prng.pick<readonly RegionName[]>([
+    ["us-east", "eu-west", "us-west"],
+    ["us-east", "eu-west", "us-west"],
+    ["us-east", "eu-west", "eu-west"],
+    ["us-east", "eu-west", "eu-west", "us-west"],
+  ]);
+  const periods = { grace: prng.pick(["1s", "2s"]), trash: prng.pick(["0s", "1s"]), interval: "2s" };
+  const gc = { enabled: true, ...periods, absentAfter: prng.pick(["1s", "3s"]) };
+  return {
+    places: placesIn([...founders, prng.pick(founders)]),
+    config: { gc, storage: prng.pick([{}, { cacheSize: 0 }, { cacheSize: 0 }, { cacheSize: "1KiB" }]) },
+    // A short log would give every returning member a catch-up session.
+    opLogOpsMax: prng.pick([40, 20_000, 20_000]),
+    blobInlineBytesMax: 0,
     // The checkers read the store of a node that is down.
     isJournaled: false,
     isUpgraded: false,

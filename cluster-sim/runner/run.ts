@@ -18,6 +18,7 @@ import type { Digest } from "../../shared/oci/digest.ts";
 import { DEFAULT_POLICY, type Policy } from "../../shared/policy/policy.ts";
 import { AccountsRun } from "../accounts/accounts-run.ts";
 import { AutoRun } from "../auto/auto-run.ts";
+import { AwayRun } from "../away/away-run.ts";
 import { BucketRun } from "../bucket/bucket-run.ts";
 import { AuditSilence } from "../checkers/audit-silence.ts";
 import { clocksMisjudged } from "../checkers/clocks.ts";
@@ -95,6 +96,7 @@ function runOf(story: Story, telling: Telling): Pick<Run, "play" | "mistake"> {
   if (story.settings.edgePlan !== undefined) return new EdgesRun(story, story.settings.edgePlan, telling);
   if (story.settings.pullPlan !== undefined) return new PullsRun(story, story.settings.pullPlan, telling);
   if (story.settings.bucketPlan !== undefined) return new BucketRun(story, story.settings.bucketPlan, telling);
+  if (story.settings.awayPlan !== undefined) return new AwayRun(story, story.settings.awayPlan, telling);
   if (story.settings.immutableSteps !== undefined) {
     return new ImmutableRun(story, story.settings.immutableSteps, telling);
   }

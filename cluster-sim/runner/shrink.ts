@@ -101,7 +101,13 @@ class Shrinking {
       ...this.story,
       settings: { ...settings, immutableSteps },
     }));
-    const { bucketPlan, edgePlan, pullPlan } = settings;
+    const { awayPlan, bucketPlan, edgePlan, pullPlan } = settings;
+    if (awayPlan !== undefined) {
+      await this.#dropItems(awayPlan.steps, (steps) => ({
+        ...this.story,
+        settings: { ...settings, awayPlan: { ...awayPlan, steps } },
+      }));
+    }
     if (bucketPlan !== undefined) {
       await this.#dropItems(bucketPlan.steps, (steps) => ({
         ...this.story,

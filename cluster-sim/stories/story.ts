@@ -11,6 +11,7 @@
 import { type Fault, planFaults } from "../faults/faults.ts";
 import { planAccounts } from "../model/account-plan.ts";
 import { planAuto } from "../model/auto-plan.ts";
+import { planAway } from "../model/away-plan.ts";
 import { planBucket } from "../model/bucket-plan.ts";
 import { planEdges } from "../model/edge-plan.ts";
 import { planImmutable } from "../model/immutable-plan.ts";
@@ -71,6 +72,10 @@ export function drawStory({ seed, scenario, safetyMs }: Drawing): Story {
   if (scenario === "bucket") {
     const bucketPlan = planBucket(prng.branch("bucket"), settings.places, safetyMs);
     return { seed, settings: { ...settings, bucketPlan }, faults: [], work: [] };
+  }
+  if (scenario === "away") {
+    const { faults, ...planned } = planAway(prng.branch("away"), settings.places, safetyMs);
+    return { seed, settings: { ...settings, ...planned }, faults, work: [] };
   }
   if (scenario === "upstreams") {
     const upstreamSteps = planUpstreams(prng.branch("upstreams"), nodes, safetyMs);

@@ -7,6 +7,7 @@
 import type { Invariant } from "../../../cluster-sim/model/findings.ts";
 import type { Scenario } from "../../../cluster-sim/model/settings.ts";
 import { ACCOUNT_BUGS } from "./account-bugs.ts";
+import { AWAY_BUGS } from "./away-bugs.ts";
 import { BUCKET_BUGS } from "./bucket-bugs.ts";
 import { EDGE_BUGS } from "./edge-bugs.ts";
 import { PLACEMENT_BUGS } from "./placement-bugs.ts";
@@ -768,5 +769,6 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   ...PULL_BUGS,
   ...REGION_BUGS,
   ...BUCKET_BUGS,
+  ...AWAY_BUGS,
   ...ACCOUNT_BUGS,
 ];
