@@ -2,9 +2,11 @@
  * One run of the scenario `away`. Members are cut off for many periods of retention and collection, while clients push,
  * tag and delete on both sides. When the faults are over, each side must clean up alone. Then the members return.
  */
+
 import type { NodeId } from "../../shared/cluster/identity.ts";
 import { InvariantError, invariant, unreachable } from "../../shared/invariant.ts";
 import { parseRepositoryName } from "../../shared/oci/reference.ts";
+import { stateAt } from "../checkers/honesty.ts";
 import { Faults } from "../faults/faults.ts";
 import { bothWays, oneWay } from "../faults/lines.ts";
 import { isBack } from "../faults/member-faults.ts";
@@ -15,7 +17,7 @@ import { readsRight } from "../pulls/client-image.ts";
 import type { RunOutcome, Telling } from "../report/outcome.ts";
 import { StepRun } from "../steps/step-run.ts";
 import type { Story } from "../stories/story.ts";
-import { awaitShown, BUILDS_REPO, type Build, Clients, manifestKeyOf, PULLED_REPO, stateAt } from "./clients.ts";
+import { awaitShown, BUILDS_REPO, type Build, Clients, manifestKeyOf, PULLED_REPO } from "./clients.ts";
 import { Partition } from "./partition.ts";
 import { CLEAN_UPS_JUDGED, DELETED_JUDGED, THAWED_JUDGED, Verdicts } from "./verdicts.ts";
 

@@ -1,11 +1,11 @@
 /** The clients of the scenario `away`, and what the registry has promised them. */
 import type { Node } from "../../nodes/node.ts";
 import { type CausalToken, parseCausalToken } from "../../shared/crdt/causal-token.ts";
-import { type RegisterKey, winnerOf } from "../../shared/crdt/register.ts";
+import type { RegisterKey } from "../../shared/crdt/register.ts";
 import { type Digest, digestOf } from "../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../shared/oci/media-types.ts";
 import { parseRepositoryName, parseTag, type RepositoryName, type Tag } from "../../shared/oci/reference.ts";
-import { registerAt } from "../checkers/honesty.ts";
+import { stateAt } from "../checkers/honesty.ts";
 import type { NodeHost } from "../host/node-host.ts";
 import type { StepRun } from "../steps/step-run.ts";
 import type { World } from "../world.ts";
@@ -168,15 +168,6 @@ export class Clients {
   #note({ name }: NodeHost, what: string, { tag, blobs }: Build): void {
     this.#run.deps.note(name, `${what} ${tag}: ${Array.from(blobs.keys(), (blob) => blob.slice(7, 15)).join(" ")}`);
   }
-}
-
-/** What the node itself has stored for a tag or manifest. It asks no peer. */
-export async function stateAt({ node }: NodeHost, key: RegisterKey): Promise<"down" | "unknown" | "removed" | "there"> {
-  if (node === undefined) return "down";
-  const register = await registerAt(node, key);
-  const winner = register && winnerOf(register);
-  if (winner === undefined) return "unknown";
-  return winner.value.kind === "removed" ? "removed" : "there";
 }
 
 /** Waits until the node knows of the image. Returns whether it shows it then, and not its delete. */

@@ -1,13 +1,15 @@
 /** The checks of the scenario `away`: that clean-up goes on during the absence, and that the return loses nothing. */
+
 import type { GcReport } from "../../shared/api/gc.ts";
 import { InvariantError } from "../../shared/invariant.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import type { Reference } from "../../shared/oci/reference.ts";
+import { stateAt } from "../checkers/honesty.ts";
 import type { NodeHost } from "../host/node-host.ts";
 import { readsRight } from "../pulls/client-image.ts";
 import type { StepRun } from "../steps/step-run.ts";
-import { awaitShown, BUILDS_REPO, type Build, type Clients, manifestKeyOf, stateAt } from "./clients.ts";
+import { awaitShown, BUILDS_REPO, type Build, type Clients, manifestKeyOf } from "./clients.ts";
 
 export const CLEAN_UPS_JUDGED = "clean-ups during an absence judged";
 const WAITS_JUDGED = "waits for 0.6.0 judged";

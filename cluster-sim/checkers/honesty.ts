@@ -8,7 +8,7 @@
  */
 import type { Node } from "../../nodes/node.ts";
 import { decodeChange } from "../../shared/crdt/change.ts";
-import { isCovered, type Register, type RegisterKey } from "../../shared/crdt/register.ts";
+import { isCovered, type Register, type RegisterKey, winnerOf } from "../../shared/crdt/register.ts";
 import type { VersionVector } from "../../shared/crdt/version-vector.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { Fault } from "../faults/faults.ts";
@@ -97,6 +97,15 @@ export async function registerAt(node: Node, key: RegisterKey): Promise<Register
   const changes = await node.peerService(node.self).lookup(key.repo, reference, new AbortController().signal);
   const decoded = changes.map((bytes) => decodeChange(bytes)).find((change) => change.key.kind === key.kind);
   return decoded?.register ?? { versions: [], context: new Map() };
+}
+
+/** What the node itself has stored for a tag or manifest. It asks no peer. */
+export async function stateAt({ node }: NodeHost, key: RegisterKey): Promise<"down" | "unknown" | "removed" | "there"> {
+  if (node === undefined) return "down";
+  const register = await registerAt(node, key);
+  const winner = register && winnerOf(register);
+  if (winner === undefined) return "unknown";
+  return winner.value.kind === "removed" ? "removed" : "there";
 }
 
 /** Manifests at or below `digest` whose bytes are not on the node. */

@@ -10,7 +10,7 @@ import { type RegisterKey, winnerOf } from "../../shared/crdt/register.ts";
 import { invariant } from "../../shared/invariant.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import { parseRepositoryName, parseTag, type Tag } from "../../shared/oci/reference.ts";
-import { registerAt } from "../checkers/honesty.ts";
+import { registerAt, stateAt } from "../checkers/honesty.ts";
 import type { NodeHost } from "../host/node-host.ts";
 import type { InUseStep } from "../model/in-use-plan.ts";
 import { SimClock } from "../ports/sim-clock.ts";
@@ -40,6 +40,8 @@ const { signal } = new AbortController();
 
 type Build = { readonly tag: Tag; readonly digest: Digest };
 type Running = Partial<Build>;
+/** A reported image that the reporting node does not have yet. */
+type Lacking = { readonly report: Report; readonly names: readonly string[]; readonly isKnown: () => Promise<boolean> };
 
 export class InUseRun {
   readonly #run: StepRun;
@@ -50,6 +52,7 @@ export class InUseRun {
   readonly #builds: Build[] = [];
   /** By list, which is named after its region. */
   readonly #reported: ReadonlyMap<string, (readonly Running[])[]>;
+  readonly #lacking = new Set<Lacking>();
   #pushes = 0;
 
   constructor(story: Story, telling: Telling) {
@@ -93,7 +96,11 @@ export class InUseRun {
     note(node, kind);
     switch (kind) {
       case "partition":
-        for (const other of this.#hosts) if (other !== host) network.cut(node, other.name);
+        for (const other of this.#hosts.filter((one) => one !== host)) {
+          network.cut(node, other.name);
+          // Most partitions would be over before a silent connection times out.
+          if (this.#skipsAbsent()) network.reset(node, other.name, false);
+        }
         return;
       case "heal":
         return this.#run.heal(host);
@@ -141,6 +148,7 @@ export class InUseRun {
       startMs: this.#clock.wallMs(),
       endMs: Number.POSITIVE_INFINITY,
       isAcknowledged: false,
+      learnedMs: new Map(),
     };
     const request = {
       list,
@@ -150,6 +158,7 @@ export class InUseRun {
       hosts: [VIEWER.host] as const,
     };
     this.#log.reports.push(report);
+    if (this.#skipsAbsent()) await this.#noteLacking(host, report);
     try {
       await host.ask(async ({ operations }) => await operations.reportInUse(request, signal));
       report.isAcknowledged = true;
@@ -158,7 +167,31 @@ export class InUseRun {
     }
   }
 
+  #skipsAbsent(): boolean {
+    return "absentAfter" in (this.#run.deps.settings.config?.gc ?? {});
+  }
+
+  /** Notes which reported images the node lacks, for `#noteLearned`. */
+  async #noteLacking(host: NodeHost, report: Report): Promise<void> {
+    for (const { tag, digest } of this.#builds) {
+      const names = [tag, digest].filter((name) => report.names.has(name));
+      const isKnown = async (): Promise<boolean> => (await stateAt(host, { kind: "tag", repo, tag })) === "there";
+      if (names.length === 0 || (await isKnown())) continue;
+      for (const name of names) report.learnedMs.set(name, Number.POSITIVE_INFINITY);
+      this.#lacking.add({ report, names, isKnown });
+    }
+  }
+
+  async #noteLearned(): Promise<void> {
+    for (const lacking of this.#lacking) {
+      if (!(await lacking.isKnown())) continue;
+      for (const name of lacking.names) lacking.report.learnedMs.set(name, this.#clock.wallMs());
+      this.#lacking.delete(lacking);
+    }
+  }
+
   async #retain(): Promise<void> {
+    if (this.#lacking.size > 0) await this.#noteLearned();
     const runs = this.#hosts.map(async (host) => {
       const pass: RetentionPass = {
         node: host.name,

@@ -11,6 +11,11 @@ export type Report = {
   readonly startMs: number;
   endMs: number;
   isAcknowledged: boolean;
+  /**
+   * When the reporting node got the names that it lacked at first; infinite until it has. Retention may go on without
+   * that node, and the report protects such an image only once the link is back.
+   */
+  readonly learnedMs: Map<string, number>;
 };
 
 /** A manual run. It passes a barrier between `scannedMs` and its first delete. */
@@ -33,7 +38,7 @@ export class ReportLog {
       (report) =>
         report.isAcknowledged &&
         report.names.has(name) &&
-        report.endMs < barrierMs &&
+        Math.max(report.endMs, report.learnedMs.get(name) ?? 0) < barrierMs &&
         !this.reports.some((other) => mayReplace(other, report)),
     );
   }

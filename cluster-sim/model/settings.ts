@@ -291,7 +291,17 @@ const WORK_ALWAYS: readonly WorkKind[] = ["push-image", "push-image", "read-tag"
 /** Work of runs that test how deletes and pushes meet. */
 const DELETING: readonly WorkKind[] = ["push-image", "move-tag", "delete-manifest", "delete-tag", "read-tag"];
 
+/** Scenarios with collection or retention. In a share of their seeds, clean-up soon goes on without a silent member. */
+const WITH_ABSENCES: readonly Scenario[] = ["swarm", "garbage", "lifecycle", "promotions", "in-use", "bucket"];
+const ABSENCES_SHARE = 0.4;
+
 export function drawSettings(prng: Prng, scenario: Scenario, safetyMs: number): Settings {
+  const settings = drawScenario(prng, scenario, safetyMs);
+  if (!WITH_ABSENCES.includes(scenario) || !prng.branch("absences").chance(ABSENCES_SHARE)) return settings;
+  return { ...settings, config: { ...settings.config, gc: { ...settings.config?.gc, absentAfter: "1s" } } };
+}
+
+function drawScenario(prng: Prng, scenario: Scenario, safetyMs: number): Settings {
   const hasWrongClocks = scenario === "clocks" || (scenario === "swarm" && prng.chance(0.4));
   const isOfSessions = scenario === "sessions" || scenario === "fences";
   const isOfDisks = scenario === "disks" || scenario === "crashes";
