@@ -11,7 +11,6 @@
 import { type Fault, planFaults } from "../faults/faults.ts";
 import { planAccounts } from "../model/account-plan.ts";
 import { planAuto } from "../model/auto-plan.ts";
-import { planAway } from "../model/away-plan.ts";
 import { planBucket } from "../model/bucket-plan.ts";
 import { planEdges } from "../model/edge-plan.ts";
 import { planImmutable } from "../model/immutable-plan.ts";
@@ -24,6 +23,7 @@ import { drawSettings, type Scenario, type Settings } from "../model/settings.ts
 import { planUpstreams } from "../model/upstream-plan.ts";
 import { planWork, type WorkStep } from "../model/work-plan.ts";
 import { Prng } from "../prng.ts";
+import { planAway } from "./draw-away.ts";
 
 export type Story = {
   /** Seed of everything that the story leaves to chance. */
