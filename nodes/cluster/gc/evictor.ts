@@ -24,6 +24,8 @@ import { findSurplus, type SurplusCopy, type SurplusWindow } from "./surplus.ts"
 
 /** The longest wait of an upload for replicas that hash large copies. Its client cannot end that wait. */
 const HASH_WAIT_MS_MAX = 10 * 60_000;
+/** An evicted file keeps its space until its last reader has closed it. An upload waits this long for that. */
+const CLOSE_WAIT = { ms: 5_000, pollMs: 100 };
 const BACKOFF_STEP_MS = 2_000;
 const BACKOFF_MS_MAX = 5 * 60_000;
 const POLL_MS = 2_000;
@@ -44,6 +46,7 @@ export class Evictor {
   /** Set while writes wait for a pass. Resolves when one has evicted something, or has ended. */
   #request: PromiseWithResolvers<undefined> | undefined;
   #evictedBytes = 0;
+  #evictedAtMs = Number.NEGATIVE_INFINITY;
   /** When a pass last had to leave copies because their replicas were still hashing theirs, and their size. */
   #hashing = { atMs: Number.NEGATIVE_INFINITY, bytes: 0 };
 
@@ -69,12 +72,12 @@ export class Evictor {
     });
   }
 
-  /** Returns whether a copy was evicted. */
+  /** Returns whether space may have been freed. */
   async #reclaim(priority: SpacePriority): Promise<boolean> {
     const { clock, timers, workers } = this.#deps;
     const [evictedBytes, startedMs] = [this.#evictedBytes, clock.monotonicMs()];
     const evictableBytes = await this.#evictable.read(1, priority);
-    if (evictableBytes === 0) return this.#evictedBytes > evictedBytes;
+    if (evictableBytes === 0) return this.#evictedBytes > evictedBytes || (await this.#awaitReaders(priority));
     while (!workers.signal.aborted) {
       this.#request ??= Promise.withResolvers();
       this.#spaceRequested.notify();
@@ -88,6 +91,15 @@ export class Evictor {
     // Otherwise each further write would wait for a pass that frees nothing.
     this.#evictable.subtract(evictableBytes);
     return false;
+  }
+
+  /** Pauses an upload that finds no room just after an eviction. Returns whether it did. */
+  async #awaitReaders(priority: SpacePriority): Promise<boolean> {
+    const { config, clock, timers, workers } = this.#deps;
+    if (priority !== "upload" || config.storage.driver !== "filesystem") return false;
+    if (clock.monotonicMs() - this.#evictedAtMs >= CLOSE_WAIT.ms) return false;
+    await pause(timers, CLOSE_WAIT.pollMs, workers.signal);
+    return !workers.signal.aborted;
   }
 
   /** A replica that is busy hashing may miss a call, so it is enough that it has answered lately. */
@@ -168,6 +180,7 @@ export class Evictor {
       const bytes = totalSize(evicted);
       if (!isDryRun && bytes > 0) {
         this.#evictedBytes += bytes;
+        this.#evictedAtMs = this.#deps.clock.monotonicMs();
         this.#evictable.subtract(bytes);
         this.#answerRequest();
       }

@@ -53,6 +53,8 @@ export type ScrubBlobsDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly scrubBytesPerSecond: number;
 };
 
+class BlobRemovedError extends Error {}
+
 export class ScrubBlobs {
   readonly #deps: ScrubBlobsDeps;
   #isLoaded = false;
@@ -114,13 +116,27 @@ export class ScrubBlobs {
       signal.throwIfAborted();
       const next = await metadata.reader.blobAfter(this.#progress.after, onDamaged);
       if (next === undefined) break;
-      const check = await blobs.scrub(next.digest, async (bytes) => await this.#throttle(bytes, signal), "routine");
-      await this.#recordCheck(next.digest, next.size, check);
+      await this.#recordCheck(next.digest, next.size, await this.#scrub(next.digest, signal));
     }
     await blobs.auditRemote(signal);
     this.#progress = { ...this.#progress, after: undefined };
     await this.#save();
     telemetry.log("info", "every blob was checked", { blobs: this.#progress.blobs, rotten: this.#progress.corrupt });
+  }
+
+  /** Stops if the blob is removed: its open file would keep the space, for hours if it is large. */
+  async #scrub(digest: Digest, signal: AbortSignal): Promise<BlobCheck | undefined> {
+    const { blobs, metadata } = this.#deps;
+    const pace = async (bytes: number): Promise<void> => {
+      await this.#throttle(bytes, signal);
+      if ((await metadata.reader.blob(digest)) === undefined) throw new BlobRemovedError();
+    };
+    try {
+      return await blobs.scrub(digest, pace, "routine");
+    } catch (cause) {
+      if (cause instanceof BlobRemovedError) return undefined;
+      throw cause;
+    }
   }
 
   /** Records a check; `undefined` for a blob that was deleted meanwhile. */

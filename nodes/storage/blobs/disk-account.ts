@@ -35,7 +35,7 @@ const RECLAIM_ORDER = ["edge-images", "lazy-copies", "unfinished", "scratch-file
 export type Reclaimer = {
   /** Returns the most that `reclaim` can free. It deletes nothing. */
   readonly reclaimableBytes: (shortfallBytes: number, priority: SpacePriority) => Promise<number>;
-  /** Deletes something, and reports whether it did. */
+  /** Deletes something, or waits for the space of what it has deleted. Reports whether to measure again. */
   readonly reclaim: (shortfallBytes: number, priority: SpacePriority) => Promise<boolean>;
   /** For one that cannot count without deleting: like `reclaim`, before a need is refused. */
   readonly reclaimAhead?: Reclaimer["reclaim"];

@@ -1,5 +1,6 @@
 import { expect, test, vi } from "vitest";
 import { RECLAIM_WAIT_MS } from "../../../nodes/cluster/gc/evictable-bytes.ts";
+import { detach } from "../../../nodes/cluster/runtime/deadline.ts";
 import { Blobs } from "../../../nodes/storage/blobs/blobs.ts";
 import { COPY_FREE_BYTES_MIN } from "../../../nodes/storage/blobs/reservation.ts";
 import { UPLOAD_FREE_BYTES_MIN } from "../../../shared/limits.ts";
@@ -98,6 +99,21 @@ test("a push is refused, and evicts nothing, if the replica does not come back",
 
   expect((world.nowMs - startedMs) / RECLAIM_WAIT_MS).toBeCloseTo(1, 0);
   expect(cachedCount()).toBe(3);
+});
+
+test.each([
+  [2_000, "fulfilled"],
+  [60_000, "rejected"],
+])("a push whose evicted copies keep their space for %i ms, as open files do, is %s", async (ms, status) => {
+  const { world, us, client } = await withFullCache();
+  const { remove } = us.disk;
+  using _ = vi.spyOn(us.disk, "remove").mockImplementation(async (digest) => {
+    us.storageFaults.takenBytes += MB;
+    await remove(digest);
+    detach(world.delay(ms).then(() => (us.storageFaults.takenBytes -= MB)));
+  });
+
+  expect(await world.run(Promise.allSettled([client.whole(MODEL, MODEL.length)]))).toMatchObject([{ status }]);
 });
 
 test("a request that declares the whole disk and sends nothing evicts nothing, and blocks no push", async () => {

@@ -57,6 +57,20 @@ describe("the scrubber", () => {
     await scrubber.stop();
   });
 
+  test("leaves a blob that is removed meanwhile, whose open file would keep its space", async () => {
+    const { node, digests } = await nodeWith("a", "b");
+    const scrubber = scrubberOf(node, { scrubBytesPerSecond: BLOB_BYTES / 8 });
+    await node.world.runFor(SCRUB_START_MS + 1_000);
+
+    await node.world.run(node.blobs.remove(parseDigest(digests[0] ?? ""), async () => await Promise.resolve(true)));
+    await node.world.runFor(1_500);
+
+    expect(scrubber.progress).toMatchObject({ after: digests[0], corrupt: 0 });
+    await node.world.runFor(10_000);
+    expect(node.telemetry.read("meridian_scrubbed_blobs_total", { result: "sound" })).toBe(1);
+    await scrubber.stop();
+  });
+
   test("finishes a round within 30 days, even where its pace alone would take 90", async () => {
     const names = Array.from({ length: 24 }, (_, index) => `blob ${index}`);
     const { node } = await nodeWith(...names);
