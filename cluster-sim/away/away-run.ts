@@ -102,7 +102,9 @@ export class AwayRun {
     this.#faults.begin(this.#story.faults);
     // Requests at a paused member end only after its return.
     const requests = await run.begin(this.#plan.steps, async (step) => await this.#perform(step));
-    await run.deps.world.delay(CALM_MS);
+    const lastStepMs = this.#plan.steps.at(-1)?.atMs ?? 0;
+    const untilLastFaultMs = Math.max(0, ...this.#story.faults.map(({ atMs }) => atMs - lastStepMs));
+    await run.deps.world.delay(untilLastFaultMs + CALM_MS);
     const collected = run.isClean() ? await this.#judgeSides() : [];
     if (!run.isClean()) return;
 
