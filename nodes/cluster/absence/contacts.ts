@@ -1,5 +1,6 @@
 /** Tracks which members are absent, and when this node last had contact with each other node. */
 import type { NodeId, NodeIdentity } from "../../../shared/cluster/identity.ts";
+import type { NodeConfig } from "../../../shared/config/config.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -14,6 +15,7 @@ export type Absence = {
 };
 
 export type ContactsDeps = Pick<Ports, "clock"> & {
+  readonly config: Pick<NodeConfig, "gc">;
   readonly metadata: Pick<Metadata, "self">;
   readonly directory: Pick<PeerDirectory, "peers" | "reachable" | "onChanged">;
   readonly membership: Pick<Membership, "members" | "membersByAddress" | "isMember" | "onChanged">;
@@ -32,6 +34,7 @@ export class Contacts {
   readonly #deps: ContactsDeps;
   readonly #onContact: (peer: NodeIdentity) => void;
   readonly #lastContactMs = new Map<NodeId, number>();
+  readonly #lastCallMs = new Map<NodeId, number>();
   /** Contacts from before the start are unknown, so any member may have had one until then. */
   readonly #startedMs: number;
 
@@ -50,7 +53,9 @@ export class Contacts {
 
   /** Records any call of a member. Evicted and untrusted nodes may send handshakes for ever, which tell them nothing. */
   recordCall(peer: NodeIdentity): void {
-    if (this.#deps.membership.isMember(peer.node)) this.record(peer);
+    if (!this.#deps.membership.isMember(peer.node)) return;
+    this.#lastCallMs.set(peer.node, this.#deps.clock.monotonicMs());
+    this.record(peer);
   }
 
   /** Records that a node, member or not, may be learning of images. */
@@ -59,16 +64,27 @@ export class Contacts {
     this.#onContact(peer);
   }
 
-  /** Records each frame with changes: a stream can outlive the caller's last call by as long as its process is paused. */
+  /**
+   * Records each frame with changes: a stream can outlive the caller's last call by as long as its process is paused.
+   * Ends the stream of a member that is absent otherwise, because a silent link stays open for a minute or more.
+   */
   async *recordFrames<Frame>(
     peer: NodeIdentity,
     frames: AsyncIterable<Frame>,
     hasChanges: (frame: Frame) => boolean = () => true,
   ): AsyncGenerator<Frame, void, void> {
     for await (const frame of frames) {
+      if (this.#isAbsent(peer.node)) return;
       if (hasChanges(frame)) this.record(peer);
       yield frame;
     }
+  }
+
+  #isAbsent(node: NodeId): boolean {
+    const { clock, config, directory } = this.#deps;
+    const silentMs = clock.monotonicMs() - (this.#lastCallMs.get(node) ?? Number.POSITIVE_INFINITY);
+    if (config.gc.absentAfterMs === 0 || silentMs < config.gc.absentAfterMs) return false;
+    return directory.reachable().every(({ nodeInfo }) => nodeInfo.node !== node);
   }
 
   /** Returns `undefined` if every member is reachable. */

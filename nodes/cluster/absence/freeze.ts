@@ -18,7 +18,6 @@ import type { FrozenJson } from "../../../shared/api/frozen.ts";
 import { NO_LABELS } from "../../../shared/api/metrics.ts";
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
 import { Listeners } from "../../../shared/collections/listeners.ts";
-import type { NodeConfig } from "../../../shared/config/config.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { formatDuration } from "../../../shared/format.ts";
 import { DIGESTS_PER_CALL_MAX } from "../../../shared/limits.ts";
@@ -43,7 +42,6 @@ const CALL_TIMEOUT_MS = 10_000;
 
 export type FreezeDeps = ContactsDeps &
   Pick<Ports, "timers" | "telemetry"> & {
-    readonly config: Pick<NodeConfig, "gc">;
     readonly metadata: Metadata;
     readonly store: Store;
     readonly workers: Pick<Workers, "add">;

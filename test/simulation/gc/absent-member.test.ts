@@ -1,4 +1,6 @@
 import { describe, expect, test } from "vitest";
+import { LatestMailbox } from "../../../nodes/cluster/runtime/latest.ts";
+import type { SubscriberFrame } from "../../../nodes/ports/peers.ts";
 import { MetadataReader } from "../../../nodes/storage/reader/metadata-reader.ts";
 import { pendingDeletes } from "../../../nodes/storage/registers/pending-deletes.ts";
 import { StoredView } from "../../../nodes/storage/rows/view.ts";
@@ -155,6 +157,22 @@ describe("collection without a member", () => {
 
     expect(cluster.holders(NEW)).toEqual(["eu-1"]);
     expect(stateOf(eu).reason).toContain("us-1: clean-up goes on after 1h without contact with ap-1");
+  });
+
+  test("goes on although its stream of changes is still open, as on a silent link", async () => {
+    const { cluster, world, eu, ap } = await started();
+    const acks = new LatestMailbox<SubscriberFrame>();
+    acks.put({ kind: "ack", held: eu.parts.storage.metadata.versionVector() });
+    const frames = Array.fromAsync(eu.node.peerService(ap.node.self).replicate(acks, SIGNAL));
+    cluster.isolate(ap);
+
+    for (let build = 0; build < 10; build += 1) {
+      await pushAndDelete(eu, blob(`build ${build}`));
+      await world.runFor(3_000);
+    }
+
+    expect(stateOf(eu).state).toBe("on");
+    expect((await world.run(frames)).map(({ kind }) => kind)).toContain("ops");
   });
 
   test("closes the deletes of new images, and leaves those of frozen ones pending", async () => {

@@ -11,11 +11,12 @@ import { SimTelemetry } from "../../../cluster-sim/ports/sim-telemetry.ts";
 import { SimTimers } from "../../../cluster-sim/ports/sim-timers.ts";
 import { SimUpstreams } from "../../../cluster-sim/ports/sim-upstreams.ts";
 import { World } from "../../../cluster-sim/world.ts";
-import { createNode, type Node, type Tunables } from "../../../nodes/node.ts";
+import { type Node, nodeOf, type Tunables } from "../../../nodes/node.ts";
 import type { ExportTargets } from "../../../nodes/ports/export-targets.ts";
 import type { Ports } from "../../../nodes/ports/ports.ts";
 import type { Scanner } from "../../../nodes/ports/scanner.ts";
 import type { Operations } from "../../../nodes/wiring/operations.ts";
+import { openParts, type Parts } from "../../../nodes/wiring/parts.ts";
 import { type NodeId, parseNodeId } from "../../../shared/cluster/identity.ts";
 import { parseNodeConfig } from "../../../shared/config/config.ts";
 import { invariant } from "../../../shared/invariant.ts";
@@ -162,6 +163,7 @@ export class Member {
   readonly clock: SimClock;
   readonly #cluster: SimCluster;
   #settings: Settings = {};
+  #parts: Parts | undefined;
   #node: Node | undefined;
   #timers: SimTimers | undefined;
   #crashes = 0;
@@ -177,6 +179,11 @@ export class Member {
   get node(): Node {
     invariant(this.#node !== undefined, "the node runs");
     return this.#node;
+  }
+
+  get parts(): Parts {
+    invariant(this.#parts !== undefined, "the node runs");
+    return this.#parts;
   }
 
   /** `undefined` while it is down. */
@@ -223,8 +230,8 @@ export class Member {
     const advertise = { registry: settings.registry ?? `http://${name}.test:5000`, peer: `${name}.test:7000` };
     this.#settings = settings;
     const crashes = this.#crashes;
-    this.#node = await world.run(
-      createNode(
+    this.#parts = await world.run(
+      openParts(
         parsed.config,
         advertise,
         {
@@ -239,6 +246,7 @@ export class Member {
         { blobInlineBytesMax: 0, ...settings.tunables },
       ),
     );
+    this.#node = nodeOf(this.#parts);
   }
 
   async stop(): Promise<void> {
