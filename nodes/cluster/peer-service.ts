@@ -14,6 +14,7 @@ import type { AntiEntropy } from "./anti-entropy/anti-entropy.ts";
 import type { DemandRecords } from "./demand/demand-records.ts";
 import type { EarlyCopy } from "./early-copy/early-copy.ts";
 import type { EdgeExchange } from "./edges/edge-exchange.ts";
+import type { ApplyFloor } from "./floor/apply-floor.ts";
 import { answerBarrier } from "./gc/barrier.ts";
 import type { Collector } from "./gc/collector.ts";
 import type { GcDeps } from "./gc/gc-deps.ts";
@@ -44,6 +45,8 @@ export type PeerServiceDeps = EarlyCopy & {
   readonly upstreamAccess: Pick<UpstreamAccess, "proxyForPeer">;
   readonly blobs: Blobs;
   readonly freeze: Pick<Freeze, "contacts" | "answer">;
+  readonly applyFloor: Pick<ApplyFloor, "answer">;
+  readonly floor: GcDeps["floor"];
   readonly addWins: GcDeps["addWins"];
   readonly gc: Pick<Collector, "perform" | "purgeStep" | "reclaim">;
   readonly edgeExchange: Pick<EdgeExchange, "answer">;
@@ -156,9 +159,9 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
 
 /** The calls that send registers. They count as contact even with a node that is no member. */
 function replicationHandlers(
-  { metadata, replicate, audit, freeze: { contacts } }: PeerServiceDeps,
+  { metadata, replicate, audit, applyFloor, freeze: { contacts } }: PeerServiceDeps,
   caller: NodeInfo,
-): Pick<PeerCalls, "replicate" | "pull" | "auditLane" | "lookup"> {
+): Pick<PeerCalls, "replicate" | "pull" | "auditLane" | "lookup" | "forgotten"> {
   return {
     replicate: (acks, signal) =>
       contacts.recordFrames(caller, replicate.publish(caller, acks, signal), ({ kind }) => kind === "ops"),
@@ -169,6 +172,7 @@ function replicationHandlers(
       contacts.record(caller);
       return changes;
     },
+    forgotten: async (query) => await applyFloor.answer(query),
   };
 }
 

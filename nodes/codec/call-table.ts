@@ -37,6 +37,12 @@ import { nodeInfoFromMessage, nodeInfoToMessage, reportFromMessage, reportToMess
 import { edgePageFromMessage, edgeRequestFromMessage } from "./edges.ts";
 import { bytes, decodeDigest, integer, jsonToMessage, milliseconds } from "./fields.ts";
 import {
+  forgottenAnswerFromMessage,
+  forgottenAnswerToMessage,
+  forgottenQueryFromMessage,
+  forgottenQueryToMessage,
+} from "./forgotten.ts";
+import {
   collectAnswerFromMessage,
   collectRequestFromMessage,
   frozenAnswerFromMessage,
@@ -199,6 +205,10 @@ const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = 
   lookup: unary((proto: Proto) => proto.metadata.Lookup, "metadata", {
     request: [imageRequestToMessage, lookupArgsFromMessage],
     response: [(changes) => ({ changes: [...changes] }), ({ changes }) => changes.map(bytes)],
+  }),
+  forgotten: unary((proto: Proto) => proto.metadata.Forgotten, "metadata", {
+    request: [forgottenQueryToMessage, (message, signal) => [forgottenQueryFromMessage(message), signal]],
+    response: [forgottenAnswerToMessage, forgottenAnswerFromMessage],
   }),
   awaitWrites: unary((proto: Proto) => proto.metadata.AwaitWrites, "metadata", {
     request: [writesToMessage, (message, signal) => [writesFromMessage(message), signal]],

@@ -35,6 +35,7 @@ import type { Dot, VersionVector } from "../../shared/crdt/version-vector.ts";
 import type { ByteSpan } from "../../shared/oci/byte-range.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, Tag } from "../../shared/oci/reference.ts";
+import type { ForgottenAnswer, ForgottenQuery } from "./forgotten.ts";
 import type { HistoriesPage, HistoriesQuery, HistoryCoverage } from "./histories.ts";
 import type { LastValues, LastValuesQuery } from "./last-values.ts";
 import type { Offer, StreamerReport, UploadNumber, UploadProgress } from "./offers.ts";
@@ -509,6 +510,8 @@ export type PeerCalls = {
    * not know it. Used when a client asks for a reference that this node does not have.
    */
   readonly lookup: (repo: RepositoryName, reference: Reference, signal: AbortSignal) => Promise<readonly Uint8Array[]>;
+  /** Returns the registers that lack one of these versions: see `cluster/floor/apply-floor.ts`. Since protocol 8. */
+  readonly forgotten: (query: ForgottenQuery, signal: AbortSignal) => Promise<ForgottenAnswer>;
   readonly lastValues: (query: LastValuesQuery, signal: AbortSignal) => Promise<LastValues>;
   /** Returns which ops the callee's tag histories cover. Since protocol 4, like `histories`. */
   readonly historyCoverage: (signal: AbortSignal) => Promise<HistoryCoverage>;

@@ -42,6 +42,7 @@ import { Events } from "../cluster/events/events.ts";
 import { LateEvents } from "../cluster/events/late-events.ts";
 import { addExpiryWorkers } from "../cluster/expiry/expiry-workers.ts";
 import { Exports } from "../cluster/exports/exports.ts";
+import { ApplyFloor } from "../cluster/floor/apply-floor.ts";
 import { Collector } from "../cluster/gc/collector.ts";
 import { ScrubBlobs } from "../cluster/health/scrub-blobs.ts";
 import { createSelfTests } from "../cluster/health/self-tests.ts";
@@ -118,6 +119,7 @@ import { UpstreamCache } from "../registry/upstreams/upstream-cache.ts";
 import { Blobs } from "../storage/blobs/blobs.ts";
 import { PrefixOwnership } from "../storage/bucket/prefix-ownership.ts";
 import { DocumentView } from "../storage/documents/document-view.ts";
+import { FloorView } from "../storage/floor/floor-view.ts";
 import { Metadata, type MetadataDeps } from "../storage/metadata/metadata.ts";
 import { trackIn } from "../storage/outcomes/track.ts";
 import { trackedPorts } from "../storage/outcomes/tracked-ports.ts";
@@ -170,6 +172,7 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
   const writeRate = { perSecond: limits.changesPerSecond, burst: limits.changesBurst };
   const store = { kv, clock, timers, random, telemetry, writeRate, outcomes, ...tunables };
   const metadata = await Metadata.open(store, { cluster, node, region });
+  const floor = await FloorView.open(metadata);
   // No peer can reveal whether the data directory was restored from a backup, so assume that it was.
   if (forceSolo && !metadata.isNew) {
     const origin = await metadata.rotateOrigin(metadata.self.origin);
@@ -214,7 +217,7 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
   const unnamed = await UnnamedBlobs.open({ metadata, clock });
   const runtime = { clock, timers, random, telemetry, workers };
   const stores = { kv, store: new StoredView(kv), disk, diskCache, blobs, uploads, unnamed };
-  const storage = { metadata, writeGate, reader, lists, ageClock, ...stores };
+  const storage = { metadata, floor, writeGate, reader, lists, ageClock, ...stores };
   return { config, isRescue, ports, tunables, runtime, storage, outcomes };
 }
 
@@ -223,14 +226,14 @@ async function openRules(lower: Awaited<ReturnType<typeof openStorage>>) {
   const { config, runtime, storage } = lower;
   const policy = await openPolicyView(storage.metadata, runtime.telemetry, config.follow && hubRule(config.follow));
   const inUse = await InUseLists.open(storage.metadata);
-  const protocolFloor = { protocolMin: () => Math.max(policy.protocolMin(), inUse.protocolMin()) };
-  return { ...lower, policy, inUse, protocolFloor };
+  const protocolMin = (): number => Math.max(policy.protocolMin(), inUse.protocolMin(), storage.floor.protocolMin());
+  return { ...lower, policy, inUse, protocolFloor: { protocolMin } };
 }
 
 /** Builds peer discovery, membership and metadata replication. */
 async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, advertise: Advertised) {
   const { config, isRescue, ports, tunables, runtime, storage, policy, inUse, protocolFloor } = lower;
-  const { metadata, writeGate, unnamed } = storage;
+  const { metadata, writeGate, unnamed, floor } = storage;
   const { join, forceSolo, labels, routes } = config;
   const { protocol = PROTOCOL, auditPeriodMs, laneRegistersMax, receivedRate } = tunables;
   const enforcement = await Enforcement.open(config, metadata);
@@ -253,7 +256,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
     isShutOut: (node): boolean => isAuthenticated && membership.isEvicted(node),
     isRedundantSeed: (seed): boolean => members.knownSeeds.isRedundant(seed),
   });
-  for (const source of [policy, inUse]) source.onChange(() => directory.updateHandshake(ownInfo()));
+  for (const source of [policy, inUse, floor]) source.onChange(() => directory.updateHandshake(ownInfo()));
   const upgraded = await openUpgradeState(metadata, tunables.isUpgraded);
   const memberInfo = { ownInfo, labels, features: [...upgraded, ...configuredFeatures(config)] };
   const membership = await Membership.open({ ...runtime, ...memberInfo, metadata, directory, routes, isAuthenticated });
@@ -273,8 +276,14 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
   if (!isAlone && !metadata.isNew && !forceSolo) rollbackCheck.deferWrites();
   const onContradicted: RollbackCheck["reportRollback"] = (...evidence) => rollbackCheck.reportRollback(...evidence);
   const replicate = new Replicate({ ...runtime, ...members, metadata, onContradicted, receivedRate });
-  const audit = await AntiEntropy.open({ ...runtime, metadata, directory, periodMs: auditPeriodMs, laneRegistersMax });
-  const newNode = await NewNode.open({ ...runtime, ...members, metadata, policy, config, isRescue });
+  const audit = await AntiEntropy.open({
+    ...runtime,
+    ...storage,
+    directory,
+    periodMs: auditPeriodMs,
+    laneRegistersMax,
+  });
+  const newNode = await NewNode.open({ ...runtime, ...members, metadata, floor, policy, config, isRescue });
   return {
     ...lower,
     members,
@@ -363,6 +372,7 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     watchOutcomes,
     impairments: new WatchImpairments({ ...core, ...healthSources, ...peerHealth, isReadOnly: config.readOnly }),
     departures: new Departures({ ...core, config, peers, ownInfo, pushes, regionChecks: lower.region.regionChecks }),
+    applyFloor: new ApplyFloor(core),
     retention: new Retention({ ...core, feed, pulls }),
     vulnerabilityIndex: await VulnerabilityIndex.open({ ...core, feed }),
     scrubBlobs: new ScrubBlobs({ ...core, ...config.storage }),

@@ -18,6 +18,8 @@ import type { DemandResponse as _meridian_v1_DemandResponse, DemandResponse__Out
 import type { EdgeRecordsAnswer as _meridian_v1_EdgeRecordsAnswer, EdgeRecordsAnswer__Output as _meridian_v1_EdgeRecordsAnswer__Output } from './meridian/v1/EdgeRecordsAnswer.ts';
 import type { EdgeRecordsRequest as _meridian_v1_EdgeRecordsRequest, EdgeRecordsRequest__Output as _meridian_v1_EdgeRecordsRequest__Output } from './meridian/v1/EdgeRecordsRequest.ts';
 import type { End as _meridian_v1_End, End__Output as _meridian_v1_End__Output } from './meridian/v1/End.ts';
+import type { ForgottenAnswer as _meridian_v1_ForgottenAnswer, ForgottenAnswer__Output as _meridian_v1_ForgottenAnswer__Output } from './meridian/v1/ForgottenAnswer.ts';
+import type { ForgottenRequest as _meridian_v1_ForgottenRequest, ForgottenRequest__Output as _meridian_v1_ForgottenRequest__Output } from './meridian/v1/ForgottenRequest.ts';
 import type { Heads as _meridian_v1_Heads, Heads__Output as _meridian_v1_Heads__Output } from './meridian/v1/Heads.ts';
 import type { Heartbeat as _meridian_v1_Heartbeat, Heartbeat__Output as _meridian_v1_Heartbeat__Output } from './meridian/v1/Heartbeat.ts';
 import type { HistoriesAnswer as _meridian_v1_HistoriesAnswer, HistoriesAnswer__Output as _meridian_v1_HistoriesAnswer__Output } from './meridian/v1/HistoriesAnswer.ts';
@@ -78,6 +80,8 @@ export interface ProtoGrpcType {
       EdgeRecordsAnswer: MessageTypeDefinition<_meridian_v1_EdgeRecordsAnswer, _meridian_v1_EdgeRecordsAnswer__Output>
       EdgeRecordsRequest: MessageTypeDefinition<_meridian_v1_EdgeRecordsRequest, _meridian_v1_EdgeRecordsRequest__Output>
       End: MessageTypeDefinition<_meridian_v1_End, _meridian_v1_End__Output>
+      ForgottenAnswer: MessageTypeDefinition<_meridian_v1_ForgottenAnswer, _meridian_v1_ForgottenAnswer__Output>
+      ForgottenRequest: MessageTypeDefinition<_meridian_v1_ForgottenRequest, _meridian_v1_ForgottenRequest__Output>
       Heads: MessageTypeDefinition<_meridian_v1_Heads, _meridian_v1_Heads__Output>
       Heartbeat: MessageTypeDefinition<_meridian_v1_Heartbeat, _meridian_v1_Heartbeat__Output>
       HistoriesAnswer: MessageTypeDefinition<_meridian_v1_HistoriesAnswer, _meridian_v1_HistoriesAnswer__Output>

@@ -36,6 +36,8 @@ import type { End as _meridian_v1_End, End__Output as _meridian_v1_End__Output }
 import type { FailingOperation as _meridian_v1_FailingOperation, FailingOperation__Output as _meridian_v1_FailingOperation__Output } from './meridian/v1/FailingOperation.ts';
 import type { FetcherChoice as _meridian_v1_FetcherChoice, FetcherChoice__Output as _meridian_v1_FetcherChoice__Output } from './meridian/v1/FetcherChoice.ts';
 import type { FetcherProposal as _meridian_v1_FetcherProposal, FetcherProposal__Output as _meridian_v1_FetcherProposal__Output } from './meridian/v1/FetcherProposal.ts';
+import type { ForgottenAnswer as _meridian_v1_ForgottenAnswer, ForgottenAnswer__Output as _meridian_v1_ForgottenAnswer__Output } from './meridian/v1/ForgottenAnswer.ts';
+import type { ForgottenRequest as _meridian_v1_ForgottenRequest, ForgottenRequest__Output as _meridian_v1_ForgottenRequest__Output } from './meridian/v1/ForgottenRequest.ts';
 import type { ForwardAnswer as _meridian_v1_ForwardAnswer, ForwardAnswer__Output as _meridian_v1_ForwardAnswer__Output } from './meridian/v1/ForwardAnswer.ts';
 import type { ForwardRequest as _meridian_v1_ForwardRequest, ForwardRequest__Output as _meridian_v1_ForwardRequest__Output } from './meridian/v1/ForwardRequest.ts';
 import type { FrozenAnswer as _meridian_v1_FrozenAnswer, FrozenAnswer__Output as _meridian_v1_FrozenAnswer__Output } from './meridian/v1/FrozenAnswer.ts';
@@ -164,6 +166,8 @@ export interface ProtoGrpcType {
       FailingOperation: MessageTypeDefinition<_meridian_v1_FailingOperation, _meridian_v1_FailingOperation__Output>
       FetcherChoice: MessageTypeDefinition<_meridian_v1_FetcherChoice, _meridian_v1_FetcherChoice__Output>
       FetcherProposal: MessageTypeDefinition<_meridian_v1_FetcherProposal, _meridian_v1_FetcherProposal__Output>
+      ForgottenAnswer: MessageTypeDefinition<_meridian_v1_ForgottenAnswer, _meridian_v1_ForgottenAnswer__Output>
+      ForgottenRequest: MessageTypeDefinition<_meridian_v1_ForgottenRequest, _meridian_v1_ForgottenRequest__Output>
       ForwardAnswer: MessageTypeDefinition<_meridian_v1_ForwardAnswer, _meridian_v1_ForwardAnswer__Output>
       ForwardRequest: MessageTypeDefinition<_meridian_v1_ForwardRequest, _meridian_v1_ForwardRequest__Output>
       FrozenAnswer: MessageTypeDefinition<_meridian_v1_FrozenAnswer, _meridian_v1_FrozenAnswer__Output>

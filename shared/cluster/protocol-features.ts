@@ -101,6 +101,8 @@ export const FIRST_PROTOCOL_WITH = {
   reportUpload: 8,
   /** Answers `frozen`, and a barrier that skips absent members. */
   frozen: 8,
+  /** Obeys `forgetDeletesAfter` and the floor of tombstones, and answers `forgotten`. */
+  floor: 8,
 } as const;
 
 invariant(Math.max(...Object.values(FIRST_PROTOCOL_WITH)) <= PROTOCOL_VERSION_MAX, "this node has every feature");

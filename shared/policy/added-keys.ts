@@ -20,6 +20,7 @@ import type { StoredPolicy } from "./stored-policy.ts";
 export const ADDED_KEYS: Readonly<Record<string, number>> = {
   exports: FIRST_PROTOCOL_WITH.exports,
   "exports[].stripPrefix": FIRST_PROTOCOL_WITH.stripPrefix,
+  forgetDeletesAfter: FIRST_PROTOCOL_WITH.floor,
   "retention[].keepImages": FIRST_PROTOCOL_WITH.keepImages,
   "retention[].keepPulledFor": FIRST_PROTOCOL_WITH.lastPulls,
   "security[].enforce": FIRST_PROTOCOL_WITH.gateModes,

@@ -5,7 +5,8 @@ import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../limits.ts";
 import { RegistryError } from "../oci/errors.ts";
 import { TRUSTED_ROOT } from "../security/trusted-root.ts";
 
-import { closedObject } from "../yaml/fields.ts";
+import { parseDuration } from "../units.ts";
+import { checkedString, closedObject } from "../yaml/fields.ts";
 import type { Rule } from "./rule.ts";
 import { parseRule } from "./rule.ts";
 import { BANDWIDTH_RULE, type BandwidthRule, parseBandwidthRule } from "./sections/bandwidth.ts";
@@ -20,6 +21,7 @@ import { parseSecurityRule, SECURITY_RULE, type SecurityRule } from "./sections/
 import { parseUpstreamRule, UPSTREAM_RULE, type UpstreamRule } from "./sections/upstreams.ts";
 
 const SECTION_RULES_MAX = 500;
+const FORGET_DELETES_MS_MIN = 1_000;
 
 function section<Item extends TSchema>(rule: Item, description: string): TOptional<TArray<Item>> {
   return Type.Optional(Type.Array(rule, { maxItems: SECTION_RULES_MAX, description }));
@@ -36,6 +38,16 @@ export const POLICY_SCHEMA = closedObject({
   trustedRoot: Type.Optional(TRUSTED_ROOT),
   upstreams: section(UPSTREAM_RULE, "Other registries whose images are cached."),
   exports: section(EXPORT_RULE, "Images that are pushed to other registries."),
+  forgetDeletesAfter: Type.Optional(
+    checkedString(
+      (text) => (parseDuration(text) ?? 0) >= FORGET_DELETES_MS_MIN,
+      "a duration of at least 1s, such as 35d",
+      {
+        description:
+          "Remove the tombstones of deleted tags and manifests after this time. By default they stay for ever.",
+      },
+    ),
+  ),
 });
 
 export type PolicyDocument = Static<typeof POLICY_SCHEMA>;
@@ -61,6 +73,7 @@ export type Policy = {
   readonly upstreamPrefixes: readonly string[];
   /** Every matching export rule applies, not only the first. */
   readonly exports: readonly ExportRule[];
+  readonly forgetDeletesAfterMs: number | undefined;
 };
 
 export function parsePolicy(document: PolicyDocument): Policy {
@@ -79,6 +92,7 @@ export function parsePolicy(document: PolicyDocument): Policy {
     upstreams: (document.upstreams ?? []).map(parseUpstreamRule),
     upstreamPrefixes: (document.upstreams ?? []).map(({ prefix }) => prefix),
     exports: (document.exports ?? []).map(parseExportRule),
+    forgetDeletesAfterMs: parseDuration(document.forgetDeletesAfter ?? ""),
   };
 }
 

@@ -192,6 +192,25 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
       expect(asked).toEqual([false, true, query, { ...query, settled: settled.entries() }]);
     });
 
+    test("carries versions below the floor, and the registers that lack them", async () => {
+      const floor = VersionVector.upto([[EU_ORIGIN, 2 ** 40]]);
+      const versions = [
+        { key: { kind: "manifest", repo: REPO, digest: LAYER }, dot: { origin: EU_ORIGIN, seq: 7 } },
+      ] as const;
+      const asked: unknown[] = [];
+      const link = await linkTo({
+        forgotten: async (query) => {
+          asked.push(query.versions);
+          return { isBehind: true, held: query.floor, changes: [Uint8Array.of(1)] };
+        },
+      });
+
+      const { held, ...answer } = await pair.run(async () => await link.forgotten({ floor, versions }, NEVER));
+
+      expect(asked).toEqual([versions]);
+      expect([held.entries(), answer]).toEqual([floor.entries(), { isBehind: true, changes: [Uint8Array.of(1)] }]);
+    });
+
     test("carries writes to confirm, and claims with each kind of frame", async () => {
       const writes = { head: { origin: EU_ORIGIN, seq: 2 ** 40 }, manifests: [{ repo: REPO, digest: LAYER }] };
       const claim = { repo: REPO, tags: [{ tag: parseTag("v1"), digest: LAYER }] };

@@ -10,6 +10,7 @@ import {
   AntiEntropyMachine,
   type Observation,
 } from "../../protocol/anti-entropy.ts";
+import type { FloorView } from "../../storage/floor/floor-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { RegisterRow } from "../../storage/metadata/replication-source.ts";
 import { StateSums } from "../../storage/repair/state-sums.ts";
@@ -29,6 +30,7 @@ const RETRY_FIRST_MS = 5_000;
 
 export type AntiEntropyDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetry"> & {
   readonly metadata: Metadata;
+  readonly floor: Pick<FloorView, "isApplied">;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly workers: Pick<Workers, "add" | "signal">;
   /** `ANTI_ENTROPY_PERIOD_MS` unless a simulation chooses another. */
@@ -56,7 +58,7 @@ export class AntiEntropy {
   private constructor(deps: AntiEntropyDeps) {
     const { periodMs = ANTI_ENTROPY_PERIOD_MS } = deps;
     this.#deps = deps;
-    this.#checksums = new StateSums(deps.metadata, deps.laneRegistersMax);
+    this.#checksums = new StateSums(deps.metadata, deps.floor, deps.laneRegistersMax);
     this.#machine = new AntiEntropyMachine(periodMs);
     // Jitter, so that the nodes do not all compare at the same time.
     this.#nextRoundAtMs = this.#nowMs() + periodMs * (0.5 + deps.random.fraction());

@@ -100,7 +100,7 @@ export async function passBarrier(deps: GcDeps, signal: AbortSignal, absence?: A
 
 /** Answers a peer's barrier: returns this node's version vector once in-flight writes and add-wins are done. */
 export async function answerBarrier(
-  deps: Pick<GcDeps, "metadata" | "blobs" | "directory" | "membership" | "addWins">,
+  deps: Pick<GcDeps, "metadata" | "blobs" | "floor" | "directory" | "membership" | "addWins">,
   members: readonly NodeId[],
   sparesFrozen: boolean,
 ): Promise<VersionVector> {
@@ -126,10 +126,11 @@ function otherMemberIds({ directory, membership }: Pick<GcDeps, "directory" | "m
 }
 
 /** Returns the local condition, if any, that must block garbage collection on all nodes. */
-function localProblem({ metadata, blobs }: Pick<GcDeps, "metadata" | "blobs">): string | undefined {
+function localProblem({ metadata, blobs, floor }: Pick<GcDeps, "metadata" | "blobs" | "floor">): string | undefined {
   // A backup also reads blobs from other nodes.
   if (blobs.isRemovalSuspended) return "a backup is running";
   if (metadata.fenceReason() !== undefined) return "this node is fenced";
+  if (floor.isBehind) return "this node may still hold images that were deleted long ago";
   return metadata.quarantined().length + metadata.unapplied.size > 0
     ? "this node holds changes that it has not applied"
     : undefined;

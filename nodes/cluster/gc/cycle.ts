@@ -7,6 +7,7 @@ import { Sweep, type SweepDeps } from "../../storage/gc/sweep.ts";
 import { markedGarbage } from "../../storage/gc/tables.ts";
 import type { TableScan } from "../../storage/rows/table-scan.ts";
 import type { Absence } from "../absence/contacts.ts";
+import { raiseFloor } from "../floor/raise-floor.ts";
 import { emptyFormerLogs } from "../replication/former-logs.ts";
 import { passBarrier, waitingState, withFreeze } from "./barrier.ts";
 import type { Evictor } from "./evictor.ts";
@@ -21,10 +22,13 @@ export async function runCycle(
 ): Promise<CycleOutcome> {
   const { blobs, config, clock, metadata, policy, transfers, evictor, workers, onFreed } = deps;
   const startedMs = blobs.pins.nowMs();
-  const heldBefore = metadata.versionVector();
+  const [heldBefore, floorBefore] = [metadata.versionVector(), deps.floor.current()];
   const absence = deps.freeze.absence();
   const barrier = await passBarrier(deps, workers.signal, absence);
-  if (!isDryRun && barrier.state === "on" && absence === undefined) await emptyFormerLogs(deps, heldBefore);
+  if (!isDryRun && barrier.state === "on" && absence === undefined) {
+    await emptyFormerLogs(deps, heldBefore);
+    await raiseFloor(deps, { held: heldBefore, floor: floorBefore }, tableScan);
+  }
   const unfrozen =
     barrier.state === "on" && absence !== undefined
       ? await findUnfrozenGarbage(deps, absence, tableScan, isDryRun ? undefined : heldBefore)

@@ -5,6 +5,8 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
+import type { AgeClock } from "../../storage/expiry/age-clock.ts";
+import type { FloorView } from "../../storage/floor/floor-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { TableScan, type TableScanOptions } from "../../storage/rows/table-scan.ts";
 import { StoredView } from "../../storage/rows/view.ts";
@@ -37,6 +39,8 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "diskCache" | "clock" | "timers
   /** `settle` returns a reason if a tag may still override a concurrent delete of its image (add-wins). */
   readonly addWins: { readonly settle: (sparesFrozen: boolean) => Promise<string | undefined> };
   readonly freeze: Freeze;
+  readonly floor: FloorView;
+  readonly ageClock: AgeClock;
   readonly retention: Pick<Retention, "run">;
   readonly transfers: Pick<Transfers, "residency" | "fetchBlob">;
   /** Overrides how many eviction candidates one scan selects. Only simulations set it. */

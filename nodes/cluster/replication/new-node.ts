@@ -9,6 +9,8 @@
  * replaced, and only then shares its own changes. Of two such nodes, the older counts as the cluster.
  *
  * A merge rule that makes standalone writes lose is not an option: older releases would merge differently.
+ *
+ * A node that is behind the floor of tombstones makes clients wait in the same way, since it would serve deleted images.
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
@@ -18,6 +20,7 @@ import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { NodeReport } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
+import type { FloorView } from "../../storage/floor/floor-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { putMark, readMark } from "../../storage/metadata/node-marks.ts";
 import { writeIfPossible } from "../../storage/metadata/saved-state.ts";
@@ -44,6 +47,7 @@ type NewNodeDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly config: Pick<NodeConfig, "join" | "forceSolo">;
   readonly isRescue: boolean;
   readonly metadata: Metadata;
+  readonly floor: Pick<FloorView, "isBehind">;
   readonly policy: Pick<PolicyView, "current" | "onChange">;
   readonly directory: PeerDirectory;
   readonly membership: Membership;
@@ -111,14 +115,20 @@ export class NewNode {
     return new NewNode(deps, { isNew: true, standaloneSinceMs: marks.standalone });
   }
 
-  /** Whether the first catch-up is still to come. */
+  /** Whether the first catch-up is still to come, or the comparison with a peer after a floor. */
   get isNew(): boolean {
-    return this.#catchUp !== undefined;
+    return this.#catchUp !== undefined || this.#isBehindFloor;
   }
 
   /** Whether clients have to wait for the first catch-up. */
   get isWaiting(): boolean {
+    if (this.#isBehindFloor) return true;
     return this.#catchUp !== undefined && (this.#standaloneSinceMs === undefined || this.#catchUp.hasSeenReadyPeer());
+  }
+
+  get #isBehindFloor(): boolean {
+    const { floor, config, isRescue } = this.#deps;
+    return floor.isBehind && !config.forceSolo && !isRescue;
   }
 
   /** Unix time since which the node has run standalone, until it has caught up. */
@@ -130,6 +140,7 @@ export class NewNode {
   waitingReason(): string | undefined {
     if (!this.isWaiting) return undefined;
     const { metadata } = this.#deps;
+    if (this.#catchUp === undefined) return "it is asking a peer which of its images were deleted long ago";
     const [quarantined] = metadata.quarantined();
     if (quarantined !== undefined) {
       return `it is new, and holds changes back until \`meridian release ${quarantined.origin} --node ${metadata.self.node}\``;

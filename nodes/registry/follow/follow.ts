@@ -138,7 +138,7 @@ export class Follow implements SyncWork {
   #noteWrite({ scope, key: encoded, before, after }: Replacement): void {
     const followed = isRepositoryName(scope) ? this.#followersOfRepo(scope) : [];
     if (followed.length === 0 && scope !== WANTED_IMAGES.name) return;
-    const [key, written] = [decodeKey(encoded), winnerOf(decodeRegister(after))];
+    const [key, written] = [decodeKey(encoded), after && winnerOf(decodeRegister(after))];
     if (written === undefined) return;
     if (key.kind === "document") return isFromUpstream(written) ? this.#notePull(key.name) : undefined;
     if (written.value.kind !== "removed" || isRetentionDelete(written)) return;

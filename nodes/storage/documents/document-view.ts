@@ -49,7 +49,8 @@ export class DocumentView<Value> {
     if (scope !== this.#collection.name) return;
     const key = decodeKey(encodedKey);
     if (key.kind !== "document") return;
-    this.#documents.set(key.name, documentOf(this.#collection, key.name, decodeRegister(after)));
+    if (after === undefined) this.#documents.delete(key.name);
+    else this.#documents.set(key.name, documentOf(this.#collection, key.name, decodeRegister(after)));
     this.#changed.add(key.name);
   }
 

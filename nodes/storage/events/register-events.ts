@@ -12,6 +12,7 @@ import {
   type Version,
   winnerOf,
 } from "../../../shared/crdt/register.ts";
+import { FLOOR_ACTOR } from "../../../shared/floor/floor.ts";
 import { imageOfVerdict, SCANNER_ACTOR, VERDICTS, type Verdict, verdictOf } from "../../../shared/security/verdict.ts";
 import type { RegistryEvent } from "./event-rows.ts";
 
@@ -45,6 +46,8 @@ export function eventsOf(
   if (scan !== undefined) return [event("scan.finished", scan.data, scan.version)];
   // A scan report is stored as an image, but is not deployable, so it gets no image events.
   if (winner.author.actor === SCANNER_ACTOR) return [];
+  // The value is only written again, to stay above the floor.
+  if (winner.author.actor === FLOOR_ACTOR) return [];
 
   if (key.kind === "manifest" && isNewWinner) {
     const image = { repository: key.repo, digest: key.digest };

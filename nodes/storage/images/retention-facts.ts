@@ -20,6 +20,7 @@ import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { Ages } from "../../protocol/ages.ts";
 import { decideRetention, NO_PULLS, type RepositoryFacts, type TagFacts } from "../../protocol/retention.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
+import { readFloor } from "../registers/floor-rows.ts";
 import { readFormerTags, targetsOfMoves } from "../registers/former-tags.ts";
 import type { Move } from "../registers/history.ts";
 import { readHistory } from "../registers/history.ts";
@@ -193,8 +194,11 @@ class RepositoryScan {
     for await (const { key, value } of this.#reader.view.rows(keys.UNTAGGED_MARKS.under(this.#repo))) {
       marks.set(keys.digestPart(key, 1), decodeNumber(value));
     }
+    // A tag that is forgotten may have been any manifest's last.
+    const forgottenMs = (await readFloor(this.#reader.view))?.lastDeleteMs ?? 0;
     for (const [digest, entry] of this.manifests) {
-      const boundMs = entry.isInHistory || entry.parents.length > 0 ? this.#trimmedMs : this.#changedMs;
+      const knownMs = entry.isInHistory || entry.parents.length > 0 ? this.#trimmedMs : this.#changedMs;
+      const boundMs = Math.max(knownMs, forgottenMs);
       const markMs = marks.get(digest) ?? -1;
       entry.untaggedSinceMs = markMs >= entry.untaggedSinceMs ? markMs : Math.max(entry.untaggedSinceMs, boundMs);
     }

@@ -11,6 +11,7 @@
 
 import { type Change, encodeKey, encodeRegister } from "../../../shared/crdt/change.ts";
 import {
+  EMPTY_REGISTER,
   hasConflict,
   hasDot,
   isLater,
@@ -27,16 +28,19 @@ import { scopeOf } from "../../../shared/crdt/register-kinds.ts";
 import { absentPartsOf } from "../../../shared/crdt/sparse.ts";
 import { MalformedBytesError, NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import { sha128 } from "../../../shared/encoding/sha256.ts";
+import { isForgettable, isTombstone } from "../../../shared/floor/floor.ts";
 import { unreachable } from "../../../shared/invariant.ts";
 import { type Digest, hasDigest } from "../../../shared/oci/digest.ts";
 import { type Manifest, mediaTypeByShape, readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName, Tag, TagName } from "../../../shared/oci/reference.ts";
 import type { RegisterTransition } from "../events/register-events.ts";
+import { FLOOR_ROW, floorIn } from "../registers/floor-rows.ts";
 import { mediaTypeOf, RowReader } from "../rows/row-reader.ts";
 import type { Overlay } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { encodeContent, encodeReferrer, encodeTagRow, referrerRowOf, type TagRow } from "../schema/rows.ts";
 import { Counters } from "./counters.ts";
+import { deleteRegisterRows } from "./forgotten-rows.ts";
 import { recordFirstPush } from "./former-tags.ts";
 import { recordMoves } from "./history.ts";
 import { indexLink, indexTag, indexUnlink } from "./non-deleted-index.ts";
@@ -72,6 +76,10 @@ export class MergeChange {
     const row = change.key.kind === "tag" ? this.#reader.tagRow(rowKey) : undefined;
     const before = row?.register ?? this.#reader.register(change.key);
     const after = mergeRegisters(before, change.register);
+    if (after.versions.length > 1 && this.#isPushAfterFloor(change.key, before, after)) {
+      this.overwrite(change.key, EMPTY_REGISTER);
+      return this.run({ change, rowKey });
+    }
     const isChanged = this.#replace(change.key, before, after);
     const transition = { key: change.key, before, after, isNewConflict: false };
     if (isChanged && isPartKey(change.key)) notePending(this.#rows, change.key, before, after);
@@ -109,15 +117,39 @@ export class MergeChange {
     }
   }
 
+  /** Whether a write that was made after its node had forgotten the tombstone would become its sibling here. */
+  #isPushAfterFloor(key: RegisterKey, before: Register, after: Register): boolean {
+    const floor = isTombstone(before) ? floorIn(this.#rows.at(FLOOR_ROW)) : undefined;
+    if (floor === undefined || !isForgettable(key, before, floor.known)) return false;
+    return after.versions.every(({ dot }) => hasDot(before, dot) || !floor.settled.includes(dot));
+  }
+
+  /** Sets a register below the floor without merging it. An empty one is forgotten, with its history. */
+  overwrite(key: RegisterKey, after: Register): void {
+    const before = this.#reader.register(key);
+    if (!this.#replace(key, before, after)) return;
+    const rowKey = keys.registerRow(key);
+    // A tombstone has no derived rows to update, and writing it again would show it to the feed.
+    if (after.versions.length > 0 || !isTombstone(before)) this.#overwriteRows(key, rowKey, before, after);
+    if (after.versions.length === 0) deleteRegisterRows(this.#rows, key);
+  }
+
+  #overwriteRows(key: RegisterKey, rowKey: keys.Key, before: Register, after: Register): void {
+    if (key.kind === "manifest") return this.#writeLink(key.repo, key.digest, before, after);
+    if (key.kind !== "tag") return this.#rows.put(rowKey, encodeRegister(after));
+    const row = this.#reader.tagRow(rowKey);
+    this.#writeTag(key, rowKey, row, { register: after, visible: undefined, moves: row.moves });
+  }
+
   /** Updates the live index, the state sum and the anti-entropy sums. @returns whether the register has changed. */
   #replace(name: RegisterKey, old: Register, merged: Register): boolean {
     const before = old.context.size === 0 ? undefined : encodeRegister(old);
-    const after = encodeRegister(merged);
-    if (before === undefined ? merged.context.size === 0 : Buffer.compare(before, after) === 0) return false;
+    const after = merged.context.size === 0 ? undefined : encodeRegister(merged);
+    if (Buffer.compare(before ?? NO_BYTES, after ?? NO_BYTES) === 0) return false;
     const key = encodeKey(name);
     this.#rows.replaced({ scope: scopeOf(name), key, before, after });
     this.#indexLive(key, old, merged);
-    const delta = sha128(key, after) - (before === undefined ? 0n : sha128(key, before));
+    const delta = (after === undefined ? 0n : sha128(key, after)) - (before === undefined ? 0n : sha128(key, before));
     this.#counters.addToStateSum(name.kind, delta);
     return true;
   }

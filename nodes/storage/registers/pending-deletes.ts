@@ -14,6 +14,7 @@ import {
 } from "../../../shared/crdt/register.ts";
 import { decodeVersionVector, encodeVersionVector, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { ByteReader, ByteWriter } from "../../../shared/encoding/bytes.ts";
+import { FLOOR_ACTOR } from "../../../shared/floor/floor.ts";
 import { SCANNER_ACTOR } from "../../../shared/security/verdict.ts";
 import type { Overlay, View } from "../rows/view.ts";
 import type { Write } from "../rows/writes.ts";
@@ -44,9 +45,9 @@ export function isPartKey(key: RegisterKey): key is PartKey {
   return key.kind === "tag" ? key.tag.startsWith("sha256-") : key.kind !== "document";
 }
 
-/** The scanner's deletes are never overridden: it deletes only reports that it has replaced. */
+/** The scanner's deletes are never overridden: it deletes only reports that it has replaced. Nor is a renewed tombstone. */
 export function isDelete({ value, author }: Version): boolean {
-  return value.kind === "removed" && author.actor !== SCANNER_ACTOR;
+  return value.kind === "removed" && author.actor !== SCANNER_ACTOR && author.actor !== FLOOR_ACTOR;
 }
 
 /** Marks new deletes as pending. An override does so again, because it may have undone a deliberate delete too. */

@@ -59,8 +59,9 @@ export class LaneSums {
   }
 
   replace({ scope, key, before, after }: Replacement): void {
-    const oldHash = before === undefined ? 0n : sha128(this.#secret, key, before);
-    this.#change(this.laneOf(scope), sha128(this.#secret, key, after) - oldHash);
+    const hashOf = (register?: Uint8Array): bigint =>
+      register === undefined ? 0n : sha128(this.#secret, key, register);
+    this.#change(this.laneOf(scope), hashOf(after) - hashOf(before));
   }
 
   root(): bigint {

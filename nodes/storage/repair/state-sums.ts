@@ -10,6 +10,7 @@ import { scopeOf } from "../../../shared/crdt/register-kinds.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { ANTI_ENTROPY_SCAN_STEP, LANE_REGISTERS_MAX, OP_BATCH_BYTES_MAX } from "../../../shared/limits.ts";
 import type { LaneFrame } from "../../ports/peers.ts";
+import type { FloorView } from "../floor/floor-view.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import type { RegisterRow } from "../metadata/replication-source.ts";
 import { readState, saveState } from "../metadata/saved-state.ts";
@@ -24,19 +25,24 @@ type LaneRegisters = { readonly keys: ReadonlyMap<bigint, RegisterKey>; readonly
 
 export class StateSums {
   readonly #metadata: Metadata;
+  readonly #floor: Pick<FloorView, "isApplied">;
   readonly #registersMax: number;
   #lanes: LaneSums | undefined;
   #unsubscribe: (() => void) | undefined;
 
   /** `registersMax` limits the fingerprints in one request to a peer. Simulations lower it. */
-  constructor(metadata: Metadata, registersMax: number = LANE_REGISTERS_MAX) {
+  constructor(metadata: Metadata, floor: Pick<FloorView, "isApplied">, registersMax: number = LANE_REGISTERS_MAX) {
+    this.#floor = floor;
     this.#metadata = metadata;
     this.#registersMax = registersMax;
   }
 
-  /** Returns `undefined` until the sums have been computed once, and while there are unapplied changes. */
+  /**
+   * Returns `undefined` until the sums have been computed once, and while there are unapplied changes. Also while
+   * tombstones are being forgotten, or repairs would bring them back.
+   */
   sums(): Sums | undefined {
-    return this.#lanes === undefined || this.#metadata.unapplied.size > 0
+    return this.#lanes === undefined || this.#metadata.unapplied.size > 0 || !this.#floor.isApplied
       ? undefined
       : { lanes: this.#lanes, held: this.#metadata.versionVector() };
   }

@@ -13,10 +13,11 @@
  */
 
 import type { Origin } from "../../../shared/cluster/identity.ts";
-import { decodeKey, encodeRegister, inlineContent, joinChange } from "../../../shared/crdt/change.ts";
+import { decodeKey, encodeChange, encodeRegister, inlineContent, joinChange } from "../../../shared/crdt/change.ts";
 import { EMPTY_REGISTER, type RegisterKey } from "../../../shared/crdt/register.ts";
 import { type Dot, type VectorEntry, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
+import { FLOOR_KEY } from "../../../shared/floor/floor.ts";
 import { OP_BATCH_BYTES_MAX } from "../../../shared/limits.ts";
 import type { PullFrame } from "../../ports/peers.ts";
 import type { MetadataReader } from "../reader/metadata-reader.ts";
@@ -95,6 +96,7 @@ export async function* sessionOf(source: Source, scans: Scans, have: VersionVect
     }
     for (const index of live) yield* liveFrames(source, index, have);
     for (const rows of unapplied) yield* unappliedFrames(rows, have);
+    if (live.length > 0) yield* floorFrames(source);
     yield { kind: "end", held: VersionVector.from(entries), chains };
   } finally {
     await closeScans([...logs.map(({ log }) => log), ...live.map(({ groups }) => groups), ...unapplied]);
@@ -126,6 +128,13 @@ async function* liveFrames(
     }
   }
   if (changes.length > 0) yield { kind: "live", changes };
+}
+
+/** The caller must know the floor before the end claims forgotten deletes. As an op, the floor may be in quarantine. */
+async function* floorFrames({ reader }: Source): AsyncGenerator<PullFrame> {
+  const register = await reader.register(FLOOR_KEY);
+  if (register.versions.length === 0) return;
+  yield { kind: "live", changes: [encodeChange({ key: FLOOR_KEY, register, content: undefined })] };
 }
 
 async function* unappliedFrames(rows: AsyncIterable<Row>, have: VersionVector): AsyncGenerator<PullFrame> {

@@ -18,6 +18,7 @@ import type { OpBatch, PullFrame } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { EventWriter } from "../events/event-rows.ts";
 import { eventsOf } from "../events/register-events.ts";
+import { markBehindFloor, noteSkippedDeletes, withoutForgotten } from "../registers/floor-rows.ts";
 import { recordRepairs, recordSiblings, recordSkippedOps } from "../registers/history-gaps.ts";
 import { type KeyedChange, MergeChange, rowsReadFor, withRowKey } from "../registers/merge-change.ts";
 import { changeHistory, recountMoves } from "../registers/merge-moves.ts";
@@ -104,7 +105,7 @@ export class MergeRemote {
         await this.#mergeLive(incoming.changes);
         return;
       case "repairs":
-        return await recordRepairs(this.#deps.rows, await this.#mergeLive(incoming.changes));
+        return await recordRepairs(this.#deps.rows, await this.#mergeLive(incoming.changes, true));
       case "histories":
         return await mergeHistoriesPage(this.#deps.rows, incoming.page, incoming.left);
       case "unapplied":
@@ -244,13 +245,14 @@ export class MergeRemote {
   /**
    * Merges whole registers, even versions of a quarantined origin: the context covers what any of the writers had seen,
    * so without one version it would hide what only that version has replaced. The peer has merged it already, and only
-   * the dots of these versions are counted.
+   * the dots of these versions are counted. A repair brings what this node has lost, which looks as if it were forgotten.
    */
-  async #mergeLive(changes: readonly Uint8Array[]): Promise<readonly Change[]> {
-    const readable = changes.flatMap((bytes): readonly DecodedChange[] => {
+  async #mergeLive(changes: readonly Uint8Array[], isRepair = false): Promise<readonly Change[]> {
+    const decoded = changes.flatMap((bytes): readonly DecodedChange[] => {
       const change = this.#readRegister(bytes);
       return change === undefined ? [] : [{ change, dot: undefined, bytes }];
     });
+    const readable = isRepair ? decoded : await withoutForgotten(this.#deps.rows, decoded);
     const merged = readable.map(({ change }) => change);
     await recordSiblings(this.#deps.rows, merged);
     await this.#mergeAll(readable);
@@ -298,6 +300,8 @@ export class MergeRemote {
       const { key } = change;
       await this.#addDots(versions.map((version) => version.dot));
       await recordRepairs(rows, [change]);
+      // A salvage brings back registers in this way, also those that were deleted and forgotten since.
+      markBehindFloor(rows);
       if (key.kind === "tag") await rows.decide(() => changeHistory(rows, key, (row) => recountMoves(rows, key, row)));
     }
     deleteUnapplied(rows, held);
@@ -323,6 +327,7 @@ export class MergeRemote {
     }
     const holes = await new SessionClaims(this.#deps.rows, this.#deps.read).holesIn(claims, untrusted);
     if (holes === undefined) return;
+    await noteSkippedDeletes(this.#deps.rows);
     await recordSkippedOps(this.#deps.rows, claims, held);
     for (const entry of claims) await this.#deps.log.advance(entry, chains.get(entry.origin), holes.get(entry.origin));
   }

@@ -44,7 +44,8 @@ export type Replacement = {
   readonly key: Uint8Array;
   /** `undefined` if it was never written. */
   readonly before: Uint8Array | undefined;
-  readonly after: Uint8Array;
+  /** `undefined` if it was forgotten. */
+  readonly after: Uint8Array | undefined;
 };
 
 export const ABSENT = Symbol("no such row");

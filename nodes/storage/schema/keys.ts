@@ -155,6 +155,12 @@ export const TRAFFIC = table<[RepositoryName]>("&traffic\0", 1);
 const RETENTION_QUEUE = table<[dueMs: string, repo: RepositoryName]>("*", 2);
 /** Each repository's time in that queue. */
 export const RETENTION_DUE = table<[RepositoryName]>("&retention\0", 1);
+/** What all members had confirmed at some collection barriers, from which the floor of tombstones rises. */
+export const FLOOR_RECORDS: Key = "Ofloor\0records\0";
+/** The floor up to which the tombstones are removed here. */
+export const APPLIED_FLOOR: Key = "Ofloor\0applied\0";
+/** Present while this store may hold values whose tombstones the cluster has forgotten. */
+export const BEHIND_FLOOR: Key = "Ofloor\0behind\0";
 /** The last pass over the histories or the audit log. */
 export const EXPIRY_PASSES = table<[name: string]>("Oexpiry\0", 1);
 

@@ -216,6 +216,8 @@ type FailedBatch = {
 function failedBatchOf(batch: Overlay, newOps: VersionVector): FailedBatch {
   return {
     ops: VersionVector.upto(newOps.entries().map(({ origin }) => [origin, newOps.highest(origin)])),
-    hasDeletes: batch.replacements().some(({ after }) => winnerOf(decodeRegister(after))?.value.kind === "removed"),
+    hasDeletes: batch
+      .replacements()
+      .some(({ after }) => after !== undefined && winnerOf(decodeRegister(after))?.value.kind === "removed"),
   };
 }

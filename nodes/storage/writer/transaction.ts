@@ -5,7 +5,13 @@ import { encodeMemberUpdates } from "../../../shared/cluster/member-updates.ts";
 import { encodeChange, inlineContent, opOf } from "../../../shared/crdt/change.ts";
 import { type Collection, documentKey, documentValue } from "../../../shared/crdt/document.ts";
 import { type Hlc, hlcOf, nextHlc } from "../../../shared/crdt/hlc.ts";
-import { type RegisterKey, type RegisterValue, sameValue, winnerOf } from "../../../shared/crdt/register.ts";
+import {
+  type Register,
+  type RegisterKey,
+  type RegisterValue,
+  sameValue,
+  winnerOf,
+} from "../../../shared/crdt/register.ts";
 import type { Dot, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { type Digest, digestOf, hexOf } from "../../../shared/oci/digest.ts";
@@ -125,6 +131,15 @@ export class Transaction extends MetadataReader {
     for (const event of eventsOf(transition, self)) this.events.append(event);
     merge.finish();
     return { dot, isNew: true };
+  }
+
+  /** Sets a register on this node alone, without an op: see `MergeChange.overwrite`. */
+  async overwrite(key: RegisterKey, register: Register): Promise<void> {
+    const { rows, merge } = this.#deps;
+    await rows.decide(() => {
+      merge.overwrite(key, register);
+      merge.finish();
+    });
   }
 
   /**

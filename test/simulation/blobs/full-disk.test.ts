@@ -167,7 +167,9 @@ test("a node that has no room to raise its closed timestamp still tells that not
 test("an audit whose batch is refused by a full disk is repeated later, and stops nothing else", async () => {
   const { world, kv, metadata, deps } = await startNode();
   const workers = new Workers(deps);
-  const audit = await world.run(AntiEntropy.open({ ...deps, workers, random: countingRandom(1) }));
+  const audit = await world.run(
+    AntiEntropy.open({ ...deps, workers, floor: { isApplied: true }, random: countingRandom(1) }),
+  );
   workers.start();
 
   // Some of these writes always wait for the batch before theirs, and the audit's read waits with them.

@@ -252,7 +252,11 @@ describe("verifying the state", () => {
         }
       },
     };
-    const deps = { state: new StateSums(metadata), reader: metadata.reader, pause: () => Promise.resolve() };
+    const deps = {
+      state: new StateSums(metadata, { isApplied: true }),
+      reader: metadata.reader,
+      pause: () => Promise.resolve(),
+    };
 
     const found = await cluster.world.run(differencesIn(0, deps, endless, NEVER));
 

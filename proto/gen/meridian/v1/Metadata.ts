@@ -14,6 +14,8 @@ import type { DemandRequest as _meridian_v1_DemandRequest, DemandRequest__Output
 import type { DemandResponse as _meridian_v1_DemandResponse, DemandResponse__Output as _meridian_v1_DemandResponse__Output } from '../../meridian/v1/DemandResponse.ts';
 import type { EdgeRecordsAnswer as _meridian_v1_EdgeRecordsAnswer, EdgeRecordsAnswer__Output as _meridian_v1_EdgeRecordsAnswer__Output } from '../../meridian/v1/EdgeRecordsAnswer.ts';
 import type { EdgeRecordsRequest as _meridian_v1_EdgeRecordsRequest, EdgeRecordsRequest__Output as _meridian_v1_EdgeRecordsRequest__Output } from '../../meridian/v1/EdgeRecordsRequest.ts';
+import type { ForgottenAnswer as _meridian_v1_ForgottenAnswer, ForgottenAnswer__Output as _meridian_v1_ForgottenAnswer__Output } from '../../meridian/v1/ForgottenAnswer.ts';
+import type { ForgottenRequest as _meridian_v1_ForgottenRequest, ForgottenRequest__Output as _meridian_v1_ForgottenRequest__Output } from '../../meridian/v1/ForgottenRequest.ts';
 import type { HistoriesAnswer as _meridian_v1_HistoriesAnswer, HistoriesAnswer__Output as _meridian_v1_HistoriesAnswer__Output } from '../../meridian/v1/HistoriesAnswer.ts';
 import type { HistoriesRequest as _meridian_v1_HistoriesRequest, HistoriesRequest__Output as _meridian_v1_HistoriesRequest__Output } from '../../meridian/v1/HistoriesRequest.ts';
 import type { HistoryCoverageAnswer as _meridian_v1_HistoryCoverageAnswer, HistoryCoverageAnswer__Output as _meridian_v1_HistoryCoverageAnswer__Output } from '../../meridian/v1/HistoryCoverageAnswer.ts';
@@ -93,6 +95,15 @@ export interface MetadataClient extends grpc.Client {
   edgeRecords(argument: _meridian_v1_EdgeRecordsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_EdgeRecordsAnswer__Output>): grpc.ClientUnaryCall;
   edgeRecords(argument: _meridian_v1_EdgeRecordsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_EdgeRecordsAnswer__Output>): grpc.ClientUnaryCall;
   edgeRecords(argument: _meridian_v1_EdgeRecordsRequest, callback: grpc.requestCallback<_meridian_v1_EdgeRecordsAnswer__Output>): grpc.ClientUnaryCall;
+  
+  Forgotten(argument: _meridian_v1_ForgottenRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ForgottenAnswer__Output>): grpc.ClientUnaryCall;
+  Forgotten(argument: _meridian_v1_ForgottenRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_ForgottenAnswer__Output>): grpc.ClientUnaryCall;
+  Forgotten(argument: _meridian_v1_ForgottenRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ForgottenAnswer__Output>): grpc.ClientUnaryCall;
+  Forgotten(argument: _meridian_v1_ForgottenRequest, callback: grpc.requestCallback<_meridian_v1_ForgottenAnswer__Output>): grpc.ClientUnaryCall;
+  forgotten(argument: _meridian_v1_ForgottenRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ForgottenAnswer__Output>): grpc.ClientUnaryCall;
+  forgotten(argument: _meridian_v1_ForgottenRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_ForgottenAnswer__Output>): grpc.ClientUnaryCall;
+  forgotten(argument: _meridian_v1_ForgottenRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_ForgottenAnswer__Output>): grpc.ClientUnaryCall;
+  forgotten(argument: _meridian_v1_ForgottenRequest, callback: grpc.requestCallback<_meridian_v1_ForgottenAnswer__Output>): grpc.ClientUnaryCall;
   
   Histories(argument: _meridian_v1_HistoriesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_meridian_v1_HistoriesAnswer__Output>): grpc.ClientUnaryCall;
   Histories(argument: _meridian_v1_HistoriesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_meridian_v1_HistoriesAnswer__Output>): grpc.ClientUnaryCall;
@@ -202,6 +213,8 @@ export interface MetadataHandlers extends grpc.UntypedServiceImplementation {
   
   EdgeRecords: grpc.handleUnaryCall<_meridian_v1_EdgeRecordsRequest__Output, _meridian_v1_EdgeRecordsAnswer>;
   
+  Forgotten: grpc.handleUnaryCall<_meridian_v1_ForgottenRequest__Output, _meridian_v1_ForgottenAnswer>;
+  
   Histories: grpc.handleUnaryCall<_meridian_v1_HistoriesRequest__Output, _meridian_v1_HistoriesAnswer>;
   
   HistoryCoverage: grpc.handleUnaryCall<_meridian_v1_HistoryCoverageRequest__Output, _meridian_v1_HistoryCoverageAnswer>;
@@ -234,6 +247,7 @@ export interface MetadataDefinition extends grpc.ServiceDefinition {
   Demand: MethodDefinition<_meridian_v1_DemandRequest, _meridian_v1_DemandResponse, _meridian_v1_DemandRequest__Output, _meridian_v1_DemandResponse__Output>
   DescribeImage: MethodDefinition<_meridian_v1_ImageRequest, _meridian_v1_ImageState, _meridian_v1_ImageRequest__Output, _meridian_v1_ImageState__Output>
   EdgeRecords: MethodDefinition<_meridian_v1_EdgeRecordsRequest, _meridian_v1_EdgeRecordsAnswer, _meridian_v1_EdgeRecordsRequest__Output, _meridian_v1_EdgeRecordsAnswer__Output>
+  Forgotten: MethodDefinition<_meridian_v1_ForgottenRequest, _meridian_v1_ForgottenAnswer, _meridian_v1_ForgottenRequest__Output, _meridian_v1_ForgottenAnswer__Output>
   Histories: MethodDefinition<_meridian_v1_HistoriesRequest, _meridian_v1_HistoriesAnswer, _meridian_v1_HistoriesRequest__Output, _meridian_v1_HistoriesAnswer__Output>
   HistoryCoverage: MethodDefinition<_meridian_v1_HistoryCoverageRequest, _meridian_v1_HistoryCoverageAnswer, _meridian_v1_HistoryCoverageRequest__Output, _meridian_v1_HistoryCoverageAnswer__Output>
   LastPulls: MethodDefinition<_meridian_v1_LastPullsRequest, _meridian_v1_LastPullsAnswer, _meridian_v1_LastPullsRequest__Output, _meridian_v1_LastPullsAnswer__Output>

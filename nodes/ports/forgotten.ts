@@ -1,0 +1,18 @@
+/** The values of `PeerCalls.forgotten`. */
+import type { RegisterKey } from "../../shared/crdt/register.ts";
+import type { Dot, VersionVector } from "../../shared/crdt/version-vector.ts";
+
+export type ForgottenQuery = {
+  /** The callee refuses unless it holds these ops. */
+  readonly floor: VersionVector;
+  readonly versions: readonly { readonly key: RegisterKey; readonly dot: Dot }[];
+};
+
+export type ForgottenAnswer = {
+  /** Whether the callee cannot tell, because it has yet to ask a peer itself. */
+  readonly isBehind: boolean;
+  /** Its version vector before it read the registers. */
+  readonly held: VersionVector;
+  /** Encoded whole registers, empty if they are forgotten. There may be more than fit into one answer. */
+  readonly changes: readonly Uint8Array[];
+};

@@ -1,0 +1,79 @@
+/**
+ * Finds the tombstones of manifests that still mean something. A new node gets the bytes of an index's deleted child
+ * only with its tombstone. A tag is hidden by the tombstone of its target, and retention deletes a signature only if it
+ * finds that of the signed image.
+ */
+
+import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { isTombstone } from "../../../shared/floor/floor.ts";
+import { isDigest } from "../../../shared/oci/digest.ts";
+import { FingerprintSet } from "../gc/fingerprint-set.ts";
+import { referencedBy } from "../gc/references.ts";
+import { type ManifestName, subjectOfTag } from "../images/repository-graph.ts";
+import type { MetadataReader } from "../reader/metadata-reader.ts";
+import type { TableScan } from "../rows/table-scan.ts";
+import * as keys from "../schema/keys.ts";
+import { registersOfForgettableKinds } from "./scan-registers.ts";
+
+export type CoveredTombstones = {
+  /** The time of the latest delete that would be forgotten; `undefined` if there is none. */
+  readonly lastDeleteMs: number | undefined;
+  /** The deleted manifests whose tombstones must stay. */
+  readonly needed: readonly ManifestName[];
+};
+
+/** Examines the tombstones that `floor` covers even in part, since a concurrent floor may cover the rest. */
+export async function findCoveredTombstones(
+  tableScan: TableScan,
+  reader: MetadataReader,
+  floor: VersionVector,
+): Promise<CoveredTombstones> {
+  const named = await findNamedManifests(tableScan);
+  const needed: ManifestName[] = [];
+  let lastDeleteMs: number | undefined;
+  for await (const { key, register } of registersOfForgettableKinds(tableScan)) {
+    if (!isTombstone(register)) continue;
+    const isCovered = register.versions.some(({ dot }) => floor.includes(dot));
+    if (key.kind === "manifest" && named.has(key.digest, key.repo)) {
+      for (const name of await withDeletedChildren(reader, key)) {
+        const { versions } = await reader.register({ kind: "manifest", ...name });
+        if (versions.some(({ dot }) => floor.includes(dot))) needed.push(name);
+      }
+    } else if (isCovered) {
+      lastDeleteMs = Math.max(lastDeleteMs ?? 0, ...register.versions.map(({ hlc }) => wallMsOf(hlc)));
+    }
+  }
+  return { lastDeleteMs, needed };
+}
+
+/** Returns the digests that a served manifest or a tag of the same repository names. */
+async function findNamedManifests(tableScan: TableScan): Promise<FingerprintSet> {
+  const named = new FingerprintSet();
+  await tableScan.each(keys.REFERENCES.all, ({ key }) => {
+    const [part = "", repo] = keys.partsOf(key);
+    if (isDigest(part)) named.add(part, repo);
+  });
+  await tableScan.each(keys.REFERRERS.all, ({ key }) => {
+    const [repo, subject = ""] = keys.partsOf(key);
+    if (isDigest(subject)) named.add(subject, repo);
+  });
+  await tableScan.each(keys.TAGS_BY_MANIFEST.all, ({ key }) => {
+    const [repo, subject] = [keys.repositoryPart(key, 0), subjectOfTag(keys.tagPart(key, 2))];
+    named.add(keys.digestPart(key, 1), repo);
+    if (subject !== undefined) named.add(subject, repo);
+  });
+  return named;
+}
+
+/** A deleted index has no rows in `REFERENCES`, but its parent is complete only with the bytes of all its descendants. */
+async function withDeletedChildren(reader: MetadataReader, { repo, digest }: ManifestName): Promise<ManifestName[]> {
+  const deleted = new Set([digest]);
+  for (const parent of deleted) {
+    const content = await reader.contentRow(parent);
+    for (const child of content === undefined ? [] : referencedBy(content, false)) {
+      if (isTombstone(await reader.register({ kind: "manifest", repo, digest: child }))) deleted.add(child);
+    }
+  }
+  return Array.from(deleted, (one) => ({ repo, digest: one }));
+}

@@ -1,0 +1,60 @@
+/** The floor (`shared/floor/floor.ts`) as the merge reads it, and the local rows that say how far this node has applied it. */
+import type { Change } from "../../../shared/crdt/change.ts";
+import { documentOf } from "../../../shared/crdt/document.ts";
+import { hasDot, type Version } from "../../../shared/crdt/register.ts";
+import { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
+import { FLOOR_KEY, FLOOR_NAME, FLOORS, type Floor, floorOf, isForgettableKind } from "../../../shared/floor/floor.ts";
+import { readOrigins } from "../rows/origins.ts";
+import type { Overlay, View } from "../rows/view.ts";
+import * as keys from "../schema/keys.ts";
+import { registerIn } from "../schema/rows.ts";
+
+export const FLOOR_ROW = keys.registerRow(FLOOR_KEY);
+
+export function floorIn(row: Uint8Array | undefined): Floor | undefined {
+  return row === undefined ? undefined : floorOf(documentOf(FLOORS, FLOOR_NAME, registerIn(FLOOR_KEY, row)));
+}
+
+export async function readFloor(view: View): Promise<Floor | undefined> {
+  return floorIn(await view.get(FLOOR_ROW));
+}
+
+/** Records that this store may hold values whose tombstones the cluster has forgotten. */
+export function markBehindFloor(rows: Overlay): void {
+  rows.put(keys.BEHIND_FLOOR, NO_BYTES);
+  rows.delete(keys.APPLIED_FLOOR);
+}
+
+/** Call before the end of a catch-up session adds to the version vector: it may claim deletes that it has not sent. */
+export async function noteSkippedDeletes(rows: Overlay): Promise<void> {
+  const floor = await readFloor(rows);
+  if (floor !== undefined && !VersionVector.from(await readOrigins(rows)).covers(floor.removable))
+    markBehindFloor(rows);
+}
+
+/**
+ * Drops from a peer's registers the versions that this node has replaced and then forgotten. A peer that is behind the
+ * floor would otherwise bring back a deleted tag with its answer to one lookup.
+ */
+export async function withoutForgotten<Item extends { readonly change: Change }>(
+  rows: Overlay,
+  items: readonly Item[],
+): Promise<readonly Item[]> {
+  const floor = await readFloor(rows);
+  if (floor === undefined) return items;
+  const held = VersionVector.from(await readOrigins(rows));
+  const wasApplied = ({ dot }: Version): boolean => floor.known.includes(dot) && held.includes(dot);
+  const kept: Item[] = [];
+  for (const item of items) {
+    const { key, register } = item.change;
+    if (!isForgettableKind(key) || !register.versions.some(wasApplied)) {
+      kept.push(item);
+      continue;
+    }
+    const own = registerIn(key, await rows.get(keys.registerRow(key)));
+    const versions = register.versions.filter((version) => !wasApplied(version) || hasDot(own, version.dot));
+    if (versions.length > 0) kept.push({ ...item, change: { ...item.change, register: { ...register, versions } } });
+  }
+  return kept;
+}

@@ -1,0 +1,239 @@
+import { describe, expect, test, vi } from "vitest";
+import { digestOf } from "../../../shared/oci/digest.ts";
+import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
+import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { indexOf } from "../../unit/registry/regions.ts";
+import { blob, EAGER, push, THREE, tag } from "../placement/placing.ts";
+
+const CONFIG = { gc: { grace: "1s", trash: "0s", interval: "1s" } };
+const UNTIL_FORGOTTEN_MS = 18_000;
+const [OLD, KEPT, LATER] = [blob("old"), blob("kept"), blob("later")];
+const repo = parseRepositoryName("app");
+
+/** Three regions with the images `app:old` and `app:kept`. */
+async function started(policy: object = { forgetDeletesAfter: "10s" }) {
+  // A short log makes a node that has missed anything catch up from the live index.
+  const cluster = await SimCluster.start(THREE, { config: CONFIG, tunables: { opLogOpsMax: 2 } });
+  await cluster.apply({ replication: [EAGER], ...policy });
+  const [eu, us, ap] = [cluster.at("eu-1"), cluster.at("us-1"), cluster.at("ap-1")];
+  await push(eu, "app:old", OLD);
+  await push(eu, "app:kept", KEPT);
+  await cluster.world.runFor(2_000);
+  return { cluster, world: cluster.world, eu, us, ap };
+}
+
+/** Evicts ap behind a cut, deletes `app:old`, and lets the others forget that. `readmit` undoes the first two. */
+async function forgottenWithoutAp() {
+  const scene = await started();
+  const { cluster, world, eu, ap } = scene;
+  const heal = cluster.isolate(ap);
+  await world.run(eu.parts.members.membership.setEvicted(ap.name, true));
+  await eu.deleteManifest("app", imageOf(OLD));
+  await world.runFor(UNTIL_FORGOTTEN_MS);
+  expect(rowsAbout(eu, OLD)).toEqual([]);
+  const readmit = async (): Promise<void> => {
+    await world.run(eu.parts.members.membership.setEvicted(ap.name, false));
+    heal();
+    await world.runFor(10_000);
+  };
+  return { ...scene, readmit };
+}
+
+function imageOf(layer: Buffer) {
+  return digestOf(manifestOf([layer]));
+}
+
+/** Returns the tables with a row whose key names the image or the tag `old`. */
+function rowsAbout({ kv }: Member, layer: Buffer): readonly string[] {
+  const keys = kv.image().map(({ key }) => Buffer.from(key).toString("latin1"));
+  return keys.filter((key) => key.includes(imageOf(layer)) || key.includes("app\0old\0")).map((key) => key.charAt(0));
+}
+
+async function served(member: Member, reference: string): Promise<string | undefined> {
+  return await member
+    .run(async ({ pullManifest }) => await pullManifest.run(repo, parseReference(reference)))
+    .then(
+      ({ digest }) => digest,
+      (cause: unknown) => {
+        expect(cause).toMatchObject({ status: 404 });
+        return undefined;
+      },
+    );
+}
+
+async function versionsOf(member: Member, name: string): Promise<number> {
+  const { reader } = member.parts.storage;
+  const key = { kind: "tag", repo, tag: parseTag(name) } as const;
+  return (await member.run(async () => await reader.register(key))).versions.length;
+}
+
+/** Checks that all nodes have the same registers, and that anti-entropy had no part in that. */
+async function expectEqual({ members }: SimCluster, at: Member): Promise<void> {
+  const verdicts = await at.run(async ({ verifyState }) => await verifyState.run(10_000, SIGNAL));
+  expect(verdicts.map(({ verdict }) => verdict)).toEqual(["equal", "equal"]);
+  for (const { telemetry } of members) expect(telemetry.read("meridian_audit_repairs_total")).toBe(0);
+}
+
+describe("forgetDeletesAfter", () => {
+  test("leaves no row of a deleted image on any node once the time is over, and none goes before", async () => {
+    const { cluster, world, eu, us } = await started();
+
+    await eu.deleteManifest("app", imageOf(OLD));
+    await world.runFor(9_000);
+    expect(rowsAbout(us, OLD)).toEqual(expect.arrayContaining(["m", "t", "c"]));
+    await world.runFor(UNTIL_FORGOTTEN_MS);
+
+    expect(cluster.members.flatMap((member) => rowsAbout(member, OLD))).toEqual([]);
+    expect([await served(us, "old"), await served(us, "kept")]).toEqual([undefined, imageOf(KEPT)]);
+    await expectEqual(cluster, eu);
+  });
+
+  test.each([
+    ["without the key", {}, true],
+    ["while nothing was deleted", { forgetDeletesAfter: "10s" }, false],
+  ])("writes no floor %s", async (_, policy, deletes) => {
+    const { world, eu } = await started(policy);
+
+    if (deletes) await eu.deleteManifest("app", imageOf(OLD));
+    await world.runFor(UNTIL_FORGOTTEN_MS);
+
+    expect(eu.parts.storage.floor.current()).toBeUndefined();
+  });
+
+  test("forgets nothing while a member is absent", async () => {
+    const { cluster, world, eu, ap } = await started();
+    for (const member of cluster.members) {
+      await member.stop();
+      await member.start({ config: { gc: { ...CONFIG.gc, absentAfter: "2s" } } });
+      await world.runFor(3_000);
+    }
+    cluster.isolate(ap);
+
+    await eu.deleteManifest("app", imageOf(OLD));
+    await world.runFor(2 * UNTIL_FORGOTTEN_MS);
+
+    expect(eu.node.operations.gc.state().state).toBe("on");
+    expect(rowsAbout(eu, OLD)).toContain("t");
+  });
+
+  test("keeps older releases out after the key is removed", async () => {
+    const { cluster, world, eu } = await started();
+    await eu.deleteManifest("app", imageOf(OLD));
+    await world.runFor(UNTIL_FORGOTTEN_MS);
+
+    await cluster.apply({});
+
+    expect(eu.parts.ownInfo().protocol.min).toBe(8);
+  });
+
+  test("lets a forgotten tag be pushed again without a conflict on a node that still has its tombstone", async () => {
+    const { cluster, world, eu, us, ap } = await started();
+    // ap knows the floor, but does not get to its tombstones before it restarts.
+    vi.spyOn(ap.parts.storage.floor, "isApplied", "get").mockReturnValue(true);
+    await eu.deleteManifest("app", imageOf(OLD));
+    await world.runFor(UNTIL_FORGOTTEN_MS);
+    expect([await versionsOf(us, "old"), await versionsOf(ap, "old")]).toEqual([0, 1]);
+
+    await push(us, "app:old", LATER);
+    await world.runFor(1_000);
+
+    expect([await served(ap, "old"), await versionsOf(ap, "old")]).toEqual([imageOf(LATER), 1]);
+    await ap.stop();
+    await ap.start();
+    await world.runFor(5_000);
+    await expectEqual(cluster, ap);
+  });
+
+  test("keeps the tombstone of an index's deleted child, without which a new node could not serve the index", async () => {
+    const { world, eu, ap } = await started();
+    const index = indexOf([imageOf(OLD), imageOf(KEPT)]);
+    await tag(eu, "app:index", index);
+    await eu.push("app", LATER);
+    for (const layer of [OLD, LATER]) await eu.deleteManifest("app", imageOf(layer));
+    await world.runFor(2 * UNTIL_FORGOTTEN_MS);
+
+    const { reader } = ap.parts.storage;
+    const links = [OLD, LATER].map(
+      async (layer) => await reader.register({ kind: "manifest", repo, digest: imageOf(layer) }),
+    );
+    const [child, other] = await world.run(Promise.all(links));
+
+    expect([child?.versions[0]?.value.kind, other?.versions]).toEqual(["removed", []]);
+    expect([await served(ap, "index"), await served(ap, imageOf(OLD))]).toEqual([digestOf(index), undefined]);
+  });
+
+  test("does not let retention count an image as untagged for longer than it is", async () => {
+    const { cluster, world, eu } = await started();
+    await world.runFor(100_000);
+    await eu.run(
+      async ({ deleteManifest }) => await deleteManifest({ repo, reference: parseReference("old"), actor: "test" }),
+    );
+    await world.runFor(UNTIL_FORGOTTEN_MS);
+    expect(await versionsOf(eu, "old")).toBe(0);
+    const retain = async (): Promise<void> => {
+      for (const member of cluster.members) await member.run(async ({ gc }) => await gc.perform("retain"));
+      await world.runFor(1_000);
+    };
+
+    await cluster.apply({ retention: [{ match: "app", tags: "old", untagged: "60s" }] });
+    await retain();
+    expect(await served(eu, imageOf(OLD))).toBe(imageOf(OLD));
+    await world.runFor(60_000);
+    await retain();
+
+    expect(await served(eu, imageOf(OLD))).toBeUndefined();
+  });
+});
+
+describe("a node from before the floor", () => {
+  test("drops what was deleted, keeps its unreplicated push, and brings nothing back", async () => {
+    const { cluster, eu, ap, readmit } = await forgottenWithoutAp();
+    await push(ap, "app:own", LATER);
+
+    await readmit();
+
+    for (const member of [eu, ap]) {
+      const tags = [await served(member, "old"), await served(member, "kept"), await served(member, "own")];
+      expect(tags).toEqual([undefined, imageOf(KEPT), imageOf(LATER)]);
+    }
+    await eu.pull("app", LATER);
+    expect(rowsAbout(ap, OLD)).toEqual([]);
+    await expectEqual(cluster, ap);
+  });
+
+  test("takes a later push of a forgotten tag without a conflict", async () => {
+    const { cluster, us, ap, readmit } = await forgottenWithoutAp();
+    await push(us, "app:old", LATER);
+
+    await readmit();
+
+    expect([await served(ap, "old"), await versionsOf(ap, "old")]).toEqual([imageOf(LATER), 1]);
+    await expectEqual(cluster, ap);
+  });
+
+  test("cannot bring a tag back by its answer to a lookup", async () => {
+    const { world, eu, ap } = await forgottenWithoutAp();
+    const changes = await world.run(ap.node.peerService(eu.node.self).lookup(repo, parseReference("old"), SIGNAL));
+    expect(changes).toHaveLength(2);
+
+    await world.run(eu.parts.storage.metadata.applyRemote({ kind: "live", changes }));
+
+    expect(await served(eu, "old")).toBeUndefined();
+  });
+
+  test("refuses clients from the end of its catch-up until a peer has answered", async () => {
+    const { world, eu, ap, readmit } = await forgottenWithoutAp();
+    const have = ap.parts.storage.metadata.versionVector();
+
+    const frames = await world.run(Array.fromAsync(eu.node.peerService(ap.node.self).pull(have, SIGNAL)));
+    for (const frame of frames) await world.run(ap.parts.storage.metadata.applyRemote(frame));
+    await ap.stop();
+    await ap.start();
+    await world.runFor(5_000);
+
+    const { newNode } = ap.node.operations;
+    await expect(world.run(newNode.awaitCatchUp(SIGNAL))).rejects.toThrow("which of its images were deleted long ago");
+    await readmit();
+    expect([newNode.isWaiting, await served(ap, "old")]).toEqual([false, undefined]);
+  });
+});
