@@ -235,7 +235,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
   const { config, isRescue, ports, tunables, runtime, storage, policy, inUse, protocolFloor } = lower;
   const { metadata, writeGate, unnamed, floor } = storage;
   const { join, forceSolo, labels, routes } = config;
-  const { protocol = PROTOCOL, auditPeriodMs, laneRegistersMax, receivedRate } = tunables;
+  const { protocol = PROTOCOL, auditPeriodMs: periodMs, laneRegistersMax, receivedRate } = tunables;
   const enforcement = await Enforcement.open(config, metadata);
   const inbound = inboundOf(config.peers);
   const announced = { protocol, advertise, version: VERSION, ...(inbound !== undefined && { inbound }) };
@@ -276,13 +276,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
   if (!isAlone && !metadata.isNew && !forceSolo) rollbackCheck.deferWrites();
   const onContradicted: RollbackCheck["reportRollback"] = (...evidence) => rollbackCheck.reportRollback(...evidence);
   const replicate = new Replicate({ ...runtime, ...members, metadata, onContradicted, receivedRate });
-  const audit = await AntiEntropy.open({
-    ...runtime,
-    ...storage,
-    directory,
-    periodMs: auditPeriodMs,
-    laneRegistersMax,
-  });
+  const audit = await AntiEntropy.open({ ...runtime, metadata, floor, directory, periodMs, laneRegistersMax });
   const newNode = await NewNode.open({ ...runtime, ...members, metadata, floor, policy, config, isRescue });
   return {
     ...lower,

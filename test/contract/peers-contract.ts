@@ -205,10 +205,10 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
         },
       });
 
-      const { held, ...answer } = await pair.run(async () => await link.forgotten({ floor, versions }, NEVER));
+      const { held: vector, ...answer } = await pair.run(async () => await link.forgotten({ floor, versions }, NEVER));
 
       expect(asked).toEqual([versions]);
-      expect([held.entries(), answer]).toEqual([floor.entries(), { isBehind: true, changes: [Uint8Array.of(1)] }]);
+      expect([vector.entries(), answer]).toEqual([floor.entries(), { isBehind: true, changes: [Uint8Array.of(1)] }]);
     });
 
     test("carries writes to confirm, and claims with each kind of frame", async () => {

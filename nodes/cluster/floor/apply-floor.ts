@@ -108,8 +108,9 @@ export class ApplyFloor {
     const wanted = rows.map(({ key }) => key);
     const forget = async (transaction: Transaction): Promise<void> => {
       for (const key of wanted) {
-        if (isForgettable(key, await transaction.register(key), removable))
+        if (isForgettable(key, await transaction.register(key), removable)) {
           await transaction.overwrite(key, EMPTY_REGISTER);
+        }
       }
     };
     await metadata.transact(metadata.self.node, forget, wanted);
@@ -165,8 +166,9 @@ export class ApplyFloor {
       return result;
     };
     const replaced = (await Promise.all(rows.map(adopt))).filter(Boolean).length;
-    if (replaced > 0)
+    if (replaced > 0) {
       telemetry.log("info", "dropped what the cluster has deleted and forgotten", { registers: replaced });
+    }
     return replaced > 0;
   }
 }

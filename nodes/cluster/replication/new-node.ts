@@ -145,7 +145,7 @@ export class NewNode {
     if (quarantined !== undefined) {
       return `it is new, and holds changes back until \`meridian release ${quarantined.origin} --node ${metadata.self.node}\``;
     }
-    const awaited = this.#catchUp?.awaitedAddresses() ?? [];
+    const awaited = this.#catchUp.awaitedAddresses();
     return `it is new, and ${awaited.length > 0 ? `waits for ${awaited.join(", ")}` : "is catching up"}`;
   }
 

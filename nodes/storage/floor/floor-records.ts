@@ -12,8 +12,9 @@ export type FloorRecord = { readonly runningMs: number; readonly held: VersionVe
 export async function readFloorRecords(view: View): Promise<readonly FloorRecord[]> {
   const reader = new ByteReader((await unlessDamaged(view.get(keys.FLOOR_RECORDS))) ?? NO_BYTES);
   const records: FloorRecord[] = [];
-  while (!reader.isAtEnd)
+  while (!reader.isAtEnd) {
     records.push({ runningMs: reader.readVarint(), held: decodeVersionVector(reader.readBytes()) });
+  }
   return records;
 }
 

@@ -29,8 +29,9 @@ export function markBehindFloor(rows: Overlay): void {
 /** Call before the end of a catch-up session adds to the version vector: it may claim deletes that it has not sent. */
 export async function noteSkippedDeletes(rows: Overlay): Promise<void> {
   const floor = await readFloor(rows);
-  if (floor !== undefined && !VersionVector.from(await readOrigins(rows)).covers(floor.removable))
+  if (floor !== undefined && !VersionVector.from(await readOrigins(rows)).covers(floor.removable)) {
     markBehindFloor(rows);
+  }
 }
 
 /**

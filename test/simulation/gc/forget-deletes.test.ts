@@ -1,4 +1,5 @@
 import { describe, expect, test, vi } from "vitest";
+import { LAST_DELETES } from "../../../nodes/storage/schema/keys.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
@@ -170,6 +171,12 @@ describe("forgetDeletesAfter", () => {
     );
     await world.runFor(UNTIL_FORGOTTEN_MS);
     expect(await versionsOf(eu, "old")).toBe(0);
+    // A node that joins now never learns when the repository's last delete was.
+    for (const { parts } of cluster.members) {
+      await world.run(
+        parts.storage.metadata.transact("test", async (rows) => rows.deleteLocal(LAST_DELETES.row(repo))),
+      );
+    }
     const retain = async (): Promise<void> => {
       for (const member of cluster.members) await member.run(async ({ gc }) => await gc.perform("retain"));
       await world.runFor(1_000);
@@ -198,6 +205,17 @@ describe("a node from before the floor", () => {
     }
     await eu.pull("app", LATER);
     expect(rowsAbout(ap, OLD)).toEqual([]);
+    await expectEqual(cluster, ap);
+  });
+
+  test("keeps a deleted image that its unreplicated index lists", async () => {
+    const { cluster, eu, ap, readmit } = await forgottenWithoutAp();
+    await tag(ap, "app:index", indexOf([imageOf(OLD)]));
+
+    await readmit();
+
+    expect([await served(eu, imageOf(OLD)), await served(eu, "old")]).toEqual([imageOf(OLD), undefined]);
+    await eu.pull("app", OLD);
     await expectEqual(cluster, ap);
   });
 

@@ -349,8 +349,9 @@ describe("gc.absentAfter", () => {
     const config = configOf({ gc: { absentAfter } });
     const { value } = applyEnvironment({}, { MERIDIAN_GC_ABSENT_AFTER: String(absentAfter) });
 
-    for (const one of [config, configOf(value), configOf(serializeConfig(config))])
+    for (const one of [config, configOf(value), configOf(serializeConfig(config))]) {
       expect(one.gc.absentAfterMs).toBe(0);
+    }
   });
 
   test.each([
