@@ -9,7 +9,7 @@
  */
 import { decodeChange, encodeChange } from "../../../shared/crdt/change.ts";
 import { EMPTY_REGISTER, hasDot, type Register, type RegisterKey, winnerOf } from "../../../shared/crdt/register.ts";
-import { type VersionVector } from "../../../shared/crdt/version-vector.ts";
+import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { FLOOR_ACTOR, type Floor, isForgettable } from "../../../shared/floor/floor.ts";
 import { OP_BATCH_BYTES_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
