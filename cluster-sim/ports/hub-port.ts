@@ -5,6 +5,7 @@ import type {
   DeltaPair,
   DeltaRead,
   MeridianApi,
+  TombstoneQuery,
   UpstreamChange,
   UpstreamEvent,
 } from "../../nodes/ports/meridian-api.ts";
@@ -72,8 +73,13 @@ export class HubPort implements Upstreams, MeridianApi {
     });
   }
 
-  async tombstone({ remote }: UpstreamSource, name: Tag | Digest, signal: AbortSignal): Promise<AnswerTo<"tombstone">> {
-    const read = async ({ listDigests }: Operations) => await listDigests.tombstone(remote, parseReference(name));
+  async tombstone(
+    { remote }: UpstreamSource,
+    { name, known }: TombstoneQuery,
+    signal: AbortSignal,
+  ): Promise<AnswerTo<"tombstone">> {
+    const read = async ({ listDigests }: Operations) =>
+      await listDigests.tombstone(remote, parseReference(name), known);
     return await this.#ask({ call: "tombstone", remote, name }, signal, read);
   }
 

@@ -31,6 +31,9 @@ export type UpstreamChange = {
   readonly removed?: Digest;
 };
 
+/** `known` is a version at which the tag or manifest existed. */
+export type TombstoneQuery = { readonly name: Tag | Digest; readonly known: ListedVersion | undefined };
+
 /** The delta that turns `base` into `layer`. */
 export type DeltaPair = { readonly layer: Digest; readonly base: Digest };
 
@@ -51,10 +54,10 @@ export type MeridianApi = {
   /** Reads to the end in one request, unverified. Fails as `missing` unless the responding node has that delta. */
   readonly readDelta: (source: UpstreamSource, read: DeltaRead, signal: AbortSignal) => AsyncIterable<Uint8Array>;
   readonly digests: (source: UpstreamSource, signal: AbortSignal) => Promise<UpstreamDigests | undefined>;
-  /** The version at which the tag or manifest was deleted, if the answering node has recorded one. */
+  /** The version of the delete, if the answering node has recorded one; `known` if it has forgotten the delete. */
   readonly tombstone: (
     source: UpstreamSource,
-    name: Tag | Digest,
+    query: TombstoneQuery,
     signal: AbortSignal,
   ) => Promise<ListedVersion | undefined>;
   /** The tag's changes as the answering node knows them, newest first; empty if it does not report them. */

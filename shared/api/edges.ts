@@ -90,6 +90,7 @@ export const EdgeReceiptSchema = Type.Object({
   questions: EdgeQuestionsSchema,
   pullsRecorded: flag("If false, the edge sends these pulls again."),
   isClone: Type.Optional(flag("Another edge uses this `instance`. The report was dropped; repeat it under a new one.")),
+  forgetDeletesAfterMs: Type.Optional(count("The hub's `forgetDeletesAfter`, which the edge follows too.")),
 });
 export type EdgeReceipt = Static<typeof EdgeReceiptSchema>;
 

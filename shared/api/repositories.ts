@@ -69,7 +69,10 @@ const DigestsSchema = Type.Object({
 });
 export type DigestsJson = Static<typeof DigestsSchema>;
 
-const TombstoneQuerySchema = Type.Object({ reference: text("A tag or digest.") });
+const TombstoneQuerySchema = Type.Object({
+  reference: text("A tag or digest."),
+  known: optionalText("The version that the follower has. It is the answer if its delete has been forgotten."),
+});
 const TombstoneSchema = Type.Object(
   { version: Type.Optional(LISTED_VERSION) },
   { description: "Without a version, this node has recorded no delete." },

@@ -5,7 +5,9 @@
  * concurrent writes.
  */
 import type { Brand } from "../brand.ts";
+import { parseOrigin } from "../cluster/identity.ts";
 import { type Register, registerOf, sameDot, type Version, winnerOf } from "./register.ts";
+import type { Dot } from "./version-vector.ts";
 
 /** Listed versions sort by timestamp when compared as strings. */
 export type ListedVersion = Brand<string, "ListedVersion">;
@@ -28,11 +30,11 @@ export function listedVersionOf(register: Register, served: Version): ListedVers
 /** Whether the causal context of `version` includes that of `other`. */
 export function hasSeen(version: ListedVersion, other: ListedVersion): boolean {
   if (version === other) return true;
-  const seen = new Map(dotsOf(version));
-  return dotsOf(other).every(([origin, seq]) => (seen.get(origin) ?? 0) >= seq);
+  const seen = new Map(dotsOf(version).map(({ origin, seq }) => [origin, seq]));
+  return dotsOf(other).every(({ origin, seq }) => (seen.get(origin) ?? 0) >= seq);
 }
 
-function dotsOf(version: ListedVersion): readonly (readonly [origin: string, seq: number])[] {
+export function dotsOf(version: ListedVersion): readonly Dot[] {
   const [, ...dots] = version.split(" ");
-  return dots.map((dot) => [dot.slice(0, 16), Number(dot.slice(17))]);
+  return dots.map((dot) => ({ origin: parseOrigin(dot.slice(0, 16)), seq: Number(dot.slice(17)) }));
 }

@@ -16,6 +16,7 @@ import {
 } from "../../../shared/floor/floor.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
+import { isHub } from "../../../shared/policy/sections/upstreams.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { AgeClock } from "../../storage/expiry/age-clock.ts";
 import { putFloorRecords, readFloorRecords } from "../../storage/floor/floor-records.ts";
@@ -23,8 +24,10 @@ import type { FloorView } from "../../storage/floor/floor-view.ts";
 import { findCoveredTombstones } from "../../storage/floor/needed-tombstones.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { readState } from "../../storage/metadata/saved-state.ts";
 import { readFloor } from "../../storage/registers/floor-rows.ts";
 import type { TableScan } from "../../storage/rows/table-scan.ts";
+import { expireUpstreamDeletes } from "./expire-upstream-deletes.ts";
 
 /** With the recommended 35 days, the floor rises once a day. Each rise makes every node read its registers. */
 const STEPS_PER_PERIOD = 35;
@@ -46,13 +49,20 @@ export type Confirmed = { readonly held: VersionVector; readonly floor: Floor | 
 export async function raiseFloor(deps: RaiseFloorDeps, confirmed: Confirmed, tableScan: TableScan): Promise<void> {
   try {
     await makeRemovable(deps, confirmed);
-    const periodMs = deps.policy.current().forgetDeletesAfterMs;
+    const periodMs = await periodOf(deps);
     if (periodMs === undefined || deps.policy.whyUnsettled() !== undefined) return;
     await raiseKnown(deps, confirmed.held.truncated(0), periodMs, tableScan);
   } catch (cause) {
     if (!(cause instanceof RegistryError)) throw cause;
     deps.telemetry.log("warn", "old deletes cannot be forgotten now", { error: cause });
   }
+}
+
+/** An edge takes the period of its hub, unless it has its own. */
+async function periodOf({ policy, metadata }: RaiseFloorDeps): Promise<number | undefined> {
+  const { forgetDeletesAfterMs, upstreams } = policy.current();
+  if (forgetDeletesAfterMs !== undefined || !upstreams.some(isHub)) return forgetDeletesAfterMs;
+  return (await readState(metadata, "hub"))?.forgetDeletesAfterMs;
 }
 
 /** The second step, which also follows if the key has been removed since. */
@@ -88,8 +98,9 @@ async function raiseTo(
   settled: VersionVector,
   scan: TableScan,
 ): Promise<void> {
-  const { metadata, floor, clock, telemetry } = deps;
+  const { metadata, floor, clock, timers, workers, telemetry } = deps;
   if (floor.current()?.known.covers(known) === true || !settled.covers(known)) return;
+  await expireUpstreamDeletes(metadata, known, scan, async () => await timers.sleep(RENEWAL_PAUSE_MS, workers.signal));
   const { lastDeleteMs, needed } = await findCoveredTombstones(scan, metadata.reader, known);
   if (lastDeleteMs === undefined) return;
   for (const name of needed) await renewTombstone(deps, name);

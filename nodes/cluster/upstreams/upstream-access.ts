@@ -27,6 +27,7 @@ import type {
   DeltaPair,
   DeltaRead,
   DeltaStatus,
+  TombstoneQuery,
   UpstreamDigests,
   UpstreamEvent,
   UpstreamMove,
@@ -148,14 +149,14 @@ export class UpstreamAccess {
 
   async tombstone(
     from: UpstreamRepository,
-    name: Tag | Digest,
+    query: TombstoneQuery,
     signal: AbortSignal,
   ): Promise<ListedVersion | undefined> {
-    const request = { method: "tombstone", item: name } as const;
+    const request = { method: "tombstone", item: query.name } as const;
     return await this.#call(
       from,
       request,
-      async (port, source) => await port.meridianApi.tombstone(source, name, signal),
+      async (port, source) => await port.meridianApi.tombstone(source, query, signal),
       signal,
     );
   }

@@ -1,4 +1,5 @@
 import { REPOSITORIES_API } from "../../../shared/api/repositories.ts";
+import { isListedVersion } from "../../../shared/crdt/listed-version.ts";
 import type { Version } from "../../../shared/crdt/register.ts";
 import { defined } from "../../../shared/defined.ts";
 import { PAGE_ENTRIES_DEFAULT } from "../../../shared/limits.ts";
@@ -67,7 +68,11 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
     summary: "The version of the delete of a tag or manifest, for a registry that follows the repository",
     handle: async (call, { operations: { listDigests } }) => {
       const name = parseRepositoryName(pathParam(call, "name"));
-      return defined({ version: await listDigests.tombstone(name, parseReference(call.query.reference)) });
+      const { reference, known } = call.query;
+      if (known !== undefined && !isListedVersion(known)) {
+        throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message: "`known` is not a listed version" });
+      }
+      return defined({ version: await listDigests.tombstone(name, parseReference(reference), known) });
     },
   }),
   apiRoute(REPOSITORIES_API.history, {

@@ -19,6 +19,7 @@ import type {
   DeltaStatus,
   ListedManifest,
   MeridianApi,
+  TombstoneQuery,
   UpstreamChange,
   UpstreamDigests,
   UpstreamEvent,
@@ -38,6 +39,8 @@ const PAGES_MAX = 200;
 const EVENT_LENGTH_MAX = 1024 * 1024;
 const EVENT_VALUES_MAX = 10_000;
 /** Includes scans, because one may unblock an image that the upstream's pull gate has refused so far. */
+/** Proxies commonly refuse a request line above 8 kB. */
+const KNOWN_VERSION_LENGTH_MAX = 6_000;
 const EVENT_TYPES = "image.pushed,image.deleted,tag.moved,scan.finished";
 
 type Location = UpstreamSource | UpstreamRoot;
@@ -71,10 +74,16 @@ export class HttpMeridianApi implements MeridianApi {
     return { tags, referrers, manifests: isJsonArray(body["manifests"]) ? manifests : undefined };
   }
 
-  async tombstone(source: UpstreamSource, name: Tag | Digest, signal: AbortSignal): Promise<ListedVersion | undefined> {
-    const version = (
-      await this.#read(source, `/repositories/${source.remote}/tombstone?reference=${name}`, signal, {})
-    )?.["version"];
+  async tombstone(
+    source: UpstreamSource,
+    { name, known }: TombstoneQuery,
+    signal: AbortSignal,
+  ): Promise<ListedVersion | undefined> {
+    const isSent = known !== undefined && known.length <= KNOWN_VERSION_LENGTH_MAX;
+    const query = `reference=${name}${isSent ? `&known=${encodeURI(known)}` : ""}`;
+    const version = (await this.#read(source, `/repositories/${source.remote}/tombstone?${query}`, signal, {}))?.[
+      "version"
+    ];
     return isListedVersion(version) ? version : undefined;
   }
 

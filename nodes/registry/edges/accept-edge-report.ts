@@ -18,6 +18,7 @@ import { isWellFormedGlob } from "../../../shared/glob/glob.ts";
 import { isDigest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { isRepositoryName, isTag } from "../../../shared/oci/reference.ts";
+import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import type { EdgeExchange } from "../../cluster/edges/edge-exchange.ts";
 import type { EdgeTable } from "../../cluster/edges/edge-table.ts";
@@ -31,6 +32,7 @@ const PERIOD_MS_PER_EDGE = 30;
 
 type Deps = Pick<Ports, "telemetry"> & {
   readonly accounts: Pick<Accounts, "phase" | "directory">;
+  readonly policy: Pick<PolicyView, "current">;
   readonly edgeTable: EdgeTable;
   readonly edgeExchange: Pick<EdgeExchange, "questions">;
   readonly pulls: Pick<PullRecorder, "recordReported">;
@@ -83,7 +85,9 @@ export async function acceptEdgeReport(
     isRepositoryName(repo) && (isTag(name) || isDigest(name)) && caller.may("pull", repo) ? { repo, name, agoMs } : [],
   );
   const periodMs = Math.min(EDGE_PERIOD_MS_MAX, Math.max(EDGE_PERIOD_MS_MIN, edgeTable.size * PERIOD_MS_PER_EDGE));
-  return { periodMs, questions, pullsRecorded: await pulls.recordReported(allowed) };
+  const { forgetDeletesAfterMs } = deps.policy.current();
+  const forgetting = forgetDeletesAfterMs === undefined ? {} : { forgetDeletesAfterMs };
+  return { periodMs, questions, pullsRecorded: await pulls.recordReported(allowed), ...forgetting };
 }
 
 /**

@@ -29,6 +29,7 @@ import type { Ports } from "../../ports/ports.ts";
 import type { Upstreams } from "../../ports/upstreams.ts";
 import { openEdgeInstance, saveEdgeInstance } from "../../storage/metadata/edge-rows.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { readState, saveState } from "../../storage/metadata/saved-state.ts";
 import { stateOf } from "../cluster/describe-sync.ts";
 import type { DeltaCopies } from "../deltas/delta-copies.ts";
 import type { Follow } from "../follow/follow.ts";
@@ -102,6 +103,10 @@ export class EdgeReporter {
     this.#failures = 0;
     this.#hasWarned = false;
     if (receipt.pullsRecorded) confirm();
+    const { forgetDeletesAfterMs } = receipt;
+    if (forgetDeletesAfterMs !== (await readState(metadata, "hub"))?.forgetDeletesAfterMs) {
+      await saveState(metadata, "hub", { forgetDeletesAfterMs });
+    }
     this.#questions = receipt.questions;
     const hasNewQuestion = receipt.questions.some(({ id }) => !answers.some((answer) => answer.id === id));
     const hasMore = hasNewQuestion || (receipt.pullsRecorded && pulls.length === EDGE_PULLS_MAX);

@@ -1,10 +1,12 @@
 /**
  * Deletes from one repository what its upstream has deleted. The listing only yields candidates, each of which is then
- * confirmed. A Meridian upstream must have a tombstone, because a lagging node returns 404 too. If another registry
- * still serves an unlisted tag, nothing is pruned. Tags that the upstream may have lost by accident are kept.
+ * confirmed. A Meridian upstream must have a tombstone or confirm a forgotten delete, because a lagging node returns 404
+ * too. If another registry still serves an unlisted tag, nothing is pruned. Tags that the upstream may have lost by
+ * accident are kept.
  */
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import type { ListedVersion } from "../../../shared/crdt/listed-version.ts";
 import { isFromUpstream, RETENTION_ACTOR_PREFIX, winnerOf } from "../../../shared/crdt/register.ts";
 import { pluralize } from "../../../shared/format.ts";
 import { ACTOR_LENGTH_MAX } from "../../../shared/limits.ts";
@@ -25,7 +27,7 @@ import { desiredStateOf } from "../upstreams/followed-tags.ts";
 import { digestAtUpstream, type FollowedRepository, type Listing, type ListingDeps } from "./listing.ts";
 import { findLostTags } from "./lost-tags.ts";
 import { PruneRefusedError } from "./problems.ts";
-import { recordedDelete } from "./upstream-versions.ts";
+import { askForTombstone, recordedDelete } from "./upstream-versions.ts";
 
 const CONCURRENCY = 4;
 /** Throttles deletes, to leave most of `limits.changesPerSecond` to clients. */
@@ -170,7 +172,7 @@ async function staleManifests(
   pruning: PruneRun,
   needsAnnouncement: boolean,
 ): Promise<readonly Digest[]> {
-  const { from, listing, followed, confirmed, announced } = pruning;
+  const { from, listing, followed, confirmed, announced, signal } = pruning;
   const unconfirmed: Digest[] = [];
   for await (const { digest, register } of new RepositoryGraph(deps.store, from.repo).liveLinks()) {
     const link = winnerOf(register);
@@ -188,6 +190,16 @@ async function staleManifests(
     if (await isDeleted(deps, pruning, digest)) removed.add(digest);
   });
   const { manifests } = facts;
+  // A child has no version of its own to ask about a forgotten delete with, but it existed together with its index.
+  const versions = new Map<Digest, ListedVersion | undefined>();
+  for (const parent of listing.versions === undefined ? [] : removed) {
+    for (const name of candidates.intersection(new Set(manifests.get(parent)?.children)).difference(removed)) {
+      const known = versions.get(parent) ?? (await desiredStateOf(deps.metadata.reader, from.repo, parent))?.version;
+      if (known === undefined || (await askForTombstone(deps, from, { name, known }, signal)) !== known) continue;
+      removed.add(name);
+      versions.set(name, known);
+    }
+  }
   const kept = new Set(manifests.keys().filter((one) => !removed.has(one) || manifests.get(one)?.tags.length !== 0));
   for (const digest of kept) for (const child of manifests.get(digest)?.children ?? []) kept.add(child);
   // Keep the signatures of a deleted image that a tag still serves until its successor arrives.

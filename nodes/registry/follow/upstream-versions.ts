@@ -7,6 +7,7 @@ import { hasSeen, type ListedVersion } from "../../../shared/crdt/listed-version
 import type { DesiredState } from "../../../shared/crdt/wanted-images.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
+import type { TombstoneQuery } from "../../ports/meridian-api.ts";
 import { desiredStateOf } from "../upstreams/followed-tags.ts";
 import { type FollowedRepository, historyAtUpstream, type ListingDeps, withUpstreamTimeout } from "./listing.ts";
 
@@ -22,6 +23,8 @@ export async function isOutdated(deps: ListingDeps, change: ListedChange, signal
   if (stored?.version === undefined || listed.version === undefined) {
     return await isOutdatedByHistory(deps, change, signal);
   }
+  // A forgotten delete is stored under the version that it has deleted.
+  if (stored.digest === undefined && listed.version === stored.version) return true;
   if (hasSeen(listed.version, stored.version)) return false;
   if (hasSeen(stored.version, listed.version)) return true;
   // The upstream resolves concurrent writes by their timestamps too. A new url may name an unrelated registry.
@@ -59,10 +62,17 @@ export async function recordedDelete(
 ): Promise<ListedVersion | undefined> {
   const { digest, version } = (await desiredStateOf(deps.metadata.reader, from.repo, name)) ?? {};
   if (digest === undefined && version !== undefined) return version;
-  const deleted = await withUpstreamTimeout(
-    deps,
-    async (deadline) => await deps.upstreamAccess.tombstone(from, name, deadline),
-    signal,
-  );
+  const deleted = await askForTombstone(deps, from, { name, known: version }, signal);
   return deleted !== undefined && (version === undefined || hasSeen(deleted, version)) ? deleted : undefined;
+}
+
+/** The result is `known` itself if the upstream has deleted that version, and has forgotten the delete. */
+export async function askForTombstone(
+  deps: ListingDeps,
+  from: FollowedRepository,
+  query: TombstoneQuery,
+  signal: AbortSignal,
+): Promise<ListedVersion | undefined> {
+  const ask = async (deadline: AbortSignal) => await deps.upstreamAccess.tombstone(from, query, deadline);
+  return await withUpstreamTimeout(deps, ask, signal);
 }

@@ -1,5 +1,5 @@
 import type { DigestsJson } from "../../../shared/api/repositories.ts";
-import { type ListedVersion, listedVersionOf } from "../../../shared/crdt/listed-version.ts";
+import { dotsOf, hasSeen, type ListedVersion, listedVersionOf } from "../../../shared/crdt/listed-version.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -11,6 +11,7 @@ import { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { ListedManifest } from "../../ports/meridian-api.ts";
 import type { Timers } from "../../ports/timers.ts";
+import { readForgottenWrites } from "../../storage/floor/forgotten-writes.ts";
 import type { Lists } from "../../storage/reader/lists.ts";
 import type { ManifestVersions } from "../../storage/reader/manifest-versions.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
@@ -70,13 +71,26 @@ export class ListDigests {
     return { tags, referrers, manifests };
   }
 
-  /** Returns the version of a tag's or manifest's tombstone, or `undefined` if it is live or unknown to this node. */
-  async tombstone(repo: RepositoryName, reference: Reference): Promise<ListedVersion | undefined> {
-    const register = await this.#deps.reader.register(
+  /**
+   * Returns the version of a tag's or manifest's tombstone, or `undefined` if it is live or unknown to this node. Returns
+   * `known`, a version at which the follower saw it, if it was deleted since and that delete is forgotten.
+   */
+  async tombstone(
+    repo: RepositoryName,
+    reference: Reference,
+    known?: ListedVersion,
+  ): Promise<ListedVersion | undefined> {
+    const { reader } = this.#deps;
+    const wasForgotten = await readForgottenWrites(reader.view);
+    const register = await reader.register(
       reference.kind === "tag" ? { ...reference, repo } : { kind: "manifest", repo, digest: reference.digest },
     );
     const winner = winnerOf(register);
-    return winner?.value.kind === "removed" ? listedVersionOf(register, winner) : undefined;
+    if (winner !== undefined && winner.value.kind !== "removed") return undefined;
+    const deleted = winner && listedVersionOf(register, winner);
+    if (known === undefined || (deleted !== undefined && hasSeen(deleted, known))) return deleted;
+    // After a forgotten delete, the name may have been pushed and deleted again, without the earlier context.
+    return (await wasForgotten(dotsOf(known))) ? known : deleted;
   }
 
   /**

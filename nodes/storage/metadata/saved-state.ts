@@ -24,6 +24,8 @@ type States = {
   readonly "issuer-keys": { readonly issuers: readonly (readonly [issuer: string, FetchedKeys])[] };
   /** The last write of a process whose origin was confirmed: see `cluster/replication/clean-restart.ts`. */
   readonly "clean-stop": object;
+  /** At an edge: the `forgetDeletesAfter` of its hub's last receipt. */
+  readonly hub: { readonly forgetDeletesAfterMs: number | undefined };
   /** Uploaded blobs that no manifest references yet. */
   readonly unnamed: {
     readonly blobs: readonly (SizedBlob & { readonly repos: readonly RepositoryName[] })[];

@@ -161,6 +161,8 @@ export const FLOOR_RECORDS: Key = "Ofloor\0records\0";
 export const APPLIED_FLOOR: Key = "Ofloor\0applied\0";
 /** Present while this store may hold values whose tombstones the cluster has forgotten. */
 export const BEHIND_FLOOR: Key = "Ofloor\0behind\0";
+/** The version vector at the last start after damage. The store may have lost the registers of those ops. */
+export const OPS_AT_DAMAGE: Key = "Ofloor\0damage\0";
 /** The last pass over the histories or the audit log. */
 export const EXPIRY_PASSES = table<[name: string]>("Oexpiry\0", 1);
 

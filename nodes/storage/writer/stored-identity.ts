@@ -3,13 +3,14 @@
 import type { ClusterId, NodeId, NodeIdentity, Origin, Region } from "../../../shared/cluster/identity.ts";
 import { nextNoncePrefix, parseOrigin } from "../../../shared/cluster/identity.ts";
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
+import { encodeVersionVector, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Random } from "../../ports/random.ts";
 import { resumeChangeLog } from "../feed/change-log.ts";
 import { recordGapsAtStart } from "../registers/history-gaps.ts";
 import { INDEX_COMPLETE } from "../registers/non-deleted-index.ts";
 import { ceilingAt } from "../replication/closed-timestamp.ts";
-import { readOrigin } from "../rows/origins.ts";
+import { readOrigin, readOrigins } from "../rows/origins.ts";
 import { Overlay, StoredView } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeSelf, encodeHlc, encodeNumber, encodeSelf, RESTORED } from "../schema/rows.ts";
@@ -60,6 +61,7 @@ export async function recordStart(
     await recount(stored, rows);
   }
   const isDamaged = isSuspect && keys.keyOf(suspicion) !== RESTORED;
+  if (isDamaged) rows.put(keys.OPS_AT_DAMAGE, encodeVersionVector(VersionVector.from(await readOrigins(rows))));
   const used = last === undefined ? "new" : "whole";
   await recordGapsAtStart(rows, {
     store: isDamaged ? "damaged" : used,
