@@ -12,6 +12,7 @@ import type { RepositoryName, TagName } from "../../../shared/oci/reference.ts";
 import { putFormerTag } from "../images/retention-facts.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import type { MetadataReader } from "../reader/metadata-reader.ts";
+import { appliedFloorIn } from "../registers/floor-rows.ts";
 import { withoutEarlierRepeats } from "../registers/history.ts";
 import { movesCompleteSinceMs } from "../registers/history-gaps.ts";
 import { pendingDelete } from "../registers/pending-deletes.ts";
@@ -70,7 +71,12 @@ async function expireHistory(transaction: Transaction, { repo, tag }: TagName, a
   for (const digest of targets) if (await needsHistory(transaction, repo, digest)) return;
 
   const rowOf = ({ at, dot }: MoveRow): keys.Key => keys.moveRow(repo, tag, at, dot);
-  for (const digest of targets) putFormerTag(transaction, repo, digest, tag);
+  const floor = appliedFloorIn(await view.get(keys.APPLIED_FLOOR));
+  for (const { to, dot } of expired) {
+    if (to === undefined) continue;
+    const isForgotten = floor.includes(dot) && (await view.get(keys.MANIFESTS.row(repo, to))) === undefined;
+    if (!isForgotten) putFormerTag(transaction, repo, to, tag);
+  }
   for (const move of expired) transaction.deleteLocal(rowOf(move));
   if (removal !== undefined) transaction.putLocal(rowOf(removal), encodeMove({ ...removal, from: undefined }));
   transaction.putLocal(keys.registerRow(name), encodeTagRow({ ...row, moves: moves.length - expired.length }));

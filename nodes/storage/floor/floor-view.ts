@@ -1,10 +1,10 @@
 /** The floor, and how far this node has applied it, in memory. Reflects committed state only. */
 import { FIRST_PROTOCOL_WITH } from "../../../shared/cluster/protocol-features.ts";
 import { Listeners } from "../../../shared/collections/listeners.ts";
-import { decodeVersionVector, encodeVersionVector, VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { encodeVersionVector, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { Floor } from "../../../shared/floor/floor.ts";
 import type { Metadata } from "../metadata/metadata.ts";
-import { FLOOR_ROW, floorIn, readFloor } from "../registers/floor-rows.ts";
+import { appliedFloorIn, FLOOR_ROW, floorIn, readFloor } from "../registers/floor-rows.ts";
 import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import type { Transaction } from "../writer/transaction.ts";
@@ -56,7 +56,7 @@ export class FloorView {
   #set(key: keys.Key, value: Uint8Array | undefined): void {
     if (key === FLOOR_ROW) this.#floor = floorIn(value);
     else if (key === keys.BEHIND_FLOOR) this.#hasBehindMark = value !== undefined;
-    else this.#applied = value === undefined ? new VersionVector() : decodeVersionVector(value);
+    else this.#applied = appliedFloorIn(value);
   }
 }
 

@@ -2,7 +2,7 @@
 import type { Change } from "../../../shared/crdt/change.ts";
 import { documentOf } from "../../../shared/crdt/document.ts";
 import { hasDot, type Version } from "../../../shared/crdt/register.ts";
-import { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { decodeVersionVector, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import { FLOOR_KEY, FLOOR_NAME, FLOORS, type Floor, floorOf, isForgettableKind } from "../../../shared/floor/floor.ts";
 import { readOrigins } from "../rows/origins.ts";
@@ -24,6 +24,11 @@ export async function readFloor(view: View): Promise<Floor | undefined> {
 export function markBehindFloor(rows: Overlay): void {
   rows.put(keys.BEHIND_FLOOR, NO_BYTES);
   rows.delete(keys.APPLIED_FLOOR);
+}
+
+/** Decodes `APPLIED_FLOOR`. A manifest that a write below it names, and that has no register, has been forgotten. */
+export function appliedFloorIn(row: Uint8Array | undefined): VersionVector {
+  return row === undefined ? new VersionVector() : decodeVersionVector(row);
 }
 
 /** Call before the end of a catch-up session adds to the version vector: it may claim deletes that it has not sent. */

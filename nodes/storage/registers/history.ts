@@ -32,6 +32,7 @@ import { readOrigins } from "../rows/origins.ts";
 import type { Overlay, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeMove, encodeMove, type MoveRow, type TagRow } from "../schema/rows.ts";
+import { appliedFloorIn } from "./floor-rows.ts";
 import { readGaps } from "./history-gaps.ts";
 import { gapsAmong } from "./missing-moves.ts";
 
@@ -155,8 +156,12 @@ export function trimHistory(rows: Overlay, { repo, tag }: TagName, moves: number
   const counted = withoutEarlierRepeats(stored.toReversed());
   const kept = new Set(counted.slice(0, MOVES_KEPT));
   for (const move of stored) if (!kept.has(move)) rows.delete(keys.moveRow(repo, tag, move.at, move.dot));
-  for (const { to } of counted.slice(MOVES_KEPT)) {
-    if (to !== undefined) rows.put(keys.FORMER_TAGS.row(repo, to, tag), new Uint8Array());
+  const floor = appliedFloorIn(rows.at(keys.APPLIED_FLOOR));
+  for (const { to, dot } of counted.slice(MOVES_KEPT)) {
+    if (to === undefined) continue;
+    // A manifest's former tags go when it is forgotten, so a later row would stay for ever.
+    const isForgotten = floor.includes(dot) && rows.at(keys.MANIFESTS.row(repo, to)) === undefined;
+    if (!isForgotten) rows.put(keys.FORMER_TAGS.row(repo, to, tag), new Uint8Array());
   }
   return kept.size;
 }
