@@ -29,6 +29,7 @@ import { SortedTags } from "../registry/browse/sorted-tags.ts";
 import { summarizeScan } from "../registry/browse/summarize-scan.ts";
 import { TotalsCache } from "../registry/browse/totals-cache.ts";
 import { listUntaggedImages } from "../registry/browse/untagged-images.ts";
+import { advise } from "../registry/cluster/advise.ts";
 import { ChangeMember } from "../registry/cluster/change-member.ts";
 import { countCopies } from "../registry/cluster/count-copies.ts";
 import { describeCluster } from "../registry/cluster/describe-cluster.ts";
@@ -291,7 +292,8 @@ function policyOperations(parts: Parts) {
     describeSync: new DescribeSync({ policy, clusterView, sync: parts.sync, self: storage.metadata.self }),
     policyAlerts: new PolicyAlerts({ self: storage.metadata.self, config, policy, accounts, placement }),
     policyHistory: new PolicyHistory(storage),
-    applyPolicy: new ApplyPolicy({ ...core, accounts, pushedImages }),
+    advise: bind(advise, { policy, audit: parts.audit }),
+    applyPolicy: new ApplyPolicy({ ...core, config, accounts, pushedImages }),
     countRuleCoverage: bind(countRuleCoverage, { ...runtime, ...storage }),
     describeScan,
     requestScan,

@@ -426,7 +426,7 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
   const reports: ClusterView["reports"] = async (signal) => await clusterView.reports(signal, "brief");
   const censusSources = { feed, images: feed.images, map: placement.map, reports, clusterView, serveBlobs };
   const blobUsers = { prefixLocks: await PrefixLocks.open(core), unfinished, placement, addWins, retention, transfers };
-  const gc: Collector = new Collector({ ...core, ...blobUsers, config, feed, evictionWindow });
+  const gc: Collector = new Collector({ ...core, ...blobUsers, audit: lower.audit, config, feed, evictionWindow });
   const cacheDeps = { ...core, fetchBlob, residency, holderCache, quotas, signatures, upstreamAccess, probeMiss };
   const hubUpstreams = await HubUpstreams.open(cacheDeps, policy.current().upstreams);
   const followDeps = { ...cacheDeps, desiredStateCache: new DesiredStateCache(cacheDeps) };

@@ -256,6 +256,7 @@ export const ClusterSchema = Type.Object({
   unadmitted: optionalList(UnadmittedSchema, "Untrusted nodes, excluded until an administrator admits them."),
   settingsDifferences: optionalList(SettingsDifferenceSchema, "Nodes that are configured unlike their region."),
   gc: Type.Optional(GcStateSchema),
+  advice: optionalList(Type.String(), "Suggestions of the answering node. They are no alerts: nothing is wrong."),
   retentionPauses: optionalList(RetentionPauseSchema, "Why retention is paused, if it is."),
   nearlyFullQuotas: optionalList(QUOTA_USAGE, "Quotas that are at least 85% used, and that the caller may push to."),
   uploads: Type.Optional(UnfinishedUploadsSchema),

@@ -64,6 +64,16 @@ const GcCycleSchema = Type.Object({
 });
 export type GcCycle = Static<typeof GcCycleSchema>;
 
+const ForgettingSchema = Type.Object(
+  {
+    afterMs: Type.Optional(count("The policy's `forgetDeletesAfter`.")),
+    upTo: optionalText("The time of the latest delete that is forgotten."),
+    isUnderWay: Type.Optional(flag("Present while the node still has tombstones from before `upTo` to remove.")),
+  },
+  { description: "Present if the policy sets `forgetDeletesAfter`, or deletes have been forgotten." },
+);
+export type ForgettingJson = Static<typeof ForgettingSchema>;
+
 const GcReportSchema = Type.Object({
   node: Type.String(),
   region: Type.String(),
@@ -81,6 +91,7 @@ const GcReportSchema = Type.Object({
   cycle: Type.Optional(GcCycleSchema),
   uploads: Type.Optional(UnfinishedUploadsSchema),
   usage: Type.Optional(NodeUsageSchema),
+  forgetting: Type.Optional(ForgettingSchema),
   evictionWaits: optionalText("Why eviction of surplus copies is delayed."),
 });
 export type GcReport = Static<typeof GcReportSchema>;

@@ -44,7 +44,10 @@ const REMOVED_PROTECTIONS = optionalList(REMOVED_PROTECTION, "Protections that t
 
 const WARNING = Type.Object({ section: Type.String(), message: Type.String() });
 export type PolicyWarningJson = Static<typeof WARNING>;
-const WARNINGS = optionalList(WARNING, "Rules that will not work as written, and pulls that will fail.");
+const WARNINGS = optionalList(
+  WARNING,
+  "Rules that will not work as written, pulls that will fail, and permanent effects.",
+);
 
 const RULE = Type.Object({
   number: count("Position in its section, from 1."),

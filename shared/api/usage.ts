@@ -23,8 +23,15 @@ const LeftoversSchema = Type.Object({
 });
 export type LeftoversJson = Static<typeof LeftoversSchema>;
 
+const RegisterCountsSchema = Type.Object({
+  total: count("The replicated records on this node: tags, manifests, scan results, accounts and so on."),
+  tombstones: count("Those that only record a delete, and are of a kind that `forgetDeletesAfter` removes."),
+});
+export type RegisterCountsJson = Static<typeof RegisterCountsSchema>;
+
 export const NodeUsageSchema = Type.Object({
   stored: Type.Optional(StoredSchema),
+  registers: Type.Optional(RegisterCountsSchema),
   leftovers: optionalList(LeftoversSchema, "What former members have left in this node's bucket; see `gc reclaim`."),
   note: optionalText("Why `stored` or `leftovers` is missing, or is from an earlier count."),
 });

@@ -105,7 +105,8 @@ export class Collector {
     const { waitReason } = this.#deps.evictor;
     const eviction = waitReason === undefined ? {} : { evictionWaits: waitReason };
     const uploads = await this.#deps.unfinished.total();
-    return { node, region, ...outcome, graceMs, trashMs, freedBytes: this.#freedBytes, uploads, ...eviction };
+    const progress = { freedBytes: this.#freedBytes, uploads, ...eviction, ...forgettingOf(this.#deps) };
+    return { node, region, ...outcome, graceMs, trashMs, ...progress };
   }
 
   async purgeStep(step: PurgeStep, signal: AbortSignal): Promise<PurgeAnswer> {
@@ -210,6 +211,16 @@ export class Collector {
     telemetry.set("meridian_gc_enabled", NO_LABELS, state === "off" ? 0 : 1);
     telemetry.set("meridian_gc_stalled_seconds", NO_LABELS, (nowMs - (this.#stalledSinceMs ?? nowMs)) / 1000);
   }
+}
+
+function forgettingOf({ policy, floor }: GcDeps): Pick<GcReport, "forgetting"> {
+  const afterMs = policy.current().forgetDeletesAfterMs;
+  const current = floor.current();
+  const period = afterMs === undefined ? undefined : { afterMs };
+  if (current === undefined) return period === undefined ? {} : { forgetting: period };
+  const isDone = floor.isApplied && current.removable.covers(current.known);
+  const upTo = new Date(current.lastDeleteMs).toISOString();
+  return { forgetting: { ...period, upTo, ...(isDone ? {} : { isUnderWay: true }) } };
 }
 
 function failedState(cause: unknown): GcState {

@@ -12,6 +12,7 @@ import { TableScan, type TableScanOptions } from "../../storage/rows/table-scan.
 import { StoredView } from "../../storage/rows/view.ts";
 import type { Uploads } from "../../storage/uploads/uploads.ts";
 import type { Freeze } from "../absence/freeze.ts";
+import type { AntiEntropy } from "../anti-entropy/anti-entropy.ts";
 import type { BucketNeighbours } from "../bucket/bucket-neighbours.ts";
 import type { PrefixLocks } from "../bucket/prefix-locks.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
@@ -40,6 +41,7 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "diskCache" | "clock" | "timers
   readonly addWins: { readonly settle: (sparesFrozen: boolean) => Promise<string | undefined> };
   readonly freeze: Freeze;
   readonly floor: FloorView;
+  readonly audit: Pick<AntiEntropy, "state" | "prepare">;
   readonly ageClock: AgeClock;
   readonly retention: Pick<Retention, "run">;
   readonly transfers: Pick<Transfers, "residency" | "fetchBlob">;

@@ -10,6 +10,7 @@ import { messageOf } from "../../../shared/oci/errors.ts";
 import { isCacheName } from "../../storage/blobs/staging-names.ts";
 import { findReferences } from "../../storage/gc/references.ts";
 import { storedBlobs } from "../../storage/gc/tables.ts";
+import { unlessDamaged } from "../../storage/schema/envelope.ts";
 import { detach, waitAtMost } from "../runtime/deadline.ts";
 import { createTableScan, type GcDeps } from "./gc-deps.ts";
 import { isLazyCopy } from "./surplus.ts";
@@ -47,7 +48,8 @@ export class UsageCounter {
     const { clock } = this.#deps;
     const startedMs = clock.monotonicMs();
     try {
-      this.#last = { stored: await countStored(this.#deps), ...(await countLeftovers(this.#deps)) };
+      const stored = await countStored(this.#deps);
+      this.#last = { stored, ...(await countRegisters(this.#deps)), ...(await countLeftovers(this.#deps)) };
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
       // Any account may read the note, and the cause may name a repository.
@@ -93,6 +95,13 @@ async function countStored(deps: GcDeps): Promise<StoredJson> {
     ...(config.storage.driver === "s3" ? { bucketBytes: blobStoreBytes } : {}),
     freeBytes: await disk.freeBytes(),
   };
+}
+
+/** Anti-entropy keeps these counts. Only after a crash or an upgrade may it have to scan first. */
+async function countRegisters({ audit }: GcDeps): Promise<NodeUsageJson> {
+  if (audit.state.counts() === undefined) await unlessDamaged(audit.prepare());
+  const registers = audit.state.counts();
+  return registers === undefined ? {} : { registers };
 }
 
 /** A bucket that cannot be listed must not hide the node's own figures. */

@@ -1,6 +1,7 @@
 <script lang="ts">
   import { GC_API } from "../../../shared/api/gc.ts";
   import { formatDuration, spacedSize } from "../../../shared/format.ts";
+  import { describeForgetting } from "../../../shared/status/tombstone-text.ts";
   import { call } from "../api/http.ts";
   import { Query } from "../state/query.svelte.ts";
   import Card from "../ui/card.svelte";
@@ -31,7 +32,7 @@
           </tr>
         </thead>
         <tbody>
-          {#each nodes as { node, state, reason, frozen, evictionWaits, cycle, uploads, graceMs, trashMs, freedBytes } (node)}
+          {#each nodes as { node, state, reason, frozen, forgetting, evictionWaits, cycle, uploads, graceMs, trashMs, freedBytes } (node)}
             <tr>
               <td><strong class="nowrap">{node}</strong></td>
               <td data-label="State">
@@ -42,6 +43,9 @@
                     {spacedSize(frozen.bytes)} kept for {frozen.members.join(", ")} (absent), frozen
                     <Time at={frozen.at} />
                   </p>
+                {/if}
+                {#if forgetting}
+                  <p class="muted small">{describeForgetting(forgetting)}</p>
                 {/if}
                 {#if evictionWaits}
                   <p class="muted small">Eviction is delayed: {evictionWaits}</p>

@@ -1,6 +1,7 @@
 <script lang="ts">
   import { USAGE_API } from "../../../shared/api/usage.ts";
   import { spacedSize } from "../../../shared/format.ts";
+  import { describeTombstones } from "../../../shared/status/tombstone-text.ts";
   import {
     describeLeftovers,
     STORED_COLUMNS,
@@ -56,6 +57,11 @@
         </tbody>
       </table>
       <p class="footer muted small">{STORED_LEGEND}</p>
+      {#each nodes as { node, registers } (node)}
+        {#if registers?.tombstones}
+          <p class="footer muted small">{node}: {describeTombstones(registers)}.</p>
+        {/if}
+      {/each}
     </Card>
     <Card title="Largest repositories" hint={isAdmin ? "" : "of those that you may pull"}>
       {#if isCounting}

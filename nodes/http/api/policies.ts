@@ -154,7 +154,7 @@ async function apply(
     pending,
     ...(coverage.length === 0 ? {} : { coverage }),
     ...(removed.length === 0 ? {} : { removedProtections: removed }),
-    ...warningsJson([...refused, ...applyPolicy.warningsOf(policy), ...warnings]),
+    ...warningsJson([...refused, ...applyPolicy.warningsOf(policy, before), ...warnings]),
   };
 }
 

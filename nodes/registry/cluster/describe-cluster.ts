@@ -25,6 +25,7 @@ import type { PolicyAlerts } from "../policy/policy-alerts.ts";
 import type { PolicyHistory } from "../policy/policy-history.ts";
 import type { PushedImages } from "../policy/pushed-images.ts";
 import type { Quotas } from "../policy/quotas.ts";
+import type { advise } from "./advise.ts";
 import { compareSettings } from "./compare-settings.ts";
 import type { countCopies } from "./count-copies.ts";
 import type { describeMembers } from "./describe-members.ts";
@@ -36,6 +37,7 @@ import type { ReleaseOrigin } from "./release-origin.ts";
 
 type Deps = {
   readonly accounts: Pick<Accounts, "admission" | "expiringRobots">;
+  readonly advise: Bound<typeof advise>;
   readonly copies: Pick<Copies, "stranded">;
   readonly countCopies: Bound<typeof countCopies>;
   readonly describeInUse: Pick<DescribeInUse, "problems">;
@@ -96,6 +98,7 @@ export async function describeCluster(
     workers: workersJson(deps.workers, isAdmin),
     ...policyAlerts.run(isAdmin),
     ...defined({
+      advice: unlessEmpty(deps.advise()),
       inUseProblems: unlessEmpty(deps.describeInUse.problems(viewer)),
       retentionPauses: unlessEmpty(deps.retention.pauses.list()),
       nearlyFullQuotas: unlessEmpty(nearlyFullQuotas),

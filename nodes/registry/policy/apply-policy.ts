@@ -1,11 +1,13 @@
 import type { PolicyWarningJson, RemovedProtectionJson } from "../../../shared/api/policies.ts";
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
+import type { NodeConfig } from "../../../shared/config/config.ts";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { decodeText } from "../../../shared/encoding/text.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { storedTextOf } from "../../../shared/policy/added-keys.ts";
 import { exportWarnings } from "../../../shared/policy/export-checks.ts";
 import { hashOf } from "../../../shared/policy/fingerprint.ts";
+import { forgetWarnings } from "../../../shared/policy/forget-checks.ts";
 import { expectPolicyKnown, type Policy, type PolicyView } from "../../../shared/policy/policy.ts";
 import { readPolicy } from "../../../shared/policy/read-policy.ts";
 import { regionWarnings } from "../../../shared/policy/region-checks.ts";
@@ -34,6 +36,7 @@ import {
   outdatedMembers,
 } from "../../cluster/membership/outdated-members.ts";
 import { type SyncBarrierDeps, syncBarrier } from "../../cluster/replication/sync-barrier.ts";
+import type { FloorView } from "../../storage/floor/floor-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { PushedImages } from "./pushed-images.ts";
 
@@ -55,7 +58,9 @@ export type AppliedPolicy = {
 
 export type ApplyPolicyDeps = MemberSources &
   SyncBarrierDeps & {
+    readonly config: Pick<NodeConfig, "gc">;
     readonly metadata: Metadata;
+    readonly floor: Pick<FloorView, "current">;
     readonly accounts: Pick<Accounts, "auditLog">;
     readonly policy: PolicyView;
     readonly pushedImages: Pick<PushedImages, "problemsOf">;
@@ -118,11 +123,13 @@ export class ApplyPolicy {
     return draft === current ? [] : removedProtections(current, draft, this.regions());
   }
 
-  /** Returns warnings about rules that are valid but ineffective, such as those shadowed by an earlier rule. */
-  warningsOf(policy: Policy): PolicyWarningJson[] {
+  /** Returns warnings about a valid policy that replaces `before`, such as of a rule shadowed by an earlier one. */
+  warningsOf(policy: Policy, before = this.#deps.policy.current()): PolicyWarningJson[] {
+    const { config, floor } = this.#deps;
     const { retention } = policy;
     const warnings = [...shadowedRules(policy), ...upstreamWarnings(policy), ...regionWarnings(policy, this.regions())];
     warnings.push(...exportWarnings(policy), ...securityWarnings(policy), ...timeoutWarnings(policy));
+    warnings.push(...forgetWarnings(policy, { before, hasFloor: floor.current() !== undefined, gc: config.gc }));
     const outdatedNodes = outdatedMembers(this.#deps, "formerTags").map(({ name }) => name);
     const dependsOnTags =
       retention.some(({ tags }) => tags !== undefined) && retention.some(({ untaggedMs }) => untaggedMs !== undefined);

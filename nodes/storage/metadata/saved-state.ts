@@ -1,5 +1,7 @@
 /** State that periodic jobs persist across restarts. If it is lost or damaged, the job only runs earlier. */
+
 import type { GcCycle } from "../../../shared/api/gc.ts";
+import type { RegisterCountsJson } from "../../../shared/api/usage.ts";
 import { DiskFullError } from "../../../shared/disk-errors.ts";
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -18,7 +20,13 @@ type States = {
   readonly collection: { readonly atMs: number; readonly cycle?: GcCycle };
   /** `version`: cache limit and placement at the last pass. `roomBytes`: headroom until the next pass is needed. */
   readonly eviction: { readonly version: string; readonly roomBytes: number };
-  readonly audit: { readonly atMs: number; readonly stateHash: string; readonly sums: readonly string[] };
+  readonly audit: {
+    readonly atMs: number;
+    readonly stateHash: string;
+    readonly sums: readonly string[];
+    /** Absent if 0.6.0 or older saved the sums. */
+    readonly counts?: RegisterCountsJson | undefined;
+  };
   /** The nonces that were found in the bucket, while this node had `locationId`. */
   readonly bucket: { readonly locationId: string; readonly nonces: readonly string[] };
   readonly "issuer-keys": { readonly issuers: readonly (readonly [issuer: string, FetchedKeys])[] };

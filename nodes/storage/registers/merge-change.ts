@@ -34,6 +34,7 @@ import { type Digest, hasDigest } from "../../../shared/oci/digest.ts";
 import { type Manifest, mediaTypeByShape, readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName, Tag, TagName } from "../../../shared/oci/reference.ts";
 import type { RegisterTransition } from "../events/register-events.ts";
+import { tombstonesIn } from "../floor/register-counts.ts";
 import { FLOOR_ROW, floorIn } from "../registers/floor-rows.ts";
 import { mediaTypeOf, RowReader } from "../rows/row-reader.ts";
 import type { Overlay } from "../rows/view.ts";
@@ -147,7 +148,8 @@ export class MergeChange {
     const after = merged.context.size === 0 ? undefined : encodeRegister(merged);
     if (Buffer.compare(before ?? NO_BYTES, after ?? NO_BYTES) === 0) return false;
     const key = encodeKey(name);
-    this.#rows.replaced({ scope: scopeOf(name), key, before, after });
+    const addedTombstones = tombstonesIn(name, merged) - tombstonesIn(name, old);
+    this.#rows.replaced({ scope: scopeOf(name), key, before, after, addedTombstones });
     this.#indexLive(key, old, merged);
     const delta = (after === undefined ? 0n : sha128(key, after)) - (before === undefined ? 0n : sha128(key, before));
     this.#counters.addToStateSum(name.kind, delta);

@@ -1,9 +1,10 @@
 /**
  * What anti-entropy reads of the metadata: the checksums of {@link LaneSums}, kept up to date with the store, and the
  * registers of a single lane. Every full scan awaits `pause` periodically, so that comparing a million registers does
- * not stall the node.
+ * not stall the node. The scan that computes the checksums also counts the registers, so that `status` needs none.
  */
 
+import type { RegisterCountsJson } from "../../../shared/api/usage.ts";
 import { encodeRegister } from "../../../shared/crdt/change.ts";
 import type { RegisterKey } from "../../../shared/crdt/register.ts";
 import { scopeOf } from "../../../shared/crdt/register-kinds.ts";
@@ -11,6 +12,7 @@ import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { ANTI_ENTROPY_SCAN_STEP, LANE_REGISTERS_MAX, OP_BATCH_BYTES_MAX } from "../../../shared/limits.ts";
 import type { LaneFrame } from "../../ports/peers.ts";
 import type { FloorView } from "../floor/floor-view.ts";
+import { RegisterCounts } from "../floor/register-counts.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import type { RegisterRow } from "../metadata/replication-source.ts";
 import { readState, saveState } from "../metadata/saved-state.ts";
@@ -28,6 +30,7 @@ export class StateSums {
   readonly #floor: Pick<FloorView, "isApplied">;
   readonly #registersMax: number;
   #lanes: LaneSums | undefined;
+  #counts: RegisterCounts | undefined;
   #unsubscribe: (() => void) | undefined;
 
   /** `registersMax` limits the fingerprints in one request to a peer. Simulations lower it. */
@@ -47,6 +50,11 @@ export class StateSums {
       : { lanes: this.#lanes, held: this.#metadata.versionVector() };
   }
 
+  /** Returns `undefined` until the registers have been counted once. */
+  counts(): RegisterCountsJson | undefined {
+    return this.#counts?.toJson();
+  }
+
   /** Persists the sums for the next process. `atMs` is when they were computed. */
   async save(atMs: number): Promise<void> {
     if (this.#lanes === undefined) return;
@@ -54,6 +62,7 @@ export class StateSums {
       atMs,
       stateHash: this.#metadata.stateHash(),
       sums: this.#lanes.toSaved(),
+      counts: this.counts(),
     });
   }
 
@@ -62,20 +71,26 @@ export class StateSums {
     const saved = await readState(this.#metadata, "audit");
     if (saved?.isOfLastProcess !== true || saved.stateHash !== this.#metadata.stateHash()) return undefined;
     const lanes = new LaneSums(this.#metadata.self.cluster, saved.sums);
-    this.#unsubscribe = this.#metadata.onReplaced((replacement) => lanes.replace(replacement));
+    const counts = saved.counts && new RegisterCounts(saved.counts);
+    this.#unsubscribe = this.#follow(lanes, counts);
     this.#lanes = lanes;
+    this.#counts = counts;
     return saved.atMs;
   }
 
   /** Recomputes the sums from the store. The previous sums stay in use meanwhile. @throws {DamagedRowError} */
   async sum(pause: Pause): Promise<void> {
     const lanes = new LaneSums(this.#metadata.self.cluster);
+    const counts = new RegisterCounts();
     let unsubscribe: (() => void) | undefined;
     try {
       const registers = await this.#metadata.registers(() => {
-        unsubscribe = this.#metadata.onReplaced((replacement) => lanes.replace(replacement));
+        unsubscribe = this.#follow(lanes, counts);
       });
-      for await (const { key, register } of withPauses(registers, pause)) lanes.add(key, register);
+      for await (const { key, register } of withPauses(registers, pause)) {
+        lanes.add(key, register);
+        counts.add(key, register);
+      }
     } catch (cause) {
       unsubscribe?.();
       throw cause;
@@ -83,6 +98,7 @@ export class StateSums {
     this.#unsubscribe?.();
     this.#unsubscribe = unsubscribe;
     this.#lanes = lanes;
+    this.#counts = counts;
   }
 
   /**
@@ -125,6 +141,13 @@ export class StateSums {
       if (Buffer.compare(encodeRegister(row.register), encodeRegister(here)) !== 0) differing.push(row);
     }
     return differing;
+  }
+
+  #follow(lanes: LaneSums, counts: RegisterCounts | undefined): () => void {
+    return this.#metadata.onReplaced((replacement) => {
+      lanes.replace(replacement);
+      counts?.replace(replacement);
+    });
   }
 
   async *#lane(

@@ -46,6 +46,8 @@ export type Replacement = {
   readonly before: Uint8Array | undefined;
   /** `undefined` if it was forgotten. */
   readonly after: Uint8Array | undefined;
+  /** 1 if it has become a tombstone that a floor can remove, -1 if it has ceased to be one, otherwise 0. */
+  readonly addedTombstones: number;
 };
 
 export const ABSENT = Symbol("no such row");

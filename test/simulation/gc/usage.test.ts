@@ -43,7 +43,7 @@ test("a member that is too old or unreachable is listed with the reason, and wit
 
   expect(await usageOf(cluster)).toEqual([
     { node: "ap-1", note: "it did not answer" },
-    { node: "eu-1", stored: expect.objectContaining({ requiredBytes: 0 }) },
+    { node: "eu-1", stored: expect.objectContaining({ requiredBytes: 0 }), registers: expect.anything() },
     { node: "us-1", note: "its release is too old to report its usage" },
   ]);
 });

@@ -95,13 +95,14 @@ export function statusText(facts: ClusterFacts): string {
   ]);
   const gc = cluster.gc === undefined ? "" : stateLine(cluster.gc) + uploadsLine(cluster.node, cluster.uploads);
   const frozen = formatLines(describeFrozenNodes([{ node: cluster.node, frozen: cluster.gc?.frozen }]));
+  const advice = formatLines((cluster.advice ?? []).map((line) => `advice: ${line}`));
   const scrub = cluster.scrub === undefined ? "" : scrubLine(cluster.scrub);
   // `copies.unreachable` has only named members, so add the addresses that never responded.
   const unheard = members.flatMap(({ node, address }) => (node === undefined ? address : []));
   const copies = cluster.copies && { ...cluster.copies, unreachable: [...cluster.copies.unreachable, ...unheard] };
   const legend = members.some(({ stateHash }) => stateHash !== undefined) ? CONTENT_LEGEND : "";
   const alerts = alertsText(groupedAlertsOf(facts), IMAGES_LISTED);
-  return `${head}${formatTable(COLUMNS, rows)}${legend}${copiesText(copies)}${scrub}${gc}${frozen}${alerts}`;
+  return `${head}${formatTable(COLUMNS, rows)}${legend}${copiesText(copies)}${scrub}${gc}${frozen}${advice}${alerts}`;
 }
 
 function contentOf({ stateHash = "" }: MemberJson): string {

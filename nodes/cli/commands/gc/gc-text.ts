@@ -1,6 +1,7 @@
 import type { GcCluster, GcCycle, GcReport, GcState, GcWhy, UnfinishedUploadsJson } from "../../../../shared/api/gc.ts";
 import { formatDuration, formatSize } from "../../../../shared/format.ts";
 import { describeFreeze, describeFrozenNodes } from "../../../../shared/status/frozen-text.ts";
+import { describeForgetting } from "../../../../shared/status/tombstone-text.ts";
 import { alignRight, formatLines, formatTable, safeText } from "../../terminal/table.ts";
 
 export type GcCommand = "status" | "plan" | "run";
@@ -42,6 +43,7 @@ export function clusterText({ nodes, unreachable }: GcCluster, action: GcCommand
   const notes = [
     ...(action === "run" ? [retentionLine(nodes)] : []),
     ...nodes.flatMap(notesOf),
+    ...forgettingLines(nodes),
     ...describeFrozenNodes(nodes),
     ...unreachable.map((node) => `! ${node} did not answer`),
   ];
@@ -87,6 +89,15 @@ function notesOf({ node, reason, evictionWaits, retention, graceMs, trashMs }: G
     `garbage goes after ${formatDuration(graceMs)} of grace and ${formatDuration(trashMs)} in the trash`,
     ...problems,
   ];
+}
+
+/** Names the nodes only while they differ. */
+function forgettingLines(nodes: readonly GcReport[]): readonly string[] {
+  const byText = Map.groupBy(nodes, ({ forgetting }) => forgetting && describeForgetting(forgetting));
+  return [...byText].flatMap(([text, alike]) => {
+    if (text === undefined) return [];
+    return byText.size === 1 ? text : `${alike.map(({ node }) => node).join(", ")}: ${text}`;
+  });
 }
 
 function retentionLine(nodes: readonly GcReport[]): string {

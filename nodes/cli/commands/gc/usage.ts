@@ -3,6 +3,7 @@ import { formatAge, formatSize, pluralize } from "../../../../shared/format.ts";
 import { globProblem } from "../../../../shared/glob/syntax.ts";
 import { isRepositoryName } from "../../../../shared/oci/reference.ts";
 import { describeFrozenNodes } from "../../../../shared/status/frozen-text.ts";
+import { describeTombstones } from "../../../../shared/status/tombstone-text.ts";
 import {
   describeLeftovers,
   STORED_COLUMNS,
@@ -54,10 +55,11 @@ function nodesText({ nodes }: UsageJson): string {
     stored === undefined ? "" : ageOf(stored),
   ]);
   const notes = [STORED_LEGEND];
-  for (const { node, stored, note } of nodes) {
+  for (const { node, stored, registers, note } of nodes) {
     if (stored?.bucketBytes !== undefined) {
       notes.push(`${node}: ${formatSize(stored.bucketBytes)} of the total is in S3`);
     }
+    if (registers !== undefined && registers.tombstones > 0) notes.push(`${node}: ${describeTombstones(registers)}`);
     if (note !== undefined) notes.push(`! ${node}: ${note}`);
   }
   notes.push(...describeFrozenNodes(nodes), ...describeLeftovers(nodes).map((line) => `! ${line}`));
