@@ -49,6 +49,14 @@ clean-up:
     - simulation/gc/collection: a push by digest, unlike a tag
   A node that was offline:
     - simulation/gc/collection: a node that was offline
+  With `forgetDeletesAfter`:
+    - simulation/gc/forget-deletes: leaves no row of a deleted image
+    - simulation/gc/forget-deletes: forgets nothing while a member is absent
+    - simulation/gc/forget-reports: leaves a former tag only for the latter when it is trimmed
+  A node that returns after a delete was forgotten:
+    - simulation/gc/forget-deletes: drops what was deleted, keeps its unreplicated push
+    - simulation/gc/forget-deletes: cannot bring a tag back
+    - simulation/gc/forget-deletes: refuses clients from the end of its catch-up
   While a member is absent:
     - simulation/gc/absent-member: removes what was pushed after it went
     - simulation/gc/frozen-reports: the plan marks what is frozen

@@ -22,5 +22,5 @@ export function adviseForgetting(counts: RegisterCountsJson): string | undefined
 export function describeForgetting({ afterMs, upTo, isUnderWay }: ForgettingJson): string {
   const state = isUnderWay === true ? "are being forgotten" : "are forgotten";
   const past = upTo === undefined ? "no delete is forgotten yet" : `deletes up to ${upTo} ${state}`;
-  return `${past}; forgetDeletesAfter is ${afterMs === undefined ? "no longer set" : formatDuration(afterMs)}`;
+  return afterMs === undefined ? past : `${past}; forgetDeletesAfter is ${formatDuration(afterMs)}`;
 }

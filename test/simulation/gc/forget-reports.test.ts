@@ -101,7 +101,7 @@ test("gc status says up to when deletes are forgotten, also after the key is rem
   await world.runFor(UNTIL_FORGOTTEN_MS);
   await cluster.apply({});
 
-  const line = /\ndeletes up to (\S+) are forgotten; forgetDeletesAfter is no longer set\n/.exec(await gcStatusAt(eu));
+  const line = /\ndeletes up to (\S+) are forgotten\n/.exec(await gcStatusAt(eu));
   expect(Math.abs(Date.parse(line?.[1] ?? "") - deletedMs)).toBeLessThan(500);
 });
 
@@ -122,8 +122,9 @@ describe("status", () => {
     const removals = Array.from({ length: 10_001 }, (_, at) => ({ repo, tag: parseTag(`build-${at}`) }));
     await cluster.world.run(
       eu.parts.storage.metadata.transact("test", async (transaction) => {
-        for (const name of removals)
+        for (const name of removals) {
           await transaction.set({ kind: "tag", ...name }, { kind: "removed" }, undefined, true);
+        }
       }),
     );
 
