@@ -34,7 +34,7 @@ import { type Digest, hasDigest } from "../../../shared/oci/digest.ts";
 import { type Manifest, mediaTypeByShape, readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName, Tag, TagName } from "../../../shared/oci/reference.ts";
 import type { RegisterTransition } from "../events/register-events.ts";
-import { tombstonesIn } from "../floor/register-counts.ts";
+import { tombstonesIn } from "./register-counts.ts";
 import { FLOOR_ROW, floorIn } from "../registers/floor-rows.ts";
 import { mediaTypeOf, RowReader } from "../rows/row-reader.ts";
 import type { Overlay } from "../rows/view.ts";
