@@ -34,7 +34,6 @@ import { type Digest, hasDigest } from "../../../shared/oci/digest.ts";
 import { type Manifest, mediaTypeByShape, readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName, Tag, TagName } from "../../../shared/oci/reference.ts";
 import type { RegisterTransition } from "../events/register-events.ts";
-import { tombstonesIn } from "./register-counts.ts";
 import { FLOOR_ROW, floorIn } from "../registers/floor-rows.ts";
 import { mediaTypeOf, RowReader } from "../rows/row-reader.ts";
 import type { Overlay } from "../rows/view.ts";
@@ -46,6 +45,7 @@ import { recordFirstPush } from "./former-tags.ts";
 import { recordMoves } from "./history.ts";
 import { indexLink, indexTag, indexUnlink } from "./non-deleted-index.ts";
 import { isPartKey, notePending } from "./pending-deletes.ts";
+import { tombstonesIn } from "./register-counts.ts";
 
 /** A change with its register's row key, built once: V8 would hash and intern every new copy of the string. */
 export type KeyedChange = { readonly change: Change; readonly rowKey: keys.Key };

@@ -12,10 +12,10 @@ import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { ANTI_ENTROPY_SCAN_STEP, LANE_REGISTERS_MAX, OP_BATCH_BYTES_MAX } from "../../../shared/limits.ts";
 import type { LaneFrame } from "../../ports/peers.ts";
 import type { FloorView } from "../floor/floor-view.ts";
-import { RegisterCounts } from "../registers/register-counts.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import type { RegisterRow } from "../metadata/replication-source.ts";
 import { readState, saveState } from "../metadata/saved-state.ts";
+import { RegisterCounts } from "../registers/register-counts.ts";
 import { LaneSums } from "./lane-sums.ts";
 
 type Pause = () => Promise<void>;
