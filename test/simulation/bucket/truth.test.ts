@@ -132,5 +132,5 @@ test("usage shows what a former member has left, until that is reclaimed", async
   scene.bucket.faults.isOwnPrefixOnly = false;
 
   await reclaim(scene.eu);
-  expect(await usage()).toEqual({ node: "eu-1", stored: expect.any(Object) });
+  expect(await usage()).toEqual({ node: "eu-1", stored: expect.any(Object), registers: expect.any(Object) });
 });
