@@ -169,7 +169,7 @@ function replicationHandlers(
     auditLane: (lane, known, signal) => contacts.recordFrames(caller, audit.answerLane(lane, known, signal)),
     lookup: async (repo, reference) => {
       const changes = await metadata.lookup(repo, reference);
-      contacts.record(caller);
+      if (changes.length > 0) contacts.recordRead(caller);
       return changes;
     },
     forgotten: async (query) => await applyFloor.answer(query),

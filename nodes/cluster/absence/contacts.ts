@@ -1,10 +1,11 @@
 /** Tracks which members are absent, and when this node last had contact with each other node. */
 import type { NodeId, NodeIdentity } from "../../../shared/cluster/identity.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
-import { otherMembers } from "../membership/other-members.ts";
+import { formerMembers, otherMembers } from "../membership/other-members.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 
 export type Absence = {
@@ -55,11 +56,24 @@ export class Contacts {
   recordCall(peer: NodeIdentity): void {
     if (!this.#deps.membership.isMember(peer.node)) return;
     this.#lastCallMs.set(peer.node, this.#deps.clock.monotonicMs());
-    this.record(peer);
+    this.#record(peer);
   }
 
-  /** Records that a node, member or not, may be learning of images. */
-  record(peer: NodeIdentity): void {
+  /**
+   * Records that a node, member or not, is about to learn of images.
+   * @throws {RegistryError} `UNAVAILABLE` for a former member while a member is absent. It could pass on what it learns,
+   * so one that still runs would keep clean-up from ever going on.
+   */
+  recordRead(peer: NodeIdentity): void {
+    const { directory, membership } = this.#deps;
+    const isFormer = !membership.isMember(peer.node) && formerMembers(membership).has(peer.node);
+    if (isFormer && otherMembers(directory, membership).some(({ node }) => this.#isAbsent(node))) {
+      throw new RegistryError("UNAVAILABLE", undefined, { message: `${peer.node} is no longer a member` });
+    }
+    this.#record(peer);
+  }
+
+  #record(peer: NodeIdentity): void {
     this.#lastContactMs.set(peer.node, this.#deps.clock.monotonicMs());
     this.#onContact(peer);
   }
@@ -74,15 +88,15 @@ export class Contacts {
     hasChanges: (frame: Frame) => boolean = () => true,
   ): AsyncGenerator<Frame, void, void> {
     for await (const frame of frames) {
-      if (this.#isAbsent(peer.node)) return;
-      if (hasChanges(frame)) this.record(peer);
+      if (this.#isAbsent(peer.node) && this.#deps.membership.isMember(peer.node)) return;
+      if (hasChanges(frame)) this.recordRead(peer);
       yield frame;
     }
   }
 
   #isAbsent(node: NodeId): boolean {
     const { clock, config, directory } = this.#deps;
-    const silentMs = clock.monotonicMs() - (this.#lastCallMs.get(node) ?? Number.POSITIVE_INFINITY);
+    const silentMs = clock.monotonicMs() - (this.#lastCallMs.get(node) ?? this.#startedMs);
     if (config.gc.absentAfterMs === 0 || silentMs < config.gc.absentAfterMs) return false;
     return directory.reachable().every(({ nodeInfo }) => nodeInfo.node !== node);
   }

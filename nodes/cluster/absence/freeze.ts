@@ -36,6 +36,7 @@ import { syncBarrier } from "../replication/sync-barrier.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Workers } from "../runtime/worker.ts";
 import { type Absence, Contacts, type ContactsDeps, isSameGroup, processOf } from "./contacts.ts";
+import { LaterAttachments } from "./later-attachments.ts";
 
 const POLL_MS = 1_000;
 const CALL_TIMEOUT_MS = 10_000;
@@ -54,6 +55,7 @@ export class Freeze {
   readonly #deps: FreezeDeps;
   readonly #contacts: Contacts;
   readonly #thawListeners = new Listeners();
+  readonly #attachments = new LaterAttachments();
   #marks: FingerprintSet | undefined;
   #pass: Pass | undefined;
   #status: FrozenJson | undefined;
@@ -62,6 +64,9 @@ export class Freeze {
     this.#deps = deps;
     this.#contacts = new Contacts(deps, (peer) => this.#onContact(peer));
     if (deps.config.gc.absentAfterMs === 0) return;
+    deps.metadata.onReplaced((replacement) => {
+      if (this.#marks !== undefined) this.#attachments.note(replacement, this.#marks);
+    });
     const changed = new Notifier();
     deps.directory.onChanged(() => changed.notify());
     deps.membership.onChanged(() => changed.notify());
@@ -75,7 +80,7 @@ export class Freeze {
     });
   }
 
-  get contacts(): Pick<Contacts, "recordCall" | "record" | "recordFrames"> {
+  get contacts(): Pick<Contacts, "recordCall" | "recordRead" | "recordFrames"> {
     return this.#contacts;
   }
 
@@ -155,6 +160,7 @@ export class Freeze {
   async answer({ group, digests, settled }: FrozenQuery): Promise<readonly Digest[]> {
     this.#expectFrozenFor(group);
     if (settled !== undefined) await this.#trimLogs(settled);
+    await this.#markAttachments();
     this.#expectFrozenFor(group);
     return digests.filter((digest) => this.has(digest));
   }
@@ -174,7 +180,12 @@ export class Freeze {
     if (this.#pass?.absence.group.includes(processOf(peer)) === false) this.#pass.isOutdated = true;
   }
 
+  async #markAttachments(): Promise<void> {
+    if (this.#marks !== undefined) await this.#attachments.mark(this.#deps.metadata.reader, this.#marks);
+  }
+
   async #work(signal: AbortSignal): Promise<"idle"> {
+    await this.#markAttachments();
     const absence = this.#contacts.absence();
     if (absence === undefined) await this.#thaw(signal);
     else if (this.whyWaiting() === undefined && !this.#isFrozenFor(absence.group)) await this.#freeze(absence, signal);
@@ -200,6 +211,7 @@ export class Freeze {
     this.#pass = undefined;
     if ((await syncBarrier(this.#deps, CALL_TIMEOUT_MS, signal)).length > 0) return;
     this.#marks = undefined;
+    this.#attachments.clear();
     this.#status = undefined;
     this.#deps.telemetry.set("meridian_gc_frozen_bytes", NO_LABELS, 0);
     this.#deps.telemetry.log("info", "no member is absent any more, so nothing stays frozen");

@@ -8,7 +8,7 @@ import { PROTOCOL_VERSION_MIN } from "../../../shared/limits.ts";
 import { type Digest, digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
-import { blob, EAGER, LAZY, push, THREE, tag } from "../placement/placing.ts";
+import { blob, descriptorOf, EAGER, LAZY, push, THREE, tag } from "../placement/placing.ts";
 
 const GC = { grace: "2s", trash: "2s", interval: "1s", absentAfter: "10s" };
 const UNTIL_FROZEN_MS = 16_000;
@@ -175,6 +175,22 @@ describe("collection without a member", () => {
     expect((await world.run(frames)).map(({ kind }) => kind)).toContain("ops");
   });
 
+  test("goes on although an evicted node still asks for images, which it would get without an absence", async () => {
+    const { cluster, world, eu, us, ap } = await started();
+    await world.run(eu.parts.members.membership.setEvicted(us.name, true));
+    const lookUp = async () =>
+      await world.run(eu.node.peerService(us.node.self).lookup(repo, parseReference("old"), SIGNAL));
+    expect(await lookUp()).toHaveLength(2);
+    cluster.isolate(ap);
+    await world.runFor(UNTIL_FROZEN_MS);
+
+    await expect(lookUp()).rejects.toThrow("us-1 is no longer a member");
+    await pushAndDelete(eu, NEW);
+    await world.runFor(UNTIL_REMOVED_MS);
+
+    expect(cluster.holders(NEW)).toEqual([]);
+  });
+
   test("closes the deletes of new images, and leaves those of frozen ones pending", async () => {
     const { world, eu, us } = await absent();
 
@@ -201,6 +217,29 @@ describe("the member's return", () => {
 
     await expectWhole(us, "kept", OLD);
   });
+
+  test.each(["tag", "subject"])(
+    "restores such an image with a later signature that is attached by %s",
+    async (kind) => {
+      const { world, eu, us, ap, heal } = await absent({ policy: { retention: [{ match: "app", untagged: "1s" }] } });
+      const subject = kind === "subject" ? { subject: descriptorOf(manifestOf([OLD])) } : {};
+      const signature = Buffer.from(JSON.stringify({ ...JSON.parse(manifestOf([NEW]).toString()), ...subject }));
+      const name = kind === "tag" ? `${imageOf(OLD).replace(":", "-")}.sig` : digestOf(signature);
+      await eu.upload("app", NEW);
+      await (kind === "tag" ? tag(eu, `app:${name}`, signature) : eu.putManifest("app", signature));
+
+      await tag(ap, "app:kept", manifestOf([OLD]));
+      await eu.deleteManifest("app", imageOf(OLD));
+      await world.runFor(2_000);
+      await retain([eu, us]);
+      await world.runFor(UNTIL_REMOVED_MS);
+      heal();
+      await world.runFor(UNTIL_REMOVED_MS);
+
+      await expectWhole(us, "kept", OLD);
+      await expectWhole(us, name, NEW);
+    },
+  );
 
   test("keeps an image that it has learned of in a brief contact with another node than the holder", async () => {
     const { cluster, world, eu, us, ap, heal } = await absent();
