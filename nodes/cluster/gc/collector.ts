@@ -22,7 +22,8 @@ import { messageOf, RegistryError } from "../../../shared/oci/errors.ts";
 import type { ReclaimRequest } from "../../ports/peers.ts";
 import { stageEndMs } from "../../protocol/garbage.ts";
 import { readMark } from "../../storage/blobs/garbage-mark.ts";
-import { eachLiveManifest, findReferences } from "../../storage/gc/references.ts";
+import { eachLiveManifest } from "../../storage/gc/live-manifests.ts";
+import { findReferences } from "../../storage/gc/references.ts";
 import { readState, saveState } from "../../storage/metadata/saved-state.ts";
 import { pause } from "../runtime/deadline.ts";
 import { untilDueMs } from "../runtime/schedule.ts";
@@ -275,7 +276,7 @@ async function referencesTo(deps: GcDeps, digest: Digest, signal: AbortSignal): 
   const names: string[] = [];
   if ((await reader.content(digest)) !== undefined) {
     await eachLiveManifest(createTableScan(deps, signal), (repo, live) => {
-      if (live === digest) names.push(`${repo}@${digest}`);
+      if (live === digest && !names.includes(`${repo}@${digest}`)) names.push(`${repo}@${digest}`);
     });
   }
   for await (const { repo, digest: manifest } of deps.placement.images.manifestsReferencing(digest)) {

@@ -51,7 +51,8 @@ export class WatchInUse {
     });
     metadata.changeLog.onAppended((changes) => {
       for (const { kind, repo } of changes) {
-        if (kind !== "manifest" || !inUse.contents.values().some(({ names }) => names.has(repo))) continue;
+        if (kind !== "manifest" && kind !== "tombstone") continue;
+        if (!inUse.contents.values().some(({ names }) => names.has(repo))) continue;
         this.#changed.add(repo);
         wakeup.notify();
       }

@@ -41,7 +41,11 @@ export class DueRepositories {
     const subscription = deps.feed.subscribe({
       name: "retention-changes",
       fingerprint: () => this.#fingerprint(),
-      handle: async (page) => await this.#enqueueChanged(page.names.map(({ repo }) => repo)),
+      handle: async ({ names, changes }) => {
+        // A signature expires once its subject is known to be deleted, even if that subject never was here.
+        const withTombstones = changes.flatMap(({ kind, repo }) => (kind === "tombstone" ? [repo] : []));
+        await this.#enqueueChanged([...names.map(({ repo }) => repo), ...withTombstones]);
+      },
       batchMs: BATCH_MS,
     });
     deps.workers.add(subscription);

@@ -33,6 +33,7 @@ import { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { Progress, Workers } from "../../cluster/runtime/worker.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { findIncomplete } from "../../storage/gc/references.ts";
+import { UnneededDeletes } from "../../storage/gc/unneeded-deletes.ts";
 import { subjectOfTag } from "../../storage/images/repository-graph.ts";
 import {
   addsPendingDelete,
@@ -206,9 +207,14 @@ export class AddWinsRepair {
     for (let hasWritten = true; hasWritten; ) {
       hasWritten = false;
       this.#pendingCount = 0;
+      const unneededDeletes = new UnneededDeletes(this.#deps.metadata.bulkReads);
       for await (const page of this.#pages(absence)) {
         this.#pendingCount += page.length;
-        for (const pending of page) if (await this.#repair(pending, cluster)) hasWritten = true;
+        this.#deps.workers.signal.throwIfAborted();
+        const unneeded = await unneededDeletes.among(page);
+        for (const pending of page) {
+          if (!unneeded.has(pending.key) && (await this.#repair(pending, cluster))) hasWritten = true;
+        }
       }
     }
   }
@@ -278,17 +284,20 @@ export class AddWinsRepair {
     let isDone = true;
     // Evaluate against the current version vector, because writes received during the barrier may need another repair.
     const next = { ...cluster, settled: metadata.versionVector() };
+    const unneededDeletes = new UnneededDeletes(metadata.bulkReads);
     for await (const page of this.#pages(absence)) {
       this.#deps.workers.signal.throwIfAborted();
       // Deletes are judged outside the transaction, so that pushes do not wait.
-      const judged: Evaluation[] = [];
-      for (const pending of page) {
+      const unneeded = await unneededDeletes.among(page);
+      const judged: Evaluation[] = Array.from(unneeded, (key) => ({ key, isDue: false, isNeeded: false }));
+      for (const pending of page.filter(({ key }) => !unneeded.has(key))) {
         const isNeeded = (await tagsNeeding(metadata.reader, pending.key).next()).done !== true;
         const { kind } = await evaluateDelete(metadata.reader, pending, next);
         if (kind !== "repeat") judged.push({ key: pending.key, isDue: kind === "restore", isNeeded });
         if (kind === "restore" || kind === "repeat") isDone = false;
       }
       await metadata.transact(metadata.self.node, async (transaction) => {
+        await transaction.prefetchPending(judged.map(({ key }) => key));
         for (const one of judged) await this.#close(transaction, one, cluster.settled);
       });
     }

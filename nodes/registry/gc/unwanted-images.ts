@@ -6,7 +6,7 @@ import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { PullRecorder } from "../../cluster/pulls/pull-recorder.ts";
 import type { FetchBlob } from "../../cluster/transfer/fetch-blob.ts";
-import { eachLiveManifest } from "../../storage/gc/references.ts";
+import { eachLiveManifest } from "../../storage/gc/live-manifests.ts";
 import { isPushedManifest } from "../../storage/images/cache-facts.ts";
 import { type ManifestName, RepositoryGraph, subjectOfTag } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";

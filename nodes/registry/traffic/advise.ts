@@ -18,7 +18,7 @@ import { UNPULLED_COPIES_MAX } from "../../protocol/demand.ts";
 import { targetsByRules } from "../../protocol/image-targets.ts";
 import type { Ring } from "../../protocol/placement.ts";
 import { samplePushRegions } from "../../storage/images/served-manifests.ts";
-import type { View } from "../../storage/rows/view.ts";
+import type { Store } from "../../storage/rows/view.ts";
 import type { TrafficSums, Usage } from "./traffic-sums.ts";
 
 const ADVICE_MAX = 20;
@@ -38,7 +38,7 @@ type Row = Usage & { readonly repo: RepositoryName; readonly region: Region };
 type Context = {
   readonly policy: Policy;
   readonly ring: Ring;
-  readonly view: View;
+  readonly view: Store;
   readonly demand: Pick<DemandRecords, "inRegion" | "payoffs">;
   readonly isAdmin: boolean;
   /** Whether the sums include every repository. */

@@ -16,6 +16,7 @@ import type { LastLink, LastValues } from "../../ports/last-values.ts";
 import type { Timers } from "../../ports/timers.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { lastLink, type TagRemoval, tagRemovalsIn } from "../../storage/images/deletions.ts";
+import { storedSizes } from "../../storage/images/stored-sizes.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { AskPeers, RemoteBlob } from "../consistency/ask-peers.ts";
@@ -62,12 +63,13 @@ export class DeletedContent {
   }
 
   /**
-   * Returns every removal of a tag, with the manifest that the tag pointed to. A state transfer skips intermediate tag
+   * Returns the removals of tags, with the manifest that the tag pointed to. A state transfer skips intermediate tag
    * moves, so nodes may disagree about that manifest. The node that saw the latest move before the removal is right.
+   * Removals from manifests that fail `isWanted` may be left out.
    */
-  async tagRemovals(): Promise<readonly TagRemoval[]> {
+  async tagRemovals(isWanted: (digest: Digest) => boolean): Promise<readonly TagRemoval[]> {
     const removals = new Map<string, TagRemoval>();
-    for await (const one of tagRemovalsIn(this.reader, this.repo)) removals.set(`${one.tag} ${one.hlc}`, one);
+    for await (const one of tagRemovalsIn(this.reader, this.repo, isWanted)) removals.set(`${one.tag} ${one.hlc}`, one);
     // Peers are not asked about this node's own removals: a node has seen what it removed.
     const unconfirmed = removals
       .values()
@@ -91,8 +93,7 @@ export class DeletedContent {
 
   /** Returns the manifests whose bytes some node has. Asks peers for the last links that this node lacks. */
   async filterUncollected(digests: readonly Digest[]): Promise<readonly Digest[]> {
-    const missing = new Set<Digest>();
-    for (const digest of digests) if ((await this.reader.content(digest)) === undefined) missing.add(digest);
+    const missing = new Set(digests).difference(await storedSizes(this.#deps.metadata.bulkReads, digests));
     const atPeers = await this.heldByPeers([...missing], "look");
     const found = digests.filter((digest) => !missing.has(digest) || atPeers.has(digest));
 

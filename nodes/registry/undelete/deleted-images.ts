@@ -38,23 +38,31 @@ export class DeletedImages {
     this.content = content;
   }
 
-  /** Reads every register of the repository. */
-  static async read(content: DeletedContent): Promise<DeletedImages> {
-    const deleted = new DeletedImages(content);
-    await deleted.#readTags();
+  /** Reads every register of the repository. With the scope "uncollected", it ignores the tags of collected images. */
+  static async read(content: DeletedContent, scope: "all" | "uncollected" = "all"): Promise<DeletedImages> {
     const graph = new RepositoryGraph(content.reader.view, content.repo);
+    const live = new Map<Digest, Hlc>();
+    const uncollected = new Map<Digest, Deletion>();
     const page = new Map<Digest, Deletion>();
+    const checkPage = async (): Promise<void> => {
+      const found = new Set(await content.filterUncollected([...page.keys()]));
+      for (const [digest, deletion] of page) if (found.has(digest)) uncollected.set(digest, deletion);
+      page.clear();
+    };
     for await (const { digest, register } of graph.links()) {
       content.signal.throwIfAborted();
       const winner = winnerOf(register);
-      if (winner?.value.kind === "manifest") await deleted.#noteUntagged(digest, winner.hlc);
+      if (winner?.value.kind === "manifest") live.set(digest, winner.hlc);
       // The scanner replaces its own reports, and makes new ones for a restored image.
       else if (winner !== undefined && winner.author.actor !== SCANNER_ACTOR) page.set(digest, winner);
-      if (page.size < NAMES_PER_REQUEST) continue;
-      await deleted.#readManifests(graph, page);
-      page.clear();
+      if (page.size === NAMES_PER_REQUEST) await checkPage();
     }
-    await deleted.#readManifests(graph, page);
+    await checkPage();
+
+    const deleted = new DeletedImages(content);
+    await deleted.#readTags((digest) => scope === "all" || live.has(digest) || uncollected.has(digest));
+    for (const [digest, pushed] of live) await deleted.#noteUntagged(digest, pushed);
+    await deleted.#readManifests(graph, uncollected);
     return deleted;
   }
 
@@ -100,8 +108,8 @@ export class DeletedImages {
     return [...byTag.values()];
   }
 
-  async #readTags(): Promise<void> {
-    const removals = (await this.content.tagRemovals()).toSorted((left, right) => Number(right.hlc - left.hlc));
+  async #readTags(isWanted: (digest: Digest) => boolean): Promise<void> {
+    const removals = (await this.content.tagRemovals(isWanted)).toSorted((left, right) => Number(right.hlc - left.hlc));
     const seen = new Set<Tag>();
     for (const { from, ...removal } of removals) {
       const isLatest = !seen.has(removal.tag);
@@ -124,23 +132,17 @@ export class DeletedImages {
     this.#untagged.set(digest, { digest, hlc: last.hlc, author: last.author, subject: subjectOfTag(last.tag) });
   }
 
-  async #readManifests(graph: RepositoryGraph, page: ReadonlyMap<Digest, Deletion>): Promise<void> {
-    await forEachConcurrently(
-      await this.content.filterUncollected([...page.keys()]),
-      IMAGES_AT_ONCE,
-      async (digest) => {
-        const manifest = (await this.content.manifest(digest))?.manifest;
-        const deletion = page.get(digest);
-        if (manifest === undefined || deletion === undefined) return;
-        const { hlc, author } = deletion;
-        const parts = await graph.directPartsOf({ manifest, absent: [] });
-        const children = parts.flatMap((part) => (part.kind === "manifest" ? part.digest : []));
-        const subjectField = manifest.subject?.digest;
-        if (subjectField !== undefined) this.#attachments.getOrInsert(subjectField, []).push({ digest, hlc });
-        const [tagged] = this.#removedWith(digest, deletion).flatMap(({ tag }) => subjectOfTag(tag) ?? []);
-        this.#manifests.set(digest, { digest, hlc, author, children, subject: subjectField ?? tagged });
-      },
-    );
+  async #readManifests(graph: RepositoryGraph, uncollected: ReadonlyMap<Digest, Deletion>): Promise<void> {
+    await forEachConcurrently(uncollected, IMAGES_AT_ONCE, async ([digest, { hlc, author }]) => {
+      const manifest = (await this.content.manifest(digest))?.manifest;
+      if (manifest === undefined) return;
+      const parts = await graph.directPartsOf({ manifest, absent: [] });
+      const children = parts.flatMap((part) => (part.kind === "manifest" ? part.digest : []));
+      const subjectField = manifest.subject?.digest;
+      if (subjectField !== undefined) this.#attachments.getOrInsert(subjectField, []).push({ digest, hlc });
+      const [tagged] = this.#removedWith(digest, { hlc, author }).flatMap(({ tag }) => subjectOfTag(tag) ?? []);
+      this.#manifests.set(digest, { digest, hlc, author, children, subject: subjectField ?? tagged });
+    });
   }
 }
 

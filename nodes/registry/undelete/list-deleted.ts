@@ -22,7 +22,7 @@ export async function listDeleted(
 ): Promise<RestorablePage> {
   deps.residency.expectAllowed(repo);
   const content = new DeletedContent(deps, repo, signal);
-  const deleted = await DeletedImages.read(content);
+  const deleted = await DeletedImages.read(content, "uncollected");
   const check = async (image: DeletedImage): Promise<readonly Restorable[]> => {
     // The mode "look" finds the parts without pinning them.
     if ((await planRestore(content, image.digest, "look")).kind !== "plan") return [];

@@ -18,10 +18,15 @@ import { decodeTagRow } from "../schema/rows.ts";
  * the blob without a change to any manifest. `upload-linked`: the blob was uploaded or mounted to the repository at
  * this node. `blob-stored`, `blob-removed`: this node has gained or lost its bytes. A verification (`VERIFIED_BLOBS`) also
  * counts as `blob-stored`, since it may complete a cached image; the bytes need not be here then.
+ *
+ * `tombstone`: a delete has arrived for a manifest of which this node has neither a link nor the bytes, as most do in a
+ * join. Subscribers need not load images for it: its attachments were images of their own already, no served index
+ * lists it as a child, and a tag that waited for it is rewritten, which is a change of its own. So a batch reports only
+ * one for each repository. A sweep finds the rest: its scan report, or an index that has it as an entry of unknown type.
  */
 export type ImageChange =
   | {
-      readonly kind: "manifest" | "verdict" | "blob-linked" | "blob-deleted" | "upload-linked";
+      readonly kind: "manifest" | "tombstone" | "verdict" | "blob-linked" | "blob-deleted" | "upload-linked";
       readonly repo: RepositoryName;
       readonly digest: Digest;
     }
@@ -36,13 +41,15 @@ const VERIFICATION_PREFIX = keys.documentsOf(VERIFIED_BLOBS.name, {}).from;
 export function changesIn(rows: readonly Write[]): readonly ImageChange[] {
   const changes = new Map<string, ImageChange>();
   for (const row of rows) {
-    for (const change of changesOf(row)) changes.set(`${change.kind} ${change.repo ?? ""} ${change.digest}`, change);
+    for (const change of changesOf(row)) {
+      changes.set(`${change.kind} ${change.repo ?? ""} ${change.kind === "tombstone" ? "" : change.digest}`, change);
+    }
   }
   return [...changes.values()];
 }
 
 /** Key prefixes: b blobs, l upload links, x blob registers, m manifests, t tags, T tags by manifest, r references. */
-function changesOf({ key, value }: Write): readonly ImageChange[] {
+function changesOf({ key, value, isBareTombstone }: Write): readonly ImageChange[] {
   if (key.startsWith(VERDICT_PREFIX)) {
     const image = imageOfVerdict(keys.registerOfRow(keys.bytesOf(key)));
     return image === undefined ? [] : [{ kind: "verdict", ...image }];
@@ -58,6 +65,7 @@ function changesOf({ key, value }: Write): readonly ImageChange[] {
     return [{ kind: value === undefined ? "blob-removed" : "blob-stored", digest: keys.digestPart(bytes, 0) }];
   }
   const repo = keys.repositoryPart(bytes, table === "r" ? 1 : 0);
+  if (isBareTombstone === true) return [{ kind: "tombstone", repo, digest: keys.digestPart(bytes, 1) }];
   if (table === "l") {
     return value === undefined ? [] : [{ kind: "upload-linked", repo, digest: keys.digestPart(bytes, 1) }];
   }

@@ -12,7 +12,8 @@ import { type ManifestName, RepositoryGraph, subjectOfTag } from "../images/repo
 import type { MetadataReader } from "../reader/metadata-reader.ts";
 import type { TableScan } from "../rows/table-scan.ts";
 import * as keys from "../schema/keys.ts";
-import { eachLiveManifest, referencedBy } from "./references.ts";
+import { eachLiveManifest } from "./live-manifests.ts";
+import { referencedBy } from "./references.ts";
 import { manifestNames, storedManifests } from "./tables.ts";
 
 /** Maximum number of keepers listed for one part. A base layer has very many. */

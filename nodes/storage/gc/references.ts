@@ -4,18 +4,16 @@
  * It reads both the manifests' bytes (`CONTENTS`) and the `REFERENCES` table that is derived from them, because the
  * table omits foreign layers and unknown formats, and one lost row must not cause a layer to be deleted.
  */
-import { winnerOf } from "../../../shared/crdt/register.ts";
-import { absentPartsOf } from "../../../shared/crdt/sparse.ts";
 import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
 import { isManifestMediaType } from "../../../shared/oci/media-types.ts";
-import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { TableScan } from "../rows/table-scan.ts";
 import type { View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
-import { type ContentRow, decodeContent, registerIn } from "../schema/rows.ts";
+import { type ContentRow, decodeContent } from "../schema/rows.ts";
 import { FingerprintSet } from "./fingerprint-set.ts";
+import { eachLiveManifest } from "./live-manifests.ts";
 
 const ANY_DIGEST = /sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128}/g;
 
@@ -60,17 +58,6 @@ export async function findReferences(tableScan: TableScan, purging?: ReadonlySet
     else if (!needed.has(part)) linkOnlyBlobs.add(part);
   });
   return { needed, live, linkOnlyBlobs: [...linkOnlyBlobs] };
-}
-
-export async function eachLiveManifest(
-  tableScan: TableScan,
-  visit: (repo: RepositoryName, digest: Digest, absent: readonly Digest[]) => void,
-): Promise<void> {
-  await tableScan.each(keys.MANIFESTS.all, ({ key, value }) => {
-    const name = { kind: "manifest", repo: keys.repositoryPart(key, 0), digest: keys.digestPart(key, 1) } as const;
-    const link = registerIn(name, value);
-    if (winnerOf(link)?.value.kind === "manifest") visit(name.repo, name.digest, absentPartsOf(link));
-  });
 }
 
 /** Returns a live manifest whose bytes, or a child's, have not arrived. Such a manifest could reference any blob. */

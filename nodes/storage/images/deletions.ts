@@ -12,6 +12,8 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag, TagName } from "../../../shared/oci/reference.ts";
 import type { LastLink, LastValues, LastValuesQuery } from "../../ports/last-values.ts";
 import type { MetadataReader } from "../reader/metadata-reader.ts";
+import { type CheckedMove, checkMoves, readCoverage, readMoves } from "../registers/history.ts";
+import { readAhead } from "../rows/read-ahead.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeTagRow } from "../schema/rows.ts";
 import type { ManifestName } from "./repository-graph.ts";
@@ -38,10 +40,21 @@ export async function lastLink(reader: MetadataReader, { repo, digest }: Manifes
   return { digest, mediaType: link.value.mediaType, absent, pushed: link.hlc };
 }
 
-export async function* tagRemovalsIn(reader: MetadataReader, repo: RepositoryName): AsyncGenerator<TagRemoval, void> {
+/** Leaves out the tags that are known never to have been removed from a manifest that `isWanted`. */
+export async function* tagRemovalsIn(
+  reader: MetadataReader,
+  repo: RepositoryName,
+  isWanted: (digest: Digest) => boolean,
+): AsyncGenerator<TagRemoval, void> {
+  const coverage = await readCoverage(reader.view);
+  const histories = readAhead(reader.view, keys.MOVES.under(repo));
+  const mayBeWanted = ({ from, to, followsGap }: CheckedMove): boolean =>
+    to === undefined && (followsGap || from === undefined || isWanted(from));
   for await (const { key, value } of reader.view.rows(keys.TAGS.under(repo))) {
-    const { moves, visible } = decodeTagRow(value);
-    if (moves > 0 || visible === undefined) yield* await removalsOf(reader, { repo, tag: keys.tagPart(key, 1) });
+    const [name, row] = [{ repo, tag: keys.tagPart(key, 1) }, decodeTagRow(value)];
+    if (row.moves === 0 && row.visible !== undefined) continue;
+    const moves = checkMoves(await readMoves(histories, name, row), row, coverage);
+    if (moves.some(mayBeWanted)) yield* await removalsOf(reader, name);
   }
 }
 

@@ -8,9 +8,11 @@ import { MANIFEST_BYTES_MAX } from "../../../shared/limits.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { nonDeletedGroups } from "../reader/non-deleted-keys.ts";
-import type { Store, View } from "../rows/view.ts";
+import { fromIndex } from "../registers/non-deleted-index.ts";
+import type { Row, Store } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeContent } from "../schema/rows.ts";
+import { rowsAt } from "./non-deleted-rows.ts";
 import type { LinkedManifest, ManifestName } from "./repository-graph.ts";
 
 /** Parsing more manifests in one batch would block the event loop for too long. */
@@ -48,10 +50,14 @@ export async function* servedManifests(
   if (batch.length > 0) yield await withContents(store, batch);
 }
 
-/** Returns the regions in which a repository's first manifests, by digest, were pushed. */
-export async function samplePushRegions(view: View, repo: RepositoryName): Promise<readonly Region[]> {
+/** Returns the regions in which a repository's first live manifests, by digest, were pushed. */
+export async function samplePushRegions(store: Store, repo: RepositoryName): Promise<readonly Region[]> {
+  const sample = async (span: keys.KeySpan): Promise<readonly Row[]> =>
+    await Array.fromAsync(store.rows(span, { limit: BATCH_MANIFESTS_MAX }));
+  const entries = await fromIndex(store, async () => await sample(keys.NON_DELETED_MANIFESTS.under(repo)));
+  const links = entries?.map(({ key }) => keys.MANIFESTS.row(repo, keys.digestPart(key, 1)));
   const regions = new Set<Region>();
-  for await (const { value } of view.rows(keys.MANIFESTS.under(repo), { limit: BATCH_MANIFESTS_MAX })) {
+  for await (const { value } of links === undefined ? await sample(keys.MANIFESTS.under(repo)) : rowsAt(store, links)) {
     const winner = winnerOf(decodeRegister(value));
     if (winner?.value.kind === "manifest") regions.add(winner.author.region);
   }

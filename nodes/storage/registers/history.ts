@@ -34,7 +34,7 @@ import * as keys from "../schema/keys.ts";
 import { decodeMove, encodeMove, type MoveRow, type TagRow } from "../schema/rows.ts";
 import { appliedFloorIn } from "./floor-rows.ts";
 import { readGaps } from "./history-gaps.ts";
-import { gapsAmong } from "./missing-moves.ts";
+import { type Coverage, gapsAmong } from "./missing-moves.ts";
 
 /** One move more than is shown, because it tells what the oldest shown one replaced. */
 const MOVES_KEPT = TAG_HISTORY_MOVES_MAX + 1;
@@ -60,9 +60,16 @@ export async function readHistory(view: View, name: TagName, row: TagRow): Promi
 
 /** Like `readHistory`, for callers that must know where moves may be missing. */
 export async function readCheckedHistory(view: View, name: TagName, row: TagRow): Promise<readonly CheckedMove[]> {
-  // Read in this order: the version vector grows together with the gaps, and gaps close after their moves are stored.
-  const coverage = { held: VersionVector.from(await readOrigins(view)), gaps: await readGaps(view) };
-  const rows = await readMoves(view, name, row);
+  const coverage = await readCoverage(view);
+  return checkMoves(await readMoves(view, name, row), row, coverage);
+}
+
+/** Call before reading moves: the version vector grows with the gaps, and gaps close after their moves are stored. */
+export async function readCoverage(view: View): Promise<Coverage> {
+  return { held: VersionVector.from(await readOrigins(view)), gaps: await readGaps(view) };
+}
+
+export function checkMoves(rows: readonly MoveRow[], row: TagRow, coverage: Coverage): readonly CheckedMove[] {
   const gaps = gapsAmong(rows, row.register.context, coverage);
   return movesIn(rows, winnerOf(row.register))
     .slice(0, TAG_HISTORY_MOVES_MAX)

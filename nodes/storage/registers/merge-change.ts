@@ -43,7 +43,7 @@ import { Counters } from "./counters.ts";
 import { deleteRegisterRows } from "./forgotten-rows.ts";
 import { recordFirstPush } from "./former-tags.ts";
 import { recordMoves } from "./history.ts";
-import { indexLink, indexTag, indexUnlink } from "./non-deleted-index.ts";
+import { indexLink, indexTag, indexUnlink, noteDelete } from "./non-deleted-index.ts";
 import { isPartKey, notePending } from "./pending-deletes.ts";
 import { tombstonesIn } from "./register-counts.ts";
 
@@ -234,11 +234,14 @@ export class MergeChange {
   }
 
   #writeLink(repo: RepositoryName, digest: Digest, before: Register, after: Register): void {
+    const wasLinked = winnerOf(before)?.value.kind === "manifest";
+    const isLinked = winnerOf(after)?.value.kind === "manifest";
+    if (!isLinked && before.versions.length === 0 && this.#reader.contentRow(digest) === undefined) {
+      return this.#writeBareTombstone(repo, digest, after);
+    }
     this.#rows.put(keys.MANIFESTS.row(repo, digest), encodeRegister(after));
     this.#clearServedCache();
     this.#unmarkGarbage(digest);
-    const wasLinked = winnerOf(before)?.value.kind === "manifest";
-    const isLinked = winnerOf(after)?.value.kind === "manifest";
     // The delete arrived before the link. A tag that waits for the manifest must stop resolving to its previous target.
     if (!isLinked && before.versions.length === 0) this.#refreshWaitingTags(repo, digest);
     recordFirstPush(this.#rows, { repo, digest }, before, after);
@@ -260,6 +263,13 @@ export class MergeChange {
       this.#refreshWaitingTags(repo, digest);
     } else if (isLinked) this.#startServing(repo, digest);
     else this.#stopServing(repo, digest);
+  }
+
+  /** Writes a delete that replaces nothing: without a link or bytes here, the manifest has no derived rows to remove. */
+  #writeBareTombstone(repo: RepositoryName, digest: Digest, after: Register): void {
+    this.#rows.putBareTombstone(keys.MANIFESTS.row(repo, digest), encodeRegister(after));
+    this.#refreshWaitingTags(repo, digest);
+    noteDelete(this.#rows, repo, winnerOf(after)?.hlc);
   }
 
   /** Saves the deleted link, whose media type and absent parts an undelete needs. It may arrive after its delete. */
@@ -416,7 +426,7 @@ export class MergeChange {
   }
 }
 
-function referencesOf(manifest: Manifest | undefined): ReadonlySet<Digest> {
+export function referencesOf(manifest: Manifest | undefined): ReadonlySet<Digest> {
   if (manifest === undefined) return new Set();
   const referenced = [...manifest.blobs, ...manifest.children, ...manifest.others];
   return new Set(referenced.map(({ digest }) => digest));

@@ -8,7 +8,8 @@
  *
  * These still read tombstones:
  *
- * - collection, purges, undelete and its list, `rm --all`, backups, anti-entropy, `verify` and a new node's catch-up;
+ * - purges, the list of the trash, undelete and its list, `rm --all`, backups, anti-entropy, `verify` and a catch-up;
+ * - collection, in a repository whose entries do not match its counter (`../gc/live-manifests.ts`);
  * - the search for last copies, and the hand-over of a leaving node;
  * - retention, in a repository with an untagged image that was deleted before, has lost more than 16 tags, or is from
  *   before a gap in the histories; and in a round whose reading of the index races with a write.
@@ -70,12 +71,20 @@ export async function fetchForRemovals(rows: Overlay, tags: readonly TagName[]):
   for (const { repo, tag } of tags) {
     const key = { kind: "tag", repo, tag } as const;
     const { versions } = registerIn(key, await rows.get(keys.registerRow(key)));
-    wanted.push(keys.LAST_DELETES.row(repo));
-    for (const digest of versions.flatMap((version) => targetOf(version) ?? [])) {
-      wanted.push(keys.MANIFESTS.row(repo, digest), keys.NON_DELETED_MANIFESTS.row(repo, digest));
-    }
+    wanted.push(
+      ...rowsForRemoval(
+        repo,
+        versions.flatMap((version) => targetOf(version) ?? []),
+      ),
+    );
   }
   await rows.fetch(wanted);
+}
+
+/** Lists the rows that `indexTag` reads for a removed tag that has pointed to `targets`. */
+export function rowsForRemoval(repo: RepositoryName, targets: readonly Digest[]): readonly keys.Key[] {
+  const ofTarget = (digest: Digest) => [keys.MANIFESTS.row(repo, digest), keys.NON_DELETED_MANIFESTS.row(repo, digest)];
+  return [keys.LAST_DELETES.row(repo), ...targets.flatMap(ofTarget)];
 }
 
 /** Call inside `Overlay.decide`, like all functions below. */
@@ -137,7 +146,7 @@ function noteRemovedTag(rows: Overlay, entry: keys.Key, tag: Tag): void {
   rows.put(entry, keys.bytesOf(tags.length < REMOVED_TAGS_MAX ? [...tags, tag].join(" ") : UNKNOWN_TAGS));
 }
 
-function noteDelete(rows: Overlay, repo: RepositoryName, at: Hlc | undefined): void {
+export function noteDelete(rows: Overlay, repo: RepositoryName, at: Hlc | undefined): void {
   const last = rows.at(keys.LAST_DELETES.row(repo));
   if (at === undefined || (last !== undefined && decodeNumber(last) >= wallMsOf(at))) return;
   rows.put(keys.LAST_DELETES.row(repo), encodeNumber(wallMsOf(at)));

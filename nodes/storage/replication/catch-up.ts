@@ -25,12 +25,14 @@ import { closeScans } from "../rows/close-scans.ts";
 import { readOrigins } from "../rows/origins.ts";
 import type { Row, Store } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
-import { encodedRegisterIn } from "../schema/rows.ts";
+import { decodeContent, encodedRegisterIn } from "../schema/rows.ts";
 import { batchesOf, chainAt } from "./op-log.ts";
 import { readUnapplied } from "./unapplied.ts";
 
 /** Minimum number of registers in one batched read. */
 const PAGE_REGISTERS = 500;
+/** Manifests are read in small batches, because each may be several mebibytes. */
+const CONTENTS_AT_ONCE = 32;
 
 type LogScan = {
   readonly origin: Origin;
@@ -103,22 +105,19 @@ export async function* sessionOf(source: Source, scans: Scans, have: VersionVect
   }
 }
 
-async function* liveFrames(
-  { stored, reader }: Source,
-  live: LiveIndex,
-  have: VersionVector,
-): AsyncGenerator<PullFrame> {
+async function* liveFrames({ stored }: Source, live: LiveIndex, have: VersionVector): AsyncGenerator<PullFrame> {
   let changes: Uint8Array[] = [];
   let bytes = 0;
   for await (const page of pagesOf(live, have)) {
     const rows = await stored.getMany(page.map(({ key }) => keys.registerRow(key)));
+    let contents: readonly (Uint8Array | undefined)[] = [];
     for (const [index, { key, encoded }] of page.entries()) {
       const row = rows[index];
       // Sent in its stored encoding, which the checksum has verified: decoding would be a tenth of the sender's work.
       const register = row === undefined ? encodeRegister(EMPTY_REGISTER) : encodedRegisterIn(key, row);
-      // One at a time, because a page of manifests may be of any size.
-      const content = key.kind === "manifest" ? await reader.content(key.digest) : undefined;
-      const change = joinChange(encoded, register, inlineContent(content));
+      const inBatch = index % CONTENTS_AT_ONCE;
+      if (inBatch === 0) contents = await contentsOf(stored, page.slice(index, index + CONTENTS_AT_ONCE));
+      const change = joinChange(encoded, register, inlineContent(contents[inBatch]));
       changes.push(change);
       bytes += change.length;
       if (bytes < OP_BATCH_BYTES_MAX) continue;
@@ -153,6 +152,16 @@ async function* unappliedFrames(rows: AsyncIterable<Row>, have: VersionVector): 
 }
 
 type LiveKey = { readonly key: RegisterKey; readonly encoded: Uint8Array };
+
+/** Returns the bytes of each manifest that is stored, in the order of `registers`. */
+async function contentsOf(stored: Store, registers: readonly LiveKey[]): Promise<readonly (Uint8Array | undefined)[]> {
+  const wanted = registers.flatMap(({ key }) => (key.kind === "manifest" ? keys.CONTENTS.row(key.digest) : []));
+  const rows = (await stored.getMany(wanted)).values();
+  return registers.map(({ key }) => {
+    const row = key.kind === "manifest" ? rows.next().value : undefined;
+    return row && decodeContent(row).bytes;
+  });
+}
 
 async function* pagesOf({ origin, groups }: LiveIndex, have: VersionVector): AsyncGenerator<readonly LiveKey[]> {
   let page: LiveKey[] = [];

@@ -11,7 +11,9 @@ import type { HistoriesPage, HistoriesQuery } from "../../ports/histories.ts";
 import { readMoves } from "../registers/history.ts";
 import { putGaps, readGaps } from "../registers/history-gaps.ts";
 import { type CopyCoverage, changeHistory, mergeMoves } from "../registers/merge-moves.ts";
+import { rowsForRemoval } from "../registers/non-deleted-index.ts";
 import { readOrigins } from "../rows/origins.ts";
+import { readAhead } from "../rows/read-ahead.ts";
 import { RowReader } from "../rows/row-reader.ts";
 import type { Overlay, Row, View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
@@ -30,12 +32,13 @@ export async function readHistoriesPage(view: View, { skipped, from }: Histories
   const page: Page = { tags: [], lastLinks: [], formerTags: [], firstPushes: [] };
   const start = keys.keyOf(from);
   const isResumed = (span: keys.KeySpan): boolean => start >= span.from && start < span.to;
+  const histories = readAhead(view, keys.MOVES.all);
   let [rows, bytes] = [0, 0];
   for (const span of SPANS.slice(Math.max(0, SPANS.findIndex(isResumed)))) {
     for await (const row of view.rows(isResumed(span) ? { ...span, from: start } : span)) {
       if (rows === PAGE_ROWS || bytes >= PAGE_BYTES) return { ...page, next: row.key };
       rows += 1;
-      bytes += await addRow(page, view, row, skipped);
+      bytes += await addRow(page, histories, row, skipped);
     }
   }
   return { ...page, next: NO_BYTES };
@@ -91,9 +94,16 @@ export async function mergeHistoriesPage(rows: Overlay, page: HistoriesPage, lef
 }
 
 async function mergeTags(rows: Overlay, tags: HistoriesPage["tags"], coverage: CopyCoverage): Promise<void> {
-  await rows.fetch(tags.map(({ repo, tag }) => keys.TAGS.row(repo, tag)));
-  for (const { moves: encoded, ...name } of tags) {
-    const theirs = encoded.map(decodeMove).toReversed();
+  const histories = tags.map(({ moves, ...name }) => ({ name, theirs: moves.map(decodeMove).toReversed() }));
+  await rows.fetch(
+    histories.flatMap(({ name, theirs }) => [
+      keys.TAGS.row(name.repo, name.tag),
+      ...rowsForRemoval(name.repo, theirs[0]?.to === undefined ? theirs.flatMap(({ to }) => to ?? []) : []),
+    ]),
+  );
+  const spans = tags.map(({ repo, tag }) => keys.MOVES.under(repo, tag));
+  await rows.fetchSpans(spans, (store) => readAhead(store, keys.MOVES.all));
+  for (const { name, theirs } of histories) {
     await rows.decide(() => {
       if (!changeHistory(rows, name, (row) => mergeMoves(rows, { ...name, row }, theirs, coverage))) return;
       // Reset the untagged-since time, which retention may have overestimated without these moves.

@@ -11,7 +11,7 @@ const SLICE_MS = 1;
 export type TableScanDeps = {
   readonly store: Store;
   readonly clock: Clock;
-  readonly timers: Timers;
+  readonly timers: Pick<Timers, "sleep">;
 } & TableScanOptions;
 export type TableScanOptions = {
   /** How long the scan runs between two pauses. */
@@ -29,15 +29,19 @@ export class TableScan {
     this.#signal = signal;
   }
 
+  get store(): Store {
+    return this.#deps.store;
+  }
+
   /** @throws when a row is damaged or the signal aborts, so that a partial scan is never taken as complete. */
-  async *pages(span: KeySpan): AsyncGenerator<readonly Row[]> {
+  async *pages(span: KeySpan, pageRows = PAGE_ROWS): AsyncGenerator<readonly Row[]> {
     const { store, clock, timers, sliceMs = SLICE_MS, onRead } = this.#deps;
     for await (const group of store.groups(span)) {
       this.#signal.throwIfAborted();
       onRead?.("rows", group.length);
       let sliceEndMs = clock.monotonicMs() + sliceMs;
-      for (let at = 0; at < group.length; at += PAGE_ROWS) {
-        yield group.slice(at, at + PAGE_ROWS);
+      for (let at = 0; at < group.length; at += pageRows) {
+        yield group.slice(at, at + pageRows);
         if (clock.monotonicMs() < sliceEndMs) continue;
         await timers.sleep(SLICE_MS, this.#signal);
         sliceEndMs = clock.monotonicMs() + sliceMs;

@@ -192,9 +192,9 @@ class ReadCache {
     for (const [index, key] of missing.entries()) this.#rows.set(key, values[index]);
   }
 
-  async fetchSpan(span: KeySpan): Promise<void> {
+  async fetchSpan(span: KeySpan, view: View = this.store): Promise<void> {
     const rows: Row[] = [];
-    for await (const row of this.store.rows(span)) rows.push(row);
+    for await (const row of view.rows(span)) rows.push(row);
     this.#spans.set(nameOf(span), rows);
   }
 
@@ -245,6 +245,12 @@ export class Overlay implements View {
    */
   async fetch(wanted: readonly Key[]): Promise<void> {
     await this.#reads.fetch(wanted);
+  }
+
+  /** Like `fetch`, for spans that `in` will need. They are read through `wrap`, such as `readAhead`. */
+  async fetchSpans(spans: readonly KeySpan[], wrap: (store: View) => View): Promise<void> {
+    const view = wrap(this.#reads.store);
+    for (const span of spans) await this.#reads.fetchSpan(span, view);
   }
 
   async *rows(span: KeySpan, { reverse: isReverse = false, limit }: RowsOptions = {}): AsyncIterable<Row> {
@@ -343,6 +349,11 @@ export class Overlay implements View {
 
   put(key: Key, value: Uint8Array): void {
     this.#write({ key, value });
+  }
+
+  /** Like `put`, for a write that is flagged as `Write.isBareTombstone`. */
+  putBareTombstone(key: Key, value: Uint8Array): void {
+    this.#write({ key, value, isBareTombstone: true });
   }
 
   delete(key: Key): void {

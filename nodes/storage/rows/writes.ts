@@ -10,6 +10,8 @@ export type Write = {
   readonly key: Key;
   /** `undefined` deletes the row. */
   readonly value: Uint8Array | undefined;
+  /** Set on the tombstone of a manifest of which this node has neither a link nor the bytes: see `ImageChange`. */
+  readonly isBareTombstone?: boolean;
 };
 
 export class Writes {

@@ -218,6 +218,11 @@ export class Transaction extends MetadataReader {
     this.#deps.rows.delete(key);
   }
 
+  /** Reads the registers and their pending deletes at once, for a transaction that then reads them one by one. */
+  async prefetchPending(parts: readonly RegisterKey[]): Promise<void> {
+    await this.#deps.rows.fetch(parts.flatMap((key) => [keys.registerRow(key), keys.PENDING_DELETES.row(key)]));
+  }
+
   /** Adds the registers in these rows to the index of non-deleted tags and manifests. */
   async indexRegisters(rowKeys: readonly keys.Key[]): Promise<void> {
     const { rows } = this.#deps;

@@ -27,6 +27,8 @@ import type { Pacer } from "./pacer.ts";
  */
 export const BLOB_FIRST_BYTES = 8 * 1024;
 const SOURCE_LOOKUP_CONCURRENCY = 16;
+/** A push asks about fewer, which are in the row cache or are read faster one by one. */
+const BULK_DIGESTS_MIN = 32;
 
 export type ServeBlobsDeps = {
   readonly metadata: Pick<Metadata, "self" | "reader" | "rowSource">;
@@ -64,7 +66,11 @@ export class ServeBlobs {
     const { metadata, blobs, residency } = this.#deps;
     const { reader } = metadata;
     const found: BlobFound[] = [];
-    for (const digest of digests.slice(0, DIGESTS_PER_CALL_MAX)) {
+    const asked = digests.slice(0, DIGESTS_PER_CALL_MAX);
+    // An undelete asks about every deleted manifest, of which few are still here.
+    const stored = asked.length < BULK_DIGESTS_MIN ? undefined : await storedSizes(metadata.rowSource().view, asked);
+    for (const digest of asked) {
+      if (stored?.has(digest) === false && !blobs.lost.has(digest)) continue;
       const blobSize = await blobs.readableSize(digest);
       if (blobSize !== undefined && (await residency.isBarred(digest, region, repo))) continue;
       const size = blobSize ?? (await reader.content(digest))?.length;
