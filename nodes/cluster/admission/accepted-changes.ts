@@ -21,6 +21,7 @@ import { USED_PLATFORMS } from "../../../shared/crdt/used-platforms.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { WANTED_IMAGES } from "../../../shared/crdt/wanted-images.ts";
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
+import { FLOORS } from "../../../shared/floor/floor.ts";
 import { VERDICTS } from "../../../shared/security/verdict.ts";
 import type { PullFrame } from "../../ports/peers.ts";
 
@@ -53,6 +54,11 @@ const AUDITED_ACTIONS = new Set(
 );
 
 const UNREADABLE: AcceptedChange = { action: "unknown", subject: "a change that this version cannot read" };
+/** A floor also deletes at the other side whatever its author has deleted and forgotten. */
+const FORGOTTEN_DELETES: AcceptedChange = {
+  action: "floor.set",
+  subject: "deletes of tags and manifests that are forgotten, and cannot be listed",
+};
 
 /** Yields the changes not in `known`. @throws {PeerError} if the session ends early: anything could be missing. */
 export async function* changesIn(
@@ -108,6 +114,7 @@ function describe(key: RegisterKey, version: Version): AcceptedChange | undefine
     };
   }
   if (IGNORED_COLLECTIONS.has(key.collection)) return undefined;
+  if (key.collection === FLOORS.name) return FORGOTTEN_DELETES;
   if (key.collection !== AUDIT_LOG.name || isDelete) {
     return { action: `${key.collection}.${isDelete ? "delete" : "set"}`, subject: key.name };
   }

@@ -19,6 +19,7 @@ import type { PolicyView } from "../../../shared/policy/policy.ts";
 import { isHub } from "../../../shared/policy/sections/upstreams.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { AgeClock } from "../../storage/expiry/age-clock.ts";
+import { expireUpstreamDeletes } from "../../storage/floor/expire-upstream-deletes.ts";
 import { putFloorRecords, readFloorRecords } from "../../storage/floor/floor-records.ts";
 import type { FloorView } from "../../storage/floor/floor-view.ts";
 import { findCoveredTombstones } from "../../storage/floor/needed-tombstones.ts";
@@ -27,7 +28,6 @@ import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { readState } from "../../storage/metadata/saved-state.ts";
 import { readFloor } from "../../storage/registers/floor-rows.ts";
 import type { TableScan } from "../../storage/rows/table-scan.ts";
-import { expireUpstreamDeletes } from "./expire-upstream-deletes.ts";
 
 /** With the recommended 35 days, the floor rises once a day. Each rise makes every node read its registers. */
 const STEPS_PER_PERIOD = 35;

@@ -8,6 +8,7 @@ import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
+import { readFloor } from "../../storage/registers/floor-rows.ts";
 import { catchUpBriefly } from "../consistency/catch-up-briefly.ts";
 import { expectPushable } from "../policy/upstream-prefixes.ts";
 import { DeletedContent, type DeletedContentDeps } from "./deleted-content.ts";
@@ -37,7 +38,10 @@ export async function undelete(
   await catchUpBriefly(deps, signal);
   if (reference.kind === "digest") {
     const { versions } = await metadata.reader.register({ kind: "manifest", repo, digest: reference.digest });
-    if (versions.length === 0) throw notFound(`${repo} never had ${reference.digest}`);
+    if (versions.length === 0) {
+      const hasFloor = (await readFloor(metadata.reader.view)) !== undefined;
+      throw notFound(`${repo} never had ${reference.digest}${hasFloor ? ", or its delete has been forgotten" : ""}`);
+    }
   }
   const deleted = await DeletedImages.read(new DeletedContent(deps, repo, signal));
   const image = reference.kind === "tag" ? await imageOf(deleted, reference.tag) : { digest: reference.digest };

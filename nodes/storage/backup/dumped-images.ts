@@ -3,16 +3,19 @@ import type { Origin } from "../../../shared/cluster/identity.ts";
 import { decodeRegister } from "../../../shared/crdt/change.ts";
 import { isFromUpstream, winnerOf } from "../../../shared/crdt/register.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { isForgettable, isForgettableKind } from "../../../shared/floor/floor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
+import { readForgottenWrites } from "../floor/forgotten-writes.ts";
 import type { Part } from "../images/direct-parts.ts";
 import { isDeferred } from "../images/platform-use.ts";
 import { type ManifestName, RepositoryGraph } from "../images/repository-graph.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
+import { readFloor } from "../registers/floor-rows.ts";
 import { readOrigins } from "../rows/origins.ts";
 import type { View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
-import { decodeSelf } from "../schema/rows.ts";
+import { decodeSelf, registerIn } from "../schema/rows.ts";
 
 /** `absent`: linked, but the bytes are not in the backup. `awaited`: a manifest that had not replicated yet. */
 export type MissingPart = Pick<Part, "kind" | "digest"> & { readonly reason: "absent" | "deleted" | "awaited" };
@@ -77,10 +80,17 @@ export class DumpedImages {
   /** Reports whether this dump includes every change of `earlier`, so that anything missing from it was deleted. */
   async includesChangesOf(earlier: DumpedImages): Promise<boolean> {
     if (!(await this.#versionVector()).covers(await earlier.#versionVector())) return false;
-    // A version vector does not show rows that were lost to damage. A register is never removed, even by a delete.
+    // A version vector does not show rows that were lost to damage. Only the floor removes a register.
+    const floor = (await readFloor(this.reader.view))?.removable ?? new VersionVector();
+    const wasForgotten = await readForgottenWrites(this.reader.view, earlier.reader.view);
     for (const span of keys.allRegisters()) {
-      for await (const { key } of earlier.reader.view.rows(span)) {
-        if ((await this.reader.view.get(keys.keyOf(key))) === undefined) return false;
+      for await (const row of earlier.reader.view.rows(span)) {
+        if ((await this.reader.view.get(keys.keyOf(row.key))) !== undefined) continue;
+        const key = keys.registerOfRow(row.key);
+        const register = registerIn(key, row.value);
+        if (isForgettable(key, register, floor)) continue;
+        const writes = register.versions.map(({ dot }) => dot);
+        if (!isForgettableKind(key) || !(await wasForgotten(writes))) return false;
       }
     }
     return true;

@@ -7,10 +7,13 @@ import { describeImage } from "../../../nodes/cli/backup/snapshot-gaps.ts";
 import { dumpMetadata } from "../../../nodes/storage/backup/metadata-dump.ts";
 import { DATA_FORMAT } from "../../../nodes/storage/repair/upgrades.ts";
 import { StoredView } from "../../../nodes/storage/rows/view.ts";
+import { addChecksum } from "../../../nodes/storage/schema/envelope.ts";
 import * as keys from "../../../nodes/storage/schema/keys.ts";
-import { digestOf } from "../../../shared/oci/digest.ts";
+import { digestOf, parseDigest } from "../../../shared/oci/digest.ts";
 import { parseTag } from "../../../shared/oci/reference.ts";
 import { imageNamed, LATEST, openMetadata, push, REPO, sync } from "../../support/fixtures/metadata-fixture.ts";
+import { built, push as pushTo } from "../../support/simulated/exporting.ts";
+import { SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { scratchPaths } from "./commands.ts";
 
 const newFolder = await scratchPaths();
@@ -95,4 +98,44 @@ test("--keep waits until a wiped node has caught up, and notices a row that was 
     { kind: "delete", key: keys.bytesOf(keys.registerRow({ kind: "tag", repo: REPO, tag: LATEST })) },
   ]);
   expect(await retained()).toEqual(["history"]);
+});
+
+test.each([
+  ["removes a snapshot whose images were deleted and forgotten since", "none", []],
+  ["removes it also if the store was damaged before it", "earlier", []],
+  ["removes one whose tombstones were forgotten, despite damage since", "harmless", []],
+  ["keeps one with a tag below the floor that was lost silently", "silent", ["history"]],
+  ["keeps one with a tag below the floor that was lost to damage", "later", ["history"]],
+])("--keep %s", async (_, damage, reasons) => {
+  const folder = new BackupDirectory(newFolder());
+  const cluster = await SimCluster.start(["eu-1"], { config: { gc: { grace: "1s", trash: "0s", interval: "1s" } } });
+  const [eu, { world }] = [cluster.at("eu-1"), cluster];
+  const restartDamaged = async (): Promise<void> => {
+    const key = keys.bytesOf(keys.SUSPECTED_LOSS);
+    await eu.stop();
+    await world.run(eu.kv.commit([{ kind: "put", key, value: addChecksum(key, Buffer.from("a torn journal")) }]));
+    await eu.start();
+  };
+  const copyWithout = async (...lost: readonly string[]): Promise<SimKv> => {
+    const kv = new SimKv();
+    const rows = eu.kv.image().filter(({ key }) => !lost.some((prefix) => keys.keyOf(key).startsWith(prefix)));
+    await kv.commit(rows.map((row) => ({ kind: "put", ...row })));
+    return kv;
+  };
+  await cluster.apply({ forgetDeletesAfter: "10s" });
+  await pushTo(eu, `${REPO}:latest`, built("kept"));
+  const old = parseDigest(await pushTo(eu, `${REPO}:old`, built("old")));
+  if (damage === "earlier") await restartDamaged();
+  if (damage !== "harmless") await snapshot(folder, await copyWithout());
+  await eu.deleteManifest(REPO, old);
+  if (damage === "harmless") await snapshot(folder, await copyWithout());
+  await world.runFor(18_000);
+  if (damage === "later" || damage === "harmless") await restartDamaged();
+
+  const tag = keys.TAGS.row(REPO, LATEST);
+  const lost = { silent: [tag], later: [tag, keys.LIVE_INDEX.all.from] }[damage] ?? [];
+  const { reader } = await folder.images(await snapshot(folder, await copyWithout(...lost)));
+
+  expect((await reader.register({ kind: "manifest", repo: REPO, digest: old })).versions).toEqual([]);
+  expect((await pruneSnapshots(folder, 1, signal)).retained.map(({ reason }) => reason)).toEqual(reasons);
 });

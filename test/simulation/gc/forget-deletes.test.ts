@@ -1,4 +1,5 @@
 import { describe, expect, test, vi } from "vitest";
+import { changesIn } from "../../../nodes/cluster/admission/accepted-changes.ts";
 import { LAST_DELETES } from "../../../nodes/storage/schema/keys.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
@@ -217,6 +218,19 @@ describe("a node from before the floor", () => {
     expect([await served(eu, imageOf(OLD)), await served(eu, "old")]).toEqual([imageOf(OLD), undefined]);
     await eu.pull("app", OLD);
     await expectEqual(cluster, ap);
+  });
+
+  test("is told that forgotten deletes would merge, and undelete does not claim that the image never existed", async () => {
+    const { world, eu, ap } = await forgottenWithoutAp();
+    const have = ap.parts.storage.metadata.versionVector();
+
+    const changes = await world.run(
+      Array.fromAsync(changesIn(eu.node.peerService(ap.node.self).pull(have, SIGNAL), have)),
+    );
+    const request = { repo, reference: parseReference(imageOf(OLD)), actor: "test" };
+
+    expect(changes).toContainEqual(expect.objectContaining({ subject: expect.stringContaining("are forgotten") }));
+    await expect(eu.run(async ({ undelete }) => await undelete(request, SIGNAL))).rejects.toThrow("has been forgotten");
   });
 
   test("takes a later push of a forgotten tag without a conflict", async () => {

@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 import { addChecksum } from "../../../nodes/storage/schema/envelope.ts";
 import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { isListedVersion } from "../../../shared/crdt/listed-version.ts";
+import { WANTED_IMAGES } from "../../../shared/crdt/wanted-images.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { index } from "../../support/fixtures/oci-fixtures.ts";
 import { built, push, statusAt } from "../../support/simulated/exporting.ts";
@@ -125,7 +126,7 @@ describe("an edge that was away while its hub forgot a delete", () => {
     await returnTo(eu);
 
     expect((await listed(edge)).tags).toEqual(["old"]);
-    expect((await statusAt(edge))?.problems[0]?.message).toContain("may have lost 1 tag");
+    expect((await statusAt(edge)).problems[0]?.message).toContain("may have lost 1 tag");
   });
 });
 
@@ -165,4 +166,19 @@ test.each([
   expect((await listed(edge)).tags).toEqual(["kept"]);
   expect(rowsAbout(edge, old, "app old", "app\0old").length === 0).toBe(forgets);
   expect(edge.parts.storage.floor.current() !== undefined).toBe(forgets);
+});
+
+test("an edge keeps its record of a delete while the tag must stay, so that it does not report it as lost", async () => {
+  const { world, eu, edge, old } = await started(["eu-1"], undefined, CONFIG);
+  const text = "immutable: [{ match: shop/** }]";
+  await edge.run(async ({ applyPolicy }) => await applyPolicy.run({ text, actor: "test" }));
+
+  await remove(eu, old);
+  await world.runFor(5_000);
+  const record = async () => await world.run(edge.parts.storage.reader.document(WANTED_IMAGES, "shop/app old"));
+  const before = await record();
+  await world.runFor(3 * UNTIL_FORGOTTEN_MS);
+
+  expect(await record()).toEqual(before);
+  expect((await statusAt(edge)).problems[0]?.message).toContain("must stay here");
 });

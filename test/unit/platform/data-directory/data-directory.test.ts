@@ -1,8 +1,10 @@
 import { chmod, mkdir, readdir, readFile, rm, stat, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-
 import { openDataDirectory } from "../../../../nodes/platform/data-directory/data-directory.ts";
+import { FLOOR_ROW } from "../../../../nodes/storage/registers/floor-rows.ts";
+import { addChecksum } from "../../../../nodes/storage/schema/envelope.ts";
+import { bytesOf } from "../../../../nodes/storage/schema/keys.ts";
 import { SILENT } from "../../../support/fixtures/metadata-fixture.ts";
 import { needs } from "../../../support/runner/requirements.ts";
 import { temporaryFolder } from "../../../support/temporary-folder.ts";
@@ -95,12 +97,31 @@ describe("a data directory", () => {
 
   test("written by a version with another format is refused and left unchanged", async () => {
     await mkdir(root, { recursive: true });
-    for (const text of ['{"format":5}', '{"format":0}', '{"format":"1"}', "{}"]) {
+    for (const text of ['{"format":6}', '{"format":0}', '{"format":"1"}', "{}"]) {
       await writeFile(join(root, "format.json"), text);
 
-      await expect(openDataDirectory(root, SILENT)).rejects.toThrow("this version reads 4");
+      await expect(openDataDirectory(root, SILENT)).rejects.toThrow("this version reads 5");
     }
     expect(await readdir(root)).toEqual(["format.json"]);
+  });
+
+  test("gets format 5 with its first floor, without a copy, and again if the file is removed", async () => {
+    const format = async (): Promise<unknown> => JSON.parse(await readFile(join(root, "format.json"), "utf8"));
+    const { kv, close } = await openDataDirectory(root, SILENT);
+    const put = async (key: Uint8Array) =>
+      await kv.commit([{ kind: "put", key, value: addChecksum(key, Buffer.of()) }]);
+    await put(bytesOf(FLOOR_ROW.replace(/.$/, "x")));
+    expect(await format()).toEqual({ format: 4 });
+
+    await put(bytesOf(FLOOR_ROW));
+    await close();
+    await (await openDataDirectory(root, SILENT)).close();
+    expect(await format()).toEqual({ format: 5 });
+    expect(await readdir(root)).not.toContainEqual(expect.stringContaining("backup"));
+
+    await rm(join(root, "format.json"));
+    await (await openDataDirectory(root, SILENT)).close();
+    expect(await format()).toEqual({ format: 5 });
   });
 
   test("whose format file is damaged is left unchanged, and following the hint repairs it", async () => {

@@ -10,11 +10,11 @@ import { WANTED_IMAGES } from "../../../shared/crdt/wanted-images.ts";
 import { FLOOR_ACTOR } from "../../../shared/floor/floor.ts";
 import { isDigest } from "../../../shared/oci/digest.ts";
 import { isRepositoryName, isTag } from "../../../shared/oci/reference.ts";
-import type { Metadata } from "../../storage/metadata/metadata.ts";
-import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
-import type { TableScan } from "../../storage/rows/table-scan.ts";
-import * as keys from "../../storage/schema/keys.ts";
-import { registerIn } from "../../storage/schema/rows.ts";
+import type { Metadata } from "../metadata/metadata.ts";
+import type { MetadataReader } from "../reader/metadata-reader.ts";
+import type { TableScan } from "../rows/table-scan.ts";
+import * as keys from "../schema/keys.ts";
+import { registerIn } from "../schema/rows.ts";
 
 /** Expires the records that `old` covers, and awaits `pause` after each. */
 export async function expireUpstreamDeletes(
@@ -31,8 +31,8 @@ export async function expireUpstreamDeletes(
   for await (const page of tableScan.pages(keys.documentsOf(WANTED_IMAGES.name, {}))) {
     for (const row of page) {
       const key = keys.registerOfRow(row.key);
-      if (key.kind !== "document" || !(await isExpired(metadata.reader, key.name, registerIn(key, row.value))))
-        continue;
+      if (key.kind !== "document") continue;
+      if (!(await isExpired(metadata.reader, key.name, registerIn(key, row.value)))) continue;
       await metadata.transact(FLOOR_ACTOR, async (transaction) => {
         if (await isExpired(transaction, key.name, await transaction.register(key))) {
           await transaction.deleteDocument(WANTED_IMAGES, key.name);
