@@ -2,10 +2,14 @@
 import type { RegisterKey } from "../../shared/crdt/register.ts";
 import type { Dot, VersionVector } from "../../shared/crdt/version-vector.ts";
 
+export type KeyedDot = { readonly key: RegisterKey; readonly dot: Dot };
+
 export type ForgottenQuery = {
   /** The callee refuses unless it holds these ops. */
   readonly floor: VersionVector;
-  readonly versions: readonly { readonly key: RegisterKey; readonly dot: Dot }[];
+  readonly versions: readonly KeyedDot[];
+  /** Writes that the caller has only in the causal context of a register. */
+  readonly replaced: readonly KeyedDot[];
 };
 
 export type ForgottenAnswer = {

@@ -200,14 +200,18 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
       const asked: unknown[] = [];
       const link = await linkTo({
         forgotten: async (query) => {
-          asked.push(query.versions);
+          asked.push(query.versions, query.replaced);
           return { isBehind: true, held: query.floor, changes: [Uint8Array.of(1)] };
         },
       });
 
-      const { held: vector, ...answer } = await pair.run(async () => await link.forgotten({ floor, versions }, NEVER));
+      const replaced = versions.map(({ key, dot }) => ({ key, dot: { ...dot, seq: 1 } }));
 
-      expect(asked).toEqual([versions]);
+      const { held: vector, ...answer } = await pair.run(
+        async () => await link.forgotten({ floor, versions, replaced }, NEVER),
+      );
+
+      expect(asked).toEqual([versions, replaced]);
       expect([vector.entries(), answer]).toEqual([floor.entries(), { isBehind: true, changes: [Uint8Array.of(1)] }]);
     });
 

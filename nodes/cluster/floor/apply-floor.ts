@@ -8,8 +8,15 @@
  * the floor, so every node asks about those registers.
  */
 import { decodeChange, encodeChange } from "../../../shared/crdt/change.ts";
-import { EMPTY_REGISTER, hasDot, type Register, type RegisterKey, winnerOf } from "../../../shared/crdt/register.ts";
-import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import {
+  EMPTY_REGISTER,
+  hasDot,
+  isCovered,
+  type Register,
+  type RegisterKey,
+  winnerOf,
+} from "../../../shared/crdt/register.ts";
+import type { Dot, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { FLOOR_ACTOR, type Floor, isForgettable } from "../../../shared/floor/floor.ts";
 import { OP_BATCH_BYTES_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -60,7 +67,7 @@ export class ApplyFloor {
   }
 
   /** Handles `PeerCalls.forgotten`. @throws {RegistryError} `UNAVAILABLE` while ops below the floor are missing here. */
-  async answer({ floor, versions }: ForgottenQuery): Promise<ForgottenAnswer> {
+  async answer({ floor, versions, replaced }: ForgottenQuery): Promise<ForgottenAnswer> {
     const { metadata, store } = this.#deps;
     const held = metadata.versionVector();
     if (!held.covers(floor) || metadata.unapplied.size > 0) {
@@ -69,8 +76,11 @@ export class ApplyFloor {
     if (this.#deps.floor.isBehind) return { isBehind: true, held, changes: [] };
     const changes: Uint8Array[] = [];
     let bytes = 0;
-    for (const { key, dot, register } of await readRegisters(store, versions)) {
-      if (hasDot(register, dot)) continue;
+    const lacking = [
+      ...(await readRegisters(store, versions)).filter(({ dot, register }) => !hasDot(register, dot)),
+      ...(await readRegisters(store, replaced)).filter(({ dot, register }) => !isCovered(dot, register.context)),
+    ];
+    for (const { key, register } of lacking) {
       const change = encodeChange({ key, register, content: undefined });
       changes.push(change);
       bytes += change.length;
@@ -81,7 +91,8 @@ export class ApplyFloor {
 
   async #work(signal: AbortSignal): Promise<"idle"> {
     const { metadata, telemetry } = this.#deps;
-    const [floor, isBehind] = [this.#deps.floor.current(), this.#deps.floor.isBehind];
+    const { isBehind, applied } = this.#deps.floor;
+    const floor = this.#deps.floor.current();
     if (floor === undefined || this.#deps.floor.isApplied || metadata.fenceReason() !== undefined) return "idle";
     // A write that is concurrent with a delete must find its tombstone, as it did on the other nodes.
     if (!metadata.versionVector().covers(floor.settled)) return "idle";
@@ -90,7 +101,7 @@ export class ApplyFloor {
     let forgotten = 0;
     for await (const row of registersOfForgettableKinds(new TableScan(this.#deps, signal))) {
       if (isForgettable(row.key, row.register, floor.removable)) forgettable.push(row);
-      else if (isDoubtful(row.register, floor, isBehind)) doubtful.push(row);
+      else if (isDoubtful(row.register, floor, applied, isBehind)) doubtful.push(row);
       if (forgettable.length === REMOVAL_BATCH_SIZE) forgotten += await this.#forget(forgettable.splice(0), floor);
       if (doubtful.length === QUERY_BATCH_SIZE) await this.#compare(doubtful.splice(0), floor, signal);
     }
@@ -117,15 +128,19 @@ export class ApplyFloor {
     return rows.length;
   }
 
-  /** Takes the peer's register wherever that lacks a version below the floor. Waits for as long as no peer can tell. */
+  /** Takes the peer's register wherever that lacks a write below the floor. Waits for as long as no peer can tell. */
   async #compare(rows: readonly RegisterRow[], floor: Floor, signal: AbortSignal): Promise<void> {
     const { store, timers } = this.#deps;
     for (;;) {
-      const versions = (await readRegisters(store, rows)).flatMap(({ key, register }) =>
+      const current = await readRegisters(store, rows);
+      const versions = current.flatMap(({ key, register }) =>
         register.versions.flatMap(({ dot }) => (floor.removable.includes(dot) ? { key, dot } : [])),
       );
-      if (versions.length === 0) return;
-      const answer = await this.#askPeers({ floor: floor.removable, versions }, signal);
+      const replaced = current.flatMap(({ key, register }) =>
+        replacedBelow(floor, register).map((dot) => ({ key, dot })),
+      );
+      if (versions.length + replaced.length === 0) return;
+      const answer = await this.#askPeers({ floor: floor.removable, versions, replaced }, signal);
       if (answer === "nobody" || answer?.changes.length === 0) return;
       const hasProgress = answer !== undefined && (await this.#adopt(answer, floor));
       if (!hasProgress) await timers.sleep(RETRY_MS, signal);
@@ -173,8 +188,16 @@ export class ApplyFloor {
   }
 }
 
-function isDoubtful({ versions }: Register, { removable }: Floor, isBehind: boolean): boolean {
-  const below = versions.filter(({ dot }) => removable.includes(dot));
+/** Returns the writes below the floor that only the register's context has. */
+function replacedBelow({ removable }: Floor, register: Register): readonly Dot[] {
+  const heads = Array.from(register.context, ([origin, seq]) => ({ origin, seq }));
+  return heads.filter((dot) => removable.includes(dot) && !hasDot(register, dot));
+}
+
+function isDoubtful(register: Register, floor: Floor, applied: VersionVector, isBehind: boolean): boolean {
+  if (replacedBelow(floor, register).some((dot) => !applied.includes(dot))) return true;
+  const { versions } = register;
+  const below = versions.filter(({ dot }) => floor.removable.includes(dot));
   return isBehind ? below.length > 0 : versions.length > 1 && below.some(({ value }) => value.kind === "removed");
 }
 

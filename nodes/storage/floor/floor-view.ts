@@ -46,6 +46,11 @@ export class FloorView {
     return this.#floor === undefined || this.#applied.covers(this.#floor.removable);
   }
 
+  /** The floor up to which they are gone. */
+  get applied(): VersionVector {
+    return this.#applied;
+  }
+
   /** Older nodes would keep the tombstones, and bring back what they alone have not deleted. */
   protocolMin(): number {
     return this.#floor === undefined ? 0 : FIRST_PROTOCOL_WITH.floor;

@@ -1,8 +1,8 @@
 /** The floor (`shared/floor/floor.ts`) as the merge reads it, and the local rows that say how far this node has applied it. */
 import type { Change } from "../../../shared/crdt/change.ts";
 import { documentOf } from "../../../shared/crdt/document.ts";
-import { hasDot, type Version } from "../../../shared/crdt/register.ts";
-import { decodeVersionVector, VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { hasDot, isCovered } from "../../../shared/crdt/register.ts";
+import { type Dot, decodeVersionVector, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import { FLOOR_KEY, FLOOR_NAME, FLOORS, type Floor, floorOf, isForgettableKind } from "../../../shared/floor/floor.ts";
 import { readOrigins } from "../rows/origins.ts";
@@ -40,7 +40,7 @@ export async function noteSkippedDeletes(rows: Overlay): Promise<void> {
 }
 
 /**
- * Drops from a peer's registers the versions that this node has replaced and then forgotten. A peer that is behind the
+ * Drops from a peer's registers the writes that this node has replaced and then forgotten. A peer that is behind the
  * floor would otherwise bring back a deleted tag with its answer to one lookup.
  */
 export async function withoutForgotten<Item extends { readonly change: Change }>(
@@ -50,17 +50,23 @@ export async function withoutForgotten<Item extends { readonly change: Change }>
   const floor = await readFloor(rows);
   if (floor === undefined) return items;
   const held = VersionVector.from(await readOrigins(rows));
-  const wasApplied = ({ dot }: Version): boolean => floor.known.includes(dot) && held.includes(dot);
+  const wasApplied = (dot: Dot): boolean => floor.known.includes(dot) && held.includes(dot);
   const kept: Item[] = [];
   for (const item of items) {
     const { key, register } = item.change;
-    if (!isForgettableKind(key) || !register.versions.some(wasApplied)) {
+    const heads = Array.from(register.context, ([origin, seq]) => ({ origin, seq }));
+    if (!isForgettableKind(key) || !(heads.some(wasApplied) || register.versions.some(({ dot }) => wasApplied(dot)))) {
       kept.push(item);
       continue;
     }
     const own = registerIn(key, await rows.get(keys.registerRow(key)));
-    const versions = register.versions.filter((version) => !wasApplied(version) || hasDot(own, version.dot));
-    if (versions.length > 0) kept.push({ ...item, change: { ...item.change, register: { ...register, versions } } });
+    const versions = register.versions.filter(({ dot }) => !wasApplied(dot) || hasDot(own, dot));
+    // The writer of a new version may have seen forgotten writes, and nodes that get its op keep that context.
+    const hasNews = versions.some(({ dot }) => !isCovered(dot, own.context));
+    const isForgotten = (dot: Dot): boolean => wasApplied(dot) && !isCovered(dot, own.context);
+    const seen = heads.filter((dot) => !isForgotten(dot) || (hasNews && !hasDot(register, dot)));
+    const context = new Map(seen.map(({ origin, seq }) => [origin, seq]));
+    if (versions.length > 0) kept.push({ ...item, change: { ...item.change, register: { versions, context } } });
   }
   return kept;
 }

@@ -77,7 +77,7 @@ export class MergeChange {
     const row = change.key.kind === "tag" ? this.#reader.tagRow(rowKey) : undefined;
     const before = row?.register ?? this.#reader.register(change.key);
     const after = mergeRegisters(before, change.register);
-    if (after.versions.length > 1 && this.#isPushAfterFloor(change.key, before, after)) {
+    if (this.#isPushAfterFloor(change.key, before, after)) {
       this.overwrite(change.key, EMPTY_REGISTER);
       return this.run({ change, rowKey });
     }
@@ -118,11 +118,12 @@ export class MergeChange {
     }
   }
 
-  /** Whether a write that was made after its node had forgotten the tombstone would become its sibling here. */
+  /** Whether the writer may have forgotten the tombstone, which must then remain neither as a sibling nor in the context. */
   #isPushAfterFloor(key: RegisterKey, before: Register, after: Register): boolean {
     const floor = isTombstone(before) ? floorIn(this.#rows.at(FLOOR_ROW)) : undefined;
     if (floor === undefined || !isForgettable(key, before, floor.known)) return false;
-    return after.versions.every(({ dot }) => hasDot(before, dot) || !floor.settled.includes(dot));
+    const added = after.versions.filter(({ dot }) => !hasDot(before, dot));
+    return added.length > 0 && !added.some(({ dot }) => floor.settled.includes(dot));
   }
 
   /** Sets a register below the floor without merging it. An empty one is forgotten, with its history. */

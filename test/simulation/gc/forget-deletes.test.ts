@@ -1,6 +1,7 @@
 import { describe, expect, test, vi } from "vitest";
 import { changesIn } from "../../../nodes/cluster/admission/accepted-changes.ts";
 import { LAST_DELETES } from "../../../nodes/storage/schema/keys.ts";
+import type { Register } from "../../../shared/crdt/register.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
@@ -24,21 +25,34 @@ async function started(policy: object = { forgetDeletesAfter: "10s" }) {
   return { cluster, world: cluster.world, eu, us, ap };
 }
 
-/** Evicts ap behind a cut, deletes `app:old`, and lets the others forget that. `readmit` undoes the first two. */
-async function forgottenWithoutAp() {
-  const scene = await started();
-  const { cluster, world, eu, ap } = scene;
-  const heal = cluster.isolate(ap);
-  await world.run(eu.parts.members.membership.setEvicted(ap.name, true));
-  await eu.deleteManifest("app", imageOf(OLD));
+/** Evicts `absent` behind a cut, and lets the others forget what `remove` deletes. Returns what undoes the first two. */
+async function forgetWithout(cluster: SimCluster, absent: Member, remove: () => Promise<unknown>) {
+  const { world } = cluster;
+  const { membership } = cluster.at("eu-1").parts.members;
+  const heal = cluster.isolate(absent);
+  await world.run(membership.setEvicted(absent.name, true));
+  await remove();
   await world.runFor(UNTIL_FORGOTTEN_MS);
-  expect(rowsAbout(eu, OLD)).toEqual([]);
-  const readmit = async (): Promise<void> => {
-    await world.run(eu.parts.members.membership.setEvicted(ap.name, false));
+  return async (): Promise<void> => {
+    await world.run(membership.setEvicted(absent.name, false));
     heal();
     await world.runFor(10_000);
   };
+}
+
+/** The others forget the image `app:old`. */
+async function forgottenWithoutAp() {
+  const scene = await started();
+  const { cluster, eu, ap } = scene;
+  const readmit = await forgetWithout(cluster, ap, async () => await eu.deleteManifest("app", imageOf(OLD)));
+  expect(rowsAbout(eu, OLD)).toEqual([]);
   return { ...scene, readmit };
+}
+
+async function deleteOld(member: Member): Promise<void> {
+  await member.run(
+    async ({ deleteManifest }) => await deleteManifest({ repo, reference: parseReference("old"), actor: "test" }),
+  );
 }
 
 function imageOf(layer: Buffer) {
@@ -63,10 +77,19 @@ async function served(member: Member, reference: string): Promise<string | undef
     );
 }
 
-async function versionsOf(member: Member, name: string): Promise<number> {
+async function registerOf(member: Member, name: string): Promise<Register> {
   const { reader } = member.parts.storage;
   const key = { kind: "tag", repo, tag: parseTag(name) } as const;
-  return (await member.run(async () => await reader.register(key))).versions.length;
+  return await member.run(async () => await reader.register(key));
+}
+
+async function versionsOf(member: Member, name: string): Promise<number> {
+  return (await registerOf(member, name)).versions.length;
+}
+
+/** Returns the number of origins in the tag's causal context. */
+async function writersOf(member: Member, name: string): Promise<number> {
+  return (await registerOf(member, name)).context.size;
 }
 
 /** Checks that all nodes have the same registers, and that anti-entropy had no part in that. */
@@ -146,6 +169,19 @@ describe("forgetDeletesAfter", () => {
     await expectEqual(cluster, ap);
   });
 
+  test("leaves the same register on all nodes if the node that deleted a tag pushes it again", async () => {
+    const { world, eu, us, ap } = await started();
+    vi.spyOn(ap.parts.storage.floor, "isApplied", "get").mockReturnValue(true);
+    await us.deleteManifest("app", imageOf(OLD));
+    await world.runFor(UNTIL_FORGOTTEN_MS);
+
+    // The push replaces the tombstone at ap, but has not seen eu's first push.
+    await push(us, "app:old", LATER);
+    await world.runFor(1_000);
+
+    expect(await Promise.all([eu, ap].map(async (member) => await writersOf(member, "old")))).toEqual([1, 1]);
+  });
+
   test("keeps the tombstone of an index's deleted child, without which a new node could not serve the index", async () => {
     const { world, eu, ap } = await started();
     const index = indexOf([imageOf(OLD), imageOf(KEPT)]);
@@ -167,9 +203,7 @@ describe("forgetDeletesAfter", () => {
   test("does not let retention count an image as untagged for longer than it is", async () => {
     const { cluster, world, eu } = await started();
     await world.runFor(100_000);
-    await eu.run(
-      async ({ deleteManifest }) => await deleteManifest({ repo, reference: parseReference("old"), actor: "test" }),
-    );
+    await deleteOld(eu);
     await world.runFor(UNTIL_FORGOTTEN_MS);
     expect(await versionsOf(eu, "old")).toBe(0);
     // A node that joins now never learns when the repository's last delete was.
@@ -241,6 +275,42 @@ describe("a node from before the floor", () => {
 
     expect([await served(ap, "old"), await versionsOf(ap, "old")]).toEqual([imageOf(LATER), 1]);
     await expectEqual(cluster, ap);
+  });
+
+  test("takes a later push by the node that had pushed the forgotten tag, and keeps no trace of the others", async () => {
+    const { cluster, world, eu, us, ap } = await started();
+    await push(us, "app:old", KEPT);
+    await world.runFor(1_000);
+    const readmit = await forgetWithout(cluster, ap, async () => await deleteOld(eu));
+    await push(us, "app:old", LATER);
+
+    await readmit();
+
+    expect([await served(ap, "old"), await writersOf(ap, "old")]).toEqual([imageOf(LATER), 1]);
+    await expectEqual(cluster, ap);
+  });
+
+  test("keeps the context of its unreplicated push of a forgotten tag, as an op and as a whole register", async () => {
+    const { world, eu, ap } = await forgottenWithoutAp();
+    await push(ap, "app:old", LATER);
+    const changes = await world.run(ap.node.peerService(eu.node.self).lookup(repo, parseReference("old"), SIGNAL));
+
+    await world.run(eu.parts.storage.metadata.applyRemote({ kind: "live", changes }));
+
+    expect([await writersOf(ap, "old"), await writersOf(eu, "old")]).toEqual([2, 2]);
+  });
+
+  test("cannot add forgotten writes to a tag's context by its answer to a lookup", async () => {
+    const { world, eu, us, ap } = await forgottenWithoutAp();
+    await push(us, "app:old", LATER);
+    await world.runFor(1_000);
+    const lookup = async (at: Member) =>
+      await world.run(at.node.peerService(eu.node.self).lookup(repo, parseReference("old"), SIGNAL));
+    await world.run(ap.parts.storage.metadata.applyRemote({ kind: "live", changes: await lookup(us) }));
+
+    await world.run(eu.parts.storage.metadata.applyRemote({ kind: "live", changes: await lookup(ap) }));
+
+    expect([await writersOf(ap, "old"), await writersOf(eu, "old")]).toEqual([2, 1]);
   });
 
   test("cannot bring a tag back by its answer to a lookup", async () => {

@@ -17,9 +17,11 @@ export interface _meridian_v1_ForgottenRequest_Version__Output {
 export interface ForgottenRequest {
   'floor'?: (Buffer | Uint8Array | string);
   'versions'?: (_meridian_v1_ForgottenRequest_Version)[];
+  'replaced'?: (_meridian_v1_ForgottenRequest_Version)[];
 }
 
 export interface ForgottenRequest__Output {
   'floor': (Buffer);
   'versions': (_meridian_v1_ForgottenRequest_Version__Output)[];
+  'replaced': (_meridian_v1_ForgottenRequest_Version__Output)[];
 }
