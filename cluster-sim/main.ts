@@ -11,6 +11,7 @@ import { AWAY_COUNTS } from "./away/away-run.ts";
 import { PULLS_WITHOUT_OWNER } from "./bucket/bucket-run.ts";
 import { LOSSES_JUDGED } from "./bucket/ledger.ts";
 import { MISTAKES_MADE } from "./bucket/mistakes.ts";
+import { EDGES_BEHIND, NAMES_REUSED, NODES_BEHIND, TOMBSTONES_FORGOTTEN } from "./checkers/forgetting.ts";
 import { DELTA_COUNTS } from "./edges/delta-faults.ts";
 import { FAULT_SHAPES } from "./faults/faults.ts";
 import { LAST_STEP_FAILURES, RELEASES_JUDGED } from "./immutable/immutable-run.ts";
@@ -34,6 +35,8 @@ const SEEDS_OF_REPORT = 20;
 const RELEASE_EXAMINED: Probe = "a signed release examined";
 /** So many seeds of `edges` must meet every fault of a delta. */
 const SEEDS_OF_DELTAS = 100;
+/** So many seeds with `forgetDeletesAfter`, of `edges` or of the others, must have judged all that a floor does there. */
+const SEEDS_OF_FLOORS = 10;
 
 function commit(): string {
   try {
@@ -130,6 +133,15 @@ function judgedIn({ settings }: Story): readonly string[] {
   return settings.regionSteps === undefined ? [] : [READS_JUDGED, RACES_JUDGED];
 }
 
+function judgedWithFloors(runs: readonly Story["settings"][]): readonly string[] {
+  const ofEdges = runs.filter(({ edgePlan }) => edgePlan !== undefined).length;
+  return [
+    ...(runs.length > 1 ? [TOMBSTONES_FORGOTTEN] : []),
+    ...(ofEdges >= SEEDS_OF_FLOORS ? [EDGES_BEHIND] : []),
+    ...(runs.length - ofEdges >= SEEDS_OF_FLOORS ? [NAMES_REUSED, NODES_BEHIND] : []),
+  ];
+}
+
 async function main(): Promise<number> {
   const options = parseRunOptions(process.argv.slice(2));
   if (options.isHelp) {
@@ -141,10 +153,12 @@ async function main(): Promise<number> {
   const sums: Sums = { virtualMs: 0, ops: 0, agreed: [], requests: new Map(), probes: new Map() };
   let runsWithJobs = 0;
   let runsWithDeltas = 0;
+  const withFloors: Story["settings"][] = [];
   const mustJudge = new Set<string>();
   for await (const { spec, outcome } of runAll(options)) {
     if (outcome.story.settings.buildMs !== undefined) runsWithJobs += 1;
     if (outcome.story.settings.edgePlan?.deltaFaults !== undefined) runsWithDeltas += 1;
+    if (outcome.story.settings.forgetDeletesAfter !== undefined) withFloors.push(outcome.story.settings);
     // A story file is about one failure, and need not meet all that a sweep must.
     if (!("file" in spec)) for (const name of judgedIn(outcome.story)) mustJudge.add(name);
     add(sums, outcome);
@@ -162,7 +176,7 @@ async function main(): Promise<number> {
   summarise(sums, performance.now() - startedMs);
   const isVacuous = runsWithJobs > 1 && !sums.probes.has(RELEASE_EXAMINED);
   if (isVacuous) console.log("FAILED: no release job has succeeded during the faults, so none was examined");
-  const unjudged = [...mustJudge].filter((name) => !sums.requests.has(name));
+  const unjudged = [...mustJudge, ...judgedWithFloors(withFloors)].filter((name) => !sums.requests.has(name));
   for (const name of unjudged) console.log(`FAILED: no ${name}`);
   const unseen = runsWithDeltas < SEEDS_OF_DELTAS ? [] : DELTA_COUNTS.filter((name) => !sums.requests.has(name));
   for (const name of unseen) console.log(`FAILED: no ${name}`);

@@ -29,6 +29,17 @@ export function isHeldByClock(node: NodeHealth): boolean {
   return node.health().checks.some(({ name, isPassing }) => name === "clock" && !isPassing);
 }
 
+/**
+ * Healing leaves clocks wrong. Such a node cannot restore a deleted image that a tag needs, and collection rightly waits
+ * for it. Returns whether there was one.
+ */
+export function correctClocks(hosts: readonly ClockHost[]): boolean {
+  if (!hosts.some(({ node }) => node !== undefined && isHeldByClock(node))) return false;
+  const latestMs = Math.max(...hosts.map(({ clock }) => clock.wallMs()));
+  for (const { clock } of hosts) clock.shift(latestMs - clock.wallMs());
+  return true;
+}
+
 /** `undefined` when either answer is acceptable: near the limit, or when it depends on which lost nodes count. */
 function isClockWrong(host: ClockHost, hosts: readonly ClockHost[]): boolean | undefined {
   if (host.clock.wallMs() < CLOCK_EARLIEST_MS) return true;

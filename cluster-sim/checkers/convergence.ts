@@ -13,7 +13,7 @@ import type { Node } from "../../nodes/node.ts";
 import type { NodeReport } from "../../nodes/ports/peers.ts";
 import type { NodeId } from "../../shared/cluster/identity.ts";
 import { encodeRegister } from "../../shared/crdt/change.ts";
-import { isRetentionDelete, repeatsOf, targetOf } from "../../shared/crdt/register.ts";
+import { isRetentionDelete, type Register, repeatsOf, targetOf } from "../../shared/crdt/register.ts";
 import { TAG_HISTORY_MOVES_MAX } from "../../shared/limits.ts";
 import { type Digest, digestOf } from "../../shared/oci/digest.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
@@ -67,6 +67,7 @@ export class Convergence {
     }
     for (const difference of differences) findings.add("I1 convergence", difference);
     for (const { name, node } of hosts) {
+      if (node !== undefined) await this.#checkRegisters(name, node);
       for (const lag of node === undefined ? [] : (await reportOf(node)).lag) {
         if (lag.pendingOps > 0) findings.add("I22 liveness", `${name} lacks ${lag.pendingOps} ops of ${lag.source}`);
       }
@@ -196,7 +197,8 @@ export class Convergence {
       const register = await registerAt(node, key);
       if (register === undefined) continue;
       const isEqual = Buffer.compare(encodeRegister(register), encodeRegister(oracle.register(key))) === 0;
-      findings.expect(isEqual, "I2 strong eventual consistency", () => `${name}: ${keyNameOf(key)} is another`);
+      const what = (): string => `${name}: ${keyNameOf(key)} is ${tell(register)}, not ${tell(oracle.register(key))}`;
+      findings.expect(isEqual, "I2 strong eventual consistency", what);
     }
   }
 
@@ -223,7 +225,7 @@ export class Convergence {
    */
   async #checkHistories(name: string, node: Node): Promise<void> {
     const { oracle, findings } = this.#deps;
-    for (const key of oracle.tagKeys()) {
+    for (const key of oracle.tagKeys().filter((one) => oracle.movesOf(one).length > 0)) {
       const moves = await node.operations.listHistory(key.repo, key.tag);
       const told = new Set(moves.map(({ at }) => at));
       const oldest = moves.length < TAG_HISTORY_MOVES_MAX ? undefined : moves.at(-1)?.at;
@@ -314,6 +316,11 @@ export class Convergence {
       }
     }
   }
+}
+
+function tell({ versions, context }: Register): string {
+  const seen = [...context].map(([origin, seq]) => nameOf({ origin, seq }));
+  return `[${versions.map(({ dot, value }) => `${value.kind} ${nameOf(dot)}`).join(", ")}] after [${seen.join(", ")}]`;
 }
 
 /** Ignores that a parked origin or a repository has gone since it was listed. */

@@ -58,8 +58,10 @@ export class Honesty {
       const what = (): string => `${host.name} shows ${nameOf(dot)} in ${keyNameOf(key)}, and says it does not hold it`;
       this.#findings.expect(held.includes(dot), "I5 vector honesty", what);
     }
-    for (const { version } of this.#oracle.writesTo(key)) {
+    for (const written of this.#oracle.writesTo(key)) {
+      const { version } = written;
       if (!held.includes(version.dot) || isCovered(version.dot, register.context)) continue;
+      if (this.#oracle.isForgotten(written)) continue;
       // The node also says that its version can't apply the op.
       if (host.hasNotApplied(version.dot)) continue;
       const what = `${host.name} says it holds ${nameOf(version.dot)}, and ${keyNameOf(key)} has not heard of it`;

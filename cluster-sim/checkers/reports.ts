@@ -87,7 +87,7 @@ export class Reports {
 
   /** Has the nodes compared. None may be called different, and an equal one has shown nothing that is not here. */
   async checkVerdicts({ host, repo, tag }: Asked, { node, signal }: Request): Promise<void> {
-    const { hosts, findings } = this.#deps;
+    const { hosts, oracle, findings } = this.#deps;
     const key = { kind: "tag", repo, tag } as const;
     const shown = this.#shownOf(key);
     const verified = await node.operations.verifyState.run(VERIFY_MS, signal);
@@ -100,7 +100,7 @@ export class Reports {
       findings.expect(verdict !== "different", "reports are true", () => told);
       const peer = hosts.find((one) => one.name === name);
       if (verdict !== "equal" || peer === undefined) continue;
-      for (const { version } of shown.get(peer) ?? []) {
+      for (const { version } of shown.get(peer)?.filter((written) => !oracle.isForgotten(written)) ?? []) {
         const what = (): string => `${told}, and lacks ${nameOf(version.dot)} of ${keyNameOf(key)}`;
         findings.expect(isCovered(version.dot, context), "reports are true", what);
       }

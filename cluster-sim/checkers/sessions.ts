@@ -69,7 +69,7 @@ export class Sessions {
   /** Checks a write that was acknowledged at `node`, which had shown `before` when the request began. */
   wrote(node: string, key: RegisterKey, written: Written, before: readonly Written[]): void {
     for (const earlier of before) {
-      if (earlier === written || hasSeen(written, earlier.version.dot)) continue;
+      if (earlier === written || hasSeen(written, earlier.version.dot) || this.#oracle.isForgotten(earlier)) continue;
       const what = `${keyNameOf(key)}: ${nameOf(written.version.dot)} has not seen ${nameOf(earlier.version.dot)}`;
       this.#findings.add("I8 causality", `${node} had shown what it overwrote: ${what}`);
     }

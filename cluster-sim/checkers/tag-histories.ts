@@ -2,6 +2,7 @@
  * Checks I2 for the histories of tags, when everything is healed: all nodes show the same moves, however late they
  * joined and however long they were away. Unless a disk was lost, these are the last writes that the oracle knows, and
  * no node claims a gap. A write that only a lost disk had may be missing, but then the history says so.
+ * If a tag was pushed again while its delete was being forgotten, some nodes may still show its earlier moves.
  */
 import type { Node } from "../../nodes/node.ts";
 import { TAG_HISTORY_MOVES_MAX } from "../../shared/limits.ts";
@@ -40,12 +41,17 @@ export async function checkTagHistories(deps: TagHistoriesDeps): Promise<void> {
 
 async function faultsIn(deps: TagHistoriesDeps): Promise<readonly string[]> {
   const faults: string[] = [];
-  for (const key of deps.oracle.tagKeys()) {
+  const { oracle } = deps;
+  for (const key of oracle.tagKeys().filter((one) => oracle.movesOf(one).length > 0)) {
+    const forgotten = oracle.writesTo(key).filter((write) => oracle.isForgotten(write));
     let first: Shown | undefined;
     for (const { name, node } of deps.hosts) {
       if (node === undefined) continue;
-      const moves = await node.operations.listHistory(key.repo, key.tag);
-      const lines = moves.map(({ at, author, from, to, outcome }) => [at, author.node, from, to, outcome].join(" "));
+      const listed = await node.operations.listHistory(key.repo, key.tag);
+      const moves = listed.filter(({ at }) => !forgotten.some(({ version }) => version.hlc === at));
+      const lines = moves.map(({ at, author, from, to, outcome }) =>
+        [at, author.node, to, ...(forgotten.length === 0 ? [from, outcome] : [])].join(" "),
+      );
       first ??= { name, lines };
       const fault = differenceOf(lines, first) ?? faultOf(deps, key, moves);
       if (fault !== undefined) faults.push(`${name}: the history of ${keyNameOf(key)} ${fault}`);

@@ -4,6 +4,7 @@
  * over, the edges and the export's target must come to hold what the hub shows, and the edges must serve it offline.
  */
 import { parseReference, parseRepositoryName, parseTag } from "../../shared/oci/reference.ts";
+import { awaitLastFloor, checkRowsBounded, countForgetting } from "../checkers/forgetting.ts";
 import type { NodeHost } from "../host/node-host.ts";
 import { type EdgePlan, type EdgeStep, isFault } from "../model/edge-plan.ts";
 import type { RunOutcome, Telling } from "../report/outcome.ts";
@@ -65,7 +66,9 @@ export class EdgesRun {
 
   async play(): Promise<RunOutcome> {
     const outcome = await this.#run.outcomeOf(this.#phases());
-    return { ...outcome, ops: this.#checking.hub.oracle.size, agreedAfterMs: this.#agreedAfterMs };
+    const { oracle } = this.#checking.hub;
+    const requests = { ...outcome.requests, ...countForgetting(oracle, this.#run.deps.probes) };
+    return { ...outcome, requests, ops: oracle.size, agreedAfterMs: this.#agreedAfterMs };
   }
 
   async #phases(): Promise<void> {
@@ -75,6 +78,7 @@ export class EdgesRun {
     const begun = await run.begin(this.#plan.steps, async (step) => await this.#perform(step));
     if (run.isClean()) await Promise.all(begun);
     for (const faults of this.#deltaFaults) await faults.stop();
+    if (run.isClean() && run.deps.settings.forgetDeletesAfter !== undefined) await this.#forgetAll();
     if (run.isClean()) await this.#converge();
     if (run.isClean()) await this.#waitHealed();
     if (!run.isClean()) return;
@@ -87,7 +91,8 @@ export class EdgesRun {
     await Promise.all(this.#hosts.map(async (host) => await host.start()));
     await world.delay(MEET_MS);
     const rule = { match: "shop/**", to: "https://target.test/mirror" };
-    const text = JSON.stringify({ exports: [this.#plan.stripsPrefix ? { ...rule, stripPrefix: "shop" } : rule] });
+    const exports = [this.#plan.stripsPrefix ? { ...rule, stripPrefix: "shop" } : rule];
+    const text = JSON.stringify({ exports, forgetDeletesAfter: this.#run.deps.settings.forgetDeletesAfter });
     await this.#hosts[0]?.ask(async ({ operations }) => await operations.applyPolicy.run({ text, actor: "operator" }));
     for (const { host, link } of this.#sites) {
       link.routeTo(serverOn(world.prngFor(`route of ${host.name}`).pick(this.#hosts)));
@@ -131,6 +136,12 @@ export class EdgesRun {
       });
     }
     return await host.ask(async (node) => await write(node, kind, step, release));
+  }
+
+  async #forgetAll(): Promise<void> {
+    const deps = { ...this.#checking, hosts: this.#hosts, oracle: this.#checking.hub.oracle };
+    await awaitLastFloor(deps);
+    if (this.#run.isClean()) await checkRowsBounded(deps);
   }
 
   async #converge(): Promise<void> {

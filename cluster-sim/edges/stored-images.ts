@@ -5,6 +5,7 @@
  * therefore matched with the oldest write at the hub that explains it, and these writes must be in order.
  */
 import type { Digest } from "../../shared/oci/digest.ts";
+import { EDGES_BEHIND } from "../checkers/forgetting.ts";
 import { keyNameOf, type TagKey } from "../model/oracle.ts";
 import type { Checking } from "./checking.ts";
 import { type EdgeStore, imageName } from "./edge-store.ts";
@@ -37,6 +38,8 @@ export class StoredImages {
     const what = `${edge.describe(key)}, and was ${imageName(before)}`;
     note(edge.host.name, what);
     count(digest === undefined ? "checked deletes" : "checked moves");
+    const writes = hub.oracle.writesTo(key);
+    if (digest === undefined && writes.every((write) => hub.oracle.isForgotten(write))) count(EDGES_BEHIND);
 
     const cause = hub.explain(key, digest, since);
     this.#tags.set(keyNameOf(key), { digest, since: cause?.hlc ?? since });

@@ -10,6 +10,7 @@ import { unreachable } from "../../shared/invariant.ts";
 import type { Build } from "../host/builds.ts";
 import type { NodeHost } from "../host/node-host.ts";
 import type { Lie } from "../host/service-wrappers.ts";
+import { FORGETTING_MS } from "../model/forgotten-writes.ts";
 import type { Probes } from "../model/probes.ts";
 import { type FaultKind, MEMBER_FAULT_KINDS, PROCESS_FAULT_KINDS, type Settings } from "../model/settings.ts";
 import { PLANES, type Plane } from "../network/sim-link.ts";
@@ -90,6 +91,9 @@ export type Fault =
 
 /** No fault begins before the nodes have met once. */
 const BEGIN_MS = 2_000;
+const LENGTHS_MS = [300, 2_000, 8_000, 20_000, 45_000];
+/** A floor rises only while all members answer. */
+const LENGTHS_WITH_FLOORS_MS = [300, 1_000, 2_000, 4_000, 8_000];
 /** Longer than a core may take to agree. The run heals the cut when it has. */
 const OUTSIDE_MS_MAX = 60_000;
 /** Time from the end of one version to the start of the other. */
@@ -105,14 +109,17 @@ const DOWN_MS = [50, 700, 4_000, 15_000] as const;
  */
 export function planFaults(
   prng: Prng,
-  { places, faults, outsider, faultEveryMs, safetyMs }: Settings,
+  { places, faults, outsider, faultEveryMs, safetyMs, forgetDeletesAfter }: Settings,
 ): readonly Fault[] {
   const plan: Fault[] = [];
   if (faults.length === 0) return plan;
   const names = places.map(({ name }) => name);
+  const lengthsMs = forgetDeletesAfter === undefined ? LENGTHS_MS : LENGTHS_WITH_FLOORS_MS;
   for (let atMs = BEGIN_MS; atMs < safetyMs; atMs += 2 * faultEveryMs * prng.fraction()) {
-    const forMs = Math.min(prng.pick([300, 2_000, 8_000, 20_000, 45_000]) * (0.5 + prng.fraction()), safetyMs - atMs);
-    plan.push(...drawFault(prng, prng.pick(faults), names, { atMs, forMs }));
+    const forMs = Math.min(prng.pick(lengthsMs) * (0.5 + prng.fraction()), safetyMs - atMs);
+    const kind = prng.pick(faults);
+    if (kind === "evict in cut" && atMs + FORGETTING_MS + forMs > safetyMs) continue;
+    plan.push(...drawFault(prng, kind, names, { atMs, forMs }));
   }
   if (outsider !== undefined) {
     const span = { atMs: safetyMs * (1 - prng.fraction() / 4), forMs: safetyMs + OUTSIDE_MS_MAX };
@@ -129,6 +136,8 @@ function drawFault(prng: Prng, kind: FaultKind, names: readonly NodeId[], span: 
       return drawCut(prng, names, span);
     case "restart in cut":
       return drawRestartInCut(prng, names, span);
+    case "evict in cut":
+      return drawEvictionInCut(prng, names, span);
     case "slow": {
       const [source, target] = shuffled(prng, names);
       if (source === undefined || target === undefined) return [];
@@ -178,6 +187,14 @@ function drawRestartInCut(prng: Prng, names: readonly NodeId[], span: Span): rea
   if (cut === undefined || cut.lines.length === 0) return cuts;
   const inside = { atMs: cut.atMs + (prng.fraction() * cut.forMs) / 4, forMs: cut.forMs / 4 };
   return [...cuts, ...drawFault(prng, prng.pick(["crash", "exit", "stop"]), prng.pick(cut.lines), inside)];
+}
+
+/** A node is cut off and evicted, so that the others go on without it. Its clients stay. */
+function drawEvictionInCut(prng: Prng, names: readonly NodeId[], { atMs, forMs }: Span): readonly Fault[] {
+  const cut = { atMs, forMs: FORGETTING_MS + forMs };
+  // It is admitted again before or after the cut has healed.
+  const eviction = drawMemberFault(prng, "evict", names, { atMs, forMs: cut.forMs + prng.integer(-1_500, 1_500) });
+  return [{ kind: "cut", shape: "isolated", ...cut, lines: bothWays([eviction.node], names) }, eviction];
 }
 
 export function tellFault(fault: Fault): string {

@@ -1,9 +1,11 @@
 /** Draws the scenario `edges`. Few tags, so that pushes, rollbacks and deletes of one collide. */
 import type { NodeId } from "../../shared/cluster/identity.ts";
 import type { Prng } from "../prng.ts";
+import { FORGETTING_MS } from "./forgotten-writes.ts";
 
 const WRITES = ["push", "push", "push", "push-signed", "push-signed", "push-untagged"] as const;
-const EDITS = ["sign", "promote", "promote", "rollback", "rollback", "delete-tag", "delete-image"] as const;
+const DELETES = ["delete-tag", "delete-image"] as const;
+const EDITS = ["sign", "promote", "promote", "rollback", "rollback", ...DELETES] as const;
 const READS = ["head", "pull", "pull-digest", "wait", "wait-digest", "sync"] as const;
 /** `stale` cuts a node off, and later fails the edge over to it. `balance` sends each request to any node. */
 const LINK_FAULTS = ["failover", "stale", "balance", "offline", "slow"] as const;
@@ -46,15 +48,18 @@ export function isFault(kind: EdgeStep["kind"]): kind is EdgeFault {
   return FAULTS.some((fault) => fault === kind);
 }
 
-export function planEdges(prng: Prng, nodes: readonly NodeId[], safetyMs: number): EdgePlan {
+export function planEdges(prng: Prng, nodes: readonly NodeId[], safetyMs: number, forgets: boolean): EdgePlan {
   const filters = [{}, prng.pick<EdgeFilter>([{ tags: "v*" }, { newest: 2 }, { tags: "v*", newest: 1 }])];
-  const faults = ["stale", "slow", ...FAULTS.filter(() => prng.chance(0.5))] as const;
+  const drawn = ["stale", "slow", ...FAULTS.filter(() => prng.chance(0.5))] as const;
+  // A floor rises only while the hub is healthy.
+  const faults = forgets ? [...drawn, ...drawn.map(() => "offline" as const)] : drawn;
+  const edits = forgets ? [...EDITS, ...DELETES, ...DELETES] : EDITS;
   const firstImage = prng.integer(0, 59);
   const steps: EdgeStep[] = [];
   const pushes: Pick<EdgeStep, "repo" | "tag" | "image">[] = [];
   for (let atMs = 0; atMs < safetyMs; atMs += prng.integer(0, prng.chance(0.3) ? 50 : 1_400)) {
     const isDue = atMs >= pushes.length * PUSH_EVERY_MS;
-    const kinds = isDue ? WRITES : prng.pick([EDITS, READS, faults]);
+    const kinds = isDue ? WRITES : prng.pick([edits, READS, faults]);
     const kind = prng.pick<EdgeStep["kind"]>(kinds);
     const tag = prng.pick(["v1", "v1", "v1", "v1", "v2", "v3", "latest"]);
     if (isDue) {
@@ -62,7 +67,7 @@ export function planEdges(prng: Prng, nodes: readonly NodeId[], safetyMs: number
     }
     const subject = prng.pick(pushes.slice(isDue || prng.chance(0.4) ? -1 : -5));
     const where = { node: prng.pick(nodes), edge: prng.integer(0, filters.length - 1) };
-    const forMs = prng.integer(1_000, 6_000);
+    const forMs = prng.integer(1_000, 6_000) + (forgets && kind === "offline" ? FORGETTING_MS : 0);
     steps.push({ atMs, kind, ...where, ...subject, ...(kind === "promote" ? { tag } : {}), forMs });
   }
   const plan = { filters, every: prng.pick(["5s", "30s"]), stripsPrefix: prng.chance(0.5), steps };

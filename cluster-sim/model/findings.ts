@@ -26,6 +26,8 @@ export type Invariant =
   | "I28 regional visibility"
   | "I29 one winner"
   | "I30 a release keeps its digest"
+  | "I31 bounded rows"
+  | "a floor rises in two steps"
   | "counters agree"
   | "staleness as told"
   | "reports are true"

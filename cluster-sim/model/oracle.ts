@@ -2,7 +2,7 @@
  * Reference model that the nodes are compared with. It keeps the exact bytes of every op that any node has made
  * durable, and derives the state of each register from one rule: a version stays exactly when no other op had seen it.
  * It has no order of arrival, no version vector, no session and no merge, so it can't share a bug with the code that
- * has them. Of the production code it uses only the encoding.
+ * has them. Of the production code it uses only the encoding. Ops below a floor may be left out: `forgotten-writes.ts`.
  */
 import { hash } from "node:crypto";
 import { type Change, decodeOp, dotOf, encodeKey, encodeRegister } from "../../shared/crdt/change.ts";
@@ -16,8 +16,10 @@ import {
 import { nameInScope, scopeOf } from "../../shared/crdt/register-kinds.ts";
 import { compareDots, type Dot } from "../../shared/crdt/version-vector.ts";
 import { ByteReader } from "../../shared/encoding/bytes.ts";
+import { FLOOR_KEY, type Floor } from "../../shared/floor/floor.ts";
 import { algorithmOf, type Digest, digestOf, isDigest } from "../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../shared/oci/reference.ts";
+import { ForgottenWrites, floorIn } from "./forgotten-writes.ts";
 
 const LOG_LETTER = "q".charCodeAt(0);
 const SELF_LETTER = "I".charCodeAt(0);
@@ -86,6 +88,9 @@ export class Oracle {
   readonly #byKey = new Map<string, Written[]>();
   /** Ops that were lost with the only disk that held them. One that turns up after all is known again. */
   readonly #lost = new Map<string, Written>();
+  readonly #forgotten = new ForgottenWrites(fold);
+  /** Caches `floor()`. */
+  #floor: { readonly current: Floor | undefined } | undefined;
 
   /** Takes in an op. `isSame` is false when the same dot was seen before with other bytes. */
   learn(bytes: Uint8Array): { readonly dot: Dot; readonly isNew: boolean; readonly isSame: boolean } {
@@ -116,6 +121,7 @@ export class Oracle {
       if (left.length === 0) this.#byKey.delete(name);
       else this.#byKey.set(name, left);
     }
+    this.#floor = undefined;
     return gone.length;
   }
 
@@ -127,7 +133,7 @@ export class Oracle {
   /** The writes of a tag that its history lists, the latest first: of those that repeat one move, only the latest. */
   movesOf(key: TagKey): readonly Written[] {
     const repeated = new Set<string>();
-    const latestFirst = this.writesTo(key).toSorted(({ version: left }, { version: right }) =>
+    const latestFirst = this.#remembered(key).toSorted(({ version: left }, { version: right }) =>
       left.hlc === right.hlc ? compareDots(right.dot, left.dot) : Number(right.hlc - left.hlc),
     );
     return latestFirst.filter(({ version: { value } }) => {
@@ -153,6 +159,10 @@ export class Oracle {
     this.#byDot.set(nameOf(written.version.dot), written);
     const name = keyNameOf(written.key);
     this.#byKey.set(name, [...(this.#byKey.get(name) ?? []), written]);
+    if (name !== keyNameOf(FLOOR_KEY)) return;
+    this.#floor = undefined;
+    const raised = this.floor();
+    if (raised !== undefined) this.#forgotten.raise(raised, this.#byKey.values());
   }
 
   get size(): number {
@@ -187,24 +197,31 @@ export class Oracle {
 
   /** The state of a register after all ops on it. */
   register(key: RegisterKey): Register {
+    return fold(this.#remembered(key));
+  }
+
+  /** The floor of tombstones when everything has arrived. */
+  floor(): Floor | undefined {
+    this.#floor ??= { current: floorIn(fold(this.writesTo(FLOOR_KEY))) };
+    return this.#floor.current;
+  }
+
+  isForgotten(write: Written): boolean {
+    return this.#forgotten.has(write, this.writesTo(write.key), this.floor());
+  }
+
+  #remembered(key: RegisterKey): readonly Written[] {
     const writes = this.writesTo(key);
-    const context = new Map<Dot["origin"], number>();
-    // What an op had seen counts even when the seen op is lost.
-    for (const write of writes) {
-      for (const [origin, seq] of write.context) context.set(origin, Math.max(seq, context.get(origin) ?? 0));
-    }
-    const versions = writes
-      .filter((write) => !writes.some((other) => other !== write && hasSeen(other, write.version.dot)))
-      .map(({ version }) => version)
-      .toSorted((left, right) => compareDots(left.dot, right.dot));
-    return { versions, context };
+    return this.floor() === undefined ? writes : writes.filter((write) => !this.isForgotten(write));
   }
 
   /** What `NodeReport.stateHash` must be at a node that holds everything. */
   stateHash(): string {
     let sum = 0n;
     for (const key of this.keys()) {
-      const bytes = Buffer.concat([encodeKey(key), encodeRegister(this.register(key))]);
+      const register = this.register(key);
+      if (register.versions.length === 0) continue;
+      const bytes = Buffer.concat([encodeKey(key), encodeRegister(register)]);
       sum = (sum + BigInt(`0x${hash("sha256", bytes, "hex").slice(0, 32)}`)) % STATE_SUM_MODULUS;
     }
     return sum.toString(16).padStart(32, "0");
@@ -260,6 +277,19 @@ export class Oracle {
     if (later.some(({ bytes }) => Buffer.from(bytes).includes(digest))) return false;
     return later.every(({ bytes }) => decodeOp(bytes).content !== undefined) ? true : undefined;
   }
+}
+
+function fold(writes: readonly Written[]): Register {
+  const context = new Map<Dot["origin"], number>();
+  // What an op had seen counts even when the seen op is lost.
+  for (const write of writes) {
+    for (const [origin, seq] of write.context) context.set(origin, Math.max(seq, context.get(origin) ?? 0));
+  }
+  const versions = writes
+    .filter((write) => !writes.some((other) => other !== write && hasSeen(other, write.version.dot)))
+    .map(({ version }) => version)
+    .toSorted((left, right) => compareDots(left.dot, right.dot));
+  return { versions, context };
 }
 
 /** Whether the writer of `write` had seen the op `dot`. False for the dot of `write` itself. */

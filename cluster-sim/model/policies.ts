@@ -27,7 +27,14 @@ export function restrictionsOf(settings: Places): { readonly barred: string | un
 }
 
 /** Returns the same policy for the same number. */
-export function policyOf(number: number, settings: Places): PolicyDocument {
+export function policyOfRun(number: number, settings: Settings): PolicyDocument {
+  const { buildMs, operatorMs, forgetDeletesAfter } = settings;
+  if (buildMs !== undefined) return policyOfBuilds(number, settings);
+  if (forgetDeletesAfter === undefined) return policyOf(number, settings);
+  return { ...(operatorMs === undefined ? {} : policyOf(number, settings)), forgetDeletesAfter };
+}
+
+function policyOf(number: number, settings: Places): PolicyDocument {
   const prng = new Prng(number);
   const regions = regionsOf(settings);
   const { barred, concern } = restrictionsOf(settings);
@@ -50,7 +57,7 @@ export function policyOf(number: number, settings: Places): PolicyDocument {
   };
 }
 
-export function policyOfBuilds(number: number, settings: Places): PolicyDocument {
+function policyOfBuilds(number: number, settings: Places): PolicyDocument {
   const { barred } = restrictionsOf(settings);
   // The number chooses the variants. Their periods differ, so that successive policies combine them in many ways.
   const isEager = number % 2 === 0;

@@ -17,6 +17,7 @@ const LOGGED = {
   "not every member has confirmed that this node's data is up to date: continuing under a new origin":
     "an origin sealed on suspicion",
   "emptying the op log of a former origin": "a former origin's log emptied",
+  "dropped what the cluster has deleted and forgotten": "forgotten writes dropped after a return",
   "fenced: this node accepts no more writes until it is restarted": "a fence",
   "a peer sent wrong bytes for a blob": "a wrong copy dropped",
   "could not fetch a blob": "a blob not to be had",
@@ -72,7 +73,11 @@ export type Probe =
   | (typeof COUNTED)[keyof typeof COUNTED];
 
 /** Probes that are not required: hundreds of seeds may miss the short sessions, and a swarm runs no collection. */
-export const RARE_PROBES: readonly Probe[] = ["a crash during a catch-up", "a former origin's log emptied"];
+export const RARE_PROBES: readonly Probe[] = [
+  "a crash during a catch-up",
+  "a former origin's log emptied",
+  "forgotten writes dropped after a return",
+];
 
 /** A long list of seeds must hit each of these, unless it is rare. */
 export const PROBES: readonly Probe[] = [...SEEN, ...Object.values(LOGGED), ...Object.values(COUNTED)];

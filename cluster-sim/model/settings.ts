@@ -53,6 +53,7 @@ export const SCENARIOS = [
   "immutable",
   "bucket",
   "away",
+  "forgetting",
   "sessions",
   "lite",
   "performance",
@@ -72,6 +73,7 @@ export type MemberFaultKind = (typeof MEMBER_FAULT_KINDS)[number];
 export type FaultKind =
   | "cut"
   | "restart in cut"
+  | "evict in cut"
   | "slow"
   | "crash"
   | "exit"
@@ -145,6 +147,8 @@ export type Settings = {
   readonly bucketPlan?: BucketPlan;
   /** The steps of the scenario `away`. Its faults of processes and members are the story's. */
   readonly awayPlan?: AwayPlan;
+  /** The key of every policy of the run. At the end, tombstones must be gone. */
+  readonly forgetDeletesAfter?: string;
   /** Whether the cluster counts as upgraded, so that without a policy blobs move only when they are pulled. */
   readonly isUpgraded?: boolean;
   /** Keys of every node's configuration. With `gc.grace`, garbage must be gone at the end. */
@@ -188,6 +192,8 @@ const FAULTS: Readonly<Record<Scenario, readonly FaultKind[]>> = {
   immutable: [],
   bucket: [],
   away: [],
+  // Stands for one of `WITH_FLOORS`.
+  forgetting: [],
   cuts: ["cut", "slow"],
   weather: ["weather", "stall", "reset", "cut"],
   disks: ["ailment", "ailment", "rot", "crash"],
@@ -291,12 +297,24 @@ const WORK_ALWAYS: readonly WorkKind[] = ["push-image", "push-image", "read-tag"
 /** Work of runs that test how deletes and pushes meet. */
 const DELETING: readonly WorkKind[] = ["push-image", "move-tag", "delete-manifest", "delete-tag", "read-tag"];
 
+/** Faults after which a node may be behind a floor. */
+const RETURNS: readonly FaultKind[] = ["evict in cut", "evict in cut", "restore", "restore", "wipe", "leave"];
+
 /** Scenarios with collection or retention. In a share of their seeds, clean-up soon goes on without a silent member. */
 const WITH_ABSENCES: readonly Scenario[] = ["swarm", "garbage", "lifecycle", "promotions", "in-use", "bucket"];
 const ABSENCES_SHARE = 0.4;
 
-export function drawSettings(prng: Prng, scenario: Scenario, safetyMs: number): Settings {
-  const settings = drawScenario(prng, scenario, safetyMs);
+/** Scenarios in which a share of the seeds forget deletes. */
+export const WITH_FLOORS: readonly Scenario[] = ["outages", "restores", "versions", "garbage", "edges"];
+const FLOORS_SHARE = 0.25;
+/** A shorter run ends before a node returns from before a floor. */
+const FLOORS_MS_MIN = 30_000;
+
+export function drawSettings(prng: Prng, scenario: Scenario, safetyMs: number, mustForget = false): Settings {
+  const drawn = drawScenario(prng, scenario, mustForget ? Math.max(safetyMs, FLOORS_MS_MIN) : safetyMs);
+  const mayForget = WITH_FLOORS.includes(scenario) && safetyMs >= FLOORS_MS_MIN;
+  const forgets = mustForget || (mayForget && prng.branch("floors").chance(FLOORS_SHARE));
+  const settings = forgets ? { ...drawn, ...drawForgetting(prng.branch("forgetting"), drawn) } : drawn;
   if (!WITH_ABSENCES.includes(scenario) || !prng.branch("absences").chance(ABSENCES_SHARE)) return settings;
   return { ...settings, config: { ...settings.config, gc: { ...settings.config?.gc, absentAfter: "1s" } } };
 }
@@ -452,6 +470,27 @@ function drawGarbage(prng: Prng, { work, faults, places }: Settings): Partial<Se
     work: [...work, "move-tag", "pull", ...Array.from({ length: 8 }, () => "delete-manifest" as const)],
     images: prng.pick([4, 12]),
     watchMs: 1_500,
+  };
+}
+
+/** Short periods, and so many names and deletes that some stay deleted for longer. */
+function drawForgetting(prng: Prng, { config, faults, places, work }: Settings): Partial<Settings> {
+  // Collection would wait for ever: for a member that never returns, and for the seed at a moved node's old address.
+  const own = faults.filter((kind) => kind !== "die" && kind !== "move");
+  const returns = [prng.pick(RETURNS), prng.pick(RETURNS), prng.pick(RETURNS)];
+  const isLossy = [...own, ...returns].some((kind) => losesData(kind));
+  return {
+    forgetDeletesAfter: prng.pick(["1s", "1s", "3s"]),
+    config: { ...config, gc: { ...config?.gc, enabled: true, interval: prng.pick(["1s", "1500ms"]) } },
+    // The barriers take most of the processor time, and grow with the square of the nodes.
+    places: places.slice(0, prng.pick([3, 3, 3, 4])),
+    auditPeriodMs: prng.pick([2_000, 5_000]),
+    faults: [...own, ...own.flatMap(() => prng.pick(returns))],
+    faultEveryMs: prng.pick([4_000, 7_000]),
+    work: [...work.filter((kind) => kind !== "push-large" || !isLossy), ...DELETING, "delete-tag", "delete-manifest"],
+    thinkMs: prng.pick([600, 1_500]),
+    tags: prng.pick([3, 6, 10]),
+    images: prng.pick([6, 12]),
   };
 }
 

@@ -4,6 +4,7 @@
  */
 import type { NodeId } from "../../shared/cluster/identity.ts";
 import { parseRepositoryName, parseTag, type RepositoryName, type Tag } from "../../shared/oci/reference.ts";
+import type { Prng } from "../prng.ts";
 import type { World } from "../world.ts";
 import { type Settings, WORK_KINDS } from "./settings.ts";
 
@@ -95,6 +96,30 @@ export type WorkStep = {
 const NEW_IMAGES_FROM = 1_000;
 
 type ClientProfile = Pick<Settings, "thinkMs" | "loyalty"> & { readonly work: readonly RequestKind[] };
+
+/** A restored node answers the lookups of its peers from its backup for about this long. */
+const STALE_MS = 600;
+const STALE_READ_EVERY_MS = 120;
+
+/** Plans reads of every tag at the other nodes, from each time at which a node starts from a backup. */
+export function planReadsAtReturns(
+  prng: Prng,
+  returns: readonly Pick<WorkStep, "node" | "atMs">[],
+  { places, tags }: Settings,
+): readonly WorkStep[] {
+  const steps: WorkStep[] = [];
+  const repo = parseRepositoryName("shop/app1");
+  for (const [index, { node: restored, atMs: startMs }] of returns.entries()) {
+    const others = places.filter(({ name }) => name !== restored);
+    for (let number = 1; number <= tags; number += 1) {
+      const read = { client: `reader ${index}.${number}`, kind: "read-tag", repo, number, skipsKnown: false } as const;
+      for (let atMs = startMs; atMs < startMs + STALE_MS; atMs += STALE_READ_EVERY_MS) {
+        steps.push({ ...read, atMs, node: prng.pick(others).name, tag: parseTag(`v${number}`) });
+      }
+    }
+  }
+  return steps;
+}
 
 /** Every request of a run, client by client. */
 export function planWork(prngFor: World["prngFor"], settings: Settings): readonly WorkStep[] {

@@ -21,10 +21,11 @@ import { AutoRun } from "../auto/auto-run.ts";
 import { AwayRun } from "../away/away-run.ts";
 import { BucketRun } from "../bucket/bucket-run.ts";
 import { AuditSilence } from "../checkers/audit-silence.ts";
-import { clocksMisjudged } from "../checkers/clocks.ts";
+import { clocksMisjudged, correctClocks } from "../checkers/clocks.ts";
 import { Convergence } from "../checkers/convergence.ts";
 import { Departures } from "../checkers/departures.ts";
 import { Durability } from "../checkers/durability.ts";
+import { awaitLastFloor, checkFloorKnown, checkRowsBounded, countForgetting } from "../checkers/forgetting.ts";
 import { Honesty } from "../checkers/honesty.ts";
 import { Members } from "../checkers/members.ts";
 import { Garbage } from "../checkers/placement/garbage.ts";
@@ -165,12 +166,6 @@ class Run {
     const durability = new Durability(this.#oracle, findings);
     this.#durability = durability;
 
-    const onDurable = (op: Uint8Array, holder: NodeHost): void => {
-      const known = this.#oracle.size;
-      durability.durable(op, holder);
-      if (this.#oracle.size > known) this.#lastChangeMs = world.nowMs;
-      note(holder.name, `holds an op of ${op.length} bytes, and so do ${this.#oracle.size}`);
-    };
     const onPromised: HostDeps["onPromised"] = (origin, closed) => durability.promised(origin, closed);
     const deps = {
       world,
@@ -179,7 +174,7 @@ class Run {
       probes: this.#probes,
       bounds: new Bounds(findings),
       footprints: new Footprints(findings),
-      onDurable,
+      onDurable: this.#durable.bind(this),
       onHeld: (holder: NodeHost): void => this.#oracle.regain((dot) => holder.holds(dot)),
       onStarted: (started: Started): void => durability.started(started),
       onPromised,
@@ -246,7 +241,7 @@ class Run {
       traceHash: this.#trace.end(),
       virtualMs,
       ops: this.#oracle.size,
-      requests: this.#workload.counts,
+      requests: { ...this.#workload.counts, ...countForgetting(this.#oracle, this.#probes) },
       probes: this.#probes.counts,
       agreedAfterMs,
       foundAtMs: this.#foundAtMs,
@@ -293,6 +288,17 @@ class Run {
     if (this.#oracle.siblingsMax() >= 3) this.#probes.hit("three siblings of one tag");
     this.#unfinished = Promise.all([working, looking, faults.ended()]);
     this.#unfinished.catch((cause: unknown) => this.mistake("a client failed", cause));
+  }
+
+  #durable(op: Uint8Array, holder: NodeHost): void {
+    const oracle = this.#oracle;
+    const [known, floor] = [oracle.size, oracle.floor()];
+    this.#durability.durable(op, holder);
+    if (oracle.floor() !== floor) {
+      checkFloorKnown({ hosts: [...this.#hosts.values()], oracle, findings: this.#findings }, this.#story.faults);
+    }
+    if (oracle.size > known) this.#lastChangeMs = this.#world.nowMs;
+    this.#note(holder.name, `holds an op of ${op.length} bytes, and so do ${oracle.size}`);
   }
 
   #named(blob: Digest, kept: Digest | undefined, holder: NodeHost): void {
@@ -366,8 +372,10 @@ class Run {
 
   /** Applies it at every node that takes it, so the run begins with a conflict. Others get it when they can. */
   async #applyFirstPolicy(): Promise<void> {
-    if (this.#story.settings.buildMs !== undefined) return await this.#applyOnce(this.#story.seed);
-    if (this.#story.settings.operatorMs === undefined) return;
+    const { buildMs, operatorMs, forgetDeletesAfter } = this.#story.settings;
+    // No floor rises during a conflict.
+    if (buildMs !== undefined || forgetDeletesAfter !== undefined) return await this.#applyOnce(this.#story.seed);
+    if (operatorMs === undefined) return;
     const applying = [...this.#hosts.values()].map(
       async (host) => await host.ask(async (node) => await this.#policyRules.apply(node, this.#story.seed)),
     );
@@ -382,6 +390,24 @@ class Run {
       await this.#world.run(first.ask(async (node) => await this.#policyRules.apply(node, number)));
     }
     await this.#world.run(this.#convergence.reached(LIVENESS_MS_MAX));
+  }
+
+  /** Lets the nodes forget all that they may. The policy may be in conflict, or lost with the disks that had it. */
+  async #forgetAll(): Promise<void> {
+    const hosts = [...this.#hosts.values()];
+    const deps = {
+      world: this.#world,
+      hosts,
+      oracle: this.#oracle,
+      findings: this.#findings,
+      convergence: this.#convergence,
+    };
+    correctClocks(hosts);
+    await this.#world.run(this.#within(END_MS_MAX, this.#members.settled()));
+    await this.#applyOnce(this.#story.seed);
+    await this.#world.run(awaitLastFloor(deps));
+    if (this.#isClean()) await this.#world.run(this.#convergence.reached(LIVENESS_MS_MAX));
+    if (this.#isClean()) await this.#world.run(checkRowsBounded(deps));
   }
 
   async #checkPlacement(): Promise<void> {
@@ -410,6 +436,7 @@ class Run {
       await this.#applyOnce(LAST_POLICY);
       this.#releases.checkHealed();
     }
+    if (this.#story.settings.forgetDeletesAfter !== undefined) await this.#forgetAll();
     await this.#checkPlacement();
     await this.#world.run(this.#within(END_MS_MAX, this.#convergence.check()));
     await this.#world.run(this.#writable());

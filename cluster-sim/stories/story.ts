@@ -19,9 +19,9 @@ import { planOperators, planRetries } from "../model/policies.ts";
 import { planPulls } from "../model/pull-plan.ts";
 import { planRegion } from "../model/region-plan.ts";
 import { planBuilds, planJobs } from "../model/release-plan.ts";
-import { drawSettings, type Scenario, type Settings } from "../model/settings.ts";
+import { drawSettings, type Scenario, type Settings, WITH_FLOORS } from "../model/settings.ts";
 import { planUpstreams } from "../model/upstream-plan.ts";
-import { planWork, type WorkStep } from "../model/work-plan.ts";
+import { planReadsAtReturns, planWork, type WorkStep } from "../model/work-plan.ts";
 import { Prng } from "../prng.ts";
 import { planAway } from "./draw-away.ts";
 
@@ -38,15 +38,17 @@ export type Story = {
 export type Drawing = { readonly seed: number; readonly scenario: Scenario; readonly safetyMs: number };
 
 /** Draws the story of a seed. */
-export function drawStory({ seed, scenario, safetyMs }: Drawing): Story {
+export function drawStory({ seed, scenario: named, ...drawing }: Drawing): Story {
   const prng = new Prng(seed);
-  const settings = drawSettings(prng.branch("settings"), scenario, safetyMs);
+  const scenario = named === "forgetting" ? prng.branch("scenario").pick(WITH_FLOORS) : named;
+  const settings = drawSettings(prng.branch("settings"), scenario, drawing.safetyMs, named === "forgetting");
+  const { safetyMs } = settings;
   if (scenario === "accounts") {
     return { seed, settings: planAccounts(prng.branch("accounts"), settings), faults: [], work: [] };
   }
   const nodes = settings.places.map(({ name }) => name);
   if (scenario === "edges") {
-    const edgePlan = planEdges(prng.branch("edges"), nodes, safetyMs);
+    const edgePlan = planEdges(prng.branch("edges"), nodes, safetyMs, settings.forgetDeletesAfter !== undefined);
     return { seed, settings: { ...settings, edgePlan }, faults: [], work: [] };
   }
   if (scenario === "auto") {
@@ -83,6 +85,10 @@ export function drawStory({ seed, scenario, safetyMs }: Drawing): Story {
   }
   const faults = planFaults(prng.branch("faults"), settings);
   const operators = planOperators(prng.branch("operators"), settings);
+  const restores = faults.flatMap((fault) =>
+    fault.kind === "restore" && settings.forgetDeletesAfter !== undefined ? fault : [],
+  );
+  const returns = restores.map(({ node, atMs, forMs }) => ({ node, atMs: atMs + forMs }));
   return {
     seed,
     settings,
@@ -92,6 +98,7 @@ export function drawStory({ seed, scenario, safetyMs }: Drawing): Story {
       ...operators,
       ...planRetries(prng.branch("retries"), operators, settings),
       ...planBuilds(prng.branch("builds"), settings),
+      ...planReadsAtReturns(prng.branch("returns"), returns, settings),
       ...planJobs(prng.branch("jobs"), settings),
     ],
   };

@@ -97,7 +97,11 @@ const FAIR: Readonly<Record<RequestKind, readonly RegistryErrorCode[]>> = {
 };
 
 /** Beginnings of the messages of refusals that end by themselves. */
-const PASSING = ["this node accepts no writes for now", "a manifest that names this blob was pushed at a node whose"];
+const PASSING = [
+  "this node does not know the cluster's images and policy yet",
+  "this node accepts no writes for now",
+  "a manifest that names this blob was pushed at a node whose",
+];
 /** The same for a restored node that finds one of its lost ops at a peer. */
 const OWN_PAST = "a peer holds change";
 const UNANSWERED = "no answer from ";
@@ -183,9 +187,13 @@ export class Workload {
     this.#deps.policyRules.requested(target.host, target.number);
     const wasIll = target.host.watchStorageFaults();
     try {
-      await target.host.ask(
-        async (node) => await this.#dispatch(kind, target, { node, skipsKnown, signal: ending.signal }),
-      );
+      await target.host.ask(async (node) => {
+        // As the HTTP server does. A node that is behind the floor would serve deleted images.
+        if (this.#deps.settings.forgetDeletesAfter !== undefined) {
+          await node.operations.newNode.awaitCatchUp(ending.signal);
+        }
+        await this.#dispatch(kind, target, { node, skipsKnown, signal: ending.signal });
+      });
       return "ok";
     } catch (cause) {
       const isExcusable = !(cause instanceof InvariantError);

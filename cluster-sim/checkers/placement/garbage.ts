@@ -9,7 +9,7 @@ import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import type { NodeHost } from "../../host/node-host.ts";
 import { imageWith, manifestsIn } from "../../model/images.ts";
-import { isHeldByClock } from "../clocks.ts";
+import { correctClocks } from "../clocks.ts";
 import type { HealedPlacementDeps } from "./healed-placement.ts";
 
 const COLLECTED_MS_MAX = 90_000;
@@ -51,7 +51,7 @@ export class Garbage {
 
   async checkCollected(policy: Policy): Promise<void> {
     let left = await this.#awaitCollection(policy);
-    if (left.length > 0 && this.#correctClocks()) left = await this.#awaitCollection(policy);
+    if (left.length > 0 && correctClocks(this.#deps.hosts)) left = await this.#awaitCollection(policy);
     for (const what of left) this.#deps.findings.add("I15 collection progress", what);
   }
 
@@ -65,18 +65,6 @@ export class Garbage {
       await world.delay(POLL_MS);
     }
     return left;
-  }
-
-  /**
-   * Healing leaves clocks wrong. Such a node cannot restore a deleted image that a tag needs, and collection rightly waits
-   * for it. Returns whether there was one.
-   */
-  #correctClocks(): boolean {
-    const { hosts } = this.#deps;
-    if (!hosts.some(({ node }) => node !== undefined && isHeldByClock(node))) return false;
-    const latestMs = Math.max(...hosts.map(({ clock }) => clock.wallMs()));
-    for (const { clock } of hosts) clock.shift(latestMs - clock.wallMs());
-    return true;
   }
 
   async #leftOn(host: NodeHost, policy: Policy): Promise<readonly string[]> {

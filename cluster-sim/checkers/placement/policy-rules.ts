@@ -13,7 +13,7 @@ import type { NodeHost } from "../../host/node-host.ts";
 import type { Findings } from "../../model/findings.ts";
 import { imageOf, imageWith, manifestsIn } from "../../model/images.ts";
 import type { Oracle } from "../../model/oracle.ts";
-import { policyOf, policyOfBuilds, RESTRICTED, restrictionsOf } from "../../model/policies.ts";
+import { policyOfRun, RESTRICTED, restrictionsOf } from "../../model/policies.ts";
 import type { Story } from "../../stories/story.ts";
 
 export type PolicyRulesDeps = {
@@ -47,7 +47,7 @@ export class PolicyRules {
 
   async apply(node: Node, number: number): Promise<void> {
     const { settings } = this.#deps.story;
-    const document = settings.buildMs === undefined ? policyOf(number, settings) : policyOfBuilds(number, settings);
+    const document = policyOfRun(number, settings);
     const actor = `editor-${number}`;
     this.#policies.set(actor, parsePolicy(document));
     await node.operations.applyPolicy.run({ text: JSON.stringify(document), actor });

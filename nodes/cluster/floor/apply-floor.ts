@@ -4,8 +4,8 @@
  * A node that took no part in the barriers, such as a restored or a readmitted one, may have missed a delete whose
  * tombstone is gone. It notices that when a catch-up session ends, and is then *behind* the floor: it refuses clients, and
  * asks a peer about each of its versions below the floor. One that the peer lacks was deleted. Its unreplicated pushes
- * lie above the floor, and stay. Such a node may also have made a tombstone the sibling of a later push before it knew
- * the floor, so every node asks about those registers.
+ * lie above the floor, and stay. Such a node may also have merged a later push with forgotten writes before it knew the
+ * floor, so every node asks about its registers that have a sibling delete or a replaced write just below the floor.
  */
 import { decodeChange, encodeChange } from "../../../shared/crdt/change.ts";
 import {

@@ -10,6 +10,7 @@ import { ACCOUNT_BUGS } from "./account-bugs.ts";
 import { AWAY_BUGS } from "./away-bugs.ts";
 import { BUCKET_BUGS } from "./bucket-bugs.ts";
 import { EDGE_BUGS } from "./edge-bugs.ts";
+import { FLOOR_BUGS } from "./floor-bugs.ts";
 import { PLACEMENT_BUGS } from "./placement-bugs.ts";
 import { PULL_BUGS } from "./pull-bugs.ts";
 import { REGION_BUGS } from "./region-bugs.ts";
@@ -770,5 +771,6 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
   ...REGION_BUGS,
   ...BUCKET_BUGS,
   ...AWAY_BUGS,
+  ...FLOOR_BUGS,
   ...ACCOUNT_BUGS,
 ];

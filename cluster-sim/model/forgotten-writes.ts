@@ -1,0 +1,54 @@
+/**
+ * The oracle's model of the floor of tombstones. When a floor rises, it covers the writes of each register that they
+ * leave deleted. Those count as never made once the floor is removable, or as soon as the register is written again.
+ */
+import { documentOf } from "../../shared/crdt/document.ts";
+import type { Register, RegisterKey, Version } from "../../shared/crdt/register.ts";
+import { FLOOR_NAME, FLOORS, type Floor, floorOf, isForgettableKind, joinFloors } from "../../shared/floor/floor.ts";
+
+/** Time that a healthy cluster needs to forget a delete, in a run with `forgetDeletesAfter`. */
+export const FORGETTING_MS = 8_000;
+
+type Write = { readonly key: RegisterKey; readonly version: Version };
+
+/** The writes of one register that one floor has covered. */
+type Covered = { readonly writes: readonly Write[]; readonly floor: Floor };
+
+export class ForgottenWrites<Written extends Write> {
+  readonly #fold: (writes: readonly Written[]) => Register;
+  readonly #covered = new Map<Written, Covered>();
+  /** The join of all floors so far, also of those that were lost with a disk. */
+  #highest: Floor | undefined;
+
+  constructor(fold: (writes: readonly Written[]) => Register) {
+    this.#fold = fold;
+  }
+
+  /** Takes in a new floor. `registers` are the writes of each register so far. */
+  raise(raised: Floor, registers: Iterable<readonly Written[]>): void {
+    const floor = joinFloors(raised, this.#highest);
+    this.#highest = floor;
+    for (const all of registers) {
+      const writes = all.filter((write) => !this.#covered.has(write) && floor.settled.includes(write.version.dot));
+      if (!writes.some(({ key }) => isForgettableKind(key))) continue;
+      const { versions, context } = this.#fold(writes);
+      const isKnown = context.entries().every(([origin, seq]) => floor.known.includes({ origin, seq }));
+      if (!isKnown || versions.some(({ value }) => value.kind !== "removed")) continue;
+      for (const write of writes) this.#covered.set(write, { writes, floor });
+    }
+  }
+
+  /** `all` are the writes of its register, and `current` is the floor in force. */
+  has(write: Written, all: readonly Written[], current: Floor | undefined): boolean {
+    const covered = this.#covered.get(write);
+    if (covered === undefined || current === undefined) return false;
+    return (
+      covered.writes.every(({ version }) => current.removable.includes(version.dot)) ||
+      all.some(({ version }) => !covered.floor.settled.includes(version.dot))
+    );
+  }
+}
+
+export function floorIn(register: Register): Floor | undefined {
+  return floorOf(documentOf(FLOORS, FLOOR_NAME, register));
+}
