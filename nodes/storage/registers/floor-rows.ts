@@ -42,10 +42,14 @@ export async function noteSkippedDeletes(rows: Overlay): Promise<void> {
 /**
  * Drops from a peer's registers the writes that this node has replaced and then forgotten. A peer that is behind the
  * floor would otherwise bring back a deleted tag with its answer to one lookup.
+ *
+ * A repair brings what this node has lost, which looks the same. It is filtered only for a register that was written
+ * after the floor.
  */
 export async function withoutForgotten<Item extends { readonly change: Change }>(
   rows: Overlay,
   items: readonly Item[],
+  isRepair: boolean,
 ): Promise<readonly Item[]> {
   const floor = await readFloor(rows);
   if (floor === undefined) return items;
@@ -60,6 +64,11 @@ export async function withoutForgotten<Item extends { readonly change: Change }>
       continue;
     }
     const own = registerIn(key, await rows.get(keys.registerRow(key)));
+    const isNewer = own.versions.length > 0 && !own.versions.some(({ dot }) => floor.settled.includes(dot));
+    if (isRepair && !isNewer) {
+      kept.push(item);
+      continue;
+    }
     const versions = register.versions.filter(({ dot }) => !wasApplied(dot) || hasDot(own, dot));
     // The writer of a new version may have seen forgotten writes, and nodes that get its op keep that context.
     const hasNews = versions.some(({ dot }) => !isCovered(dot, own.context));

@@ -79,7 +79,7 @@ export class MergeChange {
     const after = mergeRegisters(before, change.register);
     if (this.#isPushAfterFloor(change.key, before, after)) {
       this.overwrite(change.key, EMPTY_REGISTER);
-      return this.run({ change, rowKey });
+      return this.run({ change: { ...change, register: withoutSiblings(change.register, before) }, rowKey });
     }
     const isChanged = this.#replace(change.key, before, after);
     const transition = { key: change.key, before, after, isNewConflict: false };
@@ -431,6 +431,15 @@ export function referencesOf(manifest: Manifest | undefined): ReadonlySet<Digest
   if (manifest === undefined) return new Set();
   const referenced = [...manifest.blobs, ...manifest.children, ...manifest.others];
   return new Set(referenced.map(({ digest }) => digest));
+}
+
+/** Drops the versions of `forgotten`, which a peer that did not know the floor has kept as siblings. */
+function withoutSiblings({ versions, context }: Register, forgotten: Register): Register {
+  const dropped = { versions: versions.filter(({ dot }) => hasDot(forgotten, dot)), context };
+  return {
+    versions: versions.filter(({ dot }) => !hasDot(dropped, dot)),
+    context: new Map(context.entries().filter(([origin, seq]) => !hasDot(dropped, { origin, seq }))),
+  };
 }
 
 function digestsOf({ register, visible }: TagRow): readonly Digest[] {

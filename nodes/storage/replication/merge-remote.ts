@@ -245,14 +245,14 @@ export class MergeRemote {
   /**
    * Merges whole registers, even versions of a quarantined origin: the context covers what any of the writers had seen,
    * so without one version it would hide what only that version has replaced. The peer has merged it already, and only
-   * the dots of these versions are counted. A repair brings what this node has lost, which looks as if it were forgotten.
+   * the dots of these versions are counted.
    */
   async #mergeLive(changes: readonly Uint8Array[], isRepair = false): Promise<readonly Change[]> {
     const decoded = changes.flatMap((bytes): readonly DecodedChange[] => {
       const change = this.#readRegister(bytes);
       return change === undefined ? [] : [{ change, dot: undefined, bytes }];
     });
-    const readable = isRepair ? decoded : await withoutForgotten(this.#deps.rows, decoded);
+    const readable = await withoutForgotten(this.#deps.rows, decoded, isRepair);
     const merged = readable.map(({ change }) => change);
     await recordSiblings(this.#deps.rows, merged);
     await this.#mergeAll(readable);

@@ -1,7 +1,8 @@
 import { describe, expect, test, vi } from "vitest";
 import { changesIn } from "../../../nodes/cluster/admission/accepted-changes.ts";
 import { LAST_DELETES } from "../../../nodes/storage/schema/keys.ts";
-import type { Register } from "../../../shared/crdt/register.ts";
+import { encodeChange } from "../../../shared/crdt/change.ts";
+import { mergeRegisters, type Register } from "../../../shared/crdt/register.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
@@ -311,6 +312,27 @@ describe("a node from before the floor", () => {
     await world.run(eu.parts.storage.metadata.applyRemote({ kind: "live", changes: await lookup(ap) }));
 
     expect([await writersOf(ap, "old"), await writersOf(eu, "old")]).toEqual([2, 1]);
+  });
+
+  test.each([
+    ["a lookup, while the tombstone is still here", "live", false],
+    ["a repair", "repairs", true],
+  ] as const)("cannot make a forgotten delete the sibling of a later push by %s", async (_, kind, isRemoved) => {
+    const { world, eu, us, ap } = await started();
+    const key = { kind: "tag", repo, tag: parseTag("old") } as const;
+    if (!isRemoved) vi.spyOn(ap.parts.storage.floor, "isApplied", "get").mockReturnValue(true);
+    await deleteOld(eu);
+    const tombstone = await registerOf(eu, "old");
+    await world.runFor(UNTIL_FORGOTTEN_MS);
+    await push(us, "app:old", LATER);
+    if (isRemoved) await world.runFor(1_000);
+    expect((await registerOf(ap, "old")).versions).toMatchObject([{ value: { kind: isRemoved ? "tag" : "removed" } }]);
+    const pushed = await registerOf(us, "old");
+    const changes = [encodeChange({ key, register: mergeRegisters(tombstone, pushed), content: undefined })];
+
+    await world.run(ap.parts.storage.metadata.applyRemote({ kind, changes }));
+
+    expect(await registerOf(ap, "old")).toEqual(pushed);
   });
 
   test("cannot bring a tag back by its answer to a lookup", async () => {
