@@ -23,6 +23,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { ForgottenAnswer, ForgottenQuery } from "../../ports/forgotten.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { type FloorView, markApplied } from "../../storage/floor/floor-view.ts";
+import { opsAtLastDamage } from "../../storage/floor/forgotten-writes.ts";
 import { readRegisters, registersOfForgettableKinds } from "../../storage/floor/scan-registers.ts";
 import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -80,6 +81,11 @@ export class ApplyFloor {
       ...(await readRegisters(store, versions)).filter(({ dot, register }) => !hasDot(register, dot)),
       ...(await readRegisters(store, replaced)).filter(({ dot, register }) => !isCovered(dot, register.context)),
     ];
+    // A write that damage has taken from this node looks forgotten, and the caller may have its last copy.
+    const damaged = await opsAtLastDamage(store);
+    if (lacking.some(({ dot, register }) => damaged.includes(dot) && !isCovered(dot, register.context))) {
+      return { isBehind: true, held, changes: [] };
+    }
     for (const { key, register } of lacking) {
       const change = encodeChange({ key, register, content: undefined });
       changes.push(change);

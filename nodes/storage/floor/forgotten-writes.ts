@@ -38,7 +38,8 @@ async function isCaughtUp(view: View, floor: VersionVector): Promise<boolean> {
   return (await view.get(keys.BEHIND_FLOOR)) === undefined;
 }
 
-async function opsAtLastDamage(view: View): Promise<VersionVector> {
+/** Returns the ops whose rows a damaged store may have lost. */
+export async function opsAtLastDamage(view: View): Promise<VersionVector> {
   const row = await view.get(keys.OPS_AT_DAMAGE);
   return row === undefined ? new VersionVector() : decodeVersionVector(row);
 }

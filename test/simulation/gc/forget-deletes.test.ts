@@ -1,8 +1,9 @@
 import { describe, expect, test, vi } from "vitest";
 import { changesIn } from "../../../nodes/cluster/admission/accepted-changes.ts";
-import { LAST_DELETES } from "../../../nodes/storage/schema/keys.ts";
+import { LAST_DELETES, OPS_AT_DAMAGE } from "../../../nodes/storage/schema/keys.ts";
 import { encodeChange } from "../../../shared/crdt/change.ts";
 import { mergeRegisters, type Register } from "../../../shared/crdt/register.ts";
+import { encodeVersionVector, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
@@ -242,6 +243,25 @@ describe("a node from before the floor", () => {
     await eu.pull("app", LATER);
     expect(rowsAbout(ap, OLD)).toEqual([]);
     await expectEqual(cluster, ap);
+  });
+
+  test("is not told to drop a tag by a peer that may have lost it in a damaged store", async () => {
+    const { world, eu, us, ap } = await forgottenWithoutAp();
+    const { metadata } = eu.parts.storage;
+    const held = encodeVersionVector(metadata.versionVector());
+    await world.run(metadata.transact("test", async (rows) => rows.putLocal(OPS_AT_DAMAGE, held)));
+    const key = { kind: "tag", repo, tag: parseTag("old") } as const;
+    const { versions } = await world.run(ap.parts.storage.reader.register(key));
+    const query = { floor: new VersionVector(), versions: versions.map(({ dot }) => ({ key, dot })), replaced: [] };
+
+    const answers = await world.run(
+      Promise.all([eu, us].map(async ({ parts }) => await parts.applyFloor.answer(query))),
+    );
+
+    expect(answers.map(({ isBehind, changes }) => [isBehind, changes.length])).toEqual([
+      [true, 0],
+      [false, 1],
+    ]);
   });
 
   test("keeps a deleted image that its unreplicated index lists", async () => {
