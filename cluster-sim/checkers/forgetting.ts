@@ -30,7 +30,7 @@ export const EDGES_BEHIND = "deletes at edges behind a floor";
 const AWAY_KINDS: ReadonlySet<Fault["kind"]> = new Set(["wipe", "restore", "clone", "evict", "leave"]);
 const FORGOTTEN_MS_MAX = 90_000;
 const POLL_MS = 500;
-const [LOG_LETTER, LIVE_INDEX_LETTER] = ["q", "o"];
+const [LOG_LETTER, LIVE_INDEX_LETTER, REFERRER_LETTER] = ["q", "o", "f"];
 
 export type ForgettingDeps = {
   readonly world: World;
@@ -138,7 +138,10 @@ function surplusRows({ oracle, hosts }: ForgettingDeps, host: NodeHost): readonl
   const isSurplus = (row: Buffer): boolean => {
     const text = row.toString("latin1");
     if (text.startsWith(LIVE_INDEX_LETTER)) return !live.has(`${originIn(row)}:${row.readBigUInt64BE(row.length - 8)}`);
-    return forgotten.some((name) => text.includes(name));
+    // A referrer may be pushed after its subject was forgotten.
+    const [repo, , referrer] = text.split("\0");
+    const names = text.startsWith(REFERRER_LETTER) ? `${repo}\0${referrer}\0` : text;
+    return forgotten.some((name) => names.includes(name));
   };
   const rows = host.image().store.rows.map(({ key }) => Buffer.from(key));
   const surplus = rows.filter(isSurplus).map((row) => `the row ${JSON.stringify(row.toString("latin1"))}`);
