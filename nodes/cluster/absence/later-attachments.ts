@@ -30,7 +30,7 @@ export class LaterAttachments {
 
   /** Marks the attachments among the noted manifests, with their layers. One whose bytes are missing stays noted. */
   async mark(reader: MetadataReader, marks: FingerprintSet): Promise<void> {
-    for (const digest of [...this.#pushed.keys()]) {
+    for (const digest of this.#pushed.keys()) {
       const content = await reader.contentRow(digest);
       if (content === undefined) continue;
       const subject = readManifest(content.bytes, content.mediaType)?.subject?.digest ?? "";
