@@ -52,8 +52,6 @@ export class EquivocationError extends Error {
 export async function readBatch(view: View, origin: Origin, seq: number): Promise<OpBatch | undefined> {
   const start = { origin, from: seq, base: await chainAt(view, { origin, seq: seq - 1 }) };
   if (start.base.length === 0) return undefined;
-  // The chain before the first op is always known, and the run that is kept for its last chain may begin with that op.
-  if (seq === 1 && originIn(await view.get(keys.ORIGINS.row(origin))).logFrom > 1) return undefined;
   const rows = view.rows(keys.OP_LOG.from(origin, seq), { limit: OP_BATCH_OPS_MAX });
   for await (const batch of batchesOf(rows, start)) return batch;
   return undefined;
@@ -245,8 +243,13 @@ export class OpLog {
     const row = await readOrigin(this.#rows, origin);
     const logFrom = Math.min(seq, row.upto) + 1;
     if (logFrom <= row.logFrom) return;
-    await this.#deleteRuns(origin, row, logFrom);
-    putOrigin(this.#rows, origin, withRingFrom(row, logFrom));
+    const base = await chainAt(this.#rows, { origin, seq: logFrom - 1 });
+    const [run] = await Array.fromAsync(this.#rows.rows(keys.OP_LOG.from(origin, logFrom), { limit: 1 }));
+    // Unlike other trims, this keeps no earlier op for its chain: it could be the first, which needs none to be sent.
+    await this.#deleteRuns(origin, row, logFrom + 1);
+    const kept = run === undefined ? [] : entriesFrom(run, logFrom);
+    if (run !== undefined && kept.length > 0) this.#rows.put(keys.keyOf(run.key), encodeRun(kept));
+    putOrigin(this.#rows, origin, { ...row, logFrom, base });
   }
 
   async #restartRing(origin: Origin, row: HeldOrigin): Promise<void> {

@@ -47,6 +47,18 @@ test("a log stays whole if one op is not confirmed", async () => {
   expect((await iad.opsFrom(origin, 1))?.ops).toHaveLength(7);
 });
 
+test.for([1, 3, 4])("a log that is trimmed up to op %i serves only later ones, even within a run", async (seq) => {
+  const { fra, iad, origin } = await replicated();
+  const later = await fra.opsFrom(origin, seq + 1);
+
+  for (const metadata of [fra, iad]) {
+    await metadata.transact("test", async (transaction) => await transaction.trimLog({ origin, seq }));
+
+    expect([await metadata.opsFrom(origin, 1), await metadata.opsFrom(origin, seq)]).toEqual([undefined, undefined]);
+    expect(await metadata.opsFrom(origin, seq + 1)).toEqual(later);
+  }
+});
+
 test("a node that lacks the ops reaches the same state and chain", async () => {
   const { iad, origin } = await replicated();
   const sin = await openMetadata(new SimKv(), "sin");
