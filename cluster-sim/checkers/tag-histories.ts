@@ -72,7 +72,9 @@ function faultOf({ oracle, hasLost }: TagHistoriesDeps, key: TagKey, moves: Move
   // In a full history, a move may have replaced one that is no longer kept.
   const isFull = moves.length === TAG_HISTORY_MOVES_MAX;
   const hasGap = moves.some(({ followsGap, from }) => followsGap && !(isFull && from === undefined));
-  if (hasGap && !hasLost) return "has a gap, although no disk was lost";
+  // A forgotten tag loses its history, and a later move that had seen it rightly says so.
+  const hasForgotten = oracle.writesTo(key).some((write) => oracle.isForgotten(write));
+  if (hasGap && !hasLost && !hasForgotten) return "has a gap, although no disk was lost";
   const writes = oracle.movesOf(key);
   let shown = 0;
   for (const [index, { version }] of writes.entries()) {
