@@ -11,6 +11,7 @@ import { decodeChange } from "../../shared/crdt/change.ts";
 import { isCovered, type Register, type RegisterKey, winnerOf } from "../../shared/crdt/register.ts";
 import type { VersionVector } from "../../shared/crdt/version-vector.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
+import { RegistryError } from "../../shared/oci/errors.ts";
 import type { Fault } from "../faults/faults.ts";
 import { type NodeHost, reportOf } from "../host/node-host.ts";
 import type { Findings } from "../model/findings.ts";
@@ -52,7 +53,7 @@ export class Honesty {
   }
 
   async #checkEffects(host: NodeHost, node: Node, key: RegisterKey, held: VersionVector): Promise<void> {
-    const register = await registerAt(node, key);
+    const register = await registerAt(node, key).catch(unlessFormerMember);
     if (register === undefined) return;
     for (const { dot } of register.versions) {
       const what = (): string => `${host.name} shows ${nameOf(dot)} in ${keyNameOf(key)}, and says it does not hold it`;
@@ -108,6 +109,11 @@ export async function stateAt({ node }: NodeHost, key: RegisterKey): Promise<"do
   const winner = register && winnerOf(register);
   if (winner === undefined) return "unknown";
   return winner.value.kind === "removed" ? "removed" : "there";
+}
+
+/** The checker asks in the node's own name. During an absence, a node refuses the lookups of former members. */
+function unlessFormerMember(cause: unknown): undefined {
+  if (!(cause instanceof RegistryError) || !cause.message.endsWith("is no longer a member")) throw cause;
 }
 
 /** Manifests at or below `digest` whose bytes are not on the node. */
