@@ -13,7 +13,7 @@ export type ForgottenQuery = {
 };
 
 export type ForgottenAnswer = {
-  /** Whether the callee cannot tell, because it has yet to ask a peer itself, or its store was damaged. */
+  /** Whether `changes` may be incomplete: the callee has yet to ask a peer itself, or its store was damaged. */
   readonly isBehind: boolean;
   /** Its version vector before it read the registers. */
   readonly held: VersionVector;

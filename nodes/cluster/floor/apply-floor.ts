@@ -74,7 +74,7 @@ export class ApplyFloor {
     if (!held.covers(floor) || metadata.unapplied.size > 0) {
       throw new RegistryError("UNAVAILABLE", undefined, { message: "this node has not caught up with the floor" });
     }
-    if (this.#deps.floor.isBehind) return { isBehind: true, held, changes: [] };
+    const { isBehind } = this.#deps.floor;
     const changes: Uint8Array[] = [];
     let bytes = 0;
     const lacking = [
@@ -92,7 +92,7 @@ export class ApplyFloor {
       bytes += change.length;
       if (bytes >= OP_BATCH_BYTES_MAX) break;
     }
-    return { isBehind: false, held, changes };
+    return { isBehind, held, changes };
   }
 
   async #work(signal: AbortSignal): Promise<"idle"> {
@@ -153,7 +153,10 @@ export class ApplyFloor {
     }
   }
 
-  /** Returns the nearest member's answer. `nobody`: there is no other member, or all are behind too. */
+  /**
+   * Returns the nearest member's answer. One that is behind too may have deleted values, but lacks no live one, so it
+   * counts if it names a difference. `nobody`: there is no other member, or all are behind and name none.
+   */
   async #askPeers(query: ForgottenQuery, signal: AbortSignal): Promise<ForgottenAnswer | "nobody" | undefined> {
     const { directory, membership } = this.#deps;
     const untried = new Set(otherMembers(directory, membership).map(({ node }) => node));
@@ -165,8 +168,9 @@ export class ApplyFloor {
         options,
         async (link, deadline) => await link.forgotten(query, deadline),
       );
-      if (answer?.isBehind === false) return answer;
-      if (answer !== undefined) untried.delete(peer.nodeInfo.node);
+      if (answer === undefined) continue;
+      if (!answer.isBehind || answer.changes.length > 0) return answer;
+      untried.delete(peer.nodeInfo.node);
     }
     signal.throwIfAborted();
     return untried.size === 0 ? "nobody" : undefined;

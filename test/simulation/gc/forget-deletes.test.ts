@@ -245,6 +245,15 @@ describe("a node from before the floor", () => {
     await expectEqual(cluster, ap);
   });
 
+  test("drops what was deleted even if every other member is behind too", async () => {
+    const { eu, us, ap, readmit } = await forgottenWithoutAp();
+    for (const { parts } of [eu, us]) vi.spyOn(parts.storage.floor, "isBehind", "get").mockReturnValue(true);
+
+    await readmit();
+
+    expect([await served(ap, "old"), await served(ap, "kept")]).toEqual([undefined, imageOf(KEPT)]);
+  });
+
   test("is not told to drop a tag by a peer that may have lost it in a damaged store", async () => {
     const { world, eu, us, ap } = await forgottenWithoutAp();
     const { metadata } = eu.parts.storage;
