@@ -170,7 +170,7 @@ test.each<[string, (regions: Regions, third: Member) => Promise<void>]>([
     },
   ],
   ["is down", async (_, third) => await third.stop()],
-])("orderly restarts lose no record while a member %s, although each costs an origin", async (what, lose) => {
+])("orderly restarts lose no record while a member %s, whether or not they cost an origin", async (what, lose) => {
   const regions = await startWithPull("1h");
   const { cluster, owner, other, all } = regions;
   const third = all[2]?.member;
@@ -189,7 +189,7 @@ test.each<[string, (regions: Regions, third: Member) => Promise<void>]>([
     await client.member.stop();
     await client.member.start();
     await client.push(used, "again");
-    expect(client.member.node.self.origin).not.toBe(origin);
+    expect(client.member.node.self.origin === origin).toBe(what !== "is down");
   }
   if (what === "is down") await third.start();
   await cluster.world.runFor(5_000);
