@@ -123,7 +123,10 @@ test("nothing expires during a cut, pulls beyond it count, and both sides of a c
   await cache(all.first, "v1");
   await cache(all.second, "v1", [], owner);
   await world.runFor(20_000);
-  expect(await owner.runRetention()).toEqual({ ...NOTHING, waitingFor: `not caught up with ${other.member.name}` });
+  expect(await owner.runRetention()).toEqual({
+    ...NOTHING,
+    waitingFor: `not caught up with ${other.member.name}; clean-up goes on after 1h without contact with ${other.member.name}`,
+  });
 
   await other.resolve("used");
   heal();
