@@ -26,6 +26,7 @@ type Announcement = Pick<ClusterMember, "node" | "region" | "address" | "registr
 export class Routes {
   readonly #region: Region;
   readonly #fromHandshakes = new LRUCache<PeerAddress, Announcement>({ max: PEERS_MAX });
+  #membership: Pick<Membership, "members"> | undefined;
   #members: ReadonlyMap<PeerAddress, Announcement> = new Map();
   #formerMembers: ReadonlyMap<PeerAddress, Announcement> = new Map();
   #dialOutMembers: readonly Announcement[] = [];
@@ -36,8 +37,9 @@ export class Routes {
 
   /** Keeps the routes to the members current. */
   follow(membership: Pick<Membership, "members" | "onChanged">): void {
-    this.#setMembers(membership.members());
-    membership.onChanged(() => this.#setMembers(membership.members()));
+    this.#membership = membership;
+    this.#readMembers();
+    membership.onChanged(() => this.#readMembers());
   }
 
   noteHandshake({ node, region, advertise, inbound }: NodeInfo): void {
@@ -48,6 +50,9 @@ export class Routes {
   /** `address` may be the URL of a region, and `node` then says which of its nodes is meant. */
   to(address: PeerAddress, node: NodeId | undefined): Route {
     if (parseHostPort(address) === undefined) return { kind: "tunnel", url: address, node };
+    // Membership dials a new member before it notifies its listeners. In this network, that member's private address may
+    // belong to another host.
+    if (!this.#members.has(address)) this.#readMembers();
     const known = this.#members.get(address) ?? this.#fromHandshakes.get(address) ?? this.#formerMembers.get(address);
     if (known?.inbound === undefined || known.region === this.#region) return { kind: "direct" };
     return known.inbound === "tunnel"
@@ -76,7 +81,8 @@ export class Routes {
     throw new RegistryError("DENIED", { node }, { message: `${reason}; ${remedy}` });
   }
 
-  #setMembers(members: readonly ClusterMember[]): void {
+  #readMembers(): void {
+    const members = this.#membership?.members() ?? [];
     this.#members = byAddress(members.filter(({ status }) => isInCluster(status)));
     this.#formerMembers = byAddress(members.filter(({ status }) => !isInCluster(status)));
     this.#dialOutMembers = [...this.#members.values()].filter(({ inbound }) => inbound === "dial-out");

@@ -36,6 +36,16 @@ describe("the route to an address", () => {
     expect(routes.to(address, undefined)).toEqual(route);
   });
 
+  test("of a member that is dialled before the listeners hear of it is the one that the member has announced", () => {
+    const members: ClusterMember[] = [];
+    const early = new Routes(parseRegion("eu"));
+    early.follow({ members: () => members, onChanged: () => () => undefined });
+
+    members.push(member("us-1", ["tunnel"]));
+
+    expect(early.to("us-1.example:7000", undefined)).toMatchObject({ kind: "tunnel", node: "us-1" });
+  });
+
   test("through a region's URL names the node that has answered there", () => {
     expect(routes.to("https://us.example", parseNodeId("us-2"))).toMatchObject({ node: "us-2" });
   });
