@@ -1,6 +1,17 @@
-{{/* Short enough for the suffixes that Kubernetes adds to a StatefulSet's name. */}}
+{{/*
+Short enough for the suffixes that Kubernetes adds to a StatefulSet's name, and without the dots that Helm allows but a
+Service does not. A leading digit is not replaced, because a release that has one would lose its volumes.
+*/}}
 {{- define "meridian.name" -}}
-{{- contains "meridian" .Release.Name | ternary .Release.Name (print .Release.Name "-meridian") | trunc 52 | trimSuffix "-" -}}
+{{- contains "meridian" .Release.Name | ternary .Release.Name (print .Release.Name "-meridian") | replace "." "-" | trunc 52 | trimAll "-" -}}
+{{- end -}}
+
+{{/*
+Turns a version into the value of a label, which cannot contain "+". Flux adds the digest or the commit after one. That
+part is left out, because the pods have these labels, and would restart for every commit.
+*/}}
+{{- define "meridian.versionLabel" -}}
+{{- splitList "+" . | first | trunc 63 | trimAll "-_." | quote -}}
 {{- end -}}
 
 {{- define "meridian.selector" -}}
@@ -10,9 +21,9 @@ app.kubernetes.io/instance: {{ quote .Release.Name }}
 
 {{- define "meridian.labels" -}}
 {{ include "meridian.selector" . }}
-app.kubernetes.io/version: {{ quote .Chart.AppVersion }}
+app.kubernetes.io/version: {{ include "meridian.versionLabel" .Chart.AppVersion }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+helm.sh/chart: {{ include "meridian.versionLabel" (print .Chart.Name "-" .Chart.Version) }}
 {{- end -}}
 
 {{- define "meridian.image" -}}

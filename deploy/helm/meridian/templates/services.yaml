@@ -1,3 +1,6 @@
+{{- if and .Release.IsInstall (regexMatch "^[0-9]" .Release.Name) (semverCompare "<1.36.0-0" .Capabilities.KubeVersion.Version) }}
+  {{- fail "the release's name must begin with a letter, as that of a Service must before Kubernetes 1.36" }}
+{{- end -}}
 apiVersion: v1
 kind: Service
 metadata:
