@@ -62,24 +62,37 @@ export class Authenticator {
   async authenticate(
     { headers: { authorization: header = "" }, socket }: IncomingMessage,
     address: string | undefined,
+    purpose: Purpose = "any",
   ): Promise<Principal> {
     const token = /^bearer +(\S+)$/i.exec(header)?.[1];
     const principal = await (token === undefined
-      ? this.logIn(parseBasic(header), clientOf(address))
+      ? this.logIn(parseBasic(header), clientOf(address), purpose)
       : this.#checkToken(token));
     this.#byConnection.set(socket, { header, address, principal });
     return principal;
   }
 
-  /** @throws {RegistryError} `UNAUTHORIZED`; `TOOMANYREQUESTS`; `UNAVAILABLE` when it cannot be checked now. */
-  async logIn({ name, password }: NameAndPassword, client: string): Promise<Principal> {
+  /**
+   * For a pull, a valid OIDC token that matches no rule counts as no login, because a kubelet that has credentials never
+   * tries without them. That result is not cached, so a new rule applies at once.
+   * @throws {RegistryError} `UNAUTHORIZED`; `TOOMANYREQUESTS`; `UNAVAILABLE` when it cannot be checked now.
+   */
+  async logIn({ name, password }: NameAndPassword, client: string, purpose: Purpose = "any"): Promise<Principal> {
     await this.#deps.accounts.awaitReady();
     // Some clients send an empty name and password when they have no credentials.
     if (name === "" && password === "") return new Principal(this.#deps, ANONYMOUS_LOGIN);
-    const key = hashSecret(JSON.stringify([client, name, password]));
+    // Only an OIDC token has a result that depends on the purpose.
+    const mayBeAnonymous = purpose === "pull" && isJwt(password);
+    const key = hashSecret(JSON.stringify([client, name, password, mayBeAnonymous]));
     if (this.#throttle.isSuspect(client, name)) this.#verified.delete(key);
-    const verified = await this.#verifyCached(key, async () => await this.#checkPassword(name, password, client));
+    const check = async () => await this.#checkPassword(name, password, client, mayBeAnonymous);
+    const verified = await this.#verifyCached(key, check);
     if (verified instanceof Principal) return verified;
+    if (verified?.isAnonymous === true) {
+      const fields = { client, problem: verified.reason };
+      this.#deps.telemetry.log("info", "a token matches no rule, so it pulls as anonymous", fields);
+      return this.anonymous;
+    }
 
     // Unknown names are not logged: they may be passwords typed into the wrong field.
     const account = this.#deps.accounts.directory.current.byName.has(name) ? name : undefined;
@@ -122,15 +135,23 @@ export class Authenticator {
   }
 
   /** Sessions, robot tokens and OIDC tokens cannot be guessed, so valid ones bypass the login throttle. */
-  async #checkPassword(name: string, password: string, client: string): Promise<Login | AuthFailure> {
+  async #checkPassword(
+    name: string,
+    password: string,
+    client: string,
+    mayBeAnonymous: boolean,
+  ): Promise<Login | AuthFailure> {
     const session = await verifySession(password, this.tokenContext());
     if (session !== undefined) return session;
     const { byName, credentials } = this.#deps.accounts.directory.current;
     let refusal: AuthFailure;
     if (isJwt(password)) {
       this.#oidc ??= import("./oidc.ts").then((module) => new module.OidcVerifier(this.#deps.accounts.issuerKeys));
-      const result = await (await this.#oidc).verify(password, credentials, this.#deps.clock.wallMs());
+      const oidc = await this.#oidc;
+      const nowMs = this.#deps.clock.wallMs();
+      const result = await oidc.verify(password, credentials, nowMs);
       if (!("reason" in result)) return result;
+      if (mayBeAnonymous && (await oidc.isValid(password, credentials, nowMs))) return { ...result, isAnonymous: true };
       refusal = result;
     }
     const candidates = byName.get(name) ?? [];
@@ -150,7 +171,10 @@ export class Authenticator {
 }
 
 /** A failed verification: `undefined`, except for OIDC tokens, which report a reason. */
-type AuthFailure = OidcRefusal | undefined;
+type AuthFailure = (OidcRefusal & { readonly isAnonymous?: true }) | undefined;
+
+/** `pull` if the request can do nothing else. */
+export type Purpose = "pull" | "any";
 
 type NameAndPassword = { readonly name: string; readonly password: string };
 

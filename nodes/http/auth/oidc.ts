@@ -50,6 +50,27 @@ export class OidcVerifier {
     return closest;
   }
 
+  /**
+   * Whether the token is valid for the issuer, the audience and the keys of any rule, whatever its other claims are.
+   * @throws {RegistryError} `UNAVAILABLE` when that depends on keys that cannot be fetched.
+   */
+  async isValid(token: string, credentials: readonly Credential[], nowMs: number): Promise<boolean> {
+    const claims = claimsOf(token);
+    if (claims === undefined) return false;
+    const rules = credentials
+      .flatMap(({ oidc }) => oidc ?? [])
+      .filter((rule) => matches({ ...rule, claims: {} }, claims));
+    // Many rules share their keys, and each check of a signature costs time.
+    const byKeys = new Map(rules.map((rule) => [JSON.stringify(rule.keys), rule]));
+    const results = await Promise.allSettled(
+      byKeys.values().map(async (rule) => await this.#verifiedExpiryMs(token, rule, nowMs)),
+    );
+    if (results.some((result) => result.status === "fulfilled" && typeof result.value === "number")) return true;
+    const failure = results.find((result) => result.status === "rejected");
+    if (failure !== undefined) throw failure.reason;
+    return false;
+  }
+
   async #verifiedExpiryMs(
     token: string,
     { issuer, audience, keys }: OidcRule,

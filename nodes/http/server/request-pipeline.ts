@@ -185,7 +185,8 @@ export class RequestPipeline {
     const cached = routed.route.access === "none" ? authenticator.anonymous : authenticator.getCached(raw, address);
     if (cached !== undefined) return this.#admit(request, routed, cached, next);
     const fail = (error: unknown): void => next(asError(error));
-    this.#withinDeadline(request, authenticator.authenticate(raw, address))
+    const isPull = routed.route.access === "pull" && routed.route.path.startsWith("/v2/");
+    this.#withinDeadline(request, authenticator.authenticate(raw, address, isPull ? "pull" : "any"))
       .then((caller) => this.#admit(request, routed, caller, next))
       .catch(fail);
   }

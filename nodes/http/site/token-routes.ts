@@ -15,6 +15,7 @@ import { jsonReply, type Reply } from "../response/reply.ts";
 /** The lifetime can be long, because a revocation applies to issued tokens at once. */
 const LIFETIME_MS = 3_600_000;
 const FORM_BYTES_MAX = 32 * 1024;
+const PULL_SCOPE = /^repository:[^:]+:pull$/;
 
 export const TOKEN_ROUTES: readonly Route[] = [
   { method: "GET", path: "/token", access: "none", handle: getToken },
@@ -26,7 +27,12 @@ async function getToken({ headers, target, client, source }: Call, deps: Handler
   const credentials =
     headers.authorization === undefined ? { name: "", password: "" } : parseBasic(headers.authorization);
   const parameters = new URLSearchParams(target.raw.slice(target.path.length));
-  return await issueToken(await logIn(credentials, { client, source }, deps), parameters, { headers, source }, deps);
+  return await issueToken(
+    await logIn(credentials, parameters, { client, source }, deps),
+    parameters,
+    { headers, source },
+    deps,
+  );
 }
 
 async function postToken({ headers, body, client, source }: Call, deps: HandlerDeps): Promise<Reply> {
@@ -36,21 +42,32 @@ async function postToken({ headers, body, client, source }: Call, deps: HandlerD
     throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message: "grant_type must be password" });
   }
   const credentials = { name: form.get("username") ?? "", password: form.get("password") ?? "" };
-  return await issueToken(await logIn(credentials, { client, source }, deps), form, { headers, source }, deps);
+  return await issueToken(await logIn(credentials, form, { client, source }, deps), form, { headers, source }, deps);
 }
 
 /** Docker sends a mirror its Docker Hub credentials (moby/moby#42022), and bypasses the mirror on a 401. */
 async function logIn(
   credentials: ReturnType<typeof parseBasic>,
+  parameters: URLSearchParams,
   { client, source }: Pick<Call, "client" | "source">,
   { authenticator }: HandlerDeps,
 ): Promise<Principal> {
+  const scopes = requestedScopes(parameters);
+  // A request without a scope is a login.
+  const isPull = scopes.length > 0 && scopes.every((scope) => PULL_SCOPE.test(scope));
   try {
-    return await authenticator.logIn(credentials, client);
+    return await authenticator.logIn(credentials, client, isPull ? "pull" : "any");
   } catch (cause) {
     if (source.isMirror === true && cause instanceof UnauthorizedError) return authenticator.anonymous;
     throw cause;
   }
+}
+
+function requestedScopes(parameters: URLSearchParams): readonly string[] {
+  return parameters
+    .getAll("scope")
+    .flatMap((list) => list.split(" "))
+    .filter((scope) => scope !== "");
 }
 
 function expectAccountsEnabled({ operations }: HandlerDeps): void {
@@ -69,10 +86,7 @@ async function issueToken(
 ): Promise<Reply> {
   const { login = ANONYMOUS_LOGIN } = principal;
   const context = authenticator.tokenContext();
-  const requested = parameters
-    .getAll("scope")
-    .flatMap((list) => list.split(" "))
-    .filter((scope) => scope !== "");
+  const requested = requestedScopes(parameters);
   const { upstreams } = operations.policy.current();
   const upstream = isMirror === true ? upstreams.find(({ isDefault }) => isDefault) : undefined;
   // Grant both the requested and the canonical name: Docker requests the former, containerd both.

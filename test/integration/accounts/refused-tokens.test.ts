@@ -1,10 +1,11 @@
 import { generateKeyPairSync, sign } from "node:crypto";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterAll, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { parse } from "yaml";
+import { type } from "../../support/clients/cli-session.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
-import { basic, startSecuredNode } from "./secured-node.ts";
+import { basic, startSecuredNode, tokenIn } from "./secured-node.ts";
 
 const NOW_SECONDS = Math.floor(Date.now() / 1000);
 /** The claims of a release job. Source: GitLab's manual, "OpenID Connect (OIDC) Authentication Using ID Tokens". */
@@ -94,4 +95,83 @@ test.each([
   const { logged } = await logIn(foreign.token({ [claim]: claim === "unused" ? "" : "a\n".repeat(2_000) }, header));
 
   expect(logged.map((line) => line.length < 400)).toEqual([true]);
+});
+
+describe("a valid token that matches no rule", () => {
+  const unmatched = current.token({ ref_type: "branch" });
+  const PULL = "repository:public/app:pull";
+  const TAGS = "/v2/public/app/tags/list";
+  const as = (token: string) => {
+    logins += 1;
+    return node.as(basic(`job-${logins}`, token));
+  };
+
+  beforeAll(async () => {
+    await node.admin.access("grant anonymous pull public/**");
+    await node.admin.access("grant app-release pull,push **");
+  });
+
+  test("gets the bearer token of an anonymous client for pulls", async () => {
+    const scope = `${PULL}&scope=repository:private/app:pull`;
+    const claimsOf = (token: string): unknown => {
+      const { sub, cred, access } = JSON.parse(Buffer.from(token.split(".")[1] ?? "", "base64url").toString());
+      return { sub, cred, access };
+    };
+    const form = new URLSearchParams({ grant_type: "password", username: "pod", password: unmatched, scope: PULL });
+
+    const tokens = [
+      await as(unmatched).token(scope),
+      tokenIn(await node.client.send("POST", "/token", { body: `${form}` })),
+    ];
+
+    const anonymous = claimsOf(await node.as(basic("", "")).token(scope));
+    expect(tokens.map(claimsOf)).toEqual([anonymous, anonymous]);
+    expect(node.logged).toContainEqual(expect.stringMatching(/matches no rule[^]*the claim ref_type is "branch"/));
+  });
+
+  test("reads what anonymous may as a password too, and nothing else on the same connection", async () => {
+    const pod = as(unmatched);
+    const statuses = [];
+
+    for (const path of [TAGS, "/v2/private/app/tags/list", "/v2/", "/v2/_catalog"]) {
+      statuses.push((await pod.get(path)).status);
+    }
+
+    // The repository is empty.
+    expect(statuses).toEqual([404, 401, 401, 401]);
+  });
+
+  test.each(["", `${PULL},push`, "repository:public/app:*", `${PULL}&scope=registry:catalog:*`])(
+    "is refused for the scope '%s', also after a pull",
+    async (scope) => {
+      const pod = as(unmatched);
+      await pod.token(PULL);
+
+      expect((await pod.get(`/token?scope=${scope}`)).status).toBe(401);
+    },
+  );
+
+  test("gets no session and no login", async () => {
+    const login = await type(["login", `127.0.0.1:${node.client.port}`, "-u", "pod", "--password-stdin"], {
+      input: unmatched,
+      environment: { DOCKER_CONFIG: folder.path },
+    });
+
+    expect(login.err).toContain("refused the credentials of pod");
+    expect((await as(unmatched).api("POST", "sessions", { token: unmatched })).status).toBe(401);
+  });
+
+  test.each([
+    ["has expired", current, { exp: NOW_SECONDS }, {}],
+    ["has no expiry", current, { exp: undefined }, {}],
+    ["is not valid yet", current, { nbf: 4e9 }, {}],
+    ["is for another audience", current, { aud: "vault" }, {}],
+    ["is of another issuer", current, { iss: "https://gitlab.invalid" }, {}],
+    ["has an unknown key", foreign, {}, {}],
+    ["has a wrong signature", foreign, {}, { kid: "current" }],
+  ])("is refused if it %s", async (_, key, claims, header) => {
+    const pod = as(key.token({ ref_type: "branch", ...claims }, header));
+
+    expect([(await pod.get(`/token?scope=${PULL}`)).status, (await pod.get(TAGS)).status]).toEqual([401, 401]);
+  });
 });
