@@ -15,9 +15,12 @@ jobs:
     container:
       image: node:24-bookworm
       # The tests start a Docker daemon, mount loop devices and make network namespaces.
-      options: --privileged --init --shm-size=1g
+      # In a cgroup namespace of its own, the daemon could not enable controllers for its containers.
+      options: --privileged --cgroupns=host --init --shm-size=1g
+      # The daemon and the tests mount overlays, whose upper directory cannot be on the container's own overlay.
       volumes:
         - /var/lib/docker
+        - /tmp
     steps:
       - uses: actions/checkout@v6
         with:

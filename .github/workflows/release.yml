@@ -24,6 +24,10 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+      # The same npm as in the tests, instead of the older one of the runner.
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24
       - uses: mamba-org/setup-micromamba@v2
         with:
           environment-name: release

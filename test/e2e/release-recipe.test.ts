@@ -120,20 +120,23 @@ async function deploy(version: string): Promise<string> {
   return digest.trim();
 }
 
-describe("the release recipe", needs("mounts", "curl", "containerd", "haproxy", "crane", "cosign", "trivy"), () => {
-  beforeAll(async () => {
-    const { path, remove } = await temporaryFolder();
-    cleanup.defer(remove);
-    machine = cleanup.use(await PrivateMachine.start(path));
-    const guide = codeBlocks(await readFile(join(PROJECT, "docs/pipelines.md"), "utf8"));
-    await write("release.sh", guide.find(({ text }) => text.includes("# ci/release.sh"))?.text ?? "false");
-    await write("runner.sh", RUNNER);
-    await write("hosts", `${FRONT} ${NAME}\n`);
-    await write(
-      "containerd.toml",
-      'version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]\n',
-    );
-    await shell(`
+describe(
+  "the release recipe",
+  needs("mounts", "curl", "jq", "containerd", "haproxy", "crane", "cosign", "trivy"),
+  () => {
+    beforeAll(async () => {
+      const { path, remove } = await temporaryFolder();
+      cleanup.defer(remove);
+      machine = cleanup.use(await PrivateMachine.start(path));
+      const guide = codeBlocks(await readFile(join(PROJECT, "docs/pipelines.md"), "utf8"));
+      await write("release.sh", guide.find(({ text }) => text.includes("# ci/release.sh"))?.text ?? "false");
+      await write("runner.sh", RUNNER);
+      await write("hosts", `${FRONT} ${NAME}\n`);
+      await write(
+        "containerd.toml",
+        'version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]\n',
+      );
+      await shell(`
       mount --bind hosts /etc/hosts; mount -t tmpfs none /var/lib
       (umask 077; echo a-long-admin-password > admin-password)
       mkdir -p root/etc root/lib/apk/db; echo 3.99.0 > root/etc/alpine-release
@@ -141,54 +144,55 @@ describe("the release recipe", needs("mounts", "curl", "containerd", "haproxy", 
       cosign generate-key-pair; meridian cert create-ca --dir certs
       ${REGIONS.map((region) => `meridian cert create-node ${region}-1 --dir certs --host ${NODES[region]} --host ${NAME}`).join("\n")}
       cat certs/eu-1.crt certs/eu-1.key > front.pem`);
-    [eu] = await Promise.all([startNode("eu"), startNode("us"), startNode("ap")]);
-    const state = `--root ${path}/containerd --state ${path}/containerd-state`;
-    machine.daemon("containerd", `containerd --config containerd.toml --address ${path}/containerd.sock ${state}`);
-    for (const host of Object.values(NODES)) await until(`curl -sf -m 5 ${host}:9000/healthz/region`);
+      [eu] = await Promise.all([startNode("eu"), startNode("us"), startNode("ap")]);
+      const state = `--root ${path}/containerd --state ${path}/containerd-state`;
+      machine.daemon("containerd", `containerd --config containerd.toml --address ${path}/containerd.sock ${state}`);
+      for (const host of Object.values(NODES)) await until(`curl -sf -m 5 ${host}:9000/healthz/region`);
 
-    const match = "prod/**";
-    const policy = {
-      replication: [
-        { match, tags: "v*", regions: { eu: "eager", us: "eager" }, writeConcern: { regions: 2, timeout: "10s" } },
-      ],
-      // As on a busy link, nothing leaves the job's region unless somebody waits for it.
-      bandwidth: [{ from: "eu", to: "*", limit: "1KB/s" }],
-      immutable: [{ match, tags: "v*" }],
-      retention: [{ match, keepLast: 1, untagged: "1m" }],
-      security: [{ match, signedBy: [await readFile(join(path, "cosign.pub"), "utf8")] }],
-    };
-    await write("policy.json", JSON.stringify(policy));
-    await shell(`
+      const match = "prod/**";
+      const policy = {
+        replication: [
+          { match, tags: "v*", regions: { eu: "eager", us: "eager" }, writeConcern: { regions: 2, timeout: "10s" } },
+        ],
+        // As on a busy link, nothing leaves the job's region unless somebody waits for it.
+        bandwidth: [{ from: "eu", to: "*", limit: "1KB/s" }],
+        immutable: [{ match, tags: "v*" }],
+        retention: [{ match, keepLast: 1, untagged: "1m" }],
+        security: [{ match, signedBy: [await readFile(join(path, "cosign.pub"), "utf8")] }],
+      };
+      await write("policy.json", JSON.stringify(policy));
+      await shell(`
       meridian login ${NODES.us}:5000 -u admin --password-stdin < admin-password
       meridian robot add app-release > app-release.token; meridian access grant app-release pull,push prod/api
       meridian robot add cluster > cluster.token; meridian access grant cluster pull prod/api
       meridian policy apply policy.json --yes
       meridian config front haproxy --listen ${FRONT}:443 --region eu --cert ${path}/front.pem \\
         --registry-ca ${path}/certs/ca.crt > haproxy.conf`);
-    machine.daemon("haproxy", "haproxy -f haproxy.conf");
-    await untilNameLeadsToEu();
-    await shell(`meridian login ${NAME} -u cluster --password-stdin < cluster.token`, { DOCKER_CONFIG: "cluster" });
-  });
+      machine.daemon("haproxy", "haproxy -f haproxy.conf");
+      await untilNameLeadsToEu();
+      await shell(`meridian login ${NAME} -u cluster --password-stdin < cluster.token`, { DOCKER_CONFIG: "cluster" });
+    });
 
-  afterAll(async () => await cleanup.disposeAsync());
+    afterAll(async () => await cleanup.disposeAsync());
 
-  test.for(STEPS)("leaves a release that another region serves if the job's is destroyed after %s", async (step) => {
-    const version = `v${STEPS.indexOf(step) + 1}`;
-    if ((await shell("ls")).includes("destroyed")) {
-      await eu.kill();
-      await shell("rm -r destroyed eu/data");
-      eu = await startNode("eu");
-    }
-    await untilNameLeadsToEu();
+    test.for(STEPS)("leaves a release that another region serves if the job's is destroyed after %s", async (step) => {
+      const version = `v${STEPS.indexOf(step) + 1}`;
+      if ((await shell("ls")).includes("destroyed")) {
+        await eu.kill();
+        await shell("rm -r destroyed eu/data");
+        eu = await startNode("eu");
+      }
+      await untilNameLeadsToEu();
 
-    const first = await runJob(version, step);
-    expect(await shell("ls"), first).toContain("destroyed");
-    const last = first.endsWith("failed") ? await runJob(version) : first;
+      const first = await runJob(version, step);
+      expect(await shell("ls"), first).toContain("destroyed");
+      const last = first.endsWith("failed") ? await runJob(version) : first;
 
-    const digest = /^deployed api=.*@(.*)$/m.exec(last)?.[1];
-    expect(digest, `${first}\n${last}`).toBeDefined();
-    expect(await deploy(version)).toBe(digest);
-    // Once the image is signed, it is the one that is released.
-    if (STEPS.indexOf(step) >= STEPS.indexOf("cosign sign")) expect(first).toContain(digest);
-  });
-});
+      const digest = /^deployed api=.*@(.*)$/m.exec(last)?.[1];
+      expect(digest, `${first}\n${last}`).toBeDefined();
+      expect(await deploy(version)).toBe(digest);
+      // Once the image is signed, it is the one that is released.
+      if (STEPS.indexOf(step) >= STEPS.indexOf("cosign sign")) expect(first).toContain(digest);
+    });
+  },
+);

@@ -45,6 +45,7 @@ export type RequirementName =
   | "cosign"
   | "crane"
   | "curl"
+  | "jq"
   | "script"
   | "go"
   | "currentgo"
@@ -186,6 +187,11 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
     requiredBy: "REQUIRE_TOOLS",
     remedy: "apt-get install curl",
     probe: () => probeProgram("curl", ["--version"], "curl does not run"),
+  },
+  jq: {
+    requiredBy: "REQUIRE_TOOLS",
+    remedy: "apt-get install jq",
+    probe: () => probeProgram("jq", ["--version"], "jq does not run"),
   },
   script: {
     requiredBy: "REQUIRE_TOOLS",
