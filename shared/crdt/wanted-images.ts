@@ -6,11 +6,17 @@ import { defineCollection } from "./document.ts";
 import { isListedVersion, type ListedVersion } from "./listed-version.ts";
 
 const DIGEST = Type.Unsafe<Digest>(Type.Refine(Type.String(), (text) => isDigest(text)));
+const VERSION = Type.Unsafe<ListedVersion>(Type.Refine(Type.String(), (text) => isListedVersion(text)));
 
 const DesiredStateSchema = Type.Object({
   /** Absent in a tombstone, whose version keeps a lagging upstream node from bringing the image back. */
   digest: Type.Optional(DIGEST),
-  version: Type.Optional(Type.Unsafe<ListedVersion>(Type.Refine(Type.String(), (text) => isListedVersion(text)))),
+  version: Type.Optional(VERSION),
+  /**
+   * The only field of an image that has lost its tag and has no other state: the version at which the tag named it. It
+   * shows that the upstream once had the image, even after the upstream has forgotten its delete.
+   */
+  taggedAt: Type.Optional(VERSION),
   /** The upstream that listed `version`. */
   url: Type.Optional(Type.String()),
   /** Set for a referrer. */

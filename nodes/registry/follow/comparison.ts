@@ -20,7 +20,7 @@ import { digestAtUpstream, followsUntagged, type ListingDeps, withUpstreamTimeou
 import { followedTags, newestFirst } from "./newest-first.ts";
 import { type Problem, StaleUpstreamError } from "./problems.ts";
 import type { PruneScope } from "./prune.ts";
-import { askForTombstone, isOutdated, recordedDelete } from "./upstream-versions.ts";
+import { isOutdated, recordedDelete } from "./upstream-versions.ts";
 
 const CONCURRENCY = 4;
 /** How long an image that is not downloaded yet stays wanted although the upstream no longer lists it. */
@@ -151,7 +151,7 @@ export class Comparison {
   /** Reads the store, because the tombstones of unlisted names are not loaded. */
   async #hasTombstone(digest: Digest): Promise<boolean> {
     const state = await desiredStateOf(this.#deps.metadata.reader, this.scope.from.repo, digest);
-    return state !== undefined && state.digest === undefined;
+    return state?.version !== undefined && state.digest === undefined;
   }
 
   /** A release that is pushed by digest can be here before its tag moves, which is then no rollback. */
@@ -176,10 +176,7 @@ export class Comparison {
         ...(subject === undefined ? {} : { subject }),
         ...(stored?.isPulled === true ? { isPulled: true } : {}),
       };
-      if (!(await isOutdated(this.#deps, { from, name, stored, listed }, signal))) {
-        await this.#noteForgottenImage(stored);
-        return this.#desired.set(name, listed);
-      }
+      if (!(await isOutdated(this.#deps, { from, name, stored, listed }, signal))) return this.#replace(name, listed);
       if (digest === stored?.digest || isDigest(name)) return;
       const message = `the node that answers at ${from.rule.url} lacks the last change of this tag, which is kept here`;
       this.failures.set(
@@ -209,23 +206,17 @@ export class Comparison {
     await forEachYielding(this.#deps.timers, listing.localTags, (tag) => !this.#desired.all.has(tag) && add(tag));
     await this.#forEach(unlisted, async (name) => {
       const version = await recordedDelete(this.#deps, from, name, signal);
-      const stored = this.#desired.all.get(name);
-      if (version === stored?.version) await this.#noteForgottenImage(stored);
-      if (version !== undefined) this.#desired.set(name, { version, url: from.rule.url });
+      if (version !== undefined) this.#replace(name, { version, url: from.rule.url });
       else if (await this.#isAbandoned(name)) this.#desired.set(name, undefined);
     });
   }
 
-  /**
-   * Records the delete of a tag's former image, if the upstream has forgotten it. A tagged image has no desired state of
-   * its own, so only the tag's version shows that the upstream once had it.
-   */
-  async #noteForgottenImage({ digest, version }: DesiredState = {}): Promise<void> {
-    const { from, rule, listing, signal } = this.scope;
-    if (!rule.prunes || digest === undefined || version === undefined) return;
-    if (listing.versions?.has(digest) !== false || this.#desired.all.has(digest)) return;
-    const deleted = await askForTombstone(this.#deps, from, { name: digest, known: version }, signal);
-    if (deleted === version) this.#desired.set(digest, { version, url: from.rule.url });
+  /** A tagged image has no desired state of its own, so it gets one when its tag moves away: pruning needs a version. */
+  #replace(name: Tag | Digest, state: DesiredState): void {
+    const { digest: former, version } = this.#desired.all.get(name) ?? {};
+    this.#desired.set(name, state);
+    if (!this.scope.rule.prunes || former === undefined || version === undefined || former === state.digest) return;
+    if (this.#desired.all.get(former)?.version === undefined) this.#desired.set(former, { taggedAt: version });
   }
 
   /** Whether to drop an unlisted name's desired state: it was deleted locally, or not downloaded within the TTL. */

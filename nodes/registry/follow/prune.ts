@@ -194,7 +194,8 @@ async function staleManifests(
   const versions = new Map<Digest, ListedVersion | undefined>();
   for (const parent of listing.versions === undefined ? [] : removed) {
     for (const name of candidates.intersection(new Set(manifests.get(parent)?.children)).difference(removed)) {
-      const known = versions.get(parent) ?? (await desiredStateOf(deps.metadata.reader, from.repo, parent))?.version;
+      const state = await desiredStateOf(deps.metadata.reader, from.repo, parent);
+      const known = versions.get(parent) ?? state?.version ?? state?.taggedAt;
       if (known === undefined || (await askForTombstone(deps, from, { name, known }, signal)) !== known) continue;
       removed.add(name);
       versions.set(name, known);

@@ -60,9 +60,9 @@ export async function recordedDelete(
   name: Tag | Digest,
   signal: AbortSignal,
 ): Promise<ListedVersion | undefined> {
-  const { digest, version } = (await desiredStateOf(deps.metadata.reader, from.repo, name)) ?? {};
+  const { digest, version, taggedAt } = (await desiredStateOf(deps.metadata.reader, from.repo, name)) ?? {};
   if (digest === undefined && version !== undefined) return version;
-  const deleted = await askForTombstone(deps, from, { name, known: version }, signal);
+  const deleted = await askForTombstone(deps, from, { name, known: version ?? taggedAt }, signal);
   return deleted !== undefined && (version === undefined || hasSeen(deleted, version)) ? deleted : undefined;
 }
 

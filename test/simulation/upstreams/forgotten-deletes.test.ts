@@ -67,6 +67,26 @@ describe("an edge that was away while its hub forgot a delete", () => {
     expect(await statusAt(edge)).toMatchObject({ state: "current", problems: [] });
   });
 
+  test("drops an image that had lost its tag before, although it copies no untagged images", async () => {
+    const { hub, world, eu, old } = await started();
+    const { edge, link } = await hub.startEdge("shop-2", { every: "1m", tags: "*" });
+    const untagged = await push(eu, "shop/app:moved", built("before"));
+    await world.runFor(5_000);
+    await remove(eu, "old");
+    await push(eu, "shop/app:moved", built("after"));
+    await world.runFor(5_000);
+    expect((await listed(edge)).manifests).toEqual(expect.arrayContaining([old, untagged]));
+    link.routeTo(undefined);
+    await remove(eu, old);
+    await world.runFor(UNTIL_FORGOTTEN_MS);
+
+    link.routeTo(eu);
+    await world.runFor(70_000);
+
+    expect((await listed(eu)).manifests).toContain(untagged);
+    expect(await listed(edge)).toEqual(await listed(eu));
+  });
+
   test("takes a later push of the tag", async () => {
     const { world, eu, edge, link, old, returnTo } = await started();
     link.routeTo(undefined);
