@@ -8,6 +8,8 @@ import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import type { HistoriesPage, HistoriesQuery } from "../../ports/histories.ts";
+import type { ManifestName } from "../images/repository-graph.ts";
+import { readFloor } from "../registers/floor-rows.ts";
 import { readMoves } from "../registers/history.ts";
 import { putGaps, readGaps } from "../registers/history-gaps.ts";
 import { type CopyCoverage, changeHistory, mergeMoves } from "../registers/merge-moves.ts";
@@ -82,15 +84,29 @@ export async function mergeHistoriesPage(rows: Overlay, page: HistoriesPage, lef
     await mergeTags(rows, page.tags, { before: { held, gaps }, after: { held, gaps: left } });
   }
   await mergeLastLinks(rows, page.lastLinks);
-  for (const { repo, digest, tag } of page.formerTags) rows.put(keys.FORMER_TAGS.row(repo, digest, tag), NO_BYTES);
-  await rows.fetch(page.firstPushes.map(({ repo, digest }) => keys.FIRST_PUSHES.row(repo, digest)));
-  for (const { repo, digest, atMs } of page.firstPushes) {
+  for (const { repo, digest, tag } of await withoutForgottenManifests(rows, page.formerTags)) {
+    rows.put(keys.FORMER_TAGS.row(repo, digest, tag), NO_BYTES);
+  }
+  const firstPushes = await withoutForgottenManifests(rows, page.firstPushes);
+  await rows.fetch(firstPushes.map(({ repo, digest }) => keys.FIRST_PUSHES.row(repo, digest)));
+  for (const { repo, digest, atMs } of firstPushes) {
     const row = await rows.get(keys.FIRST_PUSHES.row(repo, digest));
     if (row === undefined || atMs < decodeNumber(row)) {
       rows.put(keys.FIRST_PUSHES.row(repo, digest), encodeNumber(atMs));
     }
   }
   if (page.next.length === 0) putGaps(rows, left);
+}
+
+/** A peer may send the rows of a manifest that this node has already forgotten, and nothing would remove them again. */
+async function withoutForgottenManifests<Item extends ManifestName>(
+  rows: Overlay,
+  items: readonly Item[],
+): Promise<readonly Item[]> {
+  if ((await readFloor(rows)) === undefined) return items;
+  const registerRowOf = ({ repo, digest }: Item): keys.Key => keys.MANIFESTS.row(repo, digest);
+  await rows.fetch(items.map(registerRowOf));
+  return items.filter((item) => rows.at(registerRowOf(item)) !== undefined);
 }
 
 async function mergeTags(rows: Overlay, tags: HistoriesPage["tags"], coverage: CopyCoverage): Promise<void> {
