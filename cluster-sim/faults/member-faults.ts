@@ -88,6 +88,8 @@ export type MemberFaultsDeps = {
   /** Called when `host` has been told that it has left, while its process still runs. */
   readonly onLeft: (host: NodeHost, wasRegionCounted: boolean) => void;
   /** Called just before `host` takes its disk away, with the last report of its process. */
+  /** Called before a node is asked to leave. */
+  readonly onLeaving?: (host: NodeHost) => void;
   readonly onRetiring: (host: NodeHost, report: NodeReport) => void;
   readonly onFailure: (what: string, cause: unknown) => void;
 };
@@ -148,6 +150,7 @@ export class MemberFaults {
     // Two nodes must remain: one alone has nobody to disagree with.
     const isLast = isForGood === true && remaining.length < 2;
     const isCounted = host.node?.operations.placement.map.ring.regions.some((region) => region === host.region);
+    this.#deps.onLeaving?.(host);
     const status = isLast ? undefined : await decided(host, host.name, "leave");
     const { node } = host;
     if (status === undefined || node === undefined) return note(host.name, "does not leave");

@@ -42,6 +42,8 @@ export class ForgottenWrites<Written extends Write> {
   has(write: Written, all: readonly Written[], current: Floor | undefined): boolean {
     const covered = this.#covered.get(write);
     if (covered === undefined || current === undefined) return false;
+    // A floor can outlast the last disk that had a delete. That delete is then lost, not forgotten.
+    if (!covered.writes.every((one) => all.some((other) => other === one))) return false;
     return (
       covered.writes.every(({ version }) => current.removable.includes(version.dot)) ||
       all.some(({ version }) => !covered.floor.settled.includes(version.dot))

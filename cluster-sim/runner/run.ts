@@ -142,6 +142,7 @@ class Run {
   #isHealed = false;
   /** Whether a disk was lost, and with it what only it held. */
   #hasLost = false;
+  readonly #leavingSinceLastLoss = new Set<NodeHost>();
   #lastChangeMs = 0;
   /** Requests of clients and operators that were still under way when the safety phase ended. */
   #unfinished: Promise<unknown> = Promise.resolve();
@@ -273,6 +274,7 @@ class Run {
         if (wasRegionCounted) this.#policyRules.left(host);
         this.#probes.hit("a node that has left");
       },
+      onLeaving: (host) => this.#leavingSinceLastLoss.add(host),
       onRetiring: (host, report) => this.#retiring(host, report),
       onRepeated: (host) => this.#durability.repeated(host.origin),
       onUnnoticed: (what) => this.#findings.add("I18 identity", what),
@@ -310,6 +312,7 @@ class Run {
   /** Makes the checkers forget what no disk holds any more: that loss is no finding. */
   #lost(host: NodeHost): void {
     this.#hasLost = true;
+    this.#leavingSinceLastLoss.clear();
     const hosts = [...this.#hosts.values()];
     const lost = this.#oracle.lose((dot) => hosts.some((one) => one.holds(dot)));
     this.#durability.lost();
@@ -319,12 +322,16 @@ class Run {
     this.#note(host.name, `lost its disk, and everybody ${lost} ops`);
   }
 
-  /** Makes the checkers forget the ops of a failed batch that only `host` has: nobody was told that they are durable. */
+  /**
+   * Makes the checkers forget the ops of a failed batch that only `host` has: nobody was told that they are durable. If a
+   * disk was lost while `host` was leaving, that disk may have had the copy that the hand-over relied on.
+   */
   #retiring(host: NodeHost, { held, parked }: NodeReport): void {
     const others = [...this.#hosts.values()].filter((other) => other !== host);
+    const wasDiskLost = !this.#leavingSinceLastLoss.has(host);
     this.#oracle.lose((dot) => {
       const hasFailed = host.holds(dot) && parked.includes(dot) && !held.includes(dot);
-      return !hasFailed || others.some((other) => other.holds(dot));
+      return !(hasFailed || wasDiskLost) || others.some((other) => other.holds(dot));
     });
   }
 
