@@ -130,7 +130,13 @@ function guardedPeerService(parts: Parts): PeerService {
   const { core, ownInfo, earlyCopy, transfers, replicate, audit, pushes, departures } = parts;
   const { placement, pulls, addWins, gc, clusterView, upstreamAccess, edgeExchange, trafficStore } = parts;
   const handlers = { transfers, replicate, audit, pushes, departures, placement, pulls, addWins, gc, clusterView };
-  const records = { edgeExchange, trafficStore, demand: parts.demand, applyFloor: parts.applyFloor, ...parts.region };
+  const records = {
+    edgeExchange,
+    trafficStore,
+    demand: parts.demand,
+    answerForgotten: parts.answerForgotten,
+    ...parts.region,
+  };
   const service = createPeerService({ ...core, ...earlyCopy, ...handlers, ...records, upstreamAccess, ownInfo });
   return parts.accounts.guard(guardPolicy(guardStandalone(service, parts.newNode), parts.protocolFloor, ownInfo()));
 }

@@ -2,6 +2,7 @@ import { OriginInUseError } from "../../shared/cluster/peer-error.ts";
 import { supports } from "../../shared/cluster/protocol-features.ts";
 import { DIGESTS_PER_CALL_MAX } from "../../shared/limits.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
+import type { ForgottenAnswer, ForgottenQuery } from "../ports/forgotten.ts";
 import type { NodeInfo, PeerCalls, PeerService } from "../ports/peers.ts";
 import type { Timers } from "../ports/timers.ts";
 import { NAME_LEASE_MS } from "../protocol/reachability/reachability.ts";
@@ -14,7 +15,6 @@ import type { AntiEntropy } from "./anti-entropy/anti-entropy.ts";
 import type { DemandRecords } from "./demand/demand-records.ts";
 import type { EarlyCopy } from "./early-copy/early-copy.ts";
 import type { EdgeExchange } from "./edges/edge-exchange.ts";
-import type { ApplyFloor } from "./floor/apply-floor.ts";
 import { answerBarrier } from "./gc/barrier.ts";
 import type { Collector } from "./gc/collector.ts";
 import type { GcDeps } from "./gc/gc-deps.ts";
@@ -45,7 +45,7 @@ export type PeerServiceDeps = EarlyCopy & {
   readonly upstreamAccess: Pick<UpstreamAccess, "proxyForPeer">;
   readonly blobs: Blobs;
   readonly freeze: Pick<Freeze, "contacts" | "answer">;
-  readonly applyFloor: Pick<ApplyFloor, "answer">;
+  readonly answerForgotten: (query: ForgottenQuery) => Promise<ForgottenAnswer>;
   readonly floor: GcDeps["floor"];
   readonly addWins: GcDeps["addWins"];
   readonly gc: Pick<Collector, "perform" | "purgeStep" | "reclaim">;
@@ -159,7 +159,7 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
 
 /** The calls that send registers. They count as contact even with a node that is no member. */
 function replicationHandlers(
-  { metadata, replicate, audit, applyFloor, freeze: { contacts } }: PeerServiceDeps,
+  { metadata, replicate, audit, answerForgotten, freeze: { contacts } }: PeerServiceDeps,
   caller: NodeInfo,
 ): Pick<PeerCalls, "replicate" | "pull" | "auditLane" | "lookup" | "forgotten"> {
   return {
@@ -172,7 +172,7 @@ function replicationHandlers(
       if (changes.length > 0) contacts.recordRead(caller);
       return changes;
     },
-    forgotten: async (query) => await applyFloor.answer(query),
+    forgotten: answerForgotten,
   };
 }
 

@@ -510,7 +510,7 @@ export type PeerCalls = {
    * not know it. Used when a client asks for a reference that this node does not have.
    */
   readonly lookup: (repo: RepositoryName, reference: Reference, signal: AbortSignal) => Promise<readonly Uint8Array[]>;
-  /** Returns the registers that lack one of these versions: see `cluster/floor/apply-floor.ts`. Since protocol 8. */
+  /** Returns the registers that lack one of these versions: see `cluster/floor/compare-below-floor.ts`. Since protocol 8. */
   readonly forgotten: (query: ForgottenQuery, signal: AbortSignal) => Promise<ForgottenAnswer>;
   readonly lastValues: (query: LastValuesQuery, signal: AbortSignal) => Promise<LastValues>;
   /** Returns which ops the callee's tag histories cover. Since protocol 4, like `histories`. */

@@ -115,6 +115,11 @@ function survives(version: Version, other: Register): boolean {
   return hasDot(other, version.dot) || !isCovered(version.dot, other.context);
 }
 
+/** Returns the latest write of each origin that the register has seen. */
+export function contextDots({ context }: Register): readonly Dot[] {
+  return Array.from(context, ([origin, seq]) => ({ origin, seq }));
+}
+
 export function hasDot(register: Register, dot: Dot): boolean {
   return versionAt(register, dot) !== undefined;
 }

@@ -12,7 +12,7 @@ import { isOrigin } from "../cluster/identity.ts";
 import { ABSENT_ATTACHMENTS } from "../crdt/absent-attachments.ts";
 import { DEFERRED_IMAGES } from "../crdt/deferred-images.ts";
 import { type ClusterDocument, defineCollection, documentKey } from "../crdt/document.ts";
-import { RETENTION_ACTOR_PREFIX, type Register, type RegisterKey } from "../crdt/register.ts";
+import { contextDots, RETENTION_ACTOR_PREFIX, type Register, type RegisterKey } from "../crdt/register.ts";
 import { USED_PLATFORMS } from "../crdt/used-platforms.ts";
 import { VersionVector } from "../crdt/version-vector.ts";
 import { WANTED_IMAGES } from "../crdt/wanted-images.ts";
@@ -107,6 +107,11 @@ function headsOf(vector: VersionVector, base = new VersionVector()): Static<type
   return Object.fromEntries(higher.map(({ origin, upto }) => [origin, upto]));
 }
 
+/** Returns the ops of `floor` that `held` has, up to the first that it lacks in each origin. */
+export function heldPartOf(floor: VersionVector, held: VersionVector): VersionVector {
+  return VersionVector.upto(floor.entries().map(({ origin, upto }) => [origin, Math.min(upto, held.upto(origin))]));
+}
+
 export function isForgettableKind(key: RegisterKey): boolean {
   return key.kind === "document" ? FORGETTABLE_COLLECTIONS.includes(key.collection) : key.kind !== "blob";
 }
@@ -118,5 +123,5 @@ export function isTombstone({ versions }: Register): boolean {
 /** Whether all versions are deletes, and `floor` covers every write that the register has seen. */
 export function isForgettable(key: RegisterKey, register: Register, floor: VersionVector): boolean {
   if (!isForgettableKind(key) || !isTombstone(register)) return false;
-  return register.context.entries().every(([origin, seq]) => floor.includes({ origin, seq }));
+  return contextDots(register).every((dot) => floor.includes(dot));
 }

@@ -1,8 +1,8 @@
 /** The floor (`shared/floor/floor.ts`) as the merge reads it, and the local rows that say how far this node has applied it. */
 import type { Change } from "../../../shared/crdt/change.ts";
 import { documentOf } from "../../../shared/crdt/document.ts";
-import { hasDot, isCovered } from "../../../shared/crdt/register.ts";
-import { type Dot, decodeVersionVector, VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { contextDots, hasDot, isCovered } from "../../../shared/crdt/register.ts";
+import { type Dot, decodeVersionVector, type VectorEntry, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import { FLOOR_KEY, FLOOR_NAME, FLOORS, type Floor, floorOf, isForgettableKind } from "../../../shared/floor/floor.ts";
 import { readOrigins } from "../rows/origins.ts";
@@ -31,12 +31,13 @@ export function appliedFloorIn(row: Uint8Array | undefined): VersionVector {
   return row === undefined ? new VersionVector() : decodeVersionVector(row);
 }
 
-/** Call before the end of a catch-up session adds to the version vector: it may claim deletes that it has not sent. */
-export async function noteSkippedDeletes(rows: Overlay): Promise<void> {
-  const floor = await readFloor(rows);
-  if (floor !== undefined && !VersionVector.from(await readOrigins(rows)).covers(floor.removable)) {
-    markBehindFloor(rows);
-  }
+/** Call before the end of a catch-up session adds `claims` to the version vector: they may include forgotten deletes. */
+export async function noteSkippedDeletes(rows: Overlay, claims: readonly VectorEntry[]): Promise<void> {
+  const floor = (await readFloor(rows))?.removable;
+  if (floor === undefined) return;
+  const held = VersionVector.from(await readOrigins(rows));
+  const added = claims.filter((claim) => !held.coversEntry(claim));
+  if (added.some(({ origin }) => held.upto(origin) < floor.upto(origin))) markBehindFloor(rows);
 }
 
 /**
@@ -58,7 +59,7 @@ export async function withoutForgotten<Item extends { readonly change: Change }>
   const kept: Item[] = [];
   for (const item of items) {
     const { key, register } = item.change;
-    const heads = Array.from(register.context, ([origin, seq]) => ({ origin, seq }));
+    const heads = contextDots(register);
     if (!isForgettableKind(key) || !(heads.some(wasApplied) || register.versions.some(({ dot }) => wasApplied(dot)))) {
       kept.push(item);
       continue;

@@ -327,7 +327,7 @@ export class MergeRemote {
     }
     const holes = await new SessionClaims(this.#deps.rows, this.#deps.read).holesIn(claims, untrusted);
     if (holes === undefined) return;
-    await noteSkippedDeletes(this.#deps.rows);
+    await noteSkippedDeletes(this.#deps.rows, claims);
     await recordSkippedOps(this.#deps.rows, claims, held);
     for (const entry of claims) await this.#deps.log.advance(entry, chains.get(entry.origin), holes.get(entry.origin));
   }

@@ -263,9 +263,7 @@ describe("a node from before the floor", () => {
     const { versions } = await world.run(ap.parts.storage.reader.register(key));
     const query = { floor: new VersionVector(), versions: versions.map(({ dot }) => ({ key, dot })), replaced: [] };
 
-    const answers = await world.run(
-      Promise.all([eu, us].map(async ({ parts }) => await parts.applyFloor.answer(query))),
-    );
+    const answers = await world.run(Promise.all([eu, us].map(async ({ parts }) => await parts.answerForgotten(query))));
 
     expect(answers.map(({ isBehind, changes }) => [isBehind, changes.length])).toEqual([
       [true, 0],

@@ -1,0 +1,150 @@
+/**
+ * Drops the writes that the cluster has deleted and forgotten while this node was away.
+ *
+ * A node that took no part in the barriers, such as a restored or a readmitted one, may have missed a delete whose
+ * tombstone is gone. It notices that when a catch-up session ends, and is then *behind* the floor: it refuses clients, and
+ * asks a peer about each of its versions below the floor. One that the peer lacks was deleted. Its unreplicated pushes
+ * lie above the floor, and stay. Such a node may also have merged a later push with forgotten writes before it knew the
+ * floor, so every node asks about its registers that have a sibling delete or a replaced write just below the floor.
+ */
+import { decodeChange } from "../../../shared/crdt/change.ts";
+import {
+  contextDots,
+  EMPTY_REGISTER,
+  hasDot,
+  type Register,
+  type RegisterKey,
+  winnerOf,
+} from "../../../shared/crdt/register.ts";
+import type { Dot, VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { FLOOR_ACTOR, type Floor, heldPartOf, isForgettable } from "../../../shared/floor/floor.ts";
+import type { ForgottenAnswer, ForgottenQuery } from "../../ports/forgotten.ts";
+import type { Ports } from "../../ports/ports.ts";
+import type { FloorView } from "../../storage/floor/floor-view.ts";
+import { readRegisters } from "../../storage/floor/scan-registers.ts";
+import { RepositoryGraph } from "../../storage/images/repository-graph.ts";
+import type { Metadata } from "../../storage/metadata/metadata.ts";
+import type { RegisterRow } from "../../storage/metadata/replication-source.ts";
+import type { Store } from "../../storage/rows/view.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
+import { type AskMembersDeps, askPeer } from "../membership/ask-members.ts";
+import { otherMembers } from "../membership/other-members.ts";
+
+const CALL_TIMEOUT_MS = 10_000;
+const RETRY_MS = 250;
+
+export type CompareBelowFloorDeps = AskMembersDeps &
+  Pick<Ports, "telemetry"> & { readonly metadata: Metadata; readonly store: Store };
+
+/** Whether the register may have a write that the other nodes have forgotten. */
+export function isDoubtful(
+  register: Register,
+  { removable }: Floor,
+  { applied, isBehind }: Pick<FloorView, "applied" | "isBehind">,
+): boolean {
+  if (replacedBelow(removable, register).some((dot) => !applied.includes(dot))) return true;
+  const { versions } = register;
+  const below = versions.filter(({ dot }) => removable.includes(dot));
+  return isBehind ? below.length > 0 : versions.length > 1 && below.some(({ value }) => value.kind === "removed");
+}
+
+/** Takes the peer's register wherever that lacks a write below the floor. Waits for as long as no peer can tell. */
+export async function compareBelowFloor(
+  deps: CompareBelowFloorDeps,
+  rows: readonly RegisterRow[],
+  floor: Floor,
+  signal: AbortSignal,
+): Promise<void> {
+  const { metadata, store, timers } = deps;
+  const below = heldPartOf(floor.removable, metadata.versionVector());
+  for (;;) {
+    const current = await readRegisters(store, rows);
+    const versions = current.flatMap(({ key, register }) =>
+      register.versions.flatMap(({ dot }) => (below.includes(dot) ? { key, dot } : [])),
+    );
+    const replaced = current.flatMap(({ key, register }) =>
+      replacedBelow(below, register).map((dot) => ({ key, dot })),
+    );
+    if (versions.length + replaced.length === 0) return;
+    const answer = await askPeers(deps, { floor: below, versions, replaced }, signal);
+    if (answer === "nobody" || answer?.changes.length === 0) return;
+    const hasProgress = answer !== undefined && (await adoptAnswer(deps, answer, floor));
+    if (!hasProgress) await timers.sleep(RETRY_MS, signal);
+  }
+}
+
+/**
+ * Returns the nearest member's answer. One that is behind too may have deleted values, but lacks no live one, so it
+ * counts if it names a difference. `nobody`: there is no other member, or all are behind and name none.
+ */
+async function askPeers(
+  deps: CompareBelowFloorDeps,
+  query: ForgottenQuery,
+  signal: AbortSignal,
+): Promise<ForgottenAnswer | "nobody" | undefined> {
+  const { directory, membership } = deps;
+  const untried = new Set(otherMembers(directory, membership).map(({ node }) => node));
+  const options = { needs: "floor", timeoutMs: CALL_TIMEOUT_MS, signal } as const;
+  for (const peer of directory.reachable().filter(({ nodeInfo }) => untried.has(nodeInfo.node))) {
+    const { answer } = await askPeer(
+      deps,
+      peer,
+      options,
+      async (link, deadline) => await link.forgotten(query, deadline),
+    );
+    if (answer === undefined) continue;
+    if (!answer.isBehind || answer.changes.length > 0) return answer;
+    untried.delete(peer.nodeInfo.node);
+  }
+  signal.throwIfAborted();
+  return untried.size === 0 ? "nobody" : undefined;
+}
+
+/** Returns whether a register was replaced. One waits until each node has the other's writes to it. */
+async function adoptAnswer(
+  deps: CompareBelowFloorDeps,
+  { changes, held }: ForgottenAnswer,
+  floor: Floor,
+): Promise<boolean> {
+  const { metadata, telemetry } = deps;
+  const own = metadata.versionVector();
+  const rows = changes.map((bytes) => decodeChange(bytes)).filter(({ register }) => holdsAll(own, register));
+  const adopt = async ({ key, register }: RegisterRow): Promise<boolean> => {
+    const { result } = await metadata.transact(FLOOR_ACTOR, async (transaction) => {
+      if (!holdsAll(held, await transaction.register(key))) return false;
+      if (register.versions.length === 0 && (await keepChildOfNewIndex(transaction, key, floor))) return true;
+      await transaction.overwrite(key, isForgettable(key, register, floor.removable) ? EMPTY_REGISTER : register);
+      return true;
+    });
+    return result;
+  };
+  const replaced = (await Promise.all(rows.map(adopt))).filter(Boolean).length;
+  if (replaced > 0) {
+    telemetry.log("info", "dropped what the cluster has deleted and forgotten", { registers: replaced });
+  }
+  return replaced > 0;
+}
+
+/** Returns the writes below the floor that only the register's context has. */
+function replacedBelow(floor: VersionVector, register: Register): readonly Dot[] {
+  return contextDots(register).filter((dot) => floor.includes(dot) && !hasDot(register, dot));
+}
+
+function holdsAll(held: VersionVector, { versions }: Register): boolean {
+  return versions.every(({ dot }) => held.includes(dot));
+}
+
+/**
+ * Writes a manifest again if an index above the floor lists it: that index was pushed without knowing of the delete, and
+ * add-wins needs a tombstone. Returns whether it did.
+ */
+async function keepChildOfNewIndex(transaction: Transaction, key: RegisterKey, { removable }: Floor): Promise<boolean> {
+  const link = winnerOf(await transaction.register(key));
+  if (key.kind !== "manifest" || link?.value.kind !== "manifest") return false;
+  for await (const parent of new RepositoryGraph(transaction.view, key.repo).parentsOf(key.digest)) {
+    if (holdsAll(removable, await transaction.register({ ...key, digest: parent }))) continue;
+    await transaction.set(key, link.value, await transaction.content(key.digest), true);
+    return true;
+  }
+  return false;
+}
