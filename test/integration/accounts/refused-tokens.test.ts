@@ -121,7 +121,7 @@ describe("a valid token that matches no rule", () => {
 
     const tokens = [
       await as(unmatched).token(scope),
-      tokenIn(await node.client.send("POST", "/token", { body: `${form}` })),
+      tokenIn(await node.client.send("POST", "/token", { body: form.toString() })),
     ];
 
     const anonymous = claimsOf(await node.as(basic("", "")).token(scope));
