@@ -49,8 +49,8 @@ export class ApplyFloor {
     const floor = this.#deps.floor.current();
     if (floor === undefined || this.#deps.floor.isApplied || metadata.fenceReason() !== undefined) return "idle";
     // A write that is concurrent with a delete must find its tombstone, as it did on the other nodes.
-    if (!metadata.versionVector().covers(floor.settled) && !(await this.#areMissingOpsLost(floor, signal)))
-      return "idle";
+    const hasSettledOps = metadata.versionVector().covers(floor.settled);
+    if (!hasSettledOps && !(await this.#areMissingOpsLost(floor, signal))) return "idle";
     this.#lostOpsCheckAtMs = undefined;
 
     const [forgettable, doubtful]: [RegisterRow[], RegisterRow[]] = [[], []];
