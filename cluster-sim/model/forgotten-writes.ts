@@ -29,7 +29,8 @@ export class ForgottenWrites<Written extends Write> {
     const floor = joinFloors(raised, this.#highest);
     this.#highest = floor;
     for (const all of registers) {
-      const writes = all.filter((write) => !this.#covered.has(write) && floor.settled.includes(write.version.dot));
+      const uncovered = all.filter((write) => this.#coverOf(write, all) === undefined);
+      const writes = uncovered.filter(({ version }) => floor.settled.includes(version.dot));
       if (!writes.some(({ key }) => isForgettableKind(key))) continue;
       const { versions, context } = this.#fold(writes);
       const isKnown = context.entries().every(([origin, seq]) => floor.known.includes({ origin, seq }));
@@ -40,14 +41,18 @@ export class ForgottenWrites<Written extends Write> {
 
   /** `all` are the writes of its register, and `current` is the floor in force. */
   has(write: Written, all: readonly Written[], current: Floor | undefined): boolean {
-    const covered = this.#covered.get(write);
+    const covered = this.#coverOf(write, all);
     if (covered === undefined || current === undefined) return false;
-    // A floor can outlast the last disk that had a delete. That delete is then lost, not forgotten.
-    if (!covered.writes.every((one) => all.some((other) => other === one))) return false;
     return (
       covered.writes.every(({ version }) => current.removable.includes(version.dot)) ||
       all.some(({ version }) => !covered.floor.settled.includes(version.dot))
     );
+  }
+
+  /** A floor can outlast the last disk that had a delete. That delete is then lost, and covers nothing. */
+  #coverOf(write: Written, all: readonly Write[]): Covered | undefined {
+    const covered = this.#covered.get(write);
+    return covered?.writes.every((one) => all.includes(one)) === true ? covered : undefined;
   }
 }
 
