@@ -3,7 +3,7 @@ import { spawn } from "node:child_process";
 import { Resolver } from "node:dns/promises";
 import { once } from "node:events";
 import { mkdir, writeFile } from "node:fs/promises";
-import { get, type IncomingMessage } from "node:http";
+import { get, request as httpRequest, type IncomingMessage } from "node:http";
 import { createConnection } from "node:net";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -191,7 +191,7 @@ async function startProxy(program: ProxyProgram) {
   };
   const release = () => slow.resolve(undefined);
   await expect.poll(answering).toEqual(["eu-1", "eu-2"]);
-  return { address, red, hung, old, release, ask, answering, received, kill, revive, log };
+  return { address, servers, red, hung, old, release, ask, answering, received, kill, revive, log };
 }
 
 /** A real node with TLS behind the proxy. Whatever the proxy sends to its registry port takes `latencyMs`. */
@@ -400,7 +400,7 @@ describe("haproxy", needs("haproxy"), () => {
 
     const sections = node.file.match(/(?<=^(?:defaults|frontend|backend|listen) ).*/gm) ?? [];
     expect(socket.alpnProtocol).toBe("http/1.1");
-    expect([sections.length, new Set(sections).size]).toEqual([5, 5]);
+    expect([sections.length, new Set(sections).size]).toEqual([6, 6]);
   });
 
   test("keeps its nodes while it has as many connections as it may", async () => {
@@ -414,6 +414,41 @@ describe("haproxy", needs("haproxy"), () => {
     expect(node.log()).not.toContain("is DOWN");
   });
 
+  test("lets new clients reuse connections for reads, and loses no push or pull if a node closes those", async () => {
+    const { address, servers } = await startProxy("haproxy");
+    const used = new Set<unknown>();
+    const reused: string[] = [];
+    for (const { server } of servers.values()) {
+      // To HAProxy, this is a connection that was closed while the request was on its way.
+      server.prependListener("request", ({ socket, method = "", url }) => {
+        if (url !== "/once") return;
+        if (!used.has(socket)) return void used.add(socket);
+        reused.push(method);
+        socket.destroy();
+      });
+    }
+    const send = async (method: string): Promise<number | undefined> => {
+      const sent = httpRequest(`http://${address}/once`, {
+        method,
+        agent: false,
+        headers: { connection: "keep-alive" },
+      });
+      sent.end(method === "GET" ? undefined : Buffer.alloc(100_000));
+      const response = await new Promise<IncomingMessage>((resolve, reject) => {
+        sent.once("response", resolve).once("error", reject);
+      });
+      await once(response.resume(), "end");
+      sent.destroy();
+      return response.statusCode;
+    };
+
+    for (let round = 0; round < 10; round += 1) {
+      for (const method of ["GET", "POST", "PATCH", "PUT"]) expect([method, await send(method)]).toEqual([method, 200]);
+    }
+
+    expect(new Set(reused)).toEqual(new Set(["GET"]));
+  });
+
   test("uses a node of a release whose registry port has no /healthz/region", async () => {
     const { red, old, answering } = await startProxy("haproxy");
     red.add("eu-1").add("eu-2");
@@ -425,13 +460,14 @@ describe("haproxy", needs("haproxy"), () => {
   });
 
   test("ends a request at a node that hangs", async () => {
-    const { hung, ask, received } = await startProxy("haproxy");
-    const slow = ask("/slow");
-    await expect.poll(() => received("/slow").length).toBe(1);
+    const { hung, ask } = await startProxy("haproxy");
 
     hung.add("eu-1").add("eu-2");
+    const [write, read] = await Promise.all([ask("/", { method: "PUT" }), ask("/")]);
 
-    expect(await slow).toBe("failed");
+    expect(write).toBe("failed");
+    // HAProxy 2.6 repeats the read at another node, and 3.4 does not.
+    expect(read).toMatch(/^(failed|us-\d)$/);
   });
 });
 

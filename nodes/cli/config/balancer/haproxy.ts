@@ -56,9 +56,11 @@ export function haproxy(proxy: Haproxy): BalancerFile {
     "  http-request del-header X-Forwarded-Host",
     `  http-request del-header ${BACKEND_LIST_HEADER}`,
     `  use_backend meridian.all-red if { path_beg ${TUNNEL_PATH} }`,
+    ...backends.slice(0, 1).map(({ name }) => `  use_backend ${name}.reads if METH_GET { nbsrv(${name}) gt 0 }`),
     ...backends.map(({ name }) => `  use_backend ${name} if { nbsrv(${name}) gt 0 }`),
     "  default_backend meridian.all-red",
     ...backends.flatMap((backend) => backendLines(backend, proxy)),
+    ...backends.slice(0, 1).flatMap((backend) => readBackendLines(backend, proxy)),
     "",
     "# The nearest node that answers at all gets the tunnels of other regions, and all requests when every check is red.",
     "backend meridian.all-red",
@@ -81,5 +83,26 @@ function backendLines({ name, own, backups }: Backend, proxy: Haproxy): readonly
     ...regionCheckLines(proxy),
     ...own.map((node) => (isOwnRegion ? serverLine(node, proxy) : `${serverLine(node, proxy)} ${remoteChecks}`)),
     ...backups.map((node) => `${serverLine(node, proxy)} ${remoteChecks} backup`),
+  ];
+}
+
+/**
+ * A TLS handshake with a node for each new client would be most of a rollout's cost. But if a node closes a reused
+ * connection just as a request is sent, HAProxy closes the client's, and clients do not repeat the first request of a
+ * connection. HAProxy cannot repeat an upload either, so only GET and HEAD share the connections of other clients.
+ */
+function readBackendLines({ name, own, backups }: Backend, proxy: Haproxy): readonly string[] {
+  const tracking = (node: NodeAddress): string => `${serverLine(node, proxy)} track ${name}/${node.node}`;
+  return [
+    "",
+    "# The same nodes for GET and HEAD, which reuse connections, and are repeated if one closes without an answer.",
+    `backend ${name}.reads`,
+    "  balance roundrobin",
+    ...(backups.length > 0 ? ["  option allbackups"] : []),
+    "  http-reuse always",
+    "  retry-on conn-failure empty-response",
+    "  default-server on-marked-down shutdown-sessions",
+    ...own.map(tracking),
+    ...backups.map((node) => `${tracking(node)} backup`),
   ];
 }
