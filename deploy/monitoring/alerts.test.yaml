@@ -144,6 +144,20 @@ tests:
             exp_annotations: { summary: "Clients of eu-1 wait for their layers: its region needs more cores or nodes." }
       - { alertname: MeridianClientsWaiting, eval_time: 16m, exp_alerts: [] }
 
+  - name: refused clients are reported with the limit that refused them
+    interval: 1m
+    input_series:
+      - { series: 'meridian_http_limit_refusals_total{instance="eu-1",limit="ulimit -n"}', values: "0x9 7x20" }
+      - { series: 'meridian_http_limit_refusals_total{instance="eu-1",limit="limits.connections"}', values: "0x30" }
+    alert_rule_test:
+      - { alertname: MeridianClientsRefused, eval_time: 9m, exp_alerts: [] }
+      - alertname: MeridianClientsRefused
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { instance: eu-1, limit: ulimit -n, severity: warning }
+            exp_annotations: { summary: "eu-1 has refused clients: raise ulimit -n." }
+      - { alertname: MeridianClientsRefused, eval_time: 26m, exp_alerts: [] }
+
   - name: a worker keeps failing, and another recovers
     interval: 1m
     input_series:

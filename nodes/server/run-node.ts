@@ -6,6 +6,7 @@
 
 import { once } from "node:events";
 import { createServer } from "node:net";
+import type { DescriptorBudget } from "../../shared/collections/descriptor-budget.ts";
 import { advertisedBy, type NodeConfig } from "../../shared/config/config.ts";
 import { DiskFullError } from "../../shared/disk-errors.ts";
 import { formatHostPort, type HostPort } from "../../shared/host-port.ts";
@@ -14,6 +15,7 @@ import { PEER_CONNECTIONS_MAX } from "../../shared/limits.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import { VERSION } from "../../shared/version.ts";
 import { isReady } from "../cluster/health/health-checks.ts";
+import type { ListenerLimits } from "../http/server/connections.ts";
 import { type Http, type HttpDeps, startHttp } from "../http/server/server.ts";
 import { createNode, type Node, type RunConfig } from "../node.ts";
 import { type DataDirectory, openDataDirectory } from "../platform/data-directory/data-directory.ts";
@@ -30,6 +32,7 @@ import {
   openFilesMax,
   otherConnections,
   poolConnections,
+  shareOf,
 } from "../platform/process/open-files.ts";
 import { startTrimming } from "../platform/process/trim-memory.ts";
 import { startWatchdog } from "../platform/process/watchdog.ts";
@@ -82,7 +85,10 @@ type CleanupSteps = (() => Promise<void> | void)[];
 /** Replaces the system clock, the log and metrics, or the default HTTP timeouts. */
 export type RunOverrides = Partial<Pick<HttpDeps, "clock" | "telemetry" | "idleMs" | "headersTimeoutMs">>;
 
-type StartDeps = { readonly others: OtherConnections; readonly log: Log; readonly overrides: RunOverrides };
+/** What `ulimit -n` allows beyond the configuration's own limits. `budget` is the size of the `DescriptorBudget`. */
+type FileLimits = OtherConnections & Required<Pick<ListenerLimits, "lowered">> & { readonly budget: number };
+
+type StartDeps = { readonly others: FileLimits; readonly log: Log; readonly overrides: RunOverrides };
 
 /** Another process may bind a free port before this node does, so the start is retried. */
 const FREE_PORT_TRIES_MAX = 5;
@@ -104,13 +110,15 @@ export async function runNode(configured: RunConfig, log: Log, overrides: RunOve
   }
 }
 
-type MachineLimits = Pick<NodeConfig, "limits" | "peers"> & { readonly others: OtherConnections };
+type MachineLimits = Pick<RunConfig, "limits" | "peers" | "idleUploadFilesMax"> & { readonly others: FileLimits };
 
 async function capLimitsByUlimit({ limits, peers }: NodeConfig, { log }: Log): Promise<MachineLimits> {
   const filesMax = await openFilesMax();
   const cappedLimits = clampToFileLimit(limits, filesMax);
   const { connections, connectionsPerClient } = cappedLimits;
-  const others = otherConnections(filesMax);
+  const lowered = (["connections", "connectionsPerClient"] as const).filter((key) => cappedLimits[key] < limits[key]);
+  const others = { ...otherConnections(filesMax), lowered, budget: shareOf(filesMax, "budget") };
+  const idleUploadFilesMax = Math.min(connections, shareOf(filesMax, "idleUploads"));
   const maxConnections = poolConnections(filesMax, peers?.maxConnections);
   if (connections < limits.connections || others.peer < PEER_CONNECTIONS_MAX) {
     log("info", "the limit of open files (ulimit -n) bounds the connections", {
@@ -122,7 +130,7 @@ async function capLimitsByUlimit({ limits, peers }: NodeConfig, { log }: Log): P
       opsConnections: others.ops,
     });
   }
-  return { limits: cappedLimits, peers: { ...peers, maxConnections }, others };
+  return { limits: cappedLimits, peers: { ...peers, maxConnections }, idleUploadFilesMax, others };
 }
 
 async function tryToRun(config: RunConfig, deps: StartDeps): Promise<RunningNode> {
@@ -148,7 +156,7 @@ function lostPortRace({ listen }: NodeConfig, cause: unknown): boolean {
 
 /** `cleanup` collects the steps to run, in reverse order, if the start fails. */
 async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup: CleanupSteps): Promise<RunningNode> {
-  const metrics = new Metrics();
+  const [metrics, timers] = [new Metrics(), new SystemTimers()];
   const { clock = systemClock, telemetry = telemetryOf(deps.log, metrics), ...timeouts } = deps.overrides;
   const stopReporting = reportViolations(telemetry);
   cleanup.push(stopReporting);
@@ -159,7 +167,6 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
   cleanup.push(data.close);
   const store = await explainOpenFailure(config.data, openBlobStore(config, data.disk, telemetry, config.isRescue));
   cleanup.push(store.close);
-  const timers = new SystemTimers();
   const grpc = openGrpc(config, certificates, telemetry);
   cleanup.push(grpc.close);
   const { authFile, ...outbound } = await openOutbound(config);
@@ -192,7 +199,8 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
   const { self } = node;
   telemetry.set("meridian_build_info", { ...BUILD, node: self.node, region: self.region }, 1);
   const world = { clock, timers, telemetry, ...timeouts };
-  const { http, peers } = await openListeners(node, { config, others, certificates, grpc, metrics, world }, cleanup);
+  const listenerDeps = { config, others, descriptors: data.disk.descriptors, certificates, grpc, metrics, world };
+  const { http, peers } = await openListeners(node, listenerDeps, cleanup);
   node.start();
   await data.started();
   const { needsRestart, stop: stopMaintenance } = startMaintenance(data, world, node);
@@ -259,7 +267,8 @@ function expectNoMembers({ operations }: Node, data: string): void {
 
 type ListenerDeps = {
   readonly config: RunConfig;
-  readonly others: OtherConnections;
+  readonly others: FileLimits;
+  readonly descriptors: DescriptorBudget;
   readonly certificates: Certificates;
   readonly grpc: Grpc;
   readonly metrics: Metrics;
@@ -268,7 +277,7 @@ type ListenerDeps = {
 
 async function openListeners(
   node: Node,
-  { config, others, certificates, grpc, metrics, world }: ListenerDeps,
+  { config, others, descriptors, certificates, grpc, metrics, world }: ListenerDeps,
   cleanup: CleanupSteps,
 ) {
   const { self, operations, peerService, health } = node;
@@ -277,6 +286,7 @@ async function openListeners(
     return { contentType, text: body };
   };
   const { listen, limits, trustedProxies, mirrorHosts } = config;
+  descriptors.limitTo(others.budget);
   const { telemetry } = world;
   const { enrollment } = operations;
   if (enrollment !== undefined) certificates.peer?.enforce(enrollment.memberKeys);
@@ -292,7 +302,8 @@ async function openListeners(
       health,
       renderMetrics,
       ...world,
-      limits,
+      limits: { ...limits, lowered: others.lowered },
+      descriptors,
       opsConnections: others.ops,
       trustedProxies,
       mirrorHosts,

@@ -128,7 +128,7 @@ import { StoredView } from "../storage/rows/view.ts";
 import { Uploads } from "../storage/uploads/uploads.ts";
 
 /** With `isRescue` the node is read-only and serves only local data: see `server/rescue.ts`. */
-export type RunConfig = NodeConfig & { readonly isRescue?: boolean };
+export type RunConfig = NodeConfig & { readonly isRescue?: boolean; readonly idleUploadFilesMax?: number };
 
 /** Where others reach the node: `registry` is a URL, `peer` is `host:port`. */
 export type Advertised = { readonly registry: string; readonly peer: string };
@@ -211,7 +211,8 @@ async function openStorage(config: RunConfig, ports: Ports, tunables: Tunables) 
   if (blobs.isCompared || isRescue) await compareBlobs();
   else workers.add({ name: "blob-comparison", work: compareBlobs, waitForWork: async () => {} });
   // Idle open files are limited like connections, because a client keeps its connection between chunks.
-  const bounds = { sessionsPerClientMax: limits.uploadsPerClient, idleFilesMax: limits.connections };
+  const idleFilesMax = config.idleUploadFilesMax ?? limits.connections;
+  const bounds = { sessionsPerClientMax: limits.uploadsPerClient, idleFilesMax };
   const uploads = await Uploads.open({ blobs, disk, metadata, clock, timers, random, telemetry, ...bounds }, isRescue);
   const { ageClock } = blobs;
   const { writeGate, reader, lists } = metadata;

@@ -1,16 +1,11 @@
 type Socket = {
   readonly remoteAddress?: string | undefined;
-  readonly once: (event: "close", listener: () => void) => unknown;
+  readonly on: (event: "close", listener: () => void) => unknown;
+  readonly off: (event: "close", listener: () => void) => unknown;
 };
 
 /** How many connections a listener holds open, in all and from one client. */
 export type ConnectionLimits = { readonly connections: number; readonly connectionsPerClient: number };
-
-/** `refuse` keeps the connection open briefly to send an error. `drop` closes it immediately. */
-export type ConnectionDecision = "serve" | "refuse" | "drop";
-
-/** Limit on open refused connections, as a fraction of the connection limit. Each uses a file descriptor. */
-const REFUSED_SHARE_MAX = 1 / 4;
 
 /**
  * Counts connections per client, so that one client cannot starve the others. A client is an IPv4 address or an IPv6
@@ -20,39 +15,36 @@ export class ClientConnections {
   readonly #limits: ConnectionLimits;
   readonly #byClient = new Map<string, number>();
   #open = 0;
-  #refused = 0;
 
   constructor(limits: ConnectionLimits) {
     this.#limits = limits;
   }
 
-  /** Connections that are served. */
   get open(): number {
     return this.#open;
   }
 
-  hasRoomFor({ remoteAddress }: Socket, isProxy: boolean): boolean {
+  /** Returns the limit that leaves no room for `socket`, if any. */
+  reachedLimit({ remoteAddress }: Socket, isProxy: boolean): keyof ConnectionLimits | undefined {
     const { connections, connectionsPerClient } = this.#limits;
-    if (this.#open >= connections) return false;
+    if (this.#open >= connections) return "connections";
     // A trusted proxy carries many clients, so it has no per-client limit.
-    return isProxy || (this.#byClient.get(clientOf(remoteAddress)) ?? 0) < connectionsPerClient;
+    const hasRoom = isProxy || (this.#byClient.get(clientOf(remoteAddress)) ?? 0) < connectionsPerClient;
+    return hasRoom ? undefined : "connectionsPerClient";
   }
 
-  /** Refused connections are counted separately, so that they cannot use up other clients' slots. */
-  admit(socket: Socket, isProxy = false): ConnectionDecision {
-    if (!this.hasRoomFor(socket, isProxy)) return this.#refuse(socket);
+  /** Counts `socket` until it closes, or until the returned function is called. Returns `undefined` at a limit. */
+  admit(socket: Socket, isProxy = false): (() => void) | undefined {
+    if (this.reachedLimit(socket, isProxy) !== undefined) return undefined;
     const client = clientOf(socket.remoteAddress);
     this.#byClient.set(client, (this.#byClient.get(client) ?? 0) + 1);
     this.#open += 1;
-    socket.once("close", () => this.#onClosed(client));
-    return "serve";
-  }
-
-  #refuse(socket: Socket): ConnectionDecision {
-    if (this.#refused >= this.#limits.connections * REFUSED_SHARE_MAX) return "drop";
-    this.#refused += 1;
-    socket.once("close", () => (this.#refused -= 1));
-    return "refuse";
+    const leave = (): void => {
+      socket.off("close", leave);
+      this.#onClosed(client);
+    };
+    socket.on("close", leave);
+    return leave;
   }
 
   #onClosed(client: string): void {

@@ -20,6 +20,10 @@ export const HTTP_METRICS = {
     "Requests refused before they reached a route, or aborted to protect the node.",
     ["reason"],
   ),
+  meridian_http_limit_refusals_total: counter(
+    "Connections and requests refused at a limit, by the one to raise: ulimit -n, limits.connections or limits.connectionsPerClient.",
+    ["limit"],
+  ),
   meridian_uploads_in_progress: gauge("Upload sessions that are open."),
   meridian_uploads_total: counter("Upload sessions that ended: finished, refused, cancelled, expired or abandoned.", [
     "result",

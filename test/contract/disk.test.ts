@@ -147,6 +147,36 @@ describe("the folder of a file disk", () => {
     expect(failing.mock.contexts).toMatchObject([{ fd: -1 }]);
   });
 
+  test("shares a blob's descriptor among its readers, until the last has closed it", async () => {
+    const disk = await FileDisk.open(root);
+    await disk.put(HELLO_DIGEST, await staged(disk, "a", HELLO));
+    const [first, ...others] = await Promise.all([1, 2, 3].map(async () => await disk.open(HELLO_DIGEST)));
+    expect(disk.descriptors.used).toBe(1);
+
+    for (const other of [...others, ...others]) await other?.close();
+
+    expect(await Array.fromAsync(first?.read({ start: 0, end: HELLO.length }) ?? [])).toEqual([HELLO]);
+    await first?.close();
+    expect(disk.descriptors.used).toBe(0);
+  });
+
+  test.for(["remove", "quarantine"] as const)("after %s, gives no new reader the file of an old one", async (end) => {
+    const disk = await FileDisk.open(root);
+    await disk.put(HELLO_DIGEST, await staged(disk, "a", HELLO));
+    await writeFile((await BlobDirectories.open(root)).blobPath(HELLO_DIGEST), Buffer.alloc(HELLO.length));
+    const old = await disk.open(HELLO_DIGEST);
+
+    await disk[end](HELLO_DIGEST);
+    expect(await disk.open(HELLO_DIGEST)).toBeUndefined();
+    await disk.put(HELLO_DIGEST, await staged(disk, "b", HELLO));
+    const repaired = await disk.open(HELLO_DIGEST);
+
+    expect(await Array.fromAsync(repaired?.read({ start: 0, end: HELLO.length }) ?? [])).toEqual([HELLO]);
+    await old?.close();
+    expect(disk.descriptors.used).toBe(1);
+    await repaired?.close();
+  });
+
   test("may hold other files among the blobs", async () => {
     const disk = await FileDisk.open(root);
     await (await staged(disk, "a", HELLO)).commit(HELLO_DIGEST);

@@ -52,13 +52,14 @@ import type { UpstreamCounters } from "../upstreams/upstream-counters.ts";
 import { describeImage } from "./describe-image.ts";
 import { type PlacedReplication, withPlacement } from "./image-placement.ts";
 import { type NodeAnswer, partsWithoutHolder, replicationOf } from "./image-replication.ts";
+import { LimitRefusals } from "./limit-refusals.ts";
 import { LoadBalancerLists } from "./load-balancer-lists.ts";
 import { leaseIn, type WaitOutcome, type WaitRequest, waitForImage } from "./wait-for-image.ts";
 
 const CALL_TIMEOUT_MS = 1_000;
 const BUCKET_TIMEOUT_MS = 3_000;
 
-export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "certificates"> & {
+export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "certificates"> & {
   readonly ownInfo: () => NodeInfo;
   readonly settings: SettingsFingerprints;
   readonly metadata: Metadata;
@@ -146,6 +147,7 @@ type ImageQuery = {
 
 export class ClusterView {
   readonly loadBalancers: LoadBalancerLists;
+  readonly refusals: LimitRefusals;
   readonly #deps: ClusterViewDeps;
   readonly #startedMs: number;
   readonly #describeQueue = new FairQueue();
@@ -153,6 +155,7 @@ export class ClusterView {
   constructor(deps: ClusterViewDeps) {
     this.#deps = deps;
     this.loadBalancers = new LoadBalancerLists(deps);
+    this.refusals = new LimitRefusals({ ...deps, self: deps.metadata.self });
     this.#startedMs = deps.clock.monotonicMs();
   }
 
@@ -171,7 +174,7 @@ export class ClusterView {
     const certificates = this.#deps.certificates?.() ?? [];
     const unlisted = this.loadBalancers.unlisted();
     const brokenLinks = this.#deps.paths.brokenLinks();
-    const alerts = this.#deps.alertSources.flatMap((source) => source.alerts());
+    const alerts = [...this.#deps.alertSources, this.refusals].flatMap((source) => source.alerts());
     return {
       ...this.briefReport(undefined),
       ...(alerts.length > 0 ? { alerts } : {}),

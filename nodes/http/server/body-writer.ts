@@ -20,6 +20,8 @@ const SHORT_BODY_BYTES_MAX = 256 * 1024;
 export type BodyWriterDeps = {
   readonly scheduler: BulkScheduler;
   readonly copier: FileCopier;
+  /** Called when the body turns out to come from a file, whose descriptor the disk counts. */
+  readonly onSendfile?: () => void;
   readonly response: ServerResponse;
   readonly timers: Timers;
   /** Write timeout per chunk. */
@@ -87,6 +89,7 @@ export class BodyWriter {
   readonly sendfile: Sendfile = async (file, span) => {
     invariant(this.#deps.response.headersSent, "the head of a response goes out with its first chunk");
     this.#expectRemaining(span.end - span.start);
+    this.#deps.onSendfile?.();
     const isSent = (await this.#sendByKernel(file, span)) ?? (await file.sendTo?.(span, { copy: this.#copy }));
     if (isSent === false) throw new ClientGoneError(CLIENT_GONE_MESSAGE);
     return isSent === true;

@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { FastifyReply, FastifyRequest } from "fastify";
 import type { Caller } from "../../../shared/auth/caller.ts";
+import type { Release } from "../../../shared/collections/descriptor-budget.ts";
 import type { RequestDeadline } from "../../cluster/runtime/request-deadline.ts";
 import type { Call, Route } from "../request/call.ts";
 import type { RequestSource } from "../request/request-source.ts";
@@ -23,6 +24,8 @@ export class Exchange {
   call: Call | undefined;
   /** Set when a `/v2` request first has to wait. */
   deadline: RequestDeadline | undefined;
+  /** Ends the reservation of file descriptors for the handler. */
+  releaseDescriptors: Release | undefined;
   readonly source: RequestSource;
 
   constructor(request: FastifyRequest, reply: FastifyReply, source: RequestSource) {

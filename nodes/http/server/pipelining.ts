@@ -5,7 +5,9 @@
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
+import type { Duplex } from "node:stream";
 import { invariant } from "../../../shared/invariant.ts";
+import type { Clock } from "../../ports/clock.ts";
 
 /** The limit on queued requests per connection. Clients that pipeline at all send only a few. */
 export const PIPELINED_REQUESTS_MAX = 100;
@@ -18,15 +20,21 @@ const QUEUE_LENGTH_MIN = 2;
 type Connection = {
   latest: ServerResponse;
   isBusy: boolean;
+  endedMs: number;
   readonly waiting: (() => void)[];
 };
 
 export class Pipelining {
-  readonly #connections = new WeakMap<Socket, Connection>();
+  readonly #connections = new WeakMap<Duplex, Connection>();
   /** Responses that already have a `deferUntilResponded` callback. */
   readonly #withCallback = new WeakSet<ServerResponse>();
+  readonly #clock: Clock;
   /** Requests that wait behind another waiting one, on all connections. */
   #pipelined = 0;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
 
   /**
    * Calls `start` when the earlier requests of the connection have finished: at once if there are none, and never if
@@ -36,6 +44,7 @@ export class Pipelining {
     const connection = this.#connections.getOrInsertComputed(socket, () => ({
       latest: response,
       isBusy: false,
+      endedMs: 0,
       waiting: [],
     }));
     const { isBusy, waiting } = connection;
@@ -56,6 +65,7 @@ export class Pipelining {
     invariant(connection !== undefined, "a request leaves after it has entered");
     const { waiting } = connection;
     connection.isBusy = waiting.length > 0;
+    connection.endedMs = this.#clock.monotonicMs();
     if (!connection.isBusy) return;
     // Cached responses would otherwise follow each other without letting other connections run.
     setImmediate(() => {
@@ -64,6 +74,13 @@ export class Pipelining {
       if (socket.writable) start?.();
       else this.leave(socket);
     });
+  }
+
+  /** When the last request on `socket` ended: infinity during a request, and `undefined` before the first. */
+  idleSinceMs(socket: Duplex): number | undefined {
+    const connection = this.#connections.get(socket);
+    if (connection === undefined) return undefined;
+    return connection.isBusy || !connection.latest.writableFinished ? Number.POSITIVE_INFINITY : connection.endedMs;
   }
 
   /** The request on `socket` whose headers have arrived, but not all of its body. */

@@ -4,9 +4,9 @@
  *   onRequest    wait for earlier requests of the connection, validate, route; after a restart, wait for the
  *                neighbours' writes; authenticate, authorize, try the cache
  *   parsing      read a JSON body; fastify validates it and the query against the route's schemas
- *   handler      drain an unused body first, so that a malformed request has no effect; on a new node, wait for the
- *                initial catch-up; forward the request if it targets another node or needs fresher data than this
- *                node has; otherwise call the route's handler
+ *   handler      drain an unused body first, so that a malformed request has no effect; reserve file descriptors; on a
+ *                new node, wait for the initial catch-up; forward the request if it targets another node or needs
+ *                fresher data than this node has; otherwise call the route's handler
  *
  * For a `/v2` request, every step that waits runs under its `RequestDeadline`.
  *
@@ -18,6 +18,7 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from "fastify";
 import { pathOf } from "../../../shared/api/endpoint.ts";
 import { POLICIES_API } from "../../../shared/api/policies.ts";
 import { clientOf } from "../../../shared/collections/client-connections.ts";
+import type { DescriptorBudget } from "../../../shared/collections/descriptor-budget.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { asError } from "../../../shared/oci/errors.ts";
 import { OCTET_STREAM } from "../../../shared/oci/media-types.ts";
@@ -56,6 +57,7 @@ import { OCI_PREFIX, type Routed, type Router } from "./router.ts";
 export type RequestPipelineDeps = Omit<ResponderDeps, "accessLog"> & {
   readonly router: Router;
   readonly sources: RequestSources;
+  readonly descriptors: DescriptorBudget;
   /** Present under TLS. */
   readonly inbox: Inbox | undefined;
 };
@@ -238,11 +240,10 @@ export class RequestPipeline {
     const { handlerDeps: deps, telemetry } = this.#deps;
     const { route, call: admitted } = admittedOf(request);
     let call: Call = { ...admitted, query: request.query, json: request.body };
-    const discardsBody = route.readsBody !== true && call.body.isUnread;
-    if (discardsBody) await call.body.skip();
+    if (route.readsBody !== true && call.body.isUnread) await call.body.skip();
+    await this.#reserveDescriptors(request);
     const { newNode, neighbourCatchUp } = deps.operations;
-    const hasWaited = newNode.isNew && needsCatchUp(route);
-    if (hasWaited) {
+    if (newNode.isNew && needsCatchUp(route)) {
       await newNode.awaitCatchUp(call.signal);
       await neighbourCatchUp.wait();
     }
@@ -250,8 +251,8 @@ export class RequestPipeline {
       const image = await resolveImage(route.image(call) ?? "", call, deps);
       authorize(call.caller, route.access, image.repo);
       call = { ...call, image };
-    } else if (discardsBody || hasWaited || call.json !== undefined) {
-      // Authorize again: a client can delay its body until after its permissions were revoked.
+    } else {
+      // Authorize again: the request may have waited, or delayed its body, until after its permissions were revoked.
       authorize(call.caller, route.access, call.params.get("name"));
     }
 
@@ -260,6 +261,24 @@ export class RequestPipeline {
       (await forwardIfBehind(call, route, { deps, telemetry }, this.responder.budget));
     const reply = forwarded ?? (await runHandler(route, call, deps));
     return withNamespace(withRequestedName(reply, exchangeOf(request).renaming), call.target);
+  }
+
+  /**
+   * A read may open a file, or a connection to a bucket, a peer or an upstream. A write may open both. Health checks
+   * and logins do not wait for that, and neither do other nodes, which the peer listener limits.
+   */
+  async #reserveDescriptors(request: FastifyRequest): Promise<void> {
+    const { descriptors, sources, handlerDeps } = this.#deps;
+    const { route, call } = admittedOf(request);
+    if (route.access === "none" || sources.isPeer(request.raw.socket)) return;
+    call.signal.throwIfAborted();
+    try {
+      const count = call.method === "GET" || call.method === "HEAD" ? 1 : 2;
+      exchangeOf(request).releaseDescriptors = await descriptors.reserve(count, call.signal);
+    } catch (cause) {
+      handlerDeps.operations.clusterView.refusals.record("ulimit -n", call.source.address);
+      throw cause;
+    }
   }
 }
 

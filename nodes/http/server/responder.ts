@@ -126,6 +126,7 @@ export class Responder {
       isLast,
       scheduler,
       copier: this.#copier,
+      onSendfile: () => exchange.releaseDescriptors?.(),
       signal,
     };
     return exchange.responseContext;
@@ -141,6 +142,7 @@ export class Responder {
     const evict = (): void => this.disconnect(socket, "memory");
     if (body.kind === "bytes") this.budget.hold(body.bytes.buffer, body.bytes.length, evict);
     if (body.kind === "chunked" && body.isEndless) this.#endlessStreams.add(response);
+    if (body.kind !== "stream") exchange.releaseDescriptors?.();
     try {
       // The parser may still be in the middle of this request, whose body would then look unread.
       await Promise.resolve();
@@ -152,6 +154,7 @@ export class Responder {
       response.destroy();
     } finally {
       if (body.kind === "bytes") this.budget.release(body.bytes.buffer, evict);
+      exchange.releaseDescriptors?.();
       this.#endlessStreams.delete(response);
       this.#inFlight.delete(exchange);
       this.#onInFlightChanged();

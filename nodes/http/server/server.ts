@@ -10,7 +10,7 @@ import type { Socket } from "node:net";
 import { type TLSSocket, Server as TlsServer } from "node:tls";
 import { type FastifyInstance, fastify } from "fastify";
 import type { NodeIdentity } from "../../../shared/cluster/identity.ts";
-import type { ConnectionLimits } from "../../../shared/collections/client-connections.ts";
+import { DescriptorBudget } from "../../../shared/collections/descriptor-budget.ts";
 import { FairQueue } from "../../../shared/collections/fair-queue.ts";
 import type { HostPort } from "../../../shared/host-port.ts";
 import { InvariantError, invariant } from "../../../shared/invariant.ts";
@@ -45,7 +45,7 @@ import { collectOpenApi } from "../site/open-api.ts";
 import type { SsoSettings } from "../sso/settings.ts";
 import { manageTls } from "../tls/manage-tls.ts";
 import type { TlsThreads } from "../tls/tls-threads.ts";
-import { Connections, LISTEN_BACKLOG, listenOnSecondAddress, servePeer } from "./connections.ts";
+import { Connections, LISTEN_BACKLOG, type ListenerLimits, listenOnSecondAddress, servePeer } from "./connections.ts";
 import { rejectConnectMethod, rejectMalformed } from "./malformed-request.ts";
 import { Pipelining } from "./pipelining.ts";
 import { RequestPipeline } from "./request-pipeline.ts";
@@ -84,7 +84,9 @@ export type HttpDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly upgrades?: Upgrades | undefined;
   readonly trustedProxies?: readonly string[];
   /** Limits of the registry's listener; by default `CONNECTIONS_MAX` and `CONNECTIONS_PER_CLIENT_MAX`. */
-  readonly limits?: ConnectionLimits;
+  readonly limits?: ListenerLimits;
+  /** The descriptors for the connections and requests of the registry's listener; by default unlimited. */
+  readonly descriptors?: DescriptorBudget | undefined;
   /** Connections to the ops listener, of which one client may have a quarter; `OPS_CONNECTIONS_MAX` by default. */
   readonly opsConnections?: number;
   /** Milliseconds after which a stalled upload or download times out; `BODY_IDLE_MS_MAX` unless a test shortens it. */
@@ -161,7 +163,8 @@ export async function startHttp(deps: HttpDeps): Promise<Http> {
     largePushes: new FairQueue(),
   };
 
-  const ops = await open("ops", deps.listen.ops, handlerDeps, { ...deps, tls: undefined, upgrades: undefined });
+  const opsDeps = { ...deps, tls: undefined, upgrades: undefined, descriptors: undefined };
+  const ops = await open("ops", deps.listen.ops, handlerDeps, opsDeps);
   const registry = await open("registry", deps.listen.registry, handlerDeps, deps).catch(async (cause: unknown) => {
     await ops.app.close();
     throw cause;
@@ -219,7 +222,8 @@ async function open(
   const mirror =
     listener === "registry" ? { port: deps.listen.mirror?.port, hosts: deps.mirrorHosts ?? [] } : undefined;
   const sources = new RequestSources(deps.trustedProxies ?? [], deps.mutualTls, mirror);
-  const pipelining = new Pipelining();
+  const pipelining = new Pipelining(deps.clock);
+  const descriptors = deps.descriptors ?? new DescriptorBudget();
   const onWaited: OnWaited = (direction, seconds) =>
     telemetry.count("meridian_http_queue_seconds_total", { direction }, seconds);
   // Prometheus misses the first increase of a series that does not begin at 0.
@@ -234,16 +238,8 @@ async function open(
       : undefined;
   const inbox = threads?.inbox;
   const handlerDeps = { ...shared, openApi: () => app.swagger() };
-  const requestPipeline = new RequestPipeline({
-    ...deps,
-    listener,
-    router,
-    sources,
-    pipelining,
-    scheduler,
-    inbox,
-    handlerDeps,
-  });
+  const common = { ...deps, listener, sources, pipelining, scheduler, descriptors };
+  const requestPipeline = new RequestPipeline({ ...common, router, inbox, handlerDeps });
   await collectOpenApi(app);
   requestPipeline.install(app);
   // A request with `Expect` is handled like any other, but its body comes only after `100 Continue`.
@@ -264,7 +260,8 @@ async function open(
   // An accept error, as when file descriptors run out, loses one connection but does not stop the listener.
   app.server.on("error", (cause: Error) => telemetry.log("error", "a listener failed", { listener, cause }));
   const limits = limitsOf(listener, deps);
-  const connections = new Connections(app.server, { listener, limits, sources, scheduler, threads, timers, telemetry });
+  const refusals = listener === "registry" ? deps.operations.clusterView.refusals : undefined;
+  const connections = new Connections(app.server, { ...common, limits, refusals, threads });
 
   await threads?.start(deps.tlsThreads);
   try {
@@ -348,7 +345,7 @@ function stoppingHealth(health: Health): Health {
   return { ...health, checks: [...health.checks, { name: "stopping", isPassing: false, reason: "shutting down" }] };
 }
 
-const LIMITS_DEFAULT: ConnectionLimits = {
+const LIMITS_DEFAULT: ListenerLimits = {
   connections: CONNECTIONS_MAX,
   connectionsPerClient: CONNECTIONS_PER_CLIENT_MAX,
 };
@@ -356,7 +353,7 @@ const LIMITS_DEFAULT: ConnectionLimits = {
 function limitsOf(
   listener: Listener,
   { limits = LIMITS_DEFAULT, opsConnections = OPS_CONNECTIONS_MAX }: HttpDeps,
-): ConnectionLimits {
+): ListenerLimits {
   return listener === "registry"
     ? limits
     : { connections: opsConnections, connectionsPerClient: Math.ceil(opsConnections / 4) };

@@ -29,19 +29,26 @@ export class SharedFile {
   readonly handle: FileHandle;
   readonly #pool: BufferPool;
   readonly #sender: FileSender;
+  readonly #onClose: (() => void) | undefined;
   #references = 1;
 
   /** The caller, which has opened `handle`, holds the first reference. */
-  constructor(handle: FileHandle, pool: BufferPool, sender: FileSender) {
+  constructor(handle: FileHandle, pool: BufferPool, sender: FileSender, onClose?: () => void) {
     this.handle = handle;
     this.#pool = pool;
     this.#sender = sender;
+    this.#onClose = onClose;
   }
 
   /** Takes another reference, which `close` drops. */
   retain(): OpenFile {
     invariant(this.#references > 0, "only an open file is retained");
     this.#references += 1;
+    return this.reference;
+  }
+
+  /** A view for the holder of a reference, whose `close` drops that reference. */
+  get reference(): OpenFile {
     return {
       read: (span) => this.read(span),
       sendTo: (span, target) => this.sendTo(span, target),
@@ -53,7 +60,9 @@ export class SharedFile {
   async release(): Promise<void> {
     invariant(this.#references > 0, "a file is let go once by each of its users");
     this.#references -= 1;
-    if (this.#references === 0) await this.handle.close();
+    if (this.#references > 0) return;
+    this.#onClose?.();
+    await this.handle.close();
   }
 
   /**

@@ -2,11 +2,13 @@
 import { type BigIntStats, constants, type Stats } from "node:fs";
 import { type FileHandle, lstat, open, readdir, rename, rm, statfs } from "node:fs/promises";
 import { join } from "node:path";
+import { DescriptorBudget } from "../../../shared/collections/descriptor-budget.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { StoredBlob } from "../../ports/blob-store.ts";
 import type { Disk } from "../../ports/disk.ts";
 import type { DiskReserve } from "../../ports/reserve.ts";
+import type { OpenFile } from "../../ports/sendable.ts";
 import type { StagedEntry, Staging, StagingName } from "../../ports/staging.ts";
 import { BlobDirectories, isStagingName } from "../blobs/blob-directories.ts";
 import { BufferPool } from "../blobs/buffer-pool.ts";
@@ -24,11 +26,15 @@ import { codeOf, unlessMissing } from "../system/system-error.ts";
 export class FileDisk implements Disk {
   readonly isRemote = false;
   readonly reserve: DiskReserve;
+  /** Counts the files that are open for reading, and the descriptors of `sendfile`. */
+  readonly descriptors = new DescriptorBudget();
   readonly #directories: BlobDirectories;
   readonly #pool = new BufferPool();
   readonly #slotPool = new SlotPool();
   readonly #writerThreads = new WriteLanes();
-  readonly #sender = new FileSender();
+  readonly #sender = new FileSender(this.descriptors);
+  /** The files that are being read, by stamp and path. */
+  readonly #reading = new Map<string, SharedFile>();
   /** Names of the open staging files. Each has one writer, because a writer tracks the file's size in memory. */
   readonly #openNames = new Set<StagingName>();
 
@@ -142,24 +148,36 @@ export class FileDisk implements Disk {
     return bavail * frsize;
   };
 
+  /**
+   * Readers of one file share a descriptor. Each still opens the path first, so it never gets a file that has been
+   * removed or replaced since an earlier reader opened it.
+   */
   async #openFile(path: string): Promise<StoredBlob | undefined> {
     const handle = await openExisting(path, constants.O_RDONLY);
     if (handle === undefined) return undefined;
     const found = await statOrClose(handle);
-    const file = new SharedFile(handle, this.#pool, this.#sender);
+    const key = `${stampOf(found)} ${path}`;
+    const shared = this.#reading.get(key);
+    const file = shared?.retain() ?? this.#share(key, handle);
     let isOpen = true;
     const close = async (): Promise<void> => {
       if (!isOpen) return;
       isOpen = false;
-      await file.release();
+      await file.close();
     };
-    return {
-      size: Number(found.size),
-      stamp: stampOf(found),
-      read: (span) => file.read(span),
-      sendTo: (span, target) => file.sendTo(span, target),
-      close,
-    };
+    // The duplicate was never read, so a failure to close it concerns no reader.
+    if (shared !== undefined) await handle.close().catch(() => undefined);
+    return { ...file, size: Number(found.size), stamp: stampOf(found), close };
+  }
+
+  #share(key: string, handle: FileHandle): OpenFile {
+    const release = this.descriptors.take(1);
+    const file = new SharedFile(handle, this.#pool, this.#sender, () => {
+      this.#reading.delete(key);
+      release();
+    });
+    this.#reading.set(key, file);
+    return file.reference;
   }
 
   #createStaging(name: StagingName, handle: FileHandle, size: number): Staging {

@@ -1,6 +1,15 @@
 /**
  * Budgets the process's file descriptors. If connections could use them all, no request could open a blob, and LevelDB
  * would reject all writes once it had failed to open a table.
+ *
+ * After `RESERVED_FILES`, they are divided into 32 shares:
+ *
+ *   18  the `DescriptorBudget`: clients' connections, which may take 16, and what their requests have open
+ *    5  clients' connections that wait or are being refused
+ *    1  the files of uploads between two requests
+ *    4  the peer listener
+ *    3  the ops listener, with its waiting connections
+ *    1  connections to peers, which also use what the others leave free
  */
 import { readFile } from "node:fs/promises";
 
@@ -9,13 +18,13 @@ import { OPS_CONNECTIONS_MAX, PEER_CONNECTIONS_MAX, POOL_CONNECTIONS_DEFAULT } f
 
 /** Descriptors reserved for the runtime, its threads, the journal and the store. */
 const RESERVED_FILES = 128;
-/** The socket, a blob, an open upload, and one set aside for peer, monitoring and rejected connections. */
-const FILES_PER_CONNECTION = 4;
-const CONNECTIONS_MIN = 8;
+const SHARES = { all: 32, budget: 18, connections: 16, idleUploads: 1, peer: 4, ops: 2 } as const;
+/** With fewer descriptors than this, a node cannot work anyway. */
+const SHARED_FILES_MIN = 64;
 /** Connections that one client leaves to all others when descriptors are scarce. */
 const OTHER_CLIENTS_CONNECTIONS = 512;
 /** Client connections per pooled outbound connection to a peer. Pools use the descriptors that clients leave idle. */
-const CLIENT_TO_POOL_RATIO = 14;
+const CLIENT_TO_POOL_RATIO = 28;
 
 type Limits = NodeConfig["limits"];
 
@@ -29,7 +38,7 @@ export async function openFilesMax(): Promise<number> {
 
 /** Lowers the connection limit to fit `filesMax` descriptors, and the per-client limit with it. */
 export function clampToFileLimit(limits: Limits, filesMax: number): Limits {
-  const connections = connectionsFor(filesMax);
+  const connections = shareOf(filesMax, "connections");
   if (connections >= limits.connections) return limits;
   const proportional = Math.ceil((connections * limits.connectionsPerClient) / limits.connections);
   // One address may be a whole fleet behind NAT, so it loses no more than the others need.
@@ -40,20 +49,20 @@ export function clampToFileLimit(limits: Limits, filesMax: number): Limits {
   return { ...limits, connections, connectionsPerClient };
 }
 
-/** Returns the limits of the peer and ops listeners, from the descriptor set aside per client connection. */
+/** Returns the limits of the peer and ops listeners. */
 export function otherConnections(filesMax: number): OtherConnections {
-  const files = connectionsFor(filesMax);
   return {
-    peer: Math.min(PEER_CONNECTIONS_MAX, Math.floor(files / 2)),
-    ops: Math.min(OPS_CONNECTIONS_MAX, Math.floor(files / 4)),
+    peer: Math.min(PEER_CONNECTIONS_MAX, shareOf(filesMax, "peer")),
+    ops: Math.min(OPS_CONNECTIONS_MAX, shareOf(filesMax, "ops")),
   };
 }
 
 /** Returns the size of the pool of blob connections to one peer. 1,024 descriptors suffice for the default. */
 export function poolConnections(filesMax: number, wanted = POOL_CONNECTIONS_DEFAULT): number {
-  return Math.min(wanted, Math.ceil(connectionsFor(filesMax) / CLIENT_TO_POOL_RATIO));
+  return Math.min(wanted, Math.ceil(shareOf(filesMax, "connections") / CLIENT_TO_POOL_RATIO));
 }
 
-function connectionsFor(filesMax: number): number {
-  return Math.max(CONNECTIONS_MIN, Math.floor((filesMax - RESERVED_FILES) / FILES_PER_CONNECTION));
+/** Returns how many of `filesMax` descriptors are for `use`. */
+export function shareOf(filesMax: number, use: keyof typeof SHARES): number {
+  return Math.floor((Math.max(SHARED_FILES_MIN, filesMax - RESERVED_FILES) * SHARES[use]) / SHARES.all);
 }

@@ -9,6 +9,7 @@
 
 import { closeSync } from "node:fs";
 import { Worker } from "node:worker_threads";
+import { DescriptorBudget } from "../../../shared/collections/descriptor-budget.ts";
 import type { ByteSpan } from "../../../shared/oci/byte-range.ts";
 import type { SendTarget } from "../../ports/sendable.ts";
 import { classifyDiskError } from "../files/disk-failure.ts";
@@ -18,10 +19,12 @@ import { isSendReply, LISTENING, type SendReply, type SendRequest } from "./send
 import { SEND_THREAD, SENDFILE } from "./send-thread.ts";
 
 /**
- * Maximum concurrent `sendfile` transfers. Each takes four file descriptors instead of two. Beyond this the node copies
- * the bytes itself.
+ * Maximum concurrent `sendfile` transfers. Each takes two more file descriptors. Beyond this the node copies the bytes
+ * itself.
  */
 export const SENDFILE_TRANSFERS_MAX = 1_024;
+/** Of the `DescriptorBudget`. Slow clients keep these descriptors, so they must not be all that connections leave. */
+const DESCRIPTORS_SHARE = 1 / 24;
 
 const SIGNATURES = {
   dup: { arguments: ["i32"], return: "i32" },
@@ -41,16 +44,23 @@ export class FileSender {
   /** Loaded at the first send, to keep startup fast. */
   #library: { readonly functions: ReturnType<typeof cFunctions<typeof SIGNATURES>> } | undefined;
   readonly #pending = new Map<number, Pending>();
+  readonly #descriptors: DescriptorBudget;
   #thread: Worker | undefined;
   #isListening = false;
   #lastId = 0;
   #inFlight = 0;
+
+  constructor(descriptors = new DescriptorBudget()) {
+    this.#descriptors = descriptors;
+  }
 
   /** Sends a span of `file`, which must stay open. False means a broken connection; `undefined`, nothing was sent. */
   send(file: number, span: ByteSpan, target: SendTarget): Promise<boolean | undefined> | undefined {
     const { socket, idleMs, signal } = target;
     this.#library ??= { functions: cFunctions(SIGNATURES) };
     if (this.#library.functions === undefined || this.#inFlight >= SENDFILE_TRANSFERS_MAX) return undefined;
+    const { isExhausted, max } = this.#descriptors;
+    if (isExhausted || 2 * this.#inFlight >= max * DESCRIPTORS_SHARE) return undefined;
     const { dup, shutdown } = this.#library.functions;
     const [controlFd, connection] = [dup(socket), dup(socket)];
     if (controlFd < 0 || connection < 0) {
@@ -62,9 +72,11 @@ export class FileSender {
     const request = { id: this.#lastId, connection, file, span, idleMs };
     const end = (): void => void shutdown(controlFd, SHUT_RDWR);
     this.#inFlight += 1;
+    const release = this.#descriptors.take(2);
     return this.#shutDownOnFailure(this.#submit(request, target), { end, signal }).finally(() => {
       this.#inFlight -= 1;
       closeSync(controlFd);
+      release();
     });
   }
 

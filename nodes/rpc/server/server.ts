@@ -85,7 +85,7 @@ export async function startPeerServer({
   };
   const tlsListener = grpc.tls?.createListener(route, takesForwarded);
   const listener = createServer({ noDelay: true }, (socket) => {
-    if (callers.admit(socket) !== "serve") {
+    if (callers.admit(socket) === undefined) {
       countRefused();
       socket.destroy();
       return;

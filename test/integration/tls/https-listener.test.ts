@@ -27,11 +27,13 @@ test("plain HTTP and a flood of pipelined requests are cut off, and the next cli
   expect((await requestWith({ ca }, `https://${node.registry}/v2/`)).statusCode).toBe(200);
 });
 
-test("a connection beyond the limit is closed without a byte of plaintext", async () => {
+test("a connection beyond the limit and its queue is closed without a byte of plaintext", async () => {
   await using node = await startConfiguredNode({ ...config, limits: { connectionsPerClient: 1 } });
   const first = connectTls({ host: "127.0.0.1", port: node.client.port, ca });
   await once(first, "secureConnect");
+  const waiting = connect(node.client.port, "127.0.0.1");
 
   expect(await text(connect(node.client.port, "127.0.0.1"))).toBe("");
+  waiting.destroy();
   first.destroy();
 });

@@ -195,10 +195,12 @@ describe.each([0, 2])("with %i TLS threads", (threads) => {
 
     expect(await startUpload(first)).toBe(202);
     expect(await startUpload(dial("127.0.0.2"))).toBe(429);
-    expect(await text(dial("127.0.0.2"))).toBe("");
+    // Two are served, one waits, and the fourth is refused.
+    const silent = [dial("127.0.0.4"), dial("127.0.0.4"), dial("127.0.0.4")];
+    expect(await text(dial("127.0.0.4"))).toBe("");
     expect(await node.metrics()).toContain('meridian_http_rejected_total{reason="connections"} 1\n');
     expect(await startUpload(dial("127.0.0.3"))).toBe(202);
-    first.destroy();
+    for (const socket of [first, ...silent]) socket.destroy();
     await expectConnections(node, 2);
     expect(await startUpload(dial("127.0.0.2"))).toBe(429);
 

@@ -74,6 +74,20 @@ test.for([
   expect(await isServed(socket)).toBe(true);
 });
 
+test("a node at its limit of connections does not take a quiet tunnel for an idle connection", async () => {
+  await using full = await start("ap-1", { peers: { tunnel: true }, limits: { connections: 2 } });
+  const options = { ...(await authority.issue("ap-9")), ca, host: "127.0.0.1", ALPNProtocols: ["h2"] };
+  const tunnel = await openTunnel("", full);
+  expect(await isServed(connect({ ...options, socket: tunnel }))).toBe(true);
+  const unused = connect({ host: "127.0.0.1", port: Number(new URL(full.url).port), ca });
+  await once(unused.resume(), "secureConnect");
+
+  expect((await regions.request(`${full.url}/v2/`)).statusCode).toBe(200);
+
+  await expect.poll(() => unused.destroyed).toBe(true);
+  expect(tunnel.readableEnded || tunnel.destroyed).toBe(false);
+});
+
 test("a caller without a certificate, or with another CA's, is not served", async () => {
   const foreign = await TestAuthority.create(join(regions.folder.path, "foreign"));
 

@@ -64,6 +64,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Clients of {{ $labels.instance }} wait for their layers: its region needs more cores or nodes."
+      - alert: MeridianClientsRefused
+        expr: increase(meridian_http_limit_refusals_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has refused clients: raise {{ $labels.limit }}."
       - alert: MeridianWorkerFailing
         expr: >-
           max without (state) (meridian_worker_state{state="failing"}) == 1

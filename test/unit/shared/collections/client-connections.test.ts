@@ -31,22 +31,29 @@ describe("connections", () => {
     const first = connectionOf("10.0.0.1");
     const rest = ["10.0.0.1", "10.0.0.2", "10.0.0.3"].map(connectionOf);
 
-    expect([first, ...rest].map((socket) => connections.admit(socket))).toEqual(["serve", "serve", "serve", "refuse"]);
+    expect([first, ...rest].map((socket) => connections.admit(socket) !== undefined)).toEqual([
+      true,
+      true,
+      true,
+      false,
+    ]);
     await once(first.destroy(), "close");
 
     expect(connections.open).toBe(2);
-    expect(connections.admit(connectionOf("10.0.0.1"))).toBe("serve");
+    expect(connections.admit(connectionOf("10.0.0.1"))).toBeDefined();
   });
 
-  test("that are refused take no place from other clients, and only a few of them stay open", async () => {
+  test("of one client take no place from other clients, and one that leaves is counted out once", async () => {
     const connections = new ClientConnections(LIMITS);
-    const refused = connectionOf("10.0.0.1");
-    const greedy = [connectionOf("10.0.0.1"), connectionOf("10.0.0.1"), refused, connectionOf("10.0.0.1")];
+    const first = connectionOf("10.0.0.1");
+    const leave = connections.admit(first);
+    connections.admit(connectionOf("10.0.0.1"));
 
-    expect(greedy.map((socket) => connections.admit(socket))).toEqual(["serve", "serve", "refuse", "drop"]);
-    expect(connections.admit(connectionOf("10.0.0.2"))).toBe("serve");
-    await once(refused.destroy(), "close");
+    expect(connections.reachedLimit(connectionOf("10.0.0.1"), false)).toBe("connectionsPerClient");
+    expect(connections.reachedLimit(connectionOf("10.0.0.2"), false)).toBeUndefined();
+    leave?.();
+    await once(first.destroy(), "close");
 
-    expect(connections.admit(connectionOf("10.0.0.1"))).toBe("refuse");
+    expect(connections.open).toBe(1);
   });
 });
