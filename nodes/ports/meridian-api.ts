@@ -34,6 +34,12 @@ export type UpstreamChange = {
 /** `known` is a version at which the tag or manifest existed. */
 export type TombstoneQuery = { readonly name: Tag | Digest; readonly known: ListedVersion | undefined };
 
+/**
+ * The version of the delete, if the answering node has recorded one; `known` if it has forgotten the delete; `lost` if
+ * it once had `known`, and lacks it although nobody has deleted it.
+ */
+export type TombstoneAnswer = ListedVersion | "lost" | undefined;
+
 /** The delta that turns `base` into `layer`. */
 export type DeltaPair = { readonly layer: Digest; readonly base: Digest };
 
@@ -54,12 +60,7 @@ export type MeridianApi = {
   /** Reads to the end in one request, unverified. Fails as `missing` unless the responding node has that delta. */
   readonly readDelta: (source: UpstreamSource, read: DeltaRead, signal: AbortSignal) => AsyncIterable<Uint8Array>;
   readonly digests: (source: UpstreamSource, signal: AbortSignal) => Promise<UpstreamDigests | undefined>;
-  /** The version of the delete, if the answering node has recorded one; `known` if it has forgotten the delete. */
-  readonly tombstone: (
-    source: UpstreamSource,
-    query: TombstoneQuery,
-    signal: AbortSignal,
-  ) => Promise<ListedVersion | undefined>;
+  readonly tombstone: (source: UpstreamSource, query: TombstoneQuery, signal: AbortSignal) => Promise<TombstoneAnswer>;
   /** The tag's changes as the answering node knows them, newest first; empty if it does not report them. */
   readonly history: (source: UpstreamSource, tag: Tag, signal: AbortSignal) => Promise<readonly UpstreamMove[]>;
   /** The registries that the upstream itself caches; `undefined` if it does not report them. */

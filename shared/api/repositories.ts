@@ -74,7 +74,12 @@ const TombstoneQuerySchema = Type.Object({
   known: optionalText("The version that the follower has. It is the answer if its delete has been forgotten."),
 });
 const TombstoneSchema = Type.Object(
-  { version: Type.Optional(LISTED_VERSION) },
+  {
+    version: Type.Optional(LISTED_VERSION),
+    lost: Type.Optional(
+      Type.Boolean({ description: "This node once had `known`, and no delete explains why it is gone." }),
+    ),
+  },
   { description: "Without a version, this node has recorded no delete." },
 );
 

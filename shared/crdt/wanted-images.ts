@@ -23,6 +23,8 @@ const DesiredStateSchema = Type.Object({
   subject: Type.Optional(DIGEST),
   /** A client pulled the tag before it was copied, so it is exempt from the rule's limit of the `newest` N tags. */
   isPulled: Type.Optional(Type.Boolean()),
+  /** The upstream has lost `version`, and has not listed the name since. */
+  isLost: Type.Optional(Type.Boolean()),
   /** A rollback moved the tag away before the image was fully copied. */
   isWithdrawn: Type.Optional(Type.Boolean()),
 });

@@ -57,6 +57,7 @@ const SnapshotSchema = Type.Object({
 export type Snapshot = Static<typeof SnapshotSchema>;
 
 export type OpenSnapshot = Snapshot & {
+  readonly name: string;
   readonly images: DumpedImages;
   /** The snapshot's blobs under `blobs/`. */
   readonly files: ReadonlySet<Digest>;
@@ -137,7 +138,7 @@ export class BackupDirectory {
     if (fault !== undefined) throw damagedError(this.#metadataPath(name), `its metadata ${fault}`);
     const images = await this.images(name);
     const files = new Set(snapshot.fetched).union(await images.storedBlobs()).difference(new Set(snapshot.missing));
-    return { ...snapshot, images, files };
+    return { ...snapshot, name, images, files };
   }
 
   /** @throws {CliError} for a newer data format, in which this release cannot find the referenced blobs. */

@@ -66,7 +66,7 @@ export async function pruneSnapshots(
     if (origin === ownOrigin) return undefined;
     if (lastSnapshots.getOrInsert(origin, name) > ownFirst) return SHARED;
     if (isAlone && kept.slice(0, keep).includes(ownFirst)) return (await lossBetween(snapshot, latest)) ?? PREDECESSOR;
-    return (await latest.images.includesChangesOf(snapshot.images)) ? undefined : LOST_HISTORY;
+    return (await includesChanges(latest, snapshot)) ? undefined : LOST_HISTORY;
   };
 
   for (const [position, name] of names.entries()) {
@@ -109,9 +109,13 @@ async function lossIfRemoved(
 }
 
 async function lossBetween(earlier: OpenSnapshot, later: OpenSnapshot): Promise<Loss | undefined> {
-  if (!(await later.images.includesChangesOf(earlier.images))) return LOST_HISTORY;
+  if (!(await includesChanges(later, earlier))) return LOST_HISTORY;
   const image = await imageNeeding(earlier, later);
   return image && { reason: "content", detail: `it has parts of ${nameOf(image)} that the latest snapshot lacks` };
+}
+
+async function includesChanges(later: OpenSnapshot, earlier: OpenSnapshot): Promise<boolean> {
+  return await later.images.includesChangesOf(earlier.images, later.forgotten?.includes(earlier.name));
 }
 
 /** Finds an image that still exists in `later`, but is missing a part there that `earlier` has. */

@@ -124,13 +124,14 @@ async function catchUp({ client, signal }: BackupRun, id: string): Promise<{ beh
 }
 
 /** Compares only the previous snapshot and those in its `forgotten` list, because it supersedes all others. */
-async function snapshotsWithLostChanges(directory: BackupDirectory, images: DumpedImages): Promise<string[]> {
+export async function snapshotsWithLostChanges(directory: BackupDirectory, images: DumpedImages): Promise<string[]> {
   const previous = (await directory.names()).at(-1);
   if (previous === undefined) return [];
   const forgotten: string[] = [];
   for (const name of [...((await directory.describe(previous))?.forgotten ?? []), previous]) {
     const earlier = await directory.openIfIntact(name);
-    if (earlier !== undefined && !(await images.includesChangesOf(earlier.images))) forgotten.push(name);
+    const hadLostThem = name !== previous;
+    if (earlier !== undefined && !(await images.includesChangesOf(earlier.images, hadLostThem))) forgotten.push(name);
   }
   return forgotten;
 }

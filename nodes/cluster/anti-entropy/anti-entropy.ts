@@ -11,6 +11,7 @@ import {
   type Observation,
 } from "../../protocol/anti-entropy.ts";
 import type { FloorView } from "../../storage/floor/floor-view.ts";
+import { noteEqualToPeer } from "../../storage/floor/forgotten-writes.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { RegisterRow } from "../../storage/metadata/replication-source.ts";
 import { StateSums } from "../../storage/repair/state-sums.ts";
@@ -205,6 +206,9 @@ export class AntiEntropy {
     if (observation === undefined) return;
     telemetry.count("meridian_audits_total", { result: observation.lanes.size === 0 ? "equal" : "different" });
     await this.#dispatch({ kind: "compared", peer, observation, nowMs: this.#nowMs() });
+    // Resumed checksums say nothing about rows that were lost while the node was down.
+    const isEqual = observation.lanes.size === 0 && this.#lastComputation?.isResumed === false;
+    if (isEqual) await noteEqualToPeer(this.#deps.metadata);
   }
 
   /** Merges the peer's registers in `lanes`. The peer repairs the other direction in its own round. */

@@ -5,7 +5,7 @@ import { OP_BATCH_BYTES_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { ForgottenAnswer, ForgottenQuery } from "../../ports/forgotten.ts";
 import type { FloorView } from "../../storage/floor/floor-view.ts";
-import { opsAtLastDamage } from "../../storage/floor/forgotten-writes.ts";
+import { opsPossiblyLost } from "../../storage/floor/forgotten-writes.ts";
 import { readRegisters } from "../../storage/floor/scan-registers.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Store } from "../../storage/rows/view.ts";
@@ -34,15 +34,13 @@ export async function answerForgotten(
     ...(await readRegisters(store, replaced)).filter(({ dot, register }) => !isCovered(dot, register.context)),
   ];
   // A write that damage has taken from this node looks forgotten, and the caller may have its last copy.
-  const damaged = await opsAtLastDamage(store);
-  if (lacking.some(({ dot, register }) => damaged.includes(dot) && !isCovered(dot, register.context))) {
-    return { isBehind: true, held, changes: [] };
-  }
-  for (const { key, register } of lacking) {
+  const damaged = await opsPossiblyLost(store);
+  const certain = lacking.filter(({ dot, register }) => !damaged.includes(dot) || isCovered(dot, register.context));
+  for (const { key, register } of certain) {
     const change = encodeChange({ key, register, content: undefined });
     changes.push(change);
     bytes += change.length;
     if (bytes >= OP_BATCH_BYTES_MAX) break;
   }
-  return { isBehind, held, changes };
+  return { isBehind: isBehind || certain.length < lacking.length, held, changes };
 }

@@ -5,7 +5,7 @@
 import { EMPTY_REGISTER } from "../../../shared/crdt/register.ts";
 import { type Floor, heldPartOf, isForgettable } from "../../../shared/floor/floor.ts";
 import type { Ports } from "../../ports/ports.ts";
-import { type FloorView, markApplied } from "../../storage/floor/floor-view.ts";
+import { markApplied } from "../../storage/floor/floor-view.ts";
 import { registersOfForgettableKinds } from "../../storage/floor/scan-registers.ts";
 import type { RegisterRow } from "../../storage/metadata/replication-source.ts";
 import { TableScan } from "../../storage/rows/table-scan.ts";
@@ -22,8 +22,7 @@ const RETRY_MS = 250;
 /** How often a node that lacks ops below the floor asks whether any member still has them. */
 const LOST_OPS_CHECK_MS = 5_000;
 
-export type ApplyFloorDeps = CompareBelowFloorDeps &
-  Pick<Ports, "clock"> & { readonly floor: FloorView; readonly workers: Pick<Workers, "add"> };
+export type ApplyFloorDeps = CompareBelowFloorDeps & Pick<Ports, "clock"> & { readonly workers: Pick<Workers, "add"> };
 
 export class ApplyFloor {
   readonly #deps: ApplyFloorDeps;

@@ -34,7 +34,7 @@ const CALL_TIMEOUT_MS = 10_000;
 const RETRY_MS = 250;
 
 export type CompareBelowFloorDeps = AskMembersDeps &
-  Pick<Ports, "telemetry"> & { readonly metadata: Metadata; readonly store: Store };
+  Pick<Ports, "telemetry"> & { readonly metadata: Metadata; readonly store: Store; readonly floor: FloorView };
 
 /** Whether the register may have a write that the other nodes have forgotten. */
 export function isDoubtful(
@@ -55,7 +55,7 @@ export async function compareBelowFloor(
   floor: Floor,
   signal: AbortSignal,
 ): Promise<void> {
-  const { metadata, store, timers } = deps;
+  const { metadata, store, timers, telemetry } = deps;
   const below = heldPartOf(floor.removable, metadata.versionVector());
   for (;;) {
     const current = await readRegisters(store, rows);
@@ -67,6 +67,9 @@ export async function compareBelowFloor(
     );
     if (versions.length + replaced.length === 0) return;
     const answer = await askPeers(deps, { floor: below, versions, replaced }, signal);
+    if (answer === "nobody" && deps.floor.isBehind) {
+      telemetry.log("warn", "no peer can tell whether some old images here were deleted, so they are kept");
+    }
     if (answer === "nobody" || answer?.changes.length === 0) return;
     const hasProgress = answer !== undefined && (await adoptAnswer(deps, answer, floor));
     if (!hasProgress) await timers.sleep(RETRY_MS, signal);

@@ -140,7 +140,9 @@ export class NewNode {
   waitingReason(): string | undefined {
     if (!this.isWaiting) return undefined;
     const { metadata } = this.#deps;
-    if (this.#catchUp === undefined) return "it is asking a peer which of its images were deleted long ago";
+    if (this.#catchUp === undefined) {
+      return "it is asking a peer which of its images were deleted long ago; if no peer will come back, start it with --force-solo";
+    }
     const [quarantined] = metadata.quarantined();
     if (quarantined !== undefined) {
       return `it is new, and holds changes back until \`meridian release ${quarantined.origin} --node ${metadata.self.node}\``;

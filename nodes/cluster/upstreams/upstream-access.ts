@@ -4,7 +4,6 @@ import { backoffMs } from "../../../shared/backoff.ts";
 import type { Region } from "../../../shared/cluster/identity.ts";
 import { isBlockedAtUpstream, UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { HubUpstream } from "../../../shared/crdt/hub-upstreams.ts";
-import type { ListedVersion } from "../../../shared/crdt/listed-version.ts";
 import type { JsonObject } from "../../../shared/encoding/json.ts";
 import { invariant, unreachable } from "../../../shared/invariant.ts";
 import { UNAVAILABLE_RETRY_AFTER_SECONDS } from "../../../shared/limits.ts";
@@ -27,6 +26,7 @@ import type {
   DeltaPair,
   DeltaRead,
   DeltaStatus,
+  TombstoneAnswer,
   TombstoneQuery,
   UpstreamDigests,
   UpstreamEvent,
@@ -147,11 +147,7 @@ export class UpstreamAccess {
     );
   }
 
-  async tombstone(
-    from: UpstreamRepository,
-    query: TombstoneQuery,
-    signal: AbortSignal,
-  ): Promise<ListedVersion | undefined> {
+  async tombstone(from: UpstreamRepository, query: TombstoneQuery, signal: AbortSignal): Promise<TombstoneAnswer> {
     const request = { method: "tombstone", item: query.name } as const;
     return await this.#call(
       from,

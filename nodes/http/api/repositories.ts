@@ -72,7 +72,8 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
       if (known !== undefined && !isListedVersion(known)) {
         throw new RegistryError("UNSUPPORTED", undefined, { status: 400, message: "`known` is not a listed version" });
       }
-      return defined({ version: await listDigests.tombstone(name, parseReference(reference), known) });
+      const answer = await listDigests.tombstone(name, parseReference(reference), known);
+      return answer === "lost" ? { lost: true } : defined({ version: answer });
     },
   }),
   apiRoute(REPOSITORIES_API.history, {

@@ -7,7 +7,7 @@ import { API_PREFIX, pathOf } from "../../../shared/api/endpoint.ts";
 import { DELTA_FORMAT } from "../../../shared/cluster/delta-job.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import type { HubUpstream } from "../../../shared/crdt/hub-upstreams.ts";
-import { isListedVersion, type ListedVersion } from "../../../shared/crdt/listed-version.ts";
+import { isListedVersion } from "../../../shared/crdt/listed-version.ts";
 import { isJsonArray, isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
 import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
 import { PAGE_ENTRIES_MAX } from "../../../shared/limits.ts";
@@ -19,6 +19,7 @@ import type {
   DeltaStatus,
   ListedManifest,
   MeridianApi,
+  TombstoneAnswer,
   TombstoneQuery,
   UpstreamChange,
   UpstreamDigests,
@@ -78,13 +79,13 @@ export class HttpMeridianApi implements MeridianApi {
     source: UpstreamSource,
     { name, known }: TombstoneQuery,
     signal: AbortSignal,
-  ): Promise<ListedVersion | undefined> {
+  ): Promise<TombstoneAnswer> {
     const isSent = known !== undefined && known.length <= KNOWN_VERSION_LENGTH_MAX;
     const query = `reference=${name}${isSent ? `&known=${encodeURI(known)}` : ""}`;
-    const version = (await this.#read(source, `/repositories/${source.remote}/tombstone?${query}`, signal, {}))?.[
-      "version"
-    ];
-    return isListedVersion(version) ? version : undefined;
+    const body = await this.#read(source, `/repositories/${source.remote}/tombstone?${query}`, signal, {});
+    const version = body?.["version"];
+    if (isListedVersion(version)) return version;
+    return body?.["lost"] === true ? "lost" : undefined;
   }
 
   async history(source: UpstreamSource, tag: Tag, signal: AbortSignal): Promise<readonly UpstreamMove[]> {

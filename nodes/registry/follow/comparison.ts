@@ -4,6 +4,7 @@
  */
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { isListedVersion } from "../../../shared/crdt/listed-version.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { type DesiredState, desiredKey, WANTED_IMAGES } from "../../../shared/crdt/wanted-images.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
@@ -168,7 +169,8 @@ export class Comparison {
         ? name
         : (listing.tags.get(name) ?? (await digestAtUpstream(this.#deps, from, { kind: "tag", tag: name }, signal)));
       const [stored, version] = [this.#desired.all.get(name), listing.versions?.get(name)];
-      if (digest === stored?.digest && (version === undefined || version === stored?.version)) return;
+      const isUnchanged = digest === stored?.digest && (version === undefined || version === stored?.version);
+      if (isUnchanged && stored?.isLost !== true) return;
       if (digest === undefined) return this.#desired.set(name, undefined);
       const listed: DesiredState = {
         digest,
@@ -205,9 +207,10 @@ export class Comparison {
     }
     await forEachYielding(this.#deps.timers, listing.localTags, (tag) => !this.#desired.all.has(tag) && add(tag));
     await this.#forEach(unlisted, async (name) => {
-      const version = await recordedDelete(this.#deps, from, name, signal);
-      if (version !== undefined) this.#replace(name, { version, url: from.rule.url });
+      const answer = await recordedDelete(this.#deps, from, name, signal);
+      if (isListedVersion(answer)) this.#replace(name, { version: answer, url: from.rule.url });
       else if (await this.#isAbandoned(name)) this.#desired.set(name, undefined);
+      else if (answer === "lost") this.#desired.set(name, { ...this.#desired.all.get(name), isLost: true });
     });
   }
 

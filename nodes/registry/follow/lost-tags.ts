@@ -3,7 +3,9 @@
  * follower may hold the last copy. Both are absent from its list, and the first push after a loss makes that list look
  * healthy. So a loss is recorded as a replicated mark per tag, which survives a restart or failover of the follower.
  */
+
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
+import { isListedVersion } from "../../../shared/crdt/listed-version.ts";
 import { LOST_TAGS } from "../../../shared/crdt/lost-tags.ts";
 import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -82,7 +84,7 @@ async function withoutRecordedDelete(
 ): Promise<Set<Tag>> {
   const isDeleted = async (tag: Tag): Promise<boolean> => {
     if (listing.versions !== undefined) {
-      if (isDryRun) return (await recordedDelete(deps, from, tag, signal)) !== undefined;
+      if (isDryRun) return isListedVersion(await recordedDelete(deps, from, tag, signal));
       // Require a stored delete: without one, a lagging upstream node could bring the tag back.
       const desired = await desiredStateOf(deps.metadata.reader, from.repo, tag);
       return desired !== undefined && desired.digest === undefined;

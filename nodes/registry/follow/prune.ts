@@ -6,7 +6,7 @@
  */
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
-import type { ListedVersion } from "../../../shared/crdt/listed-version.ts";
+import { isListedVersion, type ListedVersion } from "../../../shared/crdt/listed-version.ts";
 import { isFromUpstream, RETENTION_ACTOR_PREFIX, winnerOf } from "../../../shared/crdt/register.ts";
 import { pluralize } from "../../../shared/format.ts";
 import { ACTOR_LENGTH_MAX } from "../../../shared/limits.ts";
@@ -219,7 +219,7 @@ async function isDeleted(
   if (listing.versions !== undefined) {
     // A manifest that is still wanted is kept until a comparison has stored its delete.
     if ((await desiredStateOf(deps.metadata.reader, from.repo, digest))?.digest !== undefined) return false;
-    return (await recordedDelete(deps, from, digest, signal)) !== undefined;
+    return isListedVersion(await recordedDelete(deps, from, digest, signal));
   }
   try {
     if ((await digestAtUpstream(deps, from, { kind: "digest", digest }, signal)) === undefined) return true;

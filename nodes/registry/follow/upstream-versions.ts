@@ -3,11 +3,11 @@
  * identifies a write at the upstream.
  */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
-import { hasSeen, type ListedVersion } from "../../../shared/crdt/listed-version.ts";
+import { hasSeen, isListedVersion } from "../../../shared/crdt/listed-version.ts";
 import type { DesiredState } from "../../../shared/crdt/wanted-images.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
-import type { TombstoneQuery } from "../../ports/meridian-api.ts";
+import type { TombstoneAnswer, TombstoneQuery } from "../../ports/meridian-api.ts";
 import { desiredStateOf } from "../upstreams/followed-tags.ts";
 import { type FollowedRepository, historyAtUpstream, type ListingDeps, withUpstreamTimeout } from "./listing.ts";
 
@@ -53,17 +53,20 @@ async function isOutdatedByHistory(
   return localMove?.isCurrent ?? (listedMove !== undefined && listedMove.atMs < wallMsOf(local.version.hlc));
 }
 
-/** Returns the version of the upstream's delete of an unlisted name, if it supersedes the locally known version. */
+/** Returns the version of the upstream's delete of an unlisted name, if it supersedes the locally known version, or `lost`. */
 export async function recordedDelete(
   deps: ListingDeps,
   from: FollowedRepository,
   name: Tag | Digest,
   signal: AbortSignal,
-): Promise<ListedVersion | undefined> {
-  const { digest, version, taggedAt } = (await desiredStateOf(deps.metadata.reader, from.repo, name)) ?? {};
+): Promise<TombstoneAnswer> {
+  const { digest, version, taggedAt, isLost } = (await desiredStateOf(deps.metadata.reader, from.repo, name)) ?? {};
   if (digest === undefined && version !== undefined) return version;
-  const deleted = await askForTombstone(deps, from, { name, known: version ?? taggedAt }, signal);
-  return deleted !== undefined && (version === undefined || hasSeen(deleted, version)) ? deleted : undefined;
+  // Once the floor has passed a lost version, or a new node has replaced the damaged one, it would look forgotten.
+  const known = isLost === true ? undefined : (version ?? taggedAt);
+  const answer = await askForTombstone(deps, from, { name, known }, signal);
+  const isOlderDelete = isListedVersion(answer) && version !== undefined && !hasSeen(answer, version);
+  return isOlderDelete ? undefined : answer;
 }
 
 /** The result is `known` itself if the upstream has deleted that version, and has forgotten the delete. */
@@ -72,7 +75,7 @@ export async function askForTombstone(
   from: FollowedRepository,
   query: TombstoneQuery,
   signal: AbortSignal,
-): Promise<ListedVersion | undefined> {
+): Promise<TombstoneAnswer> {
   const ask = async (deadline: AbortSignal) => await deps.upstreamAccess.tombstone(from, query, deadline);
   return await withUpstreamTimeout(deps, ask, signal);
 }

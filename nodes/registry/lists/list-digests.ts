@@ -9,9 +9,9 @@ import { expectFollowed, upstreamOf } from "../../../shared/policy/sections/upst
 import { forEachYielding } from "../../cluster/runtime/for-each-yielding.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
-import type { ListedManifest } from "../../ports/meridian-api.ts";
+import type { ListedManifest, TombstoneAnswer } from "../../ports/meridian-api.ts";
 import type { Timers } from "../../ports/timers.ts";
-import { readForgottenWrites } from "../../storage/floor/forgotten-writes.ts";
+import { readMissingWrites } from "../../storage/floor/forgotten-writes.ts";
 import type { Lists } from "../../storage/reader/lists.ts";
 import type { ManifestVersions } from "../../storage/reader/manifest-versions.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
@@ -73,15 +73,12 @@ export class ListDigests {
 
   /**
    * Returns the version of a tag's or manifest's tombstone, or `undefined` if it is live or unknown to this node. Returns
-   * `known`, a version at which the follower saw it, if it was deleted since and that delete is forgotten.
+   * `known`, a version at which the follower saw it, if it was deleted since and that delete is forgotten, and `lost` if it is
+   * gone for another reason.
    */
-  async tombstone(
-    repo: RepositoryName,
-    reference: Reference,
-    known?: ListedVersion,
-  ): Promise<ListedVersion | undefined> {
+  async tombstone(repo: RepositoryName, reference: Reference, known?: ListedVersion): Promise<TombstoneAnswer> {
     const { reader } = this.#deps;
-    const wasForgotten = await readForgottenWrites(reader.view);
+    const { wereForgotten, wereLost } = await readMissingWrites(reader.view);
     const register = await reader.register(
       reference.kind === "tag" ? { ...reference, repo } : { kind: "manifest", repo, digest: reference.digest },
     );
@@ -90,7 +87,8 @@ export class ListDigests {
     const deleted = winner && listedVersionOf(register, winner);
     if (known === undefined || (deleted !== undefined && hasSeen(deleted, known))) return deleted;
     // After a forgotten delete, the name may have been pushed and deleted again, without the earlier context.
-    return (await wasForgotten(dotsOf(known))) ? known : deleted;
+    if (await wereForgotten(dotsOf(known))) return known;
+    return winner === undefined && (await wereLost(dotsOf(known))) ? "lost" : deleted;
   }
 
   /**

@@ -6,7 +6,7 @@ import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { isForgettable, isForgettableKind } from "../../../shared/floor/floor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
-import { readForgottenWrites } from "../floor/forgotten-writes.ts";
+import { readMissingWrites } from "../floor/forgotten-writes.ts";
 import type { Part } from "../images/direct-parts.ts";
 import { isDeferred } from "../images/platform-use.ts";
 import { type ManifestName, RepositoryGraph } from "../images/repository-graph.ts";
@@ -77,12 +77,15 @@ export class DumpedImages {
     return files.has(blob) || (await this.reader.blob(blob))?.isInline === true;
   }
 
-  /** Reports whether this dump includes every change of `earlier`, so that anything missing from it was deleted. */
-  async includesChangesOf(earlier: DumpedImages): Promise<boolean> {
+  /**
+   * Reports whether this dump includes every change of `earlier`, so that anything missing from it was deleted. If the
+   * node `hadLostThem` at an earlier backup, a floor that has passed them since does not make them deletes.
+   */
+  async includesChangesOf(earlier: DumpedImages, hadLostThem = false): Promise<boolean> {
     if (!(await this.#versionVector()).covers(await earlier.#versionVector())) return false;
     // A version vector does not show rows that were lost to damage. Only the floor removes a register.
     const floor = (await readFloor(this.reader.view))?.removable ?? new VersionVector();
-    const wasForgotten = await readForgottenWrites(this.reader.view, earlier.reader.view);
+    const { wereForgotten } = await readMissingWrites(this.reader.view, earlier.reader.view);
     for (const span of keys.allRegisters()) {
       for await (const row of earlier.reader.view.rows(span)) {
         if ((await this.reader.view.get(keys.keyOf(row.key))) !== undefined) continue;
@@ -90,7 +93,7 @@ export class DumpedImages {
         const register = registerIn(key, row.value);
         if (isForgettable(key, register, floor)) continue;
         const writes = register.versions.map(({ dot }) => dot);
-        if (!isForgettableKind(key) || !(await wasForgotten(writes))) return false;
+        if (hadLostThem || !isForgettableKind(key) || !(await wereForgotten(writes))) return false;
       }
     }
     return true;

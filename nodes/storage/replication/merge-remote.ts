@@ -18,7 +18,7 @@ import type { OpBatch, PullFrame } from "../../ports/peers.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { EventWriter } from "../events/event-rows.ts";
 import { eventsOf } from "../events/register-events.ts";
-import { markBehindFloor, noteSkippedDeletes, withoutForgotten } from "../registers/floor-rows.ts";
+import { markBehindFloor, noteSkippedDeletes, readFloor, withoutForgotten } from "../registers/floor-rows.ts";
 import { recordRepairs, recordSiblings, recordSkippedOps } from "../registers/history-gaps.ts";
 import { type KeyedChange, MergeChange, rowsReadFor, withRowKey } from "../registers/merge-change.ts";
 import { changeHistory, recountMoves } from "../registers/merge-moves.ts";
@@ -301,7 +301,7 @@ export class MergeRemote {
       await this.#addDots(versions.map((version) => version.dot));
       await recordRepairs(rows, [change]);
       // A salvage brings back registers in this way, also those that were deleted and forgotten since.
-      markBehindFloor(rows);
+      if ((await readFloor(rows)) !== undefined) markBehindFloor(rows);
       if (key.kind === "tag") await rows.decide(() => changeHistory(rows, key, (row) => recountMoves(rows, key, row)));
     }
     deleteUnapplied(rows, held);

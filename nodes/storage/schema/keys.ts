@@ -163,6 +163,8 @@ export const APPLIED_FLOOR: Key = "Ofloor\0applied\0";
 export const BEHIND_FLOOR: Key = "Ofloor\0behind\0";
 /** The version vector at the last start after damage. The store may have lost the registers of those ops. */
 export const OPS_AT_DAMAGE: Key = "Ofloor\0damage\0";
+/** Present from such a start until the store has been found equal to a peer's. */
+export const DAMAGE_UNCOMPARED: Key = "Ofloor\0uncompared\0";
 /** The last pass over the histories or the audit log. */
 export const EXPIRY_PASSES = table<[name: string]>("Oexpiry\0", 1);
 

@@ -4,6 +4,7 @@ import type { ClusterId, NodeId, NodeIdentity, Origin, Region } from "../../../s
 import { nextNoncePrefix, parseOrigin } from "../../../shared/cluster/identity.ts";
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import { encodeVersionVector, VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Random } from "../../ports/random.ts";
 import { resumeChangeLog } from "../feed/change-log.ts";
@@ -61,7 +62,10 @@ export async function recordStart(
     await recount(stored, rows);
   }
   const isDamaged = isSuspect && keys.keyOf(suspicion) !== RESTORED;
-  if (isDamaged) rows.put(keys.OPS_AT_DAMAGE, encodeVersionVector(VersionVector.from(await readOrigins(rows))));
+  if (isDamaged) {
+    rows.put(keys.OPS_AT_DAMAGE, encodeVersionVector(VersionVector.from(await readOrigins(rows))));
+    rows.put(keys.DAMAGE_UNCOMPARED, NO_BYTES);
+  }
   const used = last === undefined ? "new" : "whole";
   await recordGapsAtStart(rows, {
     store: isDamaged ? "damaged" : used,

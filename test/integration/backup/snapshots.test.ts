@@ -4,6 +4,7 @@ import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import { BackupDirectory } from "../../../nodes/cli/backup/backup-directory.ts";
 import { pruneSnapshots } from "../../../nodes/cli/backup/prune-snapshots.ts";
 import { describeImage } from "../../../nodes/cli/backup/snapshot-gaps.ts";
+import { snapshotsWithLostChanges } from "../../../nodes/cli/backup/take-backup.ts";
 import { dumpMetadata } from "../../../nodes/storage/backup/metadata-dump.ts";
 import { DATA_FORMAT } from "../../../nodes/storage/repair/upgrades.ts";
 import { StoredView } from "../../../nodes/storage/rows/view.ts";
@@ -138,4 +139,35 @@ test.each([
 
   expect((await reader.register({ kind: "manifest", repo: REPO, digest: old })).versions).toEqual([]);
   expect((await pruneSnapshots(folder, 1, signal)).retained.map(({ reason }) => reason)).toEqual(reasons);
+});
+
+test("--keep still spares what a reverted node has lost, after a floor has passed its sequence numbers", async () => {
+  const folder = new BackupDirectory(newFolder());
+  const cluster = await SimCluster.start(["eu-1"], { config: { gc: { grace: "1s", trash: "0s", interval: "1s" } } });
+  const [eu, { world }] = [cluster.at("eu-1"), cluster];
+  const backUp = async (): Promise<readonly string[]> => {
+    const kv = new SimKv();
+    await kv.commit(eu.kv.image().map((row) => ({ kind: "put", ...row })));
+    const name = await folder.nextName(0);
+    const metadata = await folder.writeMetadata(name, dumpMetadata(kv));
+    const forgotten = await snapshotsWithLostChanges(folder, await folder.images(name));
+    await folder.commit(name, { source: SOURCE, metadata, fetched: [], missing: [], forgotten });
+    return (await pruneSnapshots(folder, 1, signal)).retained.map(({ reason }) => reason);
+  };
+  await folder.create();
+  await cluster.apply({ forgetDeletesAfter: "10s" });
+  const volumeSnapshot = eu.kv.image();
+  await pushTo(eu, `${REPO}:release`, built("release"));
+  await backUp();
+  await eu.stop();
+  await world.run(eu.kv.commit(eu.kv.image().map(({ key }) => ({ kind: "delete", key }))));
+  await world.run(eu.kv.commit(volumeSnapshot.map((row) => ({ kind: "put", ...row }))));
+  await eu.start();
+  expect(await backUp()).toEqual(["history"]);
+
+  await eu.deleteManifest(REPO, parseDigest(await pushTo(eu, `${REPO}:build`, built("build"))));
+  await world.runFor(18_000);
+
+  expect(eu.parts.storage.floor.current()).toBeDefined();
+  expect(await backUp()).toEqual(["history"]);
 });

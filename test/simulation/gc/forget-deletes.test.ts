@@ -1,9 +1,10 @@
 import { describe, expect, test, vi } from "vitest";
 import { changesIn } from "../../../nodes/cluster/admission/accepted-changes.ts";
-import { LAST_DELETES, OPS_AT_DAMAGE } from "../../../nodes/storage/schema/keys.ts";
+import { addChecksum } from "../../../nodes/storage/schema/envelope.ts";
+import { bytesOf, LAST_DELETES, SUSPECTED_LOSS } from "../../../nodes/storage/schema/keys.ts";
 import { encodeChange } from "../../../shared/crdt/change.ts";
 import { mergeRegisters, type Register } from "../../../shared/crdt/register.ts";
-import { encodeVersionVector, VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { ANTI_ENTROPY_PERIOD_MS } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
@@ -254,21 +255,29 @@ describe("a node from before the floor", () => {
     expect([await served(ap, "old"), await served(ap, "kept")]).toEqual([undefined, imageOf(KEPT)]);
   });
 
-  test("is not told to drop a tag by a peer that may have lost it in a damaged store", async () => {
-    const { world, eu, us, ap } = await forgottenWithoutAp();
-    const { metadata } = eu.parts.storage;
-    const held = encodeVersionVector(metadata.versionVector());
-    await world.run(metadata.transact("test", async (rows) => rows.putLocal(OPS_AT_DAMAGE, held)));
-    const key = { kind: "tag", repo, tag: parseTag("old") } as const;
-    const { versions } = await world.run(ap.parts.storage.reader.register(key));
-    const query = { floor: new VersionVector(), versions: versions.map(({ dot }) => ({ key, dot })), replaced: [] };
+  test.each([
+    ["keeps what they may have lost, and says so", 0, imageOf(OLD)],
+    ["drops it too once they have compared their stores", 2 * ANTI_ENTROPY_PERIOD_MS, undefined],
+  ])("drops a later image if its peers' stores were damaged, and %s", async (_, comparingMs, old) => {
+    const { cluster, world, eu, us, ap } = await started();
+    for (const member of [eu, us]) {
+      const key = bytesOf(SUSPECTED_LOSS);
+      await member.stop();
+      await world.run(member.kv.commit([{ kind: "put", key, value: addChecksum(key, Buffer.from("a torn journal")) }]));
+      await member.start();
+      // An equal comparison would vouch for the damaged store.
+      if (comparingMs === 0) vi.spyOn(member.parts.audit.state, "sums").mockReturnValue(undefined);
+    }
+    await push(eu, "app:later", LATER);
+    await world.runFor(2_000 + comparingMs);
+    const readmit = await forgetWithout(cluster, ap, async () => {
+      for (const layer of [OLD, LATER]) await eu.deleteManifest("app", imageOf(layer));
+    });
 
-    const answers = await world.run(Promise.all([eu, us].map(async ({ parts }) => await parts.answerForgotten(query))));
+    await readmit();
 
-    expect(answers.map(({ isBehind, changes }) => [isBehind, changes.length])).toEqual([
-      [true, 0],
-      [false, 1],
-    ]);
+    expect([await served(ap, "later"), await served(ap, "old")]).toEqual([undefined, old]);
+    expect(JSON.stringify(ap.telemetry.logs).includes("no peer can tell")).toBe(old !== undefined);
   });
 
   test("keeps a deleted image that its unreplicated index lists", async () => {

@@ -150,6 +150,27 @@ describe("an edge that was away while its hub forgot a delete", () => {
   });
 });
 
+test("an edge keeps a tag that its hub was seen to have lost, even when the floor has passed it", async () => {
+  const { world, eu, edge, returnTo } = await started();
+  const volumeSnapshot = eu.kv.image();
+  await push(eu, "shop/app:release", built("release"));
+  await world.runFor(5_000);
+  await eu.stop();
+  await world.run(eu.kv.commit(eu.kv.image().map(({ key }) => ({ kind: "delete", key }))));
+  await world.run(eu.kv.commit(volumeSnapshot.map((row) => ({ kind: "put", ...row }))));
+  await eu.start();
+  // These writes take the sequence numbers of the release.
+  const build = await push(eu, "shop/app:build", built("build"));
+  await returnTo(eu);
+
+  await remove(eu, build);
+  await returnTo(eu);
+
+  expect(rowsAbout(eu, build)).toEqual([]);
+  expect((await listed(edge)).tags).toEqual(["kept", "old", "release"]);
+  expect((await statusAt(edge)).problems[0]?.message).toContain("may have lost 1 tag");
+});
+
 test("a hub confirms a forgotten delete, also after a second one, but not while it is behind the floor", async () => {
   const { world, eu } = await started();
   const { tags } = await eu.run(async ({ listDigests }) => await listDigests.withVersions(APP));
