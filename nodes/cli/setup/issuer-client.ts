@@ -2,6 +2,7 @@
  * Calls the node that issued an invitation. A first connection, on which nothing is sent, finds the CA that has the
  * token's fingerprint. Requests then use connections that are verified against that CA and the issuer's name.
  */
+
 import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
@@ -16,6 +17,7 @@ import { caFingerprintOf, type InvitationToken, JOIN_SERVER_NAME } from "../../.
 import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
 import { hostnameOf } from "../../../shared/host-port.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
+import { USER_AGENT } from "../../../shared/version.ts";
 import { codeOf } from "../../platform/system/system-error.ts";
 import { CliError, EXIT, isUserError } from "../terminal/cli-error.ts";
 import { safeText } from "../terminal/table.ts";
@@ -70,7 +72,7 @@ async function post(token: InvitationToken, path: string, json: object, signal: 
     checkServerIdentity: (_host, leaf) =>
       certifiedNode(leaf) === token.issuer ? undefined : wrongServer(token, `is not ${token.issuer}`),
   } satisfies ConnectionOptions;
-  const headers = { "content-type": "application/json" };
+  const headers = { "content-type": "application/json", "user-agent": USER_AGENT };
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
     const options = { ...target, ...verification, method: "POST", path, headers, agent: false, signal };
     request(options, resolve).on("error", reject).end(JSON.stringify(json));

@@ -3,6 +3,7 @@
  * ports, are written once, so that edits stay; only the path of the launcher follows a new installation. `launch.conf`
  * belongs to the release, and is rewritten.
  */
+
 import { existsSync, readFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { resolve } from "node:path";
@@ -11,6 +12,7 @@ import { fileURLToPath } from "node:url";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { formatHostPort, type HostPort, isWildcardHost } from "../../../shared/host-port.ts";
 import { packageFile } from "../../../shared/package-files.ts";
+import { USER_AGENT } from "../../../shared/version.ts";
 import { CliError, EXIT, usageError } from "../terminal/cli-error.ts";
 import { withFileFailure } from "../terminal/file-failure.ts";
 import type { Session } from "../terminal/session.ts";
@@ -133,7 +135,7 @@ export async function startService(ops: HostPort, nextStep: string, signal: Abor
 
   const where = `http://${formatHostPort(isWildcardHost(ops.host) ? { ...ops, host: "127.0.0.1" } : ops)}/healthz/region`;
   for (const endMs = performance.now() + READY_MS_MAX; ; await sleep(200, undefined, { signal })) {
-    const problem = await fetch(where, { signal: AbortSignal.timeout(5_000) })
+    const problem = await fetch(where, { headers: { "user-agent": USER_AGENT }, signal: AbortSignal.timeout(5_000) })
       .then(async (response) => (response.ok ? undefined : (await response.text()).trim()))
       .catch(() => "it does not answer");
     if (problem === undefined) return;

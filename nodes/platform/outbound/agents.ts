@@ -1,4 +1,5 @@
 /** Builds undici's agents for every HTTP client of the node and the command line, directly or through a proxy. */
+
 import {
   type ConnectionOptions,
   checkServerIdentity,
@@ -9,6 +10,7 @@ import {
 import { Agent, type buildConnector, type Dispatcher, errors, Pool, ProxyAgent } from "undici";
 import { hostnameOf, isLoopbackHost } from "../../../shared/host-port.ts";
 import { POOL_IDLE_MS } from "../../../shared/limits.ts";
+import { USER_AGENT } from "../../../shared/version.ts";
 import { defaultCas } from "./default-cas.ts";
 import { localConnector } from "./local-connector.ts";
 
@@ -85,7 +87,7 @@ export class Agents {
     const tls = { requestTls: this.#tlsFor(url), proxyTls: this.#tlsFor(proxy) };
     // For plain HTTP, undici does not pass the options on to its pool.
     const factory = (origin: string | URL, overrides: object): Pool => new Pool(origin, { ...options, ...overrides });
-    return new ProxyAgent({ ...options, ...tls, factory, uri: proxy.href });
+    return new ProxyAgent({ ...options, ...tls, factory, uri: proxy.href, headers: { "user-agent": USER_AGENT } });
   }
 
   #tlsFor({ protocol }: URL): TlsSettings {

@@ -12,13 +12,13 @@ import { BlockList } from "node:net";
 import { isNodeId, isRegion } from "../../../shared/cluster/identity.ts";
 import { REACH_CHECK_PATH, REACHES_MEMBER_HEADER } from "../../../shared/cluster/reach-check.ts";
 import { withLinkLocal } from "../../../shared/link-local.ts";
-import { VERSION } from "../../../shared/version.ts";
+import { USER_AGENT } from "../../../shared/version.ts";
 import type { AskRegistry, RegistryProbeResult } from "../../ports/ask-registry.ts";
 
 export const askRegistry: AskRegistry = async (registry, signal) => {
   try {
     const { protocol, origin } = new URL(registry);
-    const headers = { "user-agent": `meridian/${VERSION}` };
+    const headers = { "user-agent": USER_AGENT };
     // Use a new connection per probe, so that a load balancer can pick a different node each time.
     const options = {
       headers,

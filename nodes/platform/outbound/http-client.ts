@@ -3,13 +3,11 @@
  * system's. undici is loaded at the first request, because most nodes never make one.
  */
 import type { Dispatcher } from "undici";
-import { VERSION } from "../../../shared/version.ts";
+import { USER_AGENT } from "../../../shared/version.ts";
 import type { HttpFetch } from "../../ports/http-fetch.ts";
 import type { WebhookAnswer } from "../../ports/webhooks.ts";
 import { chooseProxy, type Environment } from "./choose-proxy.ts";
 import { retryAfterMs } from "./retry-after.ts";
-
-const USER_AGENT = { "user-agent": `meridian/${VERSION}` };
 
 type Post = { readonly headers: Readonly<Record<string, string | undefined>>; readonly body: string };
 
@@ -23,7 +21,7 @@ export class HttpClient {
 
   readonly fetch: HttpFetch = async (url, options) => {
     const { fetch } = await import("undici");
-    const headers = { ...USER_AGENT, ...options.headers };
+    const headers = { ...options.headers, "user-agent": USER_AGENT };
     const response = await fetch(url, { ...options, headers, dispatcher: await this.#getDispatcher() });
     const body = new Uint8Array(await response.arrayBuffer());
     return { status: response.status, headers: Object.fromEntries(response.headers), body };
@@ -32,7 +30,12 @@ export class HttpClient {
   /** Follows no redirect. Avoids `fetch`, which refuses ports such as 10080. */
   async post(url: string, { headers, body }: Post, signal: AbortSignal): Promise<WebhookAnswer> {
     const { request } = await import("undici");
-    const options = { headers: { ...USER_AGENT, ...headers }, body, signal, dispatcher: await this.#getDispatcher() };
+    const options = {
+      headers: { "user-agent": USER_AGENT, ...headers },
+      body,
+      signal,
+      dispatcher: await this.#getDispatcher(),
+    };
     const response = await request(url, { ...options, method: "POST" });
     await response.body.dump();
     const header = (name: string): string | undefined => response.headers[name]?.toString();

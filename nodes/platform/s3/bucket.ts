@@ -1,4 +1,5 @@
 /** Wraps the S3 client for one bucket, adding retries and mapping all failures to `BlobStoreUnavailableError`. */
+
 import { setMaxListeners } from "node:events";
 import { env } from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -7,6 +8,7 @@ import { backoffMs } from "../../../shared/backoff.ts";
 import { commitMsFor } from "../../../shared/commit-time.ts";
 import type { S3Config } from "../../../shared/config/sections/s3.ts";
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
+import { USER_AGENT } from "../../../shared/version.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { ProxyAgent } from "../outbound/proxy-agent.ts";
 import { codeOf } from "../system/system-error.ts";
@@ -57,6 +59,7 @@ export class Bucket {
       ...(endpoint === undefined ? {} : { endpoint, region: env["AWS_REGION"] ?? "us-east-1" }),
       ...(region === undefined ? {} : { region }),
       forcePathStyle,
+      customUserAgent: USER_AGENT,
       // The SDK cannot retry a request with a streamed body, so `request` does all retries.
       maxAttempts: 1,
       // Several S3-compatible servers mishandle the trailing checksums that the SDK adds by default.

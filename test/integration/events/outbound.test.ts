@@ -5,20 +5,24 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { HttpClient } from "../../../nodes/platform/outbound/http-client.ts";
 import { openWebhookSender } from "../../../nodes/platform/outbound/webhook-sender.ts";
 import { invariant } from "../../../shared/invariant.ts";
+import { USER_AGENT } from "../../../shared/version.ts";
 import { startSecuredNode } from "../accounts/secured-node.ts";
 
 const signal = new AbortController().signal;
 const FOLLOW = { redirect: "follow", signal } as const;
 
 /** Serves as a proxy too, which answers by itself and opens no tunnel. */
-async function startServer(location?: string): Promise<{ readonly url: string; readonly seen: readonly string[] }> {
+async function startServer(location?: string) {
   const seen: string[] = [];
-  const server = createServer(({ method = "", url = "" }, response) => {
+  const agents: (string | undefined)[] = [];
+  const server = createServer(({ method = "", url = "", headers }, response) => {
+    agents.push(headers["user-agent"]);
     seen.push(`${method} ${url}`);
     if (location !== undefined) response.writeHead(302, { location });
     response.end("hello");
   });
-  server.on("connect", ({ url = "" }, socket) => {
+  server.on("connect", ({ url = "", headers }, socket) => {
+    agents.push(headers["user-agent"]);
     seen.push(`CONNECT ${url}`);
     socket.end("HTTP/1.1 403 Forbidden\r\n\r\n");
   });
@@ -26,7 +30,7 @@ async function startServer(location?: string): Promise<{ readonly url: string; r
   onTestFinished(() => server.close().closeAllConnections());
   const address = server.address();
   invariant(typeof address === "object" && address !== null, "a listening server has a port");
-  return { url: `http://127.0.0.1:${address.port}`, seen };
+  return { url: `http://127.0.0.1:${address.port}`, seen, agents };
 }
 
 test("a server is reached through the proxy, but one on loopback directly, also after a redirect", async () => {
@@ -41,6 +45,16 @@ test("a server is reached through the proxy, but one on loopback directly, also 
   });
   expect(await client.post(`${local.url}/hook`, { headers: {}, body: "{}" }, signal)).toEqual({ status: 200 });
   expect([proxy.seen, local.seen]).toEqual([["GET http://trivy.invalid/version"], ["GET /moved", "POST /hook"]]);
+});
+
+test("a library's request and a CONNECT carry the node's User-Agent", async () => {
+  const server = await startServer();
+  const client = new HttpClient({ HTTPS_PROXY: server.url });
+
+  await client.fetch(server.url, { ...FOLLOW, headers: { "user-agent": "openid-client" } });
+  await expect(client.fetch("https://issuer.invalid/", FOLLOW)).rejects.toThrow("fetch failed");
+
+  expect(server.agents).toEqual([USER_AGENT, USER_AGENT]);
 });
 
 test("an OIDC issuer is reached through the proxy", async () => {

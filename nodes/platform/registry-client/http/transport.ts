@@ -5,7 +5,7 @@ import { unescape } from "node:querystring";
 import { Readable } from "node:stream";
 import { LRUCache } from "lru-cache";
 import { type Dispatcher, errors } from "undici";
-import { VERSION } from "../../../../shared/version.ts";
+import { USER_AGENT } from "../../../../shared/version.ts";
 import { withSendTimeout } from "../../../cluster/runtime/send-timeout.ts";
 import { type AgentOptions, Agents } from "../../outbound/agents.ts";
 import { chooseProxy, type Environment } from "../../outbound/choose-proxy.ts";
@@ -85,7 +85,7 @@ export class Transport {
 
 function headersOf({ url: { username, password }, headers, body }: HttpRequest): Record<string, string> {
   return {
-    "user-agent": `meridian/${VERSION}`,
+    "user-agent": USER_AGENT,
     ...(username === "" ? {} : { authorization: basicAuthorization(unescape(username), unescape(password)) }),
     ...(body?.kind === "stream" ? { "content-length": String(body.length) } : {}),
     ...headers,
