@@ -1,4 +1,4 @@
-import type { CertificateJson } from "../../shared/api/cluster.ts";
+import type { AlertJson, CertificateJson } from "../../shared/api/cluster.ts";
 import type { Lazy } from "../../shared/lazy.ts";
 import type { AskRegistry } from "./ask-registry.ts";
 import type { BlobStore } from "./blob-store.ts";
@@ -44,6 +44,8 @@ export type Ports = {
   readonly certificateProblem?: (() => string | undefined) | undefined;
   /** Returns why peers reject this node's certificate at this time; `undefined` while they do not. */
   readonly peerCertificateProblem?: (() => string | undefined) | undefined;
+  /** Reports the regions that refuse the tunnels of this node. */
+  readonly tunnels?: { alerts(): readonly AlertJson[] } | undefined;
   /** Set only under mutual TLS. */
   readonly pki?: Pki | undefined;
   readonly kv: Kv;

@@ -34,6 +34,7 @@ export type Grpc = {
   readonly dialer: Dialer;
   readonly routes: Routes | undefined;
   readonly spares: SparePool | undefined;
+  readonly tunnels: TunnelClient | undefined;
   readonly peers: (ownInfo: () => NodeInfo) => Peers;
   readonly createServer: (deps: Omit<GrpcServerDeps, "proto" | "isAuthenticated">) => GrpcServer;
   /** Returns `undefined` unless this node accepts tunnels. */
@@ -52,7 +53,7 @@ export function createGrpc(telemetry: Telemetry, tls?: PeerTls, options?: Indire
     tunnels: new TunnelClient({ ...options, lookup, telemetry }),
     spares: new SparePool(),
   };
-  const { routes, spares } = indirect ?? {};
+  const { routes, spares, tunnels } = indirect ?? {};
   const dialer = new Dialer({ resolver, tls, indirect });
   const spareOpener = options?.inbound === "dial-out" ? new SpareOpener({ ...options, dialer }) : undefined;
   return {
@@ -60,6 +61,7 @@ export function createGrpc(telemetry: Telemetry, tls?: PeerTls, options?: Indire
     dialer,
     routes,
     spares,
+    tunnels,
     peers: createGrpcPeers({ proto, telemetry, tls, dialer, routes, spareOpener }),
     createServer: (deps) => createGrpcServer({ ...deps, proto, isAuthenticated: tls !== undefined }),
     createTunnelGateway: async () => {

@@ -183,6 +183,7 @@ async function start(config: RunConfig, { others, ...deps }: StartDeps, cleanup:
     ...outbound,
     deltaCodec: threadedDeltaCodec,
     peers: hasPeers(config) ? grpc.peers : NO_PEERS,
+    tunnels: grpc.tunnels,
     askRegistry,
     telemetry,
   };
