@@ -91,6 +91,7 @@ export function reportToMessage(report: NodeReport): NodeReportMessage {
     reachesCaller: report.reachesCaller === true,
     reachedNonce: report.reachedNonce ?? "",
     isRestored: report.isRestored === true,
+    isUndialableFromOtherRegions: report.isUndialableFromOtherRegions === true,
     alertsJson: report.alerts === undefined ? "" : JSON.stringify(report.alerts),
     keepJobs: [...(report.keepJobs ?? [])],
     uploadingTo: [...report.uploadingTo],
@@ -154,6 +155,7 @@ export function reportFromMessage(message: NodeReport__Output): NodeReport {
     ...(message.reachesCaller ? { reachesCaller: true } : {}),
     ...(message.reachedNonce === "" ? {} : { reachedNonce: message.reachedNonce }),
     ...(message.isRestored ? { isRestored: true } : {}),
+    ...(message.isUndialableFromOtherRegions ? { isUndialableFromOtherRegions: true } : {}),
     ...(message.alertsJson === ""
       ? {}
       : { alerts: required(parseAlerts(message.alertsJson), "a report's alerts are malformed") }),

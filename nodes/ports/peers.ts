@@ -358,6 +358,8 @@ export type NodeReport = {
    * Nodes that keep calling this one, but that it cannot dial. Absent if there are none, and before protocol version 4.
    */
   readonly undialable?: readonly string[];
+  /** No node of another region can dial it. Absent with `dialOut`, and before protocol version 8. */
+  readonly isUndialableFromOtherRegions?: true;
   /** It can read the prefix of a present or former member in its bucket. Absent before protocol version 7. */
   readonly sharesBucket?: true;
   /** Absent if there are none, in a brief report, and before protocol version 6. */

@@ -349,7 +349,8 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
   const selfTests = createSelfTests({ ...core, ports, outcomes, accounts, watchClock });
   const watchOutcomes = new WatchOutcomes({ ...core, outcomes, selfTests, watchClock });
   const healthSources = { watchDisk, watchOutcomes, replicate, startCatchUp, drain, certificateProblem };
-  const peerHealth = { peerCertificateProblem, dialability: new WatchDialability({ ...core, ownInfo }) };
+  const dialability = new WatchDialability({ ...core, ownInfo });
+  const peerHealth = { peerCertificateProblem, dialability };
   return {
     ...lower,
     feed,
@@ -366,6 +367,7 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     sync: new SyncRules(runtime),
     trafficStore,
     watchOutcomes,
+    dialability,
     impairments: new WatchImpairments({ ...core, ...healthSources, ...peerHealth, isReadOnly: config.readOnly }),
     departures: new Departures({ ...core, config, peers, ownInfo, pushes, regionChecks: lower.region.regionChecks }),
     applyFloor: new ApplyFloor(core),
@@ -465,13 +467,13 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
 function createClusterView(lower: ReturnType<typeof withDeltas>, gate: Security["gate"]): ClusterView {
   const { config, ports, runtime, members, core, ownInfo, transfers, upstreamAccess, sync, events, pulls } = lower;
   const { replicate, newNode, impairments, isolation, pushes, watchDisk, watchOutcomes, placement } = lower;
-  const healthSources = { newNode, impairments, isolation, watchDisk, watchOutcomes };
+  const healthSources = { newNode, impairments, isolation, watchDisk, watchOutcomes, dialability: lower.dialability };
   const workSources = { replicate, pushes, placement, events, upstreamAccess, sync, pulls };
   return new ClusterView({
     ...core,
     ...healthSources,
     ...workSources,
-    alertSources: [members.prefixOwner],
+    alertSources: [...(ports.tunnels === undefined ? [] : [ports.tunnels]), members.prefixOwner],
     certificates: lower.enrollment?.certificates ?? ports.certificates,
     settings: fingerprintSettings(config),
     pools: transfers.pools,

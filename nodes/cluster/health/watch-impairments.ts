@@ -38,7 +38,7 @@ type WatchImpairmentsDeps = Pick<
   Ports,
   "clock" | "timers" | "telemetry" | "certificateProblem" | "peerCertificateProblem"
 > & {
-  readonly dialability: Pick<WatchDialability, "problem" | "onProblem">;
+  readonly dialability: Pick<WatchDialability, "problem" | "onProblem" | "affectsRegion">;
   readonly watchOutcomes: Pick<WatchOutcomes, "impairment" | "isFailing" | "onFailing">;
   readonly metadata: Pick<Metadata, "quarantined">;
   readonly blobs: { readonly space: Pick<DiskAccount, "shortage" | "onShortage"> };
@@ -152,9 +152,13 @@ export class WatchImpairments {
 
   /** The search is complete when every member that could be healthy has answered. */
   async #findHealthyPeer(signal: AbortSignal): Promise<{ healthyPeer: NodeId | undefined; isComplete: boolean }> {
-    const { directory, membership, drain } = this.#deps;
+    const { directory, membership, drain, dialability } = this.#deps;
     const former = formerMembers(membership);
-    const peers = directory.reachable().filter(({ nodeInfo: { node } }) => !former.has(node) && !drain.isDrained(node));
+    const peers = directory
+      .reachable()
+      .filter(({ nodeInfo: { node } }) => !former.has(node) && !drain.isDrained(node))
+      // A neighbour may not have noticed yet, but is no better off.
+      .filter(({ nodeInfo }) => !dialability.affectsRegion(nodeInfo.region));
     const known = peers.filter(({ nodeInfo }) => nodeInfo.node === this.#healthyPeer);
     if (known.length === 0) {
       this.#peerOffset = this.#peerOffset + QUERIES_PER_ROUND < peers.length ? this.#peerOffset + QUERIES_PER_ROUND : 0;

@@ -102,13 +102,14 @@ export class PeerDirectory {
   /** When a peer last refused this node because its name is taken. */
   #nameRejectedAtMs = Number.NEGATIVE_INFINITY;
   #lastDialledMs = Number.NEGATIVE_INFINITY;
+  #lastDialledFromOtherRegionMs = Number.NEGATIVE_INFINITY;
   readonly #roundTripGauge: PeerGauge;
   readonly #oneWayCallers: OneWayCallers;
   readonly #tooOld: TooOldPeers;
   /** The last refusal message from each address, cleared by a successful handshake. */
   readonly #refusals = new Map<PeerAddress, string>();
   /** Called whenever a peer has answered this node's handshake. */
-  onAnswered: (() => void) | undefined;
+  onAnswered: ((peer: NodeInfo) => void) | undefined;
 
   constructor(deps: PeerDirectoryDeps) {
     this.#deps = deps;
@@ -177,6 +178,10 @@ export class PeerDirectory {
   /** Monotonic time of the last handshake that another node has sent to this one. */
   get lastDialledMs(): number {
     return this.#lastDialledMs;
+  }
+
+  get lastDialledFromOtherRegionMs(): number {
+    return this.#lastDialledFromOtherRegionMs;
   }
 
   /** Returns the node that answers at `address`, if its protocol version is too old. */
@@ -249,7 +254,10 @@ export class PeerDirectory {
     const isDialable = peer?.reachability === "reachable" || this.#refusals.has(peer?.address ?? info.advertise.peer);
     const isOther = info.node !== this.#self.node;
     if (isOther && !isDialable) this.#oneWayCallers.recordInbound(info.node);
-    if (isOther && this.#deps.isShutOut?.(info.node) !== true) this.#lastDialledMs = this.#nowMs();
+    if (isOther && this.#deps.isShutOut?.(info.node) !== true) {
+      this.#lastDialledMs = this.#nowMs();
+      if (info.region !== this.#self.region) this.#lastDialledFromOtherRegionMs = this.#lastDialledMs;
+    }
     this.#dispatch({ kind: "heard", info, nowMs: this.#nowMs() });
   }
 
@@ -385,7 +393,7 @@ export class PeerDirectory {
     const nowMs = this.#nowMs();
     this.#dispatch({ kind: "answered", address, handshakeNumber, info, roundTripMs: nowMs - startedMs, isLate, nowMs });
     this.#recordRoundTrip(address);
-    this.onAnswered?.();
+    this.onAnswered?.(info);
   }
 
   /** Returns no `info` if the handshake fails, or this node does not accept the one that answers. */

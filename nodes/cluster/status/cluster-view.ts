@@ -27,6 +27,7 @@ import { type SmallBlobsDeps, spreadSmallBlobs } from "../bucket/small-blobs.ts"
 import type { Events } from "../events/events.ts";
 import type { LateEvents } from "../events/late-events.ts";
 import { writeRefusal } from "../health/health-checks.ts";
+import type { WatchDialability } from "../health/watch-dialability.ts";
 import type { WatchDisk } from "../health/watch-disk.ts";
 import type { WatchImpairments } from "../health/watch-impairments.ts";
 import type { WatchIsolation } from "../health/watch-isolation.ts";
@@ -78,6 +79,7 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "ce
   readonly newNode: Pick<NewNode, "isWaiting" | "standaloneSinceMs" | "refusalReason">;
   readonly impairments: Pick<WatchImpairments, "isImpaired" | "certificateProblem">;
   readonly watchOutcomes: Pick<WatchOutcomes, "report" | "writeRefusal">;
+  readonly dialability: Pick<WatchDialability, "isUndialableFromOtherRegions">;
   readonly isolation: Pick<WatchIsolation, "checks">;
   readonly pushes: Pick<ActivePushes, "repositories">;
   readonly watchDisk: Pick<WatchDisk, "shortage" | "space">;
@@ -231,6 +233,7 @@ export class ClusterView {
       ...(upstreams.length > 0 ? { upstreams } : {}),
       ...(sync.length > 0 ? { sync } : {}),
       ...(undialable.length > 0 ? { undialable } : {}),
+      ...(this.#deps.dialability.isUndialableFromOtherRegions ? { isUndialableFromOtherRegions: true } : {}),
       ...(this.#deps.bucketNeighbours.all().length > 0 ? { sharesBucket: true } : {}),
       ...(failing.length > 0 ? { failing } : {}),
     };

@@ -50,6 +50,7 @@ export interface NodeReport {
   'isRestored'?: (boolean);
   'alertsJson'?: (string);
   'keepJobs'?: (_meridian_v1_KeepJob)[];
+  'isUndialableFromOtherRegions'?: (boolean);
 }
 
 export interface NodeReport__Output {
@@ -90,4 +91,5 @@ export interface NodeReport__Output {
   'isRestored': (boolean);
   'alertsJson': (string);
   'keepJobs': (_meridian_v1_KeepJob__Output)[];
+  'isUndialableFromOtherRegions': (boolean);
 }
