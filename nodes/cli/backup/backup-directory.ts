@@ -7,8 +7,10 @@
  *   .lock/, .lock-holder      the lock of a run, and the random ID of the run that took it last
  */
 import { randomUUID } from "node:crypto";
+import { closeSync, openSync, readSync } from "node:fs";
 import { open, readdir, readFile, rm, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
+import { setImmediate } from "node:timers/promises";
 import { lock } from "proper-lockfile";
 import { type Static, Type } from "typebox";
 import { Check } from "typebox/schema";
@@ -158,12 +160,7 @@ export class BackupDirectory {
 
   async images(name: string): Promise<DumpedImages> {
     const path = this.#metadataPath(name);
-    const view = await DumpView.open(chunksOf(path), async (position, length) => {
-      await using file = await open(path);
-      const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(length), { position });
-      if (bytesRead < length) throw damagedError(path, "its metadata is truncated");
-      return buffer;
-    });
+    const view = await DumpView.open(chunksOf(path), async (start, length) => await readPart(path, start, length));
     return new DumpedImages(view);
   }
 
@@ -237,6 +234,19 @@ export function damagedError(path: string, cause: string, remedy = "use another 
 export async function* chunksOf(path: string): AsyncIterable<Buffer> {
   await using file = await open(path);
   yield* file.createReadStream({ highWaterMark: READ_BYTES });
+}
+
+/** Reads synchronously: three trips through the thread pool cost ten times as much, and each image needs several reads. */
+async function readPart(path: string, position: number, length: number): Promise<Uint8Array> {
+  // Timers must go on renewing the lease and the lock.
+  await setImmediate();
+  const [file, buffer] = [openSync(path, "r"), Buffer.allocUnsafe(length)];
+  try {
+    if (readSync(file, buffer, { position }) < length) throw damagedError(path, "its metadata is truncated");
+    return buffer;
+  } finally {
+    closeSync(file);
+  }
 }
 
 /** Returns `undefined` when there is no such file. */

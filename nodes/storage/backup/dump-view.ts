@@ -1,49 +1,67 @@
-/** Reads a backup's metadata dump without loading it. Rows are in key order, so each batch's last key is the index. */
+/**
+ * Reads a backup's metadata dump without loading it. Rows are in key order, so the last key of each *block* of rows is
+ * the index. Blocks are much smaller than the dump's batches: lookups by digest are scattered over the whole dump, so in a
+ * large one nearly each of them reads a block.
+ */
 import { LRUCache } from "lru-cache";
 import { invariant } from "../../../shared/invariant.ts";
 import type { KvEntry } from "../../ports/kv.ts";
+import { decodeBatch, decodeWrites, SEQ_BYTES, sizeOfWrite } from "../kv/journal-record.ts";
 import type { Row, RowsOptions, View } from "../rows/view.ts";
 import { verifyChecksum } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
-import { batchesOfDump, rowsOfBatch } from "./metadata-dump.ts";
+import { batchesOfDump } from "./metadata-dump.ts";
 
+/** A block ends with the row that reaches this size. The index then takes about 1 % of the dump's size in memory. */
+const BLOCK_BYTES = 16 * 1024;
 const CACHED_BYTES = 16 * 1024 * 1024;
 
-type Batch = { readonly lastKey: Uint8Array; readonly start: number; readonly length: number };
+type Block = { readonly lastKey: keys.Key; readonly start: number; readonly length: number };
 type ReadAt = (start: number, length: number) => Promise<Uint8Array>;
 
 export class DumpView implements View {
-  readonly #batches: readonly Batch[];
+  readonly #blocks: readonly Block[];
   readonly #readAt: ReadAt;
-  readonly #cached = new LRUCache<Batch, readonly KvEntry[]>({ maxSize: CACHED_BYTES });
+  readonly #cached = new LRUCache<Block, readonly KvEntry[]>({ maxSize: CACHED_BYTES });
 
-  private constructor(batches: readonly Batch[], readAt: ReadAt) {
-    this.#batches = batches;
+  private constructor(blocks: readonly Block[], readAt: ReadAt) {
+    this.#blocks = blocks;
     this.#readAt = readAt;
   }
 
   /** `readAt` reads a part of `dump` again. @throws {MalformedBytesError} when the dump is truncated. */
   static async open(dump: AsyncIterable<Uint8Array>, readAt: ReadAt): Promise<DumpView> {
-    const batches: Batch[] = [];
-    for await (const { start, bytes } of batchesOfDump(dump)) {
-      const last = rowsOfBatch(bytes).at(-1);
-      // A copy, because the key would keep its whole batch in memory.
-      if (last !== undefined) batches.push({ lastKey: new Uint8Array(last.key), start, length: bytes.length });
+    const blocks: Block[] = [];
+    for await (const batch of batchesOfDump(dump)) {
+      const { writes } = decodeBatch(batch.bytes);
+      let [start, length] = [batch.start + SEQ_BYTES, 0];
+      for (const write of writes) {
+        length += sizeOfWrite(write);
+        if (length < BLOCK_BYTES && write !== writes.at(-1)) continue;
+        blocks.push({ lastKey: keys.keyOf(write.key), start, length });
+        [start, length] = [start + length, 0];
+      }
     }
-    return new DumpView(batches, readAt);
+    return new DumpView(blocks, readAt);
   }
 
   async get(key: keys.Key): Promise<Uint8Array | undefined> {
-    for await (const { value } of this.rows({ from: key, to: keys.justAfter(key) })) return value;
-    return undefined;
+    const block = this.#blocks[this.#firstBlockFrom(key)];
+    if (block === undefined) return undefined;
+    const [rows, bytes] = [await this.#read(block), keys.bytesOf(key)];
+    const row = rows[firstRowFrom(rows, bytes)];
+    return row !== undefined && Buffer.compare(row.key, bytes) === 0 ? verifyChecksum(row.key, row.value) : undefined;
   }
 
   async *rows(span: keys.KeySpan, { reverse, limit }: RowsOptions = {}): AsyncGenerator<Row, void> {
     invariant(reverse !== true, "a dump is read in key order");
     const [from, to] = [keys.bytesOf(span.from), keys.bytesOf(span.to)];
     let rowsLeft = limit ?? Number.POSITIVE_INFINITY;
-    for (const batch of startingAt(from, this.#batches, ({ lastKey }) => lastKey)) {
-      for (const { key, value } of startingAt(from, await this.#read(batch), (row) => row.key)) {
+    for (let at = this.#firstBlockFrom(span.from); rowsLeft > 0; at += 1) {
+      const block = this.#blocks[at];
+      if (block === undefined) return;
+      const rows = await this.#read(block);
+      for (const { key, value } of rows.slice(firstRowFrom(rows, from))) {
         if (rowsLeft === 0 || Buffer.compare(key, to) >= 0) return;
         rowsLeft -= 1;
         yield { key, value: verifyChecksum(key, value) };
@@ -51,28 +69,31 @@ export class DumpView implements View {
     }
   }
 
-  async #read(batch: Batch): Promise<readonly KvEntry[]> {
-    const rows = this.#cached.get(batch) ?? rowsOfBatch(await this.#readAt(batch.start, batch.length));
-    this.#cached.set(batch, rows, { size: batch.length });
+  #firstBlockFrom(key: keys.Key): number {
+    return countLeading(this.#blocks, ({ lastKey }) => lastKey < key);
+  }
+
+  async #read(block: Block): Promise<readonly KvEntry[]> {
+    const cached = this.#cached.get(block);
+    if (cached !== undefined) return cached;
+    const rows = decodeWrites(await this.#readAt(block.start, block.length)).filter((write) => write.kind === "put");
+    this.#cached.set(block, rows, { size: block.length });
     return rows;
   }
 }
 
-/** Yields the items whose key is `from` or later, and finds the first by binary search. */
-function* startingAt<Item>(
-  from: Uint8Array,
-  sorted: readonly Item[],
-  keyOf: (item: Item) => Uint8Array,
-): Generator<Item, void> {
+function firstRowFrom(rows: readonly KvEntry[], from: Uint8Array): number {
+  return countLeading(rows, ({ key }) => Buffer.compare(key, from) < 0);
+}
+
+/** Counts, by binary search, the items for which `isBefore` holds. They must all come first. */
+function countLeading<Item>(sorted: readonly Item[], isBefore: (item: Item) => boolean): number {
   let low = 0;
   for (let high = sorted.length; low < high; ) {
     const middle = (low + high) >>> 1;
     const item = sorted[middle];
-    if (item !== undefined && Buffer.compare(keyOf(item), from) < 0) low = middle + 1;
+    if (item !== undefined && isBefore(item)) low = middle + 1;
     else high = middle;
   }
-  for (let item = sorted[low]; item !== undefined; item = sorted[low]) {
-    yield item;
-    low += 1;
-  }
+  return low;
 }

@@ -1,4 +1,5 @@
 /** Queries the images and blobs in a backup's metadata dump. A *part* is a blob or child manifest of an image. */
+import { LRUCache } from "lru-cache";
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import { decodeRegister } from "../../../shared/crdt/change.ts";
 import { isFromUpstream, winnerOf } from "../../../shared/crdt/register.ts";
@@ -28,6 +29,9 @@ export type IncompleteImage = {
 };
 
 type BlobFiles = Pick<ReadonlySet<Digest>, "has">;
+type ServedCheck = (repo: RepositoryName, blob: Digest) => Promise<boolean>;
+
+const RECENT_BLOBS_MAX = 1_024;
 
 export class DumpedImages {
   readonly reader: MetadataReader;
@@ -52,8 +56,9 @@ export class DumpedImages {
   /** Returns the images that cannot be pulled from the dump and `files`. Attachments count as separate images. */
   async incomplete(files: BlobFiles): Promise<readonly IncompleteImage[]> {
     const images: IncompleteImage[] = [];
+    const isServed = this.#servedCheck(files);
     for await (const { repo, digest, graph } of this.#manifests()) {
-      const lacks = await this.#missingParts(graph, { repo, digest }, files);
+      const lacks = await this.#missingParts(graph, { repo, digest }, isServed);
       // A *deferred* image was cached from its upstream by a HEAD request only, so no node stores its layers.
       if (lacks.length === 0 || (await isDeferred(this.reader, repo, digest))) continue;
       const tags = await this.reader.tagsAt(repo, digest);
@@ -109,10 +114,23 @@ export class DumpedImages {
     return VersionVector.from(await readOrigins(this.reader.view));
   }
 
+  /** Remembers recent results, because most images of a repository share their base layers. */
+  #servedCheck(files: BlobFiles): ServedCheck {
+    const recent = new LRUCache<string, boolean>({ max: RECENT_BLOBS_MAX });
+    return async (repo, blob) => {
+      const name = `${repo}@${blob}`;
+      const isServed =
+        recent.get(name) ??
+        ((await this.hasBytes(blob, files)) && (await this.reader.accessTo(repo, blob)) !== "unverified");
+      recent.set(name, isServed);
+      return isServed;
+    };
+  }
+
   async #missingParts(
     graph: RepositoryGraph,
     { repo, digest: root }: ManifestName,
-    files: BlobFiles,
+    isServed: ServedCheck,
   ): Promise<readonly MissingPart[]> {
     if ((await graph.linked(root)) === undefined) return [awaitedPart(root)];
     const lacks: MissingPart[] = [];
@@ -122,9 +140,7 @@ export class DumpedImages {
         continue;
       }
       for (const blob of kind === "blob" ? [digest] : await graph.lateBlobsOf(digest)) {
-        const isServed =
-          (await this.hasBytes(blob, files)) && (await this.reader.accessTo(repo, blob)) !== "unverified";
-        if (!isServed) lacks.push({ kind: "blob", digest: blob, reason: "absent" });
+        if (!(await isServed(repo, blob))) lacks.push({ kind: "blob", digest: blob, reason: "absent" });
       }
     }
     return lacks;

@@ -51,7 +51,7 @@ export async function* batchesOfDump(
   throw new MalformedBytesError("the metadata is truncated");
 }
 
-export function rowsOfBatch(batch: Uint8Array): readonly KvEntry[] {
+function rowsOfBatch(batch: Uint8Array): readonly KvEntry[] {
   return decodeBatch(batch).writes.filter((write) => write.kind === "put");
 }
 

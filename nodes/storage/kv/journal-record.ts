@@ -124,7 +124,8 @@ const DELETED = 0;
 const PUT = 1;
 /** Kind (1), key length (4) and value length (4). */
 const WRITE_HEADER_BYTES = 9;
-const SEQ_BYTES = 8;
+/** A batch begins with its number. */
+export const SEQ_BYTES = 8;
 
 export function encodeBatch({ seq, writes }: Batch): Uint8Array {
   const size = writes.reduce((sum, write) => sum + sizeOfWrite(write), SEQ_BYTES);
@@ -146,8 +147,14 @@ export function encodeBatch({ seq, writes }: Batch): Uint8Array {
 export function decodeBatch(payload: Uint8Array): Batch {
   const bytes = bufferOf(payload);
   if (bytes.length < SEQ_BYTES) throw new MalformedBytesError("a batch has a number");
+  return { seq: Number(bytes.readBigUInt64BE(0)), writes: decodeWrites(bytes.subarray(SEQ_BYTES)) };
+}
+
+/** Decodes consecutive writes of a batch. @throws {MalformedBytesError} when the last one is truncated. */
+export function decodeWrites(payload: Uint8Array): readonly KvWrite[] {
+  const bytes = bufferOf(payload);
   const writes: KvWrite[] = [];
-  for (let at = SEQ_BYTES; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length; ) {
     if (at + WRITE_HEADER_BYTES > bytes.length) throw new MalformedBytesError("a batch ends within a write");
     const isPut = bytes.readUInt8(at) === PUT;
     const keyEnd = at + WRITE_HEADER_BYTES + bytes.readUInt32BE(at + 1);
@@ -157,7 +164,7 @@ export function decodeBatch(payload: Uint8Array): Batch {
     writes.push(isPut ? { kind: "put", key, value: bytes.subarray(keyEnd, end) } : { kind: "delete", key });
     at = end;
   }
-  return { seq: Number(bytes.readBigUInt64BE(0)), writes };
+  return writes;
 }
 
 export function sizeOfWrite(write: KvWrite): number {
