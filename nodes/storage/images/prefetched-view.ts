@@ -30,8 +30,7 @@ export class PrefetchedView implements View {
     const view = new PrefetchedView(store);
     const limit = ROWS_PER_MANIFEST_MAX * names.length;
 
-    const links = await view.#fetch(names.map((name) => keys.registerRow({ kind: "manifest", ...name })));
-    await view.#fetch(names.filter((_, index) => isSmall(links[index])).map(({ digest }) => keys.CONTENTS.row(digest)));
+    await view.#fetchManifests(names);
     const tags = await view.#scan(
       keys.TAGS_BY_MANIFEST.under(first.repo, first.digest),
       keys.TAGS_BY_MANIFEST.under(last.repo, last.digest),
@@ -45,6 +44,13 @@ export class PrefetchedView implements View {
     for (const spanOf of [keys.REFERRERS.under, keys.BLOB_REGISTERS.under]) {
       await view.#scan(spanOf(first.repo), spanOf(last.repo), limit);
     }
+    return view;
+  }
+
+  /** Prefetches only what `RepositoryGraph.linked` reads. */
+  static async ofManifests(store: Store, names: readonly ManifestName[]): Promise<View> {
+    const view = new PrefetchedView(store);
+    await view.#fetchManifests(names);
     return view;
   }
 
@@ -64,6 +70,11 @@ export class PrefetchedView implements View {
   #cachedRows({ from, to }: keys.KeySpan): readonly Row[] | undefined {
     const range = this.#ranges.find((one) => one.from <= from && to <= one.to);
     return range?.rows.filter(({ name }) => from <= name && name < to);
+  }
+
+  async #fetchManifests(names: readonly ManifestName[]): Promise<void> {
+    const links = await this.#fetch(names.map((name) => keys.registerRow({ kind: "manifest", ...name })));
+    await this.#fetch(names.filter((_, index) => isSmall(links[index])).map(({ digest }) => keys.CONTENTS.row(digest)));
   }
 
   async #fetch(rowKeys: readonly keys.Key[]): Promise<readonly (Uint8Array | undefined)[]> {

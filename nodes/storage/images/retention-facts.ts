@@ -9,7 +9,7 @@
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
-import type { Version } from "../../../shared/crdt/register.ts";
+import type { Register, Version } from "../../../shared/crdt/register.ts";
 import { hasConflict, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import { TAG_HISTORY_MOVES_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -25,11 +25,13 @@ import { readFormerTags, targetsOfMoves } from "../registers/former-tags.ts";
 import type { Move } from "../registers/history.ts";
 import { readHistory } from "../registers/history.ts";
 import { movesCompleteSinceMs } from "../registers/history-gaps.ts";
-import type { Store, View } from "../rows/view.ts";
+import type { Store } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeNumber, decodeTagRow, encodeNumber, type TagRow } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
+import { PAGE_MANIFESTS } from "./manifest-names.ts";
 import { type NonDeletedRows, readNonDeletedRows } from "./non-deleted-rows.ts";
+import { PrefetchedView } from "./prefetched-view.ts";
 import { RepositoryGraph, subjectOfTag } from "./repository-graph.ts";
 import { withExemptions } from "./retention-exemptions.ts";
 
@@ -46,6 +48,8 @@ type Entry = {
   /** Whether a tag history records the tag from the manifest's last push. */
   isInHistory: boolean;
 };
+
+type LiveManifest = { readonly digest: Digest; readonly register: Register; readonly hlc: Hlc };
 
 type Source = { readonly view: Store; readonly origin: Origin; readonly ages: Ages };
 
@@ -105,6 +109,7 @@ export function putFormerTag(transaction: Transaction, repo: RepositoryName, dig
 class RepositoryScan {
   readonly gaps: { tags: Tag[]; untilMs: number } = { tags: [], untilMs: 0 };
   readonly manifests = new Map<Digest, Entry>();
+  readonly #store: Store;
   readonly #reader: MetadataReader;
   readonly #repo: RepositoryName;
   readonly #signal: AbortSignal;
@@ -114,8 +119,9 @@ class RepositoryScan {
   /** Moves before this time may be missing from the histories. */
   #trimmedMs = 0;
 
-  constructor(view: View, repo: RepositoryName, signal: AbortSignal, nonDeleted: NonDeletedRows | undefined) {
-    this.#reader = new MetadataReader(view);
+  constructor(store: Store, repo: RepositoryName, signal: AbortSignal, nonDeleted: NonDeletedRows | undefined) {
+    this.#store = store;
+    this.#reader = new MetadataReader(store);
     this.#repo = repo;
     this.#signal = signal;
     this.#nonDeleted = nonDeleted;
@@ -124,17 +130,9 @@ class RepositoryScan {
 
   async readManifests(): Promise<boolean> {
     const edges: (readonly [parent: string, child: Digest])[] = [];
-    const graph = new RepositoryGraph(this.#reader.view, this.#repo);
-    for await (const { digest, register } of this.#nonDeleted?.links ?? graph.links()) {
-      this.#signal.throwIfAborted();
-      const link = winnerOf(register);
-      if (link?.value.kind !== "manifest") {
-        this.#noteChange(link);
-        continue;
-      }
+    for await (const { digest, register, hlc, graph } of this.#liveManifests()) {
       const linked = await graph.linked(digest);
       if (linked === undefined) return false;
-      const { hlc } = link;
       const children = (await graph.childrenOf(digest)).map((child) => child.digest);
       this.manifests.set(digest, {
         hlc,
@@ -203,6 +201,25 @@ class RepositoryScan {
       entry.untaggedSinceMs = markMs >= entry.untaggedSinceMs ? markMs : Math.max(entry.untaggedSinceMs, boundMs);
     }
     return marks;
+  }
+
+  /** Yields each live manifest with a graph that has prefetched it. Notes the deletes that it skips. */
+  async *#liveManifests(): AsyncGenerator<LiveManifest & { readonly graph: RepositoryGraph }, void> {
+    const [store, repo] = [this.#store, this.#repo];
+    const withGraph = async (page: readonly LiveManifest[]) => {
+      const names = page.map(({ digest }) => ({ repo, digest }));
+      const graph = new RepositoryGraph(await PrefetchedView.ofManifests(store, names), repo);
+      return page.map((one) => ({ ...one, graph }));
+    };
+    const page: LiveManifest[] = [];
+    for await (const { digest, register } of this.#nonDeleted?.links ?? new RepositoryGraph(store, repo).links()) {
+      this.#signal.throwIfAborted();
+      const link = winnerOf(register);
+      if (link?.value.kind === "manifest") page.push({ digest, register, hlc: link.hlc });
+      else this.#noteChange(link);
+      if (page.length === PAGE_MANIFESTS) yield* await withGraph(page.splice(0));
+    }
+    if (page.length > 0) yield* await withGraph(page);
   }
 
   /** Protects an attachment whose subject was never in this repository: it may sign an image in another one. */

@@ -18,8 +18,8 @@ import type { LinkedManifest, ManifestName } from "./repository-graph.ts";
 /** Parsing more manifests in one batch would block the event loop for too long. */
 const BATCH_MANIFESTS_MAX = 256;
 
-type Link = ManifestName & { readonly mediaType: string; readonly size: number; readonly hlc: Hlc };
-export type ServedManifest = Link & Pick<LinkedManifest, "manifest">;
+export type LiveLink = ManifestName & { readonly mediaType: string; readonly size: number; readonly hlc: Hlc };
+export type ServedManifest = LiveLink & Pick<LinkedManifest, "manifest">;
 
 /** Yields batches in key order, for the repositories from `first` up to and including `last`. */
 export async function* servedManifests(
@@ -27,25 +27,38 @@ export async function* servedManifests(
   first: RepositoryName,
   last = first,
 ): AsyncGenerator<readonly ServedManifest[], void> {
-  let batch: Link[] = [];
-  let bytes = 0;
+  for await (const links of liveLinks(store, first, last)) yield* servedAmong(store, links);
+}
+
+/** Like `servedManifests`, but reads no manifest, so it includes those whose bytes have not arrived. */
+export async function* liveLinks(
+  store: Store,
+  first: RepositoryName,
+  last = first,
+): AsyncGenerator<readonly LiveLink[], void> {
   for await (const rows of nonDeletedGroups(store, "manifests", first, last)) {
-    for (const { key, value } of rows) {
+    yield rows.flatMap(({ key, value }) => {
       const winner = winnerOf(decodeRegister(value));
-      if (winner?.value.kind !== "manifest") continue;
+      if (winner?.value.kind !== "manifest") return [];
       const { mediaType, size } = winner.value;
-      batch.push({
-        repo: keys.repositoryPart(key, 0),
-        digest: keys.digestPart(key, 1),
-        mediaType,
-        size,
-        hlc: winner.hlc,
-      });
-      bytes += size;
-      if (batch.length < BATCH_MANIFESTS_MAX && bytes < MANIFEST_BYTES_MAX) continue;
-      yield await withContents(store, batch);
-      [batch, bytes] = [[], 0];
-    }
+      return { repo: keys.repositoryPart(key, 0), digest: keys.digestPart(key, 1), mediaType, size, hlc: winner.hlc };
+    });
+  }
+}
+
+/** Reads the manifests of `links` in batches, and leaves out those that have not arrived completely. */
+export async function* servedAmong(
+  store: Store,
+  links: readonly LiveLink[],
+): AsyncGenerator<readonly ServedManifest[], void> {
+  let batch: LiveLink[] = [];
+  let bytes = 0;
+  for (const link of links) {
+    batch.push(link);
+    bytes += link.size;
+    if (batch.length < BATCH_MANIFESTS_MAX && bytes < MANIFEST_BYTES_MAX) continue;
+    yield await withContents(store, batch);
+    [batch, bytes] = [[], 0];
   }
   if (batch.length > 0) yield await withContents(store, batch);
 }
@@ -64,7 +77,7 @@ export async function samplePushRegions(store: Store, repo: RepositoryName): Pro
   return [...regions];
 }
 
-async function withContents(store: Store, links: readonly Link[]): Promise<readonly ServedManifest[]> {
+async function withContents(store: Store, links: readonly LiveLink[]): Promise<readonly ServedManifest[]> {
   const rows = await store.getMany(links.map(({ digest }) => keys.CONTENTS.row(digest)));
   return links.flatMap((link, index) => {
     const row = rows[index];

@@ -7,6 +7,7 @@ import { isSupported } from "../../../shared/oci/descriptor.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { FingerprintSet } from "../gc/fingerprint-set.ts";
 import { manifestsAfter } from "../images/manifest-names.ts";
+import { PrefetchedView } from "../images/prefetched-view.ts";
 import { type LinkedManifest, type ManifestName, RepositoryGraph, type SizedBlob } from "../images/repository-graph.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
 import type { Store } from "../rows/view.ts";
@@ -21,33 +22,49 @@ export type QuotaPart = SizedBlob & { readonly isMeasured: boolean };
 export type SizedManifest = ManifestName & Pick<LinkedManifest, "size" | "manifest">;
 
 /** Uses a stored blob's real size, which a manifest may understate, unless that would reveal another repository's blob. */
-export async function partsOf(
-  store: Store,
-  { repo, digest, size, manifest }: SizedManifest,
-): Promise<readonly QuotaPart[]> {
-  const reader = new MetadataReader(store);
-  const foreign = (manifest?.external ?? [])
-    .filter(isSupported)
-    .map(async (blob) => ((await reader.linksBlob(repo, blob.digest)) ? blob : { ...blob, size: 0 }));
-  const refs = manifest === undefined ? [] : [...manifest.blobs, ...manifest.others, ...(await Promise.all(foreign))];
-  const rows = await store.getMany(refs.map((blob) => keys.BLOBS.row(blob.digest)));
-  const blobs = refs.map(async (blob, index) => {
-    const row = rows[index];
-    const real = row === undefined ? undefined : decodeBlob(row).size;
-    const isMeasured = real !== undefined && (real === blob.size || (await reader.linksBlob(repo, blob.digest)));
-    return { digest: blob.digest, size: isMeasured ? real : blob.size, isMeasured };
-  });
-  return [{ digest, size, isMeasured: true }, ...(await Promise.all(blobs))];
+export async function partsOf(store: Store, manifest: SizedManifest): Promise<readonly QuotaPart[]> {
+  const [parts = []] = await partsOfEach(store, [manifest]);
+  return parts;
 }
 
 /** Returns the parts of each manifest of a batch; none for one that is not served. */
 export async function storedParts(store: Store, names: readonly ManifestName[]): Promise<(readonly QuotaPart[])[]> {
-  return await Promise.all(
-    names.map(async (name) => {
-      const linked = await new RepositoryGraph(store, name.repo).linked(name.digest);
-      return linked === undefined ? [] : await partsOf(store, { ...name, ...linked });
-    }),
-  );
+  const view = await PrefetchedView.ofManifests(store, names);
+  const manifests = names.map(async (name) => {
+    const linked = await new RepositoryGraph(view, name.repo).linked(name.digest);
+    return linked && { ...name, ...linked };
+  });
+  return await partsOfEach(store, await Promise.all(manifests));
+}
+
+async function partsOfEach(
+  store: Store,
+  manifests: readonly (SizedManifest | undefined)[],
+): Promise<(readonly QuotaPart[])[]> {
+  const reader = new MetadataReader(store);
+  const refs = await Promise.all(manifests.map(async (one) => (one === undefined ? [] : await blobsOf(reader, one))));
+  const digests = [...new Set(refs.flat().map(({ digest }) => digest))];
+  const rows = await store.getMany(digests.map((digest) => keys.BLOBS.row(digest)));
+  const realSizes = new Map(rows.map((row, index) => [digests[index], row && decodeBlob(row).size]));
+
+  const parts = manifests.map(async (one, index) => {
+    if (one === undefined) return [];
+    const blobs = (refs[index] ?? []).map(async ({ digest, size }) => {
+      const real = realSizes.get(digest);
+      const isMeasured = real !== undefined && (real === size || (await reader.linksBlob(one.repo, digest)));
+      return { digest, size: isMeasured ? real : size, isMeasured };
+    });
+    return [{ digest: one.digest, size: one.size, isMeasured: true }, ...(await Promise.all(blobs))];
+  });
+  return await Promise.all(parts);
+}
+
+async function blobsOf(reader: MetadataReader, { repo, manifest }: SizedManifest): Promise<readonly SizedBlob[]> {
+  if (manifest === undefined) return [];
+  const foreign = manifest.external
+    .filter(isSupported)
+    .map(async (blob) => ((await reader.linksBlob(repo, blob.digest)) ? blob : { ...blob, size: 0 }));
+  return [...manifest.blobs, ...manifest.others, ...(await Promise.all(foreign))];
 }
 
 export function* batchesOf(names: readonly ManifestName[]): Generator<readonly ManifestName[], void> {

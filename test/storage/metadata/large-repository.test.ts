@@ -1,0 +1,112 @@
+/** What the passes over a large repository read. Each call to the store is a trip through the thread pool. */
+import { Readable } from "node:stream";
+import { beforeAll, expect, test } from "vitest";
+import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
+import type { Kv } from "../../../nodes/ports/kv.ts";
+import { Ages } from "../../../nodes/protocol/ages.ts";
+import { DumpView } from "../../../nodes/storage/backup/dump-view.ts";
+import { DumpedImages } from "../../../nodes/storage/backup/dumped-images.ts";
+import { dumpMetadata } from "../../../nodes/storage/backup/metadata-dump.ts";
+import { readRetentionFacts } from "../../../nodes/storage/images/retention-facts.ts";
+import { untaggedManifests } from "../../../nodes/storage/images/untagged-manifests.ts";
+import { countBytes } from "../../../nodes/storage/quotas/quota-parts.ts";
+import { StoredView } from "../../../nodes/storage/rows/view.ts";
+import * as keys from "../../../nodes/storage/schema/keys.ts";
+import { digestOf } from "../../../shared/oci/digest.ts";
+import { parseTag } from "../../../shared/oci/reference.ts";
+import { UNKNOWN_POLICY } from "../../../shared/policy/policy.ts";
+import { imageNamed, indexOf, openMetadata, push, REPO } from "../../support/fixtures/metadata-fixture.ts";
+import { RowCounter } from "../../support/simulated/counting-kv.ts";
+
+const IMAGES = 600;
+const { signal } = new AbortController();
+const BASE = { mediaType: "application/octet-stream", digest: digestOf(Buffer.from("base")), size: 4 };
+const tagged = Array.from({ length: IMAGES }, (_, at) => imageNamed(`image ${at}`, { layers: [BASE] }));
+const [untagged, child] = [imageNamed("untagged"), imageNamed("child")];
+const index = indexOf([child]);
+const attachments = tagged.slice(0, 1).map(({ bytes, digest, mediaType }) => {
+  return imageNamed("attachment", { subject: { mediaType, digest, size: bytes.length } });
+});
+const all = [...tagged, untagged, child, index, ...attachments];
+
+const kv = new SimKv();
+const metadata = await openMetadata(kv, "eu");
+
+beforeAll(async () => {
+  for (const manifest of [untagged, child, ...attachments]) await push(metadata, manifest, []);
+  await Promise.all([...tagged, index].map(async (one, at) => await push(metadata, one, [parseTag(`v${at}`)])));
+});
+
+function countedStore() {
+  const counter = new RowCounter(kv);
+  const calls = (): number =>
+    counter
+      .takeCalls()
+      .values()
+      .reduce((sum, count) => sum + count);
+  return { store: new StoredView(counter.kv), counter, calls };
+}
+
+test("the list of untagged images reads no tagged image's manifest", async () => {
+  const { store, counter } = countedStore();
+
+  const found = await untaggedManifests(store, REPO);
+
+  expect(found.map(({ digest }) => digest)).toEqual([untagged.digest]);
+  expect(counter.take().byLetter["M"]).toBe(all.length - IMAGES);
+});
+
+test("retention reads manifests in batches", async () => {
+  const { store, calls } = countedStore();
+  const source = { view: store, origin: metadata.self.origin, ages: new Ages({ wallMs: 0, runningMs: 0 }, []) };
+
+  const facts = await readRetentionFacts(source, REPO, UNKNOWN_POLICY, signal);
+
+  expect(new Set(facts?.manifests.keys())).toEqual(new Set(all.map(({ digest }) => digest)));
+  expect(facts?.manifests.get(child.digest)?.parents).toEqual([index.digest]);
+  expect(calls()).toBeLessThan(IMAGES / 10);
+});
+
+test("a quota counts manifests in batches", async () => {
+  const { store, calls } = countedStore();
+  const configs = [...tagged.keys().map((at) => `image ${at}`), "untagged", "child", "attachment"];
+  const parts = [...all.map(({ bytes }) => bytes), ...configs, "base"];
+
+  expect(await countBytes(store, () => true, signal)).toBe(parts.reduce((sum, { length }) => sum + length, 0));
+  expect(calls()).toBeLessThan(IMAGES / 4);
+});
+
+test("a lookup in a backup reads only the rows near its own", async () => {
+  const dump = Buffer.concat(await Array.fromAsync(dumpMetadata(inGroupsOf(256))));
+  const lengths: number[] = [];
+  const view = await DumpView.open(Readable.from([dump]), async (start, length) => {
+    lengths.push(length);
+    return dump.subarray(start, start + length);
+  });
+
+  const found = await Array.fromAsync(tagged, async ({ digest }) => await view.get(keys.CONTENTS.row(digest)));
+
+  expect(found).not.toContain(undefined);
+  expect(Math.max(...lengths)).toBeLessThan(20_000);
+});
+
+test("the check of a backup looks a repository's base layer up once", async () => {
+  const { store, counter } = countedStore();
+
+  const incomplete = await new DumpedImages(store).incomplete({ has: (digest) => digest !== BASE.digest });
+
+  expect(incomplete.map(({ lacks }) => lacks)).toEqual(
+    tagged.map(() => [{ kind: "blob", digest: BASE.digest, reason: "absent" }]),
+  );
+  expect(counter.take().byLetter["b"]).toBe(1);
+});
+
+/** Scans in groups as large as those of the real store, which become the batches of a dump. */
+function inGroupsOf(rows: number): Pick<Kv, "entries"> {
+  return {
+    async *entries(range) {
+      const entries = (await Array.fromAsync(kv.entries(range))).flat();
+      for (let at = 0; at < entries.length; at += rows) yield entries.slice(at, at + rows);
+    },
+  };
+}
