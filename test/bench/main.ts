@@ -63,7 +63,7 @@ import { judgePlacement } from "./placement.ts";
 import { judgeRegionPush } from "./region.ts";
 import { measureRollout } from "./rollout.ts";
 import { runOnS3 } from "./s3.ts";
-import { measureScale } from "./scale.ts";
+import { measureScale } from "./scale/scale.ts";
 import { judgeSmallImages } from "./small-images.ts";
 import { judgeStalls } from "./stalls/stalls.ts";
 import { judgeStart } from "./start.ts";

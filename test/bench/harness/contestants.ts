@@ -58,11 +58,12 @@ export function isRival({ name }: { readonly name: string }): boolean {
 }
 
 const HOST = "127.0.0.1";
-const START_TIMEOUT_MS = 30_000;
+/** The first start on a filled store checks all of its tables. */
+const START_TIMEOUT_MS = 180_000;
 const PROBE_PAUSE_MS = 5;
 const SEEDS = 3;
 const REGIONS_MAX = 6;
-const MERIDIAN = fileURLToPath(new URL("../../../nodes/cli/meridian", import.meta.url));
+export const MERIDIAN = fileURLToPath(new URL("../../../nodes/cli/meridian", import.meta.url));
 const BARE_SERVER = fileURLToPath(new URL("./bare-server.ts", import.meta.url));
 
 /** Starts servers with their data below `folder`, and stops one or all of them. */
@@ -73,6 +74,16 @@ export class ServerPool {
 
   constructor(folder: string) {
     this.folder = folder;
+  }
+
+  /** Disposing of the result stops its servers, and removes their data. */
+  static async open(): Promise<ServerPool & AsyncDisposable> {
+    const pool = new ServerPool(await mkdtemp(join(process.env["BENCH_FOLDER"] ?? tmpdir(), "meridian-bench-")));
+    const dispose = async (): Promise<void> => {
+      await pool.stop();
+      await rm(pool.folder, { recursive: true, force: true });
+    };
+    return Object.assign(pool, { [Symbol.asyncDispose]: dispose });
   }
 
   /** `joined` has peer addresses of other nodes, `keys` further keys of the configuration. */
@@ -212,14 +223,8 @@ export class ServerPool {
 
 /** Runs `work` with servers of its own, and removes their data afterwards. */
 export async function withServerPool<Result>(work: (pool: ServerPool) => Promise<Result>): Promise<Result> {
-  const folder = await mkdtemp(join(process.env["BENCH_FOLDER"] ?? tmpdir(), "meridian-bench-"));
-  const pool = new ServerPool(folder);
-  try {
-    return await work(pool);
-  } finally {
-    await pool.stop();
-    await rm(folder, { recursive: true, force: true });
-  }
+  await using pool = await ServerPool.open();
+  return await work(pool);
 }
 
 /** Parses `PEERS`, which is `name=http://host:port`, separated by spaces. @throws when `text` is not. */

@@ -9,6 +9,7 @@ import { documentKey } from "../../../shared/crdt/document.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
+import { POLICY, POLICY_NAME } from "../../../shared/policy/stored-policy.ts";
 import { type ScanResult, VERDICTS } from "../../../shared/security/verdict.ts";
 import { Recorded } from "../../support/simulated/pulling-node.ts";
 import { manifestOf } from "../../support/simulated/sim-cluster.ts";
@@ -17,10 +18,14 @@ export const REPOSITORIES = 100;
 
 type Shape = {
   readonly repositories?: number;
+  /** The number of an image's repository. By default, images go to the repositories in turn. */
+  readonly repositoryOf?: (index: number) => number;
   /** The first is the image's own, and the others are the same in its repository. */
   readonly blobsOf?: (index: number, repo: string) => readonly Buffer[];
   /** How long ago the images were pushed. */
   readonly ageMs?: number;
+  /** The text of a policy that is in force from the first start on. */
+  readonly policy?: string;
   readonly resultOf?: (index: number) => ScanResult | undefined;
 };
 
@@ -29,11 +34,9 @@ function twoBlobs(index: number, repo: string): readonly Buffer[] {
 }
 
 /** Stores images for us-1. Returns the size of the blobs of all repositories. */
-export async function fillWithImages(
-  folder: string,
-  images: number,
-  { repositories = REPOSITORIES, blobsOf = twoBlobs, ageMs = 0, resultOf }: Shape = {},
-): Promise<number> {
+export async function fillWithImages(folder: string, images: number, shape: Shape = {}): Promise<number> {
+  const { repositories = REPOSITORIES, blobsOf = twoBlobs, ageMs = 0, policy, resultOf } = shape;
+  const { repositoryOf = (index) => index % repositories } = shape;
   const clock = { ...systemClock, wallMs: () => systemClock.wallMs() - ageMs };
   const { kv, close } = await openDataDirectory(folder, new Recorded());
   const deps = { kv, clock, random: systemRandom, telemetry: new Recorded() };
@@ -44,9 +47,17 @@ export async function fillWithImages(
   });
   // So that nothing is copied before the policy is applied.
   await metadata.transact("bench", async (transaction) => transaction.putIsUpgraded(true));
+  if (policy !== undefined) {
+    await metadata.transact("bench", async (transaction) => {
+      await transaction.putDocument(POLICY, POLICY_NAME, { version: 1, text: policy });
+    });
+  }
   let storedBytes = 0;
+  const begun = new Set<string>();
   await forEachConcurrently(Array.from({ length: images }).keys(), 256, async (index) => {
-    const repo = parseRepositoryName(`bench/app${index % repositories}`);
+    const repo = parseRepositoryName(`bench/app${repositoryOf(index)}`);
+    const isFirst = !begun.has(repo);
+    begun.add(repo);
     const blobs = blobsOf(index, repo);
     const bytes = manifestOf(blobs);
     const digest = digestOf(bytes);
@@ -54,7 +65,7 @@ export async function fillWithImages(
     const link = { kind: "manifest", repo, digest } as const;
     const tag = { kind: "tag", repo, tag: parseTag(`v${index}`) } as const;
     const write = async (transaction: Transaction): Promise<void> => {
-      for (const blob of index < repositories ? blobs : blobs.slice(0, 1)) {
+      for (const blob of isFirst ? blobs : blobs.slice(0, 1)) {
         transaction.storeBlob(digestOf(blob), blob.length, blob);
         storedBytes += blob.length;
       }
