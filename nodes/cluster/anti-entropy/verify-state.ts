@@ -5,6 +5,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { PeerLink } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { haveCaughtUp, type Observation, unexplainedLanes } from "../../protocol/anti-entropy.ts";
+import { noteEqualToPeer } from "../../storage/floor/forgotten-writes.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { askMembers } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -66,6 +67,7 @@ export class VerifyState {
     const { answers } = await askMembers(this.#deps, { signal }, async (link, deadline, node) => {
       return await this.#compareWith(link, outdatedNodes.includes(node), endMs, deadline);
     });
+    if (answers.values().some(({ verdict }) => verdict === "equal")) await noteEqualToPeer(metadata);
     return members.map(({ node, region }) => ({ node, region, ...(answers.get(node) ?? outcomeOf("unreachable")) }));
   }
 

@@ -60,6 +60,7 @@ export async function opsPossiblyLost(view: View): Promise<VersionVector> {
 
 /** Call when a peer has the same registers as this store. */
 export async function noteEqualToPeer(metadata: Metadata): Promise<void> {
+  if (metadata.fenceReason() !== undefined) return;
   if ((await metadata.reader.view.get(keys.DAMAGE_UNCOMPARED)) === undefined) return;
   await metadata.transact(metadata.self.node, async (transaction) => transaction.deleteLocal(keys.DAMAGE_UNCOMPARED));
 }

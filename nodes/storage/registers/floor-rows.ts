@@ -71,10 +71,11 @@ export async function withoutForgotten<Item extends { readonly change: Change }>
       continue;
     }
     const versions = register.versions.filter(({ dot }) => !wasApplied(dot) || hasDot(own, dot));
-    // The writer of a new version may have seen forgotten writes, and nodes that get its op keep that context.
-    const hasNews = versions.some(({ dot }) => !isCovered(dot, own.context));
+    // The writer of a new version may have seen forgotten writes, and nodes that get its op keep that context. A repair
+    // keeps it too, or two nodes that differ only there would never agree.
+    const keepsContext = isRepair || versions.some(({ dot }) => !isCovered(dot, own.context));
     const isForgotten = (dot: Dot): boolean => wasApplied(dot) && !isCovered(dot, own.context);
-    const seen = heads.filter((dot) => !isForgotten(dot) || (hasNews && !hasDot(register, dot)));
+    const seen = heads.filter((dot) => !isForgotten(dot) || (keepsContext && !hasDot(register, dot)));
     const context = new Map(seen.map(({ origin, seq }) => [origin, seq]));
     if (versions.length > 0) kept.push({ ...item, change: { ...item.change, register: { versions, context } } });
   }

@@ -7,8 +7,9 @@ import { type HistoryGaps, rangesOf } from "../../../shared/crdt/history-gaps.ts
 import { targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { HistoriesPage, HistoriesQuery } from "../../ports/histories.ts";
-import type { ManifestName } from "../images/repository-graph.ts";
 import { readFloor } from "../registers/floor-rows.ts";
 import { readMoves } from "../registers/history.ts";
 import { putGaps, readGaps } from "../registers/history-gaps.ts";
@@ -99,7 +100,7 @@ export async function mergeHistoriesPage(rows: Overlay, page: HistoriesPage, lef
 }
 
 /** A peer may send the rows of a manifest that this node has already forgotten, and nothing would remove them again. */
-async function withoutForgottenManifests<Item extends ManifestName>(
+async function withoutForgottenManifests<Item extends { readonly repo: RepositoryName; readonly digest: Digest }>(
   rows: Overlay,
   items: readonly Item[],
 ): Promise<readonly Item[]> {
