@@ -120,6 +120,7 @@ export class Convergence {
 
   async #differences(): Promise<readonly string[]> {
     const { hosts, oracle } = this.#deps;
+    await this.#noteReusedRegisters();
     const expected = oracle.stateHash();
     const differences: string[] = [];
     for (const { name, node, isGone } of hosts) {
@@ -135,6 +136,17 @@ export class Convergence {
     }
     if (oracle.stateHash() !== expected) differences.push("the nodes are still writing");
     return differences;
+  }
+
+  /** Where the oracle allows several states of a register, the first node's decides for all. */
+  async #noteReusedRegisters(): Promise<void> {
+    const { hosts, oracle } = this.#deps;
+    const node = hosts.find((host) => !host.isGone)?.node;
+    if (node === undefined) return;
+    for (const key of oracle.reusedKeys()) {
+      const found = await registerAt(node, key);
+      if (found !== undefined) oracle.noteFound(key, found);
+    }
   }
 
   /** Deletes stay pending while a lost machine counts as a member, a manifest is lost, or the clock forbids writes. */

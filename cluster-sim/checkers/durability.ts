@@ -40,7 +40,7 @@ export class Durability {
 
   /** Called when an op is in the log on `holder`'s disk. */
   durable(op: Uint8Array, holder: NodeHost): void {
-    const { dot, isNew, isSame } = this.#oracle.learn(op);
+    const { dot, isNew, isSame } = this.#oracle.learn(op, (held) => holder.holds(held));
     this.#findings.expect(isSame, "I4 dot uniqueness", () => `${nameOf(dot)} has two contents, seen at ${holder.name}`);
     const origin = holder.node?.self.origin;
     this.#findings.expect(

@@ -1,9 +1,22 @@
 /**
  * The oracle's model of the floor of tombstones. When a floor rises, it covers the writes of each register that they
  * leave deleted. Those count as never made once the floor is removable, or as soon as the register is written again.
+ *
+ * A register that is written again may keep traces of them, depending on the order in which things arrived. Any such
+ * outcome is correct if all nodes have the same one: see `allows`.
  */
+import { isDeepStrictEqual } from "node:util";
 import { documentOf } from "../../shared/crdt/document.ts";
-import type { Register, RegisterKey, Version } from "../../shared/crdt/register.ts";
+import {
+  contextDots,
+  hasDot,
+  isCovered,
+  type Register,
+  type RegisterKey,
+  sameDot,
+  type Version,
+} from "../../shared/crdt/register.ts";
+import type { Dot } from "../../shared/crdt/version-vector.ts";
 import { FLOOR_NAME, FLOORS, type Floor, floorOf, isForgettableKind, joinFloors } from "../../shared/floor/floor.ts";
 
 /** Time that a healthy cluster needs to forget a delete, in a run with `forgetDeletesAfter`. */
@@ -11,8 +24,8 @@ export const FORGETTING_MS = 8_000;
 
 type Write = { readonly key: RegisterKey; readonly version: Version };
 
-/** The writes of one register that one floor has covered. */
-type Covered = { readonly writes: readonly Write[]; readonly floor: Floor };
+/** The writes of one register that one floor has covered. `wasOvertaken`: its author already had a later write. */
+type Covered = { readonly writes: readonly Write[]; readonly floor: Floor; readonly wasOvertaken: boolean };
 
 export class ForgottenWrites<Written extends Write> {
   readonly #fold: (writes: readonly Written[]) => Register;
@@ -24,8 +37,8 @@ export class ForgottenWrites<Written extends Write> {
     this.#fold = fold;
   }
 
-  /** Takes in a new floor. `registers` are the writes of each register so far. */
-  raise(raised: Floor, registers: Iterable<readonly Written[]>): void {
+  /** Takes in a new floor. `registers` are the writes of each register so far, and `authorHolds` those of its author. */
+  raise(raised: Floor, registers: Iterable<readonly Written[]>, authorHolds: (dot: Dot) => boolean): void {
     const floor = joinFloors(raised, this.#highest);
     this.#highest = floor;
     for (const all of registers) {
@@ -35,7 +48,8 @@ export class ForgottenWrites<Written extends Write> {
       const { versions, context } = this.#fold(writes);
       const isKnown = context.entries().every(([origin, seq]) => floor.known.includes({ origin, seq }));
       if (!isKnown || versions.some(({ value }) => value.kind !== "removed")) continue;
-      for (const write of writes) this.#covered.set(write, { writes, floor });
+      const wasOvertaken = uncovered.some((write) => !writes.includes(write) && authorHolds(write.version.dot));
+      for (const write of writes) this.#covered.set(write, { writes, floor, wasOvertaken });
     }
   }
 
@@ -46,6 +60,25 @@ export class ForgottenWrites<Written extends Write> {
     return (
       covered.writes.every(({ version }) => current.removable.includes(version.dot)) ||
       all.some(({ version }) => !covered.floor.settled.includes(version.dot))
+    );
+  }
+
+  /**
+   * Whether `found` is `expected` with traces of the `forgotten` writes. Its context may name them, because a node cannot
+   * tell which version of a peer's register has seen them. A delete stays a sibling of a concurrent write that had
+   * reached every node before the floor did.
+   */
+  allows(found: Register, expected: Register, forgotten: readonly Written[]): boolean {
+    const isForgotten = (dot: Dot): boolean => forgotten.some(({ version }) => sameDot(version.dot, dot));
+    const overtaken = forgotten.filter((write) => this.#covered.get(write)?.wasOvertaken === true);
+    const siblings = this.#fold(overtaken).versions.filter(({ dot }) => !isCovered(dot, expected.context));
+    const allowed = { ...expected, versions: [...expected.versions, ...siblings] };
+    return (
+      expected.versions.length > 0 &&
+      expected.versions.every(({ dot }) => hasDot(found, dot)) &&
+      found.versions.every((version) => allowed.versions.some((one) => isDeepStrictEqual(one, version))) &&
+      contextDots(expected).every((dot) => isCovered(dot, found.context)) &&
+      contextDots(found).every((dot) => isCovered(dot, expected.context) || isForgotten(dot))
     );
   }
 

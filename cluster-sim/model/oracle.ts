@@ -89,11 +89,15 @@ export class Oracle {
   /** Ops that were lost with the only disk that held them. One that turns up after all is known again. */
   readonly #lost = new Map<string, Written>();
   readonly #forgotten = new ForgottenWrites(fold);
+  readonly #found = new Map<string, Register>();
   /** Caches `floor()`. */
   #floor: { readonly current: Floor | undefined } | undefined;
 
   /** Takes in an op. `isSame` is false when the same dot was seen before with other bytes. */
-  learn(bytes: Uint8Array): { readonly dot: Dot; readonly isNew: boolean; readonly isSame: boolean } {
+  learn(
+    bytes: Uint8Array,
+    holderHolds: (dot: Dot) => boolean = () => false,
+  ): { readonly dot: Dot; readonly isNew: boolean; readonly isSame: boolean } {
     const op: Change = decodeOp(bytes);
     const dot = dotOf(op);
     const known = this.#byDot.get(nameOf(dot));
@@ -106,7 +110,7 @@ export class Oracle {
     this.#lost.delete(nameOf(dot));
     const [version] = op.register.versions;
     if (version === undefined) throw new Error("an op holds one version");
-    this.#add({ key: op.key, version, context: op.register.context, bytes: Uint8Array.from(bytes) });
+    this.#add({ key: op.key, version, context: op.register.context, bytes: Uint8Array.from(bytes) }, holderHolds);
     return { dot, isNew: true, isSame: true };
   }
 
@@ -155,14 +159,14 @@ export class Oracle {
     this.#add(written);
   }
 
-  #add(written: Written): void {
+  #add(written: Written, holderHolds: (dot: Dot) => boolean = () => false): void {
     this.#byDot.set(nameOf(written.version.dot), written);
     const name = keyNameOf(written.key);
     this.#byKey.set(name, [...(this.#byKey.get(name) ?? []), written]);
     if (name !== keyNameOf(FLOOR_KEY)) return;
     this.#floor = undefined;
     const raised = this.floor();
-    if (raised !== undefined) this.#forgotten.raise(raised, this.#byKey.values());
+    if (raised !== undefined) this.#forgotten.raise(raised, this.#byKey.values(), holderHolds);
   }
 
   get size(): number {
@@ -197,7 +201,21 @@ export class Oracle {
 
   /** The state of a register after all ops on it. */
   register(key: RegisterKey): Register {
-    return fold(this.#remembered(key));
+    const expected = fold(this.#remembered(key));
+    const found = this.#found.get(keyNameOf(key));
+    if (found === undefined) return expected;
+    const forgotten = this.writesTo(key).filter((write) => this.isForgotten(write));
+    return this.#forgotten.allows(found, expected, forgotten) ? found : expected;
+  }
+
+  /** The registers that were written again after a floor, and so have more than one correct state. */
+  reusedKeys(): readonly RegisterKey[] {
+    return this.keys().filter((key) => ![0, this.writesTo(key).length].includes(this.#remembered(key).length));
+  }
+
+  /** Expects `found` of every node from now on, if it is one of the register's correct states. */
+  noteFound(key: RegisterKey, found: Register): void {
+    this.#found.set(keyNameOf(key), found);
   }
 
   /** The floor of tombstones when everything has arrived. */
