@@ -77,17 +77,22 @@ export async function compareBelowFloor(
 }
 
 /**
- * Returns the nearest member's answer. One that is behind too may have deleted values, but lacks no live one, so it
- * counts if it names a difference. `nobody`: there is no other member, or all are behind and name none.
+ * Returns the first answer that names a difference, or else one that names none. A node that is behind keeps clients
+ * waiting, so it believes the nearest member that is not. Any other node asks all that it reaches, because its neighbour
+ * may have kept the same sibling.
+ *
+ * A peer that is behind too may have deleted values, but lacks no live one, so it counts if it names a difference.
+ * `nobody`: there is no other member, or all are behind and name none.
  */
 async function askPeers(
   deps: CompareBelowFloorDeps,
   query: ForgottenQuery,
   signal: AbortSignal,
 ): Promise<ForgottenAnswer | "nobody" | undefined> {
-  const { directory, membership } = deps;
+  const { directory, membership, floor } = deps;
   const untried = new Set(otherMembers(directory, membership).map(({ node }) => node));
   const options = { needs: "floor", timeoutMs: CALL_TIMEOUT_MS, signal } as const;
+  let agreement: ForgottenAnswer | undefined;
   for (const peer of directory.reachable().filter(({ nodeInfo }) => untried.has(nodeInfo.node))) {
     const { answer } = await askPeer(
       deps,
@@ -96,11 +101,13 @@ async function askPeers(
       async (link, deadline) => await link.forgotten(query, deadline),
     );
     if (answer === undefined) continue;
-    if (!answer.isBehind || answer.changes.length > 0) return answer;
+    if (answer.changes.length > 0) return answer;
+    if (!answer.isBehind) agreement = answer;
+    if (agreement !== undefined && floor.isBehind) break;
     untried.delete(peer.nodeInfo.node);
   }
   signal.throwIfAborted();
-  return untried.size === 0 ? "nobody" : undefined;
+  return agreement ?? (untried.size === 0 ? "nobody" : undefined);
 }
 
 /** Returns whether a register was replaced. One waits until each node has the other's writes to it. */
