@@ -5,6 +5,7 @@
  *
  * At each rise of the floor, it checks that every member knows of the tombstones that become removable.
  */
+import { isInCluster } from "../../shared/cluster/member.ts";
 import { type RegisterKey, targetOf } from "../../shared/crdt/register.ts";
 import { VersionVector } from "../../shared/crdt/version-vector.ts";
 import { FLOOR_KEY, isForgettableKind, isTombstone } from "../../shared/floor/floor.ts";
@@ -12,6 +13,7 @@ import { cosignTag } from "../../shared/oci/cosign-tags.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../shared/oci/reference.ts";
 import type { Fault } from "../faults/faults.ts";
+import { decided } from "../faults/member-faults.ts";
 import type { NodeHost } from "../host/node-host.ts";
 import type { Findings } from "../model/findings.ts";
 import { floorIn } from "../model/forgotten-writes.ts";
@@ -94,6 +96,7 @@ async function expectNone(deps: ForgettingDeps, look: () => readonly string[]): 
   for (let waitedMs = 0; left.length > 0 && waitedMs < FORGOTTEN_MS_MAX; waitedMs += POLL_MS) {
     // Collection rightly waits for a node whose clock forbids writes, and for one that has parked an origin.
     correctClocks(hosts);
+    await evictGoneMembers(hosts);
     await convergence?.releaseParked();
     await world.delay(POLL_MS);
     left = look();
@@ -102,6 +105,18 @@ async function expectNone(deps: ForgettingDeps, look: () => readonly string[]): 
   const states = hosts.map(async ({ node }) => (await node?.operations.gc.perform("status"))?.reason ?? []);
   const reasons = (await Promise.all(states)).flat();
   for (const what of left) findings.add("I31 bounded rows", [what, ...reasons].join("; "));
+}
+
+/** The news that a node has left may be lost with the disks of those who heard it. An operator then evicts it. */
+async function evictGoneMembers(hosts: readonly NodeHost[]): Promise<void> {
+  const gone = hosts.filter(({ isGone }) => isGone).map(({ name }) => name);
+  for (const host of hosts) {
+    const members = host.node?.operations.clusterView.members() ?? [];
+    for (const { node, status } of members) {
+      if (node === undefined || status === undefined) continue;
+      if (gone.includes(node) && isInCluster(status)) await decided(host, node, "evict");
+    }
+  }
 }
 
 function unneededTombstones(oracle: Oracle): readonly RegisterKey[] {

@@ -220,7 +220,11 @@ export async function isBack(host: NodeHost): Promise<boolean> {
 }
 
 /** Performs the action through `host`. Returns the new status of `node`; `undefined` when nothing was decided. */
-async function decided(host: NodeHost, node: NodeId, action: "leave" | "evict" | "admit"): Promise<string | undefined> {
+export async function decided(
+  host: NodeHost,
+  node: NodeId,
+  action: "leave" | "evict" | "admit",
+): Promise<string | undefined> {
   try {
     return await host.ask(async ({ operations }) => {
       return await operations.changeMember.run(node, action, new AbortController().signal);

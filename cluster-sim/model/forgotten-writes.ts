@@ -22,10 +22,10 @@ import { FLOOR_NAME, FLOORS, type Floor, floorOf, isForgettableKind, joinFloors 
 /** Time that a healthy cluster needs to forget a delete, in a run with `forgetDeletesAfter`. */
 export const FORGETTING_MS = 8_000;
 
-type Write = { readonly key: RegisterKey; readonly version: Version };
+type Write = { readonly key: RegisterKey; readonly version: Version; readonly received: readonly Dot[] };
 
-/** The writes of one register that one floor has covered. `wasOvertaken`: its author already had a later write. */
-type Covered = { readonly writes: readonly Write[]; readonly floor: Floor; readonly wasOvertaken: boolean };
+/** The writes of one register that one floor has covered. */
+type Covered = { readonly writes: readonly Write[]; readonly floor: Floor };
 
 export class ForgottenWrites<Written extends Write> {
   readonly #fold: (writes: readonly Written[]) => Register;
@@ -37,8 +37,8 @@ export class ForgottenWrites<Written extends Write> {
     this.#fold = fold;
   }
 
-  /** Takes in a new floor. `registers` are the writes of each register so far, and `authorHolds` those of its author. */
-  raise(raised: Floor, registers: Iterable<readonly Written[]>, authorHolds: (dot: Dot) => boolean): void {
+  /** Takes in a new floor. `registers` are the writes of each register so far. */
+  raise(raised: Floor, registers: Iterable<readonly Written[]>): void {
     const floor = joinFloors(raised, this.#highest);
     this.#highest = floor;
     for (const all of registers) {
@@ -48,8 +48,7 @@ export class ForgottenWrites<Written extends Write> {
       const { versions, context } = this.#fold(writes);
       const isKnown = context.entries().every(([origin, seq]) => floor.known.includes({ origin, seq }));
       if (!isKnown || versions.some(({ value }) => value.kind !== "removed")) continue;
-      const wasOvertaken = uncovered.some((write) => !writes.includes(write) && authorHolds(write.version.dot));
-      for (const write of writes) this.#covered.set(write, { writes, floor, wasOvertaken });
+      for (const write of writes) this.#covered.set(write, { writes, floor });
     }
   }
 
@@ -64,14 +63,18 @@ export class ForgottenWrites<Written extends Write> {
   }
 
   /**
-   * Whether `found` is `expected` with traces of the `forgotten` writes. Its context may name them, because a node cannot
-   * tell which version of a peer's register has seen them. A delete stays a sibling of a concurrent write that had
-   * reached every node before the floor did.
+   * Whether `found` is the fold of `remembered` with traces of the `forgotten` writes. Its context may name them, because a
+   * node cannot tell which version of a peer's register has seen them. A delete may stay the sibling of a write whose
+   * author had not received it, as without a floor.
    */
-  allows(found: Register, expected: Register, forgotten: readonly Written[]): boolean {
+  allows(found: Register, remembered: readonly Written[], forgotten: readonly Written[]): boolean {
+    const expected = this.#fold(remembered);
     const isForgotten = (dot: Dot): boolean => forgotten.some(({ version }) => sameDot(version.dot, dot));
-    const overtaken = forgotten.filter((write) => this.#covered.get(write)?.wasOvertaken === true);
-    const siblings = this.#fold(overtaken).versions.filter(({ dot }) => !isCovered(dot, expected.context));
+    const wasMissed = (dot: Dot): boolean =>
+      remembered.some(({ received }) => !received.some((one) => sameDot(one, dot)));
+    const siblings = this.#fold(forgotten).versions.filter(
+      ({ dot }) => wasMissed(dot) && !isCovered(dot, expected.context),
+    );
     const allowed = { ...expected, versions: [...expected.versions, ...siblings] };
     return (
       expected.versions.length > 0 &&

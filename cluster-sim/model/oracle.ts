@@ -33,6 +33,8 @@ export type Written = {
   readonly version: Version;
   /** What the writer of the op had seen, the op itself included. */
   readonly context: Context;
+  /** The earlier ops on the register that the writer held. Unlike the context, they include forgotten ones. */
+  readonly received: readonly Dot[];
   readonly bytes: Uint8Array;
 };
 
@@ -96,7 +98,7 @@ export class Oracle {
   /** Takes in an op. `isSame` is false when the same dot was seen before with other bytes. */
   learn(
     bytes: Uint8Array,
-    holderHolds: (dot: Dot) => boolean = () => false,
+    writerHolds: (dot: Dot) => boolean = () => true,
   ): { readonly dot: Dot; readonly isNew: boolean; readonly isSame: boolean } {
     const op: Change = decodeOp(bytes);
     const dot = dotOf(op);
@@ -110,7 +112,10 @@ export class Oracle {
     this.#lost.delete(nameOf(dot));
     const [version] = op.register.versions;
     if (version === undefined) throw new Error("an op holds one version");
-    this.#add({ key: op.key, version, context: op.register.context, bytes: Uint8Array.from(bytes) }, holderHolds);
+    const received = this.writesTo(op.key).flatMap((write) =>
+      writerHolds(write.version.dot) ? write.version.dot : [],
+    );
+    this.#add({ key: op.key, version, context: op.register.context, received, bytes: Uint8Array.from(bytes) });
     return { dot, isNew: true, isSame: true };
   }
 
@@ -159,14 +164,14 @@ export class Oracle {
     this.#add(written);
   }
 
-  #add(written: Written, holderHolds: (dot: Dot) => boolean = () => false): void {
+  #add(written: Written): void {
     this.#byDot.set(nameOf(written.version.dot), written);
     const name = keyNameOf(written.key);
     this.#byKey.set(name, [...(this.#byKey.get(name) ?? []), written]);
     if (name !== keyNameOf(FLOOR_KEY)) return;
     this.#floor = undefined;
     const raised = this.floor();
-    if (raised !== undefined) this.#forgotten.raise(raised, this.#byKey.values(), holderHolds);
+    if (raised !== undefined) this.#forgotten.raise(raised, this.#byKey.values());
   }
 
   get size(): number {
@@ -201,11 +206,11 @@ export class Oracle {
 
   /** The state of a register after all ops on it. */
   register(key: RegisterKey): Register {
-    const expected = fold(this.#remembered(key));
+    const remembered = this.#remembered(key);
     const found = this.#found.get(keyNameOf(key));
-    if (found === undefined) return expected;
-    const forgotten = this.writesTo(key).filter((write) => this.isForgotten(write));
-    return this.#forgotten.allows(found, expected, forgotten) ? found : expected;
+    if (found === undefined) return fold(remembered);
+    const forgotten = this.writesTo(key).filter((write) => !remembered.includes(write));
+    return this.#forgotten.allows(found, remembered, forgotten) ? found : fold(remembered);
   }
 
   /** The registers that were written again after a floor, and so have more than one correct state. */

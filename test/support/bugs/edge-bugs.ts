@@ -25,8 +25,8 @@ export const EDGE_BUGS = [
   {
     name: "take what a node of the hub has never heard of for deleted",
     file: `${FOLLOW}/upstream-versions.ts`,
-    correct: "? deleted : undefined",
-    wrong: "? deleted : version",
+    correct: "? undefined : answer",
+    wrong: "? version : (answer ?? version)",
     breaks: "nothing wanted is deleted",
     scenario,
     seed: 3,
