@@ -1,12 +1,13 @@
 /**
  * Checks I31 when everything is healed, in runs whose policy sets `forgetDeletesAfter`. Once nothing has been deleted for
- * that long, the only tombstones left are those of manifests that something still names. No node has a row about a
- * forgotten register, a dot in its live index that the oracle's registers lack, or more op logs than there are members.
+ * that long, the only tombstones left are those of manifests that something still names, and those that follow a lost
+ * op. No node has a row about a forgotten register, a dot in its live index that the oracle's registers lack, or more op
+ * logs than there are members.
  *
  * At each rise of the floor, it checks that every member knows of the tombstones that become removable.
  */
 import { isInCluster } from "../../shared/cluster/member.ts";
-import { type RegisterKey, targetOf } from "../../shared/crdt/register.ts";
+import { contextDots, type RegisterKey, targetOf } from "../../shared/crdt/register.ts";
 import { VersionVector } from "../../shared/crdt/version-vector.ts";
 import { FLOOR_KEY, isForgettableKind, isTombstone } from "../../shared/floor/floor.ts";
 import { cosignTag } from "../../shared/oci/cosign-tags.ts";
@@ -136,10 +137,15 @@ function unneededTombstones(oracle: Oracle): readonly RegisterKey[] {
     const tag = cosignTag(digest, ".sig");
     return tag !== undefined && oracle.register({ kind: "tag", repo, tag }).versions.some(targetOf);
   };
+  const written = new VersionVector();
+  for (const { version } of oracle.all()) written.add(version.dot);
+  const complete = written.truncated(0);
   return oracle.keys().filter((key) => {
     const isNamed =
       key.kind === "manifest" && (named.has(`${key.repo} ${key.digest}`) || isSignedByTag(key.repo, key.digest));
-    return !isNamed && isForgettableKind(key) && isTombstone(oracle.register(key));
+    const register = oracle.register(key);
+    const followsLoss = contextDots(register).some((dot) => !complete.includes(dot));
+    return !isNamed && !followsLoss && isForgettableKind(key) && isTombstone(register);
   });
 }
 

@@ -6,7 +6,7 @@
 
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
-import { isTombstone } from "../../../shared/floor/floor.ts";
+import { isForgettable, isTombstone } from "../../../shared/floor/floor.ts";
 import { isDigest } from "../../../shared/oci/digest.ts";
 import { FingerprintSet } from "../gc/fingerprint-set.ts";
 import { referencedBy } from "../gc/references.ts";
@@ -17,7 +17,7 @@ import * as keys from "../schema/keys.ts";
 import { registersOfForgettableKinds } from "./scan-registers.ts";
 
 export type CoveredTombstones = {
-  /** The time of the latest delete that would be forgotten; `undefined` if there is none. */
+  /** The time of the latest delete that could be forgotten; `undefined` if this floor alone would forget none. */
   readonly lastDeleteMs: number | undefined;
   /** The deleted manifests whose tombstones must stay. */
   readonly needed: readonly ManifestName[];
@@ -31,7 +31,8 @@ export async function findCoveredTombstones(
 ): Promise<CoveredTombstones> {
   const named = await findNamedManifests(tableScan);
   const needed: ManifestName[] = [];
-  let lastDeleteMs: number | undefined;
+  let lastDeleteMs = 0;
+  let forgetsAny = false;
   for await (const { key, register } of registersOfForgettableKinds(tableScan)) {
     if (!isTombstone(register)) continue;
     const isCovered = register.versions.some(({ dot }) => floor.includes(dot));
@@ -41,10 +42,11 @@ export async function findCoveredTombstones(
         if (versions.some(({ dot }) => floor.includes(dot))) needed.push(name);
       }
     } else if (isCovered) {
-      lastDeleteMs = Math.max(lastDeleteMs ?? 0, ...register.versions.map(({ hlc }) => wallMsOf(hlc)));
+      lastDeleteMs = Math.max(lastDeleteMs, ...register.versions.map(({ hlc }) => wallMsOf(hlc)));
+      forgetsAny ||= isForgettable(key, register, floor);
     }
   }
-  return { lastDeleteMs, needed };
+  return { lastDeleteMs: forgetsAny ? lastDeleteMs : undefined, needed };
 }
 
 /** Returns the digests that a served manifest or a tag of the same repository names. */
