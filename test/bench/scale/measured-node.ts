@@ -75,7 +75,9 @@ export class MeasuredNode {
       const before = await this.cpuSeconds();
       await pause(IDLE.periodMs);
       if ((await this.cpuSeconds()) - before > IDLE.cpuSecondsMax) return false;
-      return (await this.api<ClusterJson>("cluster")).workers?.some(({ state }) => state === "busy") !== true;
+      const { workers = [] } = await this.api<ClusterJson>("cluster");
+      // The scrubber is slowed down so far that its round never ends.
+      return workers.every(({ name, state }) => state !== "busy" || name === "scrub");
     });
   }
 }
