@@ -2,6 +2,7 @@ import { describe, expect, test, vi } from "vitest";
 import { changesIn } from "../../../nodes/cluster/admission/accepted-changes.ts";
 import { addChecksum } from "../../../nodes/storage/schema/envelope.ts";
 import { bytesOf, LAST_DELETES, SUSPECTED_LOSS } from "../../../nodes/storage/schema/keys.ts";
+import { parseOrigin } from "../../../shared/cluster/identity.ts";
 import { encodeChange } from "../../../shared/crdt/change.ts";
 import { mergeRegisters, type Register } from "../../../shared/crdt/register.ts";
 import { ANTI_ENTROPY_PERIOD_MS } from "../../../shared/limits.ts";
@@ -396,4 +397,21 @@ describe("a node from before the floor", () => {
     await readmit();
     expect([newNode.isWaiting, await served(ap, "old")]).toEqual([false, undefined]);
   });
+});
+
+test("no floor rises for a tombstone that has seen an op which no node has", async () => {
+  const cluster = await SimCluster.start(["eu-1"], { config: CONFIG });
+  const eu = cluster.at("eu-1");
+  await push(eu, "app:old", OLD);
+  await deleteOld(eu);
+  const { versions, context } = await registerOf(eu, "old");
+  const register = { versions, context: new Map([...context, [parseOrigin("0123456789abcdef"), 7]]) };
+  const key = { kind: "tag", repo, tag: parseTag("old") } as const;
+  const { metadata, floor } = eu.parts.storage;
+  await cluster.world.run(metadata.transact("test", async (transaction) => await transaction.overwrite(key, register)));
+
+  await cluster.apply({ forgetDeletesAfter: "10s" });
+  await cluster.world.runFor(UNTIL_FORGOTTEN_MS);
+
+  expect(floor.current()).toBeUndefined();
 });
