@@ -12,7 +12,7 @@ const ATTEMPTS_MAX = 8;
 
 /**
  * Resolves with the first connection that opens, and closes the others. `open` must fail once its signal aborts.
- * A failure starts no further attempt, because the callers have their own backoff.
+ * Attempts start only while one is unanswered, because the callers have their own backoff.
  * @throws the first failure, when all attempts have failed.
  */
 export async function firstToOpen(
@@ -34,7 +34,7 @@ export async function firstToOpen(
     if (failures.length === started) reject(failures[0]);
   };
   const startAttempt = (): void => {
-    if (failures.length > 0 || started === ATTEMPTS_MAX) return;
+    if (started === ATTEMPTS_MAX) return;
     started += 1;
     open(AbortSignal.any([signal, decided.signal])).then(onOpen, onFailure);
   };
