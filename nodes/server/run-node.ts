@@ -86,7 +86,8 @@ type CleanupSteps = (() => Promise<void> | void)[];
 export type RunOverrides = Partial<Pick<HttpDeps, "clock" | "telemetry" | "idleMs" | "headersTimeoutMs">>;
 
 /** What `ulimit -n` allows beyond the configuration's own limits. `budget` is the size of the `DescriptorBudget`. */
-type FileLimits = OtherConnections & Required<Pick<ListenerLimits, "lowered">> & { readonly budget: number };
+type FileLimits = OtherConnections &
+  Required<Pick<ListenerLimits, "lowered" | "waitingMax">> & { readonly budget: number };
 
 type StartDeps = { readonly others: FileLimits; readonly log: Log; readonly overrides: RunOverrides };
 
@@ -117,7 +118,8 @@ async function capLimitsByUlimit({ limits, peers }: NodeConfig, { log }: Log): P
   const cappedLimits = clampToFileLimit(limits, filesMax);
   const { connections, connectionsPerClient } = cappedLimits;
   const lowered = (["connections", "connectionsPerClient"] as const).filter((key) => cappedLimits[key] < limits[key]);
-  const others = { ...otherConnections(filesMax), lowered, budget: shareOf(filesMax, "budget") };
+  const shares = { budget: shareOf(filesMax, "budget"), waitingMax: shareOf(filesMax, "waiting") };
+  const others = { ...otherConnections(filesMax), lowered, ...shares };
   const idleUploadFilesMax = Math.min(connections, shareOf(filesMax, "idleUploads"));
   const maxConnections = poolConnections(filesMax, peers?.maxConnections);
   if (connections < limits.connections || others.peer < PEER_CONNECTIONS_MAX) {
@@ -287,7 +289,8 @@ async function openListeners(
     return { contentType, text: body };
   };
   const { listen, limits, trustedProxies, mirrorHosts } = config;
-  descriptors.limitTo(others.budget);
+  // An upload to a bucket has a connection to it besides its file.
+  descriptors.limitTo(others.budget, config.storage.s3 === undefined ? 1 : 2);
   const { telemetry } = world;
   const { enrollment } = operations;
   if (enrollment !== undefined) certificates.peer?.enforce(enrollment.memberKeys);
@@ -303,7 +306,7 @@ async function openListeners(
       health,
       renderMetrics,
       ...world,
-      limits: { ...limits, lowered: others.lowered },
+      limits: { ...limits, lowered: others.lowered, waitingMax: others.waitingMax },
       descriptors,
       opsConnections: others.ops,
       trustedProxies,

@@ -1,39 +1,37 @@
-import { Listeners } from "./listeners.ts";
-
-/** The part of the budget that requests leave to new connections, so that these need not wait behind the requests. */
-const CONNECTIONS_SHARE = 1 / 32;
+/** Uploads can last for hours, so they leave this part of the budget to reads. */
+const READS_SHARE = 1 / 9;
 
 /** Returns descriptors to the budget. A second call does nothing. */
 export type Release = () => void;
 
-type Waiter = { readonly count: number; readonly grant: (release: Release) => void };
+export type Need = { readonly client: string; readonly isWrite: boolean };
 
-/** Counts the file descriptors that clients cause to be open. Requests wait for theirs, first come, first served. */
+type Waiter = Need & { readonly grant: (release: Release) => void };
+
+/**
+ * Counts the file descriptors that clients' requests have open, apart from their connections. A request waits until there
+ * is room for it. Neither writes nor one client can take all, and a client's writes get half of what all writes may take.
+ */
 export class DescriptorBudget {
-  /** Notified when a request begins to wait. */
-  readonly onWait = new Listeners();
   readonly #waiters = new Set<Waiter>();
+  readonly #byClient = new Map<string, number>();
   #max = Number.POSITIVE_INFINITY;
+  #perWrite = 1;
   #used = 0;
 
   get used(): number {
     return this.#used;
   }
 
-  get isExhausted(): boolean {
-    return this.#used >= this.#max;
+  /** Whether descriptors may be spent on speed alone. */
+  get isPlentiful(): boolean {
+    return this.#used < this.#max / 2;
   }
 
-  get max(): number {
-    return this.#max;
-  }
-
-  get hasWaiters(): boolean {
-    return this.#waiters.size > 0;
-  }
-
-  limitTo(max: number): void {
+  /** `perWrite` is the number of descriptors that an upload needs. */
+  limitTo(max: number, perWrite = 1): void {
     this.#max = max;
+    this.#perWrite = perWrite;
   }
 
   /** Counts descriptors that are open already, even beyond the limit. */
@@ -47,32 +45,51 @@ export class DescriptorBudget {
     };
   }
 
-  /** Waits until a request may open `count` descriptors. @throws the signal's reason. */
-  async reserve(count: number, signal: AbortSignal): Promise<Release> {
-    if (!this.hasWaiters && this.#hasRoomFor(count)) return this.take(count);
+  /** Waits until a request may open its descriptors. @throws the signal's reason. */
+  async reserve(need: Need, signal: AbortSignal): Promise<Release> {
+    if (this.#hasRoomFor(need)) return this.#takeFor(need);
     signal.throwIfAborted();
     const { promise, resolve, reject } = Promise.withResolvers<Release>();
-    const waiter = { count, grant: resolve };
+    const waiter = { ...need, grant: resolve };
     const onAbort = (): void => {
       this.#waiters.delete(waiter);
-      this.#grantWaiters();
       reject(signal.reason);
     };
     this.#waiters.add(waiter);
     signal.addEventListener("abort", onAbort);
-    this.onWait.notify();
     return await promise.finally(() => signal.removeEventListener("abort", onAbort));
   }
 
-  #hasRoomFor(count: number): boolean {
-    return this.#used + count <= this.#max * (1 - CONNECTIONS_SHARE);
+  #countFor({ isWrite }: Need): number {
+    return isWrite ? this.#perWrite : 1;
+  }
+
+  #hasRoomFor(need: Need): boolean {
+    const count = this.#countFor(need);
+    const writesMax = Math.ceil(this.#max * (1 - READS_SHARE));
+    const [clientMax, totalMax] = need.isWrite ? [writesMax / 2, writesMax] : [writesMax, this.#max];
+    return (this.#byClient.get(need.client) ?? 0) + count <= clientMax && this.#used + count <= totalMax;
+  }
+
+  #takeFor(need: Need): Release {
+    let held = this.#countFor(need);
+    const release = this.take(held);
+    this.#byClient.set(need.client, (this.#byClient.get(need.client) ?? 0) + held);
+    return () => {
+      const rest = (this.#byClient.get(need.client) ?? 0) - held;
+      held = 0;
+      if (rest > 0) this.#byClient.set(need.client, rest);
+      else this.#byClient.delete(need.client);
+      release();
+    };
   }
 
   #grantWaiters(): void {
     for (const waiter of this.#waiters) {
-      if (!this.#hasRoomFor(waiter.count)) return;
+      if (this.#used >= this.#max) return;
+      if (!this.#hasRoomFor(waiter)) continue;
       this.#waiters.delete(waiter);
-      waiter.grant(this.take(waiter.count));
+      waiter.grant(this.#takeFor(waiter));
     }
   }
 }

@@ -12,7 +12,6 @@ import { type TLSSocket, Server as TlsServer } from "node:tls";
 
 import { certifiedNode } from "../../../shared/cluster/certified-node.ts";
 import { ClientConnections, type ConnectionLimits, clientOf } from "../../../shared/collections/client-connections.ts";
-import type { DescriptorBudget } from "../../../shared/collections/descriptor-budget.ts";
 import type { HostPort } from "../../../shared/host-port.ts";
 import type { ClientLimit, LimitRefusals } from "../../cluster/status/limit-refusals.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -31,25 +30,25 @@ export const LISTEN_BACKLOG = 65_535;
 const WAIT_MS_MAX = 10_000;
 const SWEEP_PERIOD_MS = 250;
 /** Connections that may wait, and refused ones that stay open for their answer, as fractions of the limits. */
-const SHARES = { waiting: 1 / 4, refused: 1 / 32 } as const;
+const SHARES = { waiting: 1 / 4, refused: 1 / 64 } as const;
 
 export type ListenerLimits = ConnectionLimits & {
   /** The limits that are lower than configured, to fit `ulimit -n`. */
   readonly lowered?: readonly (keyof ConnectionLimits)[];
+  /** How many connections may wait under `ulimit -n`. */
+  readonly waitingMax?: number;
 };
 
 type ConnectionsDeps = Pick<Ports, "timers" | "telemetry"> &
   IdleConnectionsDeps & {
     readonly listener: Listener;
     readonly limits: ListenerLimits;
-    readonly descriptors: DescriptorBudget;
     readonly refusals: Pick<LimitRefusals, "record"> | undefined;
     readonly sources: RequestSources;
     readonly scheduler: BulkScheduler;
   };
 
 type Arrival = { readonly socket: Socket; readonly isProxy: boolean; readonly proceed: () => void };
-type Reached = keyof ConnectionLimits | "descriptors";
 
 /** Limits and tracks the connections of a server, including those in their handshakes, which Node does not track. */
 export class Connections {
@@ -68,13 +67,13 @@ export class Connections {
     this.#server = server;
     this.#deps = deps;
     this.#served = new ClientConnections(deps.limits);
-    this.#waiting = new ClientConnections(shareOf(deps.limits, SHARES.waiting));
+    const { connections, waitingMax = Number.POSITIVE_INFINITY } = deps.limits;
+    this.#waiting = new ClientConnections(shareOf(deps.limits, Math.min(SHARES.waiting, waitingMax / connections)));
     this.#refused = new ClientConnections(shareOf(deps.limits, SHARES.refused));
     this.#idle = new IdleConnections(deps);
     interceptConnections(server, (socket, proceed) => this.#accept(socket, proceed));
     server.on("secureConnection", (socket: TLSSocket) => this.#idle.onSecure(socket));
     server.on("upgrade", (_request, socket) => this.#idle.onUpgrade(socket));
-    deps.descriptors.onWait.add(() => this.#sweep());
   }
 
   /** Resolves when the connections that are open now have closed. */
@@ -96,15 +95,15 @@ export class Connections {
     }
     scheduler.onConnection();
     const arrival = { socket, isProxy: sources.isProxy(socket.remoteAddress), proceed };
-    if (this.#reachedBy(arrival) === undefined) return this.#serve(arrival, threads);
+    const reached = this.#reachedBy(arrival);
+    if (reached === undefined) return this.#serve(arrival, threads);
     this.#track(socket);
-    this.#wait(arrival);
+    this.#wait(arrival, this.#deps.limits.lowered?.includes(reached) === true ? "ulimit -n" : `limits.${reached}`);
     this.#sweep();
   }
 
-  #reachedBy({ socket, isProxy }: Arrival): Reached | undefined {
-    const reached = this.#served.reachedLimit(socket, isProxy);
-    return reached ?? (this.#deps.descriptors.isExhausted ? "descriptors" : undefined);
+  #reachedBy({ socket, isProxy }: Arrival): keyof ConnectionLimits | undefined {
+    return this.#served.reachedLimit(socket, isProxy);
   }
 
   /** Without `threads`, the connection stays on this thread. */
@@ -117,10 +116,8 @@ export class Connections {
     this.#served.admit(connection, isProxy);
     // A proxy must be the one to close: it cannot repeat an upload that it has begun to send on a closing connection.
     if (!isProxy) this.#idle.add(connection, addresses);
-    const release = this.#deps.descriptors.take(1);
     this.#updateGauge();
     connection.once("close", () => {
-      release();
       this.#updateGauge();
       this.#serveWaiting();
     });
@@ -128,9 +125,8 @@ export class Connections {
     if (!socket.destroyed) proceed();
   }
 
-  #wait(arrival: Arrival): void {
+  #wait(arrival: Arrival, limit: ClientLimit): void {
     const { socket, isProxy } = arrival;
-    const limit = this.#limitToRaise(arrival);
     const destroy = (): void => void socket.destroy();
     socket.on("error", destroy);
     const leave = this.#waiting.admit(socket, isProxy);
@@ -159,12 +155,12 @@ export class Connections {
     }
   }
 
-  /** Closes idle connections periodically, for as long as a connection or a request waits. */
+  /** Closes idle connections periodically, for as long as a connection waits. */
   #sweep(): void {
-    const { descriptors, timers } = this.#deps;
+    const { timers } = this.#deps;
     if (this.#isSweepScheduled) return;
     this.#serveWaiting();
-    if (this.#queue.size === 0 && !descriptors.hasWaiters) return;
+    if (this.#queue.size === 0) return;
     this.#isSweepScheduled = true;
     timers.after(SWEEP_PERIOD_MS, () => {
       this.#isSweepScheduled = false;
@@ -172,14 +168,8 @@ export class Connections {
     });
     const waiting = [...this.#queue.keys()];
     // A client at its own limit must not cost the others their connections.
-    const isFull = descriptors.hasWaiters || waiting.some((one) => this.#reachedBy(one) !== "connectionsPerClient");
+    const isFull = waiting.some((one) => this.#reachedBy(one) !== "connectionsPerClient");
     this.#idle.close(isFull ? "all" : new Set(waiting.map(({ socket }) => clientOf(socket.remoteAddress))));
-  }
-
-  #limitToRaise(arrival: Arrival): ClientLimit {
-    const reached = this.#reachedBy(arrival) ?? "descriptors";
-    const isByUlimit = reached === "descriptors" || this.#deps.limits.lowered?.includes(reached) === true;
-    return isByUlimit ? "ulimit -n" : `limits.${reached}`;
   }
 
   #refuse(arrival: Arrival, limit: ClientLimit): void {

@@ -264,19 +264,20 @@ export class RequestPipeline {
   }
 
   /**
-   * A read may open a file, or a connection to a bucket, a peer or an upstream. A write may open both. Health checks
-   * and logins do not wait for that, and neither do other nodes, which the peer listener limits.
+   * A `/v2` request may open a file, or a connection to a bucket, a peer or an upstream. Health checks, logins and the
+   * management API do not wait for that, and neither do other nodes, which the peer listener limits.
    */
   async #reserveDescriptors(request: FastifyRequest): Promise<void> {
     const { descriptors, sources, handlerDeps } = this.#deps;
     const { route, call } = admittedOf(request);
-    if (route.access === "none" || sources.isPeer(request.raw.socket)) return;
+    const { socket } = request.raw;
+    if (request.url !== OCI_PREFIX || route.access === "none" || sources.isPeer(socket)) return;
     call.signal.throwIfAborted();
+    const need = { client: clientOf(call.source.address), isWrite: call.method !== "GET" && call.method !== "HEAD" };
     try {
-      const count = call.method === "GET" || call.method === "HEAD" ? 1 : 2;
-      exchangeOf(request).releaseDescriptors = await descriptors.reserve(count, call.signal);
+      exchangeOf(request).releaseDescriptors = await descriptors.reserve(need, call.signal);
     } catch (cause) {
-      handlerDeps.operations.clusterView.refusals.record("ulimit -n", call.source.address);
+      if (!socket.destroyed) handlerDeps.operations.clusterView.refusals.record("ulimit -n", call.source.address);
       throw cause;
     }
   }

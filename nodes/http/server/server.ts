@@ -85,7 +85,7 @@ export type HttpDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly trustedProxies?: readonly string[];
   /** Limits of the registry's listener; by default `CONNECTIONS_MAX` and `CONNECTIONS_PER_CLIENT_MAX`. */
   readonly limits?: ListenerLimits;
-  /** The descriptors for the connections and requests of the registry's listener; by default unlimited. */
+  /** The descriptors for the requests of the registry's listener; by default unlimited. */
   readonly descriptors?: DescriptorBudget | undefined;
   /** Connections to the ops listener, of which one client may have a quarter; `OPS_CONNECTIONS_MAX` by default. */
   readonly opsConnections?: number;

@@ -2,14 +2,15 @@
  * Budgets the process's file descriptors. If connections could use them all, no request could open a blob, and LevelDB
  * would reject all writes once it had failed to open a table.
  *
- * After `RESERVED_FILES`, they are divided into 32 shares:
+ * After `RESERVED_FILES`, they are divided into 64 shares. No use can take another's, so long requests never keep a new
+ * connection out, such as a health check or a tunnel. Connections to peers use what the others leave free.
  *
- *   18  the `DescriptorBudget`: clients' connections, which may take 16, and what their requests have open
- *    5  clients' connections that wait or are being refused
+ *   32  clients' connections
+ *   18  the `DescriptorBudget`: what their requests have open
+ *    2  clients' connections that wait or are being refused
  *    1  the files of uploads between two requests
- *    4  the peer listener
- *    3  the ops listener, with its waiting connections
- *    1  connections to peers, which also use what the others leave free
+ *    8  the peer listener
+ *    3  the ops listener
  */
 import { readFile } from "node:fs/promises";
 
@@ -18,7 +19,7 @@ import { OPS_CONNECTIONS_MAX, PEER_CONNECTIONS_MAX, POOL_CONNECTIONS_DEFAULT } f
 
 /** Descriptors reserved for the runtime, its threads, the journal and the store. */
 const RESERVED_FILES = 128;
-const SHARES = { all: 32, budget: 18, connections: 16, idleUploads: 1, peer: 4, ops: 2 } as const;
+const SHARES = { all: 64, connections: 32, budget: 18, waiting: 1.5, idleUploads: 1, peer: 8, ops: 3 } as const;
 /** With fewer descriptors than this, a node cannot work anyway. */
 const SHARED_FILES_MIN = 64;
 /** Connections that one client leaves to all others when descriptors are scarce. */

@@ -23,8 +23,6 @@ import { SEND_THREAD, SENDFILE } from "./send-thread.ts";
  * itself.
  */
 export const SENDFILE_TRANSFERS_MAX = 1_024;
-/** Of the `DescriptorBudget`. Slow clients keep these descriptors, so they must not be all that connections leave. */
-const DESCRIPTORS_SHARE = 1 / 24;
 
 const SIGNATURES = {
   dup: { arguments: ["i32"], return: "i32" },
@@ -59,8 +57,8 @@ export class FileSender {
     const { socket, idleMs, signal } = target;
     this.#library ??= { functions: cFunctions(SIGNATURES) };
     if (this.#library.functions === undefined || this.#inFlight >= SENDFILE_TRANSFERS_MAX) return undefined;
-    const { isExhausted, max } = this.#descriptors;
-    if (isExhausted || 2 * this.#inFlight >= max * DESCRIPTORS_SHARE) return undefined;
+    // Slow clients keep the two descriptors for long, so they must not be ones that a request needs.
+    if (!this.#descriptors.isPlentiful) return undefined;
     const { dup, shutdown } = this.#library.functions;
     const [controlFd, connection] = [dup(socket), dup(socket)];
     if (controlFd < 0 || connection < 0) {

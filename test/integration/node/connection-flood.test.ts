@@ -16,8 +16,13 @@ import { meridian } from "../../support/torture/harness/store-process.ts";
 const FILES_MAX = 1_024;
 /** More than the kernel buffers for a client that does not read. */
 const LARGE = layer("large", 16 * 1024 * 1024);
+const SLOW_UPLOAD = [
+  requestHead("POST", `/v2/app/blobs/uploads/?digest=${LARGE.digest}`, [`Content-Length: ${LARGE.bytes.length}`]),
+  LARGE.bytes.subarray(0, 300 * 1024),
+];
 
-async function startLimitedNode() {
+/** `dial` takes turns among that many client addresses. */
+async function startLimitedNode(addresses = 8) {
   const folder = await temporaryFolder();
   onTestFinished(folder.remove);
   const wrapper = ["prlimit", `--nofile=${FILES_MAX}:${FILES_MAX}`];
@@ -29,7 +34,7 @@ async function startLimitedNode() {
   };
   onTestFinished(disconnect);
   const dial = (...writes: readonly (string | Uint8Array)[]): Socket => {
-    const localAddress = `127.0.1.${1 + (sockets.length % 8)}`;
+    const localAddress = `127.0.1.${1 + (sockets.length % addresses)}`;
     const socket = connect({ host: "127.0.0.1", port: node.client.port, localAddress }).on("error", () => undefined);
     for (const bytes of writes) socket.write(bytes);
     sockets.push(socket);
@@ -56,6 +61,24 @@ test("400 downloads of one layer run at once, and share its file", needs("linux"
   expect(await openFiles()).toBeLessThan(700);
 });
 
+test.for([
+  { addresses: 1, others: "pull, push, and ask for the status" },
+  { addresses: 8, others: "pull, and ask for the status" },
+])("while $addresses addresses send 220 slow uploads, others $others", needs("linux"), async ({ addresses }) => {
+  const { node, dial, ops } = await startLimitedNode(addresses);
+  const [stored, pushed] = [layer("stored", 1024 * 1024), layer("pushed", 1024 * 1024)];
+  await node.client.pushBlob("app", stored.bytes);
+  node.client.close();
+
+  for (let count = 0; count < 220; count += 1) await once(dial(...SLOW_UPLOAD), "connect");
+  await expect.poll(async () => await (await ops("/metrics")).text()).toContain('connections{listener="registry"} 220');
+
+  expect(digestOf((await node.client.getBlob("app", stored.digest)).body)).toBe(stored.digest);
+  expect((await node.client.get("/healthz/region")).status).toBe(200);
+  expect((await node.client.get("/api/v1/cluster")).status).toBe(200);
+  if (addresses === 1) expect(await node.client.pushBlob("app", pushed.bytes)).toBe(pushed.digest);
+});
+
 test("a flood of uploads leaves descriptors for the store, a peer and the health checks", needs("linux"), async () => {
   const { node, folder, dial, disconnect, ops, openFiles } = await startLimitedNode();
   await using peer = await startConfiguredNode({
@@ -66,13 +89,10 @@ test("a flood of uploads leaves descriptors for the store, a peer and the health
   });
   const [ours, theirs] = [layer("ours", 1024 * 1024), layer("theirs", 1024 * 1024)];
   await node.client.pushBlob("app", ours.bytes);
-  const head = requestHead("POST", `/v2/app/blobs/uploads/?digest=${LARGE.digest}`, [
-    `Content-Length: ${LARGE.bytes.length}`,
-  ]);
   const metrics = async (): Promise<string> => await (await ops("/metrics")).text();
 
   for (let count = 0; count < 1.5 * FILES_MAX; count += 1) {
-    await once(dial(head, LARGE.bytes.subarray(0, 300 * 1024)), "connect").catch(() => undefined);
+    await once(dial(...SLOW_UPLOAD), "connect").catch(() => undefined);
   }
   await expect.poll(metrics).toMatch(/limit_refusals_total\{limit="ulimit -n"\} [1-9]/);
 

@@ -3,45 +3,53 @@ import { expect, test } from "vitest";
 import { DescriptorBudget } from "../../../../shared/collections/descriptor-budget.ts";
 
 const NEVER = new AbortController().signal;
+const READ = { client: "reader", isWrite: false };
+const WRITE = { client: "writer", isWrite: true };
 
-/** Requests may use 31 of its descriptors. */
-function budgetWith(used: number): DescriptorBudget {
+/** Writes may use 16 of its 18 descriptors, and one client 8. */
+function budgetWith(used: number, perWrite = 1): DescriptorBudget {
   const budget = new DescriptorBudget();
-  budget.limitTo(32);
+  budget.limitTo(18, perWrite);
   budget.take(used);
   return budget;
 }
 
-test("requests wait in order, and leave room for a new connection", async () => {
-  const budget = budgetWith(29);
-  const granted: string[] = [];
-  const release = await budget.reserve(1, NEVER);
-
-  const upload = budget.reserve(2, NEVER).finally(() => granted.push("upload"));
-  const download = budget.reserve(1, NEVER).finally(() => granted.push("download"));
-  await nextTurn();
-  expect(granted).toEqual([]);
+test("a write waits where a read still has room, and goes on when a descriptor is free", async () => {
+  const budget = budgetWith(15);
+  const release = await budget.reserve(WRITE, NEVER);
+  const waiting = budget.reserve(WRITE, NEVER);
+  (await budget.reserve(READ, NEVER))();
+  expect(await Promise.race([waiting, nextTurn("waits")])).toBe("waits");
 
   release();
   release();
-  await nextTurn();
-  expect([granted, budget.used, budget.isExhausted]).toEqual([["upload"], 31, false]);
+  await waiting;
 
-  (await upload)();
-  await download;
-  expect(budget.used).toBe(30);
+  expect(budget.used).toBe(16);
 });
 
-test("a request that stops waiting holds nothing, and delays nobody", async () => {
-  const budget = budgetWith(30);
+test("a client that has its share waits, and delays nobody else", async () => {
+  const budget = budgetWith(0, 2);
+  const [release] = await Promise.all(Array.from({ length: 4 }, async () => await budget.reserve(WRITE, NEVER)));
+  const waiting = budget.reserve(WRITE, NEVER);
+  await budget.reserve({ ...WRITE, client: "other" }, NEVER);
+  expect(await Promise.race([waiting, nextTurn("waits")])).toBe("waits");
+
+  release?.();
+  await waiting;
+
+  expect(budget.used).toBe(10);
+});
+
+test("a request that stops waiting holds nothing", async () => {
+  const budget = budgetWith(17);
+  const release = budget.take(1);
   const client = new AbortController();
-  const upload = budget.reserve(2, client.signal);
-  const download = budget.reserve(1, NEVER);
+  const read = budget.reserve(READ, client.signal);
 
   client.abort(new Error("gone"));
+  release();
 
-  await expect(upload).rejects.toThrow("gone");
-  expect(budget.hasWaiters).toBe(false);
-  await download;
-  expect(budget.used).toBe(31);
+  await expect(read).rejects.toThrow("gone");
+  expect(budget.used).toBe(17);
 });
