@@ -17,7 +17,15 @@ import {
   type Version,
 } from "../../shared/crdt/register.ts";
 import type { Dot } from "../../shared/crdt/version-vector.ts";
-import { FLOOR_NAME, FLOORS, type Floor, floorOf, isForgettableKind, joinFloors } from "../../shared/floor/floor.ts";
+import {
+  FLOOR_NAME,
+  FLOORS,
+  type Floor,
+  floorOf,
+  isForgettableKind,
+  isTombstone,
+  joinFloors,
+} from "../../shared/floor/floor.ts";
 
 /** Time that a healthy cluster needs to forget a delete, in a run with `forgetDeletesAfter`. */
 export const FORGETTING_MS = 8_000;
@@ -37,19 +45,26 @@ export class ForgottenWrites<Written extends Write> {
     this.#fold = fold;
   }
 
-  /** Takes in a new floor. `registers` are the writes of each register so far. */
-  raise(raised: Floor, registers: Iterable<readonly Written[]>): void {
-    const floor = joinFloors(raised, this.#highest);
-    this.#highest = floor;
+  /**
+   * Takes in a new floor. `registers` are the writes of each register so far. Its author may be cut off from other floors and
+   * writes, and then forgets by what it has.
+   */
+  raise(raised: Floor, registers: readonly (readonly Written[])[], authorHolds: (dot: Dot) => boolean): void {
+    const joined = joinFloors(raised, this.#highest);
+    this.#highest = joined;
     for (const all of registers) {
-      const uncovered = all.filter((write) => this.#coverOf(write, all) === undefined);
-      const writes = uncovered.filter(({ version }) => floor.settled.includes(version.dot));
-      if (!writes.some(({ key }) => isForgettableKind(key))) continue;
-      const { versions, context } = this.#fold(writes);
-      const isKnown = context.entries().every(([origin, seq]) => floor.known.includes({ origin, seq }));
-      if (!isKnown || versions.some(({ value }) => value.kind !== "removed")) continue;
-      for (const write of writes) this.#covered.set(write, { writes, floor });
+      this.#cover(all, raised, authorHolds);
+      this.#cover(all, joined, () => true);
     }
+  }
+
+  #cover(all: readonly Written[], floor: Floor, isHeld: (dot: Dot) => boolean): void {
+    const uncovered = all.filter((write) => this.#coverOf(write, all) === undefined);
+    const writes = uncovered.filter(({ version: { dot } }) => floor.settled.includes(dot) && isHeld(dot));
+    if (!writes.some(({ key }) => isForgettableKind(key))) return;
+    const register = this.#fold(writes);
+    if (!isTombstone(register) || !contextDots(register).every((dot) => floor.known.includes(dot))) return;
+    for (const write of writes) this.#covered.set(write, { writes, floor });
   }
 
   /** `all` are the writes of its register, and `current` is the floor in force. */

@@ -115,7 +115,10 @@ export class Oracle {
     const received = this.writesTo(op.key).flatMap((write) =>
       writerHolds(write.version.dot) ? write.version.dot : [],
     );
-    this.#add({ key: op.key, version, context: op.register.context, received, bytes: Uint8Array.from(bytes) });
+    this.#add(
+      { key: op.key, version, context: op.register.context, received, bytes: Uint8Array.from(bytes) },
+      writerHolds,
+    );
     return { dot, isNew: true, isSame: true };
   }
 
@@ -164,14 +167,14 @@ export class Oracle {
     this.#add(written);
   }
 
-  #add(written: Written): void {
+  #add(written: Written, writerHolds: (dot: Dot) => boolean = () => true): void {
     this.#byDot.set(nameOf(written.version.dot), written);
     const name = keyNameOf(written.key);
     this.#byKey.set(name, [...(this.#byKey.get(name) ?? []), written]);
     if (name !== keyNameOf(FLOOR_KEY)) return;
     this.#floor = undefined;
-    const raised = this.floor();
-    if (raised !== undefined) this.#forgotten.raise(raised, this.#byKey.values());
+    const raised = floorIn(fold([written]));
+    if (raised !== undefined) this.#forgotten.raise(raised, [...this.#byKey.values()], writerHolds);
   }
 
   get size(): number {
