@@ -277,6 +277,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
   // Block writes until peers confirm that the store was not rolled back. A new origin has no history to lose.
   if (!isAlone && !metadata.isNew && !forceSolo) rollbackCheck.deferWrites();
   const onContradicted: RollbackCheck["reportRollback"] = (...evidence) => rollbackCheck.reportRollback(...evidence);
+  floor.onChange(() => rollbackCheck.compareWithFloor(floor.current()));
   const replicate = new Replicate({ ...runtime, ...members, metadata, onContradicted, receivedRate });
   const audit = await AntiEntropy.open({ ...runtime, metadata, floor, directory, periodMs, laneRegistersMax });
   const newNode = await NewNode.open({ ...runtime, ...members, metadata, floor, policy, config, isRescue });

@@ -1,4 +1,5 @@
 import type { Origin } from "../../../shared/cluster/identity.ts";
+import type { Floor } from "../../../shared/floor/floor.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -108,6 +109,14 @@ export class RollbackCheck {
   /** Called when a peer holds `head` ops of this node's own `origin`, and the local ones are fewer or different. */
   reportRollback(origin: Origin, head: number): void {
     this.#retire(origin, { kind: "contradicted", retained: head });
+  }
+
+  /** A floor can outlast every copy of the ops below it, and is then the only evidence that this node has written them. */
+  compareWithFloor(floor: Floor | undefined): void {
+    const { metadata } = this.#deps;
+    const { origin } = metadata.self;
+    const head = floor?.settled.upto(origin) ?? 0;
+    if (head > metadata.versionVector().upto(origin)) this.reportRollback(origin, head);
   }
 
   /** Calls `listener` when this node turns out to run on an older copy of its data directory. */
