@@ -78,9 +78,9 @@ export class ForgottenWrites<Written extends Write> {
   }
 
   /**
-   * Whether `found` is the fold of `remembered` with traces of the `forgotten` writes. Its context may name them, because a
-   * node cannot tell which version of a peer's register has seen them. A delete may stay the sibling of a write whose
-   * author had not received it, as without a floor.
+   * Whether `found` is the fold of `remembered` with traces of the `forgotten` writes. Its context may name them, or lack
+   * a write below the floor, because a node cannot tell which version of a peer's register has seen what. A delete may
+   * stay the sibling of a write whose author had not received it, as without a floor.
    */
   allows(found: Register, remembered: readonly Written[], forgotten: readonly Written[]): boolean {
     const expected = this.#fold(remembered);
@@ -95,7 +95,7 @@ export class ForgottenWrites<Written extends Write> {
       expected.versions.length > 0 &&
       expected.versions.every(({ dot }) => hasDot(found, dot)) &&
       found.versions.every((version) => allowed.versions.some((one) => isDeepStrictEqual(one, version))) &&
-      contextDots(expected).every((dot) => isCovered(dot, found.context)) &&
+      contextDots(expected).every((dot) => isCovered(dot, found.context) || this.#highest?.known.includes(dot)) &&
       contextDots(found).every((dot) => isCovered(dot, expected.context) || isForgotten(dot))
     );
   }
