@@ -95,7 +95,9 @@ export class ForgottenWrites<Written extends Write> {
       expected.versions.length > 0 &&
       expected.versions.every(({ dot }) => hasDot(found, dot)) &&
       found.versions.every((version) => allowed.versions.some((one) => isDeepStrictEqual(one, version))) &&
-      contextDots(expected).every((dot) => isCovered(dot, found.context) || this.#highest?.known.includes(dot)) &&
+      contextDots(expected).every(
+        (dot) => isCovered(dot, found.context) || this.#highest?.known.includes(dot) === true,
+      ) &&
       contextDots(found).every((dot) => isCovered(dot, expected.context) || isForgotten(dot))
     );
   }
