@@ -38,7 +38,11 @@ export async function growthMiB(pid: number, work: () => Promise<unknown>, sampl
 export async function peakMiB(pid: number, work: Promise<unknown>, sampleMs: number): Promise<number> {
   let peak = 0;
   const done = work.then(() => true);
-  while (!(await Promise.race([done, setTimeout(sampleMs, false)]))) peak = Math.max(peak, await residentMiB(pid));
+  while (!(await Promise.race([done, setTimeout(sampleMs, false)]))) {
+    // A process that is just ending has no size.
+    const sample = await residentMiB(pid).catch(() => Number.NaN);
+    if (sample > peak) peak = sample;
+  }
   return peak;
 }
 
