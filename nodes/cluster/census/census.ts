@@ -19,11 +19,6 @@ const IDLE_PERIOD_MS = 60_000;
 /** Each count calls every member, so the interval grows with the cluster size and the last count's duration. */
 const PAUSE_MS_PER_MEMBER = 1_000;
 const PAUSE_FACTOR = 10;
-/**
- * Each count reads all unhealthy images again, and a new region has a million of them for as long as it fills. This
- * pause, a few times the cost of reading one, keeps the counts from taking the processor that the copies need.
- */
-const PAUSE_MS_PER_UNHEALTHY_IMAGE = 1;
 /** An overview shows the last result rather than wait for a count that takes more time, or more pages. */
 const OVERVIEW_WAIT_MS = 3_000;
 const OVERVIEW_PAGES_MAX = 4;
@@ -145,22 +140,8 @@ export class Census {
   async #waitForNextCount(signal: AbortSignal): Promise<void> {
     const { timers, membership } = this.#deps;
     const throttleMs = Math.min(IDLE_PERIOD_MS, PAUSE_FACTOR * (this.#last?.workedMs ?? 0));
-    const pauseMs = Math.max(PAUSE_MS_PER_MEMBER * membership.members().length, throttleMs);
-    await pause(timers, pauseMs, signal);
-    await this.#pauseForUnhealthy(pauseMs, signal);
+    await pause(timers, Math.max(PAUSE_MS_PER_MEMBER * membership.members().length, throttleMs), signal);
     if (this.#last?.result.tally.isHealthy === true) await this.#changed.nextWithin(timers, IDLE_PERIOD_MS, signal);
-  }
-
-  /** Ends early if the last count is outdated by a change of members or placement, or a request has begun the next. */
-  async #pauseForUnhealthy(pausedMs: number, signal: AbortSignal): Promise<void> {
-    const last = this.#last;
-    if (last === undefined) return;
-    const { counts } = last.result.tally;
-    const pauseMs = PAUSE_MS_PER_UNHEALTHY_IMAGE * (counts["under-replicated"] + counts.unavailable);
-    for (let leftMs = pauseMs - pausedMs; leftMs > 0; leftMs -= PAUSE_MS_PER_MEMBER) {
-      if (this.#countsStarted > last.number || last.clusterFingerprint !== this.#clusterFingerprint()) return;
-      await pause(this.#deps.timers, Math.min(leftMs, PAUSE_MS_PER_MEMBER), signal);
-    }
   }
 
   #publish(tally: CensusTally): void {
