@@ -92,7 +92,8 @@ async function startOwn(
   clusters: AsyncDisposableStack,
   variant: TlsVariant,
 ): Promise<readonly Target[]> {
-  const settings = { tlsThreads: variant.threads, logLevel: "error" } as const;
+  const program = await pool.programOf(variant.name);
+  const settings = { program, tlsThreads: variant.threads, logLevel: "error" } as const;
   const cluster = clusters.use(await startRolloutCluster(join(pool.folder, variant.name), settings));
   const admin = basicAuthorization("admin", cluster.adminPassword);
   const authorization = process.env["AS_USER"] === "1" ? admin : basicAuthorization(ROBOT, cluster.robotToken);

@@ -168,6 +168,15 @@ export class ServerPool {
     await Promise.all(this.#started.filter((child) => pid === undefined || child.pid === pid).map(stopped));
   }
 
+  /** The `meridian` that a node of this name runs. */
+  async programOf(name: string): Promise<string> {
+    if (!name.startsWith(RELEASED)) return MERIDIAN;
+    const given = process.env["RELEASED_PROGRAM"];
+    if (given !== undefined) return given;
+    this.#releasedProgram ??= unpackRelease(LAST_RELEASE.commit, join(this.folder, "release"));
+    return await this.#releasedProgram;
+  }
+
   /** Writes the configuration of a node, and returns the command that runs it. */
   async #serveCommand(name: string, { registry, peer, ops }: NodePorts, keys: object): Promise<readonly string[]> {
     const folder = join(this.folder, name);
@@ -184,15 +193,7 @@ export class ServerPool {
     };
     const file = join(folder, "config.yaml");
     await writeFile(file, JSON.stringify(config));
-    return [await this.#programOf(name), "serve", "--config", file];
-  }
-
-  async #programOf(name: string): Promise<string> {
-    if (!name.startsWith(RELEASED)) return MERIDIAN;
-    const given = process.env["RELEASED_PROGRAM"];
-    if (given !== undefined) return given;
-    this.#releasedProgram ??= unpackRelease(LAST_RELEASE.commit, join(this.folder, "release"));
-    return await this.#releasedProgram;
+    return [await this.programOf(name), "serve", "--config", file];
   }
 
   /** Runs a command, and resolves when it answers `path`. */

@@ -10,7 +10,6 @@ import {
   type BenchServer,
   DOCKER_REGISTRY,
   OWN,
-  OWN_VERSIONS,
   peersOf,
   RELEASED,
   type ServerPool,
@@ -67,7 +66,6 @@ export async function startTlsContestants(pool: ServerPool): Promise<readonly Be
   // The first variant is the one that is judged.
   const [first, ...others] = tlsVariants();
   const variants = [{ ...first, name: OWN }, ...others];
-  if (OWN_VERSIONS.includes(RELEASED)) variants.push({ name: RELEASED });
   return [
     ...(await Array.fromAsync(variants, async (variant) => await startWithAccounts(pool, variant, authority))),
     withToken(docker, await dockerToken(authority)),

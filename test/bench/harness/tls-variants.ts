@@ -1,11 +1,18 @@
-/** `TLS_THREADS=2,0` runs our node once for each value of `tls.threads`, in the same rounds. */
+/**
+ * `TLS_THREADS=2,0` runs our node once for each value of `tls.threads`, in the same rounds. `RELEASED=1` adds the last
+ * release.
+ */
 import process from "node:process";
-import { OWN, OWN_WITH_THREADS } from "./contestants.ts";
+import { OWN, OWN_VERSIONS, OWN_WITH_THREADS, RELEASED } from "./contestants.ts";
 
 export type TlsVariant = { readonly name: string; readonly threads?: number };
 
-/** @throws unless the variable has different whole numbers. Without it, the node chooses. */
 export function tlsVariants(): readonly TlsVariant[] {
+  return [...threadVariants(), ...(OWN_VERSIONS.includes(RELEASED) ? [{ name: RELEASED }] : [])];
+}
+
+/** @throws unless the variable has different whole numbers. Without it, the node chooses. */
+function threadVariants(): readonly TlsVariant[] {
   const text = process.env["TLS_THREADS"] ?? "";
   if (text === "") return [{ name: OWN }];
   const values = text.split(",");

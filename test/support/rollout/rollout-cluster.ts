@@ -30,6 +30,8 @@ const POLICY = {
 
 /** What is left out stays as `init` and `join` write it. */
 type Settings = {
+  /** The `meridian` that serves; this checkout's by default. */
+  readonly program?: string;
   readonly tlsThreads?: number | undefined;
   readonly logLevel?: "error";
   readonly storage?: object | undefined;
@@ -96,7 +98,7 @@ type SetUp = (flags: readonly string[]) => Promise<unknown>;
 async function startNode(
   folder: string,
   setUp: SetUp,
-  { tlsThreads, logLevel, storage }: Settings,
+  { program = MERIDIAN, tlsThreads, logLevel, storage }: Settings,
 ): Promise<RolloutNode> {
   const [port, peerPort, opsPort] = [await reservedPort(), await reservedPort(), await reservedPort()];
   await setUp(["--dir", folder, "--ports", `${port},${peerPort},${opsPort}`]);
@@ -108,7 +110,7 @@ async function startNode(
   await writeFile(files.config, config.toString());
 
   const [registry, ops] = [`${HOST}:${port}`, `${HOST}:${opsPort}`];
-  const node = new NodeProcess(folder, files, ops, [MERIDIAN]);
+  const node = new NodeProcess(folder, files, ops, [program]);
   await using running = new AsyncDisposableStack();
   running.defer(async () => await node.stop());
   await node.start();
