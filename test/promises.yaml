@@ -23,51 +23,24 @@ backup:
     - integration/backup/backup: taken under pushes restores every image
   An interrupted run:
     - integration/backup/backup: an interrupted run leaves
-  If the node has lost data:
-    - integration/backup/keep: the last snapshot before a wipe stays
-  If two nodes with the same name:
-    - integration/backup/shared-directory: nodes of two clusters with the same names
-    - integration/backup/shared-directory: a restored twin and its original
   A backup can be restored:
     - integration/storage/s3: shares its backup format
     - integration/storage/s3: is backed up, and restored into another bucket
   A restored copy deletes nothing:
     - e2e/prefix-ownership: loses nothing to a restore
     - simulation/bucket/ownership: is not confirmed by other restored nodes
-  The directory that you saved:
-    - integration/tls/saved-directory: the directory of init restores
-    - integration/tls/saved-directory: an expired certificate is renewed
-    - e2e/guides/deployment: init asks for the backup
 clean-up:
   Without a retention rule:
     - simulation/gc/collection: without a retention rule
   Retention keeps the platforms:
     - simulation/policy/retention: an index keeps its children
     - simulation/gc/collection: leaves the layers that another repository names
-  If somebody tags:
-    - simulation/policy/overruled-deletes: a tag overrules an unseen
-    - simulation/gc/collection: a push by digest, unlike a tag
   A node that was offline:
     - simulation/gc/collection: a node that was offline
-  With `forgetDeletesAfter`:
-    - simulation/gc/forget-deletes: leaves no row of a deleted image
-    - simulation/gc/forget-deletes: forgets nothing while a member is absent
-    - simulation/gc/forget-reports: leaves a former tag only for the latter when it is trimmed
-  A node that returns after a delete was forgotten:
-    - simulation/gc/forget-deletes: drops what was deleted, keeps its unreplicated push
-    - simulation/gc/forget-deletes: cannot bring a tag back
-    - simulation/gc/forget-deletes: refuses clients from the end of its catch-up
   While a member is absent:
     - simulation/gc/absent-member: removes what was pushed after it went
     - simulation/gc/frozen-reports: the plan marks what is frozen
     - simulation/gc/frozen-reports: status, gc status and usage say
-  A clock that jumps:
-    - simulation/gc/clock-jumps: a clock that jumps a year ahead
-  "`gc reclaim` loses no layer":
-    - simulation/bucket/reclaim: first has a member copy a layer
-    - simulation/bucket/reclaim: keeps a needed layer
-  "`usage` lists only":
-    - integration/cli/usage: an account sees the nodes
 deployment:
   During a partition:
     - simulation/placement/availability: each side of a partition
@@ -80,31 +53,6 @@ deployment:
     - integration/tls/setup: the certificates of init and join last a year
     - integration/tls/renewal: a one-year certificate is renewed
     - integration/tls/renewal: the cluster serves through three renewals
-  A node that loses its data:
-    - integration/tls/setup: the first password works in every region
-    - integration/tls/setup: invite --replace and join give a node a new key
-  A node whose peer certificate:
-    - integration/tls/expired-peer-certificate: a node whose peer certificate $fault
-    - simulation/health/dialability: a node that no member can dial fails
-  During a rollout,:
-    - e2e/rollout: during a cold rollout
-    - unit/http/bulk/bulk-scheduler: downloads pause until
-  A failed TLS thread:
-    - integration/tls/threads: a thread that dies
-  By default, pulls and pushes get response headers:
-    - simulation/deadlines/deadlines: an endless wait for %s ends in 503
-    - simulation/deadlines/deadlines: an endless wait for %s ends in a success
-    - simulation/deadlines/deadlines: a download that waits for
-  On S3, one stalled write:
-    - contract/s3: a writer %s
-    - integration/storage/s3: is red while its bucket refuses only multipart uploads
-    - simulation/health/large-writes: a node stays red while its bucket refuses large writes
-  A node with 10,000 layers:
-    - simulation/blobs/slow-bucket: a node with $count layers leaves
-  The service starts:
-    - e2e/guides/systemd.soak: two machines are set up
-  Upgrading the .deb:
-    - e2e/guides/packages.soak: without Node installs the .deb
 drills:
   The lab's faults:
     - integration/lab/lab: refuses a node that does not exist
@@ -126,10 +74,6 @@ edges:
     - simulation/upstreams/follow: signatures of both formats follow
     - simulation/exports/exports: an index arrives with its platforms
     - simulation/upstreams/follow: wrong bytes leave the tag
-  An edge that cannot use a delta:
-    - simulation/upstreams/delta-races: a damaged delta costs a pull only the time of its bytes
-    - simulation/upstreams/deltas: $cause ends in the plain download
-    - e2e/upgrade-edges: a $edge edge gets no delta
 images-in-use:
   Retention deletes neither:
     - simulation/policy/in-use: spares a listed tag, a running digest
@@ -137,23 +81,8 @@ images-in-use:
   The list's region stores:
     - simulation/policy/in-use: stores %s whole, with its signature
     - simulation/policy/in-use: stores nothing if it is never
-  A line that is no name:
-    - integration/cli/in-use: a report names each line that protects nothing
-  "`STARTS IF CUT OFF` is `yes` only":
-    - simulation/health/in-use: could not start an image whose layer has vanished
-    - simulation/health/in-use: is not said to be able to start its images
-    - simulation/health/in-use: with only arm64 starts on
   Empty input changes:
     - integration/cli/in-use: "%s changes nothing"
-  A report that has only foreign:
-    - simulation/policy/in-use: does not let %s release the images
-    - integration/accounts/in-use: a report of foreign images alone
-    - integration/accounts/in-use: a listed image stays when its host is no longer recognized
-  You can still delete:
-    - integration/cli/in-use: rm says where an image runs
-    - integration/cli/in-use: the console says where an image runs
-  While an OIDC issuer is down:
-    - simulation/accounts/issuer-outage: the keys last for a day of outage
 kubernetes:
   With two nodes:
     - kubernetes/manual: no pull and no push fails through a rolling upgrade
@@ -178,9 +107,6 @@ on-call:
     - simulation/gc/collection: a node that was offline
   A node automatically replaces:
     - simulation/placement/availability: a %s layer is replaced
-  A machine that joined by invitation:
-    - integration/tls/removal: a machine that has left stays out
-    - integration/tls/removal: a machine that has left returns
 one-name:
   Accounts, permissions and logins:
     - integration/accounts/login: from one region works in another
@@ -191,10 +117,6 @@ one-name:
   A proxy needs no sticky sessions:
     - integration/accounts/login: an upload goes on through another node
     - simulation/region/seeds: clients that change node at each request
-  A proxy keeps a node that is only busy:
-    - integration/deploy/front: keeps a node whose TLS handshakes take seconds
-    - integration/deploy/front: keeps a node that drops new connections for seconds
-    - e2e/proxied-rollout: no host fails, and each layer enters the region once
   If every check fails:
     - e2e/one-name: the nearest region serves when every check
 pipelines:
@@ -244,8 +166,6 @@ policy:
   When `traffic` suggests:
     - simulation/blobs/traffic: advice against eager names
 production:
-  The steps above:
-    - e2e/guides/production: follows from the guide
   When a node dies:
     - e2e/guides/production: serves a release through the proxy after
     - e2e/region.soak: serves every resident image at once
@@ -256,13 +176,6 @@ production:
     - e2e/region.soak: while a node leaves
   A release whose push:
     - simulation/placement/availability: a signed image under a write concern
-  A node whose bucket fails:
-    - integration/storage/s3: is red while its bucket, for %s
-    - integration/storage/s3: answers 503 while the server is dead
-  When many hosts pull:
-    - e2e/proxied-rollout: no host fails, and each layer enters the region once
-  On Kubernetes:
-    - kubernetes/manual: no pull and no push fails through a rolling upgrade
 region-outage:
   "`status` and the metrics name":
     - simulation/placement/unmet-concerns: status and the gauge name exactly the rules
@@ -279,9 +192,6 @@ scanning:
     - integration/security/coverage: the %s image is not called clean
     - integration/security/coverage: an image with a %s part
     - integration/security/coverage: --fail-on does not pass
-  Blocked images are still:
-    - simulation/security/gate: a blocked image is replicated
-    - integration/security/cosign: as a %s, only the image's own signature
 stolen-machine:
   After these steps:
     - e2e/guides/stolen-machine: after the guide
@@ -299,15 +209,9 @@ upgrading:
   Behind HAProxy, these steps:
     - e2e/upgrade-region: is upgraded node by node
     - e2e/upgrade-region: goes back node by node
-  Exports and edges:
-    - e2e/upgrade: a cluster is upgraded node by node
-    - e2e/upgrade-edges: an upgraded edge of a
   A node that goes back:
     - e2e/upgrade: a cluster is upgraded node by node
     - e2e/upgrade-region: then serves every acknowledged push at every node, also
-  A node that cannot obey:
-    - simulation/policy/added-keys: an old node that comes later is kept out
-    - simulation/policy/added-keys: a node that learns the policy after
 upstreams:
   A cached image keeps its digest:
     - simulation/upstreams/gates: "gates: the first pull waits for the scan"

@@ -17,7 +17,6 @@ const TIMEOUT_MS = 1_800_000;
 const OPTIONS = { ...needs("history", "mounts", "curl", "haproxy", "crane", "seaweedfs"), timeout: TIMEOUT_MS };
 const CURRENT = join(PROJECT, "nodes/cli/meridian");
 const GUIDE = "upgrading.md";
-const RELEASE_PAGE = `releases/from-${RELEASE_0_5.version}.md`;
 const EU = ["eu-1", "eu-2", "eu-3"];
 const MEMBERS = [...EU, "us-1"];
 const EDGE = "edge-1";
@@ -183,7 +182,7 @@ describe("a region on one bucket behind HAProxy, with a second region and an edg
     await untilLayersStoredTwice(LOCAL_IMAGES);
 
     const result = await clients.during(async () => {
-      await type(RELEASE_PAGE, "in-use rm", CURRENT);
+      await type(GUIDE, "in-use rm", CURRENT);
       await region.shell("cp us-1.before us-1/config.yaml");
       await restart("us-1", CURRENT);
 

@@ -22,10 +22,11 @@ const folder = join(homedir(), "in-use");
 await mkdir(folder);
 const shell = await WalkThrough.begin(folder);
 const guide = await readFile(join(PROJECT, "docs/images-in-use.md"), "utf8");
+const kubernetesGuide = await readFile(join(PROJECT, "docs/kubernetes.md"), "utf8");
 const cronJob = await readFile(join(PROJECT, "deploy/in-use.yaml"), "utf8");
 
-function fileInGuide(name: string): string {
-  const [, text = ""] = new RegExp(`^ {3}# ${name}\n(.*?)^ {3}\`\`\``, "ms").exec(guide) ?? [];
+function fileInGuide(name: string, page = guide): string {
+  const [, text = ""] = new RegExp(`^ {3}# ${name}\n(.*?)^ {3}\`\`\``, "ms").exec(page) ?? [];
   return text.replaceAll(/^ {3}/gm, "");
 }
 
@@ -123,7 +124,7 @@ beforeAll(async () => {
 });
 
 test("a pod pulls by its service account once kubelets may request the audience, and another namespace does not", async () => {
-  await writeFile(join(folder, "audience.yaml"), fileInGuide("audience.yaml"));
+  await writeFile(join(folder, "audience.yaml"), fileInGuide("audience.yaml", kubernetesGuide));
   const steps = await shell.type(`
     meridian access grant shop-pods pull 'shop/**' >/dev/null
     mkdir -p /etc/kubernetes

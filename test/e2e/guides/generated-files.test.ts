@@ -74,7 +74,7 @@ describe(
       await us.shell(`meridian join ${/mjoin1_\S+/.exec(invitation)?.[0]} --systemd`);
       await bash(
         eu,
-        `meridian wait eu.example.com/shop/app:v1 --regions all\n${codeOf("one-name", "config front haproxy")}`,
+        `meridian wait eu.example.com/shop/app:v1 --regions all\n${codeOf("production", "config front haproxy")}`,
       );
       await atSite(`install -Dt /etc/meridian ../ca.crt ../eu/front.pem; cp ../ca.crt .; cp ca.crt hub-ca.crt
       meridian login -u deploy --password-stdin < ../token`);

@@ -185,8 +185,8 @@ describe("a server", OPTIONS, () => {
       expect(await eu.shell("dpkg --verify meridian; meridian version")).toBe(`${VERSION}\n`);
       expect(await serviceOf(eu)).toEqual(["/usr/lib/meridian", NODE_VERSION, image]);
 
-      await type(eu, "released", "releases/from-0.5.0.md", "apt remove");
-      await type(eu, "released", "releases/from-0.5.0.md", "npm install");
+      await type(eu, "released", "upgrading.md", "apt remove");
+      await type(eu, "released", "upgrading.md", "meridian-0.5.0.tgz");
       await eu.shell("apt-get purge --yes meridian; systemctl restart meridian");
       expect(await serviceOf(eu)).toEqual(underNpm);
     });
@@ -198,8 +198,8 @@ describe("a server", OPTIONS, () => {
       const image = await setUp(eu);
       expect(await serviceOf(eu)).toEqual(["/opt/meridian", NODE_VERSION, image]);
 
-      await type(eu, "released", "releases/from-0.5.0.md", "/opt/meridian");
-      await type(eu, "released", "releases/from-0.5.0.md", "npm install");
+      await type(eu, "released", "upgrading.md", "/opt/meridian");
+      await type(eu, "released", "upgrading.md", "meridian-0.5.0.tgz");
 
       expect(await serviceOf(eu)).toEqual(["/usr/local/lib/node_modules/meridian", OLDER_NODE, image]);
     });

@@ -75,7 +75,7 @@ async function upgrade(machines: Machines): Promise<void> {
 }
 
 async function goBack({ shell }: SystemdContainer): Promise<void> {
-  await shell(await blockOf("releases/from-0.4.0.md", "Type=exec"));
+  await shell(await blockOf("upgrading.md", "Type=exec"));
   await shell("npm install --global /mnt/old/*.tgz; systemctl restart meridian");
   await eventually(async () => (await shell("meridian status || true")).includes("2 of 2 nodes reachable"));
 }
