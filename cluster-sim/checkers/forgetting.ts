@@ -12,7 +12,8 @@ import { VersionVector } from "../../shared/crdt/version-vector.ts";
 import { FLOOR_KEY, isForgettableKind, isTombstone } from "../../shared/floor/floor.ts";
 import { cosignTag } from "../../shared/oci/cosign-tags.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
-import type { RepositoryName } from "../../shared/oci/reference.ts";
+import { RegistryError } from "../../shared/oci/errors.ts";
+import { parseReference, parseRepositoryName, type RepositoryName } from "../../shared/oci/reference.ts";
 import type { Fault } from "../faults/faults.ts";
 import { decided } from "../faults/member-faults.ts";
 import type { NodeHost } from "../host/node-host.ts";
@@ -98,6 +99,7 @@ async function expectNone(deps: ForgettingDeps, look: () => readonly string[]): 
     // Collection rightly waits for a node whose clock forbids writes, and for one that has parked an origin.
     correctClocks(hosts);
     await evictGoneMembers(hosts);
+    await deleteLostManifest(hosts);
     await convergence?.releaseParked();
     await world.delay(POLL_MS);
     left = look();
@@ -118,6 +120,24 @@ async function evictGoneMembers(hosts: readonly NodeHost[]): Promise<void> {
       if (gone.includes(node) && isInCluster(status)) await decided(host, node, "evict");
     }
   }
+}
+
+/** Collection waits for a manifest whose bytes were lost with a disk. Its status tells the operator to delete that. */
+async function deleteLostManifest(hosts: readonly NodeHost[]): Promise<void> {
+  const nodes = hosts.flatMap(({ node }) => node ?? []);
+  const named = await Array.fromAsync(nodes, async ({ operations }) => {
+    const { reason } = await operations.gc.perform("status");
+    return /the manifest (\S+) has not arrived whole/.exec(reason ?? "")?.[1];
+  });
+  // If one node does not name it, that node may have the bytes, and replication must deliver them.
+  const [lost] = named;
+  if (lost === undefined || named.some((name) => name !== lost)) return;
+  const [repo = "", digest = ""] = lost.split("@");
+  const request = { repo: parseRepositoryName(repo), reference: parseReference(digest), actor: "operator" };
+  await nodes[0]?.operations.deleteManifest(request).catch((cause: unknown) => {
+    // The status shows the last cycle, so it still names a manifest that was just deleted.
+    if (!(cause instanceof RegistryError && cause.code === "MANIFEST_UNKNOWN")) throw cause;
+  });
 }
 
 function unneededTombstones(oracle: Oracle): readonly RegisterKey[] {

@@ -11,7 +11,7 @@ import type { GcState } from "../../../shared/api/gc.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { findIncomplete } from "../../storage/gc/references.ts";
+import { describeIncomplete, findIncomplete } from "../../storage/gc/references.ts";
 import type { Absence } from "../absence/contacts.ts";
 import { formerMembers, otherMembers } from "../membership/other-members.ts";
 import { outdatedMembers } from "../membership/outdated-members.ts";
@@ -91,9 +91,13 @@ export async function passBarrier(deps: GcDeps, signal: AbortSignal, absence?: A
     signal,
     async (link, deadline) => await link.settle(members, deadline, sparesFrozen),
   );
-  if (behind.length > 0) return waitingState(`no confirmation from ${behind.join(", ")}`, behind);
   const incomplete = await findIncomplete(metadata.reader.view);
-  if (incomplete !== undefined) return waitingState(`the manifest ${incomplete} has not arrived whole`);
+  // Members that lack the same manifest do not confirm either, so their silence alone would hide the cause.
+  const reasons = [
+    ...(behind.length === 0 ? [] : [`no confirmation from ${behind.join(", ")}`]),
+    ...(incomplete === undefined ? [] : [describeIncomplete(incomplete)]),
+  ];
+  if (reasons.length > 0) return waitingState(reasons.join("; "), behind);
   const unsettled = await deps.addWins.settle(sparesFrozen);
   return unsettled === undefined ? removalState(deps) : waitingState(unsettled);
 }

@@ -32,7 +32,7 @@ import { pause } from "../../cluster/runtime/deadline.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { Progress, Workers } from "../../cluster/runtime/worker.ts";
 import type { Ports } from "../../ports/ports.ts";
-import { findIncomplete } from "../../storage/gc/references.ts";
+import { describeIncomplete, findIncomplete } from "../../storage/gc/references.ts";
 import { UnneededDeletes } from "../../storage/gc/unneeded-deletes.ts";
 import { subjectOfTag } from "../../storage/images/repository-graph.ts";
 import {
@@ -158,7 +158,7 @@ export class AddWinsRepair {
 
     const cluster = this.#clusterState(settled);
     await this.#repairAll(cluster, absence);
-    if (incomplete !== undefined) return { reason: `the manifest ${incomplete} has not arrived whole` };
+    if (incomplete !== undefined) return { reason: describeIncomplete(incomplete) };
     if (!(await this.#closeAll(cluster, absence))) {
       return { reason: "a deleted image that a tag needs is not restored yet" };
     }

@@ -8,6 +8,7 @@ import { bufferOf } from "../../../shared/encoding/bytes.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { readManifest } from "../../../shared/oci/manifest.ts";
 import { isManifestMediaType } from "../../../shared/oci/media-types.ts";
+import type { ManifestName } from "../images/repository-graph.ts";
 import type { TableScan } from "../rows/table-scan.ts";
 import type { View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
@@ -61,11 +62,16 @@ export async function findReferences(tableScan: TableScan, purging?: ReadonlySet
 }
 
 /** Returns a live manifest whose bytes, or a child's, have not arrived. Such a manifest could reference any blob. */
-export async function findIncomplete(view: View): Promise<Digest | undefined> {
+export async function findIncomplete(view: View): Promise<ManifestName | undefined> {
   for await (const { key } of view.rows(keys.MANIFEST_WAITS.all)) {
-    if (keys.waiterOf(key).kind === "repository") return keys.digestPart(key, 0);
+    const waiter = keys.waiterOf(key);
+    if (waiter.kind === "repository") return { repo: waiter.repo, digest: keys.digestPart(key, 0) };
   }
   return undefined;
+}
+
+export function describeIncomplete({ repo, digest }: ManifestName): string {
+  return `the manifest ${repo}@${digest} has not arrived whole; if the node that it was pushed to is lost, delete it`;
 }
 
 /** Returns the digests that a stored manifest keeps from collection. A deleted manifest keeps only its children. */

@@ -3,7 +3,7 @@ import { RESERVE_PARTS_FOR_DELETES } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { OCI_IMAGE_MANIFEST } from "../../../shared/oci/media-types.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
-import { type Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { type Member, manifestOf, ROUND_TRIP_MS, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { indexOf } from "../../unit/registry/regions.ts";
 import { push, tag } from "../placement/placing.ts";
 
@@ -412,4 +412,28 @@ describe("the first layer of a push that outlasts the grace period", () => {
 
     expect([cluster.holders(BASE), cluster.holders(LAYER)]).toEqual([[], []]);
   });
+});
+
+test("collection names a manifest whose bytes were lost with their node, and goes on once it is deleted", async () => {
+  const cluster = await SimCluster.start(["eu-1", "us-1", "ap-1"], { config: { gc: GC } });
+  const [eu, us] = [cluster.at("eu-1"), cluster.at("us-1")];
+  const deleted = await us.push("app", BASE);
+  await cluster.world.runFor(1_000);
+  const large = manifestOf([LAYER], "p".repeat(100_000));
+  await eu.upload("app", LAYER);
+  await tag(eu, "app:v1", large);
+  await cluster.world.runFor(0.8 * ROUND_TRIP_MS);
+  cluster.isolate(eu);
+  await cluster.world.runFor(20_000);
+  await us.run(async ({ changeMember }) => await changeMember.run(eu.name, "evict", SIGNAL, "admin"));
+  await us.deleteManifest("app", deleted);
+  await cluster.world.runFor(2 * UNTIL_REMOVED_MS);
+
+  const { reason } = await us.run(async ({ gc }) => await gc.perform("status"));
+  expect(reason).toContain(`the manifest app@${digestOf(large)} has not arrived whole`);
+  expect(cluster.holders(BASE)).toContain("us-1");
+
+  await us.deleteManifest("app", digestOf(large));
+  await cluster.world.runFor(2 * UNTIL_REMOVED_MS);
+  expect(cluster.holders(BASE).filter((name) => name !== eu.name)).toEqual([]);
 });
