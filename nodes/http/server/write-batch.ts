@@ -1,6 +1,6 @@
 /**
  * Sends the small responses of one event-loop iteration together, after all of its requests have been read. With many
- * connections that takes much less CPU time than alternating between requests and writes (`docs/performance.md`).
+ * connections that takes much less CPU time than alternating between requests and writes (`test/bench/README.md`).
  *
  * A TLS socket reports a write an iteration later, even if the kernel took it at once. Only then can a stalled client
  * be detected.

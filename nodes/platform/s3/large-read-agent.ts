@@ -4,7 +4,7 @@ import { BLOB_READ_CHUNK_BYTES } from "../../../shared/limits.ts";
 
 /**
  * An agent whose sockets read into one large buffer, instead of allocating 64 KiB for each read. They can share it
- * because Node's HTTP parser copies what it keeps before it returns. `docs/performance.md` has the gain. With
+ * because Node's HTTP parser copies what it keeps before it returns. `test/bench/README.md` has the gain. With
  * TLS, which delivers a record at a time, there would be none.
  */
 export class LargeReadAgent extends Agent {

@@ -6,14 +6,7 @@ import process from "node:process";
 import { basicAuthorization } from "../../../nodes/platform/registry-client/http/message.ts";
 import { requestWith, TestAuthority } from "../../support/fixtures/certificates.ts";
 import { createAdmin } from "./admin.ts";
-import {
-  type BenchServer,
-  DOCKER_REGISTRY,
-  OWN,
-  peersOf,
-  RELEASED,
-  type ServerPool,
-} from "./contestants.ts";
+import { type BenchServer, DOCKER_REGISTRY, OWN, peersOf, RELEASED, type ServerPool } from "./contestants.ts";
 import { type TlsVariant, tlsVariants } from "./tls-variants.ts";
 
 const REPOSITORY = "bench/img";
