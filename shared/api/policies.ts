@@ -46,7 +46,7 @@ const WARNING = Type.Object({ section: Type.String(), message: Type.String() });
 export type PolicyWarningJson = Static<typeof WARNING>;
 const WARNINGS = optionalList(
   WARNING,
-  "Rules that will not work as written, pulls that will fail, and permanent effects.",
+  "Rules that will not work as written, pushes and pulls that will fail, and permanent effects.",
 );
 
 const RULE = Type.Object({
@@ -199,7 +199,25 @@ const EXPORT_PLAN = Type.Object({
 });
 export type ExportPlanJson = Static<typeof EXPORT_PLAN>;
 
+const POLICY_CHANGE = Type.Object({
+  kind: Type.Enum(["added", "changed", "removed"]),
+  section: Type.String(),
+  rule: Type.Optional(
+    Type.Object({
+      number: count("Position in its section, from 1; of a removed rule, in the policy in force."),
+      name: text("What the rule selects, such as `prod/**:v*` or `eu to us`."),
+      movedFrom: Type.Optional(count("Its former position, if its place among the rules that stay has changed.")),
+    }),
+  ),
+  keys: listOf(
+    Type.Object({ key: Type.String(), before: Type.Optional(Type.Unknown()), after: Type.Optional(Type.Unknown()) }),
+    "The keys that differ, such as `writeConcern.regions`. A section that is no list of rules is its own key.",
+  ),
+});
+export type PolicyChangeJson = Static<typeof POLICY_CHANGE>;
+
 export const PolicyPlanSchema = Type.Object({
+  changes: optionalList(POLICY_CHANGE, "Differences from the policy in force. Absent without `text`."),
   images: count("All images of the registry."),
   regions: Type.Array(
     Type.Object({

@@ -1,6 +1,7 @@
 /** Texts for `policy plan` results, shared by the CLI and the console. */
 import type {
   ExportPlanJson,
+  PolicyChangeJson,
   PolicyPlanJson,
   ReleaseRuleJson,
   RetentionPlanJson,
@@ -13,6 +14,28 @@ import { describeFreeze } from "../status/frozen-text.ts";
 import { NOT_MEASURED } from "../status/throughput.ts";
 
 type DeletedTags = NonNullable<RetentionPlanJson["rules"][number]["ofKeptImages"]>;
+
+const CHANGE_VERBS = { added: "adds", changed: "changes", removed: "removes" };
+const VALUE_LENGTH_MAX = 100;
+
+export const NO_CHANGES = "changes no rule";
+
+/** Returns, for example, `changes replication rule 1 (prod/**): writeConcern.regions from 2 to 3`. */
+export function describeChange({ kind, section, rule, keys }: PolicyChangeJson): string {
+  const details = keys.map(({ key, before, after }) => {
+    const values = kind === "changed" ? `from ${valueText(before)} to ${valueText(after)}` : valueText(before ?? after);
+    return rule === undefined ? values : `${key} ${values}`;
+  });
+  if (rule?.movedFrom !== undefined) details.unshift(`moved, was rule ${rule.movedFrom}`);
+  const subject = rule === undefined ? section : `${section} rule ${rule.number} (${rule.name})`;
+  return `${CHANGE_VERBS[kind]} ${subject}${details.length === 0 ? "" : `: ${details.join(", ")}`}`;
+}
+
+/** Leaves out a long value, such as a public key, whose beginning would not show what differs. */
+function valueText(value: unknown = "unset"): string {
+  const text = typeof value === "string" ? value : JSON.stringify(value);
+  return text.length > VALUE_LENGTH_MAX ? "…" : text;
+}
 
 /** Describes the tags that retention deletes from images that it keeps. The caller prefixes the rule's name. */
 export function describeDeletedTags({ tags, first: { name, tag, keptAs }, byKeepLast }: DeletedTags): string {

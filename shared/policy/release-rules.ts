@@ -9,7 +9,8 @@ import { regionsAllowedFor } from "./unsatisfiable-rules.ts";
 
 /**
  * Pairs each immutable rule with the replication rules that may apply to its tags. It compares globs, not existing
- * names. `regions` are those that store blobs, and `outdated` the members that keep no reservations.
+ * names, so complex globs may give a pair that no tag matches, or miss that a narrower `never` makes a tag final.
+ * `regions` are those that store blobs, and `outdated` the members that keep no reservations.
  */
 export function releaseRules(
   policy: Policy,

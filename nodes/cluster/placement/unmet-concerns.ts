@@ -40,9 +40,8 @@ export class UnmetConcerns {
   }
 
   /** As for a push, a region counts as reachable on a detour too. */
-  list(): readonly UnmetConcern[] {
+  list(policy = this.#deps.policy.current()): readonly UnmetConcern[] {
     const { self, map, paths } = this.#deps;
-    const policy = this.#deps.policy.current();
     const { regions } = map.ring;
     const reached = new Set([self.region, ...paths.reachable().map(({ nodeInfo }) => nodeInfo.region)]);
     const reachable = regions.filter((region) => reached.has(region));

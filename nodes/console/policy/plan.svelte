@@ -4,6 +4,7 @@
   import { pluralize, spacedDuration, spacedSize } from "../../../shared/format.ts";
   import {
     describeAuto,
+    describeChange,
     describeClockJump,
     describeCoverage,
     describeDeletedTags,
@@ -11,6 +12,7 @@
     describeExport,
     describeRelease,
     describeSpared,
+    NO_CHANGES,
   } from "../../../shared/policy/plan-text.ts";
   import Card from "../ui/card.svelte";
   import { shorten } from "../ui/format.ts";
@@ -33,6 +35,15 @@
 <Card title="Plan" hint="for {pluralize(plan.images, "image")}">
   {#if unreachable.length > 0}
     <p class="note warn">It excludes {unreachable.join(", ")}, which did not respond.</p>
+  {/if}
+  {#if plan.changes}
+    <div class="changes">
+      {#each plan.changes as change}
+        <p>It {describeChange(change)}.</p>
+      {:else}
+        <p>It {NO_CHANGES}.</p>
+      {/each}
+    </div>
   {/if}
   <table class="responsive">
     <thead>
@@ -146,3 +157,11 @@
     {@render children()}
   </div>
 </Card>
+
+<style>
+  .changes {
+    padding: 0.7rem var(--inset);
+    border-bottom: 1px solid var(--line);
+    overflow-wrap: anywhere;
+  }
+</style>

@@ -8,6 +8,7 @@ import { defined } from "../../../shared/defined.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { usesAuto } from "../../../shared/policy/evaluate.ts";
 import { explainPolicy, withAddedCopies } from "../../../shared/policy/explain.ts";
+import { policyChanges } from "../../../shared/policy/policy-changes.ts";
 import { releaseRules } from "../../../shared/policy/release-rules.ts";
 import { upstreamJson } from "../../../shared/policy/sections/upstreams.ts";
 import type { PolicyVersion } from "../../../shared/policy/stored-policy.ts";
@@ -54,7 +55,7 @@ export const POLICY_ROUTES: readonly Route[] = [
   }),
   longApiRoute(POLICIES_API.plan, {
     access: "manage",
-    summary: "What a policy would copy, remove and block; changes nothing",
+    summary: "What a policy would change, copy, remove and block; changes nothing",
     handle: async ({ json, signal }, { operations }, onProgress) => {
       const policy = await operations.applyPolicy.applicableOrCurrent(json.text);
       const { images, regions, unreachable } = await operations.copies.plan(policy, signal, onProgress);
@@ -64,7 +65,10 @@ export const POLICY_ROUTES: readonly Route[] = [
       const exports = await operations.planExports.run(policy, signal, onProgress);
       const { coverage, warnings } = await operations.countRuleCoverage(policy, signal, { onRead: onProgress });
       const follow = await operations.planFollow(policy, signal);
-      const refused = await operations.refusedPulls.warningsOf(operations.policy.current(), policy);
+      const current = operations.policy.current();
+      const refused = await operations.refusedPulls.warningsOf(current, policy);
+      const failing = operations.policyAlerts.failingPushes(policy);
+      const isCompared = json.text !== undefined && !current.isUnknown;
       const removedProtections = operations.applyPolicy.removedBy(policy);
       const releases = releaseRules(
         policy,
@@ -73,6 +77,7 @@ export const POLICY_ROUTES: readonly Route[] = [
       );
       const autoRegions = regions.map(({ region }) => region).filter((region) => usesAuto(policy, region));
       return {
+        ...(isCompared ? { changes: policyChanges(current.document, policy.document) } : {}),
         images,
         regions: [...regions],
         unreachable: [...unreachable],
@@ -85,7 +90,7 @@ export const POLICY_ROUTES: readonly Route[] = [
         ...(follow.length === 0 ? {} : { follow }),
         ...(coverage.length === 0 ? {} : { coverage }),
         removedProtections,
-        ...warningsJson([...refused, ...operations.applyPolicy.warningsOf(policy), ...warnings]),
+        ...warningsJson([...failing, ...refused, ...operations.applyPolicy.warningsOf(policy), ...warnings]),
       };
     },
   }),
@@ -139,7 +144,7 @@ export const POLICY_ROUTES: readonly Route[] = [
 ];
 
 async function apply(
-  { applyPolicy, countRuleCoverage, refusedPulls, policy: activePolicy }: Operations,
+  { applyPolicy, countRuleCoverage, policyAlerts, refusedPulls, policy: activePolicy }: Operations,
   request: ApplyPolicyRequest,
   signal: AbortSignal,
 ): Promise<PolicyAppliedJson> {
@@ -148,13 +153,14 @@ async function apply(
   const pending = [...(await applyPolicy.awaitMembers(signal))];
   const { coverage, warnings } = await countRuleCoverage(policy, signal, { tagsMsMax: APPLY_TAG_SCAN_MS_MAX });
   const refused = await refusedPulls.warningsOf(before, policy);
+  const failing = policyAlerts.failingPushes(policy);
   return {
     version,
     changed: isChanged,
     pending,
     ...(coverage.length === 0 ? {} : { coverage }),
     ...(removed.length === 0 ? {} : { removedProtections: removed }),
-    ...warningsJson([...refused, ...applyPolicy.warningsOf(policy, before), ...warnings]),
+    ...warningsJson([...failing, ...refused, ...applyPolicy.warningsOf(policy, before), ...warnings]),
   };
 }
 

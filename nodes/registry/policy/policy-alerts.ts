@@ -1,12 +1,14 @@
 /** Builds the alerts of `meridian status` on an unreadable policy, rules that cannot be met, and invalid globs. */
 
 import type { AlertJson, ClusterJson } from "../../../shared/api/cluster.ts";
+import type { PolicyWarningJson } from "../../../shared/api/policies.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { globProblem } from "../../../shared/glob/syntax.ts";
-import type { PolicyView } from "../../../shared/policy/policy.ts";
+import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { formatRule, ruleJson } from "../../../shared/policy/rule.ts";
 import {
   describeUnsatisfiable,
+  type UnmetConcern,
   type UnsatisfiableRule,
   unsatisfiableRules,
 } from "../../../shared/policy/unsatisfiable-rules.ts";
@@ -50,16 +52,19 @@ export class PolicyAlerts {
     };
   }
 
-  /** Leaves out the rules that are unsatisfiable even with every region, which have their own alert. */
+  /** Warns of the pushes that `policy` would fail at this node now. */
+  failingPushes(policy: Policy): PolicyWarningJson[] {
+    return this.#failingConcerns(policy, true).map(({ name, cause }) => ({
+      section: "replication",
+      message: `pushes under replication ${name} would fail now: ${cause}`,
+    }));
+  }
+
   failingWriteConcerns(isAdmin: boolean): readonly AlertJson[] {
-    const { placement, self } = this.#deps;
-    return placement.unmetConcerns.list().flatMap(({ rule, scope, allowed, unreachable }) => {
+    const failing = this.#failingConcerns(this.#deps.policy.current(), isAdmin);
+    return failing.map(({ rule, allowed, unreachable, name, cause }) => {
       const required = rule.writeConcern.regions;
-      if (allowed.length + unreachable.length < required) return [];
-      const part = scope.pattern === rule.match.pattern ? "" : ` to ${scope.pattern}`;
-      const name = isAdmin ? `${formatRule(ruleJson(rule))}${part}` : `rule ${rule.number}`;
       const missing = unreachable.join(", ");
-      const reach = allowed.length === 0 ? `none of ${missing}` : `${allowed.join(", ")} but not ${missing}`;
       // Regions that only this node cannot reach may be releasing among themselves.
       const condition =
         unreachable.length < required ? "" : "release there if they are running; only if they are not, ";
@@ -68,8 +73,27 @@ export class PolicyAlerts {
         severity: "critical",
         kind: "write-concern-failing",
         summary: `pushes under replication ${name} fail`,
-        cause: `its write concern needs ${required} regions, and ${self.node} reaches ${reach}`,
+        cause,
         advice: `bring back the ${unreachable.length === 1 ? "region" : "regions"} ${missing}${allowed.length === 0 ? "" : lower}`,
+      };
+    });
+  }
+
+  /** Leaves out the rules that are unsatisfiable even with every region, which have their own alert and warning. */
+  #failingConcerns(policy: Policy, isAdmin: boolean): readonly (UnmetConcern & { name: string; cause: string })[] {
+    const { placement, self } = this.#deps;
+    return placement.unmetConcerns.list(policy).flatMap((unmet) => {
+      const { rule, scope, allowed, unreachable } = unmet;
+      const required = rule.writeConcern.regions;
+      if (allowed.length + unreachable.length < required) return [];
+      const part = scope.pattern === rule.match.pattern ? "" : ` to ${scope.pattern}`;
+      const name = isAdmin ? `${formatRule(ruleJson(rule))}${part}` : `rule ${rule.number}`;
+      const missing = unreachable.join(", ");
+      const reach = allowed.length === 0 ? `none of ${missing}` : `${allowed.join(", ")} but not ${missing}`;
+      return {
+        ...unmet,
+        name,
+        cause: `its write concern needs ${required} regions, and ${self.node} reaches ${reach}`,
       };
     });
   }

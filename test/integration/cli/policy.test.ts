@@ -118,10 +118,49 @@ test.each(["", "---\n# nothing was rendered\n"])("the empty file %j is refused w
   expect((await meridian(`policy apply ${file}`)).exitCode).toBe(0);
 });
 
+test("a plan lists the rules that are added, changed and removed", async () => {
+  await put({ text: "replication: [{ match: a }, { match: b, copies: 1 }]" });
+  const input = "replication: [{ match: b, copies: 2 }]\nimmutable: [{ match: b }]";
+
+  expect((await meridian("policy plan -", { input })).out).toContain(
+    [
+      "changes replication rule 1 (b): copies from 1 to 2",
+      "removes replication rule 1 (a)",
+      "adds immutable rule 1 (b)\n",
+    ].join("\n"),
+  );
+  expect(JSON.parse((await meridian("policy plan - --format json", { input })).out).changes[0]).toEqual({
+    kind: "changed",
+    section: "replication",
+    rule: { number: 1, name: "b" },
+    keys: [{ key: "copies", before: 1, after: 2 }],
+  });
+  await put({ text: input });
+  expect((await meridian("policy plan -", { input: `${input} # same` })).out).toMatch(/^changes no rule\n/);
+  expect((await meridian("policy plan")).out).toMatch(/^REGION/);
+});
+
+const concernOf = (concern: string): TypedIn => ({ input: `replication: [{ match: "**", writeConcern: ${concern} }]` });
+
+test("a plan warns of no push while every region is up", async () => {
+  expect((await meridian("policy plan -", concernOf("{ regions: 3 }"))).out).not.toContain("would fail");
+});
+
 test("apply names the node that has not confirmed the new policy", async () => {
   await cluster.ap.stop();
 
   const applied = await meridian("policy apply -", { input: `${FIRST}# edited\n` });
 
   expect(applied).toMatchObject({ exitCode: 0, err: expect.stringMatching(/not confirmed by ap[\w-]*[:;]/) });
+});
+
+test("with a region down, plan and apply warn of the pushes that would fail now, and only of those", async () => {
+  const planned = async (concern: string): Promise<string> => (await meridian("policy plan -", concernOf(concern))).out;
+  const warning =
+    /! warning: pushes under replication rule 1 \(\*\*\) would fail now: its write concern needs 3 regions, and eu\S* reaches eu, us but not ap\n/;
+
+  await expect.poll(async () => await planned("{ regions: 3 }"), { timeout: 30_000 }).toMatch(warning);
+  expect(await planned("{ regions: 2 }")).not.toContain("would fail");
+  expect(await planned("{ regions: 3, onTimeout: degrade }")).not.toContain("would fail");
+  expect((await meridian("policy apply - --quiet", concernOf("{ regions: 3 }"))).err).toMatch(warning);
 });

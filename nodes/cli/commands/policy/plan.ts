@@ -11,10 +11,12 @@ import type { UpstreamJson } from "../../../../shared/api/upstreams.ts";
 import { formatDuration, formatSize, pluralize } from "../../../../shared/format.ts";
 import {
   describeAuto,
+  describeChange,
   describeCoverage,
   describeEstimate,
   describeExport,
   describeRelease,
+  NO_CHANGES,
 } from "../../../../shared/policy/plan-text.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
 import { type CliCommand, type ServerOptions, serverCommand } from "../../options.ts";
@@ -31,7 +33,7 @@ const COLUMNS = ["REGION", ...["IMAGES", "TO COPY", "DISK", "MIN. TIME", "TO REM
 
 export function definePlan(parent: CliCommand, session: Session): void {
   serverCommand(parent, "plan [file]")
-    .description("Show what a policy would copy and remove in each region, and what it would block. Changes nothing.")
+    .description("Show the rules that a policy changes, and what it would copy, remove and block. Changes nothing.")
     .examples([
       ["meridian policy plan policy.yaml", "what applying it would do"],
       ["meridian policy plan", "what the policy in force has still to do"],
@@ -53,7 +55,9 @@ export function policyPlanText(plan: PolicyPlanJson): string {
     formatSize(one.bytesToRemove),
     describeEstimate(one, formatDuration),
   ]);
+  const changes = plan.changes?.length === 0 ? [NO_CHANGES] : plan.changes?.map(describeChange);
   return [
+    ...(changes === undefined ? [] : [formatLines(changes)]),
     formatTable(COLUMNS, rows),
     ...(plan.coverage === undefined ? [] : [plan.coverage.map(coverageLine).join("")]),
     ...(plan.releases === undefined ? [] : [formatLines(plan.releases.map((one) => describeRelease(one, formatRule)))]),
