@@ -17,7 +17,7 @@ import type { OidcRefusal } from "./oidc-refusal.ts";
 import { isSameHash, PasswordHasher } from "./password-hasher.ts";
 import { ANONYMOUS_LOGIN, type Login, Principal, type PrincipalDeps } from "./principal.ts";
 import { verifySession } from "./session-password.ts";
-import { UnauthorizedError } from "./unauthorized-error.ts";
+import { invalidToken, UnauthorizedError } from "./unauthorized-error.ts";
 
 /** How long after an SSO login to wait for it to replicate here. It may then be lost, so a 401 prompts a new login. */
 const LOGIN_REPLICATION_MS_MAX = 5 * 60_000;
@@ -117,7 +117,7 @@ export class Authenticator {
     this.#deps.outcomes.requestSelfTest("accept-token");
     // After a rotation the client asks any neighbour for a new token, once, and must not get one of the old key.
     await this.#deps.accounts.loginReplication.wait();
-    throw new UnauthorizedError("the token is invalid, expired or revoked", "invalid_token");
+    throw invalidToken();
   }
 
   async #verifyCached(key: string, verify: () => Promise<Login | AuthFailure>): Promise<Principal | AuthFailure> {

@@ -2,7 +2,7 @@ import type { AccessKind } from "../../../shared/api/access.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Principal } from "./principal.ts";
-import { UnauthorizedError } from "./unauthorized-error.ts";
+import { invalidToken, UnauthorizedError } from "./unauthorized-error.ts";
 
 /**
  * The single authorization check. It never reads content, so a denial does not reveal whether a repository exists.
@@ -10,6 +10,8 @@ import { UnauthorizedError } from "./unauthorized-error.ts";
  */
 export function authorize(caller: Principal, access: AccessKind, repo: string | undefined): void {
   if (!isAllowed(caller, access, repo)) {
+    // The token was valid when the request arrived, but its key may have been rotated since.
+    if (caller.login?.keyId !== undefined && !caller.isValid()) throw invalidToken();
     if (!caller.isAuthenticated()) throw new UnauthorizedError("authentication required");
     const reason =
       access === "manage"

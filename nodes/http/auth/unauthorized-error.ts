@@ -15,3 +15,7 @@ export class UnauthorizedError extends RegistryError {
     this.right = right;
   }
 }
+
+export function invalidToken(): UnauthorizedError {
+  return new UnauthorizedError("the token is invalid, expired or revoked", "invalid_token");
+}

@@ -10,7 +10,7 @@ import type { Call, HandlerDeps, Route } from "./call.ts";
 import { publicOriginOf } from "./public-origin.ts";
 import type { RequestSource } from "./request-source.ts";
 
-type RefusedRequest = {
+export type RefusedRequest = {
   readonly request: IncomingMessage;
   readonly source: RequestSource;
   readonly route: Route | undefined;
@@ -19,6 +19,9 @@ type RefusedRequest = {
 
 /** Tools that tag, sign or combine images, and fail if one request is challenged twice. */
 export const SINGLE_CHALLENGE_AGENTS = /^(?:oras|notation|buildx)\b/;
+
+/** skopeo, podman, CRI-O and the other tools on the library containers/image. */
+export const CONTAINERS_IMAGE_AGENT = /^(?:skopeo|containers|libpod|buildah|cri-o|bootc)\//i;
 
 /** crane and the other tools on go-containerregistry, which scope each token to one operation. */
 export function isCrane(headers: Call["headers"]): boolean {
@@ -34,6 +37,7 @@ export function challengeHeader(
   { reason, right, message }: UnauthorizedError,
   exchange: RefusedRequest,
   deps: HandlerDeps,
+  overrides: Readonly<Record<string, string>> = {},
 ): Headers {
   const { request, source, route, params } = exchange;
   const extraActions = right === undefined ? preemptivePermissions(exchange) : [right];
@@ -47,7 +51,7 @@ export function challengeHeader(
     error_description:
       right === undefined ? undefined : message.replaceAll(NOT_IN_DESCRIPTION, "").slice(0, DESCRIPTION_LENGTH_MAX),
   });
-  const parameters = Object.entries(fields).map(([name, value]) => `${name}="${value}"`);
+  const parameters = Object.entries({ ...fields, ...overrides }).map(([name, value]) => `${name}="${value}"`);
   return { "WWW-Authenticate": `Bearer ${parameters.join(",")}` };
 }
 

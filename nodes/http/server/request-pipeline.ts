@@ -31,8 +31,8 @@ import { forwardToNamedNode } from "../forward/forward-command.ts";
 import { forwardIfBehind } from "../forward/forward-read.ts";
 import { authorizeHead } from "../oci/denied-head.ts";
 import type { Call, HandlerDeps, Route } from "../request/call.ts";
-import { challengeHeader } from "../request/challenge.ts";
 import { CoalescingRequest } from "../request/coalescing-request.ts";
+import { replyToUnauthorized } from "../request/invalid-token.ts";
 import { readJson, validatorOf } from "../request/json-body.ts";
 import { resolveImage } from "../request/parse-image.ts";
 import { expectLocalIfRequired, expectWriteAllowed } from "../request/read-only.ts";
@@ -41,7 +41,7 @@ import type { RequestSources } from "../request/request-source.ts";
 import { expectSameOrigin } from "../request/same-origin.ts";
 import { parseTarget, type Target } from "../request/target.ts";
 import { validateHead } from "../request/validate-head.ts";
-import { type Reply, withHeaders } from "../response/reply.ts";
+import type { Reply } from "../response/reply.ts";
 import { HttpError, replyToError } from "../response/reply-error.ts";
 import { TOKEN_ROUTES } from "../site/token-routes.ts";
 import type { Inbox } from "../tls/inbox.ts";
@@ -89,9 +89,11 @@ export class RequestPipeline {
     app.setErrorHandler(async (error, request, reply) => {
       reply.hijack();
       const exchange = exchangeOf(request);
-      const challenge =
-        error instanceof UnauthorizedError ? challengeHeader(error, exchange, this.#deps.handlerDeps) : {};
-      await this.responder.send(exchange, withHeaders(replyToError(error), challenge), error);
+      const refusal =
+        error instanceof UnauthorizedError
+          ? replyToUnauthorized(error, exchange, this.#deps.handlerDeps)
+          : replyToError(error);
+      await this.responder.send(exchange, refusal, error);
     });
     this.#deps.router.register(app, async (request, reply) => {
       const handling = this.#handle(request);

@@ -15,7 +15,8 @@ import { jsonReply, type Reply } from "../response/reply.ts";
 /** The lifetime can be long, because a revocation applies to issued tokens at once. */
 const LIFETIME_MS = 3_600_000;
 const FORM_BYTES_MAX = 32 * 1024;
-const PULL_SCOPE = /^repository:[^:]+:pull$/;
+/** The action `key-…` allows nothing: see `request/invalid-token.ts`. */
+const PULL_SCOPE = /^repository:[^:]+:pull(?:,key-[\w-]+)?$/;
 
 export const TOKEN_ROUTES: readonly Route[] = [
   { method: "GET", path: "/token", access: "none", handle: getToken },
