@@ -7,8 +7,9 @@ import { isInCluster } from "../../../shared/cluster/member.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
-import { allowedRegions, bansRegion } from "../../../shared/policy/evaluate.ts";
+import { allowedRegions, bansRegion, neverRuleFor } from "../../../shared/policy/evaluate.ts";
 import { expectPolicyKnown, type PolicyView } from "../../../shared/policy/policy.ts";
+import { formatRule, ruleJson } from "../../../shared/policy/rule.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
 
@@ -32,15 +33,17 @@ export class Residency {
 
   /** @throws {RegistryError} `DENIED` with the regions that serve `repo`, unless this node's region is one of them. */
   expectAllowed(repo: RepositoryName): void {
-    if (this.allows(repo)) return;
     const { metadata, membership, policy } = this.#deps;
-    expectPolicyKnown(policy.current());
     const { region } = metadata.self;
+    const rule = neverRuleFor(policy.current(), repo, region);
+    if (rule === undefined) return;
+    expectPolicyKnown(policy.current());
     const known = membership.members().flatMap((member) => (isInCluster(member.status) ? [member.region] : []));
     const regions = allowedRegions(policy.current(), repo, [...new Set(known)].toSorted());
     const instead = regions.length === 0 ? "no region serves it" : `it is served in ${regions.join(", ")}`;
-    const message = `the replication policy does not allow ${repo} in region ${region}; ${instead}`;
-    throw new RegistryError("DENIED", { repository: repo, region, regions }, { message });
+    const message = `${formatRule(ruleJson(rule))} of the replication policy does not allow ${repo} in region ${region}; ${instead}`;
+    const hint = regions.length === 0 ? "have the rule changed" : `use a node in ${regions.join(" or ")}`;
+    throw new RegistryError("DENIED", { repository: repo, region, regions, hint }, { message });
   }
 
   /** `wantedFor` is the requesting repository. It matters while no manifest there names the blob. */

@@ -17,6 +17,7 @@ import { versionHeader } from "../request/meridian-headers.ts";
 import { allowsRange, entityTagOf, evaluateConditions, preconditionFailed } from "../response/entity-tag.ts";
 import { type Body, emptyReply, type Headers, type Reply, withHeaders } from "../response/reply.ts";
 import { replyToError } from "../response/reply-error.ts";
+import { blobHeadError } from "./denied-head.ts";
 import { isOllama, withOllamaLocation } from "./ollama.ts";
 import { isInspecting, isTraffic } from "./read-purpose.ts";
 
@@ -95,7 +96,9 @@ function headReply({ size, source }: BlobStat, digest: Digest): Reply {
 export async function headBlob(call: Call, { operations }: HandlerDeps): Promise<Reply> {
   const repo = parseRepositoryName(pathParam(call, "name"));
   const digest = parseDigest(pathParam(call, "digest"));
-  const stat = await operations.headBlob.run(repo, digest, call.signal);
+  const stat = await operations.headBlob.run(repo, digest, call.signal).catch((cause: unknown) => {
+    throw blobHeadError(cause, call);
+  });
   switch (evaluateConditions(call.headers, digest)) {
     case "failed":
       throw preconditionFailed(digest);

@@ -7,8 +7,12 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import { authorize } from "../auth/authorize.ts";
 import type { Principal } from "../auth/principal.ts";
 import type { Call, Route } from "../request/call.ts";
+import { CONTAINERS_IMAGE_AGENT, isCrane } from "../request/challenge.ts";
 import { formatWarning } from "../response/reply.ts";
 import { HttpError } from "../response/reply-error.ts";
+import { CONTAINERD_AGENT } from "./pusher.ts";
+
+const HELM_AGENT = /^Helm\//;
 
 type Head = Pick<Call, "params" | "headers"> & { readonly route: Route; readonly caller: Principal };
 
@@ -17,14 +21,26 @@ export function authorizeHead(head: Head): void {
   try {
     authorize(head.caller, head.route.access, head.params.get("name"));
   } catch (cause) {
-    if (!(cause instanceof RegistryError) || cause.code !== "DENIED") throw cause;
-    const headers = { Warning: formatWarning(cause.message), "Cache-Control": "no-store" };
-    throw new HttpError("DENIED", undefined, {
-      message: cause.message,
-      status: precedesPush(head) ? 404 : 403,
-      headers,
-    });
+    throw explainDenial(cause, precedesPush(head));
   }
+}
+
+/** Returns the error for the HEAD of a blob that failed with `cause`, for example because its region is `never`. */
+export function blobHeadError(
+  cause: unknown,
+  { caller: { login }, headers }: Pick<Call, "caller" | "headers">,
+): unknown {
+  // Without a token, no scope shows the purpose. These clients read blobs by GET alone.
+  const agent = headers["user-agent"] ?? "";
+  const isPushTool = isCrane(headers) || CONTAINERS_IMAGE_AGENT.test(agent) || CONTAINERD_AGENT.test(agent);
+  const isPush = login?.scopes === undefined ? isPushTool : login.isForPush === true;
+  return explainDenial(cause, isPush || HELM_AGENT.test(agent));
+}
+
+function explainDenial(cause: unknown, isPush: boolean): unknown {
+  if (!(cause instanceof RegistryError) || cause.code !== "DENIED") return cause;
+  const headers = { Warning: formatWarning(cause.message), "Cache-Control": "no-store" };
+  return new HttpError("DENIED", undefined, { message: cause.message, status: isPush ? 404 : 403, headers });
 }
 
 /**
@@ -34,6 +50,6 @@ export function authorizeHead(head: Head): void {
 function precedesPush({ route, caller, params, headers }: Head): boolean {
   const isBlob = route.path.endsWith("/blobs/<digest>");
   // Helm pulls by GET, and does not always ask for `push` before its first upload.
-  if (headers["user-agent"]?.startsWith("Helm/") === true) return isBlob || isDigest(params.get("reference") ?? "");
+  if (HELM_AGENT.test(headers["user-agent"] ?? "")) return isBlob || isDigest(params.get("reference") ?? "");
   return isBlob && caller.login?.isForPush === true;
 }

@@ -32,7 +32,7 @@ import { isInspecting } from "./read-purpose.ts";
 
 const RESOLVE_ACCEPT = [DOCKER_MANIFEST, DOCKER_MANIFEST_LIST, OCI_IMAGE_MANIFEST, OCI_IMAGE_INDEX, "*/*"].join(", ");
 const PUSH_ACCEPT = /^application\/[^,]+, \*\/\*$/;
-const CONTAINERD_AGENT = /containerd|buildkit|buildx|nerdctl|^docker\//;
+export const CONTAINERD_AGENT = /containerd|buildkit|buildx|nerdctl|^docker\//;
 
 /** `digest` is that of the manifest that the HEAD has found, or `undefined` before it is looked up. */
 type HeadTarget = { readonly repo: RepositoryName; readonly reference: Reference; readonly digest: Digest | undefined };

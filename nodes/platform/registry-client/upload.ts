@@ -116,7 +116,9 @@ async function appearsWithin(waitMs: number, upload: Upload, signal: AbortSignal
 async function blobExists({ blobs, descriptor, expect }: Upload): Promise<boolean> {
   const request = { method: "HEAD", url: new URL(`./${descriptor.digest}`, blobs) } as const;
   const response = await expect(request, [200, 403, 404]);
-  if (response.status === 403 && !isRefusedByStorage(request, response)) throw await failureOf(request, response);
+  // Meridian refuses the upload too, and that response has a body with the reason and a hint.
+  const isFinal = response.status === 403 && !isRefusedByStorage(request, response) && !isFromMeridian(response);
+  if (isFinal) throw await failureOf(request, response);
   response.discard();
   return response.status === 200 && !isWebPage(response);
 }
