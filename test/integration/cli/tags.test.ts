@@ -39,6 +39,24 @@ test("rollback goes to the previous manifest or a named one, and restores a remo
   expect((await meridian("digest back:live")).out).toBe(`${b.digest}\n`);
 });
 
+test("rollback --to takes a tag of the repository, unless it reads as a digest", async () => {
+  for (const tag of ["v1", "abc123", "abc1234"]) await client.pushManifest("named", tag, a);
+  await client.pushManifest("named", "stable", b);
+
+  expect(await meridian("rollback named:stable --to abc1234")).toMatchObject({
+    exitCode: 3,
+    err: expect.stringContaining("a digest that starts with abc1234"),
+  });
+  expect((await meridian("rollback named:stable --to v2")).exitCode).toBe(3);
+  for (const to of ["other:v1", "sha256:v1"])
+    expect((await meridian(`rollback named:stable --to ${to}`)).exitCode).toBe(2);
+  expect((await meridian("digest named:stable")).out).toBe(`${b.digest}\n`);
+  for (const tag of ["v1", "abc123"]) {
+    expect((await meridian(`rollback named:stable --to ${tag}`)).out).toContain(`/named:stable@${a.digest}\n`);
+  }
+  expect((await meridian("digest named:stable")).out).toBe(`${a.digest}\n`);
+});
+
 test("digest --at answers from the history", async () => {
   await client.pushManifest("past", "live", a);
   const [first = ""] = /^\d\S+/m.exec((await meridian("history past:live")).out) ?? [];

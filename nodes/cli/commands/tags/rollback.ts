@@ -1,15 +1,19 @@
 import { InvalidArgumentError } from "commander";
 import { TAGS_API } from "../../../../shared/api/tags.ts";
 import { isJsonObject } from "../../../../shared/encoding/json.ts";
-import { parseDigest } from "../../../../shared/oci/digest.ts";
+import { type Digest, parseDigest } from "../../../../shared/oci/digest.ts";
+import { isTag } from "../../../../shared/oci/reference.ts";
+import { byTag } from "../../../platform/registry-client/registry-client.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { findImageWithApi } from "../../remote/find-server.ts";
-import { findImage, nameWithDigest } from "../../remote/registry-image.ts";
+import { findImage, nameWithDigest, type RegistryImage } from "../../remote/registry-image.ts";
 import { withRetryHint } from "../../remote/retry-hint.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
+
+const DIGEST_OR_PREFIX = /^(?:sha\d+:)?[0-9a-f]{7,}$/;
 
 type RollbackOptions = OutputOptions & HttpOptions & { readonly to?: string };
 
@@ -18,9 +22,14 @@ export function define(program: CliCommand, session: Session): void {
     .description(
       "Point a tag back at the manifest that it had before, in all regions, or restore a removed tag. A second rollback undoes the first.",
     )
-    .option("--to <digest>", "go to this manifest; the short form that meridian history prints will do", digestArgument)
+    .option(
+      "--to <digest|tag>",
+      "go to this manifest, or to that of another tag of the repository; 7 or more hex digits are read as a short digest",
+      targetArgument,
+    )
     .examples([
       ["meridian rollback 127.0.0.1:5001/hello:stable", "undo the last move"],
+      ["meridian rollback 127.0.0.1:5001/hello:stable --to v1.4", "go to the image of a release"],
       [
         "meridian rollback 127.0.0.1:5001/hello:stable --to sha256:…",
         "go further back, or choose one side of a conflict",
@@ -29,11 +38,10 @@ export function define(program: CliCommand, session: Session): void {
     .action(async (text: string, options: RollbackOptions) => {
       const { client, image } = await findImageWithApi(text, options, session);
       if (!image.hasReference || image.reference.kind !== "tag") {
-        const hint = "write NAME:TAG, and give a digest with --to";
+        const hint = "write NAME:TAG, and give a digest or another tag with --to";
         throw new CliError({ exitCode: EXIT.usage, what: "only a tag can be rolled back", where: text, hint });
       }
-      const to =
-        options.to === undefined ? undefined : (await findImage(`${text}@${options.to}`, options, session)).name.digest;
+      const to = await findTarget(text, image, options, session);
       const params = { name: image.repo, tag: image.reference.tag };
       // Never retry: after a write concern timeout (503) the rollback has applied, and a second would undo it.
       const call = { params, json: { to }, attemptsMax: 1, isAtMostOnce: to === undefined };
@@ -50,6 +58,18 @@ export function define(program: CliCommand, session: Session): void {
     });
 }
 
+async function findTarget(
+  text: string,
+  { client, repo }: RegistryImage,
+  options: RollbackOptions,
+  session: Session,
+): Promise<Digest | undefined> {
+  const { to } = options;
+  if (to === undefined) return undefined;
+  if (isTag(to) && !DIGEST_OR_PREFIX.test(to)) return (await client.resolve(repo, byTag(to), session.signal)).digest;
+  return (await findImage(`${text}@${to}`, options, session)).name.digest;
+}
+
 /** Reads the tag's new digest from a write concern error, the only error with these fields. */
 function movedTo(detail: unknown): string | undefined {
   return isJsonObject(detail) && "required" in detail ? String(detail["digest"]) : undefined;
@@ -61,7 +81,7 @@ function retryHint(image: string, target: string | undefined): string {
     : `a rollback without --to could undo this one; this is safe to repeat: meridian rollback ${image} --to ${target}`;
 }
 
-function digestArgument(text: string): string {
-  if (/^(?:sha\d+:)?[0-9a-f]{7,}$/.test(text)) return text;
-  throw new InvalidArgumentError("Write a digest, such as sha256:3f5a9c0e71b2.");
+function targetArgument(text: string): string {
+  if (DIGEST_OR_PREFIX.test(text) || isTag(text)) return text;
+  throw new InvalidArgumentError("Write a digest, such as sha256:3f5a9c0e71b2, or a tag without its repository.");
 }
