@@ -6,6 +6,7 @@ import type { FrontStatus } from "../../../cluster-sim/lab/front/front.ts";
 import { LAB_COMMANDS } from "../../../cluster-sim/lab/lab-command.ts";
 import { WAN } from "../../../cluster-sim/lab/network.ts";
 import { packageFile } from "../../../shared/package-files.ts";
+import { whyConsoleIsMissing } from "../../http/site/console-build.ts";
 import { shellWord } from "../terminal/shell-word.ts";
 import { LabAccess } from "./lab-access.ts";
 import { describeBackends } from "./lab-status-text.ts";
@@ -103,7 +104,9 @@ function balancerLines(fronts: readonly FrontStatus[], access: LabAccess): reado
 }
 
 function consoleLine([first]: readonly Node[], access: LabAccess): string {
-  return `  console  ${first === undefined ? "" : access.urlOf(first.registry).href}`;
+  const url = first === undefined ? "" : access.urlOf(first.registry).href;
+  const missing = whyConsoleIsMissing();
+  return `  console  ${url}${missing === undefined ? "" : ` (${missing})`}`;
 }
 
 function nextCommands(registry: string | undefined, access: LabAccess): readonly string[] {

@@ -5,14 +5,10 @@
 import { hash } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { packageFile } from "../../../shared/package-files.ts";
 import { type Call, getAndHead, headerOf, pathParam } from "../request/call.ts";
 import { bytesReply, emptyReply, type Reply } from "../response/reply.ts";
-
-/** The launcher sets the variable when it has built the console outside the package. */
-const DIRECTORY = process.env["MERIDIAN_CONSOLE_DIR"] ?? fileURLToPath(packageFile("nodes/console/dist"));
+import { CONSOLE_DIRECTORY } from "./console-build.ts";
 
 const CONTENT_TYPES = new Map([
   ["index.html", "text/html; charset=utf-8"],
@@ -49,7 +45,7 @@ export async function consoleFile(name: string, call: Call): Promise<Reply | und
   const contentType = CONTENT_TYPES.get(name);
   if (contentType === undefined) return undefined;
   const isGzip = /\bgzip\b(?!\s*;\s*q=0(?!\.0*[1-9]))/.test(headerOf(call, "accept-encoding") ?? "");
-  const bytes = await readFile(join(DIRECTORY, isGzip ? `${name}.gz` : name)).catch(() => undefined);
+  const bytes = await readFile(join(CONSOLE_DIRECTORY, isGzip ? `${name}.gz` : name)).catch(() => undefined);
   if (bytes === undefined) return undefined;
 
   const headers = {

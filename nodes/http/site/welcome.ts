@@ -2,6 +2,7 @@ import { SSO_RETURN_PATH } from "../../../shared/api/endpoint.ts";
 import { type Call, getAndHead, type HandlerDeps } from "../request/call.ts";
 import { publicOriginOf } from "../request/public-origin.ts";
 import { type Reply, textReply, withHeaders } from "../response/reply.ts";
+import { whyConsoleIsMissing } from "./console-build.ts";
 import { consoleFile } from "./console-files.ts";
 
 export const WELCOME_ROUTES = ["/", SSO_RETURN_PATH].flatMap((path) =>
@@ -17,6 +18,7 @@ async function welcome(call: Call, deps: HandlerDeps): Promise<Reply> {
 function welcomeText(call: Call, deps: HandlerDeps): Reply {
   const { self } = deps;
   const { host } = publicOriginOf(call, deps);
+  const missing = whyConsoleIsMissing();
   return textReply(
     200,
     [
@@ -25,6 +27,7 @@ function welcomeText(call: Call, deps: HandlerDeps): Reply {
       `  meridian push sample:hello ${host}/hello:v1`,
       `  meridian replication ${host}/hello:v1`,
       "",
+      ...(missing === undefined ? [] : [`The web console is ${missing}.`, ""]),
     ].join("\n"),
   );
 }

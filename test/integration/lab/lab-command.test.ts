@@ -42,9 +42,13 @@ describe("meridian lab", () => {
   function run(
     words: readonly string[],
     input = "",
+    more: NodeJS.ProcessEnv = {},
   ): { readonly child: ChildProcessByStdio<Writable, Readable, Readable>; readonly ended: Promise<Ended> } {
     const env = { ...process.env, MERIDIAN_LAB_STATE: join(folder, "lab.json"), NODE_NO_WARNINGS: "1", TMPDIR: folder };
-    const child = spawn(process.execPath, [MAIN, "lab", ...words], { env, stdio: ["pipe", "pipe", "pipe"] });
+    const child = spawn(process.execPath, [MAIN, "lab", ...words], {
+      env: { ...env, ...more },
+      stdio: ["pipe", "pipe", "pipe"],
+    });
     children.push(child);
     child.stdin.end(input);
     const ended = (async () => {
@@ -73,6 +77,7 @@ describe("meridian lab", () => {
 
     expect(code).toBe(0);
     expect(out).toContain("push sample:hello 127.0.0.1:");
+    expect(out).not.toContain("make console");
     expect(err).toContain("eu is partitioned from us\n");
     expect(err).toContain('"nonsense" is not a lab command (help lists the commands)\n');
     expect(err).toContain("the network is restored\n");
@@ -104,6 +109,16 @@ describe("meridian lab", () => {
     await eventually(async () => await Promise.resolve(!pids.some(isAlive)));
     expect(await readdir(folder)).toEqual([]);
     expect((await run(["down"]).ended).code).toBe(8);
+  });
+
+  test("up and the welcome page name make console where the console is not built", async () => {
+    const words = ["up", "--detach", "--port-base", "0", "--regions", "eu"];
+    const { out } = await run(words, "", { MERIDIAN_CONSOLE_DIR: folder }).ended;
+    const url = /console +(\S+)/.exec(out)?.[1] ?? "";
+    const page = await (await fetch(url, { headers: { accept: "text/html" } })).text();
+    await run(["down"]).ended;
+
+    for (const shown of [out, page]) expect(shown).toContain("not built: run make console");
   });
 
   test("up stops cleanly on SIGINT, and at once on a second one, and leaves nothing behind either way", async () => {
