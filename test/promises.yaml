@@ -3,6 +3,11 @@
 accounts:
   Permissions are checked:
     - integration/accounts/login: from one region works in another
+  A running pull outlasts:
+    - integration/accounts/key-rotation: by skopeo
+    - integration/accounts/key-rotation: by Docker
+    - integration/accounts/key-rotation: by containerd's daemon
+    - integration/accounts/key-rotation: the old key ends at once
   Every node checks passwords:
     - integration/accounts/login: a node that reaches no other
     - simulation/accounts/login-replication: a cut delays tokens only for seconds
@@ -138,6 +143,13 @@ pipelines:
 policy:
   A file with a mistake:
     - integration/cli/policy: a mistake gets its line
+  "`plan` and `apply` warn":
+    - integration/cli/policy: with a region down, plan and apply warn
+  A push into a `never` region:
+    - integration/accounts/never-push: in meridian
+    - integration/accounts/never-push: in crane
+    - integration/accounts/never-push: in skopeo
+    - integration/accounts/never-push: in Docker
   A push that has met:
     - simulation/placement/availability: a signed image under a write concern
   On a healthy link:
@@ -160,11 +172,6 @@ policy:
   A partitioned node:
     - simulation/placement/availability: a partitioned node obeys
     - integration/cli/policy: apply names the node that has not confirmed
-  The mode:
-    - simulation/placement/auto: three unpulled copies stop it
-    - simulation/placement/auto: builds are not copied
-  When `traffic` suggests:
-    - simulation/blobs/traffic: advice against eager names
 production:
   When a node dies:
     - e2e/guides/production: serves a release through the proxy after

@@ -2,7 +2,9 @@
  * The signing keys of the OIDC issuers that are found by discovery. Every node fetches them ahead and stores them,
  * because clients may fail over to it, or it may restart, while an issuer is down. Stored keys are used only after a
  * fetch has failed, and a changed key set is stored as part of its fetch, so that a restart does not revive a key that
- * the issuer has withdrawn. The worker repeats a write that the disk has refused.
+ * the issuer has withdrawn. The worker repeats a write that the disk has refused, also when the node stops, and logins
+ * use the new keys meanwhile. Only a node that restarts before that write, while the issuer is down, uses the keys
+ * that it stored last, which may include a withdrawn one, until the issuer answers or their day ends.
  */
 
 import { isSecureUrl } from "../../../shared/auth/secure-url.ts";
