@@ -55,7 +55,7 @@ async function rotationsDuring(pull: (through: Pull) => Promise<unknown>): Promi
       request.pipe(forwarded);
     };
     if (stage === false) forward();
-    else void rotations.getOrInsertComputed(stage, rotate).then(forward);
+    else rotations.getOrInsertComputed(stage, rotate).then(forward, () => response.destroy());
   });
   const port = await reservedPort();
   await once(proxy.listen(port, "127.0.0.1"), "listening");

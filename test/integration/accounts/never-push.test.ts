@@ -64,7 +64,8 @@ test.for([
 
 test("with accounts, the token's scope tells a push from a pull", needs("crane"), async () => {
   await using node = await startSecuredNode();
-  await using _other = await startSecuredNode({ seed: node });
+  await using ap = await startSecuredNode({ seed: node });
+  await expect.poll(async () => (await ap.client.get("/v2/")).status).toBe(401);
   const text = 'replication: [{ match: "bank/**", regions: { ap: eager, "*": never } }]';
   await expect.poll(async () => (await node.admin.api("PUT", "policies", { text })).status).toBe(200);
   const auths = { [node.registry]: { auth: node.admin.authorization.replace("Basic ", "") } };

@@ -129,7 +129,7 @@ test("a plan lists the rules that are added, changed and removed", async () => {
       "adds immutable rule 1 (b)\n",
     ].join("\n"),
   );
-  expect(JSON.parse((await meridian("policy plan - --format json", { input })).out).changes[0]).toEqual({
+  expect(JSON.parse((await meridian("policy plan - --format json", { input })).out)).toHaveProperty("changes.0", {
     kind: "changed",
     section: "replication",
     rule: { number: 1, name: "b" },

@@ -48,8 +48,9 @@ test("rollback --to takes a tag of the repository, unless it reads as a digest",
     err: expect.stringContaining("a digest that starts with abc1234"),
   });
   expect((await meridian("rollback named:stable --to v2")).exitCode).toBe(3);
-  for (const to of ["other:v1", "sha256:v1"])
+  for (const to of ["other:v1", "sha256:v1"]) {
     expect((await meridian(`rollback named:stable --to ${to}`)).exitCode).toBe(2);
+  }
   expect((await meridian("digest named:stable")).out).toBe(`${b.digest}\n`);
   for (const tag of ["v1", "abc123"]) {
     expect((await meridian(`rollback named:stable --to ${tag}`)).out).toContain(`/named:stable@${a.digest}\n`);

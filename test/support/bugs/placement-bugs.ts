@@ -49,7 +49,7 @@ export const PLACEMENT_BUGS = [
     name: "accept pushes in a region that is never",
     breaks: "never is obeyed",
     file: "nodes/cluster/transfer/residency.ts",
-    correct: "if (this.allows(repo)) return;",
+    correct: "if (rule === undefined) return;",
     wrong: "return;",
     scenario: "policies",
   },
