@@ -94,8 +94,8 @@ test.each([
   expect(readPolicy(text, REGIONS).kind).toBe("valid");
 });
 
-test.each(["policy.md", "tags.md"])("the examples in docs/reference/%s are valid", async (page) => {
-  const text = await readFile(new URL(`../../../../docs/reference/${page}`, import.meta.url), "utf8");
+test.each(["policy.md", "reference/tags.md"])("the examples in docs/%s are valid", async (page) => {
+  const text = await readFile(new URL(`../../../../docs/${page}`, import.meta.url), "utf8");
   const kinds = [...text.matchAll(/```yaml\n(.*?)```/gs)].map(([, example = ""]) => readPolicy(example, REGIONS).kind);
 
   expect(new Set(kinds)).toEqual(new Set(["valid"]));
