@@ -61,6 +61,7 @@ steps:
   expect(result.steps.map(({ isMet }) => isMet)).toEqual([true, true, true, true, true, false]);
   expect(result.lost.map(({ image }) => image)).toEqual(pushedToEu);
   for (const text of [err, html]) expect(text).toContain(pushedToEu[0]);
+  expect(html).toContain(`${pushedToEu.length} under replication rule 1 (**)`);
   expect(html).toContain("&lt;b&gt;single copies");
   expect(html).not.toMatch(/<b>|<script|src=|href=|NaN/);
 });
@@ -74,7 +75,7 @@ steps:
   - { at: 2s, load: stop }
   - { expect: availability, atLeast: 100% }
   - { expect: convergence }
-  - { cut: eu us --refuse }
+  - { cut: eu --refuse }
   - { pulls: 10/s }
   - { after: 3s, pulls: stop }
   - { expect: availability, of: pulls, atLeast: 100% }
@@ -93,6 +94,7 @@ steps:
   ]);
   expect(err).toMatch(new RegExp(`^pull +${count} +no path to any holder$`, "m"));
   expect(html).toContain(`<td>${count}</td><td>no path to any holder</td>`);
+  for (const text of [err, html]) expect(text).toContain(`not counted: ${count} failed (no path to any holder)`);
 });
 
 test("`from` counts what a region's clients saw while it was dead, apart from the requests at the nodes", async () => {
@@ -195,7 +197,7 @@ steps:
     new Set(["prod/app:v* eu", "prod/app:v* us", "eu-only/job-*:latest eu"]),
   );
   const prod = pushed.filter((text) => text.startsWith("prod/")).length;
-  expect([exitCode, result.rules]).toEqual([
+  expect([exitCode, result.rules]).toMatchObject([
     0,
     [
       { section: "replication", rule: { number: 1, match: "eu-only/**" }, images: pushed.length - prod },
@@ -204,6 +206,6 @@ steps:
       { section: "immutable", rule: { number: 1, match: "prod/**", tags: "v*" }, images: prod },
     ],
   ]);
-  expect(err).toMatch(/^immutable rule 1 \(prod\/\*\*:v\*\) +\d+$/m);
+  expect(err).toMatch(/^immutable rule 1 \(prod\/\*\*:v\*\) +\d+ +0 +0 +0ms$/m);
   for (const text of [err, html]) expect(text).toContain("the drill has not exercised replication rule 2 (ci/**)");
 });

@@ -124,6 +124,19 @@ describe("a lab", () => {
     await expect.poll(async () => await client.isStored([us], image, limit)).toBe(true);
   });
 
+  test("isolates a node that `cut` names alone, also from its own region, but not a whole lab", async () => {
+    const lab = await start({ regions: ["eu:2", "us"], latencies: "none" });
+    const cutsAfter = async (words: readonly string[], on = lab): Promise<readonly string[]> => {
+      await on.heal();
+      await performLabCommand(parseLabCommand(words), on, new Load(on, createLoadClient()));
+      return on.links().flatMap(({ source, target, isCut }) => (isCut ? [`${source} ${target}`] : []));
+    };
+
+    expect(await cutsAfter(["cut", "eu"])).toEqual(["eu-1 us-1", "eu-2 us-1", "us-1 eu-1", "us-1 eu-2"]);
+    expect(await cutsAfter(["cut", "eu-1", "--one-way"])).toEqual(["eu-1 eu-2", "eu-1 us-1"]);
+    await expect(cutsAfter(["cut", "eu"], single)).rejects.toThrow("the lab has no node besides eu");
+  });
+
   test("restarts a node that is cut off, which is ready and takes pushes", async () => {
     const lab = pair;
     const load = new Load(lab, createLoadClient());

@@ -60,6 +60,7 @@ export async function type(
 export async function typeDrill(
   drill: object,
   { lab, load, folder }: { readonly lab: Lab; readonly load: Load; readonly folder: string },
+  format?: "json",
 ): Promise<Typed> {
   const file = join(folder, "drill.yaml");
   await writeFile(file, JSON.stringify(drill));
@@ -67,7 +68,7 @@ export async function typeDrill(
   try {
     const environment = { MERIDIAN_LAB_STATE: join(folder, "lab.json") };
     await writeLabState(environment, { pid: process.pid, control: control.address, nodes: lab.nodes });
-    return await type(["lab", "drill", file], { environment });
+    return await type(["lab", "drill", file, ...(format === undefined ? [] : ["--format", format])], { environment });
   } finally {
     await control.close();
   }

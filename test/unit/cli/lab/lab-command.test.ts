@@ -8,6 +8,7 @@ function parse(line: string): unknown {
 
 describe("the commands of the lab prompt", () => {
   test.each([
+    ["cut eu", { kind: "cut", one: "eu", others: [], how: "silent" }],
     ["cut eu us", { kind: "cut", one: "eu", others: ["us"], how: "silent" }],
     ["cut eu us ap", { kind: "cut", one: "eu", others: ["us", "ap"], how: "silent" }],
     ["cut eu us --one-way", { kind: "cut", one: "eu", others: ["us"], how: "one-way" }],
@@ -38,7 +39,7 @@ describe("the commands of the lab prompt", () => {
   test.each([
     ["", '"" is not a lab command'],
     ["cutt eu us", '"cutt" is not a lab command'],
-    ["cut eu", "write: cut A B"],
+    ["cut", "write: cut A"],
     ["cut eu us --one-way --refuse", "not both"],
     ["cut eu us --twice", "not --twice"],
     ["reset eu", "write: reset A B"],

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { Load, type LoadClient, type LoadImage, type OneImageClient } from "../../../../cluster-sim/lab/load.ts";
 import type { FailureCause, RequestRecord } from "../../../../cluster-sim/lab/request-log.ts";
-import { DEFAULT_POLICY, type Policy } from "../../../../shared/policy/policy.ts";
+import { type Policy, parsePolicy } from "../../../../shared/policy/policy.ts";
 import { linksOf, nodeAt } from "../../../support/fixtures/lab-nodes.ts";
 
 const LOST_AFTER_MS = 300;
@@ -12,6 +12,7 @@ class Archive implements LoadClient {
   maySpread = true;
   mayPush = true;
   mayPull = true;
+  isExpired = false;
   /** The nodes that say that they store the blobs. */
   holders: readonly string[] = [];
   readonly causeOf = (): FailureCause => "http-503";
@@ -31,8 +32,12 @@ class Archive implements LoadClient {
     return await Promise.resolve(registries.some((registry) => this.holders.includes(registry)));
   }
 
+  async deletedByRetentionAt(): Promise<number | undefined> {
+    return await Promise.resolve(this.isExpired ? 1 : undefined);
+  }
+
   async policy(): Promise<Policy> {
-    return await Promise.resolve(DEFAULT_POLICY);
+    return await Promise.resolve(parsePolicy({ retention: [{ match: "**", keepLast: 1 }] }));
   }
 
   connect(): OneImageClient {
@@ -79,6 +84,17 @@ describe("the record of a load", () => {
     await expect.poll(() => load.counters().pending).toBe(0);
     const { acknowledged, lost } = load.counters();
     expect(lost).toBe(acknowledged);
+    await load.stop();
+  });
+
+  test("does not wait for a tag that retention deleted before a node showed it", async () => {
+    const archive = Object.assign(new Archive(), { maySpread: false, isExpired: true });
+    const load = new Load({ nodes, links, isWhole: () => true }, archive, { lostAfterMs: 0 });
+    await load.setImages([]);
+    load.setRate(1);
+    load.setRate(0);
+
+    await expect.poll(() => load.counters()).toMatchObject({ acknowledged: 1, pending: 0, lost: 0 });
     await load.stop();
   });
 

@@ -36,6 +36,12 @@ test.each([
   ["is that of the slowest node", [ok(1_200), ok(1_200, { node: "ap-1", endMs: 5_000 })], 4_000],
   ["is infinite when pulls never recover", [failed(1_200, { kind: "pull" }), ok(2_000)], Number.POSITIVE_INFINITY],
   ["leaves out a pull with no path to a holder", [ok(1_200), failed(2_000, { kind: "pull", cause: "no-path" })], 300],
+  ["leaves out a pull of an expired tag", [ok(1_200), failed(2_000, { kind: "pull", cause: "retention" })], 300],
+  [
+    "is infinite when one kind of image never recovers, although others do",
+    [failed(1_200, { pattern: "prod/app:v*" }), ok(2_000, { pattern: "ci/job:*" })],
+    Number.POSITIVE_INFINITY,
+  ],
   ["ends with the first success to end", [ok(1_100, { endMs: 9_000 }), ok(1_200)], 300],
   ["is unknown without requests", [ok(0)], undefined],
 ])("the RTO %s", (_, requests, expected) => {
