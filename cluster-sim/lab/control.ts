@@ -1,8 +1,8 @@
 /**
  * The API by which other processes drive a lab: JSON over HTTP on the loopback address. `GET /status` returns the state
  * of the lab, `POST /command` with `{"words": ["cut", "eu", "us"]}` does what the prompt would do, and `POST /down`
- * ends the lab. `POST /requests` hands the load's records over to a drill, and `POST /clients` with `{"regions": ["eu"]}`
- * makes the load also go through the address of these regions' clients.
+ * ends the lab. `POST /requests` hands the load's records over to a drill, `POST /reset` makes the load forget its
+ * images, and `POST /clients` with `{"regions": ["eu"]}` makes it also go through the address of these regions' clients.
  *
  * The API can kill processes, so it must not obey a web page in the user's browser. A request must name the loopback
  * address as its host and have no `Origin`, and a `POST` must be declared as JSON, which a page can't do across
@@ -109,6 +109,9 @@ async function answer(request: IncomingMessage, { lab, load, onDown }: ControlDe
     }
     case "POST /requests":
       return { status: 200, value: load.requests.take() };
+    case "POST /reset":
+      load.reset();
+      return { status: 200, value: { done: load.summary() } };
     case "POST /clients": {
       const regions = listIn(await readBody(request), "regions", ["eu"]);
       for (const region of regions) expectRegion(region, lab.nodes);
@@ -123,7 +126,7 @@ async function answer(request: IncomingMessage, { lab, load, onDown }: ControlDe
     default:
       return {
         status: 404,
-        value: { error: "there are GET /status, POST /command, POST /requests, POST /clients and POST /down" },
+        value: { error: "there are GET /status, POST /command, POST /requests, POST /reset, POST /clients and POST /down" },
       };
   }
 }

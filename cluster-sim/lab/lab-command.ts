@@ -10,13 +10,14 @@ import { parseDuration, parseSize } from "../../shared/units.ts";
 import type { Lab, LabNode, Slowness } from "./lab.ts";
 import type { Load } from "./load.ts";
 import { isImagePattern } from "./load-images.ts";
-import { type NamedNode, nodesCalled, pairsCalled } from "./topology.ts";
+import { type NamedNode, nodesCalled, pairsCalled, UnknownNodeError } from "./topology.ts";
 import { untilServing } from "./until-serving.ts";
 
 export type LabCommand =
   | {
       readonly kind: "cut";
       readonly one: string;
+      /** Empty for all other nodes. */
       readonly others: readonly string[];
       readonly how: "silent" | "one-way" | "refuse";
     }
@@ -37,7 +38,7 @@ export class LabCommandError extends Error {
 
 /** How each command is written, and what it does. */
 export const LAB_COMMANDS: readonly { readonly form: string; readonly summary: string }[] = [
-  { form: "cut A B...", summary: "partition A from the others" },
+  { form: "cut A [B...]", summary: "partition A from B, or from all other nodes" },
   { form: "cut A B --one-way", summary: "drop only what A sends to B" },
   { form: "cut A B --refuse", summary: "refuse connections instead" },
   { form: "half-open A B", summary: "make connections half-open" },
@@ -92,7 +93,7 @@ export function parseLabCommand(words: readonly string[]): LabCommand {
 export function expectNodes(command: LabCommand, nodes: readonly NamedNode[]): void {
   switch (command.kind) {
     case "cut":
-      for (const other of command.others) pairsCalled(command.one, other, nodes);
+      for (const other of othersOf(command, nodes)) pairsCalled(command.one, other, nodes);
       break;
     case "half-open":
     case "reset":
@@ -185,7 +186,17 @@ const NODE_ACTIONS = {
   free: "its disk has space",
 } as const;
 
-async function performCut({ one, others, how }: LabCommand & { readonly kind: "cut" }, lab: Lab): Promise<string> {
+function othersOf({ one, others }: LabCommand & { readonly kind: "cut" }, nodes: readonly NamedNode[]): readonly string[] {
+  if (others.length > 0) return others;
+  const isolated = nodesCalled(one, nodes);
+  const rest = nodes.filter((node) => !isolated.includes(node)).map(({ name }) => name);
+  if (rest.length === 0) throw new UnknownNodeError(`the lab has no node besides ${one}`);
+  return rest;
+}
+
+async function performCut(command: LabCommand & { readonly kind: "cut" }, lab: Lab): Promise<string> {
+  const { one, how } = command;
+  const others = othersOf(command, lab.nodes);
   for (const other of others) {
     if (how === "refuse") await lab.refuse(one, other);
     else await lab.cut(one, other, { oneWay: how === "one-way" });
@@ -195,9 +206,7 @@ async function performCut({ one, others, how }: LabCommand & { readonly kind: "c
 }
 
 function parseCut([one, ...others]: readonly string[], flags: readonly string[]): LabCommand {
-  if (one === undefined || others.length === 0) {
-    throw new LabCommandError("write: cut A B, or cut A B C to isolate A");
-  }
+  if (one === undefined) throw new LabCommandError("write: cut A to isolate A, or cut A B");
   const [flag, ...more] = flags;
   if (more.length > 0) throw new LabCommandError("use --one-way or --refuse, not both");
   switch (flag) {

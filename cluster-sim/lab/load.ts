@@ -42,6 +42,12 @@ export type LoadClient = {
   readonly pull: (registry: string, image: LoadImage, signal: AbortSignal) => Promise<string>;
   /** Whether each blob of a pushed image is stored by one of these nodes, of those that answer. Makes no copy. */
   readonly isStored: (registries: readonly string[], image: ImageName, signal: AbortSignal) => Promise<boolean>;
+  /** Returns when a retention rule deleted the image's tag, in Unix ms; `undefined` unless the node knows that one did. */
+  readonly deletedByRetentionAt: (
+    registry: string,
+    image: Required<LoadImage>,
+    signal: AbortSignal,
+  ) => Promise<number | undefined>;
   /** Classifies what a push or pull has thrown. */
   readonly causeOf: (error: unknown) => FailureCause;
   /** Returns the policy in force. */
@@ -104,7 +110,7 @@ export type LoadOptions = {
 
 type Pushed = Required<LoadImage>;
 
-type Acknowledged = Pushed & {
+type Acknowledged = Pushed & ImageName & {
   readonly acknowledgedMs: number;
   /** The addresses at which a pull has asked for it. */
   readonly pulledAt: Set<string>;
@@ -186,6 +192,17 @@ export class Load {
   /** From now on, the clients of each of these regions also push and pull at the rates of the load. */
   setClients(clients: readonly ClientAddress[]): void {
     this.#clients = clients;
+  }
+
+  /** Forgets all images, counters and records. The rates stay. */
+  reset(): void {
+    this.requests.clear();
+    this.#pending.clear();
+    this.#forPulls = [];
+    this.#acknowledged = 0;
+    this.#everywhere = 0;
+    this.#failed = 0;
+    this.#lost = 0;
   }
 
   rateOf(kind: RequestKind): number {
@@ -308,8 +325,14 @@ export class Load {
     this.#paths.sample(startMs);
     await this.requests.record("pull", destination, image, {
       send: async () => await client.pull(registry, image, this.#limit(REQUEST_TIMEOUT_MS)),
-      causeOf: async (error) =>
-        (await this.#hadNoPath(nodeOf(destination), image, startMs)) ? "no-path" : this.#client.causeOf(error),
+      causeOf: async (error) => {
+        const [node, cause] = [nodeOf(destination), this.#client.causeOf(error)];
+        if (cause === "http-404" && node !== undefined && (await this.#isExpired(node, image))) {
+          this.#forPulls = this.#forPulls.filter((other) => other !== image);
+          return "retention";
+        }
+        return (await this.#hadNoPath(node, image, startMs)) ? "no-path" : cause;
+      },
     });
   }
 
@@ -354,10 +377,12 @@ export class Load {
   async #checkTag(image: Acknowledged): Promise<void> {
     const asking = [...image.unseen].map(async (node) => {
       if (node.state() === "destroyed" || (await this.#isSeen(node, image))) image.unseen.delete(node);
+      else if (this.#policy.retention.length > 0 && (await this.#isExpired(node, image))) image.unseen.delete(node);
       else image.missedAt.add(node);
     });
     await Promise.all(asking);
-    this.#pending.delete(image);
+    // A reset may have removed the image meanwhile.
+    if (!this.#pending.delete(image)) return;
     const waitedMs = performance.now() - Math.max(image.acknowledgedMs, this.#wholeSinceMs);
     if (image.unseen.size === 0) {
       this.#everywhere += 1;
@@ -372,6 +397,11 @@ export class Load {
     if (state() !== "up") return false;
     const shown = this.#client.digestOf(registry, tag, this.#limit(LOOK_TIMEOUT_MS), repository);
     return (await shown.catch(() => undefined)) === digest;
+  }
+
+  async #isExpired({ registry, state }: LabNode, image: Pushed): Promise<boolean> {
+    if (state() !== "up") return false;
+    return (await this.#client.deletedByRetentionAt(registry, image, this.#limit(LOOK_TIMEOUT_MS))) !== undefined;
   }
 
   #nodesAllowed(name: ImageName): readonly LabNode[] {

@@ -1,4 +1,5 @@
 /** The outcome of each request of a lab's load, kept until a drill collects it. */
+import { defined } from "../../shared/defined.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
 import type { LabNode } from "./lab.ts";
 import type { ImageName } from "./load-images.ts";
@@ -9,8 +10,8 @@ const ERROR_LENGTH_MAX = 200;
 
 export type RequestKind = "push" | "pull";
 
-/** The first two are what the lab knows, and the others what the client saw. */
-export type FailureCause = "node-down" | "no-path" | "timeout" | "connection" | `http-${number}` | "other";
+/** The first three are what the lab knows, and the others what the client saw. */
+export type FailureCause = "node-down" | "no-path" | "retention" | "timeout" | "connection" | `http-${number}` | "other";
 
 /** One push or pull of a whole image. The log's times are since the epoch; a drill counts them from its start. */
 export type RequestRecord = {
@@ -22,6 +23,7 @@ export type RequestRecord = {
   readonly region: string;
   readonly repository: string;
   readonly tag: string;
+  readonly pattern?: string;
   readonly startMs: number;
   readonly endMs: number;
   /** Present exactly when it succeeded. */
@@ -70,11 +72,11 @@ export class RequestLog {
   async record(
     kind: RequestKind,
     destination: Destination,
-    { repository, tag }: ImageName,
+    { repository, tag, pattern }: ImageName,
     { send, causeOf }: Attempt,
   ): Promise<string | undefined> {
     const { from } = destination;
-    const request = { kind, ...(from === undefined ? {} : { from }), repository, tag, startMs: Date.now() };
+    const request = { kind, ...defined({ from, pattern }), repository, tag, startMs: Date.now() };
     // A client's failure always counts: it did not choose the node.
     const isDown = (): boolean => destination.from === undefined && destination.node.state() !== "up";
     const wasDown = isDown();
@@ -103,6 +105,10 @@ export class RequestLog {
   /** Keeps an image that is already counted as lost from failing the next drill. */
   forget({ repository, tag }: ImageName): void {
     this.#records = this.#records.filter((record) => record.tag !== tag || record.repository !== repository);
+  }
+
+  clear(): void {
+    this.#records = [];
   }
 
   /** Removes and returns the oldest records. */

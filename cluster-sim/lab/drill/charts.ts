@@ -2,7 +2,7 @@
 import { element, text, titled } from "../../report/svg.ts";
 import type { RequestRecord } from "../request-log.ts";
 import { hadNoPath, isSuccess, statsOf } from "./measures.ts";
-import { type ClientResult, type DrillResult, durationText, successText } from "./result.ts";
+import { type ClientResult, causeText, type DrillResult, durationText, successText } from "./result.ts";
 
 const WIDTH = 960;
 const LEFT = 84;
@@ -77,7 +77,7 @@ export class Charts {
           const box = { x: this.#x(bucket * this.#bucketMs) + 1, y, width, height, rx: 2 };
           const noPath = some.filter(hadNoPath).length;
           const total = stats.total + noPath;
-          if (total === 0) return titled("rect", { ...box, class: "cut" }, "in progress when the node went down");
+          if (total === 0) return titled("rect", { ...box, class: "cut" }, causeText(some[0]?.cause));
           const title = `${successText({ ...stats, total, failed: stats.failed + noPath })} of ${total}`;
           const bar = (count: number, style: string): string =>
             count === 0 ? "" : titled("rect", { ...box, height: (height * count) / total, class: style }, title);

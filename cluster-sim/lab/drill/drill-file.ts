@@ -1,4 +1,4 @@
-/** A drill: faults at given times, and what must hold after them. docs/reference/failover.md describes the file. */
+/** A drill: faults at given times, and what must hold after them. docs/reference/lab.md describes the file. */
 import { Type } from "typebox";
 import { isJsonArray, isJsonObject } from "../../../shared/encoding/json.ts";
 import { parseDuration } from "../../../shared/units.ts";
@@ -19,6 +19,7 @@ export const DrillFileSchema = closedObject({
     ),
   ),
   policy: Type.Optional(Type.Object({})),
+  policyFile: Type.Optional(Type.String({ minLength: 1 })),
   steps: Type.Array(Type.Unknown(), { minItems: 1, maxItems: STEPS_MAX }),
 });
 
@@ -50,6 +51,11 @@ export function regionsIn(topology: string): readonly string[] {
 export function clientRegionsOf(steps: readonly DrillStep[]): readonly string[] {
   const expectations = steps.flatMap((step) => (step.kind === "expect" ? [step.expectation] : []));
   return [...new Set(expectations.flatMap((expectation) => ("from" in expectation ? (expectation.from ?? []) : [])))];
+}
+
+/** Reports whether the steps start pushes of their own. */
+export function startsLoad(steps: readonly DrillStep[]): boolean {
+  return steps.some((step) => step.kind === "command" && step.words[0] === "load" && step.words[1]?.endsWith("/s") === true);
 }
 
 /** @throws {StepError} also when a step names none of `nodes`. */

@@ -1,14 +1,27 @@
-/** Which rules of the policy applied to a drill's images. A drill says nothing about the others. */
+/** Which rules of the policy applied to a drill's images, and what became of those. A drill says nothing about other rules. */
 import type { RuleJson } from "../../../shared/api/policies.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
 import { firstMatch, type Rule, ruleJson } from "../../../shared/policy/rule.ts";
-import type { ImageName } from "../load-images.ts";
+import type { RequestRecord } from "../request-log.ts";
 
-/** `images` counts the acknowledged pushes to which the rule applied. */
-export type ExercisedRule = { readonly section: string; readonly rule: RuleJson; readonly images: number };
+export type ImageTotals = {
+  /** Acknowledged pushes. */
+  readonly images: number;
+  readonly deletedByRetention: number;
+  readonly lost: number;
+  readonly rpoMs: number;
+  /** The policy would never have copied some lost image, so a longer drill would measure a longer RPO. */
+  readonly isRpoUnbounded: boolean;
+};
 
-export function exercisedRules(policy: Policy, pushed: readonly ImageName[]): readonly ExercisedRule[] {
+export type ExercisedRule = ImageTotals & { readonly section: string; readonly rule: RuleJson };
+
+export function exercisedRules(
+  policy: Policy,
+  pushed: readonly RequestRecord[],
+  totalsOf: (pushes: readonly RequestRecord[]) => ImageTotals,
+): { readonly rules: readonly ExercisedRule[]; readonly withoutReplicationRule: ImageTotals } {
   const { replication, immutable, retention, quotas, security, exports, neverRules } = policy;
   const sections: Record<string, readonly Rule[]> = {
     replication,
@@ -20,12 +33,10 @@ export function exercisedRules(policy: Policy, pushed: readonly ImageName[]): re
   };
   // These apply wherever they stand. Of the others, only the first of its section that matches does.
   const unordered = new Set<Rule>([...neverRules, ...immutable, ...exports]);
-  const images = pushed.map(({ repository, tag }) => [parseRepositoryName(repository), parseTag(tag)] as const);
-  return Object.entries(sections).flatMap(([section, rules]) =>
-    rules.map((rule) => {
-      const rivals = unordered.has(rule) ? [rule] : rules;
-      const covered = images.filter(([repo, tag]) => firstMatch(rivals, repo, tag) === rule);
-      return { section, rule: ruleJson(rule), images: covered.length };
-    }),
+  const totalsUnder = (rule: Rule | undefined, rivals: readonly Rule[]): ImageTotals =>
+    totalsOf(pushed.filter(({ repository, tag }) => firstMatch(rivals, parseRepositoryName(repository), parseTag(tag)) === rule));
+  const rules = Object.entries(sections).flatMap(([section, all]) =>
+    all.map((rule) => ({ section, rule: ruleJson(rule), ...totalsUnder(rule, unordered.has(rule) ? [rule] : all) })),
   );
+  return { rules, withoutReplicationRule: totalsUnder(undefined, replication) };
 }

@@ -10,6 +10,7 @@ import {
   durationText,
   FAILURE_COLUMNS,
   failureRows,
+  type Headline,
   hasExpectations,
   headlines,
   REGION_COLUMNS,
@@ -29,7 +30,7 @@ h1 { font-size: 24px; margin: 0; overflow-wrap: anywhere }
 h1 span { font-size: 13px; color: #fff; padding: 4px 12px; border-radius: 20px; margin-left: 8px; vertical-align: 4px }
 .passed { background: #187a4a } .failed { background: #c22a30 } .unchecked { background: #596577 }
 h2 { font-size: 15px; margin: 0 0 6px } svg + h2 { margin-top: 10px }
-p, dt, th, small { color: var(--muted); font-size: 13px; font-weight: 400 } p { margin: 4px 0 16px }
+p, dt, th, small, .note { color: var(--muted); font-size: 13px; font-weight: 400 } .note { margin-top: 4px } p { margin: 4px 0 16px }
 small { margin-left: 14px; white-space: nowrap }
 dl { display: grid; grid-template-columns: repeat(auto-fit, minmax(150px, 1fr)); gap: 12px; margin: 0 }
 dl + dl { margin-top: 12px } dd { font-size: 22px; font-weight: 600; margin: 0 }
@@ -48,10 +49,7 @@ export function htmlReport(result: DrillResult): string {
   const [style, verdict] =
     result.passed && !hasExpectations(result) ? ["unchecked", "nothing checked"] : [outcome, outcome];
   const { clients } = result;
-  const figures = [headlines(result), ...clients.map(clientHeadlines)].map(
-    (some) =>
-      `<dl>${some.map(([label, value]) => `<div><dt>${escaped(label)}</dt><dd>${value}</dd></div>`).join("")}</dl>`,
-  );
+  const figures = [headlines(result), ...clients.map(clientHeadlines)].map((some) => `<dl>${some.map(card).join("")}</dl>`);
   const warnings = warningsOf(result).map((text) => `<section class="warning">Warning: ${escaped(text)}</section>\n`);
   const expectations = result.steps
     .filter(({ kind }) => kind === "expect")
@@ -88,12 +86,12 @@ export function htmlReport(result: DrillResult): string {
 <h1>${name} <span class="${style}">${verdict}</span></h1>
 <p>Meridian drill · ${new Date(result.startedAt).toUTCString()} · ${escaped(result.nodes.map((node) => node.name).join(", "))}</p>
 ${warnings.join("")}${figures.join("")}
+${table("Rules of the policy <small>an image can fall under several</small>", RULE_COLUMNS, ruleRows(result))}
 ${clientTimeline(result)}
 ${timeline(result)}
 ${table("Faults", ["Mark", "At", "Step", "Time to recover", ...clients.map(({ from }) => `For clients in ${from}`)], faults)}
 ${table("Expectations", ["Result", "Measured"], expectations)}
 ${table("Failures by cause", FAILURE_COLUMNS, failureRows(result))}
-${table("Rules of the policy", RULE_COLUMNS, ruleRows(result))}
 ${table("Clients", CLIENT_COLUMNS, clientRows(result))}
 ${table("Regions", REGION_COLUMNS, regionRows(result))}
 ${table("Images lost", ["Image", "Pushed to", "Acknowledged", "Error of the pull"], lost)}
@@ -102,6 +100,11 @@ ${table("Failed requests", ["At", "Request", "Node", "Cause", "Error"], failures
 ${result.policy === undefined ? "" : `<section><h2>Policy</h2><pre>${escaped(result.policy)}</pre></section>`}
 </main></body></html>
 `;
+}
+
+function card([label, value, notes]: Headline): string {
+  const lines = notes.map((note) => `<dd class="note">${escaped(note)}</dd>`);
+  return `<div><dt>${escaped(label)}</dt><dd>${value}</dd>${lines.join("")}</div>`;
 }
 
 function clientTimeline(result: DrillResult): string {

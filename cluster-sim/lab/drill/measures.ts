@@ -11,8 +11,17 @@ export type Fault = {
   readonly downed: readonly string[];
 };
 
+/** A time in which the lab kept a node down, so that the load sent it nothing. It has no `endMs` if it lasted to the end. */
+export type Outage = {
+  readonly node: string;
+  readonly region: string;
+  readonly startMs: number;
+  endMs?: number;
+  hasDisk: boolean;
+};
+
 export type RequestStats = {
-  /** Without those that failed because the drill had taken their node down, or left no path to a holder. */
+  /** Only those that count: see `isCounted`. */
   readonly total: number;
   readonly failed: number;
   /** Latencies of successful requests. */
@@ -33,9 +42,9 @@ export function hadNoPath({ cause }: RequestRecord): boolean {
   return cause === "no-path";
 }
 
-/** False for a failure that the drill's faults made unavoidable. */
+/** False for a failure that the drill's faults made unavoidable, and for a pull of a tag that retention had deleted. */
 export function isCounted(request: RequestRecord): boolean {
-  return request.isNodeDown !== true && !hadNoPath(request);
+  return request.isNodeDown !== true && !hadNoPath(request) && request.cause !== "retention";
 }
 
 /** Includes every failure, counted or not. The most frequent cause comes first. */
@@ -76,6 +85,9 @@ export function recoveryMs(
     (series) => {
       const during = series.filter(({ startMs }) => next === undefined || startMs < next.startMs);
       if (during.length === 0) return [];
+      // The successes of other images must not hide that those under one rule still fail.
+      const lastSuccess = new Map(series.flatMap((one, index) => (isSuccess(one) ? [[one.pattern, index]] : [])));
+      if (during.some(({ pattern }, index) => index > (lastSuccess.get(pattern) ?? -1))) return [Number.POSITIVE_INFINITY];
       const successes = series.slice(during.findLastIndex((one) => !isSuccess(one)) + 1).filter(isSuccess);
       // The first to begin may not be the first to end: a pull can wait for its only holder to return.
       return [

@@ -3,9 +3,12 @@ import { formatDuration } from "../../../shared/format.ts";
 import { formatRule } from "../../../shared/policy/rule.ts";
 import type { FailureCause, RequestRecord } from "../request-log.ts";
 import type { NamedNode } from "../topology.ts";
-import type { ExercisedRule } from "./exercised-rules.ts";
-import { type FailureCount, type Fault, hadNoPath, isSuccess, type RequestStats } from "./measures.ts";
+import type { ExercisedRule, ImageTotals } from "./exercised-rules.ts";
+import { type FailureCount, type Fault, isCounted, isSuccess, type Outage, type RequestStats } from "./measures.ts";
 import type { StepResult } from "./run-steps.ts";
+
+export const UNBOUNDED_RPO = "the policy makes no second copy of some lost images, however old they are";
+const NO_RULE = "the default replication";
 
 export type LagSample = { readonly atMs: number; readonly region: string; readonly lagMs: number };
 export type LostImage = {
@@ -34,11 +37,18 @@ export type DrillResult = {
   readonly startedAt: string;
   readonly nodes: readonly NamedNode[];
   readonly policy: string | undefined;
+  /** The sections of the `policyFile` that the drill did not apply. */
+  readonly omittedSections: readonly string[];
   /** The rules of the policy in force that select images, also those that applied to none. */
   readonly rules: readonly ExercisedRule[];
+  readonly withoutReplicationRule: ImageTotals;
   readonly acknowledged: number;
+  /** Those of `acknowledged` that were pushed before the drill. */
+  readonly acknowledgedEarlier: number;
+  readonly deletedByRetention: readonly string[];
   readonly lost: readonly LostImage[];
   readonly rpoMs: number;
+  readonly isRpoUnbounded: boolean;
   readonly rtoMs: number | undefined;
   readonly pushes: RequestStats;
   readonly pulls: RequestStats;
@@ -49,6 +59,11 @@ export type DrillResult = {
     readonly lagMsMax: number | undefined;
   }[];
   readonly faults: readonly (Fault & { readonly recoveryMs: number | undefined })[];
+  /** Describes the faults that the lab had when the drill began. */
+  readonly earlierFaults: readonly string[];
+  readonly outages: readonly Outage[];
+  /** Some requests had no answer when the drill ended, and are in no figure. */
+  readonly hasOpenRequests: boolean;
   readonly lag: readonly LagSample[];
   /** Those that went straight to a node, which all figures above but those of images are about. */
   readonly requests: readonly RequestRecord[];
@@ -73,47 +88,99 @@ export function hasExpectations({ steps }: DrillResult): boolean {
 }
 
 export function warningsOf(result: DrillResult): readonly string[] {
+  const { omittedSections, earlierFaults } = result;
   const idle = result.rules.filter(({ images }) => images === 0).map(ruleName);
   const advice = "give `load` an `image` for each, with a * that becomes a number";
   return [
     ...(hasExpectations(result) ? [] : ["this drill has no expect step, so it has checked nothing"]),
     ...(idle.length === 0 ? [] : [`the drill has not exercised ${idle.join(", ")}; ${advice}`]),
+    ...(omittedSections.length === 0 ? [] : [`the drill has not applied the policy's ${omittedSections.join(", ")}`]),
+    ...(earlierFaults.length === 0 ? [] : [`the lab had faults before the drill: ${earlierFaults.join(", ")}`]),
+    ...(result.hasOpenRequests ? ["some requests had no answer yet when the drill ended, and are not counted"] : []),
   ];
 }
 
-export const RULE_COLUMNS = ["Rule", "Images"] as const;
+export const RULE_COLUMNS = ["Rule", "Images", "Deleted by retention", "Lost", "RPO"] as const;
 
-export function ruleRows({ rules }: DrillResult): readonly (readonly string[])[] {
-  return rules.map((one) => [ruleName(one), one.images === 0 ? "not exercised" : String(one.images)]);
+/** An image counts in a row of each section whose rules cover it. */
+export function ruleRows({ rules, withoutReplicationRule }: DrillResult): readonly (readonly string[])[] {
+  const cellsOf = (totals: ImageTotals): readonly string[] => {
+    const { images, deletedByRetention, lost } = totals;
+    if (images === 0) return ["not exercised", "-", "-", "-"];
+    return [String(images), String(deletedByRetention), String(lost), rpoText(totals, images - deletedByRetention)];
+  };
+  const rest = withoutReplicationRule.images === 0 ? [] : [[NO_RULE, ...cellsOf(withoutReplicationRule)]];
+  return [...rules.map((one) => [ruleName(one)].concat(cellsOf(one))), ...rest];
 }
 
 function ruleName({ section, rule }: ExercisedRule): string {
   return `${section} ${formatRule(rule)}`;
 }
 
-export function headlines(result: DrillResult): readonly (readonly [label: string, value: string])[] {
+function rpoText({ rpoMs, isRpoUnbounded }: Pick<ImageTotals, "rpoMs" | "isRpoUnbounded">, examined: number): string {
+  return isRpoUnbounded ? "unbounded" : durationText(examined === 0 ? undefined : rpoMs);
+}
+
+/** A total, with notes on what it covers and what it leaves out. */
+export type Headline = readonly [label: string, value: string, notes: readonly string[]];
+
+export function headlines(result: DrillResult): readonly Headline[] {
+  const { lost, deletedByRetention, outages } = result;
+  const examined = result.acknowledged - deletedByRetention.length;
+  const rpoNotes = result.isRpoUnbounded ? [`${durationText(result.rpoMs)} in this drill, but ${UNBOUNDED_RPO}`] : [];
+  const scope = result.clients.length === 0 ? [] : ["only requests straight to a node; clients are counted apart"];
   return [
-    ["Images lost", `${result.lost.length} of ${result.acknowledged}`],
-    ["RPO", durationText(result.acknowledged === 0 ? undefined : result.rpoMs)],
-    ["RTO", durationText(result.rtoMs)],
-    ["Failed pushes", `${result.pushes.failed} of ${result.pushes.total}`],
-    ["Failed pulls", `${result.pulls.failed} of ${result.pulls.total}`],
-    ...noPathHeadline("No path", result.requests),
+    ["Images lost", `${lost.length} of ${examined}`, lossNotes(result)],
+    ["RPO", rpoText(result, examined), rpoNotes],
+    ...requestHeadlines("", result, outages).map(([label, value, notes]): Headline => [label, value, [...notes, ...scope]]),
   ];
 }
 
-export function clientHeadlines({ from, rtoMs, pushes, pulls, requests }: ClientResult): ReturnType<typeof headlines> {
+export function clientHeadlines(client: ClientResult): readonly Headline[] {
+  return requestHeadlines(` from ${client.from}`, client, []);
+}
+
+function lossNotes(result: DrillResult): readonly string[] {
+  const { lost, rules, withoutReplicationRule, outages, acknowledgedEarlier, deletedByRetention } = result;
+  const losing = rules.filter((one) => one.section === "replication" && one.lost > 0);
+  const recoverable = outages.filter(({ endMs, hasDisk }) => lost.length > 0 && endMs === undefined && hasDisk);
   return [
-    [`RTO from ${from}`, durationText(rtoMs)],
-    [`Failed pushes from ${from}`, `${pushes.failed} of ${pushes.total}`],
-    [`Failed pulls from ${from}`, `${pulls.failed} of ${pulls.total}`],
-    ...noPathHeadline(`No path from ${from}`, requests),
+    ...losing.map((one) => `${one.lost} under ${ruleName(one)}`),
+    ...(withoutReplicationRule.lost === 0 ? [] : [`${withoutReplicationRule.lost} under ${NO_RULE}`]),
+    ...recoverable.map(({ node }) => `${node} is down, but still has its disk`),
+    ...(acknowledgedEarlier === 0 ? [] : [`${acknowledgedEarlier} were pushed before the drill`]),
+    ...notCounted(deletedByRetention.length === 0 ? [] : [`${deletedByRetention.length} deleted by retention`]),
   ];
 }
 
-function noPathHeadline(label: string, requests: readonly RequestRecord[]): ReturnType<typeof headlines> {
-  const { length } = requests.filter(hadNoPath);
-  return length === 0 ? [] : [[label, `${length} more failed`]];
+function requestHeadlines(
+  suffix: string,
+  { rtoMs, pushes, pulls, requests }: Pick<ClientResult, "rtoMs" | "pushes" | "pulls" | "requests">,
+  outages: readonly Outage[],
+): readonly Headline[] {
+  const { push = [], pull = [] } = Object.groupBy(requests, ({ kind }) => kind);
+  const notesOf = (some: readonly RequestRecord[]): readonly string[] => notCounted(omissionsOf(some, outages));
+  return [
+    [`RTO${suffix}`, durationText(rtoMs), rtoMs === undefined ? [] : notesOf(requests)],
+    [`Failed pushes${suffix}`, `${pushes.failed} of ${pushes.total}`, notesOf(push)],
+    [`Failed pulls${suffix}`, `${pulls.failed} of ${pulls.total}`, notesOf(pull)],
+  ];
+}
+
+/** Names what a total of `requests` leaves out: failures that do not count, and nodes that got no request. */
+export function omissionsOf(requests: readonly RequestRecord[], outages: readonly Outage[]): readonly string[] {
+  const causes = Map.groupBy(requests.filter((one) => !isCounted(one)), ({ cause }) => cause);
+  return [
+    ...Array.from(causes, ([cause, { length }]) => `${length} failed (${causeText(cause)})`),
+    ...outages.map(({ node, startMs, endMs }) => {
+      const until = endMs === undefined ? "the end" : durationText(endMs);
+      return `${node} down from ${startMs === 0 ? "the start" : durationText(startMs)} to ${until}`;
+    }),
+  ];
+}
+
+export function notCounted(omissions: readonly string[]): readonly string[] {
+  return omissions.length === 0 ? [] : [`not counted: ${omissions.join(", ")}`];
 }
 
 export const FAILURE_COLUMNS = ["Failed", "Count", "Cause"] as const;
@@ -129,6 +196,7 @@ export function failureRows({ failures }: DrillResult): readonly (readonly strin
 const CAUSE_TEXTS: Readonly<Record<FailureCause, string>> = {
   "node-down": "the drill took the node down",
   "no-path": "no path to any holder",
+  retention: "retention had deleted the tag",
   timeout: "no answer in time",
   connection: "connection refused or broken",
   other: "other",
@@ -160,14 +228,18 @@ export function clientRows({ clients }: DrillResult): readonly (readonly string[
   });
 }
 
-export const REGION_COLUMNS = ["Region", "Pushes", "OK", "p50", "p99", "Pulls", "OK", "p50", "p99", "Max lag"] as const;
+export const REGION_COLUMNS = ["Region", "Pushes", "OK", "p50", "p99", "Pulls", "OK", "p50", "p99", "Max lag", "Not counted"] as const;
 
-export function regionRows({ regions, acknowledged }: DrillResult): readonly (readonly string[])[] {
-  return regions.map(({ region, pushes, pulls, lagMsMax }) =>
-    [region, statsCells(pushes), statsCells(pulls), durationText(acknowledged === 0 ? undefined : lagMsMax)].flat(),
-  );
+export function regionRows({ regions, acknowledged, requests, outages }: DrillResult): readonly (readonly string[])[] {
+  return regions.map(({ region, pushes, pulls, lagMsMax }) => {
+    const downtime = outages.filter((outage) => outage.region === region);
+    const omissions = omissionsOf(requests.filter((request) => request.region === region), downtime);
+    const [wasDown, lag] = [downtime.length > 0, durationText(acknowledged === 0 ? undefined : lagMsMax)];
+    return [region, statsCells(pushes, wasDown), statsCells(pulls, wasDown), lag, omissions.join(", ")].flat();
+  });
 }
 
-function statsCells(stats: RequestStats): readonly string[] {
-  return [String(stats.total), successText(stats), durationText(stats.p50Ms), durationText(stats.p99Ms)];
+function statsCells(stats: RequestStats, wasDown = false): readonly string[] {
+  const success = `${successText(stats)}${wasDown && stats.total > 0 ? " while up" : ""}`;
+  return [String(stats.total), success, durationText(stats.p50Ms), durationText(stats.p99Ms)];
 }

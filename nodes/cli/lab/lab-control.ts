@@ -54,6 +54,10 @@ export class LabControl {
     throw badResponseError(this.#url("requests"));
   }
 
+  async resetLoad(signal: AbortSignal): Promise<void> {
+    await this.#post("reset", {}, signal);
+  }
+
   /** Sets the regions whose load balancers also receive generated load, and starts those balancers if needed. */
   async setClients(regions: readonly string[], signal: AbortSignal): Promise<void> {
     await this.#post("clients", { regions }, signal);
@@ -91,6 +95,7 @@ export class LabControl {
     const response = await this.#http.send(request, signal);
     const value: unknown = JSON.parse(Buffer.from(await response.bytes(RESPONSE_BYTES_MAX)).toString("utf8"));
     if (response.status < 300) return value;
+    if (response.status === 404) throw badResponseError(request.url);
     const error = isJsonObject(value) ? value["error"] : undefined;
     throw new CliError({
       exitCode: response.status === 400 ? EXIT.usage : EXIT.failed,

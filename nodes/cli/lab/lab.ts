@@ -90,11 +90,11 @@ function defineDrill(lab: CliCommand, session: Session): void {
 A drill:
   name: eu is partitioned and recovers
   topology: eu:2,us,ap
-  policy: { replication: [{ match: "**", regions: { "*": eager } }] }
+  policyFile: policy.yaml   # relative to the drill; or policy: { … }
   steps:
     - { at: 0s, load: 5/s, image: "prod/app:v*" }   # * becomes a number
     - { pulls: 5/s }
-    - { at: 5s, cut: eu us ap }
+    - { at: 5s, cut: eu }
     - { at: 15s, heal: }
     - { load: stop }
     - { pulls: stop }
@@ -123,13 +123,13 @@ type LabSubcommand = {
 const SUBCOMMANDS: readonly LabSubcommand[] = [
   {
     verb: "cut",
-    form: "<node> <others...>",
-    summary: "Partition a node from others: silently drop all traffic between them.",
+    form: "<node> [others...]",
+    summary: "Partition a node from others, by default from all: silently drop the traffic between them.",
     flags: [
       ["--one-way", "drop only what the first sends to the others"],
       ["--refuse", "refuse connections instead of dropping traffic"],
     ],
-    example: ["meridian lab cut eu us ap", "eu is alone"],
+    example: ["meridian lab cut eu", "eu is alone; cut eu us cuts only that link"],
   },
   {
     verb: "half-open",

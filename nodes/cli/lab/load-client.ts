@@ -3,6 +3,7 @@ import type { LoadClient, OneImageClient } from "../../../cluster-sim/lab/load.t
 import { formatImageName, LOAD_REPOSITORY } from "../../../cluster-sim/lab/load-images.ts";
 import type { FailureCause } from "../../../cluster-sim/lab/request-log.ts";
 import { POLICIES_API } from "../../../shared/api/policies.ts";
+import { RETENTION_ACTOR_PREFIX } from "../../../shared/crdt/register.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { DEFAULT_POLICY, POLICY_SCHEMA, parsePolicy } from "../../../shared/policy/policy.ts";
 import { readYaml } from "../../../shared/yaml/read-yaml.ts";
@@ -80,6 +81,13 @@ export function createLoadClient(access?: LabAccess): LabClient {
         return (await Promise.all(answers)).includes(true);
       });
       return !(await Promise.all(blobs)).includes(false);
+    },
+    deletedByRetentionAt: async (registry, { repository, tag, digest }, signal) => {
+      const history = await management(registry).history(repository, tag, signal).catch(() => undefined);
+      const move = history?.moves.find(({ outcome }) => outcome === "current");
+      if (move === undefined || move.to !== undefined || move.from !== digest) return undefined;
+      // A purge and a full disk delete under the same prefix, but not by a rule.
+      return move.actor.startsWith(`${RETENTION_ACTOR_PREFIX}rule `) ? Date.parse(move.at) : undefined;
     },
     causeOf,
     policy: async (registry, signal) => {

@@ -3,6 +3,7 @@ import { startControl } from "../../../../cluster-sim/lab/control.ts";
 import { htmlReport } from "../../../../cluster-sim/lab/drill/html-report.ts";
 import {
   CLIENT_COLUMNS,
+  clientHeadlines,
   clientRows,
   type DrillResult,
   FAILURE_COLUMNS,
@@ -24,7 +25,7 @@ import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { withFileFailure } from "../../terminal/file-failure.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { alignRight, type Column, formatTable, safeText } from "../../terminal/table.ts";
+import { alignRight, type Column, formatLines, formatTable, safeText } from "../../terminal/table.ts";
 import { LabAccess } from "../lab-access.ts";
 import { findLab, LabControl } from "../lab-control.ts";
 import { createLoadClient } from "../load-client.ts";
@@ -95,12 +96,14 @@ function summaryOf(result: DrillResult): string {
     tableOf(FAILURE_COLUMNS, failureRows(result)),
     tableOf(RULE_COLUMNS, ruleRows(result)),
   ];
-  const figures = headlines(result).map(([label, value]) => `${label.padEnd(15)}${value}\n`);
+  const totals = [...headlines(result), ...result.clients.flatMap(clientHeadlines)];
+  const width = Math.max(...totals.map(([label]) => label.length)) + 2;
+  const figures = totals.flatMap(([label, value, notes]) => [label.padEnd(width) + value].concat(notes.map((one) => `    ${one}`)));
   const lost = imageLines({
     count: result.lost.length,
     images: result.lost.slice(0, LOST_LISTED_MAX).map(({ image }) => image),
   });
-  return `\n${tables.join("")}${figures.join("")}${lost === "" ? "" : `Lost:\n${lost}`}`;
+  return `\n${tables.join("")}${formatLines(figures)}${lost === "" ? "" : `Lost:\n${lost}`}`;
 }
 
 function tableOf(names: readonly string[], rows: readonly (readonly string[])[]): string {
@@ -109,7 +112,7 @@ function tableOf(names: readonly string[], rows: readonly (readonly string[])[])
 
 function columnsOf(names: readonly string[]): readonly Column[] {
   return names.map((name, index) =>
-    index === 0 || ["Served by", "Cause"].includes(name) ? name.toUpperCase() : alignRight(name.toUpperCase()),
+    index === 0 || ["Served by", "Cause", "Not counted"].includes(name) ? name.toUpperCase() : alignRight(name.toUpperCase()),
   );
 }
 

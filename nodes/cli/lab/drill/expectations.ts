@@ -8,10 +8,11 @@ import {
   statsOf,
   unobservedFault,
 } from "../../../../cluster-sim/lab/drill/measures.ts";
-import { durationText, successText } from "../../../../cluster-sim/lab/drill/result.ts";
+import { durationText, notCounted, omissionsOf, successText, UNBOUNDED_RPO } from "../../../../cluster-sim/lab/drill/result.ts";
 import { type CheckResult, timeUntil } from "../../../../cluster-sim/lab/drill/run-steps.ts";
 import type { LoadCounters } from "../../../../cluster-sim/lab/load.ts";
 import { formatImageName } from "../../../../cluster-sim/lab/load-images.ts";
+import type { RequestRecord } from "../../../../cluster-sim/lab/request-log.ts";
 import { unreachable } from "../../../../shared/invariant.ts";
 import type { Policy } from "../../../../shared/policy/policy.ts";
 import { isFormerMember } from "../../../../shared/status/members.ts";
@@ -69,8 +70,14 @@ async function checkNothingLost(run: DrillRun, withinMs: number): Promise<CheckR
   }
   const startedMs = run.recorder.nowMs();
   const missing = await pullUntil(run, (some) => some.length === 0, withinMs);
-  if (missing.length === 0) return { text: `nothing lost after ${run.recorder.nowMs() - startedMs} ms`, isMet: true };
-  return { text: `not every survivor serves ${namesOf(missing)}`, isMet: false };
+  if (missing.length > 0) return { text: `not every survivor serves ${namesOf(missing)}`, isMet: false };
+  return withExpired(run, "nothing lost", { text: `nothing lost after ${run.recorder.nowMs() - startedMs} ms`, isMet: true });
+}
+
+function withExpired({ images, recorder }: DrillRun, kind: string, { text, isMet }: CheckResult): CheckResult {
+  const { size } = images.expired;
+  if (size === recorder.acknowledged.length) return { text: `cannot check ${kind}: retention deleted every image`, isMet: false };
+  return { text: size === 0 ? text : `${text}; not counted: ${size} deleted by retention`, isMet };
 }
 
 async function checkRpo(run: DrillRun, atMostMs: number, withinMs: number): Promise<CheckResult> {
@@ -79,14 +86,15 @@ async function checkRpo(run: DrillRun, atMostMs: number, withinMs: number): Prom
   const missing = await pullUntil(run, (some) => rpoOf(some, recorder) <= atMostMs, withinMs);
   const lost = missing.filter(({ isLost }) => isLost);
   const { text, isMet } = checkLimit("RPO", rpoOf(lost, recorder), atMostMs);
-  return { text: lost.length === 0 ? text : `${text}; lost ${namesOf(lost)}`, isMet };
+  const caveat = lost.some(({ push }) => run.images.isNeverCopied(push)) ? `, but ${UNBOUNDED_RPO}` : "";
+  return withExpired(run, "rpo", { text: lost.length === 0 ? text : `${text}${caveat}; lost ${namesOf(lost)}`, isMet });
 }
 
-export function rpoOf(missing: readonly MissingImage[], recorder: Recorder): number {
+export function rpoOf(missing: readonly MissingImage[], recorder: Recorder, nowMs = recorder.nowMs()): number {
   return rpoMs(
     missing.flatMap(({ push, isLost }) => (isLost ? [push] : [])),
     recorder.faults,
-    recorder.nowMs(),
+    nowMs,
   );
 }
 
@@ -124,11 +132,10 @@ function checkAvailability(
   { percentMin, of, places, from, countNoPath = false }: Expectation & { readonly kind: "availability" },
 ): CheckResult {
   const requests = recorder.requestsFrom(from);
+  const chosenIn = (some: readonly string[]): readonly RequestRecord[] =>
+    requests.filter((request) => request.kind === (of ?? request.kind) && isIn(some, request));
   const statsIn = (some: readonly string[]): RequestStats & { readonly noPath: number } => {
-    const chosen = requests.filter(
-      ({ kind, node, region }) =>
-        kind === (of ?? kind) && (some.length === 0 || some.includes(node) || some.includes(region)),
-    );
+    const chosen = chosenIn(some);
     const counted = statsOf(chosen);
     const noPath = chosen.filter(hadNoPath).length;
     const added = countNoPath ? noPath : 0;
@@ -144,10 +151,15 @@ function checkAvailability(
     return { text: `cannot check availability: there were no ${requestsIn(idle)}${remark}`, isMet: false };
   }
   const isMet = 100 * (stats.total - stats.failed) >= percentMin * stats.total;
-  return {
-    text: `${successText(stats)} of ${stats.total} ${what} succeeded (at least ${percentMin}%)${remark}`,
-    isMet,
-  };
+  const outages = from === undefined ? recorder.outages.filter((outage) => isIn(places, outage)) : [];
+  const omitted = notCounted(omissionsOf(chosenIn(places).filter((one) => !hadNoPath(one)), outages));
+  const text = `${successText(stats)} of ${stats.total} ${what} succeeded (at least ${percentMin}%)${remark}`;
+  return { text: [text, ...omitted].join("; "), isMet };
+}
+
+/** No place stands for all. */
+function isIn(places: readonly string[], { node, region }: Pick<RequestRecord, "node" | "region">): boolean {
+  return places.length === 0 || places.includes(node) || places.includes(region);
 }
 
 function fromText(region: string | undefined): string {

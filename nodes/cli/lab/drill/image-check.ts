@@ -1,9 +1,10 @@
 import type { RequestRecord } from "../../../../cluster-sim/lab/request-log.ts";
+import { regionsOf } from "../../../../cluster-sim/lab/topology.ts";
 import { parseRegion } from "../../../../shared/cluster/identity.ts";
 import { forEachConcurrently } from "../../../../shared/collections/for-each-concurrently.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
-import { parseRepositoryName } from "../../../../shared/oci/reference.ts";
-import { bansRegion } from "../../../../shared/policy/evaluate.ts";
+import { parseRepositoryName, parseTag } from "../../../../shared/oci/reference.ts";
+import { bansRegion, placementOf } from "../../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../../shared/policy/policy.ts";
 import type { DrillDeps, Recorder } from "./recorder.ts";
 
@@ -18,6 +19,8 @@ export type MissingImage = {
 
 /** Pulls and hashes each acknowledged image from every surviving node that may serve it, including its layers. */
 export class ImageCheck {
+  /** The pushes whose tags retention has deleted. They are neither missing nor checked again. */
+  readonly expired = new Set<RequestRecord>();
   readonly #deps: DrillDeps;
   readonly #recorder: Recorder;
   readonly #policy: Policy;
@@ -37,7 +40,7 @@ export class ImageCheck {
     if (faults.length > this.#faultsSeen) this.#outcomes.clear();
     this.#faultsSeen = faults.length;
     const survivors = await this.#recorder.survivors();
-    const unchecked = acknowledged.filter((push) => !this.#outcomes.has(push));
+    const unchecked = acknowledged.filter((push) => !this.#outcomes.has(push) && !this.expired.has(push));
     await forEachConcurrently(unchecked, PULL_CONCURRENCY, async (push) => {
       const repo = parseRepositoryName(push.repository);
       const allowed = survivors.filter(({ region }) => !bansRegion(this.#policy, repo, parseRegion(region)));
@@ -53,6 +56,16 @@ export class ImageCheck {
     return await this.missing();
   }
 
+  /** Whether the policy keeps the image only on what the drill took down, however long it waits. */
+  isNeverCopied({ repository, tag, region }: RequestRecord): boolean {
+    const { nodes } = this.#deps.lab;
+    const regions = regionsOf(nodes).map(parseRegion);
+    const { rule, eager, minRegions } = placementOf(this.#policy, parseRepositoryName(repository), parseTag(tag), regions);
+    if (minRegions > 1 || eager.some((other) => other !== region)) return false;
+    const downed = new Set(this.#recorder.faults.flatMap((fault) => fault.downed));
+    return rule.copies === 1 || nodes.every((node) => node.region !== region || downed.has(node.name));
+  }
+
   async #pull(push: RequestRecord, registries: readonly string[]): Promise<MissingImage | undefined> {
     const { client, signal } = this.#deps;
     if (registries.length === 0) return { push, isLost: true, error: "no node that may serve it is running" };
@@ -63,6 +76,22 @@ export class ImageCheck {
     signal.throwIfAborted();
     const errors = pulls.flatMap((pull) => (pull.status === "rejected" ? [messageOf(pull.reason)] : []));
     const [error] = errors;
-    return error === undefined ? undefined : { push, isLost: errors.length === pulls.length, error };
+    if (error === undefined) return undefined;
+    const deletes = registries.map(async (registry) => await client.deletedByRetentionAt(registry, image, signal));
+    const deletedAtMs = (await Promise.all(deletes)).find((atMs) => atMs !== undefined);
+    if (deletedAtMs === undefined) return { push, isLost: errors.length === pulls.length, error };
+    // Retention also deletes the tag of an image whose layers are lost. Layers outlive their tag, so they can tell.
+    if (this.#mayHaveLost(push, deletedAtMs) && !(await client.isStored(registries, image, signal))) {
+      return { push, isLost: true, error: "no survivor has its layers; retention deleted its tag only after the fault" };
+    }
+    this.expired.add(push);
+    return undefined;
+  }
+
+  /** Whether a disk may have been destroyed between the push and `untilMs`, a Unix time. Earlier faults are unknown. */
+  #mayHaveLost({ startMs: pushedMs }: RequestRecord, untilMs: number): boolean {
+    const { faults, startedAt } = this.#recorder;
+    const destroys = faults.filter(({ command }) => command.startsWith("destroy "));
+    return pushedMs < 0 || destroys.some(({ startMs, endMs }) => endMs >= pushedMs && startMs <= untilMs - startedAt.getTime());
   }
 }

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { LabStatus } from "../../../../cluster-sim/lab/control.ts";
-import { type Fault, isSuccess } from "../../../../cluster-sim/lab/drill/measures.ts";
+import { type Fault, isSuccess, type Outage } from "../../../../cluster-sim/lab/drill/measures.ts";
 import type { LagSample } from "../../../../cluster-sim/lab/drill/result.ts";
 import { timeUntil } from "../../../../cluster-sim/lab/drill/run-steps.ts";
 import type { RequestKind, RequestRecord } from "../../../../cluster-sim/lab/request-log.ts";
@@ -17,9 +17,10 @@ export class Recorder {
   readonly startedAt = new Date();
   readonly faults: Fault[] = [];
   readonly lag: LagSample[] = [];
+  readonly outages: Outage[] = [];
   /** The kinds of load that the drill's steps have started. */
   readonly startedKinds = new Set<RequestKind>();
-  /** Successful pushes, including those made between the previous drill and this one. */
+  /** Successful pushes, including those since the previous drill if this one starts no load. */
   readonly acknowledged: RequestRecord[] = [];
   /** The requests that began during the drill. */
   readonly #requests: RequestRecord[] = [];
@@ -48,7 +49,9 @@ export class Recorder {
     const { lab, signal } = this.#deps;
     if (words[0] === "load" || words[0] === "pulls") {
       if (words[1] !== "stop") this.startedKinds.add(words[0] === "load" ? "push" : "pull");
-      return await lab.perform(words, signal);
+      const counters = await lab.perform(words, signal);
+      // The load's counters follow only tags, so its "lost 0" would contradict the result. Only a bare `load` shows them.
+      return words[0] === "load" && words.length > 1 ? words.join(" ") : counters;
     }
     const before = await this.survivors();
     const startMs = this.nowMs();
@@ -75,7 +78,7 @@ export class Recorder {
   async sample(done: AbortSignal): Promise<void> {
     while (!done.aborted) {
       await Promise.allSettled([
-        this.#sampleLag(),
+        this.sampleNodes(),
         this.#collect(),
         sleep(SAMPLE_PERIOD_MS, undefined, { signal: done }),
       ]);
@@ -99,8 +102,17 @@ export class Recorder {
     });
   }
 
-  /** Uses the load generator's measurement, because a partitioned node does not know what it is missing. */
-  async #sampleLag(): Promise<void> {
-    for (const { region, lagMs } of await this.survivors()) this.lag.push({ atMs: this.nowMs(), region, lagMs });
+  /** Records outages and lag. The lag is the load generator's, because a partitioned node does not know what it lacks. */
+  async sampleNodes(atMs?: number): Promise<LabStatus> {
+    const status = await this.#deps.lab.status(this.#deps.signal);
+    const nowMs = atMs ?? this.nowMs();
+    for (const { name: node, region, state, lagMs } of status.nodes) {
+      const open = this.outages.find((outage) => outage.node === node && outage.endMs === undefined);
+      if (state === "up") this.lag.push({ atMs: nowMs, region, lagMs });
+      if (open === undefined && state !== "up") this.outages.push({ node, region, startMs: nowMs, hasDisk: state === "down" });
+      if (open !== undefined && state === "destroyed") open.hasDisk = false;
+      if (open !== undefined && state === "up") open.endMs = nowMs;
+    }
+    return status;
   }
 }

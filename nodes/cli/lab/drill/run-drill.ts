@@ -1,5 +1,6 @@
-import { clientRegionsOf } from "../../../../cluster-sim/lab/drill/drill-file.ts";
-import { exercisedRules } from "../../../../cluster-sim/lab/drill/exercised-rules.ts";
+import type { LabStatus } from "../../../../cluster-sim/lab/control.ts";
+import { clientRegionsOf, startsLoad } from "../../../../cluster-sim/lab/drill/drill-file.ts";
+import { exercisedRules, type ImageTotals } from "../../../../cluster-sim/lab/drill/exercised-rules.ts";
 import { type Fault, failuresOf, recoveryMs, rtoMs, statsOf } from "../../../../cluster-sim/lab/drill/measures.ts";
 import type { ClientResult, DrillResult } from "../../../../cluster-sim/lab/drill/result.ts";
 import { type DrillTarget, runSteps, type StepResult } from "../../../../cluster-sim/lab/drill/run-steps.ts";
@@ -33,7 +34,9 @@ export async function runDrill(drill: Drill, deps: DrillDeps, onStep: DrillTarge
   }
   const recorder = new Recorder(deps);
   const images = new ImageCheck(deps, recorder, policy);
-  const run = { ...deps, policy, recorder, images, before: (await lab.status(signal)).load };
+  if (startsLoad(drill.steps)) await lab.resetLoad(signal);
+  const initial = await recorder.sampleNodes(0);
+  const run = { ...deps, policy, recorder, images, before: initial.load };
   const target: DrillTarget = {
     nowMs: () => recorder.nowMs(),
     perform: async (words) => await recorder.perform(words),
@@ -45,8 +48,17 @@ export async function runDrill(drill: Drill, deps: DrillDeps, onStep: DrillTarge
   const sampling = recorder.sample(done.signal);
   const steps = await runSteps(drill.steps, target, signal).finally(() => done.abort());
   await sampling;
-  await recorder.settle(SETTLE_MS);
-  return await resultOf(drill, steps, run);
+  await recorder.sampleNodes();
+  const hasOpenRequests = !(await recorder.settle(SETTLE_MS));
+  return { ...(await resultOf(drill, steps, run)), earlierFaults: faultsIn(initial), hasOpenRequests };
+}
+
+function faultsIn({ nodes, links }: LabStatus): readonly string[] {
+  return [
+    ...nodes.filter(({ state }) => state !== "up").map(({ name, state }) => `${name} is ${state}`),
+    ...nodes.filter(({ isDiskFull }) => isDiskFull).map(({ name }) => `${name} has a full disk`),
+    ...(links.some(({ isCut, mode }) => isCut || mode !== "pass") ? ["links are cut"] : []),
+  ];
 }
 
 async function applyPolicy(text: string, { lab, client, signal }: DrillDeps): Promise<void> {
@@ -72,10 +84,23 @@ async function resultOf(
   drill: Drill,
   steps: readonly StepResult[],
   { policy, recorder, images }: DrillRun,
-): Promise<DrillResult> {
-  const { faults, lag } = recorder;
+): Promise<Omit<DrillResult, "earlierFaults" | "hasOpenRequests">> {
+  const { faults, lag, outages, acknowledged } = recorder;
   const requests = recorder.requestsFrom(undefined);
   const lost = (await images.missing()).filter(({ isLost }) => isLost);
+  const nowMs = recorder.nowMs();
+  const totalsOf = (pushes: readonly RequestRecord[]): ImageTotals => {
+    const chosen = new Set(pushes);
+    const lostOfThem = lost.filter(({ push }) => chosen.has(push));
+    return {
+      images: pushes.length,
+      deletedByRetention: chosen.intersection(images.expired).size,
+      lost: lostOfThem.length,
+      rpoMs: rpoOf(lostOfThem, recorder, nowMs),
+      isRpoUnbounded: lostOfThem.some(({ push }) => images.isNeverCopied(push)),
+    };
+  };
+  const { rpoMs, isRpoUnbounded } = totalsOf(acknowledged);
   const regions = regionsOf(drill.nodes).map((region) => {
     const { pushes, pulls } = statsByKind(requests.filter((request) => request.region === region));
     const lags = lag.filter((sample) => sample.region === region).map(({ lagMs }) => lagMs);
@@ -89,18 +114,19 @@ async function resultOf(
     startedAt: recorder.startedAt.toISOString(),
     nodes: drill.nodes.map(({ name, region }) => ({ name, region })),
     policy: drill.policy,
-    rules: exercisedRules(
-      policy,
-      recorder.acknowledged.filter(({ endMs }) => endMs >= 0),
-    ),
-    acknowledged: recorder.acknowledged.length,
+    omittedSections: drill.omittedSections,
+    ...exercisedRules(policy, acknowledged, totalsOf),
+    acknowledged: acknowledged.length,
+    acknowledgedEarlier: acknowledged.filter(({ endMs }) => endMs < 0).length,
+    deletedByRetention: Array.from(images.expired, formatImageName),
     lost: lost.map(({ push, error }) => ({
       image: formatImageName(push),
       node: push.node,
       acknowledgedMs: push.endMs,
       error,
     })),
-    rpoMs: rpoOf(lost, recorder),
+    rpoMs,
+    isRpoUnbounded,
     rtoMs: rtoMs(faults, requests),
     ...statsByKind(requests),
     regions,
@@ -108,6 +134,7 @@ async function resultOf(
       ...fault,
       recoveryMs: recoveryMs(fault, faults[index + 1], requests),
     })),
+    outages,
     lag,
     requests,
     clients,
