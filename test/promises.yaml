@@ -64,6 +64,8 @@ drills:
     - e2e/readme: the README's commands work # CI runs it without root
   An expectation:
     - e2e/drills: an expectation that has examined nothing
+  What retention deleted:
+    - e2e/drill-report: what retention deleted is not lost
   A drill pulls an image:
     - unit/cli/lab/load: pulls ask for every second image
     - e2e/drills: pulls with no path to any holder are always shown
