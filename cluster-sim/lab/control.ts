@@ -126,7 +126,9 @@ async function answer(request: IncomingMessage, { lab, load, onDown }: ControlDe
     default:
       return {
         status: 404,
-        value: { error: "there are GET /status, POST /command, POST /requests, POST /reset, POST /clients and POST /down" },
+        value: {
+          error: "there are GET /status, POST /command, POST /requests, POST /reset, POST /clients and POST /down",
+        },
       };
   }
 }

@@ -186,7 +186,10 @@ const NODE_ACTIONS = {
   free: "its disk has space",
 } as const;
 
-function othersOf({ one, others }: LabCommand & { readonly kind: "cut" }, nodes: readonly NamedNode[]): readonly string[] {
+function othersOf(
+  { one, others }: LabCommand & { readonly kind: "cut" },
+  nodes: readonly NamedNode[],
+): readonly string[] {
   if (others.length > 0) return others;
   const isolated = nodesCalled(one, nodes);
   const rest = nodes.filter((node) => !isolated.includes(node)).map(({ name }) => name);

@@ -110,17 +110,18 @@ export type LoadOptions = {
 
 type Pushed = Required<LoadImage>;
 
-type Acknowledged = Pushed & ImageName & {
-  readonly acknowledgedMs: number;
-  /** The addresses at which a pull has asked for it. */
-  readonly pulledAt: Set<string>;
-  /** Nodes that have not shown its tag yet. */
-  readonly unseen: Set<LabNode>;
-  /** Nodes that were asked for it in vain. */
-  readonly missedAt: Set<LabNode>;
-  readonly source: LabNode | undefined;
-  readonly sourceStartedAtMs: number | undefined;
-};
+type Acknowledged = Pushed &
+  ImageName & {
+    readonly acknowledgedMs: number;
+    /** The addresses at which a pull has asked for it. */
+    readonly pulledAt: Set<string>;
+    /** Nodes that have not shown its tag yet. */
+    readonly unseen: Set<LabNode>;
+    /** Nodes that were asked for it in vain. */
+    readonly missedAt: Set<LabNode>;
+    readonly source: LabNode | undefined;
+    readonly sourceStartedAtMs: number | undefined;
+  };
 
 type Stream = { perSecond: number; ticks: number; started: number; timer?: NodeJS.Timeout };
 

@@ -55,7 +55,9 @@ export function clientRegionsOf(steps: readonly DrillStep[]): readonly string[] 
 
 /** Reports whether the steps start pushes of their own. */
 export function startsLoad(steps: readonly DrillStep[]): boolean {
-  return steps.some((step) => step.kind === "command" && step.words[0] === "load" && step.words[1]?.endsWith("/s") === true);
+  return steps.some(
+    (step) => step.kind === "command" && step.words[0] === "load" && step.words[1]?.endsWith("/s") === true,
+  );
 }
 
 /** @throws {StepError} also when a step names none of `nodes`. */

@@ -34,7 +34,11 @@ export function exercisedRules(
   // These apply wherever they stand. Of the others, only the first of its section that matches does.
   const unordered = new Set<Rule>([...neverRules, ...immutable, ...exports]);
   const totalsUnder = (rule: Rule | undefined, rivals: readonly Rule[]): ImageTotals =>
-    totalsOf(pushed.filter(({ repository, tag }) => firstMatch(rivals, parseRepositoryName(repository), parseTag(tag)) === rule));
+    totalsOf(
+      pushed.filter(
+        ({ repository, tag }) => firstMatch(rivals, parseRepositoryName(repository), parseTag(tag)) === rule,
+      ),
+    );
   const rules = Object.entries(sections).flatMap(([section, all]) =>
     all.map((rule) => ({ section, rule: ruleJson(rule), ...totalsUnder(rule, unordered.has(rule) ? [rule] : all) })),
   );

@@ -49,7 +49,9 @@ export function htmlReport(result: DrillResult): string {
   const [style, verdict] =
     result.passed && !hasExpectations(result) ? ["unchecked", "nothing checked"] : [outcome, outcome];
   const { clients } = result;
-  const figures = [headlines(result), ...clients.map(clientHeadlines)].map((some) => `<dl>${some.map(card).join("")}</dl>`);
+  const figures = [headlines(result), ...clients.map(clientHeadlines)].map(
+    (some) => `<dl>${some.map(card).join("")}</dl>`,
+  );
   const warnings = warningsOf(result).map((text) => `<section class="warning">Warning: ${escaped(text)}</section>\n`);
   const expectations = result.steps
     .filter(({ kind }) => kind === "expect")

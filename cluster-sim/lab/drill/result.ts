@@ -132,7 +132,9 @@ export function headlines(result: DrillResult): readonly Headline[] {
   return [
     ["Images lost", `${lost.length} of ${examined}`, lossNotes(result)],
     ["RPO", rpoText(result, examined), rpoNotes],
-    ...requestHeadlines("", result, outages).map(([label, value, notes]): Headline => [label, value, [...notes, ...scope]]),
+    ...requestHeadlines("", result, outages).map(
+      ([label, value, notes]): Headline => [label, value, [...notes, ...scope]],
+    ),
   ];
 }
 
@@ -169,7 +171,10 @@ function requestHeadlines(
 
 /** Names what a total of `requests` leaves out: failures that do not count, and nodes that got no request. */
 export function omissionsOf(requests: readonly RequestRecord[], outages: readonly Outage[]): readonly string[] {
-  const causes = Map.groupBy(requests.filter((one) => !isCounted(one)), ({ cause }) => cause);
+  const causes = Map.groupBy(
+    requests.filter((one) => !isCounted(one)),
+    ({ cause }) => cause,
+  );
   return [
     ...Array.from(causes, ([cause, { length }]) => `${length} failed (${causeText(cause)})`),
     ...outages.map(({ node, startMs, endMs }) => {
@@ -228,12 +233,27 @@ export function clientRows({ clients }: DrillResult): readonly (readonly string[
   });
 }
 
-export const REGION_COLUMNS = ["Region", "Pushes", "OK", "p50", "p99", "Pulls", "OK", "p50", "p99", "Max lag", "Not counted"] as const;
+export const REGION_COLUMNS = [
+  "Region",
+  "Pushes",
+  "OK",
+  "p50",
+  "p99",
+  "Pulls",
+  "OK",
+  "p50",
+  "p99",
+  "Max lag",
+  "Not counted",
+] as const;
 
 export function regionRows({ regions, acknowledged, requests, outages }: DrillResult): readonly (readonly string[])[] {
   return regions.map(({ region, pushes, pulls, lagMsMax }) => {
     const downtime = outages.filter((outage) => outage.region === region);
-    const omissions = omissionsOf(requests.filter((request) => request.region === region), downtime);
+    const omissions = omissionsOf(
+      requests.filter((request) => request.region === region),
+      downtime,
+    );
     const [wasDown, lag] = [downtime.length > 0, durationText(acknowledged === 0 ? undefined : lagMsMax)];
     return [region, statsCells(pushes, wasDown), statsCells(pulls, wasDown), lag, omissions.join(", ")].flat();
   });

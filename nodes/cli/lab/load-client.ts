@@ -83,7 +83,9 @@ export function createLoadClient(access?: LabAccess): LabClient {
       return !(await Promise.all(blobs)).includes(false);
     },
     deletedByRetentionAt: async (registry, { repository, tag, digest }, signal) => {
-      const history = await management(registry).history(repository, tag, signal).catch(() => undefined);
+      const history = await management(registry)
+        .history(repository, tag, signal)
+        .catch(() => undefined);
       const move = history?.moves.find(({ outcome }) => outcome === "current");
       if (move === undefined || move.to !== undefined || move.from !== digest) return undefined;
       // A purge and a full disk delete under the same prefix, but not by a rule.

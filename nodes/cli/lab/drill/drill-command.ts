@@ -98,7 +98,9 @@ function summaryOf(result: DrillResult): string {
   ];
   const totals = [...headlines(result), ...result.clients.flatMap(clientHeadlines)];
   const width = Math.max(...totals.map(([label]) => label.length)) + 2;
-  const figures = totals.flatMap(([label, value, notes]) => [label.padEnd(width) + value].concat(notes.map((one) => `    ${one}`)));
+  const figures = totals.flatMap(([label, value, notes]) =>
+    [label.padEnd(width) + value].concat(notes.map((one) => `    ${one}`)),
+  );
   const lost = imageLines({
     count: result.lost.length,
     images: result.lost.slice(0, LOST_LISTED_MAX).map(({ image }) => image),
@@ -112,7 +114,9 @@ function tableOf(names: readonly string[], rows: readonly (readonly string[])[])
 
 function columnsOf(names: readonly string[]): readonly Column[] {
   return names.map((name, index) =>
-    index === 0 || ["Served by", "Cause", "Not counted"].includes(name) ? name.toUpperCase() : alignRight(name.toUpperCase()),
+    index === 0 || ["Served by", "Cause", "Not counted"].includes(name)
+      ? name.toUpperCase()
+      : alignRight(name.toUpperCase()),
   );
 }
 

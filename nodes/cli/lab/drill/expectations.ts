@@ -8,7 +8,13 @@ import {
   statsOf,
   unobservedFault,
 } from "../../../../cluster-sim/lab/drill/measures.ts";
-import { durationText, notCounted, omissionsOf, successText, UNBOUNDED_RPO } from "../../../../cluster-sim/lab/drill/result.ts";
+import {
+  durationText,
+  notCounted,
+  omissionsOf,
+  successText,
+  UNBOUNDED_RPO,
+} from "../../../../cluster-sim/lab/drill/result.ts";
 import { type CheckResult, timeUntil } from "../../../../cluster-sim/lab/drill/run-steps.ts";
 import type { LoadCounters } from "../../../../cluster-sim/lab/load.ts";
 import { formatImageName } from "../../../../cluster-sim/lab/load-images.ts";
@@ -71,12 +77,16 @@ async function checkNothingLost(run: DrillRun, withinMs: number): Promise<CheckR
   const startedMs = run.recorder.nowMs();
   const missing = await pullUntil(run, (some) => some.length === 0, withinMs);
   if (missing.length > 0) return { text: `not every survivor serves ${namesOf(missing)}`, isMet: false };
-  return withExpired(run, "nothing lost", { text: `nothing lost after ${run.recorder.nowMs() - startedMs} ms`, isMet: true });
+  return withExpired(run, "nothing lost", {
+    text: `nothing lost after ${run.recorder.nowMs() - startedMs} ms`,
+    isMet: true,
+  });
 }
 
 function withExpired({ images, recorder }: DrillRun, kind: string, { text, isMet }: CheckResult): CheckResult {
   const { size } = images.expired;
-  if (size === recorder.acknowledged.length) return { text: `cannot check ${kind}: retention deleted every image`, isMet: false };
+  if (size === recorder.acknowledged.length)
+    return { text: `cannot check ${kind}: retention deleted every image`, isMet: false };
   return { text: size === 0 ? text : `${text}; not counted: ${size} deleted by retention`, isMet };
 }
 
@@ -152,7 +162,12 @@ function checkAvailability(
   }
   const isMet = 100 * (stats.total - stats.failed) >= percentMin * stats.total;
   const outages = from === undefined ? recorder.outages.filter((outage) => isIn(places, outage)) : [];
-  const omitted = notCounted(omissionsOf(chosenIn(places).filter((one) => !hadNoPath(one)), outages));
+  const omitted = notCounted(
+    omissionsOf(
+      chosenIn(places).filter((one) => !hadNoPath(one)),
+      outages,
+    ),
+  );
   const text = `${successText(stats)} of ${stats.total} ${what} succeeded (at least ${percentMin}%)${remark}`;
   return { text: [text, ...omitted].join("; "), isMet };
 }

@@ -60,7 +60,12 @@ export class ImageCheck {
   isNeverCopied({ repository, tag, region }: RequestRecord): boolean {
     const { nodes } = this.#deps.lab;
     const regions = regionsOf(nodes).map(parseRegion);
-    const { rule, eager, minRegions } = placementOf(this.#policy, parseRepositoryName(repository), parseTag(tag), regions);
+    const { rule, eager, minRegions } = placementOf(
+      this.#policy,
+      parseRepositoryName(repository),
+      parseTag(tag),
+      regions,
+    );
     if (minRegions > 1 || eager.some((other) => other !== region)) return false;
     const downed = new Set(this.#recorder.faults.flatMap((fault) => fault.downed));
     return rule.copies === 1 || nodes.every((node) => node.region !== region || downed.has(node.name));
@@ -82,7 +87,11 @@ export class ImageCheck {
     if (deletedAtMs === undefined) return { push, isLost: errors.length === pulls.length, error };
     // Retention also deletes the tag of an image whose layers are lost. Layers outlive their tag, so they can tell.
     if (this.#mayHaveLost(push, deletedAtMs) && !(await client.isStored(registries, image, signal))) {
-      return { push, isLost: true, error: "no survivor has its layers; retention deleted its tag only after the fault" };
+      return {
+        push,
+        isLost: true,
+        error: "no survivor has its layers; retention deleted its tag only after the fault",
+      };
     }
     this.expired.add(push);
     return undefined;
@@ -92,6 +101,9 @@ export class ImageCheck {
   #mayHaveLost({ startMs: pushedMs }: RequestRecord, untilMs: number): boolean {
     const { faults, startedAt } = this.#recorder;
     const destroys = faults.filter(({ command }) => command.startsWith("destroy "));
-    return pushedMs < 0 || destroys.some(({ startMs, endMs }) => endMs >= pushedMs && startMs <= untilMs - startedAt.getTime());
+    return (
+      pushedMs < 0 ||
+      destroys.some(({ startMs, endMs }) => endMs >= pushedMs && startMs <= untilMs - startedAt.getTime())
+    );
   }
 }

@@ -62,14 +62,23 @@ export async function readDrill(file: string, running: readonly NamedNode[] | un
       ? { policy, omittedSections: [] }
       : await readPolicyFile(resolve(dirname(file), policyFile), labRegions);
   try {
-    return { name: typeof name === "string" ? name : "drill", regions, nodes, ...applied, steps: parseSteps(steps, nodes) };
+    return {
+      name: typeof name === "string" ? name : "drill",
+      regions,
+      nodes,
+      ...applied,
+      steps: parseSteps(steps, nodes),
+    };
   } catch (cause) {
     if (!(cause instanceof StepError)) throw cause;
     throw invalidDrillError(file, [mistakeAt(["steps", cause.index], cause.message)]);
   }
 }
 
-async function readPolicyFile(file: string, regions: readonly Region[]): Promise<Pick<Drill, "policy" | "omittedSections">> {
+async function readPolicyFile(
+  file: string,
+  regions: readonly Region[],
+): Promise<Pick<Drill, "policy" | "omittedSections">> {
   const text = decodeText(await readYamlSource(file));
   const checked = readPolicy(text, regions);
   if (checked.kind === "invalid") {
@@ -81,7 +90,11 @@ async function readPolicyFile(file: string, regions: readonly Region[]): Promise
   return { policy: omittedSections.length === 0 ? text : stringify(Object.fromEntries(kept)), omittedSections };
 }
 
-function invalidDrillError(file: string, mistakes: readonly Diagnostic[], hint = "meridian lab drill --help shows an example"): CliError {
+function invalidDrillError(
+  file: string,
+  mistakes: readonly Diagnostic[],
+  hint = "meridian lab drill --help shows an example",
+): CliError {
   const what = mistakes.map((mistake) => formatDiagnostic(file, mistake)).join("\n");
   return usageError(what, hint);
 }
