@@ -94,7 +94,7 @@ steps:
   ]);
   expect(err).toMatch(new RegExp(`^pull +${count} +no path to any holder$`, "m"));
   expect(html).toContain(`<td>${count}</td><td>no path to any holder</td>`);
-  for (const text of [err, html]) expect(text).toContain(`not counted: ${count} failed (no path to any holder)`);
+  for (const text of [err, html]) expect(text).toContain(`not counted: ${count} failed pull`);
 });
 
 test("`from` counts what a region's clients saw while it was dead, apart from the requests at the nodes", async () => {

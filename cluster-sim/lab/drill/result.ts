@@ -4,10 +4,19 @@ import { formatRule } from "../../../shared/policy/rule.ts";
 import type { FailureCause, RequestRecord } from "../request-log.ts";
 import type { NamedNode } from "../topology.ts";
 import type { ExercisedRule, ImageTotals } from "./exercised-rules.ts";
-import { type FailureCount, type Fault, isCounted, isSuccess, type Outage, type RequestStats } from "./measures.ts";
+import {
+  type FailureCount,
+  type Fault,
+  failuresOf,
+  isCounted,
+  isSuccess,
+  type Outage,
+  type RequestStats,
+} from "./measures.ts";
 import type { StepResult } from "./run-steps.ts";
 
 export const UNBOUNDED_RPO = "the policy makes no second copy of some lost images, however old they are";
+export const PLURALS = { push: "pushes", pull: "pulls", any: "requests" } as const;
 const NO_RULE = "the default replication";
 
 export type LagSample = { readonly atMs: number; readonly region: string; readonly lagMs: number };
@@ -110,7 +119,8 @@ export function ruleRows({ rules, withoutReplicationRule }: DrillResult): readon
     return [String(images), String(deletedByRetention), String(lost), rpoText(totals, images - deletedByRetention)];
   };
   const rest = withoutReplicationRule.images === 0 ? [] : [[NO_RULE, ...cellsOf(withoutReplicationRule)]];
-  return [...rules.map((one) => [ruleName(one)].concat(cellsOf(one))), ...rest];
+  const rows = rules.map((one) => [ruleName(one)].concat(cellsOf(one)));
+  return rows.toSpliced(rules.filter(({ section }) => section === "replication").length, 0, ...rest);
 }
 
 function ruleName({ section, rule }: ExercisedRule): string {
@@ -171,12 +181,11 @@ function requestHeadlines(
 
 /** Names what a total of `requests` leaves out: failures that do not count, and nodes that got no request. */
 export function omissionsOf(requests: readonly RequestRecord[], outages: readonly Outage[]): readonly string[] {
-  const causes = Map.groupBy(
-    requests.filter((one) => !isCounted(one)),
-    ({ cause }) => cause,
-  );
+  const failures = failuresOf(requests.filter((one) => !isCounted(one)));
   return [
-    ...Array.from(causes, ([cause, { length }]) => `${length} failed (${causeText(cause)})`),
+    ...failures.map(
+      ({ kind, cause, count }) => `${count} failed ${count === 1 ? kind : PLURALS[kind]} (${causeText(cause)})`,
+    ),
     ...outages.map(({ node, startMs, endMs }) => {
       const until = endMs === undefined ? "the end" : durationText(endMs);
       return `${node} down from ${startMs === 0 ? "the start" : durationText(startMs)} to ${until}`;

@@ -12,6 +12,7 @@ import {
   durationText,
   notCounted,
   omissionsOf,
+  PLURALS,
   successText,
   UNBOUNDED_RPO,
 } from "../../../../cluster-sim/lab/drill/result.ts";
@@ -27,7 +28,6 @@ import type { ImageCheck, MissingImage } from "./image-check.ts";
 import type { DrillDeps, Recorder } from "./recorder.ts";
 
 const IMAGES_NAMED_MAX = 3;
-const PLURALS = { push: "pushes", pull: "pulls", any: "requests" } as const;
 
 export type DrillRun = DrillDeps & {
   readonly policy: Policy;
