@@ -108,7 +108,7 @@ steps:
   - { expect: rto, from: eu, atMost: 1h }
   - { expect: nothing lost }
   - { kill: us }
-  - { load: 1/s }
+  - { load: 1/s, image: "prod/app:v*" }
   - { load: stop }
   - { expect: availability, atLeast: 100% }
   - { expect: availability, from: eu, atLeast: 100% }
@@ -124,6 +124,7 @@ steps:
   expect(result.failures).toMatchObject([{ kind: "push", from: "eu", cause: "connection" }]);
   expect(err).toMatch(/^CLIENTS IN .*\neu .* never +us-1 \(\d+\)$/m);
   expect(html).toContain("<dt>RTO from eu</dt><dd>never</dd>");
+  expect(err).toContain("still failing at the end: prod/app:v*");
   expect(html).not.toContain("NaN");
 });
 

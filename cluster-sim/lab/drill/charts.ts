@@ -2,7 +2,7 @@
 import { element, text, titled } from "../../report/svg.ts";
 import type { RequestRecord } from "../request-log.ts";
 import { hadNoPath, isSuccess, statsOf } from "./measures.ts";
-import { type ClientResult, causeText, type DrillResult, durationText, successText } from "./result.ts";
+import { type ClientResult, type DrillResult, durationText, successText } from "./result.ts";
 
 const WIDTH = 960;
 const LEFT = 84;
@@ -71,13 +71,15 @@ export class Charts {
     );
     const marks = rows.flatMap(({ region, kind, requests }, row) => {
       const [y, height, width] = [TOP + row * ROW_HEIGHT, ROW_HEIGHT - 4, this.#x(this.#bucketMs) - LEFT - 2];
-      const cells = [...Map.groupBy(requests, ({ startMs }) => Math.floor(startMs / this.#bucketMs))].map(
+      // A pull of a tag that retention had deleted is neither a success nor the effect of a fault.
+      const shown = requests.filter(({ cause }) => cause !== "retention");
+      const cells = [...Map.groupBy(shown, ({ startMs }) => Math.floor(startMs / this.#bucketMs))].map(
         ([bucket, some]) => {
           const stats = statsOf(some);
           const box = { x: this.#x(bucket * this.#bucketMs) + 1, y, width, height, rx: 2 };
           const noPath = some.filter(hadNoPath).length;
           const total = stats.total + noPath;
-          if (total === 0) return titled("rect", { ...box, class: "cut" }, causeText(some[0]?.cause));
+          if (total === 0) return titled("rect", { ...box, class: "cut" }, "in progress when the node went down");
           const title = `${successText({ ...stats, total, failed: stats.failed + noPath })} of ${total}`;
           const bar = (count: number, style: string): string =>
             count === 0 ? "" : titled("rect", { ...box, height: (height * count) / total, class: style }, title);

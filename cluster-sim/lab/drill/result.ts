@@ -173,10 +173,20 @@ function requestHeadlines(
   const { push = [], pull = [] } = Object.groupBy(requests, ({ kind }) => kind);
   const notesOf = (some: readonly RequestRecord[]): readonly string[] => notCounted(omissionsOf(some, outages));
   return [
-    [`RTO${suffix}`, durationText(rtoMs), rtoMs === undefined ? [] : notesOf(requests)],
+    [`RTO${suffix}`, durationText(rtoMs), rtoMs === undefined ? [] : [...stillFailing(requests), ...notesOf(requests)]],
     [`Failed pushes${suffix}`, `${pushes.failed} of ${pushes.total}`, notesOf(push)],
     [`Failed pulls${suffix}`, `${pulls.failed} of ${pulls.total}`, notesOf(pull)],
   ];
+}
+
+/** Names the images whose last push or pull failed, because an RTO of "never" may be due to a single rule. */
+function stillFailing(requests: readonly RequestRecord[]): readonly string[] {
+  const inOrder = requests.filter(isCounted).toSorted((left, right) => left.startMs - right.startMs);
+  const last = new Map(inOrder.map((one) => [`${one.kind} ${one.pattern}`, one]));
+  const patterns = new Set(
+    last.values().flatMap((one) => (isSuccess(one) || one.pattern === undefined ? [] : [one.pattern])),
+  );
+  return patterns.size === 0 ? [] : [`still failing at the end: ${[...patterns].join(", ")}`];
 }
 
 /** Names what a total of `requests` leaves out: failures that do not count, and nodes that got no request. */
