@@ -87,8 +87,9 @@ export function recoveryMs(
       if (during.length === 0) return [];
       // The successes of other images must not hide that those under one rule still fail.
       const lastSuccess = new Map(series.flatMap((one, index) => (isSuccess(one) ? [[one.pattern, index]] : [])));
-      if (during.some(({ pattern }, index) => index > (lastSuccess.get(pattern) ?? -1)))
+      if (during.some(({ pattern }, index) => index > (lastSuccess.get(pattern) ?? -1))) {
         return [Number.POSITIVE_INFINITY];
+      }
       const successes = series.slice(during.findLastIndex((one) => !isSuccess(one)) + 1).filter(isSuccess);
       // The first to begin may not be the first to end: a pull can wait for its only holder to return.
       return [

@@ -85,8 +85,9 @@ async function checkNothingLost(run: DrillRun, withinMs: number): Promise<CheckR
 
 function withExpired({ images, recorder }: DrillRun, kind: string, { text, isMet }: CheckResult): CheckResult {
   const { size } = images.expired;
-  if (size === recorder.acknowledged.length)
+  if (size === recorder.acknowledged.length) {
     return { text: `cannot check ${kind}: retention deleted every image`, isMet: false };
+  }
   return { text: size === 0 ? text : `${text}; not counted: ${size} deleted by retention`, isMet };
 }
 

@@ -109,8 +109,9 @@ export class Recorder {
     for (const { name: node, region, state, lagMs } of status.nodes) {
       const open = this.outages.find((outage) => outage.node === node && outage.endMs === undefined);
       if (state === "up") this.lag.push({ atMs: nowMs, region, lagMs });
-      if (open === undefined && state !== "up")
+      if (open === undefined && state !== "up") {
         this.outages.push({ node, region, startMs: nowMs, hasDisk: state === "down" });
+      }
       if (open !== undefined && state === "destroyed") open.hasDisk = false;
       if (open !== undefined && state === "up") open.endMs = nowMs;
     }
