@@ -53,6 +53,7 @@ export const COMMANDS: readonly CommandEntry[] = [
       "show which regions have an image, and how much of it",
       () => import("./commands/cluster/replication.ts"),
     ],
+    ["copies", "list the images with too few copies", () => import("./commands/cluster/copies.ts")],
     ["wait", "wait until regions or edges have an image", () => import("./commands/cluster/wait.ts")],
     ["retention", "list what the retention rules would delete", () => import("./commands/policy/retention.ts")],
     ["in-use", "report or show the images that are running", () => import("./commands/in-use/in-use.ts")],

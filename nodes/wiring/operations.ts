@@ -31,7 +31,7 @@ import { TotalsCache } from "../registry/browse/totals-cache.ts";
 import { listUntaggedImages } from "../registry/browse/untagged-images.ts";
 import { advise } from "../registry/cluster/advise.ts";
 import { ChangeMember } from "../registry/cluster/change-member.ts";
-import { countCopies } from "../registry/cluster/count-copies.ts";
+import { countCopies, listUnderReplicated } from "../registry/cluster/count-copies.ts";
 import { describeCluster } from "../registry/cluster/describe-cluster.ts";
 import { describeFreshness } from "../registry/cluster/describe-freshness.ts";
 import { describeMembers } from "../registry/cluster/describe-members.ts";
@@ -249,6 +249,7 @@ function clusterOperations(parts: Parts) {
     explainAuto: bind(explainAuto, { ...parts.runtime, placement: parts.placement, demand: parts.demand }),
     copies: parts.copies,
     countCopies: bind(countCopies, { copies: parts.copies, placement: parts.placement }),
+    listUnderReplicated: bind(listUnderReplicated, { copies: parts.copies }),
     drain: parts.drain,
     isolation: parts.isolation,
     regionChecks: parts.region.regionChecks,

@@ -1,5 +1,5 @@
 import { type Static, Type } from "typebox";
-import { count, flag, listOf, oneOf, optionalList, optionalText, text } from "./fields.ts";
+import { count, flag, listOf, NEXT_PAGE, oneOf, optionalList, optionalText, PageQuerySchema, text } from "./fields.ts";
 
 const UNREACHABLE = listOf(Type.String(), "Members that did not answer. Their copies are not counted.");
 
@@ -46,6 +46,24 @@ export const CopiesSchema = Type.Object({
 });
 export type CopiesJson = Static<typeof CopiesSchema>;
 
+const UnderReplicatedSchema = Type.Object({
+  images: listOf(
+    Type.Object({
+      image: Type.String(),
+      ...ImageCopiesSchema.properties,
+      copies: count("Reachable nodes that hold its scarcest layer."),
+      pushedAt: text("When it was last pushed or tagged."),
+    }),
+    "Those that the caller may pull: the fewest copies first, and among them the newest.",
+  ),
+  omitted: count("Images that no page lists, because the node keeps only the first 100,000."),
+  stale: CopiesSchema.properties.stale,
+  countedAt: CopiesSchema.properties.countedAt,
+  unreachable: UNREACHABLE,
+  next: NEXT_PAGE,
+});
+export type UnderReplicatedJson = Static<typeof UnderReplicatedSchema>;
+
 export const LastCopiesQuerySchema = Type.Object({
   nodes: text("Names of nodes, separated by commas."),
   skipCached: Type.Optional(Type.Literal("true", { description: "Leave out the images that came from an upstream." })),
@@ -69,5 +87,6 @@ export type LastCopiesJson = Static<typeof LastCopiesSchema>;
 
 export const COPIES_API = {
   count: { method: "GET", path: "/copies", response: CopiesSchema },
+  images: { method: "GET", path: "/copies/images", query: PageQuerySchema, response: UnderReplicatedSchema },
   last: { method: "GET", path: "/copies/last", query: LastCopiesQuerySchema, response: LastCopiesSchema },
 } as const;

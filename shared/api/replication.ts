@@ -25,6 +25,20 @@ export const AutoDecisionSchema = Type.Object(
   { description: "Present for a region in the mode `auto`." },
 );
 
+const OutageSchema = Type.Object(
+  {
+    seenFrom: text("The node that answers. The times of contact are its own."),
+    since: text("It has not reached the region since this time, which is never before its own start."),
+    lastReachedAt: optionalText("The region's last answer; absent if there was none since the node started."),
+    pushedAt: optionalText("When the tag was moved to the image, or the digest was last pushed."),
+    pushed: Type.Optional(
+      oneOf(["before", "after"], "Before `lastReachedAt`, or after `since`. Absent if the node cannot tell."),
+    ),
+  },
+  { description: "Present if no node of the region answers." },
+);
+export type OutageJson = Static<typeof OutageSchema>;
+
 const REPLICATION_FIELDS = {
   image: text("The image as requested."),
   digest: optionalText("Its digest; absent when no node that can be reached knows it."),
@@ -33,7 +47,7 @@ const REPLICATION_FIELDS = {
       region: text("Region."),
       level: oneOf(
         REPLICATION_LEVELS,
-        "known: the metadata is there; pullable: every layer can be pulled; resident: every layer is stored there.",
+        "unknown: the image is not there, or the region does not answer, and the three counts are meaningless zeros; known: the metadata is there; pullable: every layer can be pulled; resident: every layer is stored there.",
       ),
       // Released command lines reject any further value.
       mode: Type.Optional(oneOf(["eager", "lazy", "never"], "The region's placement mode; `lazy` for `auto` too.")),
@@ -44,6 +58,7 @@ const REPLICATION_FIELDS = {
       progress: Type.Optional(CopyProgressSchema),
       bytesTotal: count("Size of the whole image."),
       why: optionalText("Why the region has not reached the next level."),
+      outage: Type.Optional(OutageSchema),
     }),
   ),
   copies: Type.Optional(ImageCopiesSchema),

@@ -1,8 +1,23 @@
 /** Alerts about the copies of images, and about tags that need a decision. */
-import type { CopiesJson, ImageCopiesJson } from "../api/copies.ts";
+import type { CopiesJson, ImageCopiesJson, UnderReplicatedJson } from "../api/copies.ts";
 import type { ConflictsJson } from "../api/repositories.ts";
 import { pluralize } from "../format.ts";
 import { type Alert, critical, warning } from "./alert.ts";
+
+/** Whether `meridian copies` and the console's page of that name list all images of the alert. */
+export function isAboutCopies({ kind }: Alert): boolean {
+  return kind === "unavailable" || kind === "under-replicated";
+}
+
+/** Says what a list of images with too few copies leaves out. */
+export function copyListCaveats({ unreachable, stale, countedAt, omitted }: UnderReplicatedJson): readonly string[] {
+  const age = countedAt === undefined ? "" : ` This list is from ${countedAt}.`;
+  return [
+    ...(unreachable.length === 0 ? [] : [`Copies on ${unreachable.join(", ")} are not counted: no response.`]),
+    ...(stale ? [`Copies are still being counted.${age}`] : []),
+    ...(omitted === 0 ? [] : [`The list ends before the last ${pluralize(omitted, "image")}.`]),
+  ];
+}
 
 export function* copyAlerts(copies: CopiesJson | undefined): Iterable<Alert> {
   if (copies === undefined) return;

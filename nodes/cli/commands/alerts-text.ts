@@ -1,4 +1,5 @@
 import { type Alert, alertSentence } from "../../../shared/status/alert.ts";
+import { isAboutCopies } from "../../../shared/status/image-alerts.ts";
 import { safeText } from "../terminal/table.ts";
 
 type TruncatedList = { readonly count: number; readonly images: readonly string[] };
@@ -10,12 +11,14 @@ export function alertsText(alerts: Iterable<Alert>, listedMax = Number.POSITIVE_
     const lines = images
       .slice(0, listedMax)
       .map(({ image, cause }) => (cause === undefined ? image : `${image}: ${cause}`));
-    return `\n! ${safeText(alertSentence(alert))}\n${lines.length === 0 ? "" : imageLines({ count, images: lines })}`;
+    const hint = isAboutCopies(alert) ? "; meridian copies lists all" : "";
+    const list = lines.length === 0 ? "" : imageLines({ count, images: lines }, hint);
+    return `\n! ${safeText(alertSentence(alert))}\n${list}`;
   }).join("");
 }
 
-/** Returns an indented line per image, then "and N more" if the list is truncated. */
-export function imageLines({ count, images }: TruncatedList): string {
-  const rest = count > images.length ? [`and ${count - images.length} more`] : [];
+/** Returns an indented line per image, then "and N more" and the `hint` if the list is truncated. */
+export function imageLines({ count, images }: TruncatedList, hint = ""): string {
+  const rest = count > images.length ? [`and ${count - images.length} more${hint}`] : [];
   return [...images, ...rest].map((line) => `    ${safeText(line)}\n`).join("");
 }

@@ -9,6 +9,8 @@ import type { Reports } from "./baseline.ts";
 import type { BlobCopy, ImageFinding } from "./survey.ts";
 
 export const IMAGES_LISTED_MAX = 20;
+/** Bounds a tally's memory, at about 200 bytes an image. Those with the fewest copies are kept. */
+const IMAGES_KEPT_MAX = 100_000;
 
 export type UnhealthyImage = {
   readonly repo: RepositoryName;
@@ -19,6 +21,9 @@ export type UnhealthyImage = {
   readonly regions: readonly Region[];
   readonly minRegions: number;
   readonly defect: string | undefined;
+  /** The number of reachable nodes that hold its scarcest blob. */
+  readonly copies: number;
+  readonly writtenMs: number;
 };
 
 export class CensusTally {
@@ -26,7 +31,7 @@ export class CensusTally {
   readonly awaitingRemoval = { blobs: 0, bytes: 0 };
   /** Under-replicated images with a layer that only their upstream has. After a timeout they are unavailable. */
   awaitingUpstream = 0;
-  readonly #listed: UnhealthyImage[] = [];
+  readonly #unhealthy: UnhealthyImage[] = [];
   /** Bytes to copy, by target node and then by source node (`undefined` if none is known to have had the blob). */
   readonly #pendingBytes = new Map<NodeId, Map<NodeId | undefined, number>>();
   /** Why a pending copy stands still, by target node. */
@@ -54,29 +59,38 @@ export class CensusTally {
     return { bytesLeft: this.pendingBytes(), bytesPerSecond, ...(isPredictable ? { msLeft } : {}) };
   }
 
+  /** The unhealthy images: those with the fewest copies first, and among them the newest. */
+  get unhealthy(): readonly UnhealthyImage[] {
+    this.#sortAndTrim();
+    return this.#unhealthy;
+  }
+
   /** The first few unhealthy images of each state, the unavailable ones first. */
   get listed(): readonly UnhealthyImage[] {
-    return this.#listed.toSorted((left, right) => (left.state + left.image < right.state + right.image ? -1 : 1));
+    const { unavailable = [], "under-replicated": others = [] } = Object.groupBy(this.unhealthy, ({ state }) => state);
+    return [...unavailable.slice(0, IMAGES_LISTED_MAX), ...others.slice(0, IMAGES_LISTED_MAX)];
   }
 
   get isHealthy(): boolean {
-    return this.#listed.length + this.#pendingBytes.size + this.awaitingRemoval.blobs === 0;
+    return this.#unhealthy.length + this.#pendingBytes.size + this.awaitingRemoval.blobs === 0;
   }
 
   add(finding: ImageFinding): void {
-    const { state, image, regions, targets } = finding;
+    const { state, image, regions, targets, holders } = finding;
     if (state !== "replicated") {
       this.counts[state] += 1;
-      if (this.counts[state] <= IMAGES_LISTED_MAX) {
-        this.#listed.push({
-          repo: image.repo,
-          image: nameOf(image),
-          state,
-          regions,
-          minRegions: targets.minRegions,
-          defect: defectOf(image),
-        });
-      }
+      const fewest = image.blobs.reduce((least, { digest }) => Math.min(least, holders(digest).length), Infinity);
+      this.#unhealthy.push({
+        repo: image.repo,
+        image: nameOf(image),
+        state,
+        regions,
+        minRegions: targets.minRegions,
+        defect: defectOf(image),
+        copies: state === "unavailable" || image.blobs.length === 0 ? 0 : fewest,
+        writtenMs: image.writtenMs,
+      });
+      if (this.#unhealthy.length >= 2 * IMAGES_KEPT_MAX) this.#sortAndTrim();
     }
     for (const copy of finding.missing.filter(({ isRepeat }) => !isRepeat)) {
       const bySource = this.#pendingBytes.getOrInsertComputed(copy.node, () => new Map());
@@ -99,6 +113,11 @@ export class CensusTally {
     return [...this.#pendingBytes]
       .flatMap(([node, bySource]) => (node === (target ?? node) ? [...bySource] : []))
       .reduce((sum, [node, bytes]) => (node === (source ?? node) ? sum + bytes : sum), 0);
+  }
+
+  #sortAndTrim(): void {
+    this.#unhealthy.sort((left, right) => left.copies - right.copies || right.writtenMs - left.writtenMs);
+    this.#unhealthy.splice(IMAGES_KEPT_MAX);
   }
 }
 

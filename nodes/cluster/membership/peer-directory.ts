@@ -108,6 +108,7 @@ export class PeerDirectory {
   readonly #tooOld: TooOldPeers;
   /** The last refusal message from each address, cleared by a successful handshake. */
   readonly #refusals = new Map<PeerAddress, string>();
+  readonly #answeredAtMs = new Map<NodeId, number>();
   /** Called whenever a peer has answered this node's handshake. */
   onAnswered: ((peer: NodeInfo) => void) | undefined;
 
@@ -182,6 +183,16 @@ export class PeerDirectory {
 
   get lastDialledFromOtherRegionMs(): number {
     return this.#lastDialledFromOtherRegionMs;
+  }
+
+  /** Monotonic time of the node's last known answer; `undefined` if it has given none since this node started. */
+  lastAnsweredMs(node: NodeId): number | undefined {
+    return this.#answeredAtMs.get(node);
+  }
+
+  /** Reports an answer on any path. Handshakes are recorded here, but come only once a second, and take no detour. */
+  reportAnswer(node: NodeId): void {
+    this.#answeredAtMs.set(node, this.#nowMs());
   }
 
   /** Returns the node that answers at `address`, if its protocol version is too old. */
@@ -393,6 +404,7 @@ export class PeerDirectory {
     const nowMs = this.#nowMs();
     this.#dispatch({ kind: "answered", address, handshakeNumber, info, roundTripMs: nowMs - startedMs, isLate, nowMs });
     this.#recordRoundTrip(address);
+    this.reportAnswer(info.node);
     this.onAnswered?.(info);
   }
 

@@ -105,6 +105,12 @@ export class Paths {
     return nowMs - (this.#lostAtMs.get(node) ?? nowMs) < RESTART_MS_MAX;
   }
 
+  /** Monotonic time since which no path has led to the member; the present while one does. */
+  pathlessSinceMs(node: NodeId): number {
+    const hasPath = this.reachable().some(({ nodeInfo }) => nodeInfo.node === node);
+    return (hasPath ? undefined : this.#lostAtMs.get(node)) ?? this.#deps.clock.monotonicMs();
+  }
+
   /** Returns the members to which no path leads, except those that have been gone for too long to wait for them. */
   absentMembers(): readonly OtherMember[] {
     const reached = new Set(this.reachable().map(({ nodeInfo }) => nodeInfo.node));

@@ -12,6 +12,7 @@ import { CA_KEY_FEATURE, READ_ONLY_FEATURE } from "../../../shared/cluster/membe
 import { FairQueue } from "../../../shared/collections/fair-queue.ts";
 import type { SettingsFingerprints } from "../../../shared/config/region-settings.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
+import { defined } from "../../../shared/defined.ts";
 import { WAIT_LEASE_MS } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { Reference, RepositoryName, TagName } from "../../../shared/oci/reference.ts";
@@ -55,6 +56,7 @@ import { type PlacedReplication, withPlacement } from "./image-placement.ts";
 import { type NodeAnswer, partsWithoutHolder, replicationOf } from "./image-replication.ts";
 import { LimitRefusals } from "./limit-refusals.ts";
 import { LoadBalancerLists } from "./load-balancer-lists.ts";
+import { findOutages } from "./region-outages.ts";
 import { leaseIn, type WaitOutcome, type WaitRequest, waitForImage } from "./wait-for-image.ts";
 
 const CALL_TIMEOUT_MS = 1_000;
@@ -67,7 +69,7 @@ export type ClusterViewDeps = Pick<Ports, "clock" | "timers" | "telemetry" | "ce
   readonly blobs: Pick<Blobs, "confirm" | "pins">;
   readonly pulls: Pick<PullRecorder, "recordWait">;
   readonly directory: PeerDirectory;
-  readonly paths: Pick<Paths, "reachable" | "brokenLinks">;
+  readonly paths: Pick<Paths, "reachable" | "brokenLinks" | "pathlessSinceMs">;
   readonly membership: Pick<Membership, "members" | "membersByAddress">;
   readonly bucketNeighbours: SmallBlobsDeps["bucketNeighbours"];
   /** Each is asked for every full report, and answers from memory. */
@@ -332,12 +334,11 @@ export class ClusterView {
   async #replication(image: ImageQuery, signal: AbortSignal | undefined): Promise<PlacedReplication> {
     const answers = await this.#withBucketReads(await this.#queryMembers(image, signal), signal);
     const isAllowedIn = (region: Region): boolean => !bansRegion(this.#deps.policy.current(), image.repo, region);
-    return await withPlacement(
-      this.#deps,
-      image.repo,
-      { ...replicationOf(answers, isAllowedIn), unheard: this.unidentifiedAddresses() },
-      answers,
-    );
+    const state = { ...replicationOf(answers, isAllowedIn), unheard: this.unidentifiedAddresses() };
+    const { digest } = state;
+    const outages = await findOutages({ ...this.#deps, startedMs: this.#startedMs }, { ...image, digest }, answers);
+    const regions = state.regions.map((one) => ({ ...one, ...defined({ outage: outages.get(one.region) }) }));
+    return await withPlacement(this.#deps, image.repo, { ...state, regions }, answers);
   }
 
   async #withBucketReads(answers: readonly NodeAnswer[], signal?: AbortSignal): Promise<readonly NodeAnswer[]> {
@@ -404,6 +405,7 @@ export class ClusterView {
               await link.describeImage(image.repo, image.reference, deadline, image.leaseIn?.(region)),
           ),
       ]);
+      if (report !== undefined && state?.failure === undefined) directory.reportAnswer(node);
       return { node, region, origin, isDead: dead.has(node), report, image: state?.answer };
     });
     return [own, ...(await Promise.all(others))];

@@ -1,4 +1,4 @@
-import { REPLICATION_LEVELS } from "../../../shared/api/replication.ts";
+import { type OutageJson, REPLICATION_LEVELS } from "../../../shared/api/replication.ts";
 import type { NodeId, Origin, Region } from "../../../shared/cluster/identity.ts";
 import { totalSize } from "../../../shared/collections/total-size.ts";
 import { defined } from "../../../shared/defined.ts";
@@ -21,6 +21,8 @@ export type RegionReplication = {
   readonly why: string | undefined;
   /** Present while a missing layer is in transfer, or has arrived in part. */
   readonly progress?: CopyProgress;
+  /** Present if no node of the region has answered. */
+  readonly outage?: OutageJson;
 };
 
 export type ImageReplication = {

@@ -1,12 +1,14 @@
 <script lang="ts">
   import { REPLICATION_API } from "../../../shared/api/replication.ts";
   import { pluralize, spacedSize } from "../../../shared/format.ts";
+  import { describeOutage } from "../../../shared/status/outage-text.ts";
   import { describeRate } from "../../../shared/status/progress-text.ts";
   import { call } from "../api/http.ts";
   import Level, { LEVELS } from "../repositories/level.svelte";
   import { Query } from "../state/query.svelte.ts";
   import Bar from "../ui/bar.svelte";
   import Card from "../ui/card.svelte";
+  import { exactTime } from "../ui/format.ts";
   import Loaded from "../ui/loaded.svelte";
 
   const { image }: { image: string } = $props();
@@ -22,7 +24,7 @@
         <p class="note warn">Under-replicated: the policy requires {pluralize(copies.minRegions, "region")}.</p>
       {/if}
       <ul class="list">
-        {#each regions as { region, level, mode, auto, target, bytesMissing, bytesTotal, progress, why } (region)}
+        {#each regions as { region, level, mode, auto, target, bytesMissing, bytesTotal, progress, why, outage } (region)}
           <li>
             <div class="row">
               <strong>{region}</strong><span class="muted small grow">{auto ? "auto" : mode}</span><Level {level} />
@@ -37,6 +39,9 @@
               </p>
             {:else if level !== "resident"}
               <p class="muted small">{why ?? LEVELS[level].meaning}</p>
+            {/if}
+            {#if outage && mode !== "never"}
+              <p class="small">{describeOutage(region, outage, exactTime)}</p>
             {/if}
             {#if auto}
               <p class="muted small">{auto.why}</p>

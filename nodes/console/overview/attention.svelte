@@ -1,5 +1,6 @@
 <script lang="ts">
   import type { Alert } from "../../../shared/status/alert.ts";
+  import { isAboutCopies } from "../../../shared/status/image-alerts.ts";
   import { linkTo } from "../state/route.ts";
   import Card from "../ui/card.svelte";
   import { shorten } from "../ui/format.ts";
@@ -12,7 +13,8 @@
 
 <Card title="Needs attention">
   <ul class="list">
-    {#each alerts as { severity, summary, cause, advice, images }}
+    {#each alerts as alert}
+      {const { severity, summary, cause, advice, images } = $derived(alert)}
       <li>
         <strong class="dot {TONES[severity]}">{summary}</strong>
         <p class="small">{cause}</p>
@@ -21,6 +23,9 @@
           {#each images?.slice(0, IMAGES_SHOWN) ?? [] as one}
             <a href={linkTo(one.image)} title={one.cause}>{shorten(one.image)}</a>
           {/each}
+          {#if isAboutCopies(alert)}
+            <a class="button" href="#/copies">List all</a>
+          {/if}
         </div>
       </li>
     {:else}

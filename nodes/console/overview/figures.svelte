@@ -1,6 +1,7 @@
 <script lang="ts">
   import type { ClusterJson } from "../../../shared/api/cluster.ts";
   import { pluralize, spacedDuration, spacedSize } from "../../../shared/format.ts";
+  import { nameOf } from "../../../shared/status/members.ts";
   import { describeRate } from "../../../shared/status/progress-text.ts";
   import { amongReachable, isActive, type LagJsonEntry, regionsOf, sum, worstLagMs } from "./topology.ts";
 
@@ -15,9 +16,20 @@
   });
   const self = $derived(cluster.members[0]);
   const bytes = $derived(cluster.copies?.pendingBytes);
+  // What a member that does not answer has yet to copy is not known, and so not in the sum.
+  const uncounted = $derived([
+    ...(cluster.copies?.unreachable ?? []),
+    ...members.filter(({ node }) => node === undefined).map(nameOf),
+  ]);
+  const backlog = $derived.by(() => {
+    if (bytes === undefined) return "–";
+    if (uncounted.length === 0) return spacedSize(bytes);
+    return bytes === 0 ? "unknown" : `≥ ${spacedSize(bytes)}`;
+  });
   const backlogDetail = $derived.by(() => {
     const [stalled] = cluster.copies?.stalled ?? [];
     if (stalled !== undefined) return `stands still at ${stalled.node}`;
+    if (uncounted.length > 0) return `${uncounted.length === 1 ? uncounted[0] : `${uncounted.length} nodes`} not counted`;
     return describeRate(cluster.copies?.progress, spacedSize) ?? "of layers to copy";
   });
 </script>
@@ -41,7 +53,7 @@
     `with ${pluralize(self?.tags ?? 0, "tag")}`,
   )}
   {@render figure("Worst metadata lag", isIsolated ? "–" : spacedDuration(worstLagMs(measured)), lagDetail)}
-  {@render figure("Backlog", bytes === undefined ? "–" : spacedSize(bytes), backlogDetail)}
+  {@render figure("Backlog", backlog, backlogDetail)}
 </dl>
 
 <style>

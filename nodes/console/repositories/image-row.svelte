@@ -76,6 +76,11 @@
         <Level {region} {level} />
       {/each}
     </div>
+    {#each image.regions as { region, mode, outage } (region)}
+      {#if outage?.pushed && mode !== "never"}
+        <p class="muted small">pushed {outage.pushed} {region} was last reached</p>
+      {/if}
+    {/each}
   </td>
   <td>
     <div class="actions">

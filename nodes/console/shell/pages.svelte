@@ -7,6 +7,7 @@
   import AuditPage from "../audit/audit-page.svelte";
   import EdgesPage from "../edges/edges-page.svelte";
   import ImagePage from "../image/image-page.svelte";
+  import CopiesPage from "../overview/copies-page.svelte";
   import OverviewPage from "../overview/overview-page.svelte";
   import PolicyPage from "../policy/policy-page.svelte";
   import DeletedPage from "../repositories/deleted-page.svelte";
@@ -54,6 +55,8 @@
     <Login />
   {:else if route.page === "overview"}
     <OverviewPage {isAdmin} events={feed.recent} />
+  {:else if route.page === "copies"}
+    <CopiesPage />
   {:else if route.page === "traffic"}
     <TrafficPage {isAdmin} />
   {:else if route.page === "upstreams"}

@@ -8,6 +8,7 @@ export type PageRoute =
 const PLAIN_PAGES = [
   "repositories",
   "vulnerabilities",
+  "copies",
   "traffic",
   "upstreams",
   "sync",

@@ -18,6 +18,11 @@ export const SEVERITY_TONES = {
 
 export const DAY_MS = 86_400_000;
 
+/** `2026-03-01 14:05:09 UTC`, which reads the same in every region. */
+export function exactTime(time: string, precision: "seconds" | "milliseconds" = "seconds"): string {
+  return `${time.slice(0, precision === "seconds" ? 19 : 23).replace("T", " ")} UTC`;
+}
+
 /** Abbreviates the digest in a tag such as `sha256-<hex>.sig`, by which cosign attaches a signature. */
 export function shortenTag(tag: string): string {
   return tag.replace(/^(sha256-[0-9a-f]{12})[0-9a-f]{52}(?=\.|$)/, "$1…");

@@ -1,6 +1,8 @@
 import { COPIES_API } from "../../../shared/api/copies.ts";
+import { PAGE_ENTRIES_DEFAULT } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Route } from "../request/call.ts";
+import { parsePage } from "../request/page.ts";
 import { apiRoute } from "./api-route.ts";
 
 const COUNT_WAIT_MS = 30_000;
@@ -10,6 +12,12 @@ export const COPIES_ROUTES: readonly Route[] = [
     access: "observe",
     summary: "How many images have too few copies, or none",
     handle: async (call, { operations }) => await operations.countCopies(call, COUNT_WAIT_MS),
+  }),
+  apiRoute(COPIES_API.images, {
+    access: "observe",
+    summary: "The images with too few copies or none, those with the fewest first",
+    handle: async (call, { operations }) =>
+      await operations.listUnderReplicated(call, parsePage(call.target.query, PAGE_ENTRIES_DEFAULT)),
   }),
   apiRoute(COPIES_API.last, {
     access: "manage",

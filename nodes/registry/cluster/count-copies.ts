@@ -1,15 +1,22 @@
-import type { CopiesJson } from "../../../shared/api/copies.ts";
+import type { CopiesJson, UnderReplicatedJson } from "../../../shared/api/copies.ts";
 import type { Caller } from "../../../shared/auth/caller.ts";
 import { defined } from "../../../shared/defined.ts";
 import type { Copies } from "../../cluster/census/copies.ts";
+import type { UnhealthyImage } from "../../cluster/census/tally.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
+import type { Page } from "../../storage/reader/lists.ts";
+import { rankedPage } from "../browse/ranked-page.ts";
 
 type Deps = { readonly copies: Pick<Copies, "census">; readonly placement: Pick<Placement, "map" | "upgradeState"> };
+type Request = { readonly caller: Caller; readonly signal: AbortSignal };
+
+/** Greater than any time, so that a rank is ordered by the number of copies first. */
+const RANKS_PER_COPY = 2n ** 48n;
 
 /** Returns the census. With `waitMs`, waits that long for a fresh one; otherwise a cached one may be returned. */
 export async function countCopies(
   { copies: { census }, placement: { map, upgradeState } }: Deps,
-  { caller, signal }: { readonly caller: Caller; readonly signal: AbortSignal },
+  { caller, signal }: Request,
   waitMs?: number,
 ): Promise<CopiesJson> {
   const awaitingFirstPolicy = !map.isEnforced && upgradeState.current() === "upgraded";
@@ -33,16 +40,40 @@ export async function countCopies(
     ...defined({ progress: tally.progress }),
     ...(stalled.length === 0 ? {} : { stalled }),
     awaitingRemoval: tally.awaitingRemoval,
-    images: tally.listed
-      .filter(({ repo }) => caller.may("pull", repo))
-      .map(({ image, state, regions, minRegions, defect }) => ({
-        image,
-        state,
-        regions: [...regions],
-        minRegions,
-        ...defined({ defect }),
-      })),
+    images: tally.listed.filter(({ repo }) => caller.may("pull", repo)).map(imageJson),
     paused: [...result.paused],
     unreachable: [...result.unreachable],
   };
+}
+
+/** Pages through the census's images with too few copies or none. @throws {RegistryError} 400 for a bad cursor. */
+export async function listUnderReplicated(
+  { copies: { census } }: Pick<Deps, "copies">,
+  { caller, signal }: Request,
+  page: Page,
+): Promise<UnderReplicatedJson> {
+  const result = await census.overview(signal);
+  if (result === undefined) return { images: [], omitted: 0, stale: true, unreachable: [] };
+
+  const { unhealthy, counts } = result.tally;
+  const ranked = unhealthy
+    .filter(({ repo }) => caller.may("pull", repo))
+    .map((one) => ({ one, name: one.image, rank: BigInt(one.copies + 1) * RANKS_PER_COPY - BigInt(one.writtenMs) }));
+  const { entries, next } = rankedPage(ranked, "copies", page);
+  return {
+    images: entries.map(({ one }) => ({
+      ...imageJson(one),
+      copies: one.copies,
+      pushedAt: new Date(one.writtenMs).toISOString(),
+    })),
+    omitted: counts.unavailable + counts["under-replicated"] - unhealthy.length,
+    stale: result.isStale,
+    countedAt: new Date(result.countedAtMs).toISOString(),
+    unreachable: [...result.unreachable],
+    ...defined({ next }),
+  };
+}
+
+function imageJson({ image, state, regions, minRegions, defect }: UnhealthyImage): CopiesJson["images"][number] {
+  return { image, state, regions: [...regions], minRegions, ...defined({ defect }) };
 }

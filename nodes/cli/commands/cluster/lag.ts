@@ -41,5 +41,7 @@ function cellOf(entry: LagEntry | undefined): string {
   const { reachable, pendingOps = 0, lagMs = 0, pendingBytes = 0 } = entry;
   const changes = pendingOps === 0 && lagMs === 0 ? "0s" : `${formatDuration(lagMs)}/${pendingOps}`;
   const behind = pendingBytes === 0 ? changes : `${changes} +${formatSize(pendingBytes)}`;
-  return reachable === false ? `✗ ${behind}` : behind;
+  if (reachable !== false) return behind;
+  // The target does not know what a source that it cannot reach has written.
+  return behind === "0s" ? "✗" : `✗ ${behind}`;
 }

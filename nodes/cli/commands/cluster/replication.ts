@@ -4,13 +4,16 @@ import { formatForApi } from "../../../../shared/oci/image-name.ts";
 import { alertSentence } from "../../../../shared/status/alert.ts";
 import { describeCopies } from "../../../../shared/status/image-alerts.ts";
 import { neverAnsweredAlert } from "../../../../shared/status/member-alerts.ts";
+import { describeOutage } from "../../../../shared/status/outage-text.ts";
 import { describeRate } from "../../../../shared/status/progress-text.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { findImageWithApi } from "../../remote/find-server.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { printResult } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
-import { alignRight, formatTable, safeText } from "../../terminal/table.ts";
+import { alignRight, formatLines, formatTable, safeText } from "../../terminal/table.ts";
+
+type RegionJson = ReplicationJson["regions"][number];
 
 const COLUMNS = ["REGION", "STATE", ...["PARTS LEFT", "BYTES LEFT", "OF"].map(alignRight), "WHY"];
 
@@ -39,26 +42,29 @@ export function define(program: CliCommand, session: Session): void {
 }
 
 export function replicationText({ image, digest, regions, copies, unheard }: ReplicationJson): string {
-  const rows = regions.map((region) => [
-    region.region,
-    region.level,
-    String(region.partsMissing),
-    formatSize(region.progress?.bytesLeft ?? region.bytesMissing),
-    formatSize(region.bytesTotal),
-    describeState(region),
-  ]);
+  const rows = regions.map((region) => [region.region, region.level, ...countsOf(region), describeState(region)]);
   // These reasons go below the table, which truncates long cells.
-  const autoLines = regions.flatMap(({ region, auto }) =>
-    auto ? `${safeText(`${region} is auto, ${auto.why}`)}\n` : [],
-  );
+  const reasons = regions.flatMap(({ region, mode, auto, outage }) => [
+    ...(outage && mode !== "never" ? [describeOutage(region, outage, withoutFraction)] : []),
+    ...(auto ? [`${region} is auto, ${auto.why}`] : []),
+  ]);
   const head = `${safeText(image)}  ${safeText(digest ?? "unknown")}\n\n`;
   const summary = copies === undefined ? "" : `\ncopies: ${safeText(describeCopies(copies))}\n`;
   const unreachedLines = unheard.map((address) => `${safeText(alertSentence(neverAnsweredAlert(address)))}\n`);
-  return `${head}${formatTable(COLUMNS, rows)}${summary}${autoLines.join("")}${unreachedLines.join("")}`;
+  return `${head}${formatTable(COLUMNS, rows)}${summary}${formatLines(reasons)}${unreachedLines.join("")}`;
+}
+
+function countsOf({ level, partsMissing, progress, bytesMissing, bytesTotal }: RegionJson): readonly string[] {
+  if (level === "unknown") return ["?", "?", "?"];
+  return [String(partsMissing), formatSize(progress?.bytesLeft ?? bytesMissing), formatSize(bytesTotal)];
+}
+
+function withoutFraction(time: string): string {
+  return time.replace(/\.\d+Z$/, "Z");
 }
 
 /** Says why a region has not reached the next level, with the rate of a copy that is under way. */
-function describeState({ why = "", progress }: ReplicationJson["regions"][number]): string {
+function describeState({ why = "", progress }: RegionJson): string {
   const rate = describeRate(progress);
   return rate === undefined ? why : `${why}: ${rate}`;
 }
