@@ -75,6 +75,7 @@ import { type ReleaseTags, releaseTags } from "../registry/manifests/release-tag
 import { checkRepeatedPush } from "../registry/manifests/repeated-push.ts";
 import { rollbackTag } from "../registry/manifests/rollback-tag.ts";
 import { ApplyPolicy } from "../registry/policy/apply-policy.ts";
+import { CheckWrites } from "../registry/policy/check-writes.ts";
 import { listQuotas } from "../registry/policy/list-quotas.ts";
 import { PlanExports } from "../registry/policy/plan-exports.ts";
 import { PolicyAlerts } from "../registry/policy/policy-alerts.ts";
@@ -339,6 +340,7 @@ function imageWrites(parts: Parts) {
   const undeleteDeps = { ...writeDeps, fetchContent, pushManifest, auditLog };
   return {
     pushManifest,
+    checkWrites: new CheckWrites({ ...writeDeps, signatures, refuseDeletes }),
     rollbackTag: bind(rollbackTag, { ...core, pushManifest, auditLog, gate: parts.security.gate }),
     undelete: bind(undelete, undeleteDeps),
     undeleteRepository: bind(undeleteRepository, undeleteDeps),

@@ -2,6 +2,7 @@ import { type Static, Type } from "typebox";
 import {
   AUTHOR_FIELDS,
   count,
+  flag,
   listOf,
   NEXT_PAGE,
   optionalText,
@@ -22,6 +23,8 @@ export const DeletedImagesSchema = Type.Object({
     }),
     "Most recently deleted first.",
   ),
+  mayUndelete: Type.Optional(flag("Whether the caller may restore an image by its digest at this node.")),
+  mayUndeleteAll: Type.Optional(flag("Whether the caller may restore the whole repository at this node.")),
   next: NEXT_PAGE,
 });
 export type DeletedImagesJson = Static<typeof DeletedImagesSchema>;

@@ -73,6 +73,8 @@ export const AUTHOR_FIELDS = {
   actor: text("The account that made the write."),
 };
 
+export const DELETE_REFUSAL = optionalText("Why this node would refuse the caller's delete of it.");
+
 export const ErrorsSchema = Type.Object({
   errors: Type.Array(
     Type.Object({

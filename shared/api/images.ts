@@ -2,6 +2,7 @@ import { type Static, Type } from "typebox";
 import {
   AUTHOR_FIELDS,
   count,
+  DELETE_REFUSAL,
   flag,
   ImageQuerySchema,
   listOf,
@@ -48,7 +49,7 @@ const SUMMARY_FIELDS = {
 };
 
 const PERMISSION_FIELDS = {
-  mayPush: flag("Whether the caller may move the repository's tags."),
+  mayPush: flag("Whether the caller may move the repository's tags at this node."),
   mayDelete: Type.Optional(flag("Whether the caller has delete permission there.")),
 };
 
@@ -71,12 +72,14 @@ const ListedImageSchema = Type.Object({
   regions: ReplicationSchema.properties.regions,
   scan: Type.Optional(ScanSummarySchema),
   hasSignature: Type.Optional(flag("A signature is attached. It is not verified here.")),
+  deleteRefusal: DELETE_REFUSAL,
 });
 
 const TaggedImageSchema = Type.Object({
   tag: Type.String(),
   ...ListedImageSchema.properties,
   isImmutable: Type.Optional(flag("The policy lets nobody move or delete the tag.")),
+  hasConflict: Type.Optional(flag("It has concurrent writes that nobody has resolved.")),
 });
 export type ListedImageJson = Static<typeof ListedImageSchema> & Partial<Static<typeof TaggedImageSchema>>;
 

@@ -99,7 +99,7 @@ export const HistorySchema = Type.Object({
 });
 export type HistoryJson = Static<typeof HistorySchema>;
 
-const VERSION = Type.Object({
+export const VERSION = Type.Object({
   digest: optionalText("Absent when the tag was deleted."),
   ...AUTHOR_FIELDS,
 });

@@ -1,5 +1,6 @@
 import { type Static, Type } from "typebox";
-import { flag, listOf, optionalList, optionalText, strictObject, text } from "./fields.ts";
+import { DELETE_REFUSAL, flag, listOf, optionalList, optionalText, strictObject, text } from "./fields.ts";
+import { VERSION } from "./repositories.ts";
 
 export const RollbackTagSchema = strictObject({
   to: optionalText("A digest; by default, the one that the tag pointed to before. Set it to make retries safe."),
@@ -20,8 +21,20 @@ const ManifestUsesSchema = Type.Object({
   indexes: listOf(Type.String(), "Indexes that list the manifest, by tag or else by digest."),
   signs: optionalList(Type.String(), "Under a signature gate, the images that it signs, named likewise."),
   isCache: Type.Optional(flag("The repository caches an upstream.")),
+  deleteRefusal: DELETE_REFUSAL,
 });
 export type ManifestUsesJson = Static<typeof ManifestUsesSchema>;
+
+const TagStateSchema = Type.Object({
+  isImmutable: flag("An immutable rule of the policy covers the tag."),
+  conflict: optionalList(VERSION, "The concurrent writes that nobody has resolved, the winner first."),
+  deleteRefusal: DELETE_REFUSAL,
+  rollbacks: listOf(
+    Type.Object({ digest: Type.String(), refusal: optionalText("Why the caller's rollback to it would be refused.") }),
+    "The images of the tag's history and conflict.",
+  ),
+});
+export type TagStateJson = Static<typeof TagStateSchema>;
 
 const DeleteImageSchema = strictObject({ tags: listOf(Type.String(), "Precondition: all the image's current tags.") });
 
@@ -50,6 +63,7 @@ export const TAGS_API = {
     body: RollbackTagSchema,
     response: TagRolledBackSchema,
   },
+  state: { method: "GET", path: "/repositories/<name>/tags/<tag>/state", response: TagStateSchema },
   ofManifest: { method: "GET", path: "/repositories/<name>/manifests/<digest>/names", response: ManifestTagsSchema },
   uses: { method: "GET", path: "/repositories/<name>/manifests/<digest>/uses", response: ManifestUsesSchema },
   deleteTag: {

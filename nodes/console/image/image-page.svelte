@@ -1,20 +1,23 @@
 <script lang="ts">
   import { IMAGES_API } from "../../../shared/api/images.ts";
+  import { TAGS_API } from "../../../shared/api/tags.ts";
   import { call } from "../api/http.ts";
   import DeleteSteps from "../repositories/delete-steps.svelte";
   import { Deletion } from "../repositories/deletion.svelte.ts";
   import { whereImageRuns } from "../repositories/in-use.ts";
   import { Query } from "../state/query.svelte.ts";
   import { linkTo } from "../state/route.ts";
-  import { shorten } from "../ui/format.ts";
+  import { sentenceOf, shorten } from "../ui/format.ts";
   import Heading from "../ui/heading.svelte";
   import Loaded from "../ui/loaded.svelte";
   import Attachments from "./attachments.svelte";
+  import Conflict from "./conflict.svelte";
   import Contents from "./contents.svelte";
   import History from "./history.svelte";
   import Properties from "./properties.svelte";
   import Pull from "./pull.svelte";
   import Regions from "./regions.svelte";
+  import { Rollback } from "./rollback.svelte.ts";
   import Vulnerabilities from "./vulnerabilities.svelte";
 
   const { name, image, tag }: { name: string; image: string; tag: string | undefined } = $props();
@@ -22,14 +25,28 @@
   const withHost = $derived(`localhost:5000/${image}`);
   const query = new Query(() => call(IMAGES_API.details, { query: { image: withHost } }));
   const inUse = new Query(() => whereImageRuns(image), 30_000);
+  const tagState = new Query(async () => (tag ? await call(TAGS_API.state, { params: { name, tag } }) : undefined));
+  const deletable = $derived(tag === undefined && query.value?.mayDelete ? query.value.digest : undefined);
+  // Poll rarely, because the node may read the entire repository.
+  const uses = new Query(
+    async () => (deletable ? await call(TAGS_API.uses, { params: { name, digest: deletable } }) : undefined),
+    60_000,
+  );
+  const deleteCheck = $derived(tag ? tagState.value : uses.value);
   const deletion = new Deletion();
+  const rollback = new Rollback();
+  // Move the focus to the result, because the button may be far down the page.
+  const focus = (element: HTMLElement) => element.focus();
 </script>
 
 <div class="row">
   <Heading title={shorten(image)}
     ><a href="#/repositories">Repositories</a> / <a href={linkTo(name)}>{name}</a></Heading
   >
-  {#if query.value?.mayDelete}
+  {#if tagState.value?.isImmutable}
+    <span class="badge" title="The policy forbids overwriting or deleting this tag.">immutable</span>
+  {/if}
+  {#if query.value && deleteCheck && !deleteCheck.deleteRefusal}
     {const { digest, mayPush } = $derived(query.value)}
     <button
       type="button"
@@ -41,7 +58,19 @@
     </button>
   {/if}
 </div>
+{#if tag && tagState.value?.conflict}
+  <Conflict {name} {tag} tagState={tagState.value} {rollback} />
+{/if}
 <DeleteSteps {deletion} />
+{#if query.value?.mayDelete && deleteCheck?.deleteRefusal && !tagState.value?.isImmutable}
+  <p class="muted small">This cannot be deleted: {sentenceOf(deleteCheck.deleteRefusal)}</p>
+{/if}
+{#if rollback.action.error}
+  <p class="note bad" role="alert" tabindex="-1" {@attach focus}>{rollback.action.error}</p>
+{/if}
+{#if rollback.warning}
+  <p class="note warn" role="status" tabindex="-1" {@attach focus}>Warning: {rollback.warning}.</p>
+{/if}
 {#if inUse.value}
   <p class="note info">In use in {inUse.value}.</p>
 {/if}
@@ -53,7 +82,7 @@
         <Contents {name} {details} />
         <Vulnerabilities image={withHost} />
         {#if tag}
-          <History {name} {tag} current={details.digest} mayPush={details.mayPush} />
+          <History {name} {tag} current={details.digest} tagState={tagState.value} {rollback} />
         {/if}
       </div>
       <div class="stack">
@@ -67,5 +96,5 @@
 
 <!-- A deleted tag keeps its history, and can be restored from it. -->
 {#if tag && query.error?.status === 404}
-  <History {name} {tag} current={undefined} mayPush />
+  <History {name} {tag} current={undefined} tagState={tagState.value} {rollback} />
 {/if}

@@ -1,18 +1,20 @@
 <script lang="ts">
   import { pluralize } from "../../../shared/format.ts";
   import Dialog from "../ui/dialog.svelte";
-  import { shorten } from "../ui/format.ts";
+  import { sentenceOf, shorten } from "../ui/format.ts";
   import { type Deletion, shortIndexes, unsignedText } from "./deletion.svelte.ts";
 
   const { pending, onclose }: { pending: NonNullable<Deletion["pending"]>; onclose: (choice: string) => void } =
     $props();
-  const { name, tag, digest, tags, indexes, signs, isCache, inUse } = $derived(pending);
+  const { name, tag, digest, tags, indexes, signs, isCache, inUse, deleteRefusal } = $derived(pending);
   let isImageChosen = $state(false);
   const choice = $derived(tag === undefined || isImageChosen ? "image" : "tag");
 </script>
 
 <Dialog title="Delete {tag ? `${name}:${tag}` : shorten(`${name}@${digest}`)}?" {onclose}>
-  {#if tag}
+  {#if deleteRefusal}
+    <p class="note info">The image cannot be deleted: {sentenceOf(deleteRefusal)}</p>
+  {:else if tag}
     <label class="row"><input type="checkbox" bind:checked={isImageChosen}>Delete the image too</label>
   {/if}
   <div class="stack tight" aria-live="polite">
@@ -23,7 +25,7 @@
           ? `with ${pluralize(tags.length - 1, "other tag")}`
           : "without a tag, unless retention removes it"}.
       </p>
-    {:else}
+    {:else if !deleteRefusal}
       <p>
         The image <code>{shorten(digest)}</code> is deleted in every region{tags.length > 0
           ? `, with ${pluralize(tags.length, "tag")}:`
@@ -50,6 +52,8 @@
   </div>
   <form method="dialog" class="row end">
     <button type="submit">Cancel</button>
-    <button type="submit" class="bad" value={choice}>Delete {choice}</button>
+    {#if choice === "tag" || !deleteRefusal}
+      <button type="submit" class="bad" value={choice}>Delete {choice}</button>
+    {/if}
   </form>
 </Dialog>

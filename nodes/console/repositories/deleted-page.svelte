@@ -68,7 +68,7 @@
   <Heading title="Deleted images">
     <a href="#/repositories">Repositories</a> / <a href={linkTo(name)}>{name}</a> / deleted
   </Heading>
-  {#if listing.value?.images.length}
+  {#if listing.value?.images.length && listing.value.mayUndeleteAll}
     <button type="button" disabled={action.isBusy} onclick={undeleteAll}>Undelete all</button>
   {/if}
 </div>
@@ -78,7 +78,7 @@
 {/each}
 <div class="card">
   <Loaded query={listing}>
-    {#snippet children({ images, next })}
+    {#snippet children({ images, next, mayUndelete })}
       {#if images.length === 0}
         <p class="empty">
           <strong>Nothing to restore</strong>A deleted image is listed until garbage collection removes it.
@@ -89,7 +89,9 @@
             <tr>
               <th>Image</th>
               <th>Deleted</th>
-              <th class="end">Restore</th>
+              {#if mayUndelete}
+                <th class="end">Restore</th>
+              {/if}
             </tr>
           </thead>
           <tbody>
@@ -109,6 +111,7 @@
                   <Time {at} />
                   <p class="muted small">by {actor} in {region}</p>
                 </td>
+                {#if mayUndelete}
                 <td class="end">
                   <button
                     type="button"
@@ -119,6 +122,7 @@
                     Undelete
                   </button>
                 </td>
+                {/if}
               </tr>
             {/each}
           </tbody>

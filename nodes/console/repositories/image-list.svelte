@@ -39,15 +39,16 @@
   <Loaded query={listing}>
     {#snippet children(page)}
       {const images: readonly ListedImageJson[] = $derived(page.images)}
-      {#if page.mayDelete && images.length + selection.images.size > 0}
-        {const selected = $derived(images.filter((image) => selection.images.has(referenceOf(image))).length)}
+      {const deletable = $derived(images.filter(({ deleteRefusal }) => deleteRefusal === undefined))}
+      {#if deletable.length + selection.images.size > 0}
+        {const selected = $derived(deletable.filter((image) => selection.images.has(referenceOf(image))).length)}
         <div class="row selection">
           <label class="row grow">
             <input
               type="checkbox"
-              checked={selected > 0 && selected === images.length}
-              indeterminate={selected > 0 && selected < images.length}
-              onchange={(event) => selection.set(images, event.currentTarget.checked)}
+              checked={selected > 0 && selected === deletable.length}
+              indeterminate={selected > 0 && selected < deletable.length}
+              onchange={(event) => selection.set(deletable, event.currentTarget.checked)}
             >
             Select this page
           </label>
@@ -80,7 +81,7 @@
           </thead>
           <tbody>
             {#each images as image (referenceOf(image))}
-              <ImageRow {name} {image} {page} {deletion} {selection} />
+              <ImageRow {name} {image} {page} isSelectable={deletable.length > 0} {deletion} {selection} />
             {/each}
           </tbody>
         </table>

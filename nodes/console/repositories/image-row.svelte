@@ -16,12 +16,13 @@
   type Props = {
     name: string;
     image: ListedImageJson;
-    page: PullCoverageJson & { mayPush: boolean; mayDelete?: boolean };
+    page: PullCoverageJson & { mayPush: boolean };
+    isSelectable: boolean;
     deletion: Deletion;
     selection: ImageSelection;
   };
 
-  const { name, image, page, deletion, selection }: Props = $props();
+  const { name, image, page, isSelectable, deletion, selection }: Props = $props();
   const { tag, digest } = $derived(image);
   const fullName = $derived(tag === undefined ? `${name}@${digest}` : `${name}:${tag}`);
   const label = $derived(tag === undefined ? shorten(digest) : shortenTag(tag));
@@ -30,10 +31,12 @@
 <tr>
   <td>
     <div class="name">
-      {#if page.mayDelete}
+      {#if isSelectable}
         <input
           type="checkbox"
           aria-label="Select {label}"
+          disabled={image.deleteRefusal !== undefined}
+          title={image.deleteRefusal}
           checked={selection.images.has(referenceOf(image))}
           onchange={(event) => selection.set([image], event.currentTarget.checked)}
         >
@@ -43,6 +46,9 @@
         <p class="row muted">
           {#if tag !== undefined}
             <code class="nowrap">{shorten(digest)}</code>
+          {/if}
+          {#if image.hasConflict}
+            <a class="badge nowrap bad" href={linkTo(fullName)} title="Open the tag to choose an image.">conflict</a>
           {/if}
           {#if image.isImmutable}
             <span class="badge nowrap" title="The policy forbids overwriting or deleting this tag.">immutable</span>
@@ -90,7 +96,7 @@
           label="Copy the pull command of {label}"
         />
       </div>
-      {#if page.mayDelete}
+      {#if image.deleteRefusal === undefined}
         <button
           type="button"
           class="icon"

@@ -9,7 +9,6 @@
 
   const { name, selection, noun, mayPush }: Props = $props();
   const countText = $derived(pluralize(selection.images.size, noun));
-  const immutable = $derived([...selection.images.values()].filter(({ isImmutable }) => isImmutable).length);
   const attachmentTags = $derived([...selection.images.keys()].filter((tag) => shortenTag(tag) !== tag).length);
   const abbreviate = (reference: string) => shortenTag(shorten(reference));
   const focus = (element: HTMLElement) => element.focus();
@@ -33,9 +32,6 @@
         <p class="note warn" role="alert">This includes images that are in use in {inUse}.</p>
       {/if}
     {/await}
-    {#if immutable > 0}
-      <p class="note warn">{pluralize(immutable, "immutable tag")} will stay.</p>
-    {/if}
     {#if attachmentTags > 0}
       <p class="note warn">
         This includes {pluralize(attachmentTags, "tag")} for signatures or other attachments. If the policy requires

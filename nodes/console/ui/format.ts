@@ -28,6 +28,11 @@ export function shortenTag(tag: string): string {
   return tag.replace(/^(sha256-[0-9a-f]{12})[0-9a-f]{52}(?=\.|$)/, "$1…");
 }
 
+/** Turns a node's error message into a sentence, with its digests abbreviated. */
+export function sentenceOf(message: string): string {
+  return `${message.replaceAll(/[^\s,;]+/g, shorten)}.`;
+}
+
 /** Abbreviates a digest, alone or at the end of an image's name, to twelve digits. */
 export function shorten(text: string): string {
   return text.replace(/sha\d+:([0-9a-f]{12})[0-9a-f]{52,}$/, "$1");

@@ -6,6 +6,7 @@ import { pathParam, type Route } from "../request/call.ts";
 import { parsePage } from "../request/page.ts";
 import { authorJson } from "../response/json-fields.ts";
 import { apiRoute, writeApiRoute } from "./api-route.ts";
+import { canPush, refusalOf } from "./write-refusals.ts";
 
 /** Pages are small, because each listed image may cost a call to the peers. */
 const PAGE_IMAGES_DEFAULT = 50;
@@ -26,7 +27,8 @@ export const DELETED_ROUTES: readonly Route[] = [
         ...defined({ subject }),
         ...authorJson(hlc, author),
       }));
-      return { name, images, ...defined({ next }) };
+      const mayUndelete = (await refusalOf(call, operations, { access: "push", repo: name })) === undefined;
+      return { name, images, mayUndelete, mayUndeleteAll: await canPush(call, operations, name), ...defined({ next }) };
     },
   }),
   writeApiRoute(DELETED_API.undelete, {

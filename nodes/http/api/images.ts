@@ -5,7 +5,6 @@ import { parseRepositoryName, type RepositoryName } from "../../../shared/oci/re
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { SortedPage } from "../../registry/browse/sorted-tags.ts";
 import type { TaggedDigest } from "../../registry/lists/list-tag-states.ts";
-import { upstreamPrefixOf } from "../../registry/policy/upstream-prefixes.ts";
 import type { Operations } from "../../wiring/operations.ts";
 import { type Call, type HandlerDeps, imageOf, type NamedImage, pathParam, type Route } from "../request/call.ts";
 import { type PageRequest, parsePage } from "../request/page.ts";
@@ -13,6 +12,7 @@ import { authorJson } from "../response/json-fields.ts";
 import { apiRoute } from "./api-route.ts";
 import { lastPullJson, pullCoverageJson } from "./last-pulls.ts";
 import { replicationJson } from "./replication.ts";
+import { canPush, refusalOf } from "./write-refusals.ts";
 
 /** Small, because each image on a page costs a call to every node. */
 const PAGE_ENTRIES = 25;
@@ -37,12 +37,17 @@ export const IMAGE_ROUTES: readonly Route[] = [
     handle: async (call, deps) => {
       const repo = parseRepositoryName(pathParam(call, "name"));
       const { entries, ...page } = await findTags(call, deps, repo);
-      const { immutable } = deps.operations.policy.current();
+      const { operations } = deps;
+      const { immutable } = operations.policy.current();
       const rows = entries.map(async (tag) => {
-        const row = await loadRow(deps.operations, { repo, reference: { kind: "tag", tag } }, call.signal);
-        return row && { tag, ...row, isImmutable: firstMatch(immutable, repo, tag) !== undefined };
+        const row = await loadRow(operations, { repo, reference: { kind: "tag", tag } }, call.signal);
+        const isImmutable = firstMatch(immutable, repo, tag) !== undefined;
+        const hasConflict = (await operations.listConflicts.ofTag({ repo, tag })) !== undefined;
+        const check = async (): Promise<void> => await operations.checkWrites.tagDelete({ repo, tag });
+        const deleteRefusal = await refusalOf(call, operations, { access: "delete", repo, check });
+        return row && { tag, ...row, isImmutable, hasConflict, ...defined({ deleteRefusal }) };
       });
-      return await listJson(call, deps.operations, repo, { rows: await Promise.all(rows), ...page });
+      return await listJson(call, operations, repo, { rows: await Promise.all(rows), ...page });
     },
   }),
   apiRoute(IMAGES_API.untagged, {
@@ -52,9 +57,12 @@ export const IMAGE_ROUTES: readonly Route[] = [
       const repo = parseRepositoryName(pathParam(call, "name"));
       const page = parsePageRequest(call);
       const { entries, next } = await scans.run(repo, async () => await operations.listUntaggedImages(repo, page));
-      const rows = entries.map(
-        async (digest) => await loadRow(operations, { repo, reference: { kind: "digest", digest } }, call.signal),
-      );
+      // These images are no part of another, so no immutable tag needs them.
+      const deleteRefusal = await refusalOf(call, operations, { access: "delete", repo });
+      const rows = entries.map(async (digest) => {
+        const row = await loadRow(operations, { repo, reference: { kind: "digest", digest } }, call.signal);
+        return row && { ...row, ...defined({ deleteRefusal }) };
+      });
       return await listJson(call, operations, repo, { rows: await Promise.all(rows), next, unanswered: [] });
     },
   }),
@@ -65,7 +73,8 @@ export const IMAGE_ROUTES: readonly Route[] = [
     handle: async (call, { operations }) => {
       const { repo, reference } = imageOf(call);
       const { version, ...details } = await operations.inspectImage.details(repo, reference, call.signal);
-      return { ...details, ...authorJson(version.hlc, version.author), ...permissionsJson(call, operations, repo) };
+      const permissions = await permissionsJson(call, operations, repo);
+      return { ...details, ...authorJson(version.hlc, version.author), ...permissions };
     },
   }),
 ];
@@ -118,15 +127,14 @@ async function listJson<Row extends TaggedDigest>(
   ]);
   return {
     images: images.map((image, at) => ({ ...image, ...lastPullJson(pulls, image), ...defined({ scan: scans[at] }) })),
-    ...permissionsJson(call, operations, repo),
+    ...(await permissionsJson(call, operations, repo)),
     ...pullCoverageJson({ ...pulls, unanswered: [...new Set([...pulls.unanswered, ...unanswered])] }),
     ...defined({ next }),
   };
 }
 
-function permissionsJson({ caller }: Pick<Call, "caller">, { policy }: Operations, repo: RepositoryName) {
-  const isCache = upstreamPrefixOf(policy.current(), repo) !== undefined;
-  return { mayPush: !isCache && caller.may("push", repo), mayDelete: caller.may("delete", repo) };
+async function permissionsJson(call: Pick<Call, "caller">, operations: Operations, repo: RepositoryName) {
+  return { mayPush: await canPush(call, operations, repo), mayDelete: call.caller.may("delete", repo) };
 }
 
 function parsePageRequest({ target }: Call): PageRequest {

@@ -1,13 +1,12 @@
 import { REPOSITORIES_API } from "../../../shared/api/repositories.ts";
 import { isListedVersion } from "../../../shared/crdt/listed-version.ts";
-import type { Version } from "../../../shared/crdt/register.ts";
 import { defined } from "../../../shared/defined.ts";
 import { PAGE_ENTRIES_DEFAULT } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { isTag, parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { pathParam, type Route } from "../request/call.ts";
 import { parsePage } from "../request/page.ts";
-import { authorJson } from "../response/json-fields.ts";
+import { authorJson, versionJson } from "../response/json-fields.ts";
 import { apiRoute, rawApiRoute } from "./api-route.ts";
 import { digestsReply } from "./digests-reply.ts";
 import { lastPullJson, pullCoverageJson } from "./last-pulls.ts";
@@ -123,7 +122,3 @@ export const REPOSITORY_ROUTES: readonly Route[] = [
     },
   }),
 ];
-
-function versionJson({ hlc, author, value }: Version) {
-  return { ...defined({ digest: value.kind === "tag" ? value.digest : undefined }), ...authorJson(hlc, author) };
-}

@@ -1,11 +1,15 @@
 import { TAGS_API } from "../../../shared/api/tags.ts";
+import { targetOf } from "../../../shared/crdt/register.ts";
 import { defined } from "../../../shared/defined.ts";
 import { parseDigest } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
+import { firstMatch } from "../../../shared/policy/rule.ts";
 import { upstreamPrefixOf } from "../../registry/policy/upstream-prefixes.ts";
 import type { Route } from "../request/call.ts";
 import { pathParam } from "../request/call.ts";
+import { versionJson } from "../response/json-fields.ts";
 import { apiRoute, writeApiRoute } from "./api-route.ts";
+import { refusalOf } from "./write-refusals.ts";
 
 export const TAG_ROUTES: readonly Route[] = [
   writeApiRoute(TAGS_API.rollback, {
@@ -19,6 +23,28 @@ export const TAG_ROUTES: readonly Route[] = [
       const request = { repo, tag, to, actor, mayResolveConflict: caller.isClusterAdmin() };
       const { from, digest, warning } = await operations.rollbackTag(request, signal);
       return { name: repo, tag, to: digest, ...defined({ from, warning }) };
+    },
+  }),
+  apiRoute(TAGS_API.state, {
+    access: "pull",
+    summary: "Whether a tag is immutable or in conflict, and which changes to it would be refused",
+    handle: async (call, { operations }) => {
+      const repo = parseRepositoryName(pathParam(call, "name"));
+      const tag = parseTag(pathParam(call, "tag"));
+      const { checkWrites, listConflicts, listHistory, policy } = operations;
+      const moves = await listHistory(repo, tag);
+      const conflict = await listConflicts.ofTag({ repo, tag });
+      const sides = conflict && [conflict.winner, ...conflict.losers];
+      const digests = new Set([...(sides ?? []).map(targetOf), ...moves.map(({ to }) => to)].flatMap((to) => to ?? []));
+      const write = { repo, tag, mayResolveConflict: call.caller.isClusterAdmin() };
+      const rollbacks = await Array.fromAsync(digests, async (digest) => {
+        const check = async (): Promise<void> => await checkWrites.rollback(write, digest);
+        return { digest, ...defined({ refusal: await refusalOf(call, operations, { access: "push", repo, check }) }) };
+      });
+      const check = async (): Promise<void> => await checkWrites.tagDelete({ repo, tag });
+      const deleteRefusal = await refusalOf(call, operations, { access: "delete", repo, check });
+      const isImmutable = firstMatch(policy.current().immutable, repo, tag) !== undefined;
+      return { isImmutable, rollbacks, ...defined({ conflict: sides?.map(versionJson), deleteRefusal }) };
     },
   }),
   apiRoute(TAGS_API.ofManifest, {
@@ -36,8 +62,12 @@ export const TAG_ROUTES: readonly Route[] = [
     handle: async (call, { operations }) => {
       const repo = parseRepositoryName(pathParam(call, "name"));
       const policy = operations.policy.current();
-      const uses = await operations.inspectImage.uses(repo, parseDigest(pathParam(call, "digest")), policy);
-      return upstreamPrefixOf(policy, repo) === undefined ? uses : { ...uses, isCache: true };
+      const digest = parseDigest(pathParam(call, "digest"));
+      const uses = await operations.inspectImage.uses(repo, digest, policy);
+      const check = async (): Promise<void> => await operations.checkWrites.imageDelete(repo, digest);
+      const deleteRefusal = await refusalOf(call, operations, { access: "delete", repo, check });
+      const isCache = upstreamPrefixOf(policy, repo) === undefined ? undefined : true;
+      return { ...uses, ...defined({ isCache, deleteRefusal }) };
     },
   }),
   writeApiRoute(TAGS_API.deleteImage, {

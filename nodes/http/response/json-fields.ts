@@ -1,6 +1,12 @@
 import { type Hlc, wallMsOf } from "../../../shared/crdt/hlc.ts";
-import type { Author } from "../../../shared/crdt/register.ts";
+import { type Author, targetOf, type Version } from "../../../shared/crdt/register.ts";
+import { defined } from "../../../shared/defined.ts";
 
 export function authorJson(at: Hlc, { node, region, actor }: Author): Author & { readonly at: string } {
   return { at: new Date(wallMsOf(at)).toISOString(), node, region, actor };
+}
+
+/** Describes one write of a tag. A delete has no digest. */
+export function versionJson(version: Version) {
+  return { ...defined({ digest: targetOf(version) }), ...authorJson(version.hlc, version.author) };
 }

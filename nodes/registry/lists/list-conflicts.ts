@@ -1,4 +1,6 @@
 import type { Caller } from "../../../shared/auth/caller.ts";
+import { hasConflict, latestFirst } from "../../../shared/crdt/register.ts";
+import type { TagName } from "../../../shared/oci/reference.ts";
 import type { Page } from "../../storage/reader/lists.ts";
 import type { Conflict, MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import { type OverriddenDelete, readOverriddenDeletes } from "../add-wins/overridden-deletes.ts";
@@ -17,6 +19,13 @@ export class ListConflicts {
       isShown: ({ repo }) => caller?.mayList(repo) ?? true,
       cursorOf: ({ repo, tag }) => `${repo}:${tag}`,
     });
+  }
+
+  /** Returns `undefined` if the tag has no conflict. */
+  async ofTag({ repo, tag }: TagName): Promise<Conflict | undefined> {
+    const register = await this.#reader.register({ kind: "tag", repo, tag });
+    const [winner, ...losers] = latestFirst(register);
+    return winner !== undefined && hasConflict(register) ? { repo, tag, winner, losers } : undefined;
   }
 
   /** Lists the deletes that a concurrent tag write has overridden. */
