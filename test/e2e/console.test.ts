@@ -252,11 +252,8 @@ security: [{ match: team/web, blockSeverity: high, unscanned: block }]`;
   });
 
   test("deletes neither an immutable tag, nor one that has moved since the question", async () => {
-    await button("Delete v1").click();
-    await button("Delete tag").click();
-    await sees("immutable", page.getByRole("alert"));
-
     await button("Delete edge").click();
+    expect(await button("Delete v1").count()).toBe(0);
     await sees("Only the tag edge is deleted");
     const moved = await push(us, "team/web:edge", "beta");
     await button("Delete tag").click();
@@ -319,13 +316,14 @@ security: [{ match: team/web, blockSeverity: high, unscanned: block }]`;
     await sees("immutable", page.getByRole("row", { name: /v1/ }));
     await page.getByLabel("Select this page").check();
     await page.getByLabel("Select late").uncheck();
-    await button("Delete 3 tags").click();
-    await sees("beta, edge, v1", page.getByRole("dialog"));
-    await button("Delete 3 tags", page.getByRole("dialog")).click();
+    await button("Delete 2 tags").click();
+    await sees("beta, edge", page.getByRole("dialog"));
+    await push(eu, "team/web:edge", "edge");
+    await button("Delete 2 tags", page.getByRole("dialog")).click();
 
-    await sees("Deleted 2 tags; 1 refused");
-    await sees("team/web:v1 is immutable");
-    await expect.poll(listedTags).toEqual(["late", "v1"]);
+    await sees("Deleted 1 tag; 1 refused");
+    await sees("it has moved to another image meanwhile");
+    await expect.poll(listedTags).toEqual(["edge", "late", "v1"]);
     await expectAccessible();
     await button("Undo").click();
     await expect.poll(listedTags).toEqual(["beta", "edge", "late", "v1"]);

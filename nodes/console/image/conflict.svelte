@@ -16,7 +16,7 @@
     conflict. {isImmutable ? "The tag is immutable, so the choice can be made only once." : ""}
   </p>
   <ul class="list">
-    {#each conflict as { digest, at, actor, region, node }, rank}
+    {#each conflict as { digest, at, actor, region }, rank}
       {const refusal = $derived(rollbacks.find((one) => one.digest === digest)?.refusal)}
       {const label = $derived(digest === conflict[0]?.digest ? "Keep" : "Roll back")}
       <li class="row">
@@ -29,13 +29,17 @@
             {/if}
             <span class="badge {rank === 0 ? "good" : "warn"}">{rank === 0 ? "won" : "lost"}</span>
           </div>
-          <p class="small"><time datetime={at}>{exactTime(at, "milliseconds")}</time> by {actor} in {region} ({node})</p>
+          <p class="small"><time datetime={at}>{exactTime(at, "milliseconds")}</time> by {actor} in {region}</p>
           {#if refusal}
             <p class="muted small">You cannot choose this: {sentenceOf(refusal)}</p>
           {/if}
         </div>
         {#if digest && !refusal}
-          <button type="button" aria-busy={rollback.action.isBusy} onclick={() => rollback.run({ name, tag, digest }, label)}>
+          <button
+            type="button"
+            aria-busy={rollback.action.isBusy}
+            onclick={() => rollback.run({ name, tag, digest }, label)}
+          >
             {label}
           </button>
         {/if}

@@ -10,7 +10,13 @@
   import Time from "../ui/time.svelte";
   import type { Rollback } from "./rollback.svelte.ts";
 
-  type Props = { name: string; tag: string; current: string | undefined; tagState: TagStateJson | undefined; rollback: Rollback };
+  type Props = {
+    name: string;
+    tag: string;
+    current: string | undefined;
+    tagState: TagStateJson | undefined;
+    rollback: Rollback;
+  };
   const { name, tag, current, tagState, rollback }: Props = $props();
   const query = new Query(() => call(REPOSITORIES_API.history, { params: { name, tag } }));
   const targets = $derived(tagState?.rollbacks.flatMap(({ digest, refusal }) => (refusal ? [] : digest)) ?? []);
@@ -34,7 +40,13 @@
               <p class="muted small"><Time {at} /> by {actor} in {region}</p>
             </div>
             {#if to && to !== current && targets.includes(to)}
-              <button type="button" aria-busy={rollback.action.isBusy} onclick={() => rollback.run({ name, tag, digest: to }, "Roll back")}>Roll back</button>
+              <button
+                type="button"
+                aria-busy={rollback.action.isBusy}
+                onclick={() => rollback.run({ name, tag, digest: to }, "Roll back")}
+              >
+                Roll back
+              </button>
             {/if}
           </li>
           {#if followsGap}

@@ -36,7 +36,9 @@
           <tbody>
             {#each images as one}
               <tr>
-                <td><a href={linkTo(one.image)}><strong>{shorten(one.image)}</strong></a></td>
+                <td>
+                  <a href={linkTo(one.image)}><strong>{shorten(one.image)}</strong></a>
+                </td>
                 <td data-label="Reachable copies">
                   <span class="badge {one.state === "unavailable" ? "bad" : "warn"}">{one.copies}</span>
                 </td>

@@ -112,16 +112,16 @@
                   <p class="muted small">by {actor} in {region}</p>
                 </td>
                 {#if mayUndelete}
-                <td class="end">
-                  <button
-                    type="button"
-                    aria-label="Undelete {tags[0] ?? shorten(digest)}"
-                    disabled={action.isBusy}
-                    onclick={() => undelete(digest)}
-                  >
-                    Undelete
-                  </button>
-                </td>
+                  <td class="end">
+                    <button
+                      type="button"
+                      aria-label="Undelete {tags[0] ?? shorten(digest)}"
+                      disabled={action.isBusy}
+                      onclick={() => undelete(digest)}
+                    >
+                      Undelete
+                    </button>
+                  </td>
                 {/if}
               </tr>
             {/each}

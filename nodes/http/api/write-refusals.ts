@@ -31,7 +31,11 @@ export async function refusalOf(
 }
 
 /** Whether the caller can move tags of the repository at this node. */
-export async function canPush(call: Pick<Call, "caller">, operations: Operations, repo: RepositoryName): Promise<boolean> {
+export async function canPush(
+  call: Pick<Call, "caller">,
+  operations: Operations,
+  repo: RepositoryName,
+): Promise<boolean> {
   const check = (): void => operations.checkWrites.anyPush(repo);
   return (await refusalOf(call, operations, { access: "push", repo, check })) === undefined;
 }

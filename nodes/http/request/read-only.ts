@@ -48,7 +48,10 @@ const EDGE_WITHOUT_ACCOUNTS = "it is an edge without accounts; set auth to chang
 const IMAGE_PREFIXES = ["/v2/", `${API_PREFIX}/repositories/`];
 
 /** Rejects a write with a status that clients do not retry. @throws {HttpError} 405 */
-export function expectWriteAllowed({ method, path }: Pick<Route, "method" | "path">, restrictions: Operations["restrictions"]): void {
+export function expectWriteAllowed(
+  { method, path }: Pick<Route, "method" | "path">,
+  restrictions: Operations["restrictions"],
+): void {
   if (method === "GET" || method === "HEAD" || READ_ONLY_POSTS.has(path)) return;
   const why = readOnlyReason(method, `${path}/`, restrictions);
   if (why !== undefined) throw readOnlyError(why);

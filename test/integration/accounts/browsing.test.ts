@@ -129,6 +129,7 @@ test("a manifest names the indexes that would break without it", async () => {
   expect(await ask(`repositories/team/app/manifests/${IMAGE.digest}/uses`)).toEqual({
     tags: ["v1"],
     indexes: ["Multi"],
+    deleteRefusal: "reader lacks the delete permission on team/app",
   });
 });
 

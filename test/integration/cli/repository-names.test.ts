@@ -59,7 +59,7 @@ describe.for(NAMES)("the repository %s", (name) => {
     expect(await below("tags")).toMatchObject({ name, tags: [{ digest }] });
     expect(await below("images")).toMatchObject({ images: [{ digest }] });
     expect(await below("untagged")).toMatchObject({ images: [{ digest: earlier }] });
-    expect(await below("deleted")).toEqual({ name, images: [] });
+    expect(await below("deleted")).toEqual({ name, images: [], mayUndelete: true, mayUndeleteAll: true });
     expect(await below("tags/v1/history")).toMatchObject({ name, moves: [{ to: digest }, { to: earlier }] });
     expect(await below(`manifests/${digest}/uses`)).toEqual({ tags: ["v1"], indexes: [] });
     expect(await ask(`catalog?prefix=${name}&n=1`)).toMatchObject({ entries: [{ name }] });

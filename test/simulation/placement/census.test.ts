@@ -27,9 +27,18 @@ test("images with too few copies, and with none, are counted while a region is a
 
   expect(lastCopies).toEqual({ count: 1, images: ["ci:v1"], unreachable: [] });
   expect(gauges()).toEqual([1, 1]);
+  const writtenMs = expect.any(Number);
   expect((await censusAt(us)).tally.listed).toEqual([
-    { repo: "ci", image: "ci:v1", state: "unavailable", regions: [], minRegions: 1 },
-    { repo: "prod", image: "prod:v1", state: "under-replicated", regions: ["ap", "us"], minRegions: 3 },
+    { repo: "ci", image: "ci:v1", state: "unavailable", regions: [], minRegions: 1, copies: 0, writtenMs },
+    {
+      repo: "prod",
+      image: "prod:v1",
+      state: "under-replicated",
+      regions: ["ap", "us"],
+      minRegions: 3,
+      copies: 2,
+      writtenMs,
+    },
   ]);
   heal();
   await cluster.world.runFor(20_000);

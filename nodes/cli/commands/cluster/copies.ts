@@ -19,7 +19,8 @@ export function define(program: CliCommand, session: Session): void {
       const client = await findServer(options, session);
       // Unlike the list, this call waits for a count that takes long.
       await client.request(COPIES_API.count, {}, session.signal);
-      const read = async (last?: string) => await client.request(COPIES_API.images, { query: { last } }, session.signal);
+      const read = async (last?: string) =>
+        await client.request(COPIES_API.images, { query: { last } }, session.signal);
       const first = await read();
       const pages = await readAllPages(async (last) => (last === undefined ? first : await read(last)));
       const images = pages.flatMap((page) => page.images);

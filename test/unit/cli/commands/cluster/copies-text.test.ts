@@ -32,7 +32,7 @@ test("names the images that lack copies, and why none are being made", () => {
     "    ci:v1: no copy on any reachable node",
     "! 3 images with too few copies",
     "    app:v1: too few copies, in us (1 of 2 regions)",
-    "    and 2 more",
+    "    and 2 more; meridian copies lists all",
     "! ap-1 has paused copying: its disk is nearly full",
     expect.stringMatching(/^! this cluster was upgraded.*policy apply/),
   ]);

@@ -20,3 +20,10 @@ test("a node whose lag could not be queried is marked, and the mark is explained
     "",
   ]);
 });
+
+test("a node shows no lag of zero behind one that it cannot reach", () => {
+  const pair = { source: "us-1", sourceRegion: "us", target: "eu-1", targetRegion: "eu", reachable: false };
+
+  expect(lagText({ entries: [{ ...pair, pendingOps: 0, lagMs: 0 }] })).toContain("us-1     ✗     -\n");
+  expect(lagText({ entries: [{ ...pair, pendingOps: 3, lagMs: 2_000 }] })).toContain("✗ 2s/3");
+});

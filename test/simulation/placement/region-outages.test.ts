@@ -1,0 +1,72 @@
+/** What `replication` says of a region that does not answer. */
+import { expect, test } from "vitest";
+import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { blob, EAGER, push, SETTLE_MS, THREE } from "./placing.ts";
+
+async function outageOfUs(member: Member, tag: string) {
+  const { regions } = await member.run(
+    async ({ clusterView }) => await clusterView.replication(parseRepositoryName("app"), parseReference(tag), SIGNAL),
+  );
+  return regions.find(({ region }) => region === "us")?.outage;
+}
+
+async function startWithImage(): Promise<{ cluster: SimCluster; eu: Member; us: Member }> {
+  const cluster = await SimCluster.start(THREE);
+  await cluster.apply({ replication: [EAGER] });
+  await push(cluster.at("eu-1"), "app:old", blob("old"));
+  await cluster.world.runFor(SETTLE_MS);
+  return { cluster, eu: cluster.at("eu-1"), us: cluster.at("us-1") };
+}
+
+test("a push is before the last contact, after it, or too close to tell", async () => {
+  const { cluster, eu, us } = await startWithImage();
+  expect(await outageOfUs(eu, "old")).toBeUndefined();
+
+  const heal = cluster.isolate(us);
+  await cluster.world.runFor(200);
+  await push(eu, "app:unnoticed", blob("unnoticed"));
+  await cluster.world.runFor(30_000);
+  for (const tag of ["new", "old"]) await push(eu, `app:${tag}`, blob(tag));
+
+  const [old, unnoticed, late] = [
+    await outageOfUs(eu, "old"),
+    await outageOfUs(eu, "unnoticed"),
+    await outageOfUs(eu, "new"),
+  ];
+  expect([old?.pushed, unnoticed?.pushed, late?.pushed]).toEqual(["before", undefined, "after"]);
+  expect(Date.parse(unnoticed?.pushedAt ?? "") - Date.parse(unnoticed?.lastReachedAt ?? "")).toBeGreaterThan(0);
+  heal();
+  await cluster.world.runFor(20_000);
+  expect(await outageOfUs(eu, "new")).toBeUndefined();
+});
+
+test("a node that has restarted names no last contact, and orders only the pushes since its start", async () => {
+  const { cluster, eu, us } = await startWithImage();
+  await us.crash();
+  await cluster.world.runFor(30_000);
+  await push(eu, "app:missed", blob("missed"));
+  await eu.stop();
+  await eu.start();
+  await cluster.world.runFor(30_000);
+  await push(eu, "app:new", blob("new"));
+
+  const unordered = { seenFrom: "eu-1", since: expect.any(String), pushedAt: expect.any(String) };
+  expect(await outageOfUs(eu, "old")).toEqual(unordered);
+  expect(await outageOfUs(eu, "missed")).toEqual(unordered);
+  expect(await outageOfUs(eu, "new")).toEqual({ ...unordered, pushed: "after" });
+});
+
+test("an answer on a detour counts as contact", async () => {
+  const { cluster, eu, us } = await startWithImage();
+  cluster.network.cut(eu.name, us.name);
+  await cluster.world.runFor(20_000);
+  await push(eu, "app:relayed", blob("relayed"));
+  await cluster.world.runFor(SETTLE_MS);
+  expect(await outageOfUs(eu, "relayed")).toBeUndefined();
+
+  await us.crash();
+  await cluster.world.runFor(20_000);
+
+  expect(await outageOfUs(eu, "relayed")).toMatchObject({ pushed: "before" });
+});
