@@ -84,7 +84,9 @@
     </div>
     {#each image.regions as { region, mode, outage } (region)}
       {#if outage?.pushed && mode !== "never"}
-        <p class="muted small">pushed {outage.pushed} {region} was last reached</p>
+        <p class="small {outage.pushed === "after" ? "badge warn" : "muted"}">
+          pushed {outage.pushed} {region} was last reached
+        </p>
       {/if}
     {/each}
   </td>

@@ -66,7 +66,7 @@ const TABLE: readonly (readonly [RegExp, Allowed])[] = [
   [/\/v1\/edge-reports$/, () => ACCOUNTS],
   [/^(GET|PUT) \/api\/v1\/in-use(\/<list>)?$/, () => ACCOUNTS],
   [/\/v1\/robots$/, () => [...ADMINS, "owner"]],
-  [/^GET \/api\/v1\/(cluster|cluster\/lag|copies|gc|usage|quotas|upstreams|access)$/, () => ACCOUNTS],
+  [/^GET \/api\/v1\/(cluster|cluster\/lag|copies|copies\/images|gc|usage|quotas|upstreams|access)$/, () => ACCOUNTS],
 ];
 
 /** Reads ask for what exists. Writes change nothing that another cell depends on. */
