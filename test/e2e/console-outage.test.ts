@@ -4,6 +4,8 @@ import { join } from "node:path";
 import type { Locator, Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { type Lab, startLab } from "../../cluster-sim/lab/lab.ts";
+import type { UnderReplicatedJson } from "../../shared/api/copies.ts";
+import type { ConflictsJson } from "../../shared/api/repositories.ts";
 import { AccountClient, ADMIN_PASSWORD, basic } from "../integration/accounts/secured-node.ts";
 import { axeFindings, launchBrowser } from "../support/clients/browser.ts";
 import { type Typed, type } from "../support/clients/cli-session.ts";
@@ -95,10 +97,10 @@ describe("during and after an outage", needs("chromium"), () => {
     await expectFitsPhone();
 
     await page.getByRole("link", { name: "conflict" }).click();
-    const { conflicts } = JSON.parse((await meridian("conflicts --format json")).out);
-    const [won, lost] = [conflicts[0].winner, conflicts[0].losers[0]].map(({ at }) =>
-      at.slice(0, -1).replace("T", " "),
-    );
+    const { conflicts }: ConflictsJson = JSON.parse((await meridian("conflicts --format json")).out);
+    const [won, lost] = conflicts
+      .flatMap(({ winner, losers }) => [winner, ...losers])
+      .map(({ at }) => at.slice(0, -1).replace("T", " "));
     await card("Conflict").getByText(`${won} UTC by admin in eu`).waitFor();
     await card("Conflict").getByText(`${lost} UTC by admin in us`).waitFor();
     await page.getByText("immutable", { exact: true }).waitFor();
@@ -182,7 +184,7 @@ describe("during and after an outage", needs("chromium"), () => {
 
   test("the list comes in pages, and has only what the caller may pull", async () => {
     const dev = stack.adopt(new AccountClient(eu.port, basic("dev", DEV_PASSWORD)), (opened) => opened.close());
-    const first = JSON.parse((await eu.api("GET", "copies/images?n=2")).body.toString());
+    const first: UnderReplicatedJson = JSON.parse((await eu.api("GET", "copies/images?n=2")).body.toString());
 
     expect(jsonOf(await eu.api("GET", `copies/images?n=1&last=${first.next}`))).toMatchObject({
       images: [{ image: "team/app:21", copies: 2 }],

@@ -116,7 +116,9 @@ export class CensusTally {
   }
 
   #sortAndTrim(): void {
-    this.#unhealthy.sort((left, right) => left.copies - right.copies || right.writtenMs - left.writtenMs);
+    this.#unhealthy.sort((left, right) =>
+      left.copies === right.copies ? right.writtenMs - left.writtenMs : left.copies - right.copies,
+    );
     this.#unhealthy.splice(IMAGES_KEPT_MAX);
   }
 }

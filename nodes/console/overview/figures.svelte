@@ -29,8 +29,8 @@
   const backlogDetail = $derived.by(() => {
     const [stalled] = cluster.copies?.stalled ?? [];
     if (stalled !== undefined) return `stands still at ${stalled.node}`;
-    if (uncounted.length > 0)
-      return `${uncounted.length === 1 ? uncounted[0] : `${uncounted.length} nodes`} not counted`;
+    if (uncounted.length === 1) return `${uncounted[0]} not counted`;
+    if (uncounted.length > 1) return `${uncounted.length} nodes not counted`;
     return describeRate(cluster.copies?.progress, spacedSize) ?? "of layers to copy";
   });
 </script>

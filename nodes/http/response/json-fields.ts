@@ -7,6 +7,6 @@ export function authorJson(at: Hlc, { node, region, actor }: Author): Author & {
 }
 
 /** Describes one write of a tag. A delete has no digest. */
-export function versionJson(version: Version) {
+export function versionJson(version: Version): Author & { readonly at: string; readonly digest?: string } {
   return { ...defined({ digest: targetOf(version) }), ...authorJson(version.hlc, version.author) };
 }
