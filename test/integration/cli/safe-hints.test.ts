@@ -119,3 +119,14 @@ test("under an unmet write concern, a rollback says that the tag has moved, and 
     errors: [{ detail: { digest: good.digest, required: 2, hint: expect.stringContaining(`--to ${good.digest}`) } }],
   });
 });
+
+test("a release that has set no tag warns of moved tags only if another tag came before it", async () => {
+  await cluster.apply({
+    replication: [{ match: "prod/**", tags: "v*", writeConcern: { regions: 2, timeout: "1s" } }],
+    immutable: [{ match: "prod/**", tags: "v*" }],
+  });
+  await eu.client.pushManifest("prod/web", "built", good);
+
+  expect(hintOf(await cluster.type("tag prod/web:built v1"))).toMatch(/^to repeat it/);
+  expect(hintOf(await cluster.type("tag prod/web:built stable v1"))).toMatch(/^some tags may have moved/);
+});

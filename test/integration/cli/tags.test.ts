@@ -56,6 +56,7 @@ test("rollback --to takes a tag of the repository, unless it reads as a digest",
     expect((await meridian(`rollback named:stable --to ${tag}`)).out).toContain(`/named:stable@${a.digest}\n`);
   }
   expect((await meridian("digest named:stable")).out).toBe(`${a.digest}\n`);
+  expect((await meridian("rollback named:stable --to v1")).err).toBe("the tag keeps this image\n");
 });
 
 test("digest --at answers from the history", async () => {

@@ -1,3 +1,4 @@
+import { isJsonObject } from "../../../../shared/encoding/json.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
 import { isTag, type Tag } from "../../../../shared/oci/reference.ts";
 import { byTag } from "../../../platform/registry-client/registry-client.ts";
@@ -20,8 +21,12 @@ export function define(program: CliCommand, session: Session): void {
       const { client, repo, reference, name } = found;
       const manifest = await client.manifest(repo, reference, session.signal);
       const source = formatImageName({ ...name, tag: undefined, digest: manifest.digest });
-      const hint = `some tags may have moved; to repeat it with the same image: meridian tag ${source} ${tags.join(" ")}`;
-      for (const tag of tags) await withRetryHint(hint, client.putManifest(repo, byTag(tag), manifest, session.signal));
+      const repeat = `to repeat it with the same image: meridian tag ${source} ${tags.join(" ")}`;
+      for (const [index, tag] of tags.entries()) {
+        const hint = (detail: unknown): string =>
+          index === 0 && hasSetNoTag(detail) ? repeat : `some tags may have moved; ${repeat}`;
+        await withRetryHint(hint, client.putManifest(repo, byTag(tag), manifest, session.signal));
+      }
 
       const images = tags.map((tag) => formatImageName({ ...name, tag, digest: manifest.digest }));
       const value = { digest: manifest.digest, images };
@@ -39,4 +44,8 @@ function parseTagWord(word: string): Tag {
     `${JSON.stringify(word)} is not a tag`,
     "a tag has at most 128 letters, digits, _ . or -; give the repository in the first argument only",
   );
+}
+
+function hasSetNoTag(detail: unknown): boolean {
+  return isJsonObject(detail) && detail["tagMayExist"] === false;
 }

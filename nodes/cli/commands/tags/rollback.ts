@@ -48,14 +48,15 @@ export function define(program: CliCommand, session: Session): void {
       const request = client.request(TAGS_API.rollback, call, session.signal);
       const value = await withRetryHint((detail) => retryHint(text, to ?? movedTo(detail)), request);
       const name = nameWithDigest(image, parseDigest(value.to));
-      note(
-        session,
-        options.quiet,
-        value.from === undefined ? "tag restored" : `rolled back from ${safeText(value.from)}`,
-      );
+      note(session, options.quiet, describeMove(value.from, value.to));
       if (value.warning !== undefined) warn(session, safeText(value.warning));
       await printResult(session, options.format, { value: { image: name, ...value }, text: `${name}\n` });
     });
+}
+
+function describeMove(from: string | undefined, to: string): string {
+  if (from === undefined) return "tag restored";
+  return from === to ? "the tag keeps this image" : `rolled back from ${safeText(from)}`;
 }
 
 async function findTarget(
