@@ -225,4 +225,20 @@ describe("one copy in a shared bucket", { ...needs(...PROGRAMS, "seaweedfs"), ti
     expect((await listLayers(region.machine)).filter(({ node }) => node === "eu-2")).toEqual([]);
     await expectAllReleasesIntact();
   });
+
+  test(
+    "serves every image after going back to release 0.5.0, which reads no neighbour's object",
+    needs("history"),
+    async () => {
+      const released = await unpackRelease(RELEASE_0_5.commit, join(region.machine.folder, "release"));
+
+      for (const node of ["eu-1", "eu-3", "us-1"]) {
+        await region.stop(node);
+        await region.start(node, released);
+      }
+      await region.untilBalancedOver(["eu-1", "eu-3"]);
+
+      await expectAllReleasesIntact();
+    },
+  );
 });

@@ -2,6 +2,7 @@
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { parse, stringify } from "yaml";
 import { nginxMainFile } from "../deploy/nginx.ts";
 import { type Daemon, PrivateMachine } from "../deploy/private-machine.ts";
 import { eventually } from "../eventually.ts";
@@ -30,6 +31,7 @@ export class DeployedRegion implements AsyncDisposable {
   readonly #edges = new Set<string>();
   #haproxy: Daemon | undefined;
   #hasBucket = false;
+  #hasTunnels = false;
 
   private constructor(machine: PrivateMachine, remove: () => Promise<void>, settings: object) {
     this.machine = machine;
@@ -52,6 +54,11 @@ export class DeployedRegion implements AsyncDisposable {
     this.#hasBucket = true;
   }
 
+  /** Other regions reach the nodes that are added from now on through tunnels. */
+  useTunnels(): void {
+    this.#hasTunnels = true;
+  }
+
   async write(name: string, text: string): Promise<void> {
     await writeFile(join(this.machine.folder, name), text);
   }
@@ -69,16 +76,20 @@ export class DeployedRegion implements AsyncDisposable {
     return `127.0.0.1:${this.#ports.get(node)}`;
   }
 
+  urlOf(node: string): string {
+    return `${this.#edges.has(node) ? "http" : "https"}://${this.registryOf(node)}`;
+  }
+
   /** Runs `meridian` as the administrator, at a node's own address. */
   async admin(line: string, node = FIRST, program = "meridian"): Promise<string> {
-    const environment = { DOCKER_CONFIG: "admin", MERIDIAN_SERVER: `https://${this.registryOf(node)}` };
+    const environment = { DOCKER_CONFIG: "admin", MERIDIAN_SERVER: this.urlOf(node) };
     return await this.shell(`${program} ${line}`, environment);
   }
 
   /** Sets up a node, of the region that its name begins with, and starts it. The first must be eu-1. */
   async add(node: string, program = "meridian", ownSettings: object = {}): Promise<void> {
     const port = this.#assignPort(node);
-    const place = `--region ${node.slice(0, node.indexOf("-"))} --host 127.0.0.1`;
+    const place = `--region ${node.slice(0, node.indexOf("-"))} --host 127.0.0.1${this.#hasTunnels ? " --tunnel" : ""}`;
     const files = `--dir ${node} --ports ${port},${port + 1},${port + 2}`;
     if (node === FIRST) {
       await this.shell(`${program} init ${place} --shared ${NAME} ${files}`);
@@ -87,10 +98,7 @@ export class DeployedRegion implements AsyncDisposable {
       await this.shell(`${program} join - ${files} < ${node}.token`, { XDG_CONFIG_HOME: `${node}.home` });
     }
     const storage = this.#hasBucket && node.startsWith("eu-") ? { storage: ON_BUCKET } : {};
-    const settings = Object.entries({ ...this.#settings, ...storage, ...ownSettings }).map(
-      ([key, value]) => `${key}: ${JSON.stringify(value)}\n`,
-    );
-    await this.write(`${node}/config.yaml`, `${await this.read(`${node}/config.yaml`)}${settings.join("")}`);
+    await this.configure(node, { ...this.#settings, ...storage, ...ownSettings });
     await this.start(node, program);
     await this.admin(`login 127.0.0.1:${port} -u admin --password-stdin < ${PASSWORD_FILE}`, node);
   }
@@ -109,6 +117,12 @@ export class DeployedRegion implements AsyncDisposable {
     await this.write(`${node}/config.yaml`, JSON.stringify(config));
     this.#edges.add(node);
     await this.start(node, program);
+  }
+
+  /** Replaces these top-level keys of the node's configuration, from its next start on. */
+  async configure(node: string, settings: object): Promise<void> {
+    const file = `${node}/config.yaml`;
+    await this.write(file, stringify({ ...parse(await this.read(file)), ...settings }));
   }
 
   /** Resolves when the node passes a health check, by default that of the load balancer. */

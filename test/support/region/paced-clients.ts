@@ -3,17 +3,23 @@
  * each. crane repeats a request that has failed, so its trace is read too.
  */
 import { setTimeout as sleep } from "node:timers/promises";
+import { invariant } from "../../../shared/invariant.ts";
 import { type DeployedRegion, NAME } from "./deployed-region.ts";
 
 const PAUSE_MS = 1_000;
-const LOAD_REPOSITORY = "team/app";
+/** The load pushes to both. The images of the first must all stay, whereas retention may delete builds. */
+export const RELEASES = "team/app";
+export const BUILDS = "ci/app";
 
-/** The layer is too large to be stored with the metadata. Prints the image's name with its digest. */
-const PUSH = `head -c 40000 /dev/urandom > app; tar -cf app.tar app
-  crane -v append --oci-empty-base --new_layer app.tar --new_tag "$IMAGE"`;
+/** The layer is too large to be stored with the metadata. Prints the layer's hash, and the image's name with its digest. */
+const PUSH = `head -c 40000 /dev/urandom > app; tar -czf app.tgz app; sha256sum app.tgz
+  crane -v append --oci-empty-base --new_layer app.tgz --new_tag "$IMAGE"`;
 
 /** crane checks the digest of each blob that it downloads. */
 const PULL = "crane -v pull --format oci --annotate-ref $IMAGES pulled; cat pulled/index.json";
+
+/** Prints the status of each URL. One curl takes far less time than a crane for each. */
+const PROBE = String.raw`curl -sS -I --cacert "$SSL_CERT_FILE" -u "ci:$(cat ../ci.token)" -w 'status %{http_code} %{url}\n' $URLS`;
 
 /** Successes, the challenge before a login, and the 404 by which a push learns what to upload. A pull fails at a 404. */
 const EXPECTED_RESPONSE = /^(?:[23]\d\d |404 |401 \S+\/v2\/ )/;
@@ -26,36 +32,82 @@ export type LoadResult = {
   readonly failedRequests: readonly string[];
 };
 
+export type Image = {
+  readonly repository: string;
+  readonly tag: string;
+  readonly digest: string;
+  readonly layerHex: string;
+};
+
 type OciIndex = { readonly manifests: readonly { digest: string; annotations: Record<string, string> }[] };
 
 export class PacedClients {
-  /** The digest of each push that was acknowledged, by its repository and tag. */
-  readonly pushed = new Map<string, string>();
+  /** The acknowledged pushes that are not known to be deleted, oldest first. */
+  readonly stored = new Set<Image>();
+  readonly deleted: Image[] = [];
   readonly #region: DeployedRegion;
   #commands = 0;
   #pushesOfLoad = 0;
   #pullsOfLoad = 0;
 
-  /** The directory `ci` must have a login for each host that the clients use. */
+  /** The directory `ci` must have a login for each host that the clients use, with the password in `ci.token`. */
   constructor(region: DeployedRegion) {
     this.#region = region;
   }
 
-  /** Pushes a new image through the load balancer, and returns its repository and tag. */
-  async push(repository: string, responses: string[] = []): Promise<string> {
-    const image = `${repository}:v${this.#commands}`;
-    const output = await this.#run(PUSH, { IMAGE: `${NAME}/${image}` }, responses);
-    this.pushed.set(image, output.slice(output.indexOf("@") + 1).trim());
+  storedIn(repository: string): readonly Image[] {
+    return [...this.stored].filter((image) => image.repository === repository);
+  }
+
+  /** Pushes a new image, by default through the load balancer. */
+  async push(repository: string, host = NAME, responses: string[] = []): Promise<Image> {
+    const tag = `v${this.#commands}`;
+    const output = await this.#run(PUSH, { IMAGE: `${host}/${repository}:${tag}` }, responses);
+    const digest = output.slice(output.indexOf("@") + 1).trim();
+    const image = { repository, tag, digest, layerHex: output.slice(0, 64) };
+    this.stored.add(image);
     return image;
   }
 
+  /** Gives the image a further tag. */
+  async tag(host: string, image: Image, tag: string): Promise<Image> {
+    await this.#run(`crane tag ${host}/${image.repository}:${image.tag} ${tag}`, {}, []);
+    const tagged = { ...image, tag };
+    this.stored.add(tagged);
+    return tagged;
+  }
+
+  /** Deletes the image's manifest, and with it the tag, through the load balancer. */
+  async delete(image: Image): Promise<void> {
+    await this.#run(`crane delete ${NAME}/${image.repository}@${image.digest}`, {}, []);
+    this.noteDeleted([image]);
+  }
+
+  /** From now on, the load fails if it finds one of these images. */
+  noteDeleted(images: readonly Image[]): void {
+    for (const image of images) this.stored.delete(image);
+    this.deleted.push(...images);
+  }
+
   /** Downloads the images whole. @throws unless each has the digest with which it was pushed. */
-  async pull(host: string, images: readonly string[], responses: string[] = []): Promise<void> {
-    const names = images.map((image) => `${host}/${image}`);
-    const { manifests }: OciIndex = JSON.parse(await this.#run(PULL, { IMAGES: names.join(" ") }, responses));
+  async pull(host: string, images: readonly Image[], responses: string[] = []): Promise<void> {
+    const nameOf = ({ repository, tag }: Image): string => `${host}/${repository}:${tag}`;
+    const output = await this.#run(PULL, { IMAGES: images.map(nameOf).join(" ") }, responses);
+    const { manifests }: OciIndex = JSON.parse(output);
     const digests = new Map(manifests.map((one) => [one.annotations["org.opencontainers.image.ref.name"], one.digest]));
-    const wrong = images.filter((image) => digests.get(`${host}/${image}`) !== this.pushed.get(image));
-    if (wrong.length > 0) throw new Error(`${host} served another digest for ${wrong.join(", ")}`);
+    const wrong = images.filter((image) => digests.get(nameOf(image)) !== image.digest);
+    if (wrong.length > 0) throw new Error(`another digest was served for ${wrong.map(nameOf).join(", ")}`);
+  }
+
+  /** Asks for each image by tag, and by digest unless another tag keeps it. Returns the answers that are not 404. */
+  async findAny(url: string, images: readonly Image[]): Promise<readonly string[]> {
+    const kept = new Set(Array.from(this.stored.difference(new Set(images)), ({ digest }) => digest));
+    const urls = images.flatMap(({ repository, tag, digest }) =>
+      (kept.has(digest) ? [tag] : [tag, digest]).map((reference) => `${url}/v2/${repository}/manifests/${reference}`),
+    );
+    const answers = (await this.#run(PROBE, { URLS: urls.join(" ") }, [])).match(/(?<=^status ).*/gm) ?? [];
+    invariant(answers.length === urls.length, "curl reports each request");
+    return answers.filter((answer) => !answer.startsWith("404 "));
   }
 
   /** Resolves when a push and a pull of the load have begun and ended, so those that were running have ended too. */
@@ -64,32 +116,26 @@ export class PacedClients {
     await this.#region.until(async () => this.#pushesOfLoad >= pushes && this.#pullsOfLoad >= pulls);
   }
 
-  /** Pushes new images, and pulls the earlier ones in turn, until `work` has ended. */
+  /**
+   * Until `work` has ended, one client pushes releases and builds in turn, and pulls each at once. Another pulls the
+   * newest release and an older one, and asks for the deleted images.
+   */
   async during(work: () => Promise<void>): Promise<LoadResult> {
     const [pushesBefore, pullsBefore] = [this.#pushesOfLoad, this.#pullsOfLoad];
     const responses: string[] = [];
     const failedCommands: string[] = [];
     const ended = new AbortController();
-    const onFailure = (cause: unknown): void => void failedCommands.push(String(cause));
+    const repeat = async (round: () => Promise<void>): Promise<void> => {
+      while (!ended.signal.aborted) {
+        await round().catch((cause: unknown) => void failedCommands.push(String(cause)));
+        await sleep(PAUSE_MS);
+      }
+    };
 
-    const pushing = async (): Promise<void> => {
-      while (!ended.signal.aborted) {
-        await this.push(LOAD_REPOSITORY, responses).catch(onFailure);
-        this.#pushesOfLoad += 1;
-        await sleep(PAUSE_MS);
-      }
-    };
-    const pulling = async (): Promise<void> => {
-      while (!ended.signal.aborted) {
-        const images = this.#nextToPull();
-        if (images.length > 0) {
-          await this.pull(NAME, images, responses).catch(onFailure);
-          this.#pullsOfLoad += 1;
-        }
-        await sleep(PAUSE_MS);
-      }
-    };
-    const load = Promise.all([pushing(), pulling()]);
+    const load = Promise.all([
+      repeat(async () => await this.#pushNext(responses).finally(() => (this.#pushesOfLoad += 1))),
+      repeat(async () => await this.#pullNext(responses).finally(() => (this.#pullsOfLoad += 1))),
+    ]);
     try {
       await work();
     } finally {
@@ -106,11 +152,21 @@ export class PacedClients {
     };
   }
 
-  /** Returns a recent image and an older one. The newest is left out, because nodes of 0.5.0 may not have it yet. */
-  #nextToPull(): readonly string[] {
-    const images = [...this.pushed.keys()].filter((image) => image.startsWith(`${LOAD_REPOSITORY}:`)).slice(0, -1);
-    const older = images[Math.floor(this.#pullsOfLoad / 2) % images.length];
-    return [...new Set([images.at(-1), older])].filter((image) => image !== undefined);
+  async #pushNext(responses: string[]): Promise<void> {
+    const image = await this.push(this.#pushesOfLoad % 2 === 0 ? RELEASES : BUILDS, NAME, responses);
+    await this.pull(NAME, [image], responses);
+  }
+
+  async #pullNext(responses: string[]): Promise<void> {
+    await this.pull(NAME, this.#sample(this.storedIn(RELEASES)), responses);
+    const found = await this.findAny(`https://${NAME}`, this.#sample(this.deleted));
+    if (found.length > 0) throw new Error(`deleted images have returned: ${found.join(", ")}`);
+  }
+
+  /** Returns the last image, and in each round another of the earlier ones. */
+  #sample(images: readonly Image[]): readonly Image[] {
+    invariant(images.length > 0, "the load begins after a release was pushed and an image was deleted");
+    return images.filter((_, index) => index === images.length - 1 || index === this.#pullsOfLoad % images.length);
   }
 
   /** Runs the script in an empty directory, and adds the responses in crane's trace to `responses`. */
