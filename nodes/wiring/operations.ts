@@ -43,6 +43,7 @@ import { listUnapplied } from "../registry/cluster/list-unapplied.ts";
 import { LocateMember } from "../registry/cluster/locate-member.ts";
 import { RefusedPulls } from "../registry/cluster/refused-pulls.ts";
 import { ReleaseOrigin } from "../registry/cluster/release-origin.ts";
+import { rotateKey } from "../registry/cluster/rotate-key.ts";
 import { AwaitFreshness } from "../registry/consistency/await-freshness.ts";
 import { awaitReplication } from "../registry/consistency/await-replication.ts";
 import { awaitVersion } from "../registry/consistency/await-version.ts";
@@ -269,6 +270,7 @@ function clusterOperations(parts: Parts) {
       changeMember,
       enrollment: parts.enrollment,
     }),
+    rotateKey: bind(rotateKey, { ...parts.core, accounts }),
     departures,
     /** Why the node may refuse clients' writes. */
     restrictions: {

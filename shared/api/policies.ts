@@ -234,6 +234,7 @@ export const PolicyPlanSchema = Type.Object({
       ),
       blobsToRemove: count("Copies that `never` would remove."),
       bytesToRemove: count("Their size."),
+      isUnknown: Type.Optional(Type.Boolean({ description: "No node of the region answered: ignore its figures." })),
     }),
   ),
   unreachable: listOf(Type.String(), "Members that did not respond, and are left out."),

@@ -19,8 +19,15 @@ export function covers(outer: Glob, { pattern }: Glob): boolean {
 export function mayOverlap(left: Glob, right: Glob): boolean {
   if (!WILDCARD.test(left.pattern)) return right.matches(left.pattern);
   if (!WILDCARD.test(right.pattern)) return left.matches(right.pattern);
-  const [one, other] = [literalPrefixOf(left.pattern), literalPrefixOf(right.pattern)];
-  return one.startsWith(other) || other.startsWith(one);
+  const others = prefixesOf(right.pattern);
+  return prefixesOf(left.pattern).some((one) => others.some((other) => one.startsWith(other) || other.startsWith(one)));
+}
+
+/** Every matching name begins with one of these. There are several if the first wildcard lists plain words. */
+function prefixesOf(pattern: string): readonly string[] {
+  const prefix = literalPrefixOf(pattern);
+  const words = /^\{([\w-]+(?:,[\w-]+)+)\}/.exec(pattern.slice(prefix.length))?.[1]?.split(",") ?? [""];
+  return words.map((word) => prefix + word);
 }
 
 function literalPrefixOf(pattern: string): string {

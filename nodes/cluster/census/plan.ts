@@ -4,6 +4,7 @@ import type { Policy } from "../../../shared/policy/policy.ts";
 import { bandwidthLimitAt } from "../../../shared/policy/sections/bandwidth.ts";
 import { type LinkThroughput, throughputBetween } from "../../../shared/status/throughput.ts";
 import type { Clock } from "../../ports/clock.ts";
+import { otherMembers } from "../membership/other-members.ts";
 import { Inventory, type InventoryDeps } from "../placement/inventory.ts";
 import type { PlacementMap } from "../placement/placement-map.ts";
 import { type ImageFinding, Survey } from "./survey.ts";
@@ -31,6 +32,8 @@ export type RegionPlan = {
   /** Existing copies that a `never` rule would mark for removal. */
   readonly blobsToRemove: number;
   readonly bytesToRemove: number;
+  /** Set if no node of the region has answered, so that its figures say nothing. */
+  readonly isUnknown?: true;
 };
 
 export type PlacementPlan = {
@@ -59,8 +62,13 @@ export async function planPlacement(
     for (const total of totals) total.add(finding, survey);
   }
   const links = totals.some(({ usesLinks }) => usesLinks) ? await deps.clusterView.lag(signal) : [];
-  const regions = totals.map((total) => total.toPlan(policy, links, deps.clock.wallMs()));
-  return { images, regions, unreachable: inventory.unreachable };
+  const { unreachable } = inventory;
+  const answering = otherMembers(deps.directory, deps.membership).filter(({ node }) => !unreachable.includes(node));
+  const reached = new Set([deps.self, ...answering].map(({ region }) => region));
+  const regions = totals
+    .map((total) => total.toPlan(policy, links, deps.clock.wallMs()))
+    .map((plan): RegionPlan => (reached.has(plan.region) ? plan : { ...plan, isUnknown: true }));
+  return { images, regions, unreachable };
 }
 
 class RegionTotals {

@@ -9,7 +9,6 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { allowedRegions, bansRegion, neverRuleFor } from "../../../shared/policy/evaluate.ts";
 import { expectPolicyKnown, type PolicyView } from "../../../shared/policy/policy.ts";
-import { formatRule, ruleJson } from "../../../shared/policy/rule.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import type { Membership } from "../membership/membership.ts";
 
@@ -41,7 +40,8 @@ export class Residency {
     const known = membership.members().flatMap((member) => (isInCluster(member.status) ? [member.region] : []));
     const regions = allowedRegions(policy.current(), repo, [...new Set(known)].toSorted());
     const instead = regions.length === 0 ? "no region serves it" : `it is served in ${regions.join(", ")}`;
-    const message = `${formatRule(ruleJson(rule))} of the replication policy does not allow ${repo} in region ${region}; ${instead}`;
+    // Any client may read this message, so it leaves out the glob, which may name private repositories.
+    const message = `rule ${rule.number} of the replication policy does not allow ${repo} in region ${region}; ${instead}`;
     const hint = regions.length === 0 ? "have the rule changed" : `use a node in ${regions.join(" or ")}`;
     throw new RegistryError("DENIED", { repository: repo, region, regions, hint }, { message });
   }

@@ -61,15 +61,19 @@
         {const { region, images, bytes, diskBytes, durationMs, blobsToRemove, bytesToRemove } = $derived(one)}
         <tr>
           <td><strong>{region}</strong></td>
-          <td data-label="Would fetch">{images > 0 ? `${pluralize(images, "image")}, ${spacedSize(bytes)}` : "–"}</td>
-          <td data-label="Disk needed">{diskBytes > 0 ? spacedSize(diskBytes) : "–"}</td>
-          <td data-label="Minimum time">{durationMs ? spacedDuration(durationMs) : "–"}</td>
-          <td data-label="Estimated time">{describeEstimate(one, spacedDuration) || "–"}</td>
-          <td data-label="Would remove">
-            <span class={{ "badge bad": blobsToRemove > 0 }}
-              >{blobsToRemove > 0 ? `${pluralize(blobsToRemove, "blob")}, ${spacedSize(bytesToRemove)}` : "–"}</span
-            >
-          </td>
+          {#if one.isUnknown}
+            <td colspan="5">Unknown: no node of this region responded.</td>
+          {:else}
+            <td data-label="Would fetch">{images > 0 ? `${pluralize(images, "image")}, ${spacedSize(bytes)}` : "–"}</td>
+            <td data-label="Disk needed">{diskBytes > 0 ? spacedSize(diskBytes) : "–"}</td>
+            <td data-label="Minimum time">{durationMs ? spacedDuration(durationMs) : "–"}</td>
+            <td data-label="Estimated time">{describeEstimate(one, spacedDuration) || "–"}</td>
+            <td data-label="Would remove">
+              <span class={{ "badge bad": blobsToRemove > 0 }}
+                >{blobsToRemove > 0 ? `${pluralize(blobsToRemove, "blob")}, ${spacedSize(bytesToRemove)}` : "–"}</span
+              >
+            </td>
+          {/if}
         </tr>
       {/each}
     </tbody>

@@ -20,7 +20,7 @@ await us.client.pushBlob("bank/old", STORED.bytes);
 await cluster.type("push sample:hello open:v1");
 await cluster.apply(POLICY);
 
-const REASON = "rule 1 (bank/**) of the replication policy does not allow bank/app in region us; it is served in eu";
+const REASON = "rule 1 of the replication policy does not allow bank/app in region us; it is served in eu";
 const [SOURCE, TARGET] = [`${us.registry}/open:v1`, `${us.registry}/bank/app:v1`];
 
 describe("a push into a region that is never names the rule and the allowed regions", () => {

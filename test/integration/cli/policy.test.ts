@@ -161,6 +161,7 @@ test("with a region down, plan and apply warn of the pushes that would fail now,
 
   await expect.poll(async () => await planned("{ regions: 3 }"), { timeout: 30_000 }).toMatch(warning);
   expect(await planned("{ regions: 2 }")).not.toContain("would fail");
+  expect(await planned("{ regions: 2 }")).toMatch(/^ap +\? +\? +\? +\? +\? +\?\neu +\d/m);
   expect(await planned("{ regions: 3, onTimeout: degrade }")).not.toContain("would fail");
   expect((await meridian("policy apply - --quiet", concernOf("{ regions: 3 }"))).err).toMatch(warning);
 });

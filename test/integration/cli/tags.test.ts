@@ -45,7 +45,7 @@ test("rollback --to takes a tag of the repository, unless it reads as a digest",
 
   expect(await meridian("rollback named:stable --to abc1234")).toMatchObject({
     exitCode: 3,
-    err: expect.stringContaining("a digest that starts with abc1234"),
+    err: expect.stringMatching(new RegExp(`a digest that starts with abc1234.*write --to ${a.digest}`, "s")),
   });
   expect((await meridian("rollback named:stable --to v2")).exitCode).toBe(3);
   for (const to of ["other:v1", "sha256:v1"]) {

@@ -126,6 +126,18 @@ test("evict exits with 6 at a node that cannot rotate the key", async () => {
   expect({ exitCode, out }).toEqual({ exitCode: 6, out: "eu-1 evicted\n" });
 });
 
+test("a rotation of the key names the members that still accept the old one", async () => {
+  const eu = await startFounder();
+  const us = await enroll(eu, "us-1");
+  await expect.poll(async () => (await eu.cli("access rotate-key")).err, { timeout: 30_000 }).toBe("");
+  await us.stop();
+
+  const { exitCode, err } = await eu.cli("access rotate-key");
+
+  expect(exitCode).toBe(0);
+  expect(err).toContain("accept tokens of the old key until they catch up: us-1");
+});
+
 test("restoring an earlier snapshot names the machines, the key and the passwords that it lets in again", async () => {
   const eu = await startFounder();
   await (await enroll(eu, "us-1")).stop();

@@ -47,12 +47,16 @@ export function define(program: CliCommand, session: Session): void {
   apiCommand(
     access,
     "rotate-key",
-    "Rotate the key that signs bearer tokens. Sessions end, and a running pull may fail.",
+    "Rotate the key that signs bearer tokens. Sessions end, and a running push may fail.",
   )
     .yesOption()
     .action(async (options: ConfirmOptions) => {
       await confirm(session, "End all sessions, by replacing the signing key?", options.yes);
-      await printCall(session, options, [ACCOUNTS_API.rotateKey, {}], () => "replaced the signing key\n");
+      const call = [ACCOUNTS_API.rotateKey, {}] as const;
+      const { unconfirmed = [] } = await printCall(session, options, call, () => "replaced the signing key\n");
+      if (unconfirmed.length === 0) return;
+      const names = safeText(unconfirmed.join(", "));
+      warn(session, `these members have not confirmed, and accept tokens of the old key until they catch up: ${names}`);
     });
   addExamples(access, [
     ["meridian access grant alice pull,push 'team-a/**'", "quote the glob"],

@@ -46,15 +46,7 @@ export function definePlan(parent: CliCommand, session: Session): void {
 }
 
 export function policyPlanText(plan: PolicyPlanJson): string {
-  const rows = plan.regions.map((one) => [
-    one.region,
-    `${one.images} of ${plan.images}`,
-    formatSize(one.bytes),
-    formatSize(one.diskBytes),
-    one.durationMs === undefined ? "" : formatDuration(one.durationMs),
-    formatSize(one.bytesToRemove),
-    describeEstimate(one, formatDuration),
-  ]);
+  const rows = plan.regions.map((one) => [one.region, ...figuresOf(one, plan.images)]);
   const changes = plan.changes?.length === 0 ? [NO_CHANGES] : plan.changes?.map(describeChange);
   return [
     ...(changes === undefined ? [] : [formatLines(changes)]),
@@ -72,6 +64,18 @@ export function policyPlanText(plan: PolicyPlanJson): string {
     ...warningsText(plan),
     ...removedText(plan),
   ].join("\n");
+}
+
+function figuresOf(region: PolicyPlanJson["regions"][number], allImages: number): readonly string[] {
+  const figures = [
+    `${region.images} of ${allImages}`,
+    formatSize(region.bytes),
+    formatSize(region.diskBytes),
+    region.durationMs === undefined ? "" : formatDuration(region.durationMs),
+    formatSize(region.bytesToRemove),
+    describeEstimate(region, formatDuration),
+  ];
+  return region.isUnknown === true ? figures.map(() => "?") : figures;
 }
 
 /** Returns a paragraph that lists the removed protections, or an empty list if there are none. */

@@ -68,7 +68,15 @@ async function findTarget(
   const { to } = options;
   if (to === undefined) return undefined;
   if (isTag(to) && !DIGEST_OR_PREFIX.test(to)) return (await client.resolve(repo, byTag(to), session.signal)).digest;
-  return (await findImage(`${text}@${to}`, options, session)).name.digest;
+  try {
+    return (await findImage(`${text}@${to}`, options, session)).name.digest;
+  } catch (cause) {
+    if (!(cause instanceof CliError) || cause.exitCode !== EXIT.notFound || !isTag(to)) throw cause;
+    const tagged = await client.find(repo, byTag(to), session.signal);
+    if (tagged === undefined) throw cause;
+    const hint = `${to} was read as a digest; for the image of the tag ${to}, write --to ${tagged.digest}`;
+    throw new CliError({ exitCode: EXIT.notFound, what: cause.message, where: text, hint });
+  }
 }
 
 /** Reads the tag's new digest from a write concern error, the only error with these fields. */

@@ -67,7 +67,7 @@ export const ACCESS_ROUTES: readonly Route[] = [
   writeApiRoute(ACCOUNTS_API.rotateKey, {
     access: "manage",
     summary: "Rotates the key that signs bearer tokens, which revokes all of them",
-    handle: async ({ actor }, { operations }) => ({ keyId: await operations.accounts.rotateKey(actor) }),
+    handle: async ({ actor, signal }, { operations }) => await operations.rotateKey(actor, signal),
   }),
   apiRoute(ACCOUNTS_API.audit, {
     access: "manage",

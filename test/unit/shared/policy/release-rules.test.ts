@@ -58,3 +58,8 @@ test("each replication rule that may apply to the tags has a line, and so do the
     expect.stringMatching(/^without a replication rule: a partition/),
   ]);
 });
+
+test("a rule with alternatives is paired only if one of them can match", () => {
+  expect(linesOf([{ match: "{ci,test}/**" }])).toEqual([expect.stringContaining("without a replication rule")]);
+  expect(linesOf([{ match: "{ci,prod}/**" }])[0]).toContain("under replication rule 1");
+});
