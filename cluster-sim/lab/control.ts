@@ -46,6 +46,8 @@ export type LabStatus = {
   /** Absent in a lab without a front. */
   readonly fronts?: readonly FrontStatus[];
   readonly load: LoadCounters;
+  /** The load's patterns that no running node may take. Absent if there are none. */
+  readonly unsentImages?: readonly string[];
 };
 
 export type Control = { readonly address: string; readonly close: () => Promise<void> };
@@ -67,6 +69,7 @@ export async function startControl(port: number, deps: ControlDeps): Promise<Con
 
 export function statusOfLab(lab: Lab, load: Load): LabStatus {
   const fronts = lab.fronts();
+  const unsentImages = load.unsentImages();
   return {
     pid: process.pid,
     dataDirectory: lab.dataDirectory,
@@ -89,6 +92,7 @@ export function statusOfLab(lab: Lab, load: Load): LabStatus {
     links: lab.links(),
     ...(fronts.length === 0 ? {} : { fronts }),
     load: load.counters(),
+    ...(unsentImages.length === 0 ? {} : { unsentImages }),
   };
 }
 

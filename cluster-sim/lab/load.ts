@@ -220,6 +220,15 @@ export class Load {
     return Math.max(0, Math.round(performance.now() - oldestMs));
   }
 
+  /** Returns the patterns that the running load leaves out, because no node is up where the policy allows them. */
+  unsentImages(): readonly string[] {
+    if (this.rateOf("push") === 0 && this.rateOf("pull") === 0) return [];
+    const patterns = this.#patterns.length === 0 ? [`${LOAD_REPOSITORY}:*`] : this.#patterns;
+    return patterns.filter((pattern) =>
+      this.#nodesAllowed(imageName(pattern, this.#number)).every(({ state }) => state() !== "up"),
+    );
+  }
+
   counters(): LoadCounters {
     return {
       acknowledged: this.#acknowledged,

@@ -3,12 +3,15 @@ import { mkdtempDisposable } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { htmlReport } from "../../cluster-sim/lab/drill/html-report.ts";
 import type { DrillResult } from "../../cluster-sim/lab/drill/result.ts";
 import { type Lab, startLab } from "../../cluster-sim/lab/lab.ts";
 import { Load } from "../../cluster-sim/lab/load.ts";
 import { createLoadClient } from "../../nodes/cli/lab/load-client.ts";
+import { launchBrowser } from "../support/clients/browser.ts";
 import { type, typeDrill } from "../support/clients/cli-session.ts";
 import { applyPolicy } from "../support/fixtures/lazy-policy.ts";
+import { needs } from "../support/runner/requirements.ts";
 
 const POLICY = {
   replication: [
@@ -23,9 +26,9 @@ function pushes(image: string, count: number): readonly object[] {
   return [...Array.from({ length: count }, () => ({ load: "1/s", image })), { load: "stop" }, ...settle];
 }
 
-async function openLab() {
+async function openLab(regions = ["eu", "us"], policy: object = POLICY) {
   const folder = await mkdtempDisposable(join(tmpdir(), "meridian-drill-"));
-  const lab = await startLab({ regions: ["eu", "us"], latencies: "none" });
+  const lab = await startLab({ regions, latencies: "none" });
   const load = new Load(lab, createLoadClient());
   onTestFinished(async () => {
     await load.stop();
@@ -33,9 +36,14 @@ async function openLab() {
     await folder.remove();
   });
   const drill = async (steps: readonly object[]) => {
-    const { out, err } = await typeDrill({ policy: POLICY, steps }, { lab, load, folder: folder.path }, "json");
+    const { exitCode, out, err } = await typeDrill(
+      { topology: regions.join(), policy, steps },
+      { lab, load, folder: folder.path },
+      "json",
+    );
+    expect(out, err).not.toBe("");
     const result: DrillResult = JSON.parse(out);
-    return { err, result };
+    return { exitCode, err, result };
   };
   return { lab, load, drill };
 }
@@ -104,4 +112,50 @@ test("a second drill starts from zero, and names the faults that the first has l
   expect(result.steps.at(-1)?.text).toContain(`acknowledged ${result.acknowledged},`);
   expect(result.outages).toEqual([{ node: "eu-1", region: "eu", startMs: 0, hasDisk: true }]);
   expect(err).toContain("the lab had faults before the drill: eu-1 is down");
+});
+
+test("a drill that passes names the images that no node could take, and the rules whose RPO is unbounded", async () => {
+  const replication = [{ match: "eu-only/**", regions: { eu: "eager", "*": "never" } }];
+  const { drill } = await openLab(["eu", "us", "ap"], { replication });
+
+  // The hash ring puts the second copy of misc/x in us, so what is pushed to eu never reaches ap.
+  const { exitCode, err, result } = await drill([
+    ...pushes("misc/x:*", 3),
+    { load: "8/s", image: ["prod/app:v*", "eu-only/a:*"] },
+    { destroy: "eu" },
+    { destroy: "us" },
+    { after: "2s", expect: "rto", atMost: "1h" },
+    { load: "stop" },
+    { expect: "availability", of: "pushes", atLeast: "1%" },
+    { expect: "rpo", atMost: "1h" },
+  ]);
+
+  const html = htmlReport(result);
+  const unsent = "eu-only/a:* (no running node could take it from ";
+  expect.soft(result.steps.at(-4)?.text).toContain(unsent);
+  expect.soft(result.steps.at(-2)?.text).toContain(unsent);
+  expect.soft(err).toMatch(/^RTO .*\n +not counted: .*eu-only\/a:\* \(no running/m);
+  expect.soft(err).toMatch(/^Failed pushes .*\n +not counted: .*eu-only\/a:\* \(no running/m);
+  expect.soft(result.unsentImages).toMatchObject([{ pattern: "eu-only/a:*" }]);
+  expect.soft(err).toMatch(/^the default replication .* unbounded/m);
+  const warning = "the RPO is unbounded for .*the default replication.*held only because the drill was short";
+  expect.soft(err).toMatch(new RegExp(`warning: ${warning}\n$`));
+  expect.soft(html).toMatch(new RegExp(`</p>\n<section class="warning">Warning: ${warning}`));
+  expect([exitCode, result.passed]).toEqual([0, true]);
+});
+
+test("every total of a report fits its card, on a phone and on a wide screen", needs("chromium"), async () => {
+  const { drill } = await openLab(["eu"], {});
+  const { result } = await drill([{ load: "stop" }]);
+  await using browser = await launchBrowser();
+  const page = await browser.newPage();
+  await page.setContent(htmlReport({ ...result, isRpoUnbounded: true }));
+
+  for (const width of [320, 375, 414, 700, 1200]) {
+    await page.setViewportSize({ width, height: 800 });
+    const overflowing = await page.evaluate(
+      "[...document.querySelectorAll('dd')].filter((dd) => dd.scrollWidth > dd.clientWidth).map((dd) => dd.textContent)",
+    );
+    expect(overflowing, `at ${width} px`).toEqual([]);
+  }
 });

@@ -17,6 +17,7 @@ import {
   RULE_COLUMNS,
   regionRows,
   ruleRows,
+  verdictWarningsOf,
   warningsOf,
 } from "./result.ts";
 
@@ -32,8 +33,8 @@ h1 span { font-size: 13px; color: #fff; padding: 4px 12px; border-radius: 20px; 
 h2 { font-size: 15px; margin: 0 0 6px } svg + h2 { margin-top: 10px }
 p, dt, th, small, .note { color: var(--muted); font-size: 13px; font-weight: 400 } .note { margin-top: 4px } p { margin: 4px 0 16px }
 small { margin-left: 14px; white-space: nowrap }
-dl { display: grid; grid-template-columns: repeat(auto-fit, minmax(150px, 1fr)); gap: 12px; margin: 0 }
-dl + dl { margin-top: 12px } dd { font-size: 22px; font-weight: 600; margin: 0 }
+dl { display: grid; grid-template-columns: repeat(auto-fit, minmax(180px, 1fr)); gap: 12px; margin: 0 }
+dl + dl { margin-top: 12px } dd { font-size: 22px; font-weight: 600; margin: 0; overflow-wrap: anywhere }
 section, dl div { background: var(--card); border: 1px solid var(--line); border-radius: 10px; padding: 12px 18px }
 section { margin-top: 12px; overflow-x: auto } .warning { margin: 0 0 12px; border-left: 4px solid var(--cut) }
 table { border-collapse: collapse; width: 100%; font-variant-numeric: tabular-nums }
@@ -52,7 +53,9 @@ export function htmlReport(result: DrillResult): string {
   const figures = [headlines(result), ...clients.map(clientHeadlines)].map(
     (some) => `<dl>${some.map(card).join("")}</dl>`,
   );
-  const warnings = warningsOf(result).map((text) => `<section class="warning">Warning: ${escaped(text)}</section>\n`);
+  const warnings = [...verdictWarningsOf(result), ...warningsOf(result)].map(
+    (text) => `<section class="warning">Warning: ${escaped(text)}</section>\n`,
+  );
   const expectations = result.steps
     .filter(({ kind }) => kind === "expect")
     .map(({ isMet, text }) => [isMet ? "✓ met" : "✗ not met", text]);

@@ -20,6 +20,9 @@ export type Outage = {
   hasDisk: boolean;
 };
 
+/** A time in which the load left out a pattern that no running node could take. It has no `endMs` if it lasted to the end. */
+export type UnsentImages = { readonly pattern: string; readonly startMs: number; endMs?: number };
+
 export type RequestStats = {
   /** Only those that count: see `isCounted`. */
   readonly total: number;

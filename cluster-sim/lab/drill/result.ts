@@ -12,12 +12,13 @@ import {
   isSuccess,
   type Outage,
   type RequestStats,
+  type UnsentImages,
 } from "./measures.ts";
 import type { StepResult } from "./run-steps.ts";
 
-export const UNBOUNDED_RPO = "the policy makes no second copy of some lost images, however old they are";
+export const UNBOUNDED_RPO = "the policy copies some lost images to no surviving node, however old they are";
 export const PLURALS = { push: "pushes", pull: "pulls", any: "requests" } as const;
-const NO_RULE = "the default replication";
+export const NO_RULE = "the default replication";
 
 export type LagSample = { readonly atMs: number; readonly region: string; readonly lagMs: number };
 export type LostImage = {
@@ -71,6 +72,7 @@ export type DrillResult = {
   /** Describes the faults that the lab had when the drill began. */
   readonly earlierFaults: readonly string[];
   readonly outages: readonly Outage[];
+  readonly unsentImages: readonly UnsentImages[];
   /** Some requests had no answer when the drill ended, and are in no figure. */
   readonly hasOpenRequests: boolean;
   readonly lag: readonly LagSample[];
@@ -96,12 +98,27 @@ export function hasExpectations({ steps }: DrillResult): boolean {
   return steps.some(({ kind }) => kind === "expect");
 }
 
+/** Returns the warnings that qualify a met expectation. They stand first in the report, and last in the terminal. */
+export function verdictWarningsOf({ steps }: DrillResult): readonly string[] {
+  const rules = new Set(steps.flatMap(({ isMet, unboundedRules = [] }) => (isMet ? unboundedRules : [])));
+  if (rules.size === 0) return [];
+  return [
+    `the RPO is unbounded for ${[...rules].join(", ")}; the rpo expectation held only because the drill was short`,
+  ];
+}
+
 export function warningsOf(result: DrillResult): readonly string[] {
   const { omittedSections, earlierFaults } = result;
   const idle = result.rules.filter(({ images }) => images === 0).map(ruleName);
+  const unsent = [...new Set(result.unsentImages.map(({ pattern }) => pattern))];
   const advice = "give `load` an `image` for each, with a * that becomes a number";
   return [
     ...(hasExpectations(result) ? [] : ["this drill has no expect step, so it has checked nothing"]),
+    ...(unsent.length === 0
+      ? []
+      : [
+          `for a time no running node could take ${unsent.join(", ")}; the RTO and the totals at the nodes leave that out`,
+        ]),
     ...(idle.length === 0 ? [] : [`the drill has not exercised ${idle.join(", ")}; ${advice}`]),
     ...(omittedSections.length === 0 ? [] : [`the drill has not applied the policy's ${omittedSections.join(", ")}`]),
     ...(earlierFaults.length === 0 ? [] : [`the lab had faults before the drill: ${earlierFaults.join(", ")}`]),
@@ -123,7 +140,7 @@ export function ruleRows({ rules, withoutReplicationRule }: DrillResult): readon
   return rows.toSpliced(rules.filter(({ section }) => section === "replication").length, 0, ...rest);
 }
 
-function ruleName({ section, rule }: ExercisedRule): string {
+export function ruleName({ section, rule }: Pick<ExercisedRule, "section" | "rule">): string {
   return `${section} ${formatRule(rule)}`;
 }
 
@@ -142,14 +159,14 @@ export function headlines(result: DrillResult): readonly Headline[] {
   return [
     ["Images lost", `${lost.length} of ${examined}`, lossNotes(result)],
     ["RPO", rpoText(result, examined), rpoNotes],
-    ...requestHeadlines("", result, outages).map(
+    ...requestHeadlines("", result, outages, result.unsentImages).map(
       ([label, value, notes]): Headline => [label, value, [...notes, ...scope]],
     ),
   ];
 }
 
 export function clientHeadlines(client: ClientResult): readonly Headline[] {
-  return requestHeadlines(` from ${client.from}`, client, []);
+  return requestHeadlines(` from ${client.from}`, client, [], []);
 }
 
 function lossNotes(result: DrillResult): readonly string[] {
@@ -169,9 +186,11 @@ function requestHeadlines(
   suffix: string,
   { rtoMs, pushes, pulls, requests }: Pick<ClientResult, "rtoMs" | "pushes" | "pulls" | "requests">,
   outages: readonly Outage[],
+  unsent: readonly UnsentImages[],
 ): readonly Headline[] {
   const { push = [], pull = [] } = Object.groupBy(requests, ({ kind }) => kind);
-  const notesOf = (some: readonly RequestRecord[]): readonly string[] => notCounted(omissionsOf(some, outages));
+  const notesOf = (some: readonly RequestRecord[]): readonly string[] =>
+    notCounted([...omissionsOf(some, outages), ...unsent.map(unsentText)]);
   return [
     [`RTO${suffix}`, durationText(rtoMs), rtoMs === undefined ? [] : [...stillFailing(requests), ...notesOf(requests)]],
     [`Failed pushes${suffix}`, `${pushes.failed} of ${pushes.total}`, notesOf(push)],
@@ -196,11 +215,17 @@ export function omissionsOf(requests: readonly RequestRecord[], outages: readonl
     ...failures.map(
       ({ kind, cause, count }) => `${count} failed ${count === 1 ? kind : PLURALS[kind]} (${causeText(cause)})`,
     ),
-    ...outages.map(({ node, startMs, endMs }) => {
-      const until = endMs === undefined ? "the end" : durationText(endMs);
-      return `${node} down from ${startMs === 0 ? "the start" : durationText(startMs)} to ${until}`;
-    }),
+    ...outages.map((outage) => `${outage.node} down ${periodText(outage)}`),
   ];
+}
+
+export function unsentText(unsent: UnsentImages): string {
+  return `${unsent.pattern} (no running node could take it ${periodText(unsent)})`;
+}
+
+function periodText({ startMs, endMs }: Pick<Outage, "startMs" | "endMs">): string {
+  const until = endMs === undefined ? "the end" : durationText(endMs);
+  return `from ${startMs === 0 ? "the start" : durationText(startMs)} to ${until}`;
 }
 
 export function notCounted(omissions: readonly string[]): readonly string[] {

@@ -4,7 +4,12 @@ import type { Expectation } from "./expectation.ts";
 
 const POLL_MS = 100;
 
-export type CheckResult = { readonly text: string; readonly isMet: boolean };
+export type CheckResult = {
+  readonly text: string;
+  readonly isMet: boolean;
+  /** Of an `rpo` expectation: the rules whose RPO is unbounded, if there are any. */
+  readonly unboundedRules?: readonly string[];
+};
 export type StepResult = CheckResult & { readonly kind: DrillStep["kind"]; readonly atMs: number };
 
 export type DrillTarget = {

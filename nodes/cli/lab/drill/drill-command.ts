@@ -13,6 +13,7 @@ import {
   RULE_COLUMNS,
   regionRows,
   ruleRows,
+  verdictWarningsOf,
   warningsOf,
 } from "../../../../cluster-sim/lab/drill/result.ts";
 import { startLab } from "../../../../cluster-sim/lab/lab.ts";
@@ -64,6 +65,7 @@ export async function drillCommand(file: string, options: DrillOptions, session:
   note(session, quiet, summaryOf(result));
   for (const warning of warningsOf(result)) warn(session, warning);
   await printResult(session, format, { value: result, text: result.passed ? `${safeText(drill.name)}: passed\n` : "" });
+  for (const warning of verdictWarningsOf(result)) warn(session, warning);
   if (report !== undefined) await withFileFailure(report, writeFile(report, htmlReport(result)));
   if (result.passed) return;
   throw new CliError({

@@ -10,18 +10,23 @@ import {
 } from "../../../../cluster-sim/lab/drill/measures.ts";
 import {
   durationText,
+  NO_RULE,
   notCounted,
   omissionsOf,
   PLURALS,
+  ruleName,
   successText,
   UNBOUNDED_RPO,
+  unsentText,
 } from "../../../../cluster-sim/lab/drill/result.ts";
 import { type CheckResult, timeUntil } from "../../../../cluster-sim/lab/drill/run-steps.ts";
 import type { LoadCounters } from "../../../../cluster-sim/lab/load.ts";
 import { formatImageName } from "../../../../cluster-sim/lab/load-images.ts";
 import type { RequestRecord } from "../../../../cluster-sim/lab/request-log.ts";
 import { unreachable } from "../../../../shared/invariant.ts";
+import { parseRepositoryName, parseTag } from "../../../../shared/oci/reference.ts";
 import type { Policy } from "../../../../shared/policy/policy.ts";
+import { firstMatch, ruleJson } from "../../../../shared/policy/rule.ts";
 import { isFormerMember } from "../../../../shared/status/members.ts";
 import { isConverged } from "../../commands/cluster/status.ts";
 import type { ImageCheck, MissingImage } from "./image-check.ts";
@@ -97,8 +102,18 @@ async function checkRpo(run: DrillRun, atMostMs: number, withinMs: number): Prom
   const missing = await pullUntil(run, (some) => rpoOf(some, recorder) <= atMostMs, withinMs);
   const lost = missing.filter(({ isLost }) => isLost);
   const { text, isMet } = checkLimit("RPO", rpoOf(lost, recorder), atMostMs);
-  const caveat = lost.some(({ push }) => run.images.isNeverCopied(push)) ? `, but ${UNBOUNDED_RPO}` : "";
-  return withExpired(run, "rpo", { text: lost.length === 0 ? text : `${text}${caveat}; lost ${namesOf(lost)}`, isMet });
+  const neverCopied = lost.filter(({ push }) => run.images.isNeverCopied(push));
+  const unboundedRules = [...new Set(neverCopied.map(({ push }) => replicationRuleOf(run.policy, push)))];
+  const caveat = unboundedRules.length === 0 ? "" : `, but ${UNBOUNDED_RPO}`;
+  return {
+    ...withExpired(run, "rpo", { text: lost.length === 0 ? text : `${text}${caveat}; lost ${namesOf(lost)}`, isMet }),
+    ...(unboundedRules.length === 0 ? {} : { unboundedRules }),
+  };
+}
+
+function replicationRuleOf({ replication }: Policy, { repository, tag }: RequestRecord): string {
+  const rule = firstMatch(replication, parseRepositoryName(repository), parseTag(tag));
+  return rule === undefined ? NO_RULE : ruleName({ section: "replication", rule: ruleJson(rule) });
 }
 
 export function rpoOf(missing: readonly MissingImage[], recorder: Recorder, nowMs = recorder.nowMs()): number {
@@ -129,8 +144,11 @@ function checkRto(recorder: Recorder, { atMostMs, from }: Expectation & { readon
   const measuredMs = rtoMs(faults, requests);
   const missing = [...recorder.startedKinds].find((kind) => requests.every((request) => request.kind !== kind));
   if (measuredMs !== undefined) {
-    if (missing === undefined) return checkLimit(`RTO${fromText(from)}`, measuredMs, atMostMs);
-    return { text: `cannot check rto${fromText(from)}: there were no ${PLURALS[missing]}`, isMet: false };
+    if (missing !== undefined) {
+      return { text: `cannot check rto${fromText(from)}: there were no ${PLURALS[missing]}`, isMet: false };
+    }
+    const { text, isMet } = checkLimit(`RTO${fromText(from)}`, measuredMs, atMostMs);
+    return { text: [text, ...notCounted(unsentOf(recorder, from))].join("; "), isMet };
   }
   const unobserved = unobservedFault(faults, requests);
   const why =
@@ -163,14 +181,15 @@ function checkAvailability(
   }
   const isMet = 100 * (stats.total - stats.failed) >= percentMin * stats.total;
   const outages = from === undefined ? recorder.outages.filter((outage) => isIn(places, outage)) : [];
-  const omitted = notCounted(
-    omissionsOf(
-      chosenIn(places).filter((one) => !hadNoPath(one)),
-      outages,
-    ),
-  );
+  const withPath = chosenIn(places).filter((one) => !hadNoPath(one));
+  const omitted = notCounted([...omissionsOf(withPath, outages), ...unsentOf(recorder, from)]);
   const text = `${successText(stats)} of ${stats.total} ${what} succeeded (at least ${percentMin}%)${remark}`;
   return { text: [text, ...omitted].join("; "), isMet };
+}
+
+/** The clients of a region keep sending what that region may hold, so an outage hides nothing from their totals. */
+function unsentOf({ unsentImages }: Recorder, from: string | undefined): readonly string[] {
+  return from === undefined ? unsentImages.map(unsentText) : [];
 }
 
 /** No place stands for all. */

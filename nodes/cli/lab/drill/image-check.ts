@@ -1,12 +1,13 @@
 import type { RequestRecord } from "../../../../cluster-sim/lab/request-log.ts";
-import { regionsOf } from "../../../../cluster-sim/lab/topology.ts";
+import { nodesCalled } from "../../../../cluster-sim/lab/topology.ts";
 import { parseRegion } from "../../../../shared/cluster/identity.ts";
 import { forEachConcurrently } from "../../../../shared/collections/for-each-concurrently.ts";
 import { messageOf } from "../../../../shared/oci/errors.ts";
-import { parseRepositoryName, parseTag } from "../../../../shared/oci/reference.ts";
-import { bansRegion, placementOf } from "../../../../shared/policy/evaluate.ts";
+import { parseRepositoryName } from "../../../../shared/oci/reference.ts";
+import { bansRegion } from "../../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../../shared/policy/policy.ts";
 import type { DrillDeps, Recorder } from "./recorder.ts";
+import { isPlacedOnlyOnLost, type NodeFate } from "./unbounded-rpo.ts";
 
 const PULL_CONCURRENCY = 16;
 
@@ -27,6 +28,8 @@ export class ImageCheck {
   /** Cached until the next fault, which may destroy copies. `undefined` means all survivors served the image. */
   readonly #outcomes = new Map<RequestRecord, MissingImage | undefined>();
   #faultsSeen = 0;
+  /** The names of the nodes that ran at the last check. */
+  #survivors: ReadonlySet<string> = new Set();
 
   constructor(deps: DrillDeps, recorder: Recorder, policy: Policy) {
     this.#policy = policy;
@@ -40,6 +43,7 @@ export class ImageCheck {
     if (faults.length > this.#faultsSeen) this.#outcomes.clear();
     this.#faultsSeen = faults.length;
     const survivors = await this.#recorder.survivors();
+    this.#survivors = new Set(survivors.map(({ name }) => name));
     const unchecked = acknowledged.filter((push) => !this.#outcomes.has(push) && !this.expired.has(push));
     await forEachConcurrently(unchecked, PULL_CONCURRENCY, async (push) => {
       const repo = parseRepositoryName(push.repository);
@@ -57,18 +61,21 @@ export class ImageCheck {
   }
 
   /** Whether the policy keeps the image only on what the drill took down, however long it waits. */
-  isNeverCopied({ repository, tag, region }: RequestRecord): boolean {
+  isNeverCopied(push: RequestRecord): boolean {
     const { nodes } = this.#deps.lab;
-    const regions = regionsOf(nodes).map(parseRegion);
-    const { rule, eager, minRegions } = placementOf(
-      this.#policy,
-      parseRepositoryName(repository),
-      parseTag(tag),
-      regions,
-    );
-    if (minRegions > 1 || eager.some((other) => other !== region)) return false;
-    const downed = new Set(this.#recorder.faults.flatMap((fault) => fault.downed));
-    return rule.copies === 1 || nodes.every((node) => node.region !== region || downed.has(node.name));
+    const later = this.#recorder.faults.filter(({ endMs }) => endMs >= push.startMs);
+    const downed = new Set(later.flatMap((fault) => fault.downed));
+    const destroyed = later.flatMap(({ command }) => {
+      const [verb, target = ""] = command.split(" ");
+      return verb === "destroy" ? nodesCalled(target, nodes).map(({ name }) => name) : [];
+    });
+    const fateOf = (name: string): NodeFate["fate"] => {
+      if (this.#survivors.has(name)) return destroyed.includes(name) ? "lost" : "survived";
+      // The faults before this drill are unknown, so any of them may have followed an earlier push.
+      return downed.has(name) || push.startMs < 0 ? "lost" : "absent";
+    };
+    const fates = nodes.map(({ name, region }) => ({ name, region, fate: fateOf(name) }));
+    return isPlacedOnlyOnLost(this.#policy, push, fates);
   }
 
   async #pull(push: RequestRecord, registries: readonly string[]): Promise<MissingImage | undefined> {

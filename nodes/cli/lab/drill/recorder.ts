@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { LabStatus } from "../../../../cluster-sim/lab/control.ts";
-import { type Fault, isSuccess, type Outage } from "../../../../cluster-sim/lab/drill/measures.ts";
+import { type Fault, isSuccess, type Outage, type UnsentImages } from "../../../../cluster-sim/lab/drill/measures.ts";
 import type { LagSample } from "../../../../cluster-sim/lab/drill/result.ts";
 import { timeUntil } from "../../../../cluster-sim/lab/drill/run-steps.ts";
 import type { RequestKind, RequestRecord } from "../../../../cluster-sim/lab/request-log.ts";
@@ -18,6 +18,7 @@ export class Recorder {
   readonly faults: Fault[] = [];
   readonly lag: LagSample[] = [];
   readonly outages: Outage[] = [];
+  readonly unsentImages: UnsentImages[] = [];
   /** The kinds of load that the drill's steps have started. */
   readonly startedKinds = new Set<RequestKind>();
   /** Successful pushes, including those since the previous drill if this one starts no load. */
@@ -102,7 +103,7 @@ export class Recorder {
     });
   }
 
-  /** Records outages and lag. The lag is the load generator's, because a partitioned node does not know what it lacks. */
+  /** Records outages, unsent images and lag. The lag is the load generator's, because a partitioned node does not know what it lacks. */
   async sampleNodes(atMs?: number): Promise<LabStatus> {
     const status = await this.#deps.lab.status(this.#deps.signal);
     const nowMs = atMs ?? this.nowMs();
@@ -115,6 +116,15 @@ export class Recorder {
       if (open !== undefined && state === "destroyed") open.hasDisk = false;
       if (open !== undefined && state === "up") open.endMs = nowMs;
     }
+    this.#recordUnsent(status.unsentImages ?? [], nowMs);
     return status;
+  }
+
+  #recordUnsent(patterns: readonly string[], nowMs: number): void {
+    const open = this.unsentImages.filter(({ endMs }) => endMs === undefined);
+    for (const period of open) if (!patterns.includes(period.pattern)) period.endMs = nowMs;
+    for (const pattern of new Set(patterns)) {
+      if (open.every((period) => period.pattern !== pattern)) this.unsentImages.push({ pattern, startMs: nowMs });
+    }
   }
 }

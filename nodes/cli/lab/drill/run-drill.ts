@@ -85,7 +85,7 @@ async function resultOf(
   steps: readonly StepResult[],
   { policy, recorder, images }: DrillRun,
 ): Promise<Omit<DrillResult, "earlierFaults" | "hasOpenRequests">> {
-  const { faults, lag, outages, acknowledged } = recorder;
+  const { faults, lag, outages, unsentImages, acknowledged } = recorder;
   const requests = recorder.requestsFrom(undefined);
   const lost = (await images.missing()).filter(({ isLost }) => isLost);
   const nowMs = recorder.nowMs();
@@ -135,6 +135,7 @@ async function resultOf(
       recoveryMs: recoveryMs(fault, faults[index + 1], requests),
     })),
     outages,
+    unsentImages,
     lag,
     requests,
     clients,
