@@ -9,6 +9,27 @@ import type { Duplex } from "node:stream";
 const ATTEMPT_DELAY_MS = 250;
 /** If half of the backends are dead, all attempts miss once in 256 times. */
 const ATTEMPTS_MAX = 8;
+const TOKENS_MAX = 16;
+/** If half of the backends are dead, a connection needs one further attempt on average. */
+const TOKENS_PER_SUCCESS = 2;
+
+/**
+ * Limits the overlapping attempts at one load balancer, as gRPC throttles hedged calls: each takes a token, and only
+ * successes add tokens. An overloaded load balancer answers late too, and eight times the handshakes would keep it so.
+ */
+export class AttemptBudget {
+  #tokens = TOKENS_MAX;
+
+  take(): boolean {
+    if (this.#tokens === 0) return false;
+    this.#tokens -= 1;
+    return true;
+  }
+
+  reportSuccess(): void {
+    this.#tokens = Math.min(TOKENS_MAX, this.#tokens + TOKENS_PER_SUCCESS);
+  }
+}
 
 /**
  * Resolves with the first connection that opens, and closes the others. `open` must fail once its signal aborts.
@@ -17,6 +38,7 @@ const ATTEMPTS_MAX = 8;
  */
 export async function firstToOpen(
   open: (signal: AbortSignal) => Promise<Duplex>,
+  budget: AttemptBudget,
   signal: AbortSignal,
 ): Promise<Duplex> {
   const { promise, resolve, reject } = Promise.withResolvers<Duplex>();
@@ -34,15 +56,18 @@ export async function firstToOpen(
     if (failures.length === started) reject(failures[0]);
   };
   const startAttempt = (): void => {
-    if (started === ATTEMPTS_MAX) return;
     started += 1;
     open(AbortSignal.any([signal, decided.signal])).then(onOpen, onFailure);
   };
 
-  const timer = setInterval(startAttempt, ATTEMPT_DELAY_MS);
+  const timer = setInterval(() => {
+    if (started < ATTEMPTS_MAX && budget.take()) startAttempt();
+  }, ATTEMPT_DELAY_MS);
   try {
     startAttempt();
-    return await promise;
+    const stream = await promise;
+    budget.reportSuccess();
+    return stream;
   } finally {
     clearInterval(timer);
   }

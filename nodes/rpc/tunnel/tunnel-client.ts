@@ -9,7 +9,7 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { USER_AGENT } from "../../../shared/version.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { firstToOpen } from "./first-to-open.ts";
+import { AttemptBudget, firstToOpen } from "./first-to-open.ts";
 import { type LookupOptions, TUNNEL_PATH, WEBSOCKET_OPTIONS } from "./websocket.ts";
 
 const STATUS_HINT =
@@ -32,6 +32,7 @@ export class TunnelClient {
   readonly #logged = new LRUCache<string, true>({ max: 1_000, ttl: 60_000 });
   /** The last refusal by each region's URL. */
   readonly #alerts = new LRUCache<string, AlertJson>({ max: 1_000, ttl: ALERT_TTL_MS });
+  readonly #budgets = new LRUCache<string, AttemptBudget>({ max: 1_000, memoMethod: () => new AttemptBudget() });
 
   constructor(deps: TunnelClientDeps) {
     this.#deps = deps;
@@ -41,7 +42,8 @@ export class TunnelClient {
   async open(origin: string, node: NodeId | undefined, signal: AbortSignal): Promise<Duplex> {
     const url = `${origin}${TUNNEL_PATH}${node ?? ""}`;
     try {
-      const stream = await firstToOpen(async (attempt) => await this.#upgrade(url, attempt), signal);
+      const budget = this.#budgets.memo(origin);
+      const stream = await firstToOpen(async (attempt) => await this.#upgrade(url, attempt), budget, signal);
       this.#alerts.delete(origin);
       return stream;
     } catch (cause) {
