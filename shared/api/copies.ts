@@ -57,6 +57,7 @@ const UnderReplicatedSchema = Type.Object({
     "Those that the caller may pull: the fewest copies first, and among them the newest.",
   ),
   omitted: count("Images that no page lists, because the node keeps only the first 100,000."),
+  hidden: count("Images that no page lists, because the caller may not pull them."),
   stale: CopiesSchema.properties.stale,
   countedAt: CopiesSchema.properties.countedAt,
   unreachable: UNREACHABLE,

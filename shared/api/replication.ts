@@ -31,6 +31,7 @@ const OutageSchema = Type.Object(
     since: text("It has not reached the region since this time, which is never before its own start."),
     lastReachedAt: optionalText("The region's last answer; absent if there was none since the node started."),
     pushedAt: optionalText("When the tag was moved to the image, or the digest was last pushed."),
+    pushedIn: optionalText("The region that took that push, which may be the one that does not answer."),
     pushed: Type.Optional(
       oneOf(["before", "after"], "Before `lastReachedAt`, or after `since`. Absent if the node cannot tell."),
     ),

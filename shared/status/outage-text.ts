@@ -1,9 +1,9 @@
 import type { OutageJson } from "../api/replication.ts";
 
-/** Says when a region that does not answer was last reached, and whether the image was pushed after that. */
+/** Says when a region that does not answer was last reached, and whether the image was pushed there, or after that. */
 export function describeOutage(
   region: string,
-  { seenFrom, since, lastReachedAt, pushedAt, pushed }: OutageJson,
+  { seenFrom, since, lastReachedAt, pushedAt, pushedIn, pushed }: OutageJson,
   formatTime: (time: string) => string,
 ): string {
   const contact =
@@ -13,7 +13,10 @@ export function describeOutage(
   if (pushedAt === undefined) return contact;
   const push = `${contact} The image was pushed`;
   const time = formatTime(pushedAt);
-  if (pushed === "after") return `${push} after that, at ${time}.`;
+  if (pushedIn === region) return `${push} in ${region} itself, at ${time}.`;
+  if (pushed === "after") {
+    return `${push} after that, at ${time}. If it was ${seenFrom} that was cut off, ${region} may still have it.`;
+  }
   if (pushed === "before") return `${push} before that, at ${time}, so ${region} may have it.`;
   return `${push} at ${time}, which may be before or after the last contact.`;
 }

@@ -116,12 +116,32 @@ describe("during and after an outage", needs("chromium"), () => {
     await logIn("admin", ADMIN_PASSWORD);
     await page.goto("#/repositories/prod/api:v1");
 
+    const finality = page.getByRole("dialog").getByText("The tag is immutable, so this choice is final.");
+    await card("History").getByRole("button", { name: "Roll back" }).click();
+    await finality.waitFor();
+    await page.keyboard.press("Escape");
+    await finality.waitFor({ state: "hidden" });
     await card("Conflict").getByRole("button", { name: "Roll back" }).click();
+    await finality.waitFor();
     await page.getByRole("dialog").getByRole("button", { name: "Roll back" }).click();
 
     await card("Conflict").waitFor({ state: "detached" });
     await card("Layers").getByText(layer("in us").digest.slice(7, 19)).waitFor({ state: "attached" });
     expect(await page.getByRole("button", { name: /^(Roll back|Keep|Delete)/ }).count()).toBe(0);
+  });
+
+  test("no immutable tag is offered for deletion when a node of 0.6.0 answers, which names no refusal", async () => {
+    await page.route(/\/prod\/api\/images/, async (route) => {
+      const list: unknown = await (await route.fetch()).json();
+      const body = JSON.stringify(list, (key, value) => (key === "deleteRefusal" ? undefined : value));
+      await route.fulfill({ contentType: "application/json", body });
+    });
+    onTestFinished(async () => await page.unrouteAll({ behavior: "wait" }));
+    await page.goto("#/repositories/prod/api");
+
+    await page.getByRole("row", { name: /v2/ }).getByText("immutable").waitFor();
+    expect(await page.getByRole("button", { name: /^Delete v/ }).count()).toBe(0);
+    expect(await page.getByRole("checkbox", { name: /^Select/ }).count()).toBe(0);
   });
 
   test("the image page says why a copy stands still", async () => {
@@ -153,13 +173,15 @@ describe("during and after an outage", needs("chromium"), () => {
     await page.goto("#/repositories/team/app");
     await page
       .getByRole("row", { name: /Select 22 / })
-      .getByText("pushed after us was last reached")
+      .getByText("pushed after eu-1 last reached us")
       .waitFor();
     await page
       .getByRole("row", { name: /Select 21 / })
-      .getByText("pushed before us was last reached")
+      .getByText("pushed before eu-1 last reached us")
       .waitFor();
     await expectFitsPhone();
+    await page.goto("#/repositories/ci/only-in-us");
+    await page.getByText("pushed in us itself").waitFor();
     await page.goto("#/repositories/team/app:22");
     await card("Regions")
       .getByText(/eu-1 last reached us at .* UTC\. The image was pushed after that/)
@@ -199,5 +221,22 @@ describe("during and after an outage", needs("chromium"), () => {
 
     await page.getByText("unknown us-1 not counted").waitFor();
     await expectFitsPhone();
+  });
+
+  test("an account that may pull none of the images with too few copies gets no all-clear", async () => {
+    const caveat = /The list has only what this account may pull, and leaves out \d+ images\./;
+    expect((await meridian("copies")).err).not.toMatch(caveat);
+    await eu.api("POST", "users", { name: "guest", password: DEV_PASSWORD });
+    await meridian("login EU -u guest --password-stdin", DEV_PASSWORD);
+    await page.getByRole("button", { name: "Log out" }).click();
+    await page.getByRole("button", { name: "Log in" }).waitFor();
+    await logIn("guest", DEV_PASSWORD);
+    await page.goto("#/copies");
+
+    const { err } = await meridian("copies");
+    expect(err).toContain("no image that this account may pull has too few copies");
+    expect(err).toMatch(caveat);
+    await page.getByText("No image that this account may pull has too few copies.").waitFor();
+    await page.getByText(caveat).waitFor();
   });
 });

@@ -29,6 +29,8 @@ type ResolvedImage = {
   readonly digest: Digest | undefined;
 };
 
+type Push = { readonly atMs: number; readonly region: Region };
+
 /** Has an entry for each region of which no node has answered. */
 export async function findOutages(
   { clock, metadata, directory, paths, startedMs }: Deps,
@@ -42,14 +44,15 @@ export async function findOutages(
     const answered = nodes.flatMap(({ node }) => directory.lastAnsweredMs(node) ?? []);
     const reachedMs = answered.length === 0 ? undefined : toWallMs(Math.max(...answered));
     const sinceMs = toWallMs(Math.max(startedMs, ...answered, ...nodes.map(({ node }) => paths.pathlessSinceMs(node))));
-    const pushedMs = await pushTimeOf(metadata.reader, image);
+    const push = await pushOf(metadata.reader, image);
     outages.set(region, {
       seenFrom: metadata.self.node,
       since: new Date(sinceMs).toISOString(),
       ...defined({
         lastReachedAt: formatTime(reachedMs),
-        pushedAt: formatTime(pushedMs),
-        pushed: orderOf(pushedMs, reachedMs, sinceMs),
+        pushedAt: formatTime(push?.atMs),
+        pushedIn: push?.region,
+        pushed: orderOf(push?.atMs, reachedMs, sinceMs),
       }),
     });
   }
@@ -62,22 +65,22 @@ function orderOf(pushedMs: number | undefined, reachedMs: number | undefined, si
   return reachedMs !== undefined && pushedMs <= reachedMs ? "before" : undefined;
 }
 
-/** For a tag, this is when it was moved to the image: pushing it again gives a region nothing new to fetch. */
-async function pushTimeOf(
+/** For a tag, this is its move to the image: pushing it again gives a region nothing new to fetch. */
+async function pushOf(
   reader: Metadata["reader"],
   { repo, reference, digest }: ResolvedImage,
-): Promise<number | undefined> {
+): Promise<Push | undefined> {
   if (digest === undefined) return undefined;
   if (reference.kind === "digest") {
     const link = await reader.manifestLink(repo, digest);
-    return link && wallMsOf(link.version.hlc);
+    return link && { atMs: wallMsOf(link.version.hlc), region: link.version.author.region };
   }
-  let pushedMs: number | undefined;
-  for (const { to, at, outcome } of await reader.checkedHistory(repo, reference.tag)) {
-    if (to === digest) pushedMs = wallMsOf(at);
+  let push: Push | undefined;
+  for (const { to, at, author, outcome } of await reader.checkedHistory(repo, reference.tag)) {
+    if (to === digest) push = { atMs: wallMsOf(at), region: author.region };
     else if (outcome !== "conflict-lost") break;
   }
-  return pushedMs;
+  return push;
 }
 
 function formatTime(wallMs: number | undefined): string | undefined {

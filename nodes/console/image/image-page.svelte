@@ -34,7 +34,7 @@
   );
   const deleteCheck = $derived(tag ? tagState.value : uses.value);
   const deletion = new Deletion();
-  const rollback = new Rollback();
+  const rollback = new Rollback(() => tagState.value?.isImmutable ?? false);
   // Move the focus to the result, because the button may be far down the page.
   const focus = (element: HTMLElement) => element.focus();
 </script>

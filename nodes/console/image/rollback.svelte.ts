@@ -7,9 +7,15 @@ import { shorten } from "../ui/format.ts";
 export class Rollback {
   readonly action = new Action();
   warning = $state<string>();
+  readonly #isImmutable: () => boolean;
+
+  constructor(isImmutable: () => boolean) {
+    this.#isImmutable = isImmutable;
+  }
 
   async run({ name, tag, digest }: { name: string; tag: string; digest: string }, button: string): Promise<void> {
-    const text = `Every region will serve ${shorten(digest)} under this tag. The history records this as a new entry.`;
+    const effect = `Every region will serve ${shorten(digest)} under this tag. The history records this as a new entry.`;
+    const text = this.#isImmutable() ? `${effect} The tag is immutable, so this choice is final.` : effect;
     await this.action.run(
       async () => {
         this.warning = undefined;

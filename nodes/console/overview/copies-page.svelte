@@ -20,9 +20,10 @@
 {/each}
 <div class="card">
   <Loaded {query}>
-    {#snippet children({ images, stale, next })}
+    {#snippet children({ images, stale, hidden, next })}
       {#if images.length === 0}
-        <p class="empty">{stale ? "Counting…" : "No image has too few copies."}</p>
+        {const subject = $derived(hidden === 0 ? "No image" : "No image that this account may pull")}
+        <p class="empty">{stale ? "Counting…" : `${subject} has too few copies.`}</p>
       {:else}
         <table class="responsive">
           <thead>

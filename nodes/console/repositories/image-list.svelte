@@ -5,6 +5,7 @@
   import { address } from "../state/address.svelte.ts";
   import { Query } from "../state/query.svelte.ts";
   import Loaded from "../ui/loaded.svelte";
+  import { deleteRefusalOf } from "./delete-refusal.ts";
   import DeleteSteps from "./delete-steps.svelte";
   import { Deletion } from "./deletion.svelte.ts";
   import ImageRow from "./image-row.svelte";
@@ -39,7 +40,7 @@
   <Loaded query={listing}>
     {#snippet children(page)}
       {const images: readonly ListedImageJson[] = $derived(page.images)}
-      {const deletable = $derived(images.filter(({ deleteRefusal }) => deleteRefusal === undefined))}
+      {const deletable = $derived(images.filter((image) => deleteRefusalOf(image, page) === undefined))}
       {#if deletable.length + selection.images.size > 0}
         {const selected = $derived(deletable.filter((image) => selection.images.has(referenceOf(image))).length)}
         <div class="row selection">

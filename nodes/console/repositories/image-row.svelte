@@ -7,6 +7,7 @@
   import { shorten, shortenTag } from "../ui/format.ts";
   import Icon from "../ui/icon.svelte";
   import Time from "../ui/time.svelte";
+  import { deleteRefusalOf } from "./delete-refusal.ts";
   import type { Deletion } from "./deletion.svelte.ts";
   import LastPull from "./last-pull.svelte";
   import Level from "./level.svelte";
@@ -16,7 +17,7 @@
   type Props = {
     name: string;
     image: ListedImageJson;
-    page: PullCoverageJson & { mayPush: boolean };
+    page: PullCoverageJson & { mayPush: boolean; mayDelete?: boolean };
     isSelectable: boolean;
     deletion: Deletion;
     selection: ImageSelection;
@@ -26,6 +27,7 @@
   const { tag, digest } = $derived(image);
   const fullName = $derived(tag === undefined ? `${name}@${digest}` : `${name}:${tag}`);
   const label = $derived(tag === undefined ? shorten(digest) : shortenTag(tag));
+  const deleteRefusal = $derived(deleteRefusalOf(image, page));
 </script>
 
 <tr>
@@ -35,8 +37,8 @@
         <input
           type="checkbox"
           aria-label="Select {label}"
-          disabled={image.deleteRefusal !== undefined}
-          title={image.deleteRefusal}
+          disabled={deleteRefusal !== undefined}
+          title={deleteRefusal}
           checked={selection.images.has(referenceOf(image))}
           onchange={(event) => selection.set([image], event.currentTarget.checked)}
         >
@@ -83,9 +85,11 @@
       {/each}
     </div>
     {#each image.regions as { region, mode, outage } (region)}
-      {#if outage?.pushed && mode !== "never"}
+      {#if outage?.pushedIn === region && mode !== "never"}
+        <p class="small muted">pushed in {region} itself</p>
+      {:else if outage?.pushed && mode !== "never"}
         <p class="small {outage.pushed === "after" ? "badge warn" : "muted"}">
-          pushed {outage.pushed} {region} was last reached
+          pushed {outage.pushed} {outage.seenFrom} last reached {region}
         </p>
       {/if}
     {/each}
@@ -98,7 +102,7 @@
           label="Copy the pull command of {label}"
         />
       </div>
-      {#if image.deleteRefusal === undefined}
+      {#if deleteRefusal === undefined}
         <button
           type="button"
           class="icon"

@@ -53,7 +53,7 @@ export async function listUnderReplicated(
   page: Page,
 ): Promise<UnderReplicatedJson> {
   const result = await census.overview(signal);
-  if (result === undefined) return { images: [], omitted: 0, stale: true, unreachable: [] };
+  if (result === undefined) return { images: [], omitted: 0, hidden: 0, stale: true, unreachable: [] };
 
   const { unhealthy, counts } = result.tally;
   const ranked = unhealthy
@@ -67,6 +67,7 @@ export async function listUnderReplicated(
       pushedAt: new Date(one.writtenMs).toISOString(),
     })),
     omitted: counts.unavailable + counts["under-replicated"] - unhealthy.length,
+    hidden: unhealthy.length - ranked.length,
     stale: result.isStale,
     countedAt: new Date(result.countedAtMs).toISOString(),
     unreachable: [...result.unreachable],

@@ -1,6 +1,7 @@
 /** What `replication` says of a region that does not answer. */
 import { expect, test } from "vitest";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { describeOutage } from "../../../shared/status/outage-text.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, EAGER, push, SETTLE_MS, THREE } from "./placing.ts";
 
@@ -51,10 +52,31 @@ test("a node that has restarted names no last contact, and orders only the pushe
   await cluster.world.runFor(30_000);
   await push(eu, "app:new", blob("new"));
 
-  const unordered = { seenFrom: "eu-1", since: expect.any(String), pushedAt: expect.any(String) };
+  const unordered = { seenFrom: "eu-1", since: expect.any(String), pushedAt: expect.any(String), pushedIn: "eu" };
   expect(await outageOfUs(eu, "old")).toEqual(unordered);
   expect(await outageOfUs(eu, "missed")).toEqual(unordered);
   expect(await outageOfUs(eu, "new")).toEqual({ ...unordered, pushed: "after" });
+});
+
+test("a node that was cut off tells a push in the dead region from one elsewhere, and rules out neither", async () => {
+  const { cluster, eu, us } = await startWithImage();
+  const heal = cluster.isolate(eu);
+  await cluster.world.runFor(30_000);
+  await push(us, "app:there", blob("there"));
+  await push(cluster.at("ap-1"), "app:elsewhere", blob("elsewhere"));
+  await cluster.world.runFor(SETTLE_MS);
+  await us.crash();
+  heal();
+  await cluster.world.runFor(30_000);
+
+  const texts = [await outageOfUs(eu, "there"), await outageOfUs(eu, "elsewhere")].map(
+    (outage) => outage && describeOutage("us", outage, () => "T"),
+  );
+
+  expect(texts).toEqual([
+    "eu-1 last reached us at T. The image was pushed in us itself, at T.",
+    "eu-1 last reached us at T. The image was pushed after that, at T. If it was eu-1 that was cut off, us may still have it.",
+  ]);
 });
 
 test("an answer on a detour counts as contact", async () => {

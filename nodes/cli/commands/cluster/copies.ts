@@ -29,7 +29,8 @@ export function define(program: CliCommand, session: Session): void {
       const { next: _next, ...summary } = first;
       const text = rows.length === 0 ? "" : formatTable(COLUMNS, rows);
       await printResult(session, options.format, { value: { ...summary, images }, text });
-      if (rows.length === 0 && !first.stale) note(session, options.quiet, "no image has too few copies");
+      const subject = first.hidden === 0 ? "no image" : "no image that this account may pull";
+      if (rows.length === 0 && !first.stale) note(session, options.quiet, `${subject} has too few copies`);
       for (const caveat of copyListCaveats(first)) warn(session, safeText(caveat));
     });
 }
