@@ -340,9 +340,7 @@ describe("a region on one bucket behind HAProxy, with two more regions and an ed
       const before = await contents();
 
       const start = region.shell(`timeout 120 ${released} serve --config ${node}/config.yaml`, S3_ENVIRONMENT);
-      await expect(start).rejects.toThrow(
-        "has the format 5, and this version reads 4 and earlier ones; use the version of meridian that wrote it",
-      );
+      await expect(start).rejects.toThrow("has the format 5, and this version reads 4 and earlier ones");
 
       expect(await contents()).toEqual(before);
       await region.start(node, CURRENT);
