@@ -133,7 +133,7 @@ describe("during and after an outage", needs("chromium"), () => {
   test("no immutable tag is offered for deletion when a node of 0.6.0 answers, which names no refusal", async () => {
     await page.route(/\/prod\/api\/images/, async (route) => {
       const list: unknown = await (await route.fetch()).json();
-      const body = JSON.stringify(list, (key, value) => (key === "deleteRefusal" ? undefined : value));
+      const body = JSON.stringify(list, (key, value: unknown) => (key === "deleteRefusal" ? undefined : value));
       await route.fulfill({ contentType: "application/json", body });
     });
     onTestFinished(async () => await page.unrouteAll({ behavior: "wait" }));

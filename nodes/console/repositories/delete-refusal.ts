@@ -6,6 +6,6 @@ export function deleteRefusalOf(
   page: { readonly mayDelete?: boolean },
 ): string | undefined {
   if (image.deleteRefusal !== undefined) return image.deleteRefusal;
-  if (!page.mayDelete) return "this account may not delete here";
-  return image.isImmutable ? "the tag is immutable" : undefined;
+  if (page.mayDelete !== true) return "this account may not delete here";
+  return image.isImmutable === true ? "the tag is immutable" : undefined;
 }
