@@ -8,7 +8,7 @@ import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } fr
 import { findImageWithApi } from "../../remote/find-server.ts";
 import { findImage, nameWithDigest, type RegistryImage } from "../../remote/registry-image.ts";
 import { withRetryHint } from "../../remote/retry-hint.ts";
-import { CliError, EXIT } from "../../terminal/cli-error.ts";
+import { CliError, EXIT, hasExitCode } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
@@ -71,7 +71,7 @@ async function findTarget(
   try {
     return (await findImage(`${text}@${to}`, options, session)).name.digest;
   } catch (cause) {
-    if (!(cause instanceof CliError) || cause.exitCode !== EXIT.notFound || !isTag(to)) throw cause;
+    if (!hasExitCode(cause, EXIT.notFound) || !isTag(to)) throw cause;
     const tagged = await client.find(repo, byTag(to), session.signal);
     if (tagged === undefined) throw cause;
     const hint = `${to} was read as a digest; for the image of the tag ${to}, write --to ${tagged.digest}`;
