@@ -3,13 +3,14 @@
  * the request over the peer link. Members trust each other: the node that receives the operator's request checks
  * permissions.
  */
-import { type ClusterMember, INVITED_FEATURE } from "../../../shared/cluster/member.ts";
+import { type ClusterMember, INVITED_FEATURE, isEvicted, isInCluster } from "../../../shared/cluster/member.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
+import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { DepartureRefusal, DepartureRequest, NodeInfo } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
-import { askPeer, type CallFailure } from "../membership/ask-members.ts";
+import { askPeer, type CallFailure, type PeerCall } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
 import { isReachable, type PeerDirectory } from "../membership/peer-directory.ts";
 import type { RegionChecks } from "../region/region-checks.ts";
@@ -20,13 +21,18 @@ import { LeaveCluster, type LeaveClusterDeps } from "./leave-cluster.ts";
 /** How long a leaving node waits for its ops to reach other nodes, or for any progress with its blobs. */
 const LEAVE_TIMEOUT_MS = 60_000;
 const HANDSHAKE_TIMEOUT_MS = 5_000;
+const MEMBER_LIST_TIMEOUT_MS = 5_000;
+const MEMBERS_ASKED_AT_ONCE = 16;
 
 type DeparturesDeps = LeaveClusterDeps &
   Pick<Ports, "peers"> & {
     readonly config: Pick<NodeConfig, "routes" | "shutdownGrace">;
     readonly regionChecks: Pick<RegionChecks, "noticeLeftMs">;
     readonly ownInfo: () => NodeInfo;
-    readonly membership: Pick<Membership, "rejoin" | "gossipAbout">;
+    readonly membership: Pick<
+      Membership,
+      "hasLeft" | "rejoin" | "gossipAbout" | "members" | "digest" | "receiveGossip"
+    >;
     readonly directory: Pick<PeerDirectory, "peer">;
     readonly pushes: Pick<ActivePushes, "waitUntilFinished">;
   };
@@ -73,6 +79,29 @@ export class Departures {
       if (!(cause instanceof RegistryError)) throw cause;
       return { isConflict: cause.status === 409, message: cause.message, detail: cause.detail };
     }
+  }
+
+  /**
+   * Whether this node has left, and may rejoin on its own request. An evicted one first needs a member to admit it. No
+   * gossip reaches it, and no call either if it has moved, so it asks the members for their lists.
+   */
+  async mayRejoin(signal: AbortSignal): Promise<boolean> {
+    const { membership, metadata, peers, ownInfo, config } = this.#deps;
+    if (!membership.hasLeft) return false;
+    const isAdmitted = (): boolean => !membership.gossipAbout(metadata.self.node).some((news) => isEvicted(news));
+    const others = membership.members().filter(({ isSelf, status }) => !isSelf && isInCluster(status));
+    await forEachConcurrently(others, MEMBERS_ASKED_AT_ONCE, async ({ node, address }) => {
+      if (isAdmitted()) return;
+      const target = { peers: peers(ownInfo), address: config.routes.get(node) ?? address };
+      const mergeList: PeerCall<void> = async (link, deadline) => {
+        const { node: answeredBy } = await link.handshake(ownInfo(), deadline);
+        if (answeredBy !== node) return;
+        const list = await link.compareMembers({ digest: membership.digest(), news: [] }, deadline);
+        if (list !== undefined) membership.receiveGossip(node, list);
+      };
+      await askPeer(this.#deps, target, { timeoutMs: MEMBER_LIST_TIMEOUT_MS, signal }, mergeList);
+    });
+    return isAdmitted();
   }
 
   async #perform(action: DepartureRequest["action"], signal: AbortSignal): Promise<void> {

@@ -111,6 +111,11 @@ export class Membership {
     return news === undefined ? [] : [news];
   }
 
+  /** Returns the hash of the member list, by which two nodes compare their lists. */
+  digest(): Uint8Array {
+    return this.#swim.digest();
+  }
+
   /** A warning if this node accepts pushes that replicate to no other node; otherwise `undefined`. */
   get isolation(): string | undefined {
     return isolationWarning(this.#deps.ownInfo().node, this.#swim);

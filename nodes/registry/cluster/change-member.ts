@@ -1,7 +1,7 @@
 import { LEAVE_NOT_FORWARDED, type MemberAction } from "../../../shared/api/cluster.ts";
 import { ANONYMOUS } from "../../../shared/auth/caller.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { type ClusterMember, isEvicted, type MemberStatus } from "../../../shared/cluster/member.ts";
+import { type ClusterMember, type MemberStatus } from "../../../shared/cluster/member.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import { UNKNOWN_NODE_HINT } from "../../cluster/admission/admission.ts";
@@ -9,9 +9,9 @@ import { type Departures, supportsDeparture } from "../../cluster/leaving/depart
 import type { Membership } from "../../cluster/membership/membership.ts";
 
 export type ChangeMemberDeps = {
-  readonly membership: Pick<Membership, "setEvicted" | "members" | "gossipAbout" | "expectAdmissible">;
+  readonly membership: Pick<Membership, "setEvicted" | "members" | "expectAdmissible">;
   readonly accounts: Pick<Accounts, "auditLog" | "admission">;
-  readonly departures: Pick<Departures, "run">;
+  readonly departures: Pick<Departures, "run" | "mayRejoin">;
 };
 
 /** Runs an operator's command on a member: evict it, admit it to the cluster, or have it leave gracefully. */
@@ -72,8 +72,7 @@ export class ChangeMember {
       return this.find(node).status === "evicted" ? "evicted" : "left";
     }
 
-    const needsOtherNode = membership.gossipAbout(node).some((news) => isEvicted(news));
-    const isSelfRejoin = action === "admit" && member.isSelf && member.status === "left" && !needsOtherNode;
+    const isSelfRejoin = action === "admit" && member.isSelf && (await departures.mayRejoin(signal));
     if (!isSelfRejoin) await membership.setEvicted(node, action === "evict");
     await auditLog.record(actor, entry);
     const { status } = this.find(node);

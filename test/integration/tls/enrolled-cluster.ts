@@ -33,6 +33,8 @@ export type Machine = Readonly<Record<"registry" | "peer" | "ops" | "directory" 
   /** `peerTls` holds further keys of `peers.tls`. */
   readonly start: (peerTls?: object) => Promise<void>;
   readonly stop: () => Promise<void>;
+  /** Gives the node another port for its peers, from its next start. `peer` remains the first address. */
+  readonly move: () => Promise<void>;
   readonly certificate: () => Promise<X509Certificate>;
   readonly cli: (line: string) => ReturnType<typeof type>;
   /** As `admin`, unless `options` has headers. */
@@ -114,6 +116,9 @@ export async function createMachine(
       });
     },
     stop: async () => await running?.stop(),
+    move: async () => {
+      config.listen.peer = `${HOST}:${await reservedPort()}`;
+    },
     certificate: async () => new X509Certificate(await readFile(certFile)),
     cli: async (line) => await type([...line.split(" "), "--server", `https://${registry}`], { environment }),
     request: async (path, options) =>

@@ -115,6 +115,23 @@ test("a machine that has left returns by an admission at a member, or by an invi
   expect(await catalogOf(await enroll(eu, "us-1 --replace"))).toContain("back");
 });
 
+test("a machine that has left and moved returns when it is asked after its admission, and not before", async () => {
+  const eu = await startFounder();
+  const us = await enroll(eu, "us-1");
+  await us.cli("members leave us-1");
+  await us.stop();
+  await us.move();
+  await us.start();
+
+  expect((await us.cli("members admit us-1")).err).toContain("ask another node");
+  expect(await push(us, "early")).toBe(503);
+  expect((await eu.cli("members admit us-1")).err).toContain("if it has moved, ask it directly with --server");
+  expect(await us.cli("members admit us-1")).toMatchObject({ exitCode: 0, out: "us-1 alive\n" });
+
+  expect(await push(us, "back")).toBe(201);
+  await expect.poll(() => catalogOf(eu)).toContain("back");
+});
+
 test("evict exits with 6 at a node that cannot rotate the key", async () => {
   const eu = await startFounder();
   const us = await enroll(eu, "us-1");
