@@ -1,7 +1,7 @@
 import { LEAVE_NOT_FORWARDED, type MemberAction } from "../../../shared/api/cluster.ts";
 import { ANONYMOUS } from "../../../shared/auth/caller.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { type ClusterMember, type MemberStatus } from "../../../shared/cluster/member.ts";
+import type { ClusterMember, MemberStatus } from "../../../shared/cluster/member.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import { UNKNOWN_NODE_HINT } from "../../cluster/admission/admission.ts";
