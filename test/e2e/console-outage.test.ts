@@ -204,6 +204,23 @@ describe("during and after an outage", needs("chromium"), () => {
     await expectFitsPhone();
   });
 
+  test("a plan names the changed rule, the region that it could not ask, and the pushes that would fail", async () => {
+    await page.goto("#/policy");
+    await page.getByLabel("Policy as YAML").fill(POLICY.replace("eager }", "eager }, writeConcern: { regions: 3 }"));
+    await page.getByRole("button", { name: "Plan" }).click();
+
+    await card("Plan")
+      .getByRole("row", { name: /^us Unknown: no node of this region responded/ })
+      .waitFor();
+    await card("Plan")
+      .getByText(/It changes replication rule 2 .*writeConcern/)
+      .waitFor();
+    await card("Plan")
+      .getByText(/Warning: .*would fail/)
+      .waitFor();
+    await expectFitsPhone();
+  });
+
   test("the list comes in pages, and has only what the caller may pull", async () => {
     const dev = stack.adopt(new AccountClient(eu.port, basic("dev", DEV_PASSWORD)), (opened) => opened.close());
     const first: UnderReplicatedJson = JSON.parse((await eu.api("GET", "copies/images?n=2")).body.toString());

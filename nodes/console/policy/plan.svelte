@@ -168,4 +168,13 @@
     border-bottom: 1px solid var(--line);
     overflow-wrap: anywhere;
   }
+  /* Beside the list of versions, the card is too narrow for six columns at their usual width. */
+  th {
+    white-space: normal;
+    overflow-wrap: normal;
+  }
+  th:not(:last-child),
+  td:not(:last-child) {
+    padding-inline-end: 0;
+  }
 </style>
