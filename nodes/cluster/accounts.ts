@@ -32,6 +32,7 @@ import type { HealthCheck } from "./health/health-checks.ts";
 import type { Membership } from "./membership/membership.ts";
 import { isTooOld, outdatedMembers } from "./membership/outdated-members.ts";
 import type { PeerDirectory } from "./membership/peer-directory.ts";
+import type { Paths } from "./paths/paths.ts";
 import { FirstCatchUp } from "./replication/first-catch-up.ts";
 import { pause } from "./runtime/deadline.ts";
 import type { Workers } from "./runtime/worker.ts";
@@ -49,6 +50,7 @@ export type AccountsDeps = Pick<Ports, "clock" | "timers" | "random" | "telemetr
   readonly enforcement: Enforcement;
   readonly untrustedNodes: UntrustedNodes;
   readonly directory: PeerDirectory;
+  readonly paths: Pick<Paths, "reachable">;
   readonly membership: Membership;
   readonly workers: Workers;
 };

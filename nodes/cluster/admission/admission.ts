@@ -12,6 +12,7 @@ import type { NodeReport } from "../../ports/peers.ts";
 import type { AuditLog } from "../accounts/audit-log.ts";
 import { askReport } from "../membership/ask-report.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
+import type { Paths } from "../paths/paths.ts";
 import { isAudited, isExpiredAuditEntry } from "./accepted-changes.ts";
 import { changesMissingFrom, isOlder, opsOf, type Sides, type UntrustedEndpoint } from "./inspector.ts";
 import type { Inspection, JoinDomain, JoinDomainDeps } from "./join-domain.ts";
@@ -25,7 +26,11 @@ const INSPECTION_TIMEOUT_MS = 60_000;
 /** The most changes that a review lists for each action, so that many pushes cannot hide one grant. */
 const LISTED_MAX = 1_000;
 
-type Deps = JoinDomainDeps & { readonly joinDomain: JoinDomain; readonly auditLog: AuditLog };
+type Deps = JoinDomainDeps & {
+  readonly joinDomain: JoinDomain;
+  readonly auditLog: AuditLog;
+  readonly paths: Pick<Paths, "reachable">;
+};
 
 export class Admission {
   readonly #deps: Deps;
@@ -37,12 +42,12 @@ export class Admission {
 
   /** Finds a node that awaits admission. Such a node calls only its seeds, so the other members are queried too. */
   async find(node: string, signal: AbortSignal): Promise<UntrustedEndpoint | undefined> {
-    const { untrustedNodes, inspector, directory } = this.#deps;
+    const { untrustedNodes, inspector, paths } = this.#deps;
     const untrusted = untrustedNodes.all().find(({ nodeInfo }) => nodeInfo.node === node);
     if (untrusted !== undefined) return inspector.endpointOf(untrusted);
     const reportOf = async (peer: ReachablePeer) =>
       await askReport(this.#deps, peer, { timeoutMs: REPORT_TIMEOUT_MS, signal }, "brief");
-    const reported = this.unadmitted(await Promise.all(directory.reachable().map(reportOf)));
+    const reported = this.unadmitted(await Promise.all(paths.reachable().map(reportOf)));
     const address = reported.find((one) => one.node === node)?.address;
     return address === undefined || !isNodeId(node) ? undefined : inspector.applyRoute({ node, address });
   }

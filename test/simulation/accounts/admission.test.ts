@@ -92,6 +92,22 @@ test("what an open node accepted stays out, across restarts, until it is admitte
   }
 });
 
+test("a member finds a waiting node whose seed it reaches only through a detour", async () => {
+  const cluster = await SimCluster.start(["eu-1", "us-1", "ap-1"], { config: AUTH });
+  const [eu, us, ap] = [cluster.at("eu-1"), cluster.at("us-1"), cluster.at("ap-1")];
+  const node = new Member(cluster, "sa-1");
+  await node.start({ config: { join: [] } });
+  await push(node, "stranger");
+  await node.stop();
+  cluster.network.cut(ap.name, eu.name);
+
+  await node.start(joining("eu-1"));
+  await cluster.world.runFor(15_000);
+
+  expect([eu, us, ap].map(unadmittedAt)).toEqual([["sa-1"], [], []]);
+  expect(await review(ap, node)).toMatchObject([{ action: "manifest.push" }]);
+});
+
 test("the review lists groups and teams' robots, but no failed logins or backups", async () => {
   const { eu, startApart } = await start();
   const { node, meet } = await startApart("sa-1", ALONE);
