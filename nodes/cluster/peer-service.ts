@@ -18,7 +18,7 @@ import type { EdgeExchange } from "./edges/edge-exchange.ts";
 import { answerBarrier } from "./gc/barrier.ts";
 import type { Collector } from "./gc/collector.ts";
 import type { GcDeps } from "./gc/gc-deps.ts";
-import { confirmFound, pinFound, pinVerified } from "./gc/pin-for-peer.ts";
+import { confirmFound, expectTrustedRows, pinFound, pinVerified } from "./gc/pin-for-peer.ts";
 import type { ActivePushes } from "./leaving/active-pushes.ts";
 import type { Departures } from "./leaving/departures.ts";
 import type { Membership } from "./membership/membership.ts";
@@ -119,7 +119,7 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     have: async (...[repo, digests, , pinMs, withSources]) => {
       if (pinMs === 0) return await confirmFound(deps, await serveBlobs.have(caller.region, repo, digests));
       // Check that the files exist for a push or fetch. Skip that for a census, which is large and only informational.
-      if (pinMs !== undefined || digests.length === 1) await deps.blobs.confirm(digests.slice(0, DIGESTS_PER_CALL_MAX));
+      if (pinMs !== undefined || digests.length === 1) await expectTrustedRows(deps, digests);
       const linkingRepo = canKeepData(metadata) ? repo : undefined;
       const found = await serveBlobs.have(caller.region, linkingRepo, digests);
       if (withSources === true && pinMs === undefined) {

@@ -1,3 +1,5 @@
+import { DIGESTS_PER_CALL_MAX } from "../../../shared/limits.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { BlobFound } from "../../ports/peers.ts";
 import { canKeepData } from "../placement/keep-promises.ts";
@@ -14,6 +16,12 @@ export async function pinFound(
   if (pinMs === undefined) return found;
   const arePinned = await Promise.all(found.map(async ({ digest }) => await pins.pinBestEffort(digest, "peer", pinMs)));
   return found.filter((_, index) => arePinned[index] === true);
+}
+
+/** Drops the rows of blobs whose files are gone. @throws {RegistryError} `UNAVAILABLE` if such rows may remain. */
+export async function expectTrustedRows({ blobs }: PinDeps, digests: readonly Digest[]): Promise<void> {
+  if (await blobs.checkRows(digests.slice(0, DIGESTS_PER_CALL_MAX))) return;
+  throw new RegistryError("UNAVAILABLE", undefined, { message: "this node cannot check its layers in the bucket" });
 }
 
 /** Returns those of the found blobs whose files open. @throws {RegistryError} `UNAVAILABLE` if that is unknown. */

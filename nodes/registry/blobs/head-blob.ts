@@ -20,7 +20,7 @@ export type HeadBlobDeps = {
   readonly held: LocalBlobSizes;
   readonly policy: Pick<PolicyView, "current">;
   readonly residency: Pick<Residency, "allows" | "expectAllowed">;
-  readonly blobs: Pick<Blobs, "pins" | "confirm">;
+  readonly blobs: Pick<Blobs, "pins" | "checkRows">;
   readonly pushes: Pick<ActivePushes, "noteFound">;
   readonly cachedBlobs: Pick<CachedBlobs, "find">;
   readonly askPeers: Pick<AskPeers, "near" | "nearBatched">;
@@ -56,8 +56,7 @@ export class HeadBlob {
     expectFollowed(upstreamOf(policy.current().upstreams, repo));
     residency.expectAllowed(repo);
     // Check that the file still exists: if it is lost, this client may have the last copy and should upload it.
-    const isLocal = (await held.sizeOf(repo, digest)) !== undefined;
-    if (isLocal) await blobs.confirm([digest]);
+    const isLocal = (await held.sizeOf(repo, digest)) !== undefined && (await blobs.checkRows([digest]));
     const localBytes = isLocal ? await held.sizeOf(repo, digest) : undefined;
     if (localBytes !== undefined && (await blobs.pins.pinForClient(digest))) {
       return this.#recordLocalHit(repo, digest, localBytes);

@@ -87,6 +87,8 @@ export class Blobs {
   readonly #reader: BlobReader;
   readonly #comparisons = new Mutex();
   readonly #inlineBytesMax: number;
+  /** Whether `auditRemote` has finished since startup. */
+  #isAudited = false;
 
   constructor(deps: BlobsDeps) {
     this.#deps = deps;
@@ -231,15 +233,32 @@ export class Blobs {
    * blobs are marked as lost. While the store is unavailable, none is confirmed.
    */
   async confirm(digests: readonly Digest[], depth: ConfirmDepth = "size"): Promise<ReadonlySet<Digest>> {
+    return (await this.#confirm(digests, depth)).confirmed;
+  }
+
+  /**
+   * Like `confirm`, but returns whether the rows that remain can be trusted. While the store is unavailable, that needs
+   * a listing of it since startup, because a restored data directory may have the rows of objects that are gone.
+   */
+  async checkRows(digests: readonly Digest[]): Promise<boolean> {
+    return (await this.#confirm(digests, "size")).isStoreAvailable || this.#isAudited;
+  }
+
+  async #confirm(
+    digests: readonly Digest[],
+    depth: ConfirmDepth,
+  ): Promise<{ readonly confirmed: ReadonlySet<Digest>; readonly isStoreAvailable: boolean }> {
     const confirmed = new Set<Digest>();
-    const confirming = forEachConcurrently(digests, Math.min(digests.length, this.concurrency), async (digest) => {
-      if (this.#state.isSuspect(digest) && (await this.readableSize(digest)) === undefined) return;
-      if (await this.#reader.confirm(digest, depth)) confirmed.add(digest);
-    });
-    await confirming.catch((cause: unknown) => {
+    try {
+      await forEachConcurrently(digests, Math.min(digests.length, this.concurrency), async (digest) => {
+        if (this.#state.isSuspect(digest) && (await this.readableSize(digest)) === undefined) return;
+        if (await this.#reader.confirm(digest, depth)) confirmed.add(digest);
+      });
+      return { confirmed, isStoreAvailable: true };
+    } catch (cause) {
       if (!(cause instanceof BlobStoreUnavailableError)) throw cause;
-    });
-    return confirmed;
+      return { confirmed, isStoreAvailable: false };
+    }
   }
 
   /** Like `confirm`, for blobs that have a row. Returns `undefined` if one is neither confirmed nor found to be lost. */
@@ -274,7 +293,9 @@ export class Blobs {
    * unknown objects that it has left alone, because they may be another node's.
    */
   async auditRemote(signal: AbortSignal): Promise<number> {
-    return this.#state.store.isRemote ? (await this.#integrity.compareWithStore(signal)).unknown : 0;
+    const unknown = this.#state.store.isRemote ? (await this.#integrity.compareWithStore(signal)).unknown : 0;
+    this.#isAudited = true;
+    return unknown;
   }
 
   /** Recreates an orphaned blob's row, or completes its removal if that was interrupted. */

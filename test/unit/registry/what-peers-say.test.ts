@@ -133,11 +133,16 @@ test("a deleted blob stays deleted, whatever is claimed by a region that has not
   });
 
   await expect(
-    new HeadBlob({ blobs: { ...NO_FILES, pins }, pushes, policy, residency, reader, held, askPeers, cachedBlobs }).run(
-      REPO,
-      digest,
-      NEVER,
-    ),
+    new HeadBlob({
+      blobs: { checkRows: async () => true, pins },
+      pushes,
+      policy,
+      residency,
+      reader,
+      held,
+      askPeers,
+      cachedBlobs,
+    }).run(REPO, digest, NEVER),
   ).rejects.toThrow(unknown);
   await expect(pull.run(REPO, digest, NEVER)).rejects.toThrow(unknown);
   await expect(
