@@ -24,7 +24,9 @@ const PRESENT = [...EU, "us-1"];
 const ABSENT = "ap-1";
 const MEMBERS = [...PRESENT, ABSENT];
 const EDGE = "edge-1";
-const GC = { grace: "30s", trash: "1s", interval: "5s" };
+/** On 0.6.0, a collection cycle can fail a push through the load balancer, so its nodes keep the default interval. */
+const RELEASED_GC = { grace: "30s", trash: "1s" };
+const CURRENT_GC = { ...RELEASED_GC, interval: "5s", absentAfter: "5s" };
 /** Its images have one object in the bucket, and no other copy until another region pulls them. */
 const LOCAL = "local/app";
 /** Enough that each node of eu is almost sure to hold one. */
@@ -84,7 +86,7 @@ async function untilAllReachable(node?: string): Promise<void> {
 
 /** Going back includes the removal of `gc.absentAfter`, which the release refuses. */
 async function configureFor(node: string, program: string): Promise<void> {
-  await region.configure(node, { gc: program === CURRENT ? { ...GC, absentAfter: "5s" } : GC });
+  await region.configure(node, { gc: program === CURRENT ? CURRENT_GC : RELEASED_GC });
 }
 
 /** The guide's step for one node. The load goes on while the node is stopped. */
@@ -118,7 +120,7 @@ async function installAtEdge(program: string): Promise<void> {
 async function installEverywhere(program: string): Promise<void> {
   for (const node of MEMBERS) {
     await install(node, program);
-    if (node === "eu-2") await untilExpired(expiredBuilds());
+    if (node === "eu-2") await untilExpired(expiredBuilds(), { runsGc: false });
   }
   await installAtEdge(program);
 }
@@ -148,13 +150,13 @@ function expiredBuilds(): readonly Image[] {
   return builds.slice(0, -KEPT_BUILDS);
 }
 
-/** Resolves when retention has deleted the builds at every node. `gc run` shortens the wait for its next pass. */
-async function untilExpired(builds: readonly Image[]): Promise<void> {
+/** Resolves when retention has deleted the builds at every node. `gc run` shortens the wait, but also runs a cycle. */
+async function untilExpired(builds: readonly Image[], { runsGc = true } = {}): Promise<void> {
   expect(builds).not.toEqual([]);
   for (const node of [...running, EDGE]) {
     await region.until(async () => {
       if ((await clients.findAny(region.urlOf(node), builds)).length === 0) return true;
-      await region.admin("gc run || [ $? = 6 ]");
+      if (runsGc) await region.admin("gc run || [ $? = 6 ]");
       return false;
     });
   }
@@ -206,7 +208,7 @@ async function loseMember(): Promise<void> {
 
 describe("a region on one bucket behind HAProxy, with two more regions and an edge", OPTIONS, () => {
   beforeAll(async () => {
-    region = await DeployedRegion.create({ gc: GC });
+    region = await DeployedRegion.create({ gc: RELEASED_GC });
     released = await unpackRelease(RELEASE_0_6.commit, join(region.machine.folder, "release"));
     await region.addBucket();
     region.useTunnels();

@@ -33,7 +33,7 @@ const QUEUED_MAX = 500;
 
 export type AcceptOffersDeps = UploadStreamerDeps & {
   readonly metadata: Pick<Metadata, "reader" | "transact">;
-  readonly blobs: Pick<Blobs, "stage" | "commitWith" | "size" | "handleDiskError">;
+  readonly blobs: Pick<Blobs, "stage" | "commitWith" | "size" | "handleDiskError" | "pins">;
   readonly map: Pick<PlacementMap, "earlyTargets" | "isReplica">;
   readonly directory: Pick<PeerDirectory, "reachable">;
   readonly policy: Pick<PolicyView, "current">;
@@ -58,7 +58,7 @@ export class AcceptOffers {
 
   constructor(deps: AcceptOffersDeps) {
     this.#deps = deps;
-    this.#links = new OfferedLinks(deps.metadata);
+    this.#links = new OfferedLinks(deps.metadata, deps.blobs.pins);
     deps.fetchBlob.partials.identifyStream = streamIdentifier(deps);
   }
 

@@ -175,7 +175,8 @@ export class Pins {
   }
 }
 
-async function isStored(reader: MetadataReader, digest: Digest): Promise<boolean> {
+/** Whether this node has the bytes, of a blob or of a manifest. */
+export async function isStored(reader: MetadataReader, digest: Digest): Promise<boolean> {
   return (await reader.blob(digest)) !== undefined || (await reader.contentRow(digest)) !== undefined;
 }
 

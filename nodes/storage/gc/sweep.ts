@@ -10,6 +10,7 @@ import type { Digest } from "../../../shared/oci/digest.ts";
 import { type GarbageMark, type GarbagePeriods, type GarbageStage, stageAt } from "../../protocol/garbage.ts";
 import type { Blobs } from "../blobs/blobs.ts";
 import { readMark, writeMark } from "../blobs/garbage-mark.ts";
+import { isStored } from "../blobs/pins.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import type { TableScan } from "../rows/table-scan.ts";
 import type { Row } from "../rows/view.ts";
@@ -158,7 +159,10 @@ export class Sweep {
         const digest = keys.digestPart(key, 1);
         if (!(await isStale(digest))) return;
         await this.#transact(async (transaction) => {
-          if (await isStale(digest, transaction)) transaction.deleteLocal(keys.keyOf(key));
+          if (!(await isStale(digest, transaction))) return;
+          transaction.deleteLocal(keys.keyOf(key));
+          // An offer pins a blob whose bytes may never arrive, and then no removal drops that pin.
+          if (!(await isStored(transaction, digest))) blobs.pins.forget(transaction, digest);
         });
       },
     );

@@ -4,11 +4,12 @@
  * link: the mere presence of the bytes gives a client no access to them.
  *
  * The link is local and makes no op, so it does not restore a blob that was deleted meanwhile. It may precede the
- * bytes, and garbage collection drops it unless a manifest follows.
+ * bytes. Like an upload, it pins the blob, and garbage collection drops it when the pin ends unless a manifest follows.
  */
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import { OFFERS_PER_CALL_MAX } from "../../../shared/limits.ts";
 import type { StoredBlobOffer } from "../../ports/offers.ts";
+import type { Pins } from "../blobs/pins.ts";
 import { purgeNoticedAt } from "../gc/purge-notice.ts";
 import type { Metadata } from "../metadata/metadata.ts";
 import * as keys from "../schema/keys.ts";
@@ -17,10 +18,12 @@ type Link = Pick<StoredBlobOffer, "repo" | "digest">;
 
 export class OfferedLinks {
   readonly #metadata: Pick<Metadata, "self" | "transact">;
+  readonly #pins: Pick<Pins, "pinIn">;
   #queued: Link[] = [];
 
-  constructor(metadata: Pick<Metadata, "self" | "transact">) {
+  constructor(metadata: Pick<Metadata, "self" | "transact">, pins: Pick<Pins, "pinIn">) {
     this.#metadata = metadata;
+    this.#pins = pins;
   }
 
   /** Queued links share one transaction. When the queue is full, the link is dropped. */
@@ -38,6 +41,7 @@ export class OfferedLinks {
         for (const link of links) {
           if ((await purgeNoticedAt(transaction.view, link.digest)) !== undefined) continue;
           transaction.putLocal(keys.BLOB_LINKS.row(link.repo, link.digest), NO_BYTES);
+          this.#pins.pinIn(transaction, link.digest);
         }
       });
     } finally {

@@ -2,6 +2,8 @@ import { describe, expect, test } from "vitest";
 import { UPLOAD_STREAM_IDLE_MS } from "../../../nodes/cluster/early-copy/upload-streamer.ts";
 import { COPY_FREE_BYTES_MIN } from "../../../nodes/storage/blobs/reservation.ts";
 import { partialName } from "../../../nodes/storage/blobs/staging-names.ts";
+import { StoredView } from "../../../nodes/storage/rows/view.ts";
+import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { PURGE_LISTED_MAX } from "../../../shared/api/purge.ts";
 import { mapAsync } from "../../../shared/collections/map-async.ts";
 import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
@@ -153,6 +155,39 @@ describe("a committed blob without a manifest", () => {
         for (const member of next) await expect(member.pull("app", LAYER)).resolves.toBeTypeOf("number");
       },
     );
+
+    test("can be named although a collection ran while its bytes were on their way", async () => {
+      const { world, eu, us } = await started({}, BOTH, { gc: { grace: "20s" } });
+      await world.runFor(30_000);
+      await eu.upload("app", LARGE);
+      await world.runFor(ROUND_TRIP_MS);
+      await us.run(async ({ gc }) => await gc.perform("run"));
+      expect(await holds(us, LARGE)).toBe(false);
+      await world.runFor(SETTLE_MS);
+      await eu.crash();
+
+      await us.putManifest("app", manifestOf([LARGE]));
+
+      await expect(us.pull("app", LARGE)).resolves.toBeTypeOf("number");
+    });
+
+    test("leaves no row behind if neither its bytes nor a manifest arrive", async () => {
+      const { world, eu, us } = await started({}, BOTH, { gc: { grace: "20s" } });
+      const rows = async (): Promise<readonly unknown[]> => {
+        const view = new StoredView(us.kv);
+        const links = await Array.fromAsync(view.rows(keys.BLOB_LINKS.all));
+        return [...links, ...(await Array.fromAsync(view.rows(keys.BLOB_TIMESTAMPS.all)))];
+      };
+      leaveFree(us, 10);
+      await eu.upload("app", LAYER);
+      await world.runFor(SETTLE_MS);
+      expect(await us.run(rows)).not.toEqual([]);
+
+      await world.runFor(30_000);
+      await us.run(async ({ gc }) => await gc.perform("run"));
+
+      expect(await us.run(rows)).toEqual([]);
+    });
 
     test("cannot be named if its bytes have not arrived", async () => {
       const { world, eu, us } = await started();
