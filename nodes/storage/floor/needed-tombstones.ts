@@ -7,7 +7,7 @@
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { isForgettable, isTombstone } from "../../../shared/floor/floor.ts";
-import { isDigest } from "../../../shared/oci/digest.ts";
+import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { FingerprintSet } from "../gc/fingerprint-set.ts";
 import { referencedBy } from "../gc/references.ts";
 import { type ManifestName, subjectOfTag } from "../images/repository-graph.ts";
@@ -29,24 +29,31 @@ export async function findCoveredTombstones(
   reader: MetadataReader,
   floor: VersionVector,
 ): Promise<CoveredTombstones> {
-  const named = await findNamedManifests(tableScan);
+  const kept = await findKeptManifests(tableScan, reader);
   const needed: ManifestName[] = [];
   let lastDeleteMs = 0;
   let forgetsAny = false;
   for await (const { key, register } of registersOfForgettableKinds(tableScan)) {
-    if (!isTombstone(register)) continue;
-    const isCovered = register.versions.some(({ dot }) => floor.includes(dot));
-    if (key.kind === "manifest" && named.has(key.digest, key.repo)) {
-      for (const name of await withDeletedChildren(reader, key)) {
-        const { versions } = await reader.register({ kind: "manifest", ...name });
-        if (versions.some(({ dot }) => floor.includes(dot))) needed.push(name);
-      }
-    } else if (isCovered) {
+    if (!isTombstone(register) || !register.versions.some(({ dot }) => floor.includes(dot))) continue;
+    if (key.kind === "manifest" && kept.has(key.digest, key.repo)) {
+      needed.push({ repo: key.repo, digest: key.digest });
+    } else {
       lastDeleteMs = Math.max(lastDeleteMs, ...register.versions.map(({ hlc }) => wallMsOf(hlc)));
       forgetsAny ||= isForgettable(key, register, floor);
     }
   }
   return { lastDeleteMs: forgetsAny ? lastDeleteMs : undefined, needed };
+}
+
+/** Returns the manifests whose tombstones must stay: the named ones, and the deleted descendants of deleted ones. */
+async function findKeptManifests(tableScan: TableScan, reader: MetadataReader): Promise<FingerprintSet> {
+  const kept = await findNamedManifests(tableScan);
+  for await (const { key, register } of registersOfForgettableKinds(tableScan)) {
+    if (key.kind !== "manifest") break;
+    if (!isTombstone(register) || !kept.has(key.digest, key.repo)) continue;
+    for (const digest of await withDeletedChildren(reader, key)) kept.add(digest, key.repo);
+  }
+  return kept;
 }
 
 /** Returns the digests that a served manifest or a tag of the same repository names. */
@@ -69,7 +76,7 @@ async function findNamedManifests(tableScan: TableScan): Promise<FingerprintSet>
 }
 
 /** A deleted index has no rows in `REFERENCES`, but its parent is complete only with the bytes of all its descendants. */
-async function withDeletedChildren(reader: MetadataReader, { repo, digest }: ManifestName): Promise<ManifestName[]> {
+async function withDeletedChildren(reader: MetadataReader, { repo, digest }: ManifestName): Promise<Set<Digest>> {
   const deleted = new Set([digest]);
   for (const parent of deleted) {
     const content = await reader.contentRow(parent);
@@ -77,5 +84,5 @@ async function withDeletedChildren(reader: MetadataReader, { repo, digest }: Man
       if (isTombstone(await reader.register({ kind: "manifest", repo, digest: child }))) deleted.add(child);
     }
   }
-  return Array.from(deleted, (one) => ({ repo, digest: one }));
+  return deleted;
 }

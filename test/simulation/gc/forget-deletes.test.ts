@@ -204,6 +204,22 @@ describe("forgetDeletesAfter", () => {
     expect([await served(ap, "index"), await served(ap, imageOf(OLD))]).toEqual([digestOf(index), undefined]);
   });
 
+  test("raises no further floor for the deleted children of a deleted index that another index lists", async () => {
+    const { world, eu } = await started();
+    const inner = indexOf([imageOf(OLD)]);
+    await tag(eu, "app:inner", inner);
+    await tag(eu, "app:outer", indexOf([digestOf(inner)]));
+    for (const digest of [digestOf(inner), imageOf(OLD)]) await eu.deleteManifest("app", digest);
+    await world.runFor(2 * UNTIL_FORGOTTEN_MS);
+    expect(await versionsOf(eu, "inner")).toBe(0);
+    const held = eu.parts.storage.metadata.versionVector().entries();
+
+    await world.runFor(2 * UNTIL_FORGOTTEN_MS);
+
+    expect(eu.parts.storage.metadata.versionVector().entries()).toEqual(held);
+    expect(rowsAbout(eu, OLD)).not.toEqual([]);
+  });
+
   test("does not let retention count an image as untagged for longer than it is", async () => {
     const { cluster, world, eu } = await started();
     await world.runFor(100_000);
