@@ -59,7 +59,7 @@ export class Admission {
       const reason = exclusionReason(
         untrusted.nodeInfo.node,
         metadata.self.node,
-        joinDomain.inspectionOf(untrusted) ?? {},
+        joinDomain.latestInspectionOf(untrusted) ?? {},
       );
       return reason === undefined ? [] : { ...inspector.endpointOf(untrusted), reason };
     });

@@ -34,7 +34,7 @@ export type JoinDomainDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
 
 type InspectionResult = Sides & { readonly meeting: AdmissionFacts };
 export type Inspection = { readonly found?: InspectionResult; readonly problem?: string };
-type CachedInspection = Inspection & { readonly state: string; readonly atMs: number };
+type CachedInspection = Inspection & { readonly processKey: string; readonly state: string; readonly atMs: number };
 
 export class JoinDomain {
   readonly #deps: JoinDomainDeps;
@@ -48,6 +48,12 @@ export class JoinDomain {
   inspectionOf(untrusted: UntrustedNode): CachedInspection | undefined {
     const last = this.#inspections.get(untrusted.nodeInfo.node);
     return last?.state === this.#cacheKeyOf(untrusted) ? last : undefined;
+  }
+
+  /** Like `inspectionOf`, but also if the other node has changed its domain since, as each does before it waits. */
+  latestInspectionOf(untrusted: UntrustedNode): Inspection | undefined {
+    const last = this.#inspections.get(untrusted.nodeInfo.node);
+    return last?.processKey === this.#processKeyOf(untrusted) ? last : undefined;
   }
 
   /** Must not run concurrently with anything else that changes the phase or the domain. */
@@ -77,6 +83,10 @@ export class JoinDomain {
       .slice(0, INSPECTION_CONCURRENCY);
   }
 
+  #processKeyOf({ nodeInfo }: UntrustedNode): string {
+    return [nodeInfo.nonce, this.#deps.enforcement.domain].join();
+  }
+
   #cacheKeyOf({ nodeInfo: { nonce, domain, accounts } }: UntrustedNode): string {
     // Nodes of older releases keep sending `pending` in their calls after they are ready.
     const phase = domain === undefined ? accounts !== undefined : accounts;
@@ -94,6 +104,7 @@ export class JoinDomain {
     const inspection: Inspection = failure === undefined ? { found: answer } : { problem: failure.error.message };
     this.#inspections.set(untrusted.nodeInfo.node, {
       ...inspection,
+      processKey: this.#processKeyOf(untrusted),
       state: this.#cacheKeyOf(untrusted),
       atMs: clock.monotonicMs(),
     });

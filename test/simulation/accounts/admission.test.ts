@@ -4,7 +4,7 @@ import { Principal } from "../../../nodes/http/auth/principal.ts";
 import { bytesOf, registerRow, TRUST_DOMAIN } from "../../../nodes/storage/schema/keys.ts";
 import { ACCOUNTS, GRANTS } from "../../../shared/auth/account.ts";
 import { ANONYMOUS } from "../../../shared/auth/caller.ts";
-import { DOMAIN_NAME, DOMAINS } from "../../../shared/auth/trust-domain.ts";
+import { DOMAIN_NAME, DOMAINS, NO_DOMAIN } from "../../../shared/auth/trust-domain.ts";
 import { documentKey } from "../../../shared/crdt/document.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
@@ -106,6 +106,20 @@ test("a member finds a waiting node whose seed it reaches only through a detour"
 
   expect([eu, us, ap].map(unadmittedAt)).toEqual([["sa-1"], [], []]);
   expect(await review(ap, node)).toMatchObject([{ action: "manifest.push" }]);
+});
+
+test.each([
+  ["stays listed when it changes its trust domain", { domain: NO_DOMAIN }, ["sa-1"]],
+  ["is not listed for what an earlier process held", { nonce: "restarted" }, []],
+])("until its next inspection, a waiting node %s", async (_, changed, listed) => {
+  const { eu, startApart } = await start();
+  const { node, meet } = await startApart("sa-1");
+  await push(node, "stranger");
+  await meet();
+
+  eu.parts.access.untrustedNodes.checkPeer({ ...node.parts.ownInfo(), ...changed });
+
+  expect(unadmittedAt(eu)).toEqual(listed);
 });
 
 test("the review lists groups and teams' robots, but no failed logins or backups", async () => {
