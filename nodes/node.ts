@@ -127,7 +127,7 @@ export function nodeOf(parts: Parts): Node {
 
 /** Builds the handlers of peer calls, wrapped in the checks for accounts, policy and standalone mode. */
 function guardedPeerService(parts: Parts): PeerService {
-  const { core, ownInfo, earlyCopy, transfers, replicate, audit, pushes, departures } = parts;
+  const { core, config, ownInfo, earlyCopy, transfers, replicate, audit, pushes, departures } = parts;
   const { placement, pulls, addWins, gc, clusterView, upstreamAccess, edgeExchange, trafficStore } = parts;
   const handlers = { transfers, replicate, audit, pushes, departures, placement, pulls, addWins, gc, clusterView };
   const records = {
@@ -137,7 +137,15 @@ function guardedPeerService(parts: Parts): PeerService {
     answerForgotten: parts.answerForgotten,
     ...parts.region,
   };
-  const service = createPeerService({ ...core, ...earlyCopy, ...handlers, ...records, upstreamAccess, ownInfo });
+  const service = createPeerService({
+    ...core,
+    ...earlyCopy,
+    ...handlers,
+    ...records,
+    upstreamAccess,
+    ownInfo,
+    config,
+  });
   return parts.accounts.guard(guardPolicy(guardStandalone(service, parts.newNode), parts.protocolFloor, ownInfo()));
 }
 

@@ -1,5 +1,6 @@
 import { OriginInUseError } from "../../shared/cluster/peer-error.ts";
 import { supports } from "../../shared/cluster/protocol-features.ts";
+import type { NodeConfig } from "../../shared/config/config.ts";
 import { DIGESTS_PER_CALL_MAX } from "../../shared/limits.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
 import type { ForgottenAnswer, ForgottenQuery } from "../ports/forgotten.ts";
@@ -39,6 +40,7 @@ import type { UpstreamAccess } from "./upstreams/upstream-access.ts";
 
 export type PeerServiceDeps = EarlyCopy & {
   readonly ownInfo: () => NodeInfo;
+  readonly config: Pick<NodeConfig, "history">;
   readonly metadata: Metadata;
   readonly timers: Timers;
   readonly transfers: Pick<Transfers, "serveBlobs" | "serveBatch" | "relayRead" | "limiter" | "fetchers">;
@@ -103,7 +105,7 @@ function createHandlers(deps: PeerServiceDeps, caller: NodeInfo): PeerCalls {
     ...replicationHandlers(deps, caller),
     ...regionHandlers(deps, caller),
     lastValues: async (question) => await lastValues(metadata.reader, question),
-    historyCoverage: async () => await historyCoverage(metadata),
+    historyCoverage: async () => await historyCoverage(metadata, deps.config),
     histories: async (question) => await readHistoriesPage(metadata.reader.view, question),
     describeImage: async (repo, reference, _, lease) => await deps.clusterView.describeImage(repo, reference, lease),
     lastPulls: async (repo, names) => await deps.pulls.lastPulls(repo, names),

@@ -28,6 +28,8 @@ export type HistoryGaps = {
   readonly round: number;
   /** The peers whose histories were copied in this round. */
   readonly copiedFrom: readonly Origin[];
+  /** Whether the moves before a removal may have expired or been forgotten, here or at a peer that was copied from. */
+  readonly mayBeExpired: boolean;
 };
 
 export const NO_GAPS: HistoryGaps = {
@@ -37,6 +39,7 @@ export const NO_GAPS: HistoryGaps = {
   inheritedMs: 0,
   round: 0,
   copiedFrom: [],
+  mayBeExpired: false,
 };
 
 export function hasSkipped({ skipped }: HistoryGaps): boolean {
@@ -61,10 +64,9 @@ export function gapsLeft(own: HistoryGaps, theirs: HistoryGaps): HistoryGaps {
   const skipped = intersect(own.skipped, theirs.skipped);
   const untilMs = Math.min(own.untilMs, theirs.untilMs);
   const inheritedMs = Math.min(untilMs, Math.max(own.inheritedMs, theirs.inheritedMs));
-  if (skipped.entries().length === 0) {
-    return { ...own, skipped, untilMs: inheritedMs, preceding: new VersionVector(), inheritedMs };
-  }
-  return { ...own, skipped, untilMs, preceding: intersect(own.preceding, theirs.preceding), inheritedMs };
+  const left = { ...own, skipped, inheritedMs, mayBeExpired: own.mayBeExpired || theirs.mayBeExpired };
+  if (skipped.entries().length === 0) return { ...left, untilMs: inheritedMs, preceding: new VersionVector() };
+  return { ...left, untilMs, preceding: intersect(own.preceding, theirs.preceding) };
 }
 
 /** Whether a node with the ops `applied` and the gaps `own` has a tag move that may be missing under `theirs`. */
@@ -82,12 +84,13 @@ export function rangesOf({ upto, beyond }: VectorEntry): readonly SeqRange[] {
   return upto === 0 ? beyond : [{ from: 1, to: upto }, ...beyond];
 }
 
-/** `preceding` comes last: earlier releases do not write it, and ignore it. */
+/** `preceding` and `mayBeExpired` come last: earlier releases do not write them, and ignore them. */
 export function encodeHistoryGaps(gaps: HistoryGaps): Uint8Array {
-  const { skipped, untilMs, inheritedMs, round, copiedFrom, preceding } = gaps;
+  const { skipped, untilMs, inheritedMs, round, copiedFrom, preceding, mayBeExpired } = gaps;
   const writer = new ByteWriter().writeBytes(encodeVersionVector(skipped));
   writer.writeVarint(untilMs).writeVarint(inheritedMs).writeVarint(round);
-  return writer.writeString(copiedFrom.join(" ")).writeBytes(encodeVersionVector(preceding)).finish();
+  writer.writeString(copiedFrom.join(" ")).writeBytes(encodeVersionVector(preceding));
+  return writer.writeVarint(mayBeExpired ? 1 : 0).finish();
 }
 
 /** @throws {MalformedBytesError} */
@@ -98,5 +101,6 @@ export function decodeHistoryGaps(bytes: Uint8Array): HistoryGaps {
   const copiedFrom: readonly string[] = reader.readString().match(/[^ ]+/g) ?? [];
   if (!copiedFrom.every(isOrigin)) throw new MalformedBytesError("histories were copied from no origin");
   const preceding = reader.isAtEnd ? new VersionVector() : decodeVersionVector(reader.readBytes());
-  return { skipped, ...numbers, copiedFrom, preceding };
+  const mayBeExpired = reader.isAtEnd || reader.readVarint() !== 0;
+  return { skipped, ...numbers, copiedFrom, preceding, mayBeExpired };
 }

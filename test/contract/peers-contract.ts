@@ -328,7 +328,15 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
     test("carries histories, and what they cover", async () => {
       const skipped = VersionVector.from([{ origin: US.origin, upto: 0, beyond: [{ from: 3, to: 2 ** 40 }] }]);
       const preceding = VersionVector.upto([[US.origin, 2 ** 40 + 1]]);
-      const gaps = { skipped, untilMs: 2 ** 41, preceding, inheritedMs: 7, round: 2, copiedFrom: [US.origin] };
+      const gaps = {
+        skipped,
+        untilMs: 2 ** 41,
+        preceding,
+        inheritedMs: 7,
+        round: 2,
+        copiedFrom: [US.origin],
+        mayBeExpired: false,
+      };
       const [image, tag, some] = [{ repo: REPO, digest: LAYER }, parseTag("v1"), Uint8Array.of(0, 255)];
       const page = {
         tags: [{ repo: REPO, tag, moves: [some, some] }],

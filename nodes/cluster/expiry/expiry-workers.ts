@@ -5,7 +5,7 @@ import type { Ports } from "../../ports/ports.ts";
 import { AGE_CLOCK_SAVE_MS } from "../../storage/expiry/age-clock.ts";
 import { buildIndexPage } from "../../storage/expiry/build-index.ts";
 import { expireAuditLog } from "../../storage/expiry/expire-audit-log.ts";
-import { expireHistories } from "../../storage/expiry/expire-histories.ts";
+import { expireHistories, HISTORY_EXPIRY } from "../../storage/expiry/expire-histories.ts";
 import { Expiry, type ExpiryDeps } from "./expiry.ts";
 
 type ExpiryWorkersDeps = ExpiryDeps & Pick<Ports, "kv"> & { readonly config: Pick<NodeConfig, "history"> };
@@ -24,7 +24,7 @@ export async function addExpiryWorkers(deps: ExpiryWorkersDeps): Promise<void> {
     waitForWork: async () => {},
   });
   const tables = [
-    { name: "history-expiry", ageMs: config.history.deletedTagsMs, expirePage: expireHistories },
+    { name: HISTORY_EXPIRY, ageMs: config.history.deletedTagsMs, expirePage: expireHistories },
     { name: "audit-log-expiry", ageMs: config.history.auditLogMs, expirePage: bind(expireAuditLog, AUDIT_LOG) },
     { name: "image-audit-expiry", ageMs: config.history.auditLogMs, expirePage: bind(expireAuditLog, IMAGE_AUDIT_LOG) },
   ];

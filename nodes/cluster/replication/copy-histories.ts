@@ -7,12 +7,16 @@
  */
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import { supports } from "../../../shared/cluster/protocol-features.ts";
+import type { NodeConfig } from "../../../shared/config/config.ts";
 import { canFill, gapsLeft, type HistoryGaps, hasSkipped } from "../../../shared/crdt/history-gaps.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import type { HistoriesPage, HistoryCoverage } from "../../ports/histories.ts";
 import type { Ports } from "../../ports/ports.ts";
+import { HISTORY_EXPIRY } from "../../storage/expiry/expire-histories.ts";
+import { readPass } from "../../storage/expiry/expiry-pass.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { readFloor } from "../../storage/registers/floor-rows.ts";
 import { onGapsChanged, readGaps } from "../../storage/registers/history-gaps.ts";
 import type { PeerCall } from "../membership/ask-members.ts";
 import { askPeer } from "../membership/ask-members.ts";
@@ -130,8 +134,21 @@ export class CopyHistories {
   }
 }
 
-/** Answers `PeerCalls.historyCoverage`. Claims none while there are unapplied ops, which no history includes. */
-export async function historyCoverage(metadata: Metadata): Promise<HistoryCoverage> {
+/** Answers `PeerCalls.historyCoverage`. */
+export async function historyCoverage(
+  metadata: Metadata,
+  { history }: Pick<NodeConfig, "history">,
+): Promise<HistoryCoverage> {
+  const { view } = metadata.reader;
+  const { applied, gaps } = await ownCoverage(metadata);
+  // A stored pass shows that expiry was on earlier.
+  const hasExpiry = history.deletedTagsMs !== undefined || (await readPass(view, HISTORY_EXPIRY)) !== undefined;
+  const hasFloor = (await readFloor(view)) !== undefined;
+  return { applied, gaps: { ...gaps, mayBeExpired: gaps.mayBeExpired || hasExpiry || hasFloor } };
+}
+
+/** Claims no coverage while there are unapplied ops, which no history includes. */
+async function ownCoverage(metadata: Metadata): Promise<HistoryCoverage> {
   const applied = metadata.unapplied.size === 0 ? metadata.versionVector().truncated() : new VersionVector();
   return { applied, gaps: await readGaps(metadata.reader.view) };
 }
@@ -143,7 +160,7 @@ export async function areHistoriesHandedOver(
   signal: AbortSignal,
 ): Promise<boolean> {
   const capable = peers.filter(({ nodeInfo }) => supports(nodeInfo, "histories"));
-  const own = await historyCoverage(deps.metadata);
+  const own = await ownCoverage(deps.metadata);
   for (const peer of capable) {
     const gaps = (await coverageAt(deps, peer, signal))?.gaps;
     // A copy made while this node lacked some of the peer's ops closed no gap, so the peer has to copy again.

@@ -20,6 +20,8 @@ import * as keys from "../schema/keys.ts";
 import { decodeMove, encodeMove, encodeTagRow, type MoveRow } from "../schema/rows.ts";
 import type { Transaction } from "../writer/transaction.ts";
 
+/** The name of the expiry job, under which its progress is stored. */
+export const HISTORY_EXPIRY = "history-expiry";
 const PAGE_MOVES = 64;
 
 /** `beforeMs` is the cutoff: anything earlier is at least `ageMs` old. */

@@ -46,9 +46,9 @@ export function mergeMoves(
   // The copy closes gaps even where the peer's moves have expired, so the history itself must flag those as missing.
   const ordered = [...merged].toSorted(([left], [right]) => (left < right ? 1 : -1)).map(([, move]) => move);
   const [before, after] = [gapsAmong(ordered, context, coverage.before), gapsAmong(ordered, context, coverage.after)];
-  const expiryPoints = theirs.filter(
-    (move) => move.followsExpired || (move === theirs.at(-1) && move.to === undefined),
-  );
+  // Expiry leaves a removal as the oldest move. Without expiry, that only means that the peer has a gap of its own.
+  const oldest = coverage.after.gaps.mayBeExpired ? theirs.at(-1) : undefined;
+  const expiryPoints = theirs.filter((move) => move.followsExpired || (move === oldest && move.to === undefined));
   for (const [index, move] of ordered.entries()) {
     const isExpiryPoint =
       before.has(index) && !after.has(index) && expiryPoints.some(({ dot }) => sameDot(dot, move.dot));

@@ -466,23 +466,30 @@ describe("a history that has expired", () => {
     expect(await eu.moves()).toMatchObject([{ to: undefined }]);
   });
 
-  test("at the peer leaves a gap at a node that had missed some of it", async () => {
-    const { cluster, pass, eu, us } = await startExpiring();
-    await eu.release([one]);
-    await pass(1_000);
-    await us.member.stop();
-    await eu.member.run(async ({ changeMember }) => await changeMember.run(us.member.name, "evict", SIGNAL));
-    await eu.release([two]);
-    await eu.remove("stable");
-    for (let number = 0; number < 20; number += 1) await eu.push(named(`${number}`));
-    await cluster.world.runFor(EXPIRED_MS);
-    expect(await eu.moves()).toHaveLength(1);
+  test.each(["on", "off again"])(
+    "at the peer leaves a gap at a node that had missed some of it, with expiry %s",
+    async (expiry) => {
+      const { cluster, pass, eu, us } = await startExpiring();
+      await eu.release([one]);
+      await pass(1_000);
+      await us.member.stop();
+      await eu.member.run(async ({ changeMember }) => await changeMember.run(us.member.name, "evict", SIGNAL));
+      await eu.release([two]);
+      await eu.remove("stable");
+      for (let number = 0; number < 20; number += 1) await eu.push(named(`${number}`));
+      await cluster.world.runFor(EXPIRED_MS);
+      expect(await eu.moves()).toHaveLength(1);
+      if (expiry === "off again") {
+        await eu.member.stop();
+        await eu.member.start({ tunables: CURRENT });
+      }
 
-    await eu.member.run(async ({ changeMember }) => await changeMember.run(us.member.name, "admit", SIGNAL));
-    await us.member.start();
-    await pass();
+      await eu.member.run(async ({ changeMember }) => await changeMember.run(us.member.name, "admit", SIGNAL));
+      await us.member.start();
+      await pass();
 
-    expect(await us.moves()).toMatchObject([{ to: undefined, followsGap: true }, { to: one.digest }]);
-    await expect(us.rollBack()).rejects.toMatchObject(REFUSED);
-  });
+      expect(await us.moves()).toMatchObject([{ to: undefined, followsGap: true }, { to: one.digest }]);
+      await expect(us.rollBack()).rejects.toMatchObject(REFUSED);
+    },
+  );
 });
