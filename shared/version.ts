@@ -1,5 +1,5 @@
 /** The version that `meridian version` prints and nodes advertise. A test compares it with package.json. */
-export const VERSION = "0.7.0";
+export const VERSION = "0.8.0";
 
 /** Sent with every outbound request. Common firewalls refuse requests without one. */
 export const USER_AGENT = `meridian/${VERSION}`;

@@ -7,7 +7,7 @@ export function define(program: CliCommand, session: Session): void {
   withOutputOptions(program.command("version"))
     .description("Print the version of meridian and of the Node it runs on.")
     .examples([
-      ["meridian version", "0.7.0"],
+      ["meridian version", "0.8.0"],
       ["meridian version --format json", "with the version of Node"],
     ])
     .action(async ({ format }: OutputOptions) => {
