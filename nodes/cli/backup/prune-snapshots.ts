@@ -61,6 +61,7 @@ export async function pruneSnapshots(
   const [kept, removed]: [string[], string[]] = [[], []];
   const retained: Retained[] = [];
 
+  // A file-by-file copy of a data directory has its original's origin, so the two cannot be told apart.
   const whyNotOwn = async (name: string, snapshot: OpenSnapshot): Promise<Loss | undefined> => {
     const origin = await snapshot.images.origin();
     if (origin === ownOrigin) return undefined;

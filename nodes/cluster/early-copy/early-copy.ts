@@ -1,6 +1,9 @@
 /**
  * Wires the copying of blobs whose manifest has yet to be pushed. Nothing here is retried, because
  * the reconciler copies whatever is missing when the manifest arrives. See docs/reference/transfers.md.
+ *
+ * Early copies obey quotas and `never`, and bandwidth limits unless a paced upload needs them. A push that never sends
+ * its manifest leaves unfinished uploads on every node that copied them.
  */
 import type { Uploads } from "../../storage/uploads/uploads.ts";
 import type { Placement } from "../placement/placement.ts";

@@ -1,4 +1,7 @@
-/** A member as it is reached through a relay. It stands in for a direct peer in the calls that a relay forwards. */
+/**
+ * A member as it is reached through a relay. It stands in for a direct peer in the calls that a relay forwards, and has
+ * that member's `nodeInfo`, so `Meridian-Source` names the holder's region and not the relay's.
+ */
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { ForwardedAnswer, ForwardedCall, PeerLink, ReachedPeer } from "../../ports/peers.ts";

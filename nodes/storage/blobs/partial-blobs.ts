@@ -21,7 +21,7 @@ const STREAMED_TTL_MS = 60 * 60 * 1000;
 export const PARTIAL_TTL_MS = 6 * 60 * 60 * 1000;
 const PARTIAL_TTL_MS_MAX = 7 * 24 * 60 * 60 * 1000;
 
-/** A large file is kept for as long as it would take to fetch again at 1 MiB/s. */
+/** A large file is kept for as long as it would take to fetch again at 1 MiB/s, even if its region becomes `never`. */
 export function partialTtlMs(bytes: number): number {
   return Math.min(Math.max(PARTIAL_TTL_MS, Math.ceil((bytes / 2 ** 20) * 1000)), PARTIAL_TTL_MS_MAX);
 }

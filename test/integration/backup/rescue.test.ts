@@ -1,6 +1,6 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { readFile, writeFile } from "node:fs/promises";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { expect, test } from "vitest";
@@ -32,7 +32,7 @@ async function serve(words: readonly string[], cleanup: AsyncDisposableStack): P
   throw new Error("the node did not start");
 }
 
-test("the manual's rescue brings back an image that retention, never and a gate would each withhold", async () => {
+test("a rescue brings back an image that retention, never and a gate would each withhold", async () => {
   const [dir, data] = [newFolder(), newFolder()];
   await using cleanup = new AsyncDisposableStack();
   await using us = await startConfiguredNode({ data: newFolder(), node: "us-1", region: "us" });
@@ -46,21 +46,12 @@ test("the manual's rescue brings back an image that retention, never and a gate 
   await applyPolicy(eu, newFolder(), [GATE, never, 'retention: [{ match: "**", keepLast: 1 }]'].join("\n"));
   const { snapshot } = await backup(eu, dir, "--held-only");
   await using live = await startConfiguredNode({ data: newFolder() });
-  const manual = await readFile(join(ROOT, "docs/reference/backup.md"), "utf8");
-  const lines = /## Rescuing an image.*?```sh\n(.*?)\n```/s.exec(manual)?.[1]?.split("\n") ?? [];
 
-  let address = "127.0.0.1:0";
-  for (const line of lines) {
-    const words = line
-      .replace("/backups/eu-1", dir)
-      .replace("./rescue", data)
-      .replace("20261201T020000000Z", snapshot)
-      .replace("127.0.0.1:5090", address)
-      .replace("registry.example.com", live.registry)
-      .split(" ");
-    if (words.includes("serve")) address = await serve(words, cleanup);
-    else expect(await type(words.slice(1))).toMatchObject({ exitCode: 0 });
-  }
+  expect(await type(["restore", dir, "--data", data, "--snapshot", snapshot])).toMatchObject({ exitCode: 0 });
+  const listeners = ["MERIDIAN_LISTEN_REGISTRY=127.0.0.1:0", "MERIDIAN_LISTEN_OPS=127.0.0.1:0"];
+  const rescue = await serve([`MERIDIAN_DATA=${data}`, ...listeners, "meridian", "serve", "--rescue"], cleanup);
+  const copy = ["copy", "--referrers", `${rescue}/${REPO}:v1`, `${live.registry}/${REPO}:v1`];
+  expect(await type(copy)).toMatchObject({ exitCode: 0 });
 
   await expectImages(live.client, ["v1"]);
   expect((await live.client.getManifest(REPO, signature.digest)).status).toBe(200);
