@@ -76,7 +76,10 @@ export class Renewal {
     return certificates.map((one) => (one.listener === "peer" && one.role === "leaf" ? { ...one, renewal } : one));
   }
 
-  /** The caller must have proved that it holds the key of `certificate`. @throws with the reason of a refusal. */
+  /**
+   * Keeps the key, names and lifetime of `certificate`, and the caller must have proved that it holds that key.
+   * @throws with the reason of a refusal, as for a node that has left, or was evicted or replaced.
+   */
   async reissue(certificate: NodeCertificate): Promise<string> {
     const { membership, memberKeys, newNode, pki } = this.#deps;
     const member = membership.members().find(({ node }) => node === certificate.node);

@@ -121,6 +121,10 @@ function rateText(bytesPerSecond: number | undefined): string {
   return bytesPerSecond === undefined ? NOT_MEASURED : `${spacedSize(bytesPerSecond)}/s`;
 }
 
+/**
+ * A link is `degraded` if only some of its nodes reach each other, and `unknown` if neither end answers this node. A
+ * working one is blue while something is in transit, and amber from `LAG_WARNING_MS` on.
+ */
 function stateOfLink(entries: readonly LagJsonEntry[], lab: LabJson | undefined): State {
   // The lab knows of a partition some seconds before the nodes do.
   const cuts = lab?.links.filter(({ isCut, mode }) => isCut || mode !== "pass") ?? [];

@@ -98,6 +98,7 @@ export class PolicyDraft {
     return "";
   }
 
+  /** Fails if the policy has changed since the plan. */
   async apply({ text, revision, version }: PlannedChange): Promise<string> {
     const applied = await (version === undefined
       ? call(POLICIES_API.apply, { json: { text, ifRevision: revision } })

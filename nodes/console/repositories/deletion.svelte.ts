@@ -34,7 +34,10 @@ export class Deletion {
     });
   }
 
-  /** Any `choice` but "tag" and "image" cancels. */
+  /**
+   * Any `choice` but "tag" and "image" cancels. The node refuses the delete if the tag has moved since the page showed
+   * it. A move in an unreachable region causes a conflict instead.
+   */
   async closeDialog(choice: string): Promise<void> {
     const { pending } = this;
     this.pending = undefined;

@@ -5,6 +5,7 @@
   const { at, coverage }: { at: string | undefined; coverage: PullCoverageJson } = $props();
 </script>
 
+<!-- A member that does not answer may have served a later pull. -->
 {#if at}
   <Time {at} />
   {#if coverage.pullsMissingFrom}

@@ -1,4 +1,8 @@
-/** The commands that pages offer to copy. `test/e2e/console-commands.test.ts` runs each with its real client. */
+/**
+ * The commands that pages offer to copy. `test/e2e/console-commands.test.ts` runs each with its real client. Each
+ * command suits the content, such as `helm` for a chart. Where a `never` rule refuses the image, it names a node in a
+ * region that serves it.
+ */
 import type { WhoAmIJson } from "../../../shared/api/accounts.ts";
 import type { ListedImageJson, PullKind } from "../../../shared/api/images.ts";
 

@@ -6,7 +6,10 @@ const MIB = 1024 * 1024;
 /** Under load. */
 const MEMORY_BYTES = { withoutThreads: 256 * MIB, ofThread: 64 * MIB };
 
-/** `memoryLimit` is that of the container in bytes, or 0 if there is none. */
+/**
+ * `memoryLimit` is that of the container in bytes, or 0 if there is none. The first 256 MiB of it are the node's own,
+ * and each further 64 MiB allow one thread. On one core the main thread does the work.
+ */
 export function defaultThreadCount(cores: number, memoryLimit: number): number {
   if (cores < 2) return 0;
   const byCores = Math.min(cores, THREADS_MAX);

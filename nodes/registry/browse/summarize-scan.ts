@@ -27,6 +27,7 @@ export async function summarizeScan(
   }
 }
 
+/** For an upstream's image, the summary covers only the cached platforms. */
 export function summaryOf({ status, counts, gate, platforms }: Omit<ScanJson, "image">): ScanSummaryJson {
   // `gaps` (the parts that the scanner could not analyze) is undefined in the results of older releases.
   const isComplete = status === "scanned" && platforms.every(({ gaps }) => gaps?.length === 0);

@@ -21,7 +21,10 @@ type DescribeFreshnessDeps = {
 /** Staleness allowed while a member is unreachable: peers may relay its changes, at one heartbeat per hop. */
 const RELAY_LAG_MS_MAX = 3 * HEARTBEAT_PERIOD_MS;
 
-/** Reports whether this node is behind its peers. Uses only local state, so it is cheap to poll. */
+/**
+ * Reports whether this node is behind its peers. Uses only local state, so it is cheap to poll. A node counts as behind
+ * if it may lag by more than `WATERMARK_STALE_MS`, or if it has changes that it cannot apply.
+ */
 export function describeFreshness(deps: DescribeFreshnessDeps): Freshness {
   const { clusterView, startCatchUp, listUnapplied } = deps;
   const unreachable = clusterView

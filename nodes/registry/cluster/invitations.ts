@@ -147,7 +147,12 @@ export class Invitations {
     return dialProblem === undefined ? checked : { ...checked, dialProblem };
   }
 
-  /** May be repeated with the same key until the token expires. @throws {RegistryError} `DENIED` */
+  /**
+   * Signs the joiner's request, so its private key never leaves its machine. The certificate covers the node's name,
+   * its host and this node's `advertise.shared`, and has the lifetime of this node's own. The call may be repeated
+   * with the same key until the token expires.
+   * @throws {RegistryError} `DENIED`
+   */
   async redeem({ token, csr }: RedeemJson, signal: AbortSignal): Promise<RedeemedJson> {
     const { config, pki, membership } = this.#deps;
     return await this.#redeeming.run(async () => {

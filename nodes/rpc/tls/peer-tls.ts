@@ -158,6 +158,7 @@ export class PeerTls {
     return true;
   }
 
+  /** Links retry constantly, so each address and cause is logged only once a minute. */
   #reportFailure(address: string | undefined, problem: string): void {
     if (NETWORK_ERROR.test(problem) || problem.endsWith("NO_APPLICATION_PROTOCOL")) return;
     this.#telemetry.count("meridian_peer_handshake_failures_total", {});
