@@ -39,6 +39,10 @@ export class BulkScheduler {
     return this.files.length + this.streams.length;
   }
 
+  get isBusyWithDownloads(): boolean {
+    return this.files.isBusy || this.streams.isBusy;
+  }
+
   /** Pauses the transfers until an iteration brings no connection, which shows that the listen backlog is empty. */
   onConnection(): void {
     this.#hasNewConnection = true;

@@ -46,6 +46,11 @@ export class SlotQueue {
     return this.#waiters.size;
   }
 
+  /** Whether a transfer has a large slot or waits for one. One that waits for its client does neither. */
+  get isBusy(): boolean {
+    return this.#waiters.size > 0 || this.#free.large < this.#deps.slots;
+  }
+
   /** Waits for a slot. Of many transfers of an account, the lowest `rank` goes first. @throws the reason of `signal`. */
   async acquire(rank: number, signal: AbortSignal, account?: string): Promise<Slot> {
     signal.throwIfAborted();

@@ -243,7 +243,7 @@ async function open(
   );
   const threads =
     tls !== undefined && app.server instanceof TlsServer
-      ? manageTls(app.server, { ...deps, tls, handshakeTimeoutMs, onWaited })
+      ? manageTls(app.server, { ...deps, tls, handshakeTimeoutMs, scheduler, onWaited })
       : undefined;
   const inbox = threads?.inbox;
   const handlerDeps = { ...shared, openApi: () => app.swagger() };

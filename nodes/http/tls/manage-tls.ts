@@ -2,7 +2,7 @@ import { randomBytes } from "node:crypto";
 import type { Server, TLSSocket } from "node:tls";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import type { TlsSource } from "../../ports/tls.ts";
-import type { OnWaited } from "../bulk/bulk-scheduler.ts";
+import type { BulkScheduler, OnWaited } from "../bulk/bulk-scheduler.ts";
 import { type Credentials, ServerCredentials } from "./credentials.ts";
 import type { HandshakeFailure } from "./messages.ts";
 import { TlsThreads } from "./tls-threads.ts";
@@ -14,6 +14,7 @@ type ManageTlsDeps = {
   readonly joinTls?: TlsSource | undefined;
   readonly handshakeTimeoutMs: number;
   readonly telemetry: Telemetry;
+  readonly scheduler: BulkScheduler;
   readonly onWaited: OnWaited;
 };
 

@@ -12,7 +12,7 @@ import { Worker } from "node:worker_threads";
 import { threadFile } from "../../../shared/package-files.ts";
 import { unawaited } from "../../../shared/unawaited.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import type { OnWaited } from "../bulk/bulk-scheduler.ts";
+import type { BulkScheduler, OnWaited } from "../bulk/bulk-scheduler.ts";
 import type { Credentials } from "./credentials.ts";
 import { Inbox } from "./inbox.ts";
 import { type Command, type HandshakeFailure, Outbox, type ThreadEvent, type ThreadSettings } from "./messages.ts";
@@ -24,13 +24,16 @@ const BACKLOG_MAX = 64;
 const RESTART_DELAY_MS = 1_000;
 /**
  * On few cores, passing plaintext between threads costs small requests a fifth of their rate. So by default the threads
- * take only the connections beyond this number, as in a rollout, whose handshakes would time out on one thread.
+ * take only the connections beyond this number, as in a rollout, whose handshakes would time out on one thread, and
+ * those that arrive while the main thread is sending layers. A connection cannot move after its handshake.
  */
 const FEW_CORES = { coresMax: 3, mainThreadConnections: 100 };
 
 type TlsThreadsDeps = {
   readonly handshakeTimeoutMs: number;
   readonly telemetry: Telemetry;
+  /** That of the main thread. */
+  readonly scheduler: BulkScheduler;
   readonly credentials: () => Credentials;
   readonly onHandshakeFailed: (failure: HandshakeFailure) => void;
   readonly onWaited: OnWaited;
@@ -72,7 +75,7 @@ export class TlsThreads {
   /** Moves a socket that was just accepted to the thread with the fewest. Returns `undefined` if it stays here. */
   handOver(accepted: Socket, openConnections: number): ThreadSocket | undefined {
     this.inbox.onConnection();
-    if (openConnections < this.#mainThreadConnections) return undefined;
+    if (openConnections < this.#mainThreadConnections && !this.#deps.scheduler.isBusyWithDownloads) return undefined;
     const [thread] = [...this.#ready].toSorted((one, other) => one.sockets.size - other.sockets.size);
     if (thread === undefined) return undefined;
     this.#lastId += 1;

@@ -2,23 +2,26 @@
 import { once } from "node:events";
 import { glob, open, readdir, readlink, realpath, utimes } from "node:fs/promises";
 import { syncBuiltinESMExports } from "node:module";
-import { connect, Socket } from "node:net";
+import { connect, createServer, Socket } from "node:net";
 import os from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { text } from "node:stream/consumers";
-import { connect as connectTls } from "node:tls";
+import { connect as connectTls, createServer as createTlsServer } from "node:tls";
 import { isDeepStrictEqual } from "node:util";
 import type { Worker } from "node:worker_threads";
-import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { assert, describe, expect, onTestFinished, test, vi } from "vitest";
 
+import { BulkScheduler } from "../../../nodes/http/bulk/bulk-scheduler.ts";
+import { manageTls } from "../../../nodes/http/tls/manage-tls.ts";
 import type { LogFields } from "../../../nodes/ports/telemetry.ts";
 import { HASHED_FIRST_BYTES_MAX } from "../../../shared/limits.ts";
 import { narrowListener } from "../../support/clients/narrow-socket.ts";
 import { RawConnection, requestHead } from "../../support/clients/raw-http.ts";
 import { RegistryClient } from "../../support/clients/registry-client.ts";
+import { SILENT } from "../../support/fixtures/metadata-fixture.ts";
 import { digestOf, EMPTY, image, layer } from "../../support/fixtures/oci-fixtures.ts";
-import { CERTIFICATE } from "../../support/fixtures/tls-server.ts";
+import { CERTIFICATE, SELF_SIGNED } from "../../support/fixtures/tls-server.ts";
 import { needs } from "../../support/runner/requirements.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
 import { temporaryFolder } from "../../support/temporary-folder.ts";
@@ -98,6 +101,16 @@ async function openDescriptors(): Promise<readonly string[]> {
   return await Promise.all(numbers.map(async (number) => await readlink(`/proc/self/fd/${number}`).catch(() => "")));
 }
 
+function pretendCores(cores: number): void {
+  // oxlint-disable-next-line vitest/no-restricted-vi-methods -- the machine may have fewer cores
+  const parallelism = vi.spyOn(os, "availableParallelism").mockReturnValue(cores);
+  syncBuiltinESMExports();
+  onTestFinished(() => {
+    parallelism.mockRestore();
+    syncBuiltinESMExports();
+  });
+}
+
 test("a thread that dies costs only its connections, and is replaced", needs("linux"), async () => {
   const workers = watchTlsThreads();
   const node = await startNode(2);
@@ -127,15 +140,9 @@ test.for([
   "by default on $cores cores, the first connections stay on the main thread: $firstOnMainThread",
   needs("linux"),
   async ({ cores, firstOnMainThread }) => {
-    // oxlint-disable-next-line vitest/no-restricted-vi-methods -- the machine may have fewer cores
-    const parallelism = vi.spyOn(os, "availableParallelism").mockReturnValue(cores);
-    syncBuiltinESMExports();
+    pretendCores(cores);
     const folder = await temporaryFolder();
-    onTestFinished(async () => {
-      parallelism.mockRestore();
-      syncBuiltinESMExports();
-      await folder.remove();
-    });
+    onTestFinished(folder.remove);
     const { tls } = await configureTls(folder.path, cores);
     const workers = watchTlsThreads();
     const node = await startNode(cores, { tls: { certFile: tls?.certFile, keyFile: tls?.keyFile } });
@@ -148,6 +155,41 @@ test.for([
 
     const survived = { first: (await first.finish()).length === SIZE, later: (await later.finish()).length === SIZE };
     expect(survived).toEqual({ first: firstOnMainThread, later: false });
+  },
+);
+
+test.for([
+  { queue: "files", isMoved: true },
+  { queue: "streams", isMoved: true },
+  { queue: "uploads", isMoved: false },
+] as const)(
+  "by default on two cores, a connection goes to a thread while the main thread is busy with $queue: $isMoved",
+  async ({ queue, isMoved }) => {
+    pretendCores(2);
+    const scheduler = new BulkScheduler(() => undefined);
+    const deps = { tls: SELF_SIGNED, handshakeTimeoutMs: 10_000, telemetry: SILENT, onWaited: () => undefined };
+    const threads = manageTls(createTlsServer(), { ...deps, scheduler });
+    await using stack = new AsyncDisposableStack();
+    const listener = stack.use(createServer().listen(0, HOST));
+    stack.defer(async () => await threads.stop());
+    await threads.start(undefined);
+    const address = listener.address();
+    assert(typeof address === "object" && address !== null);
+    const goesToThread = async (): Promise<boolean> => {
+      const { promise, resolve } = Promise.withResolvers<boolean>();
+      listener.once("connection", (socket) => {
+        resolve(threads.handOver(socket, 0) !== undefined);
+        socket.destroy();
+      });
+      stack.adopt(connect(address.port, HOST), (socket) => void socket.destroy());
+      return await promise;
+    };
+
+    const slot = await scheduler[queue].acquire(0, new AbortController().signal);
+    const during = await goesToThread();
+    slot.release();
+
+    expect({ during, after: await goesToThread() }).toEqual({ during: isMoved, after: false });
   },
 );
 
