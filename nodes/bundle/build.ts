@@ -5,15 +5,30 @@ import { join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import { build, type Plugin } from "rolldown";
 import { THREAD_SOURCES } from "../../shared/package-files.ts";
-import { BUNDLE, FINGERPRINT_FILE, hashOf, isBundleCurrent, lockHash, ROOT, readSource } from "./fingerprint.mjs";
+import {
+  BUNDLE,
+  FINGERPRINT_FILE,
+  type Fingerprint,
+  hashOf,
+  isBundleCurrent,
+  lockHash,
+  ROOT,
+  readSource,
+  type Subset,
+} from "./fingerprint.mjs";
+import { lazyBuiltins } from "./lazy-builtins.ts";
 import { licensesOf } from "./licenses.ts";
+import { ModuleGraph } from "./module-graph.ts";
 
 const BUNDLE_DIRECTORY = fileURLToPath(BUNDLE);
 /** Temporary builds go here, at the same depth as the bundle, so their source maps stay valid after the move. */
 const TEMP_DIRECTORY = join(ROOT, ".cache");
 const ENTRIES = { main: "nodes/main.ts", ...THREAD_SOURCES };
 /** Files that shape the bundle without being part of it. */
-const BUILD_INPUTS = ["package.json", "nodes/bundle/build.ts"];
+const BUILD_INPUTS = [
+  "package.json",
+  ...["build", "lazy-builtins", "module-graph"].map((name) => `nodes/bundle/${name}.ts`),
+];
 const EXTERNAL = [
   // LevelDB loads its native addon by a path relative to its own files.
   /^(?:classic-)?level$/,
@@ -36,24 +51,41 @@ function recordSources(sources: Map<string, string>): Plugin {
   };
 }
 
+/** Leaves out a command that can start a worker thread, because the graph does not show the sources of those. */
+function* subsetsOf(graph: ModuleGraph, sources: ReadonlyMap<string, string>): Generator<[string, Subset]> {
+  const all = [...sources].map(([path, text], position) => ({ path, text, position }));
+  for (const [command, loadable] of graph.loadableByCommand()) {
+    const used = all.filter(({ path }) => loadable.has(path) || BUILD_INPUTS.includes(path));
+    if (used.some(({ text }) => /(?<!function )\bthreadFile\(/.test(text))) continue;
+    yield [command, { positions: used.map(({ position }) => position), hash: hashOf(used.map(({ text }) => text)) }];
+  }
+}
+
 async function buildInto(directory: string): Promise<void> {
   const sources = new Map(BUILD_INPUTS.map((path) => [path, readSource(path)]));
   const libraries = lockHash();
   const modules: string[] = [];
+  const graph = new ModuleGraph();
   // One build each: code that tests `import.meta.main` must not move into a chunk that entries share.
   for (const [name, source] of Object.entries(ENTRIES)) {
+    const isMain = source === ENTRIES.main;
     const { output } = await build({
       cwd: ROOT,
       input: { [name]: source },
       platform: "node",
       tsconfig: false,
+      preserveEntrySignatures: "allow-extension",
       external: EXTERNAL,
-      plugins: [recordSources(sources)],
+      plugins: [recordSources(sources), lazyBuiltins(), isMain && graph.recorder()],
       checks: { bundlerTimings: false, ineffectiveDynamicImport: false },
       output: {
         dir: directory,
         // Stable names, so that a running node still finds its lazily loaded chunks after a rebuild.
         chunkFileNames: `${name}.[name].js`,
+        codeSplitting: !isMain || {
+          includeDependenciesRecursively: false,
+          groups: [{ name: (id) => graph.chunkOf(id) }],
+        },
         minifyInternalExports: false,
         keepNames: true,
         comments: { legal: true, annotation: false, jsdoc: false },
@@ -64,7 +96,12 @@ async function buildInto(directory: string): Promise<void> {
     modules.push(...output.flatMap((file) => (file.type === "chunk" ? file.moduleIds : [])));
   }
   await writeFile(join(directory, "LICENSES.txt"), licensesOf(modules));
-  const fingerprint = { sources: [...sources.keys()], sourcesHash: hashOf(sources.values()), lockHash: libraries };
+  const fingerprint: Fingerprint = {
+    sources: [...sources.keys()],
+    sourcesHash: hashOf(sources.values()),
+    commands: Object.fromEntries(subsetsOf(graph, sources)),
+    lockHash: libraries,
+  };
   await writeFile(join(directory, FINGERPRINT_FILE), JSON.stringify(fingerprint));
 }
 

@@ -71,7 +71,10 @@ test("the container image and the lab give Node the same options as the launcher
   const optionsIn = async (file: string, command: RegExp): Promise<readonly string[] | undefined> =>
     command.exec(await read(file))?.[0].match(/--[\w=-]+/g) ?? undefined;
 
-  const launched = await optionsIn("nodes/cli/meridian", /^exec .*/ms);
+  const { launcher, ownNode } = await unpackWithNode("options");
+  await writeFile(ownNode, nodeScript(NODE_VERSION, 'echo "$@"'), { mode: 0o755 });
+
+  const launched = (await run(launcher, ["serve"])).stdout.match(/--[\w=-]+(?= )/g);
 
   expect(launched).toContain("--max-semi-space-size=8");
   expect(await optionsIn("deploy/Dockerfile", /^ENTRYPOINT .*/m)).toEqual(launched);
@@ -89,6 +92,18 @@ async function unpack(name: string, libraries: readonly string[] = ["."]) {
     await symlink(join(PROJECT, "node_modules", library), link);
   }
   return { folder, launcher: join(folder, "nodes/cli/meridian") };
+}
+
+async function unpackWithNode(name: string) {
+  const { folder, launcher } = await unpack(name);
+  const ownNode = join(folder, ".node/bin/node");
+  await mkdir(dirname(ownNode), { recursive: true });
+  return { launcher, ownNode };
+}
+
+/** A stand-in for Node that reports `version`, and otherwise runs `command`. */
+function nodeScript(version: string, command: string): string {
+  return `#!/bin/sh\nif [ "$1" = --version ]; then echo v${version}; else ${command}; fi\n`;
 }
 
 /** Runs a node through a push and a pull that need each of its worker threads. */
@@ -169,15 +184,28 @@ describe("the packed file, where npm installs it,", async () => {
     expect(await run(edited.launcher, ["version"])).toEqual({ stdout: `${version}\n`, stderr: "" });
     await expectToServe(edited);
   });
+
+  test.for([
+    { words: ["digest", "--help"], file: "nodes/cli/remote/short-digest.ts", isStale: true },
+    { words: ["help", "digest"], file: "nodes/cli/commands/images/digest.ts", isStale: true },
+    { words: ["--version"], file: "nodes/cli/commands/node/version.ts", isStale: true },
+    { words: ["serve", "--help"], file: "nodes/platform/staging/write-thread.ts", isStale: true },
+    { words: ["digest", "--help"], file: "nodes/cli/commands/images/push.ts", isStale: false },
+  ])("for $words, an edit of $file makes the bundle stale: $isStale", async ({ words, file, isStale }) => {
+    const path = join(bundled.folder, file);
+    await writeFile(path, `${await read(file)}\n`);
+
+    const outcome = await run(bundled.launcher, words).then(() => "bundle", String);
+    await writeFile(path, await read(file));
+
+    expect(outcome).toMatch(isStale ? /Cannot find package/ : /^bundle$/);
+  });
 });
 
 test("a Node inside the package wins over the one on PATH, unless it is too old", async () => {
-  const { folder, launcher } = await unpack("own node");
-  const ownNode = join(folder, ".node/bin/node");
-  await mkdir(dirname(ownNode), { recursive: true });
+  const { launcher, ownNode } = await unpackWithNode("own node");
   const outputWith = async (version: string): Promise<string> => {
-    const script = `#!/bin/sh\nif [ "$1" = --version ]; then echo v${version}; else echo own; fi\n`;
-    await writeFile(ownNode, script, { mode: 0o755 });
+    await writeFile(ownNode, nodeScript(version, "echo own"), { mode: 0o755 });
     return (await run(launcher, ["version"])).stdout;
   };
 
@@ -187,9 +215,43 @@ test("a Node inside the package wins over the one on PATH, unless it is too old"
   }
 });
 
+describe("a Node that the launcher has accepted", async () => {
+  const { launcher, ownNode } = await unpackWithNode("accepted node");
+  const [asked, versionFile] = [join(root, "asked"), join(root, "version")];
+  /** Starts Meridian once on a Node that names `binary` as its executable, then makes that Node too old. */
+  const acceptThenAge = async (name: string, binary: string) => {
+    const user = userWith(name, {});
+    const answer = `if [ "$1" = -p ]; then echo "${binary}"; else echo own; fi`;
+    await writeFile(ownNode, nodeScript(`$(tee -a "${asked}" <"${versionFile}")`, answer), { mode: 0o755 });
+    await Promise.all([writeFile(asked, ""), writeFile(versionFile, `${NODE_VERSION}\n`)]);
+    expect((await user(launcher, "version")).stdout).toBe("own\n");
+    await writeFile(versionFile, "26.15.0\n");
+    return async () => (await user(launcher, "version")).stdout;
+  };
+
+  test("is not asked for its version again", async () => {
+    const start = await acceptThenAge("remembering", ownNode);
+
+    expect([await start(), await readFile(asked, "utf8")]).toEqual(["own\n", `${NODE_VERSION}\n`]);
+  });
+
+  test("is asked again once an older file has replaced it", async () => {
+    const start = await acceptThenAge("downgrading", ownNode);
+    await utimes(ownNode, 1, 1);
+
+    expect(await start()).toBe(`${VERSION}\n`);
+  });
+
+  test("is asked every time if it is a version manager's shim", async () => {
+    const start = await acceptThenAge("shim", process.execPath);
+
+    expect(await start()).toBe(`${VERSION}\n`);
+  });
+});
+
 describe("the packed file on a Node that is too old", async () => {
   const { launcher } = await unpack("old node");
-  const oldNode = `#!/bin/sh\nif [ "$1" = --version ]; then echo v26.15.0; else exec "${process.execPath}" "$@"; fi\n`;
+  const oldNode = nodeScript("26.15.0", `exec "${process.execPath}" "$@"`);
   await writeFile(join(root, "node"), oldNode, { mode: 0o755 });
   const offline = { PATH: root + delimiter + PATH, npm_config_offline: "true" };
 

@@ -1,12 +1,10 @@
 import { parseDigest } from "../../../../shared/oci/digest.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
-import { findImageWithApi } from "../../remote/find-server.ts";
 import { findImage, nameWithDigest } from "../../remote/registry-image.ts";
 import { printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 import { safeText } from "../../terminal/table.ts";
 import { moveAt, parseTime } from "../tags/digest-at.ts";
-import { notATagError } from "./history.ts";
 
 type DigestOptions = OutputOptions & HttpOptions & { readonly at?: number };
 
@@ -34,6 +32,9 @@ export function define(program: CliCommand, session: Session): void {
 }
 
 async function printPast(text: string, atMs: number, options: DigestOptions, session: Session): Promise<void> {
+  // Loaded here, because the schemas of the management API would add a third to every other call.
+  const { findImageWithApi } = await import("../../remote/find-server.ts");
+  const { notATagError } = await import("./history.ts");
   const { client, image } = await findImageWithApi(text, options, session);
   if (image.reference.kind !== "tag") throw notATagError(image.fullName);
   const move = moveAt(await client.history(image.repo, image.reference.tag, session.signal), atMs);
