@@ -27,6 +27,7 @@ import { whyNoPacketLink } from "../support/wan/packet-link.ts";
 import { judgeAuto } from "./auto.ts";
 import { judgeBill } from "./bill.ts";
 import { type Cell, chosenCells, isChosen } from "./cells.ts";
+import { judgeCli } from "./cli.ts";
 import { judgeFourNodes, judgeTwentyFourNodes } from "./cluster.ts";
 import { type ColdPair, pullCold } from "./cold-pull.ts";
 import { measureConsole } from "./console.ts";
@@ -134,6 +135,7 @@ const SOLO_CELLS = {
   "delta-time": judgeDeltaTime,
   "delta-memory": judgeDeltaMemory,
   "transfer-memory": judgeTransferMemory,
+  cli: judgeCli,
   "small-images": judgeSmallImages,
   "noisy-limited": judgeLimitedRobot,
   "noisy-unlimited": judgeUnlimitedRobot,
