@@ -111,7 +111,9 @@ export async function awaitWriteConcern(
 
   const isFailed = unmet.some(canFail);
   deps.telemetry.count("meridian_write_concern_total", { result: isFailed ? "failed" : "degraded" });
-  const sequel = outcome.defect === undefined ? "; it stays visible and replication continues" : "";
+  // A platform is pushed by digest before its index, so its client has to learn that the index's tag is still free.
+  const effect = push.tags.length > 0 ? "the tag was set" : "no tag was set, but the manifest can be pulled by digest";
+  const sequel = outcome.defect === undefined ? `; ${effect}, and replication continues` : "";
   const message = describeUnmet(outcome, { regions: required, timeoutMs }) + sequel;
   if (!isFailed) return message;
   const detail = { digest: push.digest, required, regions: held, ...detailOf(outcome.copies) };

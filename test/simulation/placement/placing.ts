@@ -25,10 +25,14 @@ export function descriptorOf(manifest: Buffer): object {
   return { mediaType: OCI_IMAGE_MANIFEST, digest: digestOf(manifest), size: manifest.length };
 }
 
-/** Puts a manifest under `NAME:TAG` and waits for the write concern. Returns its warning. */
+function nameOf(image: string) {
+  const colon = image.indexOf(":");
+  return { repo: parseRepositoryName(image.slice(0, colon)), reference: parseReference(image.slice(colon + 1)) };
+}
+
+/** Puts a manifest under `NAME:TAG` or `NAME:DIGEST`, and waits for the write concern. Returns its warning. */
 export async function tag(member: Member, image: string, bytes: Buffer): Promise<string | undefined> {
-  const [name = "", text = ""] = image.split(":");
-  const [repo, reference] = [parseRepositoryName(name), parseReference(text)];
+  const { repo, reference } = nameOf(image);
   const precondition = { oneOf: undefined, noneOf: undefined };
   return await member.run(async ({ pushManifest }) => {
     const request = { repo, reference, tags: [], bytes, contentType: undefined, precondition, actor: "test" };
@@ -43,8 +47,7 @@ export async function push(member: Member, image: string, ...blobs: readonly Buf
 
 /** Returns the digest that the HEAD of a pusher gets for `NAME:TAG` or `NAME:DIGEST`. */
 export async function headBeforePush(member: Member, image: string, pusher: PushIntent): Promise<string | undefined> {
-  const colon = image.indexOf(":");
-  const [repo, reference] = [parseRepositoryName(image.slice(0, colon)), parseReference(image.slice(colon + 1))];
+  const { repo, reference } = nameOf(image);
   try {
     return await member.run(async ({ pullManifest, checkRepeatedPush }) => {
       const found = await pullManifest.head(repo, reference);

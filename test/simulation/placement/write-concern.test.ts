@@ -1,7 +1,8 @@
 import { expect, test } from "vitest";
+import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
-import { blob, LAZY, push, THREE } from "./placing.ts";
+import { blob, LAZY, push, THREE, tag } from "./placing.ts";
 
 const LAYER = blob("layer", 1_000_000);
 
@@ -72,6 +73,7 @@ test("at the deadline a push fails with the regions that it reached, and replica
 
   await expect(push(cluster.at("eu-1"), "app:v1", small)).rejects.toMatchObject({
     status: 503,
+    message: expect.stringMatching(/; the tag was set, and replication continues$/),
     detail: { required: 3, regions: ["eu", "us"] },
   });
   expect(cluster.world.nowMs - startedMs).toBeCloseTo(10_000, -2);
@@ -79,6 +81,19 @@ test("at the deadline a push fails with the regions that it reached, and replica
   heal();
   await cluster.world.runFor(30_000);
   expect(cluster.holders(small)).toEqual(THREE);
+});
+
+test("the refusal of a push by digest, as of an index's platform, says that no tag was set", async () => {
+  const cluster = await SimCluster.start(THREE);
+  await cluster.apply({ replication: [{ ...LAZY, writeConcern: { regions: 2, timeout: "10s" } }] });
+  const member = cluster.at("eu-1");
+  cluster.isolate(member);
+  await member.upload("app", LAYER);
+  const manifest = manifestOf([LAYER]);
+
+  await expect(tag(member, `app:${digestOf(manifest)}`, manifest)).rejects.toThrow(
+    "; no tag was set, but the manifest can be pulled by digest, and replication continues",
+  );
 });
 
 test("with degrade it succeeds with a warning", async () => {
