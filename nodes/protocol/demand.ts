@@ -76,7 +76,7 @@ export function hasCopy({ patterns, others }: Demand, { digest, writtenMs }: Tag
   );
 }
 
-/** Empty if the region has pulled no platform of an index. */
+/** Empty if the region has pulled no platform of an index. It then copies all platforms. */
 export function pulledPlatforms({ platforms }: Demand, nowMs: number): readonly string[] {
   return platforms.flatMap(({ name, atMs }) => (nowMs - atMs > DEMAND_MS ? [] : name)).toSorted();
 }

@@ -145,7 +145,7 @@ function verifierFor(material: TrustMaterial, { verificationMaterial }: Bundle):
   // As in cosign, only the log's key is checked.
   const baseURL = verificationMaterial.tlogEntries.map((entry) => entry.inclusionProof?.checkpoint?.envelope).join();
   const tlogs = material.tlogs.map((log) => ({ ...log, baseURL }));
-  // A private Sigstore may have no certificate transparency log.
+  // A certificate needs a signed timestamp from one of the root's `ctlogs`, but a private Sigstore may have no such log.
   return new Verifier({ ...material, tlogs }, { ctlogThreshold: Math.min(1, material.ctlogs.length) });
 }
 

@@ -68,6 +68,7 @@ function withSpkiKey(log: Log): Log {
   return { ...log, publicKey: { rawBytes, ...(publicKey.validFor && { validFor: publicKey.validFor }) } };
 }
 
+/** Refuses a log whose signatures the library cannot verify, such as a Rekor that signs with SHA-384. */
 function schemeProblem({ publicKey: { keyDetails } }: Log): string | undefined {
   return typeof keyDetails === "string" && UNSUPPORTED_LOG_SCHEME.test(keyDetails)
     ? `signs with ${keyDetails}, which cannot be verified; use a P-256, RSA or Ed25519 key, or remove keyDetails if the log signs with SHA-256`

@@ -32,6 +32,7 @@ export class AllTagsCopy {
   readonly #session: Session;
   readonly #images: (CopiedTag & { readonly source: string; readonly target: string })[] = [];
   readonly #failures: Failure[] = [];
+  /** Repositories to warn of: a registry lists no untagged image, so nothing of theirs is copied. */
   readonly #withoutTags: string[] = [];
   readonly #referrers = { copied: 0, left: 0 };
   readonly #referrersUnknown: string[] = [];

@@ -16,6 +16,7 @@ type Scope = {
 
 /**
  * Searches the history of `tag`, or of every tag. Falls back to the tags' current digests if there is no history.
+ * Both need the `pull` permission, so an account without it has to give a whole digest.
  * @throws {CliError} unless exactly one digest starts with `prefix`.
  */
 export async function expandDigest(

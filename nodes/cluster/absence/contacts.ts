@@ -94,6 +94,7 @@ export class Contacts {
     }
   }
 
+  /** Every node of the group has to freeze, so their longest `gc.absentAfter` applies, and a 0 stops them all. */
   #isAbsent(node: NodeId): boolean {
     const { clock, config, directory } = this.#deps;
     const silentMs = clock.monotonicMs() - (this.#lastCallMs.get(node) ?? this.#startedMs);

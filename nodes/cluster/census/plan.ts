@@ -54,7 +54,10 @@ export type PlanObserver = {
   readonly onImage?: ((image: Image) => Promise<void>) | undefined;
 };
 
-/** Computes the transfers and removals if `policy` were applied now. Reads every image and changes nothing. */
+/**
+ * Computes the transfers and removals if `policy` were applied now. Reads every image and changes nothing. The transfers
+ * include the repair of a dead member, even if that still waits for `repairAfter`.
+ */
 export async function planPlacement(
   deps: PlanDeps,
   policy: Policy,

@@ -4,6 +4,9 @@
  * An object that a member needs or has goes only while a member has verified and pinned its own copy, as in an eviction.
  * Any other is *unknown*, and goes as in a purge: after notices, the barrier, and a scan that finds it unreferenced.
  * Nothing is stored about the progress, because a repeat lists what is left.
+ *
+ * The node's marker, record and nonce stay, as do objects that no node writes. Without its marker, the node could not use
+ * the bucket again.
  */
 import { emptyReclaimResult, type ReclaimResult } from "../../../shared/api/reclaim.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";

@@ -1,4 +1,7 @@
-/** Keeps the finished layers of a push pinned while it uploads others, which may take longer than `gc.grace`. */
+/**
+ * Keeps the finished layers of a push pinned while it uploads others, which may take longer than `gc.grace`. Layers that
+ * the client has only mounted, or found with HEAD, are not renewed.
+ */
 import { DAY_MS } from "../../../shared/units.ts";
 import type { Pins } from "../../storage/blobs/pins.ts";
 import type { UnnamedBlob } from "./unnamed-blobs.ts";

@@ -1,4 +1,7 @@
-/** Dry run of a draft policy's security rules on the stored images, using the gate's own checks. */
+/**
+ * Dry run of a draft policy's security rules on the stored images, using the gate's own checks. It cannot see an
+ * upstream's signatures until the image has been pulled under a `signedBy` rule.
+ */
 import type { GatePlanJson } from "../../../shared/api/policies.ts";
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";

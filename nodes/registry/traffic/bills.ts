@@ -22,7 +22,7 @@ export type Prices = readonly PriceRule[] | undefined;
 type Link = { readonly source: string | undefined; readonly target: string };
 type Flow = Link & { readonly counts: LinkCounts };
 
-/** The flows of each namespace: the first segment of a repository's name. */
+/** The flows of each namespace: the first segment of a repository's name. Deleted repositories still count. */
 export type Flows = ReadonlyMap<string, readonly Flow[]>;
 
 export function flowsOf({ links, byRepository }: TrafficSums): Flows {

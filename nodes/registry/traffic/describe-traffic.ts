@@ -93,6 +93,7 @@ export async function describeTraffic(
     isComplete: isViewer && repo === undefined,
     signal,
   };
+  // Without a member's counts, a region that pulls could look unused.
   const advice = unanswered.length === 0 ? await advise(context, sums) : [];
   const bills = billsOf(sums, by, isViewer ? policy.prices : undefined);
   return {

@@ -1,6 +1,9 @@
 /**
  * Adds an image to an OCI layout, safely alongside concurrent pulls. Blobs are content-addressed and need no lock.
  * `index.json` is updated last, under a file lock.
+ *
+ * Each attachment is an entry of `index.json` too, as with `oras cp --recursive`. Other tools may need the image's name
+ * to choose among the entries.
  */
 import { lstat, readdir } from "node:fs/promises";
 import { join } from "node:path";

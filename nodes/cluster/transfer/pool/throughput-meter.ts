@@ -1,4 +1,7 @@
-/** Measures one source's throughput over all its connections, during unthrottled reads. */
+/**
+ * Measures one source's throughput over all its connections, during unthrottled reads. Nodes send no test traffic, so
+ * the rate may be below the link's capacity, and is unknown until a few MiB have crossed it since the start.
+ */
 import { upperMedianOf } from "../../../../shared/collections/median.ts";
 
 /** This many round trips at the start are not measured, because TCP's slow start says nothing about a link. */
