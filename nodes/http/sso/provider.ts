@@ -95,8 +95,17 @@ export class Provider {
     }, secrets);
   }
 
+  /**
+   * The device flow is optional, because the console can confirm a CLI login. Most providers must be set up for it:
+   *
+   * - Auth0, Entra ID and Okta need a native client, and the first two a public one, without `clientSecretFile`. Entra's
+   *   Conditional Access may block the flow.
+   * - Authentik needs a device code flow in the brand, and Dex `/device/callback` among the redirect URIs.
+   * - Google needs a client for limited input devices, which cannot serve the console.
+   * - Keycloak must not require PKCE for the client, because only the console's login uses it.
+   */
   async startDevice(scopeChoice = 0): Promise<openid.DeviceAuthorizationResponse & { readonly scopeChoice: number }> {
-    return await this.#call(async (configuration) => {
+    const start = async (configuration: openid.Configuration) => {
       if (configuration.serverMetadata().device_authorization_endpoint === undefined) {
         throw ssoDeniedError("the provider does not offer the device flow", {
           hint: "upgrade meridian, which then logs in through the console; or get a password on the console's Access page",
@@ -110,7 +119,8 @@ export class Provider {
         this.#logFailure(cause, []);
         return await this.startDevice(scopeChoice + 1);
       }
-    });
+    };
+    return await this.#call(start, [], "the provider refused the optional device flow");
   }
 
   /** Polls once. Source: RFC 8628, section 3.5. */
@@ -180,10 +190,11 @@ export class Provider {
     return choices.filter((scope) => hasGroups || !scope.endsWith("groups"));
   }
 
-  /** `secrets` are redacted from the log, as is the client secret. */
+  /** A refusal is logged as `event`. `secrets` are redacted from the log, as is the client secret. */
   async #call<Result>(
     call: (configuration: openid.Configuration) => Promise<Result>,
     secrets: readonly (string | null)[] = [],
+    event?: string,
   ): Promise<Result> {
     const configuration = await this.#configuration().catch((cause: unknown) => {
       throw (
@@ -192,7 +203,7 @@ export class Provider {
       );
     });
     return await call(configuration).catch((cause: unknown) => {
-      if (errorCodeOf(cause) !== undefined) this.#logFailure(cause, secrets);
+      if (errorCodeOf(cause) !== undefined) this.#logFailure(cause, secrets, event);
       throw (
         findRegistryError(cause) ??
         ssoDeniedError(describeError(cause), isFlowBlocked(cause) ? { kind: FLOW_REFUSAL } : {})
@@ -200,9 +211,9 @@ export class Provider {
     });
   }
 
-  #logFailure(cause: unknown, secrets: readonly (string | null)[]): void {
+  #logFailure(cause: unknown, secrets: readonly (string | null)[], event = "the provider refused a request"): void {
     const reason = reasonOf(cause, [this.#settings.clientSecret, ...secrets]);
-    this.#log("warn", "the provider refused a request", { problem: describeError(cause), reason });
+    this.#log("warn", event, { problem: describeError(cause), reason });
   }
 
   async #configuration(): Promise<openid.Configuration> {

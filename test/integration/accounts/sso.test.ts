@@ -285,6 +285,7 @@ describe("a code for the console", () => {
       provider.answers.set(path, [status, { error, error_description: `it ${why} for ${CLIENT_SECRET}` }]);
       const { url, code, ended } = await startTerminal(eu.registry, environmentOfClient());
       await eventually(async () => eu.logged.join().includes(`it ${why} for …`), 30_000);
+      expect(eu.logged.join()).toContain("the provider refused the optional device flow");
       const name = field(
         await post(us, "terminal/confirm", { ...(await returned()), ...typedFrom(url, code) }),
         "name",
