@@ -3,11 +3,6 @@
 accounts:
   Permissions are checked:
     - integration/accounts/login: from one region works in another
-  A running pull outlasts:
-    - integration/accounts/key-rotation: by skopeo
-    - integration/accounts/key-rotation: by Docker
-    - integration/accounts/key-rotation: by containerd's daemon
-    - integration/accounts/key-rotation: the old key ends at once
   Every node checks passwords:
     - integration/accounts/login: a node that reaches no other
     - simulation/accounts/login-replication: a cut delays tokens only for seconds
@@ -85,13 +80,6 @@ drills:
   The lab's faults:
     - integration/lab/lab: refuses a node that does not exist
     - e2e/readme: the README's commands work # CI runs it without root
-  An expectation:
-    - e2e/drills: an expectation that has examined nothing
-  What retention deleted:
-    - e2e/drill-report: what retention deleted is not lost
-  A drill in the lab pulls an image:
-    - unit/cli/lab/load: pulls ask for every second image
-    - e2e/drills: pulls with no path to any holder are always shown
 edges:
   An edge gets new images:
     - simulation/upstreams/edge-reports: an edge follows a signed release
@@ -179,21 +167,11 @@ pipelines:
 policy:
   A file with a mistake:
     - integration/cli/policy: a mistake gets its line
-  "`plan` and `apply` warn":
-    - integration/cli/policy: with a region down, plan and apply warn
-  A push into a `never` region:
-    - integration/accounts/never-push: in meridian
-    - integration/accounts/never-push: in crane
-    - integration/accounts/never-push: in skopeo
-    - integration/accounts/never-push: in Docker
   A client that:
     - integration/node/client-region: containerd with the list for us is refused at every mirror
     - integration/node/client-region: goes by the connection's address
   A push that has met:
     - simulation/placement/availability: a signed image under a write concern
-  On a healthy link:
-    - simulation/placement/pacing: a layer that needs longer on the link
-    - simulation/placement/paced-upload: is pushed in
   Of two pushes:
     - simulation/region/claims: that all regions push at once has one winner
     - simulation/region/seeds: clients that change node at each request
@@ -202,14 +180,6 @@ policy:
     - simulation/region/majority: is set on only one side of a partition through a region
     - simulation/region/releases: that got 201 is not replaced
     - simulation/region/release-seeds: a release keeps its digest
-  A release that reaches:
-    - simulation/region/releases: that reaches too few regions sets none
-    - e2e/immutable-releases: crane
-  Bandwidth limits:
-    - simulation/blobs/transfers: ends for a blob as soon as a client waits
-  A pull succeeds while:
-    - simulation/blobs/broken-links: a pull goes through a member
-    - simulation/blobs/broken-links: a pull that begins
   A partitioned node:
     - simulation/placement/availability: a partitioned node obeys
     - integration/cli/policy: apply names the node that has not confirmed

@@ -1,7 +1,8 @@
 /**
  * A cluster of real processes on this machine, in one or more regions, with a wide-area network between them that can
  * be cut, slowed and broken. `meridian lab` is built on it, and so are the end-to-end tests: `startLab`, do something,
- * `stop`; afterwards no process, port or file is left.
+ * `stop`; afterwards no process, port or file is left. All nodes share the machine, so other work on it can fail a
+ * drill with time limits.
  */
 import { existsSync, rmSync } from "node:fs";
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
@@ -71,7 +72,10 @@ export type LabNode = {
   readonly pause: () => void;
   readonly resume: () => void;
   readonly isPaused: () => boolean;
-  /** Makes the node find its disk full, also after a restart, until `free` or `destroy`. */
+  /**
+   * Makes the node find its disk full, also after a restart, until `free` or `destroy`. It uses no real space. A node
+   * that is filled just after its first start has no disk reserve yet, and cannot restart before `free`.
+   */
   readonly fill: () => Promise<void>;
   readonly free: () => Promise<void>;
   readonly isDiskFull: () => boolean;

@@ -8,7 +8,7 @@ replication:
     regions: { "*": eager }
     copies: 2 # in a region with several nodes
     writeConcern: { regions: 2, timeout: 20s, onTimeout: fail }
-  # These layers never leave eu. Other regions answer 403.
+  # These layers are stored only in eu. Other regions answer 403.
   - match: "eu-only/**"
     regions: { eu: eager, "*": never }
   # Builds stay where they were pushed until somebody pulls them.

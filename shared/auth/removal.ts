@@ -1,7 +1,8 @@
 /**
  * Makes the removal of an account final. A plain delete is not: a new account of the same name overwrites it, and then
  * competes by timestamp with the old account's writes across a partition. So each removal also writes a separate
- * register, and an account or grant is valid only if its writer had seen every removal of its name.
+ * register, and an account or grant is valid only if its writer had seen every removal of its name. So if
+ * both sides of a partition remove an account and create it again, neither is valid, and it must be created once more.
  */
 
 import { type Static, Type } from "typebox";

@@ -2,6 +2,9 @@
  * Records, ends and erases the logins of single sign-on users (each a `Person`). A login is an entry in the person's
  * replicated document, so any node can check or end it without calling the identity provider. In that document,
  * `after` lists the account removals the writer had seen; the per-user cap evicted logins up to `droppedUpToMs`.
+ *
+ * Each login stores its own expiry, which a later change of `auth.sso` does not move. A node that cannot write, as on a
+ * full disk, starts no login, but accepts the existing ones.
  */
 import {
   confirmationId,
