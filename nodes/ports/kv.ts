@@ -28,7 +28,20 @@ export type Erasure = {
   readonly signal: AbortSignal;
 };
 
+/** A *position* names the state of a store after one commit. It is opaque, and safe in a URL and a header. */
+export type KvHistory = {
+  /** Every later read shows at least the commits up to this position. */
+  readonly position: () => string;
+  /**
+   * Returns the last write to each row since `position`, in key order. Returns `undefined` if the store cannot
+   * tell, or if they have more than `bytesMax`.
+   */
+  readonly writesSince: (position: string, bytesMax: number) => Promise<readonly KvWrite[] | undefined>;
+};
+
 export type Kv = {
+  /** Absent in a store without a journal. */
+  readonly history?: KvHistory | undefined;
   readonly get: (key: Uint8Array) => Promise<Uint8Array | undefined>;
   /** In the order of `keys`. */
   readonly getMany: (keys: readonly Uint8Array[]) => Promise<readonly (Uint8Array | undefined)[]>;

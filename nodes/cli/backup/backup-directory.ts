@@ -6,15 +6,17 @@
  *   blobs/sha256/ab/ab12…     blobs, as in a data directory
  *   .lock/, .lock-holder      the lock of a run, and the random ID of the run that took it last
  */
-import { randomUUID } from "node:crypto";
+import { createHash, randomUUID } from "node:crypto";
 import { closeSync, openSync, readSync } from "node:fs";
 import { open, readdir, readFile, rm, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { setImmediate } from "node:timers/promises";
+import { LRUCache } from "lru-cache";
 import { lock } from "proper-lockfile";
 import { type Static, Type } from "typebox";
 import { Check } from "typebox/schema";
 import { BackupSchema } from "../../../shared/api/backups.ts";
+import { mapAsync } from "../../../shared/collections/map-async.ts";
 import { algorithmOf, type Digest, digestFromHex, digestOf, hexOf, isDigest } from "../../../shared/oci/digest.ts";
 import { relativeBlobPath } from "../../platform/blobs/blob-directories.ts";
 import {
@@ -29,12 +31,15 @@ import type { KvEntry } from "../../ports/kv.ts";
 import { DumpView } from "../../storage/backup/dump-view.ts";
 import { DumpedImages } from "../../storage/backup/dumped-images.ts";
 import { rowsOfDump } from "../../storage/backup/metadata-dump.ts";
+import { patchDump } from "../../storage/backup/patch-dump.ts";
 import { DATA_FORMAT } from "../../storage/repair/upgrades.ts";
 import { hashStream } from "../images/verify-stream.ts";
 import { CliError, EXIT, ignoreErrors } from "../terminal/cli-error.ts";
 
 const READ_BYTES = 1024 * 1024;
 const LOCK_HOLDER = ".lock-holder";
+/** The new snapshot, the previous one, and one that is being compared with them. */
+const OPEN_DUMPS_MAX = 3;
 const DESCRIPTION = /^\d{8}T\d{9}Z\.json$/;
 
 const DigestSchema = Type.Refine(Type.Unsafe<Digest>({ type: "string" }), isDigest);
@@ -70,6 +75,8 @@ export type OpenSnapshot = Snapshot & {
 export class BackupDirectory {
   readonly root: string;
   readonly #snapshots: string;
+  /** The dumps that were verified or written under the lock, by their name and digest. */
+  readonly #opened = new LRUCache<string, DumpedImages>({ max: OPEN_DUMPS_MAX });
   #lockId: string | undefined;
 
   constructor(root: string) {
@@ -138,9 +145,11 @@ export class BackupDirectory {
     const snapshot = await this.describe(name);
     if (snapshot === undefined) throw damagedError(join(this.#snapshots, `${name}.json`), "its description is invalid");
     this.expectReadable(snapshot.source);
-    const fault = await verifyFile(this.#metadataPath(name), snapshot.metadata);
-    if (fault !== undefined) throw damagedError(this.#metadataPath(name), `its metadata ${fault}`);
-    const images = await this.images(name);
+    if (!this.#opened.has(`${name} ${snapshot.metadata}`)) {
+      const fault = await verifyFile(this.#metadataPath(name), snapshot.metadata);
+      if (fault !== undefined) throw damagedError(this.#metadataPath(name), `its metadata ${fault}`);
+    }
+    const images = await this.images(name, snapshot.metadata);
     const files = new Set(snapshot.fetched).union(await images.storedBlobs()).difference(new Set(snapshot.missing));
     return { ...snapshot, name, images, files };
   }
@@ -160,10 +169,26 @@ export class BackupDirectory {
     return rowsOfDump(chunksOf(this.#metadataPath(name)));
   }
 
-  async images(name: string): Promise<DumpedImages> {
-    const path = this.#metadataPath(name);
+  /** `verified` is the digest that the metadata was found to have. Under the lock, the result is then reused. */
+  async images(name: string, verified?: Digest): Promise<DumpedImages> {
+    const [path, key] = [this.#metadataPath(name), `${name} ${verified}`];
+    const opened = this.#opened.get(key);
+    if (opened !== undefined) return opened;
     const view = await DumpView.open(chunksOf(path), async (start, length) => await readPart(path, start, length));
-    return new DumpedImages(view);
+    const images = new DumpedImages(view);
+    if (verified !== undefined && this.#lockId !== undefined) this.#opened.set(key, images);
+    return images;
+  }
+
+  /** Yields the dump of `base` with a patch applied. @throws {CliError} if `base` was damaged since it was opened. */
+  async *patched(base: OpenSnapshot, patch: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void> {
+    const [path, hash] = [this.#metadataPath(base.name), createHash(algorithmOf(base.metadata))];
+    const hashed = mapAsync(chunksOf(path), (chunk) => {
+      hash.update(chunk);
+      return chunk;
+    });
+    yield* patchDump(hashed, patch);
+    if (hash.digest("hex") !== hexOf(base.metadata)) throw damagedError(path, "its metadata does not match its digest");
   }
 
   blobPath(digest: Digest): string {

@@ -8,7 +8,7 @@ import type { DumpedImages } from "../../storage/backup/dumped-images.ts";
 import { DATA_FORMAT } from "../../storage/repair/upgrades.ts";
 import { ContentMismatchError, verifyStream } from "../images/verify-stream.ts";
 import type { ManagementClient } from "../remote/management-client.ts";
-import { CliError, EXIT, hasExitCode } from "../terminal/cli-error.ts";
+import { CliError, EXIT, hasExitCode, ignoreErrors } from "../terminal/cli-error.ts";
 import type { TransferProgress } from "../terminal/progress.ts";
 import { type BackupDirectory, type Snapshot, sizeOf, verifyFile } from "./backup-directory.ts";
 import { forEachBlob, withProgress } from "./blob-copying.ts";
@@ -50,6 +50,7 @@ type WrittenSnapshot = Gaps & {
   /** Earlier snapshots with changes that the node has since lost, e.g. after a disk wipe. */
   readonly forgotten: readonly string[];
 };
+type Download = { readonly response: HttpResponse; readonly dump: AsyncIterable<Uint8Array> };
 export type BackupResult = WrittenSnapshot & Pruned;
 
 export async function takeBackup(run: BackupRun): Promise<BackupResult> {
@@ -120,12 +121,12 @@ async function writeSnapshot(run: BackupRun, source: BackupJson): Promise<Writte
 
 /** Writes the metadata under `name`, and copies the blobs that go with it. */
 async function copyState(run: BackupRun, id: string, name: string) {
-  const { client, directory, heldOnly, signal } = run;
-  const dump = await client.stream(BACKUPS_API.metadata, { params: { id } }, signal);
-  const region = dump.header("meridian-region");
-  const metadata = await directory.writeMetadata(name, dump.body);
+  const { directory, heldOnly } = run;
+  const { response, dump } = (await patchPrevious(run, id)) ?? (await downloadDump(run, id));
+  const region = response.header("meridian-region");
+  const metadata = await directory.writeMetadata(name, dump);
 
-  const images = await directory.images(name);
+  const images = await directory.images(name, metadata);
   const [stored, lost] = [await images.storedBlobs(), await images.lostBlobs()];
   const localGaps = await gapsOf(images, stored, region);
   const elsewhere = absentBlobs(localGaps.incomplete);
@@ -134,6 +135,21 @@ async function copyState(run: BackupRun, id: string, name: string) {
   const files = fetched.union(stored).difference(new Set(missing));
   const gaps = fetched.size + missing.length === 0 ? localGaps : await gapsOf(images, files, region);
   return { region, metadata, images, elsewhere, fetched, missing, files, gaps, ...copied };
+}
+
+/** Returns `undefined` if the previous snapshot is damaged, or the node cannot tell what has changed since. */
+async function patchPrevious({ client, directory, signal }: BackupRun, id: string): Promise<Download | undefined> {
+  const previous = (await directory.names()).at(-1);
+  const base = previous === undefined ? undefined : await directory.openIfIntact(previous);
+  if (base?.source.position === undefined) return undefined;
+  const call = { params: { id }, query: { since: base.source.position } };
+  const response = await ignoreErrors([EXIT.notFound], client.stream(BACKUPS_API.patch, call, signal));
+  return response && { response, dump: directory.patched(base, response.body) };
+}
+
+async function downloadDump({ client, signal }: BackupRun, id: string): Promise<Download> {
+  const response = await client.stream(BACKUPS_API.metadata, { params: { id } }, signal);
+  return { response, dump: response.body };
 }
 
 /** Compares only the previous snapshot and those in its `forgotten` list, because it supersedes all others. */

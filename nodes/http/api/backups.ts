@@ -51,6 +51,16 @@ export const BACKUP_ROUTES: readonly Route[] = [
       return streamReply(HEADERS, () => dump);
     },
   }),
+  rawApiRoute(BACKUPS_API.patch, {
+    access: "manage",
+    summary: "What has changed in this node's metadata since an earlier backup; 404 if the node cannot tell",
+    contentType: OCTET_STREAM,
+    handle: async (call, { operations }) => {
+      operations.residency.expectMayBackUp(call.source);
+      const patch = await operations.backups.patch(pathParam(call, "id"), call.query.since, call.signal);
+      return streamReply(HEADERS, () => patch);
+    },
+  }),
   rawApiRoute(BACKUPS_API.blob, {
     access: "manage",
     summary: "A blob of any repository, or one range of it",

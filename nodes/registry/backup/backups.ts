@@ -4,6 +4,7 @@
  * while a backup runs. A backup is a lease, so a client that dies does not stop garbage collection forever.
  */
 import { BACKUP_LEASE_MS, type BackupJson } from "../../../shared/api/backups.ts";
+import { defined } from "../../../shared/defined.ts";
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -17,6 +18,7 @@ import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Timer, Timers } from "../../ports/timers.ts";
 import { dumpMetadata } from "../../storage/backup/metadata-dump.ts";
+import { patchSince, positionOf } from "../../storage/backup/patch-dump.ts";
 import { wholeSpan } from "../../storage/blobs/blob-reader.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -50,9 +52,10 @@ export class Backups {
   }
 
   async begin(): Promise<BackupJson> {
-    const { blobs, random } = this.#deps;
+    const { blobs, random, kv, metadata } = this.#deps;
     if (this.#leases.size >= BACKUPS_MAX) throw new RegistryError("TOOMANYREQUESTS", { backupsMax: BACKUPS_MAX });
-    return this.#grantLease(Buffer.from(random.bytes(ID_BYTES)).toString("hex"), await blobs.suspendRemoval());
+    const backup = this.#grantLease(Buffer.from(random.bytes(ID_BYTES)).toString("hex"), await blobs.suspendRemoval());
+    return { ...backup, ...defined({ position: positionOf(kv, metadata.self.boot) }) };
   }
 
   renew(id: string): BackupJson {
@@ -76,14 +79,27 @@ export class Backups {
     return await catchUp(this.#deps, signal);
   }
 
-  /** Dumps the metadata, after the initial sync: an earlier dump would restore a node that waits for its cluster. */
   async metadata(id: string, signal: AbortSignal): Promise<AsyncIterable<Uint8Array>> {
+    await this.#prepareDump(id, signal);
+    return dumpMetadata(this.#deps.kv);
+  }
+
+  /** Returns what has changed since the `position` of a backup. @throws {RegistryError} 404 when only a dump can tell. */
+  async patch(id: string, since: string, signal: AbortSignal): Promise<AsyncIterable<Uint8Array>> {
+    await this.#prepareDump(id, signal);
+    const patch = await patchSince(this.#deps.kv, this.#deps.metadata.self.boot, since);
+    if (patch !== undefined) return patch;
+    const message = "the node has restarted or changed too much since that backup; read its whole metadata";
+    throw new RegistryError("UNSUPPORTED", undefined, { status: 404, message });
+  }
+
+  /** Waits for the initial sync: an earlier dump would restore a node that waits for its cluster. */
+  async #prepareDump(id: string, signal: AbortSignal): Promise<void> {
     this.#expectLease(id);
     await this.#deps.newNode.waitBriefly(signal);
     // A pull can finish before its blob is stored and marked as verified, so wait for those writes. A layer that
     // takes longer is left to the next backup.
     await waitAtMost(this.#deps.timers, STORE_WAIT_MS, this.#deps.arrivals.settled(signal));
-    return dumpMetadata(this.#deps.kv);
   }
 
   /** Opens a blob, from another node if needed. @throws {RegistryError} `BLOB_UNKNOWN` when none can provide it. */

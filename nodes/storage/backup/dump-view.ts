@@ -6,7 +6,7 @@
 import { LRUCache } from "lru-cache";
 import { invariant } from "../../../shared/invariant.ts";
 import type { KvEntry } from "../../ports/kv.ts";
-import { decodeBatch, decodeWrites, SEQ_BYTES, sizeOfWrite } from "../kv/journal-record.ts";
+import { decodeWrites, endOfWrite, keyOfWrite, SEQ_BYTES } from "../kv/journal-record.ts";
 import type { Row, RowsOptions, View } from "../rows/view.ts";
 import { verifyChecksum } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
@@ -32,14 +32,14 @@ export class DumpView implements View {
   /** `readAt` reads a part of `dump` again. @throws {MalformedBytesError} when the dump is truncated. */
   static async open(dump: AsyncIterable<Uint8Array>, readAt: ReadAt): Promise<DumpView> {
     const blocks: Block[] = [];
-    for await (const batch of batchesOfDump(dump)) {
-      const { writes } = decodeBatch(batch.bytes);
-      let [start, length] = [batch.start + SEQ_BYTES, 0];
-      for (const write of writes) {
-        length += sizeOfWrite(write);
-        if (length < BLOCK_BYTES && write !== writes.at(-1)) continue;
-        blocks.push({ lastKey: keys.keyOf(write.key), start, length });
-        [start, length] = [start + length, 0];
+    for await (const { start, bytes } of batchesOfDump(dump)) {
+      for (let [from, at] = [SEQ_BYTES, SEQ_BYTES]; at < bytes.length;) {
+        const end = endOfWrite(bytes, at);
+        if (end - from >= BLOCK_BYTES || end === bytes.length) {
+          blocks.push({ lastKey: keys.keyOf(keyOfWrite(bytes, at)), start: start + from, length: end - from });
+          from = end;
+        }
+        at = end;
       }
     }
     return new DumpView(blocks, readAt);
@@ -53,19 +53,44 @@ export class DumpView implements View {
     return row !== undefined && Buffer.compare(row.key, bytes) === 0 ? verifyChecksum(row.key, row.value) : undefined;
   }
 
-  async *rows(span: keys.KeySpan, { reverse, limit }: RowsOptions = {}): AsyncGenerator<Row, void> {
+  async *rows(span: keys.KeySpan, options?: RowsOptions): AsyncGenerator<Row, void> {
+    for await (const group of this.groups(span, options)) yield* group;
+  }
+
+  /** Like `rows`, a block at a time. */
+  async *groups(span: keys.KeySpan, { reverse, limit }: RowsOptions = {}): AsyncGenerator<readonly Row[], void> {
     invariant(reverse !== true, "a dump is read in key order");
-    const [from, to] = [keys.bytesOf(span.from), keys.bytesOf(span.to)];
     let rowsLeft = limit ?? Number.POSITIVE_INFINITY;
-    for (let at = this.#firstBlockFrom(span.from); rowsLeft > 0; at += 1) {
+    for (const block of this.#blocksOf(span)) {
+      const rows = rowsWithin(await this.#read(block), span, rowsLeft);
+      if (rows.length > 0) yield rows;
+      rowsLeft -= rows.length;
+      if (rowsLeft <= 0) return;
+    }
+  }
+
+  /** Yields the rows of `span` whose keys `other` lacks. Skips the blocks that both have, as a patch leaves most. */
+  async *rowsMissingFrom(other: DumpView, span: keys.KeySpan): AsyncGenerator<Row, void> {
+    for (const block of this.#blocksOf(span)) {
+      if (await this.#isAlsoIn(other, block)) continue;
+      for (const row of rowsWithin(await this.#read(block), span)) {
+        if ((await other.get(keys.keyOf(row.key))) === undefined) yield row;
+      }
+    }
+  }
+
+  async #isAlsoIn(other: DumpView, { lastKey, start, length }: Block): Promise<boolean> {
+    const twin = other.#blocks[other.#firstBlockFrom(lastKey)];
+    if (twin?.lastKey !== lastKey || twin.length !== length) return false;
+    return Buffer.compare(await this.#readAt(start, length), await other.#readAt(twin.start, length)) === 0;
+  }
+
+  *#blocksOf({ from, to }: keys.KeySpan): Generator<Block, void> {
+    for (let at = this.#firstBlockFrom(from); ; at += 1) {
       const block = this.#blocks[at];
       if (block === undefined) return;
-      const rows = await this.#read(block);
-      for (const { key, value } of rows.slice(firstRowFrom(rows, from))) {
-        if (rowsLeft === 0 || Buffer.compare(key, to) >= 0) return;
-        rowsLeft -= 1;
-        yield { key, value: verifyChecksum(key, value) };
-      }
+      yield block;
+      if (block.lastKey >= to) return;
     }
   }
 
@@ -80,6 +105,12 @@ export class DumpView implements View {
     this.#cached.set(block, rows, { size: block.length });
     return rows;
   }
+}
+
+function rowsWithin(rows: readonly KvEntry[], span: keys.KeySpan, limit = rows.length): readonly Row[] {
+  const [first, end] = [firstRowFrom(rows, keys.bytesOf(span.from)), firstRowFrom(rows, keys.bytesOf(span.to))];
+  const within = rows.slice(first, Math.min(end, first + limit));
+  return within.map(({ key, value }) => ({ key, value: verifyChecksum(key, value) }));
 }
 
 function firstRowFrom(rows: readonly KvEntry[], from: Uint8Array): number {

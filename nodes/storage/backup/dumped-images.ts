@@ -1,8 +1,7 @@
 /** Queries the images and blobs in a backup's metadata dump. A *part* is a blob or child manifest of an image. */
 import { LRUCache } from "lru-cache";
 import type { Origin } from "../../../shared/cluster/identity.ts";
-import { decodeRegister } from "../../../shared/crdt/change.ts";
-import { isFromUpstream, winnerOf } from "../../../shared/crdt/register.ts";
+import { isFromUpstream } from "../../../shared/crdt/register.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { isForgettable, isForgettableKind } from "../../../shared/floor/floor.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
@@ -14,9 +13,10 @@ import { type ManifestName, RepositoryGraph } from "../images/repository-graph.t
 import { MetadataReader } from "../reader/metadata-reader.ts";
 import { readFloor } from "../registers/floor-rows.ts";
 import { readOrigins } from "../rows/origins.ts";
-import type { View } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
-import { decodeSelf, registerIn } from "../schema/rows.ts";
+import { decodeBlob, decodeSelf, registerIn } from "../schema/rows.ts";
+import type { DumpView } from "./dump-view.ts";
+import { type ScannedView, type UnprovenManifest, unprovenManifests } from "./plain-images.ts";
 
 /** `absent`: linked, but the bytes are not in the backup. `awaited`: a manifest that had not replicated yet. */
 export type MissingPart = Pick<Part, "kind" | "digest"> & { readonly reason: "absent" | "deleted" | "awaited" };
@@ -33,18 +33,22 @@ type ServedCheck = (repo: RepositoryName, blob: Digest) => Promise<boolean>;
 
 const RECENT_BLOBS_MAX = 1_024;
 
-export class DumpedImages {
+export class DumpedImages<Rows extends ScannedView = DumpView> {
   readonly reader: MetadataReader;
+  readonly #view: Rows;
+  /** Each of these takes a scan, and a run asks for it several times. */
+  #storedBlobs: Promise<ReadonlyMap<Digest, number>> | undefined;
+  #unproven: ReturnType<typeof unprovenManifests> | undefined;
 
-  constructor(view: View) {
+  constructor(view: Rows) {
     this.reader = new MetadataReader(view);
+    this.#view = view;
   }
 
   /** Returns the blobs in the node's blob store, with their sizes. Inline ones are in the dump itself. */
   async storedBlobs(): Promise<ReadonlyMap<Digest, number>> {
-    const sizes = new Map<Digest, number>();
-    for await (const { digest, size, isInline } of this.reader.blobs()) if (!isInline) sizes.set(digest, size);
-    return sizes;
+    this.#storedBlobs ??= readStoredBlobs(this.#view);
+    return await this.#storedBlobs;
   }
 
   async lostBlobs(): Promise<ReadonlySet<Digest>> {
@@ -57,7 +61,7 @@ export class DumpedImages {
   async incomplete(files: BlobFiles): Promise<readonly IncompleteImage[]> {
     const images: IncompleteImage[] = [];
     const isServed = this.#servedCheck(files);
-    for await (const { repo, digest, graph } of this.#manifests()) {
+    for await (const { repo, digest, graph } of this.#manifests(files)) {
       const lacks = await this.#missingParts(graph, { repo, digest }, isServed);
       // A *deferred* image was cached from its upstream by a HEAD request only, so no node stores its layers.
       if (lacks.length === 0 || (await isDeferred(this.reader, repo, digest))) continue;
@@ -79,7 +83,7 @@ export class DumpedImages {
   async partlyCached(files: BlobFiles): Promise<readonly DumpedImage[]> {
     const images: DumpedImage[] = [];
     const isServed = this.#servedCheck(files);
-    for await (const { repo, digest, graph, isCached } of this.#manifests()) {
+    for await (const { repo, digest, graph, isCached } of this.#manifests(files)) {
       if (!isCached || (await hasAllListed(graph, digest, (blob) => isServed(repo, blob)))) continue;
       const tags = await this.reader.tagsAt(repo, digest);
       if (tags.length > 0 || !(await isChild(graph, digest))) images.push({ repository: repo, digest, tags });
@@ -101,14 +105,13 @@ export class DumpedImages {
    * Reports whether this dump includes every change of `earlier`, so that anything missing from it was deleted. If the
    * node `hadLostThem` at an earlier backup, a floor that has passed them since does not make them deletes.
    */
-  async includesChangesOf(earlier: DumpedImages, hadLostThem = false): Promise<boolean> {
+  async includesChangesOf(this: DumpedImages, earlier: DumpedImages, hadLostThem = false): Promise<boolean> {
     if (!(await this.#versionVector()).covers(await earlier.#versionVector())) return false;
     // A version vector does not show rows that were lost to damage. Only the floor removes a register.
     const floor = (await readFloor(this.reader.view))?.removable ?? new VersionVector();
     const { wereForgotten } = await readMissingWrites(this.reader.view, earlier.reader.view);
     for (const span of keys.allRegisters()) {
-      for await (const row of earlier.reader.view.rows(span)) {
-        if ((await this.reader.view.get(keys.keyOf(row.key))) !== undefined) continue;
+      for await (const row of earlier.#view.rowsMissingFrom(this.#view, span)) {
         const key = keys.registerOfRow(row.key);
         const register = registerIn(key, row.value);
         if (isForgettable(key, register, floor)) continue;
@@ -161,18 +164,18 @@ export class DumpedImages {
     return lacks;
   }
 
-  /** Yields every manifest that is not deleted, whether or not its bytes have arrived. */
-  async *#manifests(): AsyncGenerator<
-    ManifestName & { readonly graph: RepositoryGraph; readonly isCached: boolean },
-    void
-  > {
-    let current: { readonly repo: RepositoryName; readonly graph: RepositoryGraph } | undefined;
-    for await (const { key, value } of this.reader.view.rows(keys.MANIFESTS.all)) {
-      const register = decodeRegister(value);
-      if (winnerOf(register)?.value.kind !== "manifest") continue;
-      const repo = keys.repositoryPart(key, 0);
-      if (current?.repo !== repo) current = { repo, graph: new RepositoryGraph(this.reader.view, repo) };
-      yield { ...current, digest: keys.digestPart(key, 1), isCached: register.versions.some(isFromUpstream) };
+  /** Yields the manifests that are not deleted and may lack something, whether or not their bytes have arrived. */
+  async *#manifests(
+    files: BlobFiles,
+  ): AsyncGenerator<ManifestName & UnprovenManifest & { readonly graph: RepositoryGraph }, void> {
+    const lacking = new Set((await this.storedBlobs()).keys().filter((digest) => !files.has(digest)));
+    const unproven =
+      lacking.size === 0
+        ? (this.#unproven ??= unprovenManifests(this.#view, lacking))
+        : unprovenManifests(this.#view, lacking);
+    for (const [repo, manifests] of await unproven) {
+      const graph = new RepositoryGraph(this.#view, repo);
+      for (const manifest of manifests) yield { ...manifest, repo, graph };
     }
   }
 
@@ -185,6 +188,17 @@ export class DumpedImages {
       if ((await this.reader.register({ kind: "manifest", ...name })).versions.length === 0) yield name;
     }
   }
+}
+
+async function readStoredBlobs(view: ScannedView): Promise<ReadonlyMap<Digest, number>> {
+  const sizes = new Map<Digest, number>();
+  for await (const rows of view.groups(keys.BLOBS.all)) {
+    for (const { key, value } of rows) {
+      const { size, isInline } = decodeBlob(value);
+      if (!isInline) sizes.set(keys.digestPart(key, 0), size);
+    }
+  }
+  return sizes;
 }
 
 function awaitedPart(digest: Digest): MissingPart {

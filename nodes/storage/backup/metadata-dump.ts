@@ -22,23 +22,35 @@ import * as keys from "../schema/keys.ts";
 import { encodeBlob, encodeNumber, RESTORED } from "../schema/rows.ts";
 
 const LENGTH_BYTES = 4;
+const BATCH_ROWS_MAX = 256;
+export const END_OF_DUMP: Uint8Array = new Uint8Array(LENGTH_BYTES);
 
 /** Streams all rows from one snapshot, so the dump has no partial commit. @throws {DamagedRowError} */
 export async function* dumpMetadata(kv: Pick<Kv, "entries">): AsyncGenerator<Uint8Array, void> {
   for await (const group of kv.entries(keys.ALL)) {
     for (const { key, value } of group) verifyChecksum(key, value);
-    const batch = encodeBatch({ seq: 0, writes: group.map((row) => ({ kind: "put", ...row })) });
-    const length = Buffer.alloc(LENGTH_BYTES);
-    length.writeUInt32BE(batch.length);
-    yield Buffer.concat([length, batch]);
+    yield* framesOf(group.map(({ key, value }) => ({ kind: "put", key, value })));
   }
-  yield Buffer.alloc(LENGTH_BYTES);
+  yield END_OF_DUMP;
+}
+
+/** Encodes writes as batches of a dump. */
+export function* framesOf(writes: readonly KvWrite[]): Generator<Uint8Array, void> {
+  for (let at = 0; at < writes.length; at += BATCH_ROWS_MAX) {
+    yield frameBatch(encodeBatch({ seq: 0, writes: writes.slice(at, at + BATCH_ROWS_MAX) }));
+  }
+}
+
+export function frameBatch(batch: Uint8Array): Uint8Array {
+  const length = Buffer.alloc(LENGTH_BYTES);
+  length.writeUInt32BE(batch.length);
+  return Buffer.concat([length, batch]);
 }
 
 /** Yields each batch with its position. @throws {MalformedBytesError} when the dump is truncated. */
 export async function* batchesOfDump(
   dump: AsyncIterable<Uint8Array>,
-): AsyncGenerator<{ readonly start: number; readonly bytes: Uint8Array }, void> {
+): AsyncGenerator<{ readonly start: number; readonly bytes: Buffer }, void> {
   let pending = Buffer.of();
   let offset = 0;
   for await (const chunk of dump) {

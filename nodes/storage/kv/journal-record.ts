@@ -155,16 +155,32 @@ export function decodeWrites(payload: Uint8Array): readonly KvWrite[] {
   const bytes = bufferOf(payload);
   const writes: KvWrite[] = [];
   for (let at = 0; at < bytes.length;) {
-    if (at + WRITE_HEADER_BYTES > bytes.length) throw new MalformedBytesError("a batch ends within a write");
-    const isPut = bytes.readUInt8(at) === PUT;
-    const keyEnd = at + WRITE_HEADER_BYTES + bytes.readUInt32BE(at + 1);
-    const end = keyEnd + bytes.readUInt32BE(at + 5);
-    if (end > bytes.length) throw new MalformedBytesError("a batch ends within a write");
-    const key = bytes.subarray(at + WRITE_HEADER_BYTES, keyEnd);
-    writes.push(isPut ? { kind: "put", key, value: bytes.subarray(keyEnd, end) } : { kind: "delete", key });
+    const end = endOfWrite(bytes, at);
+    const key = keyOfWrite(bytes, at);
+    const value = bytes.subarray(at + WRITE_HEADER_BYTES + key.length, end);
+    writes.push(bytes.readUInt8(at) === PUT ? { kind: "put", key, value } : { kind: "delete", key });
     at = end;
   }
   return writes;
+}
+
+/** Returns the offset after the write that begins at `at`. @throws {MalformedBytesError} when it is truncated. */
+export function endOfWrite(bytes: Buffer, at: number): number {
+  if (at + WRITE_HEADER_BYTES > bytes.length) throw new MalformedBytesError("a batch ends within a write");
+  const end = at + WRITE_HEADER_BYTES + bytes.readUInt32BE(at + 1) + bytes.readUInt32BE(at + 5);
+  if (end > bytes.length) throw new MalformedBytesError("a batch ends within a write");
+  return end;
+}
+
+export function keyOfWrite(bytes: Buffer, at: number): Buffer {
+  return bytes.subarray(at + WRITE_HEADER_BYTES, at + WRITE_HEADER_BYTES + bytes.readUInt32BE(at + 1));
+}
+
+/** Returns the key of a batch's last write, and decodes no other. @throws {MalformedBytesError} without writes. */
+export function lastKeyOf(batch: Buffer): Buffer {
+  let at = SEQ_BYTES;
+  for (let end = endOfWrite(batch, at); end < batch.length; end = endOfWrite(batch, at)) at = end;
+  return keyOfWrite(batch, at);
 }
 
 export function sizeOfWrite(write: KvWrite): number {

@@ -29,8 +29,10 @@ import {
   encodeBatch,
   encodeRecord,
   encodeStart,
+  type JournalRecord,
   type RecordKind,
 } from "./journal-record.ts";
+import { LastWrites } from "./last-writes.ts";
 
 const NAME = /^(segment|checkpoint)-(\d{16})$/;
 /** Temporary file of a checkpoint in progress. Safe to delete after a crash. */
@@ -56,8 +58,10 @@ function nameOf(kind: JournalFileInfo["kind"], number: number): string {
   return `${kind}-${String(number).padStart(16, "0")}`;
 }
 
-/** Where a journal ends: the number of its last batch, and the hash chain after it. */
-export type JournalEnd = { readonly id: Uint8Array; readonly seq: number; readonly hash: Uint8Array };
+/** The number of a batch, and the hash chain after it. */
+export type JournalPosition = { readonly seq: number; readonly hash: Uint8Array };
+/** The position of a journal's last batch. */
+export type JournalEnd = JournalPosition & { readonly id: Uint8Array };
 
 /** A journal that is open for writing. Calls must not overlap, but batches may be appended during `checkpoint`. */
 export class Journal {
@@ -129,6 +133,37 @@ export class Journal {
   /** Returns the last write to `key`, unless damage may hide it. Scans the whole journal; appends may continue. */
   async lastWriteTo(key: Uint8Array): Promise<KvWrite | undefined> {
     return await this.#retryIfPruned(async () => await this.#lastWriteTo(key));
+  }
+
+  /**
+   * Returns the last writes of the batches after `from` up to `to`. Returns `undefined` if one of them is pruned or
+   * damaged, if the hash chain does not lead from the one to the other, or if the writes exceed `bytesMax`.
+   */
+  async writesBetween(from: JournalPosition, to: JournalPosition, bytesMax: number): Promise<LastWrites | undefined> {
+    return await this.#retryIfPruned(async () => {
+      const writes = new LastWrites();
+      let { seq, hash } = from;
+      const first = this.#segments.findLastIndex(({ number }) => number <= from.seq + 1);
+      for await (const record of this.#batchesIn(seq >= to.seq || first < 0 ? [] : this.#segments.slice(first))) {
+        if (Buffer.compare(record.previous, hash) !== 0) continue;
+        // Copied, because a write that is kept would keep its whole chunk of the file in memory.
+        const batch = decodeBatch(Buffer.from(record.payload));
+        for (const write of batch.writes) writes.add(write);
+        [seq, hash] = [batch.seq, chainHashAfter(record)];
+        if (writes.bytes > bytesMax) return undefined;
+        if (seq >= to.seq) break;
+      }
+      return seq === to.seq && Buffer.compare(hash, to.hash) === 0 ? writes : undefined;
+    });
+  }
+
+  /** Yields the intact batches. */
+  async *#batchesIn(segments: readonly JournalFileInfo[]): AsyncGenerator<JournalRecord, void> {
+    for (const { name } of segments) {
+      for await (const found of readRecords(this.#files.read(name), this.id)) {
+        if (found.kind === "record" && found.record.kind === "batch") yield found.record;
+      }
+    }
   }
 
   /**

@@ -25,7 +25,7 @@ import {
   MANIFEST_BYTES_MAX,
 } from "../../../shared/limits.ts";
 import type { JournalFiles } from "../../ports/journal-files.ts";
-import type { Erasure, Kv, KvEntries, KvEntry, KvRange, KvWrite } from "../../ports/kv.ts";
+import type { Erasure, Kv, KvEntries, KvEntry, KvHistory, KvRange, KvWrite } from "../../ports/kv.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { DiskReserve } from "../../ports/reserve.ts";
 import type { RowStore, RowStoreDirectory, SalvagedRows } from "../../ports/row-store.ts";
@@ -36,7 +36,7 @@ import { addChecksum, DamagedRowError, hasValidChecksum, verifyChecksum } from "
 import { ALL, bytesOf, JOURNAL_MARK, keyOf, SUSPECTED_LOSS } from "../schema/keys.ts";
 import { commitInGroups } from "./commit-in-groups.ts";
 import { CommitSpace } from "./commit-space.ts";
-import { Journal } from "./journal.ts";
+import { Journal, type JournalPosition } from "./journal.ts";
 import { markWrite } from "./journal-mark.ts";
 import { JOURNAL_ID_BYTES } from "./journal-record.ts";
 import { type Recovered, type RecoveryReport, recoverStore } from "./journal-recovery.ts";
@@ -88,8 +88,8 @@ export class JournaledKv implements Kv {
   readonly #searchMutex = new Mutex();
   /** Journal searches by key: those in progress, and a negative cache of those that found nothing. */
   readonly #searches = new LRUCache<string, Search>({ maxSize: SEARCH_CACHE_BYTES });
-  /** Number of the last batch that has been written to the store. */
-  #applied: number;
+  /** The last batch that has been written to the store. */
+  #applied: JournalPosition;
   /** Number of the last batch that is durable in the store, as are all before it. */
   #flushed: number;
   #isFlushDue = false;
@@ -111,7 +111,7 @@ export class JournaledKv implements Kv {
     this.#checkpointBytesMin = deps.checkpointBytesMin ?? JOURNAL_CHECKPOINT_BYTES_MIN;
     this.#outdatedPercent = deps.outdatedPercent ?? JOURNAL_OUTDATED_PERCENT;
     this.#live = new LiveBytes(this.#checkpointBytesMin / SAMPLED_ROWS, end.id);
-    this.#applied = end.seq;
+    this.#applied = end;
     this.#flushed = end.seq;
   }
 
@@ -163,6 +163,15 @@ export class JournaledKv implements Kv {
   };
 
   readonly entries = (range: KvRange): KvEntries => this.#repairEntries(this.#rowsIn(range));
+
+  readonly history: KvHistory = {
+    position: () => `${this.#applied.seq}-${Buffer.from(this.#applied.hash).toString("hex")}`,
+    writesSince: async (since, bytesMax) => {
+      const [seq = "", hash = ""] = since.split("-");
+      const from = { seq: Number(seq), hash: Buffer.from(hash, "hex") };
+      return (await this.#journal.writesBetween(from, this.#applied, bytesMax))?.inKeyOrder();
+    },
+  };
 
   #rowsIn(range: KvRange): KvEntries {
     const includesMark = Buffer.compare(range.from, JOURNAL_MARK) <= 0 && Buffer.compare(JOURNAL_MARK, range.to) < 0;
@@ -252,7 +261,7 @@ export class JournaledKv implements Kv {
       try {
         await this.#space.writeWithRetry("undone", async () => await this.#journal.append(writes));
         await this.#space.writeWithRetry("repeatable", async () => await this.#store.write([...writes, this.#mark()]));
-        this.#applied = this.#journal.seq;
+        this.#applied = this.#journal.end();
         this.#live.note(writes);
         // The journal now has these rows, so failed searches for them are outdated.
         if (this.#searches.size > 0) for (const { key } of writes) this.#searches.delete(keyOf(key));
@@ -344,7 +353,7 @@ export class JournaledKv implements Kv {
       if (this.#isClosed) return;
       this.#isClosed = true;
       try {
-        if (this.#failure === undefined && this.#flushed < this.#applied) {
+        if (this.#failure === undefined && this.#flushed < this.#applied.seq) {
           await this.#flush();
           await this.#store.write([this.#mark()]);
         }
@@ -446,7 +455,7 @@ export class JournaledKv implements Kv {
 
   /** Makes everything that has been written so far durable in the store. */
   async #flush(): Promise<void> {
-    const applied = this.#applied;
+    const applied = this.#applied.seq;
     await this.#store.flush();
     this.#flushed = applied;
   }

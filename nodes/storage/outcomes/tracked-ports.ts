@@ -49,6 +49,7 @@ function trackedKv(kv: Kv, track: Track): Kv {
     commit: (writes) => track(KV_COMMIT, kv.commit(writes)),
     // Not tracked: an erasure may take minutes, and its failure says nothing about reads and commits.
     erase: (erasure) => kv.erase(erasure),
+    history: kv.history,
     onFailed: (listener) => kv.onFailed(listener),
     close: () => kv.close(),
   };

@@ -5,6 +5,7 @@ import { BackupDirectory } from "../../../nodes/cli/backup/backup-directory.ts";
 import { pruneSnapshots } from "../../../nodes/cli/backup/prune-snapshots.ts";
 import { describeImage } from "../../../nodes/cli/backup/snapshot-gaps.ts";
 import { snapshotsWithLostChanges } from "../../../nodes/cli/backup/take-backup.ts";
+import { DumpedImages } from "../../../nodes/storage/backup/dumped-images.ts";
 import { dumpMetadata } from "../../../nodes/storage/backup/metadata-dump.ts";
 import { DATA_FORMAT } from "../../../nodes/storage/repair/upgrades.ts";
 import { StoredView } from "../../../nodes/storage/rows/view.ts";
@@ -12,7 +13,16 @@ import { addChecksum } from "../../../nodes/storage/schema/envelope.ts";
 import * as keys from "../../../nodes/storage/schema/keys.ts";
 import { digestOf, parseDigest } from "../../../shared/oci/digest.ts";
 import { parseTag } from "../../../shared/oci/reference.ts";
-import { imageNamed, LATEST, openMetadata, push, REPO, sync } from "../../support/fixtures/metadata-fixture.ts";
+import {
+  imageNamed,
+  indexOf,
+  LATEST,
+  openMetadata,
+  push,
+  REPO,
+  sync,
+} from "../../support/fixtures/metadata-fixture.ts";
+import { RowCounter } from "../../support/simulated/counting-kv.ts";
 import { built, push as pushTo } from "../../support/simulated/exporting.ts";
 import { SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { scratchPaths } from "./commands.ts";
@@ -64,6 +74,32 @@ test("an image is named when its large manifest has not arrived, or nothing but 
     `${REPO}:latest: manifest ${large.digest} had not reached the node`,
     `${REPO}:early: manifest ${digest} had not reached the node`,
   ]);
+});
+
+test("the check of whole images reads the dump in sequence, and still finds each one that lacks a blob", async () => {
+  const kv = new SimKv();
+  const eu = await openMetadata(kv, "eu");
+  const names = Array.from({ length: 50 }, (_, at) => `image ${at}`);
+  const blobs = names.map((name) => digestOf(Buffer.from(name)));
+  await eu.transact("tester", async (transaction) => {
+    for (const blob of blobs) transaction.storeBlob(blob, 20_000, undefined);
+  });
+  for (const name of names) await push(eu, imageNamed(name), []);
+  await push(eu, indexOf([imageNamed("image 0"), imageNamed("image 1")]));
+  const counter = new RowCounter(kv);
+  const images = new DumpedImages(new StoredView(counter.kv));
+  const lacking = async (from: number) =>
+    (await images.incomplete(new Set(blobs.slice(from)))).map(({ tags, lacks }) => [tags, lacks.length]);
+
+  expect(await lacking(0)).toEqual([]);
+  expect(counter.takeCalls().get("M")).toBe(2);
+  expect(await lacking(1)).toEqual([[[LATEST], 1]]);
+  expect(await lacking(3)).toEqual(
+    expect.arrayContaining([
+      [[LATEST], 2],
+      [[], 1],
+    ]),
+  );
 });
 
 test.each([

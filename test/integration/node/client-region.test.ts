@@ -199,6 +199,7 @@ describe("the management API", () => {
     ["GET", `/repositories/bank/app/delta-content?${DELTA_PAIR}&digest=${BASE.digest}`, 404],
     ["POST", "/backups", 200],
     ["GET", "/backups/unknown/metadata", 409],
+    ["GET", "/backups/unknown/patch?since=1", 409],
     ["GET", `/backups/unknown/blobs/${SECRET.digest}`, 409],
   ] as const;
 
