@@ -202,6 +202,8 @@ export const RPC_MESSAGE_BYTES_MAX = 8 * MIB;
 export const RPC_REQUESTS_BYTES_MAX = 64 * MIB;
 /** Time after which an unused connection of a pool is closed. After packet loss a new one is faster than an old one. */
 export const POOL_IDLE_MS = 5_000;
+/** How long the new connection that then replaces one to a peer waits for a request. */
+export const POOL_WARM_MS = 60_000;
 export const RPC_BLOB_CHUNK_BYTES = 256 * KIB;
 /**
  * Size of the pieces in which a peer is sent manifests that are too large for their op: at 3 KB/s one arrives every 3

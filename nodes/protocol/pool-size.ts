@@ -4,6 +4,9 @@
  * A slow link and a fast one with packet loss look alike to one connection, so only a trial can tell whether more of
  * them help: the pool changes its size, and goes back unless the throughput justifies the change. Doubling would take
  * longer than most pulls, so on a link with a large bandwidth-delay product a trial goes to the maximum at once.
+ *
+ * Small layers end in TCP's slow start, before any trial. So the pool also grows to one connection for each layer that a
+ * client waits for, as a client of the holder itself would open them.
  */
 import { backoffMs } from "../../shared/backoff.ts";
 import { upperMedianOf } from "../../shared/collections/median.ts";
@@ -24,6 +27,8 @@ const STABLE_RATIO = { min: 0.8, max: 1.6 };
 const COLLAPSE_FACTOR = 12;
 /** Thresholds of a "long fat" link: one with a large bandwidth-delay product. */
 const LONG_FAT = { bytesPerMs: 2_000, bytesPerRoundTrip: 256 * 1024 };
+/** What a new connection sends in its first round trip (RFC 6928). */
+const INITIAL_WINDOW_BYTES = 14_600;
 const TRIAL_BACKOFF = { firstMs: 15_000, maxMs: 300_000 };
 
 /** Throughput over about two round trips during which the pool was saturated. */
@@ -67,6 +72,14 @@ export class PoolSize {
   /** The size is kept for the next transfer, whose connections will be in slow start again. */
   onIdle(): void {
     this.#resize(this.#size);
+  }
+
+  /** Grows only as far as the link has been seen to carry the first bursts, or the handshakes would congest it. */
+  onLayersWaiting(layers: number, roundTripMs: number): void {
+    const size = Math.min(layers, this.#max, Math.floor((this.#peakBytesPerMs * roundTripMs) / INITIAL_WINDOW_BYTES));
+    if (size <= this.#size) return;
+    this.#trial = undefined;
+    this.#resize(size);
   }
 
   onSample(sample: PoolSample): void {

@@ -1,9 +1,14 @@
-import { POOL_IDLE_MS } from "../../../shared/limits.ts";
+import { POOL_IDLE_MS, POOL_WARM_MS } from "../../../shared/limits.ts";
 import type { Http2Calls } from "./http2-calls.ts";
 
 type Pooled = { readonly calls: Http2Calls; streams: number; idleTimer: NodeJS.Timeout | undefined };
 
-/** Pool of blob connections to one peer, by index. Connection 0 stays open; the others close when idle. */
+/**
+ * Pool of blob connections to one peer, by index. Connection 0 stays open.
+ *
+ * Any other is replaced once when it has become idle, so that the next pull saves the three round trips of a handshake.
+ * Keeping the old one would save them too, but after packet loss TCP leaves slow start early on it.
+ */
 export class BlobConnections {
   readonly first: Http2Calls;
   readonly #create: () => Http2Calls;
@@ -34,16 +39,27 @@ export class BlobConnections {
       yield* open(this.first);
       return;
     }
-    const create = (): Pooled => ({ calls: this.#create(), streams: 0, idleTimer: undefined });
-    const pooled = this.#pool.getOrInsertComputed(number, create);
+    const pooled = this.#pooled(number);
     clearTimeout(pooled.idleTimer);
     pooled.streams += 1;
     try {
       yield* open(pooled.calls);
     } finally {
       pooled.streams -= 1;
-      if (pooled.streams === 0) pooled.idleTimer = setTimeout(() => this.#closePooled(number), POOL_IDLE_MS).unref();
+      if (pooled.streams === 0) pooled.idleTimer = setTimeout(() => this.#replace(number), POOL_IDLE_MS).unref();
     }
+  }
+
+  #pooled(number: number): Pooled {
+    return this.#pool.getOrInsertComputed(number, () => ({ calls: this.#create(), streams: 0, idleTimer: undefined }));
+  }
+
+  #replace(number: number): void {
+    this.#closePooled(number);
+    if (this.#isClosed) return;
+    const pooled = this.#pooled(number);
+    pooled.calls.preconnect();
+    pooled.idleTimer = setTimeout(() => this.#closePooled(number), POOL_WARM_MS).unref();
   }
 
   #closePooled(number: number): void {

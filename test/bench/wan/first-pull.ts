@@ -17,7 +17,13 @@ export const PULLS = [
 ] as const;
 
 /** The chart leaves this one out. */
-export const SMALL_LAYERS = { cell: "wan-small-layers", layers: 40, layerMiB: 0.25, shape: longLink(150, 0.1), aim: 1 };
+export const SMALL_LAYERS = {
+  cell: "wan-small-layers",
+  layers: 40,
+  layerMiB: 0.25,
+  shape: longLink(150, 0.1),
+  aim: 1.2,
+};
 
 /** Names of the figures that the chart shows. */
 export const WAYS = {
@@ -40,7 +46,7 @@ export async function measureFirstPull({
     const { link, cluster, source } = regions;
     const far = await link.expose(link.source, source.port);
     await warmUp(regions);
-    // The order is fixed: during the other two pulls the node closes its idle connections, so it has no head start.
+    // The order is fixed: during the other two pulls the node replaces its idle connections, which begin in slow start.
     const rounds = await inRounds(async (round) => {
       const image = await pushLazily(regions, sizes);
       const straightMs = await pullWithCurl(link.target, far, image);

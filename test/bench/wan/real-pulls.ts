@@ -9,7 +9,7 @@ import { mkdir, mkdtempDisposable, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
 import { basicAuthorization } from "../../../nodes/platform/registry-client/http/message.ts";
-import { POOL_IDLE_MS } from "../../../shared/limits.ts";
+import { POOL_IDLE_MS, POOL_WARM_MS } from "../../../shared/limits.ts";
 import { eventually } from "../../support/eventually.ts";
 import { requestWith } from "../../support/fixtures/certificates.ts";
 import { addRobot, type Robot } from "../harness/admin.ts";
@@ -24,7 +24,7 @@ import { type RealSample, resultOfRealPulls } from "./real-results.ts";
 import { roundCount, timed } from "./rounds.ts";
 import { inTwoRegions, type TwoRegions } from "./two-regions.ts";
 
-const IDLE_MS = POOL_IDLE_MS + 1_000;
+const IDLE_MS = POOL_IDLE_MS + 1_000 + (process.env["COLD"] === "1" ? POOL_WARM_MS : 0);
 /** Before each pull, the nodes get this long to finish the work of the step before. */
 const REST_MS = 500;
 /** Large enough for the pool to grow, as it has on a node in use. */

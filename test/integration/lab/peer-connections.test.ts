@@ -5,6 +5,7 @@ import { Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
 import { startLab } from "../../../cluster-sim/lab/lab.ts";
+import { POOL_WARM_MS } from "../../../shared/limits.ts";
 import { RegionClient, sha256 } from "../../support/clients/region-client.ts";
 import { eventually } from "../../support/eventually.ts";
 import { applyPolicy, LAZY_POLICY } from "../../support/fixtures/lazy-policy.ts";
@@ -21,8 +22,7 @@ const WITH_LAB = { timeout: 300_000 };
  * Counts the open connections to the proxies, which run in this process, that have carried a part of a layer. A total
  * would not do: when a peer is slow to respond, a node also opens TCP probes, and a second link beside the first.
  */
-function watchCarriers(): () => number {
-  const open = new Set<Socket>();
+function watchCarriers(open: Set<Socket>): () => number {
   const onAccepted = (message: unknown): void => {
     const socket = message instanceof Object && "socket" in message ? message.socket : undefined;
     if (socket instanceof Socket) open.add(socket.once("close", () => open.delete(socket)));
@@ -34,12 +34,9 @@ function watchCarriers(): () => number {
 }
 
 /** Pulls at `asked` what only eu-1 has, 300 ms away. Counts the connections for blobs. */
-async function pullFromPeer(
-  regions: readonly string[],
-  asked: string,
-  bytes: number,
-): Promise<{ readonly peak: number; readonly carriers: () => number }> {
-  const carriers = watchCarriers();
+async function pullFromPeer(regions: readonly string[], asked: string, bytes: number) {
+  const open = new Set<Socket>();
+  const carriers = watchCarriers(open);
   const lab = await startLab({
     regions,
     latencies: { "eu-ap": 300, "eu-eu": 300 },
@@ -56,19 +53,23 @@ async function pullFromPeer(
   const pulling = near.pullBlob("app", sha256(layer));
   while ((await Promise.race([pulling, sleep(SAMPLE_MS)])) === undefined) peak = Math.max(peak, carriers());
   expect((await pulling).isIntact).toBe(true);
-  return { peak, carriers };
+  return { peak, carriers, open };
 }
 
 test(
-  "a large layer from a far peer takes several connections, at most peers.maxConnections, which close when idle",
+  "a large layer from a far peer takes several connections, at most peers.maxConnections, which are replaced once when idle",
   WITH_LAB,
   async () => {
-    const { peak, carriers } = await pullFromPeer(["eu", "ap"], "ap-1", 96 * MIB);
+    const { peak, carriers, open } = await pullFromPeer(["eu", "ap"], "ap-1", 96 * MIB);
+    const earlier = new Set(open);
+    const replacements = (): number => open.difference(earlier).size;
 
     expect(peak).toBeGreaterThan(2);
     expect(peak).toBeLessThanOrEqual(MAX_CONNECTIONS);
     // The first connection stays open, unless the node replaces the whole link because the peer is slow to respond.
     await expect.poll(carriers).toBeLessThanOrEqual(1);
+    await expect.poll(replacements).toBeGreaterThanOrEqual(peak - 1);
+    await expect.poll(() => open.size, { timeout: 2 * POOL_WARM_MS }).toBeLessThanOrEqual(earlier.size - (peak - 1));
   },
 );
 

@@ -7,6 +7,7 @@ import { World } from "../../../cluster-sim/world.ts";
 import { unlessAborted } from "../../../nodes/cluster/runtime/deadline.ts";
 import { ConnectionPool } from "../../../nodes/cluster/transfer/pool/connection-pool.ts";
 import { PieceReader, type PieceReadOptions, WINDOW_BYTES } from "../../../nodes/cluster/transfer/pool/piece-reader.ts";
+import { POOL_IDLE_MS } from "../../../shared/limits.ts";
 import { sampleSeeds } from "../../support/runner/effort.ts";
 import { bytesOf } from "../../support/simulated/pulling-node.ts";
 
@@ -107,6 +108,35 @@ describe("the pool", () => {
 
     expect(pool.usable()).toHaveLength(2);
     expect(((pool.meter.typicalBytesPerMs ?? 0) * 1000) / bytesPerSecond).toBeCloseTo(1, 1);
+  });
+
+  test.each([
+    ["a connection for each layer that a client waits for", 8 * MIB, false, 10],
+    ["only as many connections as a thin link can start", MIB, false, 7],
+    ["no more connections for background copies", 8 * MIB, true, 2],
+  ])("takes %s", async (_, bytesPerSecond, isBackground, connections) => {
+    const { world, pool, read } = link({ bytesPerSecond });
+    await world.run(read(10 * bytesPerSecond));
+    expect(pool.usable()).toHaveLength(2);
+
+    const reading = Promise.all(Array.from({ length: 10 }, async () => await read(MIB / 4, isBackground)));
+
+    expect(pool.usable()).toHaveLength(connections);
+    await world.run(reading);
+  });
+
+  test("gives a small layer a connection of its own only if that needs no handshake", async () => {
+    const { world, pool, begin, read } = link();
+    begin(1_000);
+    expect(pool.leastLoaded().number).toBe(0);
+
+    await world.run(read(4 * MIB));
+    begin(1_000);
+    expect(pool.leastLoaded().number).toBe(1);
+
+    await world.runFor(POOL_IDLE_MS + 1_000);
+    begin(1_000);
+    expect(pool.leastLoaded().number).toBe(0);
   });
 
   test("does without the connections that the source refuses", async () => {

@@ -4,7 +4,7 @@
  * One TCP connection cannot fill a long link. Linux's default buffers hold it to 13 MiB/s at a round trip of 200 ms, and
  * packet loss to far less. Both limits are per connection, so a pool lifts them without any tuning of the host.
  */
-import { POOL_CONNECTIONS_DEFAULT } from "../../../../shared/limits.ts";
+import { POOL_CONNECTIONS_DEFAULT, POOL_IDLE_MS } from "../../../../shared/limits.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { PooledRead } from "../../../ports/peers.ts";
 import { BLOB_FETCH_STALL_MS } from "../../../protocol/blob-fetch.ts";
@@ -32,6 +32,8 @@ export type PoolOptions = {
   readonly timeoutMsMin?: () => number;
   /** Whether the error is specific to one connection, so that another may succeed. */
   readonly isConnectionError: (cause: unknown) => boolean;
+  /** How long the transport keeps an unused connection open. */
+  readonly idleMs?: number;
   readonly maxConnections?: number | undefined;
 };
 
@@ -39,6 +41,7 @@ export type PoolOptions = {
 export type PoolUser = {
   /** Whether it counts in the rate estimate. False if a bandwidth limit, upload or other transfer throttles it. */
   readonly isMeasured: boolean;
+  readonly isBackground: boolean;
   /** Whether it would benefit from another connection at the given pool throughput. */
   readonly wantsMoreThan: (bytesPerSecond: number) => boolean;
 };
@@ -91,6 +94,11 @@ export class ConnectionPool {
     return this.#clock.monotonicMs() < this.#receivingUntilMs;
   }
 
+  /** Whether a connection besides the first can take a request without a handshake. */
+  get isWarm(): boolean {
+    return this.usable().some((connection) => connection !== this.#first && this.#isOpen(connection));
+  }
+
   get timeoutMsMin(): number {
     return this.#options.timeoutMsMin?.() ?? 0;
   }
@@ -104,7 +112,7 @@ export class ConnectionPool {
   /** Returns a connection for a request that cannot wait for spare capacity. */
   leastLoaded(): PooledConnection {
     const loadOf = (connection: PooledConnection): number =>
-      Math.floor(connection.pendingBytes(true) / PENDING_BYTES_MIN);
+      connection.pendingBytes(true) + (this.#isOpen(connection) ? 0 : PENDING_BYTES_MIN);
     return this.usable().reduce((best, other) => (loadOf(other) < loadOf(best) ? other : best));
   }
 
@@ -114,6 +122,7 @@ export class ConnectionPool {
     this.#roundTripMs = Math.min(knownMs, this.#options.roundTripMs());
     if (this.#users.size === 0) this.lastReceivedAtMs = this.#clock.monotonicMs();
     this.#users.add(user);
+    this.#growForClients();
     return { [Symbol.dispose]: () => this.#leave(user) };
   }
 
@@ -123,6 +132,7 @@ export class ConnectionPool {
       get isMeasured() {
         return isLimited !== true && (storedBytes?.() ?? 0) >= MEASURED_BYTES_MIN;
       },
+      isBackground,
       wantsMoreThan: () => this.#users.size > this.#size.current,
     });
     for (let hasBegun = false; ;) {
@@ -174,6 +184,10 @@ export class ConnectionPool {
     return this.#healthyConnections().length > 0;
   }
 
+  #isOpen(connection: PooledConnection): boolean {
+    return connection.isOpen(this.#clock.monotonicMs(), this.#options.idleMs ?? POOL_IDLE_MS);
+  }
+
   #healthyConnections(): readonly PooledConnection[] {
     const nowMs = this.#clock.monotonicMs();
     const size = this.#roundTripMs >= PARALLEL_RTT_MS_MIN ? this.#size.current : 1;
@@ -200,9 +214,15 @@ export class ConnectionPool {
       if (this.#users.values().some(({ wantsMoreThan }) => wantsMoreThan((1000 * sample.totalBytes) / durationMs))) {
         const bytesPerMs = sample.bytes.map((received) => received / durationMs);
         this.#size.onSample({ nowMs, roundTripMs: this.#roundTripMs, bytesPerMs });
+        this.#growForClients();
       }
     }
     this.#sample = { sinceMs: nowMs, bytes: this.#connections.map(() => 0), totalBytes: 0 };
+  }
+
+  #growForClients(): void {
+    const layers = [...this.#users].filter(({ isBackground }) => !isBackground).length;
+    this.#size.onLayersWaiting(layers, this.#roundTripMs);
   }
 
   #isMeasured(): boolean {

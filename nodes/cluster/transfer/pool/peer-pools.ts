@@ -1,5 +1,6 @@
 import type { NodeId, NodeIdentity, Region } from "../../../../shared/cluster/identity.ts";
 import { PeerError } from "../../../../shared/cluster/peer-error.ts";
+import { POOL_WARM_MS } from "../../../../shared/limits.ts";
 import type { PolicyView } from "../../../../shared/policy/policy.ts";
 import { bandwidthLimitAt } from "../../../../shared/policy/sections/bandwidth.ts";
 import type { Ports } from "../../../ports/ports.ts";
@@ -35,6 +36,7 @@ export class PeerPools {
       const pool = new ConnectionPool(this.#deps, {
         maxConnections,
         roundTripMs,
+        idleMs: POOL_WARM_MS,
         timeoutMsMin: () => directory.peer((peer.relay ?? peer).nodeInfo.node)?.timeoutMsMin ?? 0,
         isConnectionError: (cause) => cause instanceof PeerError && cause.kind === "unreachable",
       });

@@ -134,6 +134,9 @@ export class PieceReader {
       get isMeasured() {
         return window.end - start >= SPLIT_BYTES_MIN && limitOf(read) === undefined && !isClientPaced;
       },
+      get isBackground() {
+        return read.isBackground;
+      },
       wantsMoreThan: (bytesPerSecond) => {
         const limit = limitOf(read);
         return window.unrequestedBytes > 0 && (limit === undefined || bytesPerSecond < AT_LIMIT_FRACTION * limit);
@@ -219,8 +222,8 @@ export class PieceReader {
     for (const connection of this.pool.usable()) {
       const recentBytes = Math.round(connection.recentBytes(nowMs, this.pool.latencyMs));
       const pieceBytes = Math.min(Math.max(recentBytes, PIECE_BYTES.min), PIECE_BYTES.max);
-      // The first connection is open already. Any other may turn out slow, and gets more only as it delivers.
-      const pendingBytesMin = connection.number === 0 ? PENDING_BYTES_MIN : PIECE_BYTES.min;
+      // A connection may turn out slow, and gets more only as it delivers, unless the others have yet to be opened.
+      const pendingBytesMin = connection.number === 0 && !this.pool.isWarm ? PENDING_BYTES_MIN : PIECE_BYTES.min;
       while (connection.pendingBytes(isBackground) < Math.max(pendingBytesMin, PENDING_PERIODS * recentBytes)) {
         if (this.#isAtLimit(first)) return this.#keepAlive(reads, PIECE_BYTES.min);
         const [read] = parallel

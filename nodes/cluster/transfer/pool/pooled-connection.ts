@@ -29,6 +29,11 @@ export class PooledConnection {
     return this.#loads.size === 0;
   }
 
+  /** Whether a request needs no handshake of its own. The first connection is never closed. */
+  isOpen(nowMs: number, idleMs: number): boolean {
+    return this.number === 0 || !this.isIdle || (this.#failures === 0 && nowMs - this.answeredSentAtMs < idleMs);
+  }
+
   /** Bytes that a new request would share the connection with. The sender prefers clients to background copies. */
   pendingBytes(isBackground: boolean): number {
     let bytes = 0;
