@@ -61,6 +61,7 @@ import {
   startTokenPair,
 } from "./harness/secure-contestants.ts";
 import { positive } from "./harness/variables.ts";
+import { measureInterfaces } from "./interfaces/interfaces.ts";
 import { judgeLimitedRobot, judgeUnlimitedRobot } from "./limits.ts";
 import { judgePlacement } from "./placement.ts";
 import { judgePlan } from "./plan.ts";
@@ -152,6 +153,7 @@ const SOLO_CELLS = {
   vulnerabilities: measureVulnerabilities,
   "traffic-report": judgeTrafficReport,
   "console-pages": measureConsole,
+  interfaces: measureInterfaces,
 };
 
 async function main(): Promise<void> {

@@ -21,7 +21,7 @@ export async function judgeTrafficReport(): Promise<readonly Judgement[]> {
   return await withServerPool(async (pool) => {
     const data = join(pool.folder, "data");
     await fillWithImages(data, REPOSITORIES, { repositories: REPOSITORIES });
-    await fillWithTraffic(data);
+    await fillWithTraffic(data, REPOSITORIES);
     const us = await pool.startNode("us-1", [], { cluster: "lab", region: "us", data });
     const eu = await pool.startNode("eu-1", [us.peer], { cluster: "lab", region: "eu" });
     const read = async (path: string): Promise<string> =>
@@ -42,13 +42,14 @@ export async function judgeTrafficReport(): Promise<readonly Judgement[]> {
   });
 }
 
-async function fillWithTraffic(data: string): Promise<void> {
+/** Records a pull of each of the first `repositories` on each day that the report can show. */
+export async function fillWithTraffic(data: string, repositories: number): Promise<void> {
   const { kv, close } = await openDataDirectory(data, new Recorded());
   const counts = { ...zeroCounts(), pulls: 1, servedBytes: 1e9, localBytes: 1e9, inAdvanceBytes: 1e8 };
   const row = encodeDays(
     Array.from({ length: TRAFFIC_DAYS_MAX }, (_, ago) => [dayOf(Date.now()) - ago, counts] as const),
   );
-  const writes = Array.from({ length: REPOSITORIES }, (_, index) => {
+  const writes = Array.from({ length: repositories }, (_, index) => {
     const key = keys.bytesOf(keys.TRAFFIC.row(parseRepositoryName(`bench/app${index}`)));
     return { kind: "put", key, value: addChecksum(key, row) } as const;
   });

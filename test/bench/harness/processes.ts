@@ -4,6 +4,8 @@ import { setTimeout } from "node:timers/promises";
 
 /** Value of `getconf CLK_TCK` on every Linux. */
 const TICKS_PER_SECOND = 100;
+/** Where the user time is among the fields after the name. The system time follows it. */
+const [OWN_FIELD, CHILDREN_FIELD] = [11, 13];
 const LISTENING = "0A";
 
 /** User and system time of all threads, in seconds. */
@@ -11,15 +13,28 @@ export async function cpuSeconds(pid: number): Promise<number> {
   return await secondsIn(`/proc/${pid}/stat`);
 }
 
+/** Like `cpuSeconds`, but exact instead of in ticks, and without the threads that have ended. */
+export async function exactCpuMs(pid: number): Promise<number> {
+  const read = async (thread: string): Promise<number> =>
+    Number.parseInt(await readFile(`/proc/${pid}/task/${thread}/schedstat`, "utf8").catch(() => "0"), 10);
+  const nanoseconds = await Promise.all((await readdir(`/proc/${pid}/task`)).map(read));
+  return nanoseconds.reduce((sum, one) => sum + one, 0) / 1e6;
+}
+
+/** User and system time of this process's children that have ended, in seconds. */
+export async function childrenSeconds(): Promise<number> {
+  return await secondsIn("/proc/self/stat", CHILDREN_FIELD);
+}
+
 export async function mainThreadSeconds(pid: number): Promise<number> {
   return await secondsIn(`/proc/${pid}/task/${pid}/stat`);
 }
 
-async function secondsIn(statFile: string): Promise<number> {
+async function secondsIn(statFile: string, userField = OWN_FIELD): Promise<number> {
   const stat = await readFile(statFile, "utf8");
   // The name of the program is in brackets, and may contain anything.
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-  return (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND;
+  return (Number(fields[userField]) + Number(fields[userField + 1])) / TICKS_PER_SECOND;
 }
 
 export async function residentMiB(pid: number, field: "VmRSS" | "VmHWM" | "RssAnon" = "VmRSS"): Promise<number> {

@@ -18,7 +18,7 @@ export const QUOTA = 'quotas: [{ match: "**", size: 1TiB }]\n';
 export const POLICY = `retention: [{ match: "**", keepLast: 200000 }]\n${QUOTA}`;
 const AGE_MS = 2 * 3_600_000;
 /** Retention, the check of the tables and an overdue collection begin within this time of a start. */
-const FIRST_PASSES_MS = 32_000;
+export const FIRST_PASSES_MS = 32_000;
 
 export function repositoriesOf(images: number): number {
   return Math.max(REPOSITORIES, Math.floor(images / 100));
