@@ -90,20 +90,27 @@ export class BlobQueries extends ImageQueries {
 
   /** Reports whether `repo` has the blob: uploaded or mounted here, or referenced by a manifest, and not deleted since. */
   async linksBlob(repo: RepositoryName, digest: Digest): Promise<boolean> {
+    return (await this.#firstLink(repo, digest)) !== undefined;
+  }
+
+  /** Returns a manifest through which `repo` has the blob, or the blob's own digest if it was linked explicitly. */
+  async #firstLink(repo: RepositoryName, digest: Digest): Promise<Digest | undefined> {
     const mark = winnerOf(await this.register({ kind: "blob", repo, digest }));
-    if (mark?.value.kind === "removed") return await this.#isReferencedAfter(mark, repo, digest);
-    if ((await this.view.get(keys.BLOB_LINKS.row(repo, digest))) !== undefined) return true;
-    for await (const _ of this.view.rows(keys.REFERENCES.under(digest, repo), { limit: 1 })) return true;
-    return false;
+    if (mark?.value.kind === "removed" && !(await this.#isReferencedAfter(mark, repo, digest))) return undefined;
+    if ((await this.view.get(keys.BLOB_LINKS.row(repo, digest))) !== undefined) return digest;
+    for await (const { key } of this.view.rows(keys.REFERENCES.under(digest, repo), { limit: 1 })) {
+      return keys.digestPart(key, 2);
+    }
+    return undefined;
   }
 
   /** Like `linksBlob`, but also decides whether the repository's readers may get the bytes that the cluster holds. */
   async accessTo(repo: RepositoryName, digest: Digest): Promise<BlobAccess> {
-    if (!(await this.linksBlob(repo, digest))) return "none";
-    if ((await this.view.get(keys.BLOB_LINKS.row(repo, digest))) !== undefined) return "granted";
+    const first = await this.#firstLink(repo, digest);
+    if (first === undefined) return "none";
     // Cheapest first: one reference decides for a pushed repository, and the verification record for most caches.
     const isGranted =
-      (await this.#isGrantedByReference(repo, digest, { limit: 1 })) ||
+      (await this.#isGrantedBy(first, repo, digest)) ||
       (await this.isVerified(repo, digest)) ||
       (await this.#isGrantedByReference(repo, digest));
     return isGranted ? "granted" : "unverified";
@@ -142,12 +149,15 @@ export class BlobQueries extends ImageQueries {
     }
   }
 
-  async #isGrantedByReference(repo: RepositoryName, digest: Digest, options?: RowsOptions): Promise<boolean> {
-    for await (const { key } of this.view.rows(keys.REFERENCES.under(digest, repo), options)) {
-      const owner = keys.digestPart(key, 2);
-      if (owner === digest || grantsBlobs(await this.register({ kind: "manifest", repo, digest: owner }))) return true;
+  async #isGrantedByReference(repo: RepositoryName, digest: Digest): Promise<boolean> {
+    for await (const { key } of this.view.rows(keys.REFERENCES.under(digest, repo))) {
+      if (await this.#isGrantedBy(keys.digestPart(key, 2), repo, digest)) return true;
     }
     return false;
+  }
+
+  async #isGrantedBy(owner: Digest, repo: RepositoryName, digest: Digest): Promise<boolean> {
+    return owner === digest || grantsBlobs(await this.register({ kind: "manifest", repo, digest: owner }));
   }
 
   async referencesBlob(repo: RepositoryName, digest: Digest): Promise<boolean> {
