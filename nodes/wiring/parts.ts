@@ -369,6 +369,7 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     fetchBlob,
     traffic,
     feed,
+    newNode: lower.newNode,
     confirmedTags: lower.region.confirmedTags,
   });
   const demand = new DemandRecords({ ...core, placement });
@@ -485,7 +486,7 @@ async function openRegistry(lower: ReturnType<typeof withDeltas>) {
     clusterView,
     gc,
     earlyCopy: createEarlyCopy({ ...core, ...transfers, quotas, placement, outcomes, streamThreshold, pacedBytesMin }),
-    copies: new Copies({ ...core, ...censusSources, repairDelay: placement.repairDelay, self: metadata.self }),
+    copies: new Copies({ ...core, ...censusSources, newNode, repairDelay: placement.repairDelay, self: metadata.self }),
     upstreamCache,
     edgeSpace: isEdgeOnDisk ? new EdgeSpace({ ...cacheDeps, arrivals, follow, gc, pulls, watchDisk }) : undefined,
     hubUpstreams,

@@ -16,6 +16,7 @@ import type { Subscription } from "../images/subscription.ts";
 import { Inventory, type InventoryDeps } from "../placement/inventory.ts";
 import type { PlacementMap } from "../placement/placement-map.ts";
 import type { RepairDelay } from "../placement/repair-delay.ts";
+import type { NewNode } from "../replication/new-node.ts";
 import type { Workers } from "../runtime/worker.ts";
 import { type FindReadersDeps, findReaders } from "../transfer/find-readers.ts";
 import { ABSENCE_MS_MAX, CensusBaseline, type Reports } from "./baseline.ts";
@@ -34,6 +35,7 @@ export type CountDeps = InventoryDeps &
     readonly map: PlacementMap;
     readonly repairDelay: RepairDelay;
     readonly reports: (signal: AbortSignal) => Promise<Reports>;
+    readonly newNode: Pick<NewNode, "isJoining">;
     readonly feed: ImageFeed;
     readonly workers: Workers;
     readonly clock: Clock;
@@ -73,6 +75,7 @@ export class CountImages {
       handle: async (page) => await this.#handle(page),
       sweepsDaily: true,
       needsEveryImage: true,
+      keepsRootsPending: true,
       batchMs: 0,
     });
   }
@@ -81,14 +84,18 @@ export class CountImages {
     this.#isInvalidated = true;
   }
 
-  /** Yields between pages, and may be abandoned there. Returns `undefined` while a member restarts or lists its files. */
+  /**
+   * Yields between pages, and may be abandoned there. Returns `undefined` while a member restarts or lists its files, or
+   * this node joins.
+   */
   async *run(isRequested: boolean): AsyncGenerator<void, CensusResult | undefined> {
-    const { metadata, membership, map, clock, workers } = this.#deps;
+    const { metadata, membership, map, newNode, clock, workers } = this.#deps;
     const countedAtMs = clock.wallMs();
-    if (metadata.counts().repositories === 0) {
+    const isEmpty = metadata.counts().repositories === 0;
+    if (isEmpty || (newNode.isJoining && !isRequested)) {
       this.#fingerprint = "off";
       yield* this.#drain();
-      return { tally: new CensusTally(), unreachable: [], paused: [], countedAtMs };
+      return isEmpty ? { tally: new CensusTally(), unreachable: [], paused: [], countedAtMs } : undefined;
     }
 
     const polledMs = clock.monotonicMs();

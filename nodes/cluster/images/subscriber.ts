@@ -39,6 +39,8 @@ export type Subscriber = {
   readonly sweepsDaily?: boolean;
   /** Makes `images` fail at a damaged row. Otherwise that manifest is left out, and stays pending. */
   readonly needsEveryImage?: boolean;
+  /** Says that the pending manifests were images' roots. One that still is gets loaded without a search for its parents. */
+  readonly keepsRootsPending?: boolean;
   /** Reports the age of the oldest unread change as this subscriber's event delay. */
   readonly recordsEvents?: boolean;
   readonly startDelayMs?: number;

@@ -6,7 +6,7 @@ import type { Ports } from "../../ports/ports.ts";
 import type { ChangeLog } from "../../storage/feed/change-log.ts";
 import type { Cursor, RowsFlush, SweepProgress } from "../../storage/feed/checkpoint.ts";
 import type { PendingSet } from "../../storage/feed/pending-set.ts";
-import { distinct, type Images } from "../../storage/images/images.ts";
+import { distinct, type Images, type Relation } from "../../storage/images/images.ts";
 import { PAGE_MANIFESTS } from "../../storage/images/manifest-names.ts";
 import type { ManifestName } from "../../storage/images/repository-graph.ts";
 import { DamagedRowError } from "../../storage/schema/envelope.ts";
@@ -244,7 +244,7 @@ export class Subscription implements Worker {
   async #load({ source, names }: Pick<FeedPage, "source" | "names">, position: number): ReturnType<FeedPage["images"]> {
     const { loader, telemetry } = this.#deps;
     try {
-      return await loader.load(names, source === "sweep" ? "root" : "affected", position);
+      return await loader.load(names, this.#relationFor(source), position);
     } catch (cause) {
       if (!(cause instanceof DamagedRowError) || this.#subscriber.needsEveryImage === true) throw cause;
       if (names.length > 1) {
@@ -262,6 +262,11 @@ export class Subscription implements Worker {
       this.#addedDuringPage?.push(...names);
       return [];
     }
+  }
+
+  #relationFor(source: FeedPage["source"]): Relation {
+    if (source === "sweep") return "root";
+    return source === "pending" && this.#subscriber.keepsRootsPending === true ? "root-or-affected" : "affected";
   }
 
   #cursorAtHead(): Cursor {

@@ -32,7 +32,7 @@ import { type NeedingRepository, needingRepository } from "./needing-repository.
 import type { Outages } from "./outages.ts";
 import { PausedCopies } from "./paused-copies.ts";
 import { PlacementMap } from "./placement-map.ts";
-import { Reconciler } from "./reconciler.ts";
+import { Reconciler, type ReconcilerDeps } from "./reconciler.ts";
 import { fillRegion } from "./region-fill.ts";
 import { RepairDelay, type RepairDelayDeps } from "./repair-delay.ts";
 import { queueRepairs } from "./repair-jobs.ts";
@@ -86,6 +86,7 @@ export class Placement {
   constructor(
     deps: PlacementDeps &
       Pick<WriteConcernDeps, "confirmedTags"> &
+      Pick<ReconcilerDeps, "newNode"> &
       Pick<RepairDelayDeps, "outages" | "recentWriteMs"> & { readonly traffic: TrafficCounter },
   ) {
     const { self } = deps.metadata;

@@ -23,6 +23,7 @@ import type { FeedPage, Subscriber } from "../images/subscriber.ts";
 import type { Subscription } from "../images/subscription.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
+import type { NewNode } from "../replication/new-node.ts";
 import type { Workers } from "../runtime/worker.ts";
 import type { Arrivals } from "../transfer/arrivals.ts";
 import type { FetchBlob, PrefetchHints } from "../transfer/fetch-blob.ts";
@@ -56,6 +57,7 @@ export type ReconcilerDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
   readonly membership: Pick<Membership, "onChanged" | "members">;
   readonly directory: Pick<PeerDirectory, "onChanged" | "reachable">;
   readonly bucketNeighbours: Pick<BucketNeighbours, "isShared" | "onChanged">;
+  readonly newNode: Pick<NewNode, "isJoining" | "onJoiningChanged">;
   readonly queue: CopyQueue;
   readonly cheaperHolders: CheaperHolders;
   readonly pausedCopies: PausedCopies;
@@ -84,6 +86,7 @@ export class Reconciler {
       hasCapacity: () => queue.longestBacklog + deps.cheaperHolders.size < BACKLOG_MAX,
       revisitMs,
       sweepsDaily: true,
+      keepsRootsPending: true,
       batchMs: BATCH_MS,
     });
     // A separate subscription: a base layer belongs to very many images, and new pushes must not wait for that search.
@@ -103,6 +106,7 @@ export class Reconciler {
       directory.onChanged(wake);
       deps.bucketNeighbours.onChanged(wake);
       deps.outages.onChanged(wake);
+      deps.newNode.onJoiningChanged(wake);
     }
     queue.onAttempted((isDone) => {
       if (isDone) this.#subscription.revisit(queue.size === 0 ? RECHECK_DELAY_MS : COPY_RETRY.maxMs);
@@ -116,7 +120,8 @@ export class Reconciler {
   }
 
   #fingerprint(): ReturnType<Subscriber["fingerprint"]> {
-    const { map, directory, membership, policy, bucketNeighbours, repairDelay } = this.#deps;
+    const { map, directory, membership, policy, bucketNeighbours, repairDelay, newNode } = this.#deps;
+    if (newNode.isJoining) return "off";
     const { global, rules } = map.fingerprint;
     const fingerprint = { global: `${global}${repairDelay.version}`, rules };
     // Even a single node has to fetch the layers of the images that it caches.

@@ -3,7 +3,8 @@
  * image, the first on the ring that can be reached, and marks the image in the same batch to avoid duplicates. Other
  * nodes of the region notify it with an empty `hold` call.
  *
- * A sweep checks only recent pushes: an upgrade must not announce every old image.
+ * A sweep checks only recent pushes: an upgrade must not announce every old image. A node that joins announces an old
+ * image only when it stores one of its blobs.
  */
 
 import { forEachConcurrently } from "../../../shared/collections/for-each-concurrently.ts";
@@ -22,6 +23,7 @@ import { askPeer } from "../membership/ask-members.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import { owningPeer } from "../membership/owning-peer.ts";
 import type { ReachablePeer } from "../membership/peer-directory.ts";
+import type { NewNode } from "../replication/new-node.ts";
 import type { Workers } from "../runtime/worker.ts";
 import { Inventory, type InventoryDeps } from "./inventory.ts";
 import type { PlacementMap } from "./placement-map.ts";
@@ -42,6 +44,7 @@ export type ResidentEventsDeps = InventoryDeps & {
   readonly metadata: Pick<Metadata, "transact" | "reader" | "fenceReason">;
   readonly map: Pick<PlacementMap, "ring" | "targetsOf" | "hasPlatforms">;
   readonly policy: Pick<PolicyView, "current">;
+  readonly newNode: Pick<NewNode, "isJoining" | "onJoiningChanged">;
   readonly clock: Clock;
   readonly feed: ImageFeed;
   readonly workers: Workers;
@@ -52,18 +55,22 @@ export class ResidentEvents {
   readonly #subscription: Subscription;
 
   constructor(deps: ResidentEventsDeps) {
-    const { feed, workers, metadata, directory, membership, clock } = deps;
+    const { feed, workers, metadata, directory, membership, newNode, clock } = deps;
     this.#deps = deps;
     this.#subscription = feed.subscribe({
       name: RESIDENT_EVENTS_WORKER,
       recordsEvents: true,
-      fingerprint: () => (metadata.fenceReason() === undefined ? { global: "", rules: [] } : "paused"),
+      fingerprint: () => {
+        if (newNode.isJoining) return "off";
+        return metadata.fenceReason() === undefined ? { global: "", rules: [] } : "paused";
+      },
       handle: async (page) => await this.#handle(page),
       sweeps: { sinceMs: () => clock.wallMs() - SWEEP_WINDOW_MS },
       batchMs: BATCH_MS,
       startDelayMs: directory.peers().length === 0 && membership.members().length <= 1 ? BATCH_MS : START_DELAY_MS,
     });
     workers.add(this.#subscription);
+    newNode.onJoiningChanged(() => this.#subscription.wake());
     if (!feed.wasStoppedCleanly) this.#subscription.requestSweep("all");
   }
 

@@ -15,6 +15,7 @@
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
+import { Listeners } from "../../../shared/collections/listeners.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
@@ -68,6 +69,7 @@ export class NewNode {
   readonly #startedMs: number;
   /** For how long each peer has kept asking for changes while it could not be called back. */
   readonly #undialableCallers = new Map<NodeId, { readonly firstMs: number; readonly lastMs: number }>();
+  readonly #joiningListeners = new Listeners();
   #catchUp: FirstCatchUp | undefined;
   #standaloneSinceMs: number | undefined;
 
@@ -80,6 +82,7 @@ export class NewNode {
       phaseOf: (report) => this.#phaseOf(report),
       asksAll: () => this.#standaloneSinceMs !== undefined,
     });
+    deps.metadata.onQuarantineChanged(() => this.#joiningListeners.notify());
     const peersChanged = new Notifier();
     // Wake only for the first few peers: while a large cluster starts, every new connection is a change.
     deps.directory.onChanged(() => {
@@ -128,6 +131,19 @@ export class NewNode {
     if (this.#isBehindFloor || this.#deps.restored.isWaiting) return true;
     return this.#catchUp !== undefined && (this.#standaloneSinceMs === undefined || this.#catchUp.hasSeenReadyPeer());
   }
+
+  /**
+   * Whether the node is receiving its first metadata, and has never served. Work on images may wait for the end of that:
+   * a sweep reads them in key order, several times faster than in the order of their changes. A quarantine lasts until an
+   * operator acts, so nothing waits for it.
+   */
+  get isJoining(): boolean {
+    const isFirstCatchUp = this.#catchUp !== undefined && this.#standaloneSinceMs === undefined;
+    return isFirstCatchUp && this.#deps.metadata.quarantined().length === 0;
+  }
+
+  /** Calls `listener` when `isJoining` may have changed. */
+  readonly onJoiningChanged = this.#joiningListeners.add;
 
   get #isBehindFloor(): boolean {
     const { floor, config, isRescue } = this.#deps;
@@ -236,6 +252,7 @@ export class NewNode {
     await storeMarks(this.#deps.metadata, {});
     this.#catchUp = undefined;
     this.#standaloneSinceMs = undefined;
+    this.#joiningListeners.notify();
     return "done";
   }
 
@@ -243,6 +260,7 @@ export class NewNode {
     const standalone = timestampMark(this.#deps.clock);
     await storeMarks(this.#deps.metadata, { standalone });
     this.#standaloneSinceMs = standalone;
+    this.#joiningListeners.notify();
     return "busy";
   }
 }

@@ -13,8 +13,11 @@ import { type ImageContents, type ImageRoot, type ManifestName, RepositoryGraph 
 
 export type Image = ImageRoot & ImageContents;
 
-/** Which images to load for a manifest: the one rooted at it, or all that a change to it may affect. */
-export type Relation = "root" | "affected";
+/**
+ * Which images to load for a manifest: the one rooted at it, all that a change to it may affect, or the latter only if it
+ * is no root. Finding the affected ones takes a scan for each manifest, which cannot be prefetched.
+ */
+export type Relation = "root" | "affected" | "root-or-affected";
 
 /** Maximum number of concurrent reads. More would delay those of clients, which share the store's threads. */
 const READ_CONCURRENCY = 8;
@@ -64,7 +67,7 @@ export class Images {
     await forEachConcurrently(names, READ_CONCURRENCY, async (name) => {
       const graph = graphs.getOrInsertComputed(name.repo, () => new RepositoryGraph(view, name.repo));
       const images: Image[] = [];
-      for (const root of await (relation === "root" ? graph.asRoot(name.digest) : affectedRoots(graph, name.digest))) {
+      for (const root of await relatedRoots(graph, name.digest, relation)) {
         const read = async (): Promise<Image> =>
           await withoutDeferredBlobs(view, { ...root, ...(await graph.contentsOf(root.digest)) });
         images.push(await byRoot.getOrInsertComputed(formatManifestName(root), read));
@@ -152,6 +155,11 @@ async function withoutDeferredBlobs(view: View, image: Image): Promise<Image> {
   if (cachedAtMs === undefined || !(await isDeferred(new MetadataReader(view), repo, digest))) return image;
   const own = new Set(ownBlobs.map((blob) => blob.digest));
   return { ...image, ownBlobs: [], blobs: blobs.filter((blob) => !own.has(blob.digest)) };
+}
+
+async function relatedRoots(graph: RepositoryGraph, digest: Digest, relation: Relation): Promise<readonly ImageRoot[]> {
+  const own = relation === "affected" ? [] : await graph.asRoot(digest);
+  return relation === "root" || own.length > 0 ? own : await affectedRoots(graph, digest);
 }
 
 async function affectedRoots(graph: RepositoryGraph, digest: Digest): Promise<readonly ImageRoot[]> {
