@@ -257,7 +257,7 @@ function edgeOperations({ core, accounts, pulls, clusterView, edgeTable, edgeExc
 function clusterOperations(parts: Parts) {
   const { config, runtime, storage, members, core, accounts, gc, clusterView, startCatchUp, departures } = parts;
   const unapplied = { listUnapplied: bind(listUnapplied, storage) };
-  const changeMember = new ChangeMember({ ...members, accounts, departures });
+  const changeMember = new ChangeMember({ ...members, accounts, departures, drain: parts.drain });
   const manageDrills = new ManageDrills({ ...core, clusterView, drain: parts.drain, drillLeases: parts.drillLeases });
   const anyDrain = { isDrained: (node: NodeId) => parts.drain.isDrained(node) || manageDrills.drains(node) };
   return {

@@ -343,7 +343,7 @@ async function openMembers(
 
 /** Builds accounts, blob transfers, placement and the other background work driven by replicated metadata. */
 async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
-  const { config, isRescue, ports, runtime, core, ownInfo, access } = lower;
+  const { config, isRescue, ports, runtime, core, ownInfo, access, region } = lower;
   const { rollbackCheck, replicate, watchDisk, watchClock, drain, startCatchUp, pushes, outcomes } = lower;
   const { peers, certificateProblem, peerCertificateProblem, sendWebhook, upstreams, httpFetch } = ports;
   await addExpiryWorkers({ ...core, config });
@@ -370,7 +370,7 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     traffic,
     feed,
     newNode: lower.newNode,
-    confirmedTags: lower.region.confirmedTags,
+    confirmedTags: region.confirmedTags,
   });
   const demand = new DemandRecords({ ...core, placement });
   const edgeTable = await EdgeTable.open(core);
@@ -400,7 +400,7 @@ async function openCluster(lower: Awaited<ReturnType<typeof openReplication>>) {
     watchOutcomes,
     dialability,
     impairments: new WatchImpairments({ ...core, ...healthSources, ...peerHealth, isReadOnly: config.readOnly }),
-    departures: new Departures({ ...core, config, peers, ownInfo, pushes, regionChecks: lower.region.regionChecks }),
+    departures: new Departures({ ...core, config, drain, peers, ownInfo, pushes, regionChecks: region.regionChecks }),
     drillLeases: await DrillLeases.open({ ...core, drain, auditLog: accounts.auditLog }),
     edgeTable,
     retention: new Retention({ ...core, feed, pulls, edgeTable }),

@@ -10,6 +10,7 @@ import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { DepartureRefusal, DepartureRequest, NodeInfo } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { askPeer, type CallFailure, type PeerCall } from "../membership/ask-members.ts";
+import type { Drain } from "../membership/drain.ts";
 import type { Membership } from "../membership/membership.ts";
 import { isReachable, type PeerDirectory } from "../membership/peer-directory.ts";
 import type { RegionChecks } from "../region/region-checks.ts";
@@ -33,6 +34,7 @@ type DeparturesDeps = LeaveClusterDeps &
       "hasLeft" | "rejoin" | "gossipAbout" | "members" | "digest" | "receiveGossip"
     >;
     readonly directory: Pick<PeerDirectory, "peer">;
+    readonly drain: Pick<Drain, "set" | "endForRemoval" | "isWritable">;
     readonly pushes: Pick<ActivePushes, "waitUntilFinished">;
   };
 
@@ -108,9 +110,22 @@ export class Departures {
       await pause(timers, regionChecks.noticeLeftMs(config.shutdownGrace.ms), signal);
       await pushes.waitUntilFinished(signal);
       signal.throwIfAborted();
-      await this.#leaveCluster.run(LEAVE_TIMEOUT_MS, signal);
+      await this.#leaveWithoutDrain(signal);
     } finally {
       this.#activeLeaves -= 1;
+    }
+  }
+
+  /** A node that has left writes nothing, so its drain ends beforehand, and returns if the node stays. */
+  async #leaveWithoutDrain(signal: AbortSignal): Promise<void> {
+    const { drain, metadata } = this.#deps;
+    const { node } = metadata.self;
+    const wasDrained = await drain.endForRemoval(node, node);
+    try {
+      await this.#leaveCluster.run(LEAVE_TIMEOUT_MS, signal);
+    } catch (cause) {
+      if (wasDrained && drain.isWritable) await drain.set(node, true, node);
+      throw cause;
     }
   }
 

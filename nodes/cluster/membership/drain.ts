@@ -45,4 +45,20 @@ export class Drain {
     if (node === metadata.self.node) return true;
     return await hasReceived(timers, directory.peer(node), dots);
   }
+
+  /**
+   * Ends the drain of a member that is being removed, so that a later node of its name does not start drained. Returns
+   * whether it did. A node that cannot write leaves the drain in place, which must not prevent the removal.
+   */
+  async endForRemoval(node: NodeId, actor: string): Promise<boolean> {
+    const { metadata } = this.#deps;
+    if (!this.isDrained(node) || !this.isWritable) return false;
+    await metadata.transact(actor, async (transaction) => await transaction.deleteDocument(DRAINED_NODES, node));
+    return true;
+  }
+
+  get isWritable(): boolean {
+    const { metadata } = this.#deps;
+    return metadata.writeGate.isOpen && metadata.fenceReason() === undefined;
+  }
 }

@@ -6,12 +6,14 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import { UNKNOWN_NODE_HINT } from "../../cluster/admission/admission.ts";
 import type { Departures } from "../../cluster/leaving/departures.ts";
+import type { Drain } from "../../cluster/membership/drain.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 
 export type ChangeMemberDeps = {
   readonly membership: Pick<Membership, "setEvicted" | "members" | "expectAdmissible">;
   readonly accounts: Pick<Accounts, "auditLog" | "admission">;
   readonly departures: Pick<Departures, "run" | "mayRejoin">;
+  readonly drain: Pick<Drain, "endForRemoval">;
 };
 
 /** Runs an operator's command on a member: evict it, admit it to the cluster, or have it leave gracefully. */
@@ -36,7 +38,7 @@ export class ChangeMember {
     signal: AbortSignal,
     actor = ANONYMOUS,
   ): Promise<MemberStatus> {
-    const { membership, departures } = this.#deps;
+    const { membership, departures, drain } = this.#deps;
     const { auditLog, admission } = this.#deps.accounts;
     const isKnown = (): boolean => membership.members().some((one) => one.node === node);
     if (action === "admit") membership.expectAdmissible(node);
@@ -65,6 +67,7 @@ export class ChangeMember {
     const isSelfRejoin = action === "admit" && member.isSelf && (await departures.mayRejoin(signal));
     if (!isSelfRejoin) await membership.setEvicted(node, action === "evict");
     await auditLog.record(actor, entry);
+    if (action === "evict") await drain.endForRemoval(node, actor);
     const { status } = this.find(node);
     if (action === "evict" || status !== "left") return status;
     await departures.run(member, "rejoin", signal);

@@ -269,3 +269,35 @@ describe("a leave through another node", () => {
     });
   });
 });
+
+describe("a drain", () => {
+  async function withDrainedNode() {
+    const scene = await three();
+    await scene.one.run(async ({ drain }) => await drain.set(scene.two.name, true, "test"));
+    return { ...scene, isDrained: (at: Member) => at.node.operations.drain.isDrained(scene.two.name) };
+  }
+
+  test.for([
+    ["leave", "one"],
+    ["leave", "two"],
+    ["evict", "one"],
+  ] as const)("ends with `members %s` at node %s, so a later node of that name serves", async ([action, via]) => {
+    const scene = await withDrainedNode();
+
+    await scene[via].run(async ({ changeMember }) => await changeMember.run(scene.two.name, action, SIGNAL));
+    await scene.world.runFor(3_000);
+
+    expect([scene.one, scene.us].map(scene.isDrained)).toEqual([false, false]);
+  });
+
+  test("stays after a leave that has failed", async () => {
+    const { world, one, two, us, isDrained } = await withDrainedNode();
+    await two.upload(REPO, Buffer.alloc(1_000_000, "only here"));
+    for (const other of [one, us]) other.storageFaults.takenBytes = 2 ** 40 - 1e8;
+
+    await expect(change(two, "leave", two)).rejects.toMatchObject({ status: 503 });
+    await world.runFor(3_000);
+
+    expect([one, two, us].map(isDrained)).toEqual([true, true, true]);
+  });
+});
