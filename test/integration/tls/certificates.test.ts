@@ -33,6 +33,13 @@ test("meridian cert writes a signed certificate and a private key, and replaces 
   expect((await stat(at("cli/eu-1.key"))).mode & 0o777).toBe(0o600);
 });
 
+test("the advice of meridian cert also holds for nodes that init and join have set up", async () => {
+  const advice = async (...words: string[]) => (await type(["cert", ...words, "--dir", at("advice")])).err;
+
+  expect(await advice("create-ca")).toContain("Give it only to nodes that invite others or renew certificates.");
+  expect(await advice("create-node", "eu-1")).toContain("Unless these files replace those that eu-1 has, add");
+});
+
 test("renewing a certificate keeps its hosts, and names those that --host leaves out", async () => {
   const cert = async (line: string) => await type(["cert", ...line.split(" "), "--dir", at("renewal")]);
   const hosts = async () => new X509Certificate(await readFile(at("renewal/eu-1.crt"))).subjectAltName;

@@ -8,9 +8,9 @@ import type { Session } from "../../terminal/session.ts";
 export function define(program: CliCommand, session: Session): void {
   withNodeOptions(httpCommand(program, "release"))
     .description(
-      "Merge the changes of an origin that one node holds back, once you know why it does. Repeat on every node that lists it.",
+      "Make a node apply the replicated changes that it holds back, as from a member whose clock was far ahead. First remove the cause that meridian status shows, and repeat this on every node that lists the origin.",
     )
-    .argument("<origin>", "as meridian status shows it")
+    .argument("<origin>", "the writer of the changes, as meridian status shows it")
     .yesOption()
     .examples([["meridian release 01a00cc2937126aa --node us-1", "on us-1 only"]])
     .action(async (origin: string, options: ConfirmOptions) => {

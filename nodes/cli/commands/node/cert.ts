@@ -60,7 +60,8 @@ export function define(program: CliCommand, session: Session): void {
     .action(async (options: CertOptions) => {
       expectNoFiles(options.dir, CA_NAME, "keep using this CA, or choose another --dir");
       await save(CA_NAME, await createCa(options.days), options, session);
-      note(session, options.quiet, "Keep ca.key off the nodes: whoever has it can join the cluster.");
+      const advice = "Give it only to nodes that invite others or renew certificates.";
+      note(session, options.quiet, `Whoever has ca.key can join the cluster. ${advice}`);
     });
 
   withCertOptions(cert.command("create-node").argument("<node>", "the node's name", parseNode), 365)
@@ -130,7 +131,8 @@ async function createNode(node: string, options: NodeOptions, session: Session):
   if (dropped.length > 0) {
     warn(session, `the certificate is no longer valid for ${dropped.join(", ")}; list every host to keep with --host`);
   }
-  note(session, options.quiet, `In the configuration of ${node}:\n\n${stringify(tlsConfigOf(dir, node))}`);
+  const advice = `Unless these files replace those that ${node} has, add this to its configuration:`;
+  note(session, options.quiet, `${advice}\n\n${stringify(tlsConfigOf(dir, node))}`);
 }
 
 async function existingHosts(certFile: string, session: Session): Promise<readonly string[] | undefined> {
