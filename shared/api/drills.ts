@@ -8,7 +8,10 @@ import { count, flag, listOf, oneOf, optionalText, strictObject, text } from "./
 
 /** What the command can report. */
 export const DRILL_OUTCOMES = ["passed", "failed", "cancelled"] as const;
-/** Why the nodes end a drill without the command. */
+/**
+ * Why the nodes end a drill without the command, as the audit log's `drill.end` records it: the command was killed or
+ * cut off, somebody undrained a node, a drained node reached no healthy one elsewhere, or another drill began too.
+ */
 export const DRILL_INTERRUPTIONS = ["expired", "undrained", "unhealthy", "conflict"] as const;
 export type DrillEndReason = (typeof DRILL_OUTCOMES)[number] | (typeof DRILL_INTERRUPTIONS)[number];
 

@@ -2,6 +2,9 @@
  * A sparse manifest names parts that its repository does not have. A manifest normally grants its repository access to
  * every part that it references, so the link of a sparse manifest lists the exceptions. They are part of the link's
  * value, and not registers of their own, because no node may ever see the manifest without them.
+ *
+ * Every node serves and can tag such a manifest, whatever its own `allowSparse`. Replication, write concerns and copy
+ * counts cover only the parts that are present.
  */
 import { MANIFEST_INLINE_BYTES_MAX, OP_BATCH_BYTES_MAX } from "../limits.ts";
 import type { Digest } from "../oci/digest.ts";

@@ -30,6 +30,7 @@ type MirrorFile = { readonly path: string; readonly lines: readonly string[] };
 /**
  * Long enough for a retransmit; containerd's default of 30 s stalls each pull at a hung node. `server` keeps the
  * default, because the timeout includes the DNS lookup, and a slow resolver must not fail every host.
+ * containerd reads this key from 2.0.7 on, and k3s's format has none.
  */
 const DIAL_TIMEOUT = "3s";
 

@@ -4,6 +4,8 @@
  *
  * Harbor does not reveal the digest of a tag whose image it blocks, and that is the tag that most needs its fix. It
  * counts as ours if the target also blocks an earlier image of the tag.
+ *
+ * A tag and image that were deleted here and then forgotten have left no history, and so count as somebody else's.
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";

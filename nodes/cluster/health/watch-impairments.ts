@@ -2,6 +2,10 @@
  * Decides whether an *impairment* fails the health check. That is a fault that may hit all nodes at once, such as an
  * outage of a shared bucket. Most load balancers serve nothing when every check fails, so an impaired node fails its
  * check only while it can reach a healthy member. A healthy node makes no calls.
+ *
+ * The impairments are an operation that fails for its bucket, or for lack of space or file descriptors; too little free
+ * space for uploads, or for a blob that was refused in the last five minutes; a `tls` certificate that is not valid; a
+ * node or region that nobody can dial; and lag after a start.
  */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";

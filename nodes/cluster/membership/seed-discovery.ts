@@ -18,6 +18,7 @@ import type { PeerDirectory } from "./peer-directory.ts";
 
 const PAUSE_MS_MIN = 500;
 const BACKOFF = 1.5;
+/** So every seed is resolved again at least this often. */
 const PAUSE_MS_MAX = 30_000;
 /** The maximum backoff while no peer is reachable. */
 const NO_PEER_PAUSE_MS_MAX = 2_000;

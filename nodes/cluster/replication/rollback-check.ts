@@ -20,6 +20,7 @@ import { Driver } from "../runtime/driver.ts";
 import { Tasks } from "../runtime/tasks.ts";
 import type { CleanRestart } from "./clean-restart.ts";
 
+/** After a restart, pushes wait up to this long for a member's report. Without one, the node takes a new origin. */
 const CALL_TIMEOUT_MS = 2_000;
 const ROTATE_ORIGIN_RETRY_MS = 10_000;
 const ROLLBACK_SUSPECTED =

@@ -71,7 +71,10 @@ export function allowsRange(ifRange: string | undefined, digest: Digest): boolea
   return !isWeak && value === digest;
 }
 
-/** Returns the conditions of a write. */
+/**
+ * Returns the conditions of a write. A write is compared with the latest write that the node knows, even if reads do
+ * not show that one yet.
+ */
 export function preconditionOf({ headers }: { readonly headers: IncomingHttpHeaders }): Precondition {
   const ifMatch = parseEntityTags(headers["if-match"]);
   const ifNoneMatch = parseEntityTags(headers["if-none-match"]);

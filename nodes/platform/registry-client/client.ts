@@ -125,6 +125,7 @@ function isRedirect({ method }: HttpRequest, { status }: HttpResponse): boolean 
   return status === 307 || status === 308 || (isRead && status >= 301 && status <= 303);
 }
 
+/** Credentials never follow a redirect to another origin. */
 function redirectRequest(request: HttpRequest, url: URL): HttpRequest {
   // A redirect from a tag to its digest is harmless for a read, but a DELETE would remove other tags too.
   if (request.method === "DELETE" && url.pathname.split("/").at(-1) !== request.url.pathname.split("/").at(-1)) {

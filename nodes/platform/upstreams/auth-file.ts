@@ -20,6 +20,7 @@ import { credentialsIn, objectOf } from "../registry-client/auth/docker-config.t
 const RELOAD_MS = 2_000;
 const HELPER_MS_MAX = 15_000;
 const RESULTS_MAX = 256;
+/** A credential helper runs again after this long, or when the upstream has rejected its result. */
 const RESULT_AGE_MS_MAX = 10 * 60_000;
 /** Minimum time between runs of a helper. Every mistyped image name gets a 401, which must not spawn a process. */
 const RESULT_AGE_MS_MIN = 5_000;

@@ -29,7 +29,10 @@ export class AwaitFreshness {
     this.#deps = deps;
   }
 
-  /** Returns an upper bound on the staleness of a read that starts now, or infinity if unknown. */
+  /**
+   * Returns an upper bound on the staleness of a read that starts now, or infinity if unknown. It is unknown while the
+   * node waits for a newer manifest, or has a change that it cannot apply.
+   */
   async stalenessMs(read: ReadTarget): Promise<number> {
     const { clusterView, metadata } = this.#deps;
     const receivedAgeMs = clusterView.stalenessMs();

@@ -3,6 +3,8 @@
  * could not report. So each wait sends the edges a question (do you have this image?) with a random ID, and counts only
  * the answers to it. They cannot be older than the wait, regardless of clock skew. The price is that an edge receives
  * the question only at its next report.
+ *
+ * A new edge that has reported only to the other side of a partition is unknown here, and is not awaited.
  */
 import { type AwaitedEdgeJson, type EdgeAnswer, type EdgeJson, HIDDEN_EDGE_NAME } from "../../../shared/api/edges.ts";
 import { compileGlob, type Glob, isWellFormedGlob } from "../../../shared/glob/glob.ts";

@@ -99,6 +99,10 @@ async function withoutRecordedDelete(
   return lost;
 }
 
+/**
+ * A registry other than Meridian appears to have lost data if it lists no tag, or if two or more tags have vanished and
+ * no other still has its digest. At the first comparison, it is enough that those are more than half of the tags.
+ */
 async function looksLikeLoss(deps: ListingDeps, query: LossQuery, vanishedCount: number): Promise<boolean> {
   const { from, listing, isFirstSync, signal } = query;
   if (listing.tags.size === 0) return true;

@@ -4,6 +4,9 @@
  *
  * The upgrade is not authenticated: the mutual TLS inside it is. So a caller gives a member's name, never an address,
  * and the peer listener limits the connections that have not completed their handshake.
+ *
+ * A node that stops breaks the tunnels that pass through it. They are opened again at once, and transfers resume, but
+ * the client of a forwarded upload has to repeat that request.
  */
 import { once } from "node:events";
 import { type IncomingMessage, STATUS_CODES } from "node:http";

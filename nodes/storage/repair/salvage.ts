@@ -9,6 +9,9 @@
  * are put back. So are the rows of histories, which are merged as a union: moves only with the register of their tag.
  *
  * A forgotten delete has no tombstone to merge. An empty register stands for it: see `forgotten-registers.ts`.
+ *
+ * Tags that cannot be recovered are logged where possible. They are missing or stale until a peer or a push supplies
+ * them. If the cluster forgets deletes, a node with peers refuses clients until one has confirmed what it recovered.
  */
 import { type Change, decodeRegister, encodeChange } from "../../../shared/crdt/change.ts";
 import { EMPTY_REGISTER } from "../../../shared/crdt/register.ts";

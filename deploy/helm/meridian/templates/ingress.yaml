@@ -7,6 +7,7 @@
   {{- fail "ingress.sharedTlsSecret needs a sharedUrl with another host name than ingress.host" }}
 {{- end }}
 {{- /* The defaults of ingress-nginx do not let layers through. Its class can have any name, so these are always set. */}}
+{{- /* Otherwise a layer over 1 MB gets 413, goes to the proxy's disk first, and times out if the node holds it back. */}}
 {{- /* The read timeout is long because a node sends nothing while it moves an uploaded layer into its bucket. */}}
 {{- $nginx := dict "proxy-body-size" "0" "proxy-request-buffering" "off" "proxy-read-timeout" "86400" "proxy-send-timeout" "900" }}
 {{- if .Values.tls.secret }}

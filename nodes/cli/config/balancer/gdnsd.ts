@@ -6,6 +6,7 @@ import type { ResolvedNode } from "./node-names.ts";
 
 /** The lowest TTL that gdnsd allows by default. */
 const TTL_SECONDS = 5;
+/** With so short a timeout, checks at the registry's port could take a node in a rollout for a dead one. */
 const CHECK = { intervalSeconds: 2, timeoutSeconds: 1, failures: 2 };
 const FAILOVER_SECONDS = CHECK.intervalSeconds * CHECK.failures + CHECK.timeoutSeconds + TTL_SECONDS;
 

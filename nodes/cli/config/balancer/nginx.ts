@@ -3,6 +3,9 @@
  * a hung node fails the TLS handshake. From 1.29.7 on, that takes `Connection: close`.
  *
  * Source: nginx's ngx_http_proxy_module, ngx_http_upstream_module and ngx_http_auth_request_module.
+ *
+ * Without `tls` at the nodes there is no handshake, so only requests with a body detect a hung node. The others wait
+ * there until their clients time out.
  */
 
 import { BACKEND_LIST_HEADER } from "../../../../shared/cluster/backend-list.ts";
