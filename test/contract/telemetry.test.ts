@@ -46,6 +46,20 @@ test("a metric with wrong labels or values is logged instead of causing an error
   dispose();
 });
 
+test("a known series of a counter refuses wrong labels and values too, and adds each increment once", async () => {
+  const { telemetry, read, events, dispose } = makeReal();
+  const [metric, labels] = ["meridian_blob_source_total", { source: "local" }] as const;
+
+  for (const amount of [1, 2, -1, Number.NaN, Number.POSITIVE_INFINITY, 0]) telemetry.count(metric, labels, amount);
+  telemetry.count(metric, { ...labels, unknown: "label" });
+  const first = await read(metric, labels);
+  telemetry.count(metric, labels, 4);
+
+  expect([first, await read(metric, labels), await read(metric, labels)]).toEqual([3, 7, 7]);
+  expect(events()).toHaveLength(4);
+  dispose();
+});
+
 test("a gauge that is set often shows its last value, whenever it is read", async () => {
   const { telemetry, read, dispose } = makeReal();
 

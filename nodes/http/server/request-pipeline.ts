@@ -166,7 +166,8 @@ export class RequestPipeline {
       // Close the connection after an ambiguous request, to prevent request smuggling.
       throw new HttpError("UNSUPPORTED", undefined, { ...problem, headers: { Connection: "close" } });
     }
-    const requested = router.resolve(request, this.#targetOf(exchange.rawTarget));
+    const { rawTarget } = exchange;
+    const requested = router.getCached(request.method, rawTarget) ?? router.resolve(request, this.#targetOf(rawTarget));
     const routed = canonicalRequest(requested, exchange.source, handlerDeps.operations);
     exchange.renaming = routed.renaming;
     exchange.route = routed.route;

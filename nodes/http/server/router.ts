@@ -5,6 +5,7 @@
  */
 
 import type { FastifyInstance, FastifyRequest, RouteHandlerMethod } from "fastify";
+import { LRUCache } from "lru-cache";
 import { isJsonObject } from "../../../shared/encoding/json.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { METHODS, pathParam, type Route } from "../request/call.ts";
@@ -19,6 +20,8 @@ const OCI_WILDCARD = `${OCI_PREFIX}*`;
 /** No route has this path. */
 const UNROUTABLE = "/-";
 const PARAM = /<(\w+)>/g;
+/** The targets of reads that are remembered, for each method. A longer target may have a query that takes much memory. */
+const RECENT_READS = { countMax: 256, lengthMax: 256 } as const;
 
 export class Router {
   readonly #oci: RouteTable;
@@ -26,6 +29,10 @@ export class Router {
   /** The routes outside `/v2`, by method and fastify's pattern. */
   readonly #routes: ReadonlyMap<string, Route>;
   readonly #unknownPath: () => RegistryError;
+  /** By method and target. Many hosts read the same few, and routing is a twentieth of a response from the cache. */
+  readonly #recentReads = new Map(
+    ["GET", "HEAD"].map((method) => [method, new LRUCache<string, Routed>({ max: RECENT_READS.countMax })]),
+  );
 
   /** `unknownPath` returns the error for a path that no route has. */
   constructor(routes: readonly Route[], unknownPath = noSuchEndpoint) {
@@ -57,14 +64,23 @@ export class Router {
     }
   }
 
+  /** Returns what `resolve` has lately returned for the same read below `/v2`. */
+  getCached(method: string, rawTarget: string): Routed | undefined {
+    return this.#recentReads.get(method)?.get(rawTarget);
+  }
+
   /** @throws {RegistryError} `UNSUPPORTED`: 405 if only other methods have the path, else 404. Or `NAME_INVALID`. */
   resolve(request: FastifyRequest, target: Target): Routed {
     const { method, url, server, params } = request;
     if (url === OCI_PREFIX) {
       const found = this.#oci.match(target);
       const route = found?.routes.find((candidate) => candidate.method === method);
-      if (found !== undefined && route !== undefined) return { route, target, params: found.params };
-      throw this.#noRoute(found?.routes.map((other) => other.method) ?? []);
+      if (found === undefined || route === undefined) {
+        throw this.#noRoute(found?.routes.map((other) => other.method) ?? []);
+      }
+      const routed = { route, target, params: found.params };
+      if (target.raw.length <= RECENT_READS.lengthMax) this.#recentReads.get(method)?.set(target.raw, routed);
+      return routed;
     }
     const route = this.#routes.get(`${method} ${request.routeOptions.url ?? ""}`);
     if (route === undefined) {

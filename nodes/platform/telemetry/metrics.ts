@@ -1,9 +1,10 @@
 /** Holds every metric of `shared/api/metrics.ts`, and those of the process, in prom-client. */
 import { monitorEventLoopDelay } from "node:perf_hooks";
-import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from "prom-client";
+import { collectDefaultMetrics, Gauge, Histogram, Registry } from "prom-client";
 import { type CounterName, type GaugeName, type HistogramName, METRICS } from "../../../shared/api/metrics.ts";
 import { invariant } from "../../../shared/invariant.ts";
 import type { Labels, Telemetry } from "../../ports/telemetry.ts";
+import { BufferedCounter } from "./buffered-counter.ts";
 
 export type Page = { readonly contentType: string; readonly body: string };
 
@@ -22,7 +23,7 @@ const MISNAMED_GAUGES = /^(# TYPE nodejs_active_\w+_total) gauge$/gm;
 export class Metrics implements Omit<Telemetry, "log"> {
   /** A private registry, so that two nodes in one process do not share prom-client's global one. */
   readonly #registry = new Registry();
-  readonly #counters = new Map<string, Counter>();
+  readonly #counters = new Map<string, BufferedCounter>();
   readonly #gauges = new Map<string, Gauge>();
   readonly #histograms = new Map<string, Histogram>();
   /** Created lazily: Node aborts if it lists its handles just after collecting a monitor that was never enabled. */
@@ -31,7 +32,7 @@ export class Metrics implements Omit<Telemetry, "log"> {
   constructor() {
     for (const [name, metric] of Object.entries(METRICS)) {
       const options = { name, help: metric.help, labelNames: metric.labels, registers: [this.#registry] };
-      if (metric.type === "counter") this.#counters.set(name, new Counter<string>(options));
+      if (metric.type === "counter") this.#counters.set(name, new BufferedCounter(options));
       else if (metric.type === "gauge") this.#gauges.set(name, new Gauge<string>(options));
       else this.#histograms.set(name, new Histogram<string>({ ...options, buckets: [...metric.buckets] }));
     }

@@ -87,8 +87,9 @@ describe("the head of a request", () => {
     expect((await connection.reply()).status).toBe(400);
   });
 
-  test("with an unknown method gets the list of supported ones", async () => {
+  test("with an unknown method gets the list of supported ones, also after a read of the same target", async () => {
     await using node = await listen();
+    await ask(node.port, "GET", "/v2/a/tags/list");
 
     const reply = await ask(node.port, "POST", "/v2/a/tags/list", ["Content-Length: 0"]);
 
