@@ -13,8 +13,10 @@ import { formatHostPort, type HostPort } from "../../shared/host-port.ts";
 import { invariant } from "../../shared/invariant.ts";
 import { PEER_CONNECTIONS_MAX } from "../../shared/limits.ts";
 import { messageOf } from "../../shared/oci/errors.ts";
+import { unawaited } from "../../shared/unawaited.ts";
 import { VERSION } from "../../shared/version.ts";
 import { isReady } from "../cluster/health/health-checks.ts";
+import { GROWTH_BYTES_MIN, IdleCollector } from "../http/limits/idle-collection.ts";
 import type { ListenerLimits } from "../http/server/connections.ts";
 import { type Http, type HttpDeps, startHttp } from "../http/server/server.ts";
 import { createNode, type Node, type RunConfig } from "../node.ts";
@@ -355,7 +357,12 @@ function startMaintenance(
   const { signal } = stopping;
   watchMetadata({ kv, workers, ...world });
   watchSharedName(workers);
-  const stopTrimming = startTrimming({ ...world, onIdle: () => disk.dropSpareBuffers() });
+  const collector = new IdleCollector(GROWTH_BYTES_MIN.mainThread);
+  const onIdle = (): void => {
+    disk.dropSpareBuffers();
+    unawaited(collector.collectIfGrown());
+  };
+  const stopTrimming = startTrimming({ ...world, onIdle });
   return {
     needsRestart: waitForTableCorruption({ ...tables, ...world }, signal),
     stop: async () => {

@@ -34,6 +34,7 @@ import { measureConsole } from "./console.ts";
 import { judgeDeltaMemory, judgeDeltaTime, judgeGoDelta, judgeNpmDelta } from "./deltas/deltas.ts";
 import { judgeEdgeRelease, judgeEdgeRound } from "./edge.ts";
 import { judgeIdleEdges } from "./edge-fleet.ts";
+import { judgeFlood } from "./flood.ts";
 import { measureGc } from "./gc.ts";
 import {
   type BenchServer,
@@ -136,6 +137,7 @@ const SOLO_CELLS = {
   "delta-time": judgeDeltaTime,
   "delta-memory": judgeDeltaMemory,
   "transfer-memory": judgeTransferMemory,
+  flood: judgeFlood,
   cli: judgeCli,
   "small-images": judgeSmallImages,
   "noisy-limited": judgeLimitedRobot,

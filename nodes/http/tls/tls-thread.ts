@@ -5,8 +5,8 @@ import { type MessagePort, parentPort, workerData } from "node:worker_threads";
 import { unawaited } from "../../../shared/unawaited.ts";
 import { BulkScheduler } from "../bulk/bulk-scheduler.ts";
 import { FileCopier } from "../bulk/file-copier.ts";
+import { collectWhenIdle } from "../limits/idle-collection.ts";
 import { ServerCredentials } from "./credentials.ts";
-import { collectWhenIdle } from "./idle-collection.ts";
 import { type Command, Outbox, type ThreadEvent, type ThreadSettings } from "./messages.ts";
 import { ThreadConnection } from "./thread-connection.ts";
 
