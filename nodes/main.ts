@@ -59,7 +59,10 @@ function handleSignals(): Pick<Session, "signal" | "onHangup"> {
 const session: Session = {
   out: sinkOf(process.stdout),
   err: sinkOf(process.stderr),
-  input: process.stdin,
+  // Opening standard input loads modules that few commands need.
+  get input() {
+    return process.stdin;
+  },
   openTerminal,
   environment: process.env,
   ...handleSignals(),
