@@ -1,6 +1,6 @@
 /** Writes files that other commands may read or write at the same time. */
 import { randomUUID } from "node:crypto";
-import { rename, rm, writeFile } from "node:fs/promises";
+import { type FileHandle, open, rename, rm } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { codeOf } from "../platform/system/system-error.ts";
 import { CliError, EXIT } from "./terminal/cli-error.ts";
@@ -16,12 +16,15 @@ export function tempPathOf(path: string): string {
 /** Replaces a file atomically. Unlike `writeAtomically`, it allows concurrent writers, and does not wait for the disk. */
 export async function replaceFile(
   path: string,
-  content: string | Uint8Array | AsyncIterable<Uint8Array>,
+  content: string | Uint8Array | ((file: FileHandle) => Promise<void>),
   mode = 0o644,
 ): Promise<void> {
   const tempPath = tempPathOf(path);
   try {
-    await writeFile(tempPath, content, { flag: "wx", mode });
+    {
+      await using file = await open(tempPath, "wx", mode);
+      await (typeof content === "function" ? content(file) : file.writeFile(content));
+    }
     await rename(tempPath, path);
   } catch (cause) {
     await rm(tempPath, { force: true });

@@ -1,4 +1,7 @@
-/** Copies images, and what is attached to them, from one repository to another. */
+/**
+ * Copies images, and what is attached to them, from one repository to another. What uses the management API is loaded on
+ * demand, because the copy of one image needs none of its schemas.
+ */
 
 import type { ImportMode } from "../../../shared/crdt/imports.ts";
 import { isCosignTag, isDigestTag } from "../../../shared/oci/cosign-tags.ts";
@@ -13,14 +16,13 @@ import type { AttachmentRef, ImageReader, ImageWriter } from "../images/image.ts
 import { forPlatform } from "../images/platform.ts";
 import { closureOf, manifestIn, type Transferred } from "../images/transfer.ts";
 import { imageIn, type RegistryImage, readFromRegistry, writeToRegistry } from "../remote/registry-image.ts";
-import { readTagStates } from "../remote/tag-states.ts";
 import { EXIT, exitCodeOf, ignoreErrors, isUserError, type UserError } from "../terminal/cli-error.ts";
 import { warn } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
 import { AttachmentCopy, type ReferrerCounts, wouldLoseSignatures } from "./attachment-copy.ts";
 import { isReferrersList } from "./attachments.ts";
 import { copyWithAttachments, type TagGuard } from "./copy-with-attachments.ts";
-import { DeletedTags } from "./deleted-tags.ts";
+import type { DeletedTags } from "./deleted-tags.ts";
 import { type TargetTag, unchangedMark } from "./repush-newer-tags.ts";
 import { SourceImages } from "./source-images.ts";
 
@@ -53,7 +55,7 @@ export class RepositoryCopy {
   readonly #images: SourceImages;
   readonly #prefetched = new Set<Digest>();
   readonly #attachments: AttachmentCopy;
-  readonly #deletedTags: DeletedTags;
+  #deletedTags: DeletedTags | undefined;
   /** The target's tags before the copy. `#previousMs` is the last handled tag's push time; infinite after a push. */
   #initialTags: ReadonlyMap<string, TargetTag> | undefined;
   #previousMs = 0;
@@ -64,7 +66,6 @@ export class RepositoryCopy {
     this.#settings = settings;
     this.#session = session;
     this.#images = new SourceImages(source, target, session.signal);
-    this.#deletedTags = new DeletedTags(target);
     this.#attachments = new AttachmentCopy(
       this.#images,
       {
@@ -196,6 +197,8 @@ export class RepositoryCopy {
 
   async #staysDeleted(tag: Tag | undefined): Promise<boolean> {
     if (tag === undefined || this.#settings.importMode !== "keep") return false;
+    const deleted = await import("./deleted-tags.ts");
+    this.#deletedTags ??= new deleted.DeletedTags(this.target);
     return await this.#deletedTags.has(tag, this.#session.signal);
   }
 
@@ -215,6 +218,7 @@ export class RepositoryCopy {
   /** Reads the target's push times. Empty if a proxy forwards only /v2/; then only this run's pushes are ordered. */
   async #readTags(): Promise<ReadonlyMap<string, TargetTag>> {
     if (!this.target.client.isMeridian) return new Map();
+    const { readTagStates } = await import("../remote/tag-states.ts");
     const states = await ignoreErrors([EXIT.notFound, EXIT.denied], readTagStates(this.target, this.#session.signal));
     return new Map(
       states?.tags.map(({ tag, digest, at, imported }) => [

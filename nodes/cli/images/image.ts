@@ -19,6 +19,8 @@ export type ImageReader = {
     signal: AbortSignal,
     onResume?: () => void,
   ) => AsyncIterable<Uint8Array>;
+  /** Whether `blob` allocates each chunk anew, and never uses it again. */
+  readonly hasFreshChunks?: true;
   /** Reports whether the source holds a part. Left out by sources that hold no optional parts. */
   readonly has?: (descriptor: SupportedDescriptor, signal: AbortSignal) => Promise<boolean>;
   /** Whether a part of an unknown media type is stored as a manifest. Absent if the source has no such parts. */

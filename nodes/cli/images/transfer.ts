@@ -4,6 +4,7 @@
  * repeated.
  */
 
+import { freeMemory } from "../../../shared/free-memory.ts";
 import { INDEX_DEPTH_MAX } from "../../../shared/limits.ts";
 import { isSupported, type SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
@@ -124,7 +125,13 @@ async function copyBlob(
     item.restart();
     return withProgress(readVerified(reader, descriptor, signal), item);
   };
-  item.finish(await writer.putBlob({ descriptor, open }, signal));
+  const release = reader.hasFreshChunks === true ? freeChunk : undefined;
+  item.finish(await writer.putBlob({ descriptor, open, release }, signal));
+}
+
+/** A chunk that is only a part of its memory may share it with the next one. */
+function freeChunk({ buffer, length }: Uint8Array): void {
+  if (length === buffer.byteLength) freeMemory(buffer);
 }
 
 async function* readVerified(
@@ -156,8 +163,9 @@ function labelOf({ digest, mediaType }: SupportedDescriptor): string {
 
 async function* withProgress(chunks: AsyncIterable<Uint8Array>, item: ProgressItem): AsyncGenerator<Uint8Array> {
   for await (const chunk of chunks) {
+    const { length } = chunk;
     yield chunk;
-    item.advance(chunk.length);
+    item.advance(length);
   }
 }
 

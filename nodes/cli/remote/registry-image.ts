@@ -110,6 +110,7 @@ export function readerOf(
     root,
     manifest,
     blob: (descriptor, readSignal, onResume) => client.blob(repo, descriptor, readSignal, { onResume }),
+    hasFreshChunks: true,
     has: async ({ digest, mediaType }, readSignal) =>
       isManifestMediaType(mediaType)
         ? (await client.find(repo, byDigest(digest), readSignal, "read")) !== undefined

@@ -7,7 +7,6 @@ import { SourceImages } from "../../copy/source-images.ts";
 import type { ImageReader, LayoutWriter } from "../../images/image.ts";
 import { configuredPlatform, forPlatform, hostPlatform, parsePlatform } from "../../images/platform.ts";
 import { type FileLocation, parseTargetName } from "../../images/source-name.ts";
-import { createArchive } from "../../images/write/archive-writer.ts";
 import { createOciLayout } from "../../images/write/layout-writer.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { findImage, nameWithDigest, type RegistryImage, readFromRegistry } from "../../remote/registry-image.ts";
@@ -112,6 +111,7 @@ async function forThisMachine(original: ImageReader, { quiet }: PullOptions, ses
 
 async function openTarget(location: FileLocation, { name }: RegistryImage): Promise<LayoutWriter> {
   if (location.kind === "oci") return await createOciLayout(location.path, location.reference ?? name.tag);
+  const { createArchive } = await import("../../images/write/archive-writer.ts");
   if (location.kind === "oci-archive") {
     return await createArchive({ ...location, reference: location.reference ?? name.tag });
   }

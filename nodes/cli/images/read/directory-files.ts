@@ -5,7 +5,8 @@ import { fileFailure, withFileFailure } from "../../terminal/file-failure.ts";
 import { damagedError } from "../image-failure.ts";
 import type { ImageFiles } from "./image-files.ts";
 
-const CHUNK_BYTES = 256 * 1024;
+const CHUNK_BYTES = 1024 * 1024;
+const PIPE_BYTES = 256 * 1024;
 
 /** Opens the files of an OCI layout. @throws {CliError} if a blob directory is a symbolic link. */
 export function directoryFiles(directory: string): ImageFiles {
@@ -18,7 +19,7 @@ export function directoryFiles(directory: string): ImageFiles {
       const path = join(directory, name);
       const found = await withFileFailure(path, stat(path));
       if (!found.isFile()) throw damagedError(path, "not a regular file");
-      return { size: found.size, isLink: isLink(path), read: () => chunksOf(path) };
+      return { size: found.size, isLink: isLink(path), read: () => chunksOf(path, found.size) };
     },
     close: async () => await Promise.resolve(),
   };
@@ -28,12 +29,12 @@ function isLink(path: string): boolean {
   return existsSync(path) && lstatSync(path).isSymbolicLink();
 }
 
-/** Reads a file or a named pipe to its end. */
-export async function* chunksOf(path: string): AsyncGenerator<Uint8Array> {
+/** Reads a file or a named pipe to its end. `size` spares a small file a large buffer. */
+export async function* chunksOf(path: string, size = PIPE_BYTES): AsyncGenerator<Uint8Array> {
   try {
     await using file = await open(path);
     while (true) {
-      const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(CHUNK_BYTES));
+      const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(Math.min(Math.max(size, 1), CHUNK_BYTES)));
       if (bytesRead === 0) return;
       yield buffer.subarray(0, bytesRead);
     }

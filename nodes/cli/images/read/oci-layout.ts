@@ -127,6 +127,7 @@ function readerOf(files: ImageFiles, root: ManifestContent, attachments = attach
     attachments,
     manifest: async (descriptor) => await readManifest(files, descriptor),
     blob: (descriptor, signal) => readBlob(files, descriptor, signal),
+    hasFreshChunks: true,
     has: async ({ digest }) => await files.has(blobName(digest)),
     holdsAsManifest: async (descriptor) => await looksLikeManifest(files, descriptor),
     close: files.close,

@@ -19,6 +19,7 @@ import type { AttachmentRef, ImageWriter, LayoutWriter } from "../image.ts";
 import { directoryFiles } from "../read/directory-files.ts";
 import { blobName, readJsonObject } from "../read/image-files.ts";
 import { expectLayout, findInLayout, REF_NAME, SUBJECT } from "../read/oci-layout.ts";
+import { writeChunks } from "./write-chunks.ts";
 
 export const LAYOUT_MARKER = { imageLayoutVersion: "1.0.0" } as const;
 export const INDEX_HEADER = { schemaVersion: 2, mediaType: OCI_IMAGE_INDEX } as const;
@@ -74,11 +75,11 @@ async function prepare(directory: string): Promise<void> {
   for (const algorithm of DIGEST_ALGORITHMS) await makeDirectories(join(directory, "blobs", algorithm));
 }
 
-async function storeBlob(directory: string, { descriptor, open }: BlobToUpload): Promise<BlobArrival> {
+async function storeBlob(directory: string, { descriptor, open, release }: BlobToUpload): Promise<BlobArrival> {
   const path = join(directory, blobName(descriptor.digest));
   const found = await lstat(path).catch(() => undefined);
   if (found?.isFile() === true && found.size === descriptor.size) return "already there";
-  await replaceFile(path, open());
+  await replaceFile(path, async (file) => await writeChunks(file, open(), release));
   return "stored";
 }
 
