@@ -73,9 +73,9 @@ test("no chunk of an upload is released before a slow server has it", async () =
   const blob = Buffer.concat([1, 2, 3].map((seed) => noise(8 * 2 ** 20, String(seed))));
   const sizes = [2 ** 20, 100, 65_536, 65_535, 300_000];
   const url = await serve((request, response) => {
-    void sleep(200)
-      .then(async () => await buffer(request))
-      .then((received) => response.end(digestOf(received)));
+    sleep(200)
+      .then(async () => response.end(digestOf(await buffer(request))))
+      .catch(() => response.destroy());
   });
   let released = 0;
   const body: Body = {
