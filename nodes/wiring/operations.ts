@@ -422,7 +422,7 @@ function listings(parts: Parts) {
       ...runtime,
       reader,
       lists,
-      totals: new TotalsCache({ ...runtime, metadata }),
+      totals: new TotalsCache({ ...runtime, metadata, feed: parts.feed }),
       pulls: new RepositoryPulls({ ...runtime, ...members, pulls }),
     }),
     prefixUsage: new PrefixUsage({ ...runtime, metadata }),

@@ -16,6 +16,7 @@ import type { AntiEntropy } from "../anti-entropy/anti-entropy.ts";
 import type { BucketNeighbours } from "../bucket/bucket-neighbours.ts";
 import type { PrefixLocks } from "../bucket/prefix-locks.ts";
 import type { ImageFeed } from "../images/image-feed.ts";
+import type { InUseLists } from "../in-use/in-use-lists.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { PeerDirectory } from "../membership/peer-directory.ts";
 import type { Placement } from "../placement/placement.ts";
@@ -47,7 +48,8 @@ export type GcDeps = Pick<Ports, "kv" | "disk" | "diskCache" | "clock" | "timers
   readonly transfers: Pick<Transfers, "residency" | "arrivals">;
   /** Overrides how many eviction candidates one scan selects. Only simulations set it. */
   readonly evictionWindow?: number | undefined;
-  readonly feed: Pick<ImageFeed, "wasStoppedCleanly">;
+  readonly feed: Pick<ImageFeed, "wasStoppedCleanly" | "persistUntilChanged">;
+  readonly inUse: Pick<InUseLists, "onChange">;
   readonly workers: Pick<Workers, "add" | "signal">;
 };
 

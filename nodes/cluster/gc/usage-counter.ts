@@ -1,19 +1,16 @@
 /**
- * Counts what this node stores, with the mark phase of garbage collection. It counts on request, because the last cycle
- * may be an hour old, and a node whose collection is off has none. It writes nothing, so it works on a full disk.
+ * Counts what this node stores. It counts on request, because the last cycle of garbage collection may be an hour old, and
+ * a node whose collection is off has none. It writes nothing, so it works on a full disk.
  */
 import type { LeftoversJson, NodeUsageJson, StoredJson } from "../../../shared/api/usage.ts";
 import { BlobStoreUnavailableError } from "../../../shared/disk-errors.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
-import type { Digest } from "../../../shared/oci/digest.ts";
 import { messageOf } from "../../../shared/oci/errors.ts";
 import { isCacheName } from "../../storage/blobs/staging-names.ts";
-import { findReferences } from "../../storage/gc/references.ts";
-import { storedBlobs } from "../../storage/gc/tables.ts";
 import { unlessDamaged } from "../../storage/schema/envelope.ts";
 import { detach, waitAtMost } from "../runtime/deadline.ts";
-import { createTableScan, type GcDeps } from "./gc-deps.ts";
-import { isLazyCopy } from "./surplus.ts";
+import { BlobTotals } from "./blob-totals.ts";
+import type { GcDeps } from "./gc-deps.ts";
 
 /** After this long, a request gets the previous figures, and the count continues. */
 export const COUNT_WAIT_MS = 3_000;
@@ -27,12 +24,14 @@ export function reuseMsOf(tookMs: number): number {
 
 export class UsageCounter {
   readonly #deps: GcDeps;
+  readonly #blobs: BlobTotals;
   #last: NodeUsageJson = {};
   #reuseUntilMs = Number.NEGATIVE_INFINITY;
   #counting: Promise<NodeUsageJson> | undefined;
 
   constructor(deps: GcDeps) {
     this.#deps = deps;
+    this.#blobs = new BlobTotals(deps);
   }
 
   async read(): Promise<NodeUsageJson> {
@@ -48,7 +47,7 @@ export class UsageCounter {
     const { clock } = this.#deps;
     const startedMs = clock.monotonicMs();
     try {
-      const stored = await countStored(this.#deps);
+      const stored = await countStored(this.#deps, this.#blobs);
       this.#last = { stored, ...(await countRegisters(this.#deps)), ...(await countLeftovers(this.#deps)) };
     } catch (cause) {
       if (cause instanceof InvariantError) throw cause;
@@ -62,28 +61,11 @@ export class UsageCounter {
   }
 }
 
-async function countStored(deps: GcDeps): Promise<StoredJson> {
-  const { clock, config, disk, blobs, unnamed, directory, workers } = deps;
+async function countStored({ clock, config, disk }: GcDeps, blobs: BlobTotals): Promise<StoredJson> {
   const at = new Date(clock.wallMs()).toISOString();
-  const tableScan = createTableScan(deps, workers.signal);
-  const { needed } = await findReferences(tableScan);
-  await unnamed.update();
-
-  const kinds = { requiredBytes: 0, cacheBytes: 0, trashBytes: 0, uploadBytes: 0, otherBytes: 0 };
-  const mayEvict = directory.peers().length > 0;
-  const kindOf = async (digest: Digest, size: number): Promise<keyof typeof kinds> => {
-    if (needed.has(digest) || (await isReferenced(deps, digest))) {
-      return mayEvict && (await isLazyCopy(deps, { digest, size })) ? "cacheBytes" : "requiredBytes";
-    }
-    return unnamed.has(digest) ? "uploadBytes" : "trashBytes";
-  };
-  let [inlineBytes, blobStoreBytes] = [0, 0];
-  for await (const { digest, size, isInline } of storedBlobs(tableScan)) {
-    if (blobs.lost.has(digest)) continue;
-    kinds[await kindOf(digest, size)] += size;
-    if (isInline) inlineBytes += size;
-    else blobStoreBytes += size;
-  }
+  const { inlineBytes, ...blobKinds } = await blobs.count();
+  const blobStoreBytes = Object.values(blobKinds).reduce((sum, bytes) => sum + bytes) - inlineBytes;
+  const kinds = { ...blobKinds, otherBytes: 0 };
   for (const { name, size } of await disk.staged()) kinds[isCacheName(name) ? "cacheBytes" : "uploadBytes"] += size;
   // Inline blobs are in the files of the metadata, and have been counted above.
   kinds.otherBytes = Math.max(0, (await disk.otherBytes()) - inlineBytes);
@@ -122,10 +104,4 @@ async function countLeftovers({ bucketNeighbours }: GcDeps): Promise<NodeUsageJs
     return { note: "it cannot list what former members have left in its bucket" };
   }
   return leftovers.length === 0 ? {} : { leftovers };
-}
-
-/** Finds a manifest that was pushed after the mark phase, so that its blobs do not count as trash. */
-async function isReferenced({ placement }: GcDeps, blob: Digest): Promise<boolean> {
-  for await (const { digest } of placement.images.manifestsReferencing(blob)) if (digest !== blob) return true;
-  return false;
 }

@@ -99,6 +99,19 @@ export class ImageFeed {
     return (this.wasStoppedCleanly ? this.#saved.kept?.[name] : undefined) ?? {};
   }
 
+  /**
+   * Like `persistOnStop`, for a cache that listens to the change log, and must begin to in the same turn as this call.
+   * @returns the saved JSON value, unless a change was logged after it was saved.
+   */
+  persistUntilChanged(name: string, value: () => object | undefined): unknown {
+    const { changeLog } = this.#deps.metadata;
+    const { head, json } = this.persistOnStop(name, () => {
+      const current = value();
+      return current === undefined ? {} : { head: `${changeLog.head}`, json: JSON.stringify(current) };
+    });
+    return json !== undefined && head === `${changeLog.head}` ? JSON.parse(json) : undefined;
+  }
+
   /** Writes a checkpoint, and trims the changes that every subscriber has seen. */
   async #save(stoppedBoot: number | undefined): Promise<Progress> {
     const { kv, metadata, telemetry } = this.#deps;

@@ -108,7 +108,9 @@ export class Catalog {
   /** Returns the largest of `all` that the caller may list. */
   async largest(all: readonly CountedRepository[], caller: Pick<Caller, "mayList">): Promise<Omit<UsageJson, "nodes">> {
     const { totals, timers } = this.#deps;
-    await waitAtMost(timers, COUNT_WAIT_MS, totals.refresh(all));
+    // A large repository keeps its previous total meanwhile, which is listed with its time.
+    const waitMs = all.some((one) => totals.isSlowToRecount(one)) ? STATS_TIMEOUT_MS : COUNT_WAIT_MS;
+    await waitAtMost(timers, waitMs, totals.refresh(all));
 
     const visible = all.filter(({ name }) => caller.mayList(name));
     const counted = visible.flatMap(({ name }) => {

@@ -1,9 +1,10 @@
 /**
  * Caches the size and last push time of every repository. Stored totals would add a write to every push, for a rarely
  * viewed page. So counting is lazy: the first request counts all repositories, and later requests recount those that
- * have changed.
+ * have changed. The totals outlast a clean stop.
  */
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { ImageFeed } from "../../cluster/images/image-feed.ts";
 import { Notifier } from "../../cluster/runtime/notifier.ts";
 import type { Progress, Workers } from "../../cluster/runtime/worker.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -21,6 +22,7 @@ const EMPTY: RepositoryTotal = { sizeBytes: 0, untaggedBytes: 0, pushedMs: 0 };
 
 type CountedTotalsDeps = Pick<Ports, "clock"> & {
   readonly metadata: Pick<Metadata, "changeLog" | "bulkReads">;
+  readonly feed: Pick<ImageFeed, "persistUntilChanged">;
   readonly workers: Pick<Workers, "add">;
 };
 
@@ -31,6 +33,8 @@ type CachedTotal = {
   readonly countedMs: number;
   readonly cooldownEndsMs: number;
 };
+
+type SavedTotal = Omit<CachedTotal, "cooldownEndsMs"> & { readonly name: RepositoryName; readonly isUpToDate: boolean };
 
 export class TotalsCache {
   readonly #deps: CountedTotalsDeps;
@@ -44,6 +48,15 @@ export class TotalsCache {
 
   constructor(deps: CountedTotalsDeps) {
     this.#deps = deps;
+    const saved = deps.feed.persistUntilChanged("repository totals", (): readonly SavedTotal[] =>
+      Array.from(this.#totals, ([name, { total, countedMs }]) => {
+        return { name, total, countedMs, isUpToDate: this.#upToDate.has(name) };
+      }),
+    );
+    for (const { name, total, countedMs, isUpToDate } of isTotalList(saved) ? saved : []) {
+      this.#totals.set(name, { total, countedMs, cooldownEndsMs: Number.NEGATIVE_INFINITY });
+      if (isUpToDate) this.#upToDate.add(name);
+    }
     deps.metadata.changeLog.onAppended((changes) => {
       if (this.#upToDate.size === 0) return;
       for (const { kind, repo } of changes) if (kind === "manifest") this.#upToDate.delete(repo);
@@ -68,8 +81,12 @@ export class TotalsCache {
 
   /** Returns the last wall time at which the repository's total was known to be current. */
   currentAtMs(repo: RepositoryName): number {
-    const isCurrent = this.#upToDate.has(repo) && this.#done === undefined;
-    return isCurrent ? this.#deps.clock.wallMs() : (this.#totals.get(repo)?.countedMs ?? 0);
+    return this.#isCurrent(repo) ? this.#deps.clock.wallMs() : (this.#totals.get(repo)?.countedMs ?? 0);
+  }
+
+  /** Whether the repository has a total that is outdated, and takes more than a step to count again. */
+  isSlowToRecount({ name, manifests }: CountedRepository): boolean {
+    return manifests > STEP_MANIFESTS && this.#totals.has(name) && !this.#isCurrent(name);
   }
 
   /** Recounts the repositories that changed. `all` must be in byte order. May never resolve if the node stops. */
@@ -82,6 +99,10 @@ export class TotalsCache {
     }
     await this.#done?.promise;
     this.#finishedMs = this.#deps.clock.monotonicMs();
+  }
+
+  #isCurrent(repo: RepositoryName): boolean {
+    return this.#upToDate.has(repo) && this.#done === undefined;
   }
 
   #rangesToCount(all: readonly CountedRepository[]): ScanRange[] {
@@ -145,4 +166,9 @@ export class TotalsCache {
       this.#upToDate.delete(name);
     }
   }
+}
+
+/** The checkpoint's checksum was verified, so the items need no validation. */
+function isTotalList(value: unknown): value is readonly SavedTotal[] {
+  return Array.isArray(value);
 }

@@ -406,6 +406,11 @@ export function tagsStartingWith(repo: RepositoryName, prefix: string): KeySpan 
   return under(TAGS.under(repo).from + prefix);
 }
 
+/** `prefix` is the start of a digest. */
+export function blobsStartingWith(prefix: string): KeySpan {
+  return under(BLOBS.all.from + prefix);
+}
+
 export function moveRow(repo: RepositoryName, tag: Tag, at: Hlc, dot: Dot): Key {
   return `${MOVES.row(repo, tag)}${timestamp(at)}${dot.origin}\0${number(dot.seq)}`;
 }

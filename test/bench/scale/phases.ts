@@ -20,6 +20,8 @@ const MINUTE_MS = 60_000;
 const PUSHES_PER_MINUTE = 30;
 const FLOOD_IMAGES = 2_000;
 const REPEATS = 3;
+const FEW_PUSHES = 5;
+const BY_SIZE = "catalog?n=25&grouped=false&sort=-size";
 const run = promisify(execFile);
 
 type Figures = AsyncGenerator<Figure, void>;
@@ -72,7 +74,8 @@ async function* measureLists({ node, filled }: LargeRegistry): Figures {
 }
 
 /** The calls of the console's pages. The cell `console-pages` measures them in a browser. */
-async function* measureConsole({ node }: LargeRegistry): Figures {
+async function* measureConsole(registry: LargeRegistry): Figures {
+  const { node } = registry;
   const large = `repositories/${LARGE_REPOSITORY}`;
   const calls = {
     status: "cluster",
@@ -87,19 +90,28 @@ async function* measureConsole({ node }: LargeRegistry): Figures {
     image: `image?image=localhost:5000/${LARGE_REPOSITORY}:v0`,
     "replication of an image": `replication?image=localhost:5000/${LARGE_REPOSITORY}:v0`,
     quotas: `quotas?repository=${LARGE_REPOSITORY}`,
-    repositories: "catalog?n=25&grouped=false&sort=-size",
+    repositories: BY_SIZE,
   };
   for (const [name, path] of Object.entries(calls)) {
     yield* timeRequests(`console: ${name}`, async () => await node.api(path));
   }
-  yield* node.measure("console: sizes of all repositories", async () => {
-    await until("all are counted", async () => !(await node.api<CatalogJson>(calls.repositories)).isCounting);
+  yield* measureCounts(node, "");
+  await registry.restart();
+  await untilSettled(registry.node);
+  yield* measureCounts(registry.node, " after a restart");
+  await registry.push(FEW_PUSHES);
+  yield* measureCounts(registry.node, ` after ${FEW_PUSHES} pushes`);
+}
+
+/** Measures until the figures are current. */
+async function* measureCounts(node: MeasuredNode, when: string): Figures {
+  const startedAt = new Date().toISOString();
+  yield* node.measure(`console: sizes of all repositories${when}`, async () => {
+    await until("all are counted", async () => !(await node.api<CatalogJson>(BY_SIZE)).isCounting);
   });
-  yield* node.measure("console: storage", async () => {
-    await until(
-      "the bytes are counted",
-      async () => (await node.api<UsageJson>("usage")).nodes[0]?.stored !== undefined,
-    );
+  yield* node.measure(`console: storage${when}`, async () => {
+    const countedAt = async () => (await node.api<UsageJson>("usage")).nodes[0]?.stored?.at ?? "";
+    await until("the bytes are counted", async () => (await countedAt()) >= startedAt);
   });
 }
 
@@ -130,10 +142,16 @@ async function* measureCollection({ node }: LargeRegistry): Figures {
   });
 }
 
-async function* measureBackup({ node, pool }: LargeRegistry): Figures {
+async function* measureBackup(registry: LargeRegistry): Figures {
+  const { node, pool } = registry;
   const directory = join(pool.folder, "backup");
-  for (const name of ["first backup", "next backup with --keep 1"]) {
-    const keep = name === "first backup" ? [] : ["--keep", "1", "--yes"];
+  const runs = [
+    { name: "first backup", keep: [], pushes: 0 },
+    { name: "next backup with --keep 1", keep: ["--keep", "1", "--yes"], pushes: 0 },
+    { name: `the same after ${FEW_PUSHES} pushes`, keep: ["--keep", "1", "--yes"], pushes: FEW_PUSHES },
+  ];
+  for (const { name, keep, pushes } of runs) {
+    if (pushes > 0) await registry.push(pushes);
     const command = run(MERIDIAN, ["backup", directory, "--server", node.url, ...keep]);
     const peak = peakMiB(command.child.pid ?? 0, command, 250);
     yield* node.measure(name, async () => await command);
