@@ -75,7 +75,7 @@ export type OpenSnapshot = Snapshot & {
 export class BackupDirectory {
   readonly root: string;
   readonly #snapshots: string;
-  /** The dumps that were verified or written under the lock, by their name and digest. */
+  /** The dumps that were verified or written under the lock, by `#stampOf`. */
   readonly #opened = new LRUCache<string, DumpedImages>({ max: OPEN_DUMPS_MAX });
   #lockId: string | undefined;
 
@@ -145,7 +145,7 @@ export class BackupDirectory {
     const snapshot = await this.describe(name);
     if (snapshot === undefined) throw damagedError(join(this.#snapshots, `${name}.json`), "its description is invalid");
     this.expectReadable(snapshot.source);
-    if (!this.#opened.has(`${name} ${snapshot.metadata}`)) {
+    if (!this.#opened.has(await this.#stampOf(name, snapshot.metadata))) {
       const fault = await verifyFile(this.#metadataPath(name), snapshot.metadata);
       if (fault !== undefined) throw damagedError(this.#metadataPath(name), `its metadata ${fault}`);
     }
@@ -171,7 +171,7 @@ export class BackupDirectory {
 
   /** `verified` is the digest that the metadata was found to have. Under the lock, the result is then reused. */
   async images(name: string, verified?: Digest): Promise<DumpedImages> {
-    const [path, key] = [this.#metadataPath(name), `${name} ${verified}`];
+    const [path, key] = [this.#metadataPath(name), await this.#stampOf(name, verified)];
     const opened = this.#opened.get(key);
     if (opened !== undefined) return opened;
     const view = await DumpView.open(chunksOf(path), async (start, length) => await readPart(path, start, length));
@@ -237,6 +237,12 @@ export class BackupDirectory {
   async #remove(path: string): Promise<void> {
     await this.#expectLockHeld();
     await rm(path);
+  }
+
+  /** Changes when the file does, so that `--keep` relies on no snapshot that was removed or overwritten during the run. */
+  async #stampOf(name: string, digest: Digest | undefined): Promise<string> {
+    const file = await unlessMissing(stat(this.#metadataPath(name)));
+    return [name, digest, file?.ino, file?.size, file?.ctimeMs].join(" ");
   }
 
   #metadataPath(name: string): string {

@@ -228,5 +228,6 @@ export const EXCUSES: Readonly<Record<string, string>> = {
   "GET lab": "only the nodes of the lab have it",
   "GET members/unadmitted": "it needs a node outside the trust domain",
   "GET backups/{id}/blobs/{digest}": "it sends one blob, as the `GET` cells do",
+  "GET backups/{id}/patch": "it needs an earlier backup; the phase `backup` of the cell `scale` times it",
   "GET repositories/{name}/delta-content": "the cell `delta` times it",
 };

@@ -1,4 +1,6 @@
 /** States that a running node passes through too quickly to be backed up in them, made on simulated storage. */
+import { appendFile } from "node:fs/promises";
+import { join } from "node:path";
 import { expect, test } from "vitest";
 import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import { BackupDirectory } from "../../../nodes/cli/backup/backup-directory.ts";
@@ -114,6 +116,20 @@ test.each([
   await snapshot(folder, kv, { all: false, missing });
 
   expect((await pruneSnapshots(folder, 1, signal)).retained.map(({ reason }) => reason)).toEqual(reasons);
+});
+
+test("--keep removes nothing if the new snapshot was damaged after the run had read it", async () => {
+  const [kv, folder] = [new SimKv(), new BackupDirectory(newFolder())];
+  await openMetadata(kv, "eu");
+  const first = await snapshot(folder, kv);
+  await using _ = await folder.lock();
+  const second = await snapshot(folder, kv);
+  await folder.open(second);
+
+  await appendFile(join(folder.root, "snapshots", `${second}.metadata`), "x");
+
+  await expect(pruneSnapshots(folder, 1, signal)).rejects.toThrow("damaged");
+  expect(await folder.names()).toEqual([first, second]);
 });
 
 test("--keep waits until a wiped node has caught up, and notices a row that was lost", async () => {
