@@ -119,7 +119,10 @@ async function includesChanges(later: OpenSnapshot, earlier: OpenSnapshot): Prom
   return await later.images.includesChangesOf(earlier.images, later.forgotten?.includes(earlier.name));
 }
 
-/** Finds an image that still exists in `later`, but is missing a part there that `earlier` has. */
+/**
+ * Finds an image that still exists in `later`, but is missing a part there that `earlier` has. That happens if a run
+ * with `--held-only` follows a full one, or if a layer was lost or deleted in between.
+ */
 async function imageNeeding(earlier: OpenSnapshot, later: OpenSnapshot): Promise<IncompleteImage | undefined> {
   // With `--held-only`, blobs that the node has evicted are dropped. Otherwise a cache's backup would grow forever.
   const followsEvictions =

@@ -199,7 +199,8 @@ export class ReservationTable {
 
   /**
    * The timestamps of a node stay ahead after its clock has been corrected. Its windows hold for their own tags, but must
-   * not block all others once they are forgotten.
+   * not block all others once they are forgotten. A restart forgets them too. So the promise of a release does not
+   * cover a restart while a push is unconfirmed at such a node.
    */
   #isFarAhead(untilMs: number): boolean {
     return untilMs > this.#deps.clock.wallMs() + LEASE_MS_MAX + CLOCK_QUARANTINE_MS;

@@ -4,6 +4,11 @@
  * and a client that was registered for that flow alone has no console login. Only the node talks to the provider.
  *
  * If the console rejects the user, polling continues, so that they can try another account.
+ *
+ * The device flow needs settings at some providers. Auth0, Entra ID and Okta need a native client, which for the first
+ * two has no secret, and Entra's Conditional Access may still block it. Authentik needs a device code flow set for the
+ * brand, and Dex the redirect URI `/device/callback`. Google needs a client for TVs, which cannot serve the console.
+ * Keycloak must not require PKCE, which only the console's login uses.
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
