@@ -14,13 +14,13 @@ import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { formatDuration } from "../../../shared/format.ts";
 import type { DrillLeaseReport, NodeReport } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
-import { isHealthyReport } from "../health/watch-impairments.ts";
 import { type AskMembersDeps, askMembers } from "../membership/ask-members.ts";
 import type { Drain } from "../membership/drain.ts";
 import { otherMembers } from "../membership/other-members.ts";
 import { Notifier } from "../runtime/notifier.ts";
 import type { Workers } from "../runtime/worker.ts";
 import { type Drill, DrillRecords, type DrillRecordsDeps, type EndRequest } from "./drill-records.ts";
+import { whyNoSurvivor } from "./survivors.ts";
 
 /** Leaves half of a minute for load balancers and DNS to notice that the region is back. */
 export const DRILL_LEASE_MS = 30_000;
@@ -114,7 +114,7 @@ export class DrillLeases {
 
   /** Returns the nodes outside `region` that can take its clients. */
   survivorsOf(region: string, reports: Reports): NodeId[] {
-    const healthy = [...reports].filter(([node, one]) => isHealthyReport(one) && !this.#deps.drain.isDrained(node));
+    const healthy = [...reports].filter(([node, one]) => whyNoSurvivor(this.#deps.drain, node, one) === undefined);
     return healthy.flatMap(([node, { nodeInfo }]) => (nodeInfo.region === region ? [] : node)).toSorted();
   }
 

@@ -7,6 +7,7 @@ import { defined } from "../../../shared/defined.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import { DRILL_LEASE_MS, DRILL_RENEW_MS, type DrillLeases, type Reports } from "../../cluster/drills/drill-leases.ts";
 import type { Drill, EndRequest } from "../../cluster/drills/drill-records.ts";
+import { findRegion } from "../../cluster/drills/survivors.ts";
 import type { Drain } from "../../cluster/membership/drain.ts";
 import type { Membership } from "../../cluster/membership/membership.ts";
 import type { ClusterView } from "../../cluster/status/cluster-view.ts";
@@ -44,8 +45,7 @@ export class ManageDrills {
   /** @throws {RegistryError} `NAME_UNKNOWN` for an unknown region; `DENIED` (409) if the drill would not be safe. */
   async begin(request: BeginRequest, signal: AbortSignal): Promise<DrillJson> {
     const { drillLeases } = this.#deps;
-    const { region } = request;
-    this.#expectRegion(region);
+    const region = findRegion(this.#members(), request.region);
     const reports = await this.#reports(signal);
     this.#expectNoOtherDrill(reports);
     if (drillLeases.survivorsOf(region, reports).length === 0) {
@@ -134,12 +134,6 @@ export class ManageDrills {
     return this.#members()
       .flatMap((member) => (member.region === region ? member.node : []))
       .toSorted();
-  }
-
-  #expectRegion(region: string): void {
-    if (this.#nodesOf(region).length > 0) return;
-    const hint = `the regions are ${[...new Set(this.#members().map((member) => member.region))].toSorted().join(", ")}`;
-    throw new RegistryError("NAME_UNKNOWN", { hint }, { message: "no member is in this region" });
   }
 
   #expectOutside(region: string): void {

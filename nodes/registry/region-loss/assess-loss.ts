@@ -3,7 +3,7 @@ import type { OnScanProgress } from "../../../shared/api/progress.ts";
 import type { RegionLossJson, SurvivorJson } from "../../../shared/api/region-loss.ts";
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import { defined } from "../../../shared/defined.ts";
-import { isHealthyReport } from "../../cluster/health/watch-impairments.ts";
+import { whyNoSurvivor } from "../../cluster/drills/survivors.ts";
 import type { InUseLists } from "../../cluster/in-use/in-use-lists.ts";
 import type { Drain } from "../../cluster/membership/drain.ts";
 import type { PlacementMap } from "../../cluster/placement/placement-map.ts";
@@ -125,13 +125,8 @@ function lagOf(lag: readonly LagEntry[], node: NodeId): number | undefined {
 }
 
 function survivorsOf({ drain }: AssessLossDeps, { scope }: LossSurvey): SurvivorJson[] {
-  const problemOf = (node: NodeId): string | undefined => {
-    const report = scope.reports.find((one) => one.node === node)?.report;
-    if (report === undefined) return `${node} does not answer`;
-    if (drain.isDrained(node)) return `${node} is drained`;
-    if (isHealthyReport(report)) return undefined;
-    return `${node} ${report.writeRefusal === undefined ? "fails its health checks" : `refuses pushes: ${report.writeRefusal}`}`;
-  };
+  const problemOf = (node: NodeId): string | undefined =>
+    whyNoSurvivor(drain, node, scope.reports.find((one) => one.node === node)?.report);
   const others = scope.members.filter(({ region }) => region !== scope.region);
   return Array.from(
     Map.groupBy(others, ({ region }) => region),

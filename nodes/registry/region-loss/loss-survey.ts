@@ -7,7 +7,6 @@ import { isFromUpstream, type RegisterKey } from "../../../shared/crdt/register.
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { ImageGlob } from "../../../shared/glob/image-glob.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
-import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Tag } from "../../../shared/oci/reference.ts";
 import { bansRegion } from "../../../shared/policy/evaluate.ts";
 import { expectPolicyKnown, type Policy, type PolicyView } from "../../../shared/policy/policy.ts";
@@ -15,6 +14,7 @@ import { upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import type { BucketNeighbours } from "../../cluster/bucket/bucket-neighbours.ts";
 import type { Reports } from "../../cluster/census/baseline.ts";
 import { findServers } from "../../cluster/census/last-copies.ts";
+import { findRegion } from "../../cluster/drills/survivors.ts";
 import { otherMembers } from "../../cluster/membership/other-members.ts";
 import { Inventory, type InventoryDeps } from "../../cluster/placement/inventory.ts";
 import type { Replica } from "../../cluster/placement/placement-map.ts";
@@ -102,12 +102,7 @@ export class LossSurvey {
   /** @throws {RegistryError} `NAME_UNKNOWN` for a region without members; `UNAVAILABLE` if the policy is unreadable. */
   static async open(deps: LossSurveyDeps, request: LossRequest, signal: AbortSignal): Promise<LossSurvey> {
     const members = [deps.self, ...otherMembers(deps.directory, deps.membership)];
-    const regions = [...new Set(members.map((member) => member.region))].toSorted();
-    const region = regions.find((known) => known === request.region);
-    if (region === undefined) {
-      const hint = `the cluster's regions are ${regions.join(", ")}`;
-      throw new RegistryError("NAME_UNKNOWN", { regions, hint }, { message: "no member is in this region" });
-    }
+    const region = findRegion(members, request.region);
     const unsynced = await readBarrier(deps, CATCH_UP_TIMEOUT_MS, signal);
     const policy = deps.policy.current();
     expectPolicyKnown(policy);
