@@ -1,5 +1,6 @@
 /** Waits until this node and every other member have exchanged the changes that they have now. */
 
+import { backoffMs } from "../../../shared/backoff.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { PeerError } from "../../../shared/cluster/peer-error.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
@@ -9,6 +10,8 @@ import { type AskMembersDeps, askMembers } from "../membership/ask-members.ts";
 import type { Membership } from "../membership/membership.ts";
 
 const POLL_MS = 100;
+/** A member needs about this long to sync a change that has just been made. */
+const FIRST_POLL_MS = 5;
 const CATCH_UP_TIMEOUT_MS = 5_000;
 const REPLICATION_TIMEOUT_MS = 3_000;
 
@@ -16,6 +19,8 @@ export type SyncBarrierDeps = AskMembersDeps & { readonly metadata: Pick<Metadat
 
 /** Fetches a member's version vector. */
 export type FetchVector = (link: PeerLink, deadline: AbortSignal, node: NodeId) => Promise<VersionVector>;
+
+type Exchange = { readonly timeoutMs: number; readonly vectorOf: FetchVector; readonly firstPollMs: number };
 
 /**
  * A member passes once it has every op this node had at the call, and this node has every op the member had by then.
@@ -26,17 +31,34 @@ export async function syncBarrier(
   deps: SyncBarrierDeps,
   timeoutMs: number,
   signal: AbortSignal,
-  vectorOf: FetchVector = async (link, deadline) => (await link.report(deadline, "brief")).held,
+  vectorOf: FetchVector = reportedVector,
+): Promise<readonly NodeId[]> {
+  return await exchange(deps, { timeoutMs, vectorOf, firstPollMs: POLL_MS }, signal);
+}
+
+async function reportedVector(link: PeerLink, deadline: AbortSignal): Promise<VersionVector> {
+  return (await link.report(deadline, "brief")).held;
+}
+
+async function exchange(
+  deps: SyncBarrierDeps,
+  { timeoutMs, vectorOf, firstPollMs }: Exchange,
+  signal: AbortSignal,
 ): Promise<readonly NodeId[]> {
   const { metadata, timers } = deps;
   const own = metadata.versionVector();
   const { unanswered } = await askMembers(deps, { timeoutMs, signal }, async (link, deadline, node) => {
+    let polls = 0;
+    const pause = async (): Promise<void> => {
+      polls += 1;
+      await timers.sleep(backoffMs({ firstMs: firstPollMs, maxMs: POLL_MS }, polls), deadline);
+    };
     let held = await vectorOf(link, deadline, node);
     while (!held.covers(own)) {
-      await timers.sleep(POLL_MS, deadline);
+      await pause();
       held = await vectorOf(link, deadline, node);
     }
-    while (!metadata.versionVector().covers(held)) await timers.sleep(POLL_MS, deadline);
+    while (!metadata.versionVector().covers(held)) await pause();
   });
   return [...unanswered.keys()].toSorted();
 }
@@ -52,7 +74,8 @@ export async function catchUpBriefly(deps: SyncBarrierDeps, signal: AbortSignal)
  * @returns the members that were skipped.
  */
 export async function awaitReplication(deps: SyncBarrierDeps, signal: AbortSignal): Promise<readonly NodeId[]> {
-  return await syncBarrier(deps, REPLICATION_TIMEOUT_MS, signal);
+  const request = { timeoutMs: REPLICATION_TIMEOUT_MS, vectorOf: reportedVector, firstPollMs: FIRST_POLL_MS };
+  return await exchange(deps, request, signal);
 }
 
 /** A one-way `syncBarrier`: a member that refuses writes, as with a full disk, need not have this node's changes. */

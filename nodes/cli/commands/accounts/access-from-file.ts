@@ -1,20 +1,19 @@
 /** `access export`, `access plan` and `access apply`. */
 
 import { buffer } from "node:stream/consumers";
-import { type AccessChange, isRemoval } from "../../../../shared/access-file/changes.ts";
+import { isRemoval } from "../../../../shared/access-file/changes.ts";
 import type { Access } from "../../../../shared/access-file/entries.ts";
 import { entriesOf } from "../../../../shared/access-file/entries.ts";
 import { type AccessStep, formerNames, planAccess } from "../../../../shared/access-file/plan.ts";
 import type { RobotsInput } from "../../../../shared/access-file/robots.ts";
 import { ACCESS_FILES_API, type AccessRecordJson, joinRecord } from "../../../../shared/api/access-files.ts";
-import type { AccessOutcomeJson } from "../../../../shared/api/access-outcome.ts";
 import { grantWarnings } from "../../../../shared/auth/grant-warnings.ts";
 import { defined } from "../../../../shared/defined.ts";
 import { pluralize, safeText } from "../../../../shared/format.ts";
 import { unconfirmedWarnings } from "../../../../shared/status/unconfirmed-text.ts";
 import { PROBLEMS_MAX } from "../../../../shared/yaml/check-value.ts";
 import { type Diagnostic, formatDiagnostic, type Problem } from "../../../../shared/yaml/problem.ts";
-import { describeChange, sendChange, sparedRobots } from "../../access/access-changes.ts";
+import { sparedRobots } from "../../access/access-changes.ts";
 import {
   type AccessFile,
   accessFileOf,
@@ -29,6 +28,7 @@ import { accessProblems, keepsCaller, outdatedGrants, unknownGroups } from "../.
 import { leftBehind, robotProblems, withDeclaredRobots } from "../../access/check-robots.ts";
 import { readGrantContext } from "../../access/grant-context.ts";
 import { type PlanReport, planText, reportOf, retirementHint } from "../../access/plan-report.ts";
+import { sendSteps } from "../../access/send-steps.ts";
 import { readYamlSource } from "../../config/read-source.ts";
 import type { CliCommand, ServerOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
@@ -42,7 +42,6 @@ import type { Session } from "../../terminal/session.ts";
 import { apiCommand } from "./api-command.ts";
 
 const PRUNE_HELP = "also remove the groups, members and grants that the file never listed, or that another file lists";
-const CHANGES_PER_PROGRESS_LINE = 100;
 
 type Options = ServerOptions & { readonly prune?: true; readonly yes?: true };
 type Plan = Pick<AccessState, "caller"> & {
@@ -96,22 +95,7 @@ async function applyFile(file: string, options: Options, session: Session): Prom
   const showsPlan = options.quiet !== true || willAsk(session, isConfirmed);
   await confirm(session, `Apply ${count}?`, isConfirmed, showsPlan ? text : "");
 
-  let done = 0;
-  // A member confirms a change only once it has all earlier ones, so the last response speaks for the whole file.
-  let unconfirmed: readonly string[] | undefined;
-  for (const step of steps) {
-    const outcome = await sendStep(api, step, session.signal).catch((cause: unknown) => {
-      const at = isChange(step) ? `at "${describeChange(step)}"` : "while recording what the file lists";
-      warn(session, `stopped ${at}, after ${done} of ${count}; another run does the rest`);
-      throw cause;
-    });
-    if (outcome !== undefined) ({ unconfirmed } = outcome);
-    if (!isChange(step)) continue;
-    done += 1;
-    if (done % CHANGES_PER_PROGRESS_LINE === 0 && done < value.changes.length && options.quiet !== true) {
-      session.err.write(`${done.toLocaleString("en")} of ${count} applied\n`);
-    }
-  }
+  const unconfirmed = await sendSteps(api, steps, session, options.quiet);
   const [added, ...more] = value.changes.flatMap((change) => (change.action === "add-robot" ? change.name : []));
   if (added !== undefined) {
     const command = `meridian robot renew ${more.length === 0 ? added : "NAME"}`;
@@ -122,24 +106,6 @@ async function applyFile(file: string, options: Options, session: Session): Prom
     text: `${count} applied\n`,
   });
   for (const warning of unconfirmedWarnings(unconfirmed)) warn(session, warning);
-}
-
-async function sendStep(
-  api: ManagementClient,
-  step: AccessStep,
-  signal: AbortSignal,
-): Promise<AccessOutcomeJson | undefined> {
-  if (isChange(step)) return await sendChange(api, step, signal);
-  if (step.action === "record") {
-    const { name, listed, dropped } = step;
-    return await api.request(ACCESS_FILES_API.record, { json: { name, listed, dropped } }, signal);
-  }
-  const { name, listed, dropped } = step;
-  return await api.request(ACCESS_FILES_API.recordRobots, { json: { name, listed, dropped } }, signal);
-}
-
-function isChange(step: AccessStep): step is AccessChange {
-  return step.action !== "record" && step.action !== "record-robots";
 }
 
 async function planFile(api: ManagementClient, path: string, options: Options, session: Session): Promise<Plan> {
