@@ -9,6 +9,7 @@ import { rowsAt } from "./non-deleted-rows.ts";
 import type { ManifestName } from "./repository-graph.ts";
 
 export const PAGE_MANIFESTS = 256;
+const RUN_REPOSITORIES_MAX = 32;
 
 export type ManifestFilter = {
   readonly isWanted?: ((repo: RepositoryName) => boolean) | undefined;
@@ -44,7 +45,9 @@ export async function manifestsAfter(
   const rows = indexed ?? (await read(keys.MANIFESTS));
   const names = rows.map(nameOf);
   const next = names[PAGE_MANIFESTS - 1];
-  if (indexed !== undefined && pushedSinceMs === 0) return { names, next };
+  // Between two wanted repositories there may be rows of one that has no served manifest, and so is not listed.
+  const isKept = ({ repo }: ManifestName): boolean => isWanted?.(repo) ?? true;
+  if (indexed !== undefined && pushedSinceMs === 0) return { names: names.filter(isKept), next };
 
   const registerKeys = names.map(({ repo, digest }) => keys.MANIFESTS.row(repo, digest));
   const registers = indexed === undefined ? rows : await Array.fromAsync(rowsAt(store, registerKeys));
@@ -53,7 +56,7 @@ export async function manifestsAfter(
     const isRecent = register.versions.some(({ hlc }) => wallMsOf(hlc) >= pushedSinceMs);
     return isRecent && winnerOf(register)?.value.kind === "manifest";
   };
-  return { names: registers.filter(matchesFilter).map(nameOf), next };
+  return { names: registers.filter(matchesFilter).map(nameOf).filter(isKept), next };
 }
 
 function nameOf({ key }: Row): ManifestName {
@@ -71,8 +74,18 @@ async function* spansFrom(
     return;
   }
   if (first !== undefined) yield table.under(first);
+  // Neighbours share a span, because opening a scan costs more than the rows of a small repository.
+  let run: RepositoryName[] = [];
   for await (const { key } of view.rows(keys.after(keys.REPOSITORIES.all, first))) {
     const repo = keys.repositoryPart(key, 0);
-    if (isWanted(repo)) yield table.under(repo);
+    if (isWanted(repo) && run.push(repo) < RUN_REPOSITORIES_MAX) continue;
+    yield* spanOfRun(table, run);
+    run = [];
   }
+  yield* spanOfRun(table, run);
+}
+
+function spanOfRun(table: Table, run: readonly RepositoryName[]): readonly keys.KeySpan[] {
+  const [first, last] = [run[0], run.at(-1)];
+  return first === undefined || last === undefined ? [] : [{ from: table.under(first).from, to: table.under(last).to }];
 }

@@ -36,11 +36,16 @@ export class PrefetchedView implements View {
       keys.TAGS_BY_MANIFEST.under(last.repo, last.digest),
       limit,
     );
-    await view.#fetch(
-      tags.map(({ key }) =>
-        keys.registerRow({ kind: "tag", repo: keys.repositoryPart(key, 0), tag: keys.tagPart(key, 2) }),
-      ),
+    // Each repository is searched for attachment tags. The first and the last may have far more tags than this page.
+    const inner = [...new Set(names.map(({ repo }) => repo))].slice(1, -1);
+    const [from, to] = [inner[0], inner.at(-1)];
+    if (tags.length > 0 && from !== undefined && to !== undefined) {
+      await view.#scan(keys.TAGS.under(from), keys.TAGS.under(to), limit);
+    }
+    const tagRows = tags.map(({ key }) =>
+      keys.registerRow({ kind: "tag", repo: keys.repositoryPart(key, 0), tag: keys.tagPart(key, 2) }),
     );
+    await view.#fetch(tagRows.filter((key) => view.#cachedRows(spanOfRow(key)) === undefined));
     for (const spanOf of [keys.REFERRERS.under, keys.BLOB_REGISTERS.under]) {
       await view.#scan(spanOf(first.repo), spanOf(last.repo), limit);
     }
@@ -58,7 +63,7 @@ export class PrefetchedView implements View {
     const pause = this.#store.yieldIfDue();
     if (pause !== undefined) await pause;
     if (this.#values.has(key)) return this.#values.get(key);
-    const cached = this.#cachedRows({ from: key, to: keys.justAfter(key) });
+    const cached = this.#cachedRows(spanOfRow(key));
     return cached === undefined ? await this.#store.get(key) : cached[0]?.value;
   }
 
@@ -69,7 +74,7 @@ export class PrefetchedView implements View {
 
   #cachedRows({ from, to }: keys.KeySpan): readonly Row[] | undefined {
     const range = this.#ranges.find((one) => one.from <= from && to <= one.to);
-    return range?.rows.filter(({ name }) => from <= name && name < to);
+    return range?.rows.slice(countBefore(range, from), countBefore(range, to));
   }
 
   async #fetchManifests(names: readonly ManifestName[]): Promise<void> {
@@ -89,6 +94,21 @@ export class PrefetchedView implements View {
     this.#ranges.push({ from, to, rows: rows.map((row) => ({ ...row, name: keys.keyOf(row.key) })) });
     return rows;
   }
+}
+
+function spanOfRow(key: keys.Key): keys.KeySpan {
+  return { from: key, to: keys.justAfter(key) };
+}
+
+/** A binary search. */
+function countBefore({ rows }: Range, key: keys.Key): number {
+  let [low, high] = [0, rows.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((rows[middle]?.name ?? key) < key) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }
 
 /** Only small manifests are prefetched: a page of large ones would take a gibibyte. */
