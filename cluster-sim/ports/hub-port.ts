@@ -38,6 +38,7 @@ export const PULLER: Caller = {
   may: (permission) => permission === "pull",
   hasPermission: (permission) => permission === "pull",
   mayList: () => true,
+  listPrefixes: () => [""],
   requireScope: () => undefined,
 };
 

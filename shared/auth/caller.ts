@@ -28,6 +28,8 @@ export type Caller = {
   readonly hasPermission: (permission: Permission, repo: string) => boolean;
   /** Whether lists show the repository: the account may pull or view it, and the token's scope includes the catalog. */
   readonly mayList: (repo: string) => boolean;
+  /** Each repository that the account may pull or view begins with one of these, so a list need read no other. */
+  readonly listPrefixes: () => readonly string[];
   /** @throws {RegistryError} `UNAUTHORIZED` if the account has the permission, but the token's scope omits it. */
   readonly requireScope: (permission: Permission, repo: string, message: string) => void;
 };

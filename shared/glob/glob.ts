@@ -16,6 +16,8 @@ export type Glob = { readonly pattern: string; readonly matches: (name: string) 
 const OPTIONS = { dot: true, windows: false, strictBrackets: true };
 /** Globs with at most one wildcard. V8's backtracking engine stays within that time bound for them, and is faster. */
 const SIMPLE = /^!?[\w./-]*(?:\*\*?[\w./-]*)?$/;
+/** Never ends in a slash, because `team/**` matches `team` too. */
+const LITERAL_START = /^[a-z0-9][\w.-]*(?:\/[a-z0-9][\w.-]*)*/;
 const NEGATION = /^\^\(\?!(.*)\)\.\*\$$/;
 /** Lookaheads that picomatch puts between a dot and a star. They would make `{v1.*,v2}` miss the tag `v1.`. */
 const CHECKS_AFTER_DOT = /(?<=\\\.)(?:\(\?!\\\.\{0,1\}\(\?:\\\/\|\$\)\)|\(\?=\.\))+/g;
@@ -30,6 +32,19 @@ export function compileGlob(pattern: string): Glob {
       return name === pattern || matcher(name);
     },
   };
+}
+
+/**
+ * Returns texts with one of which every name begins that a glob on repositories matches. They are sorted, and none
+ * begins with another, so that the names under them are in order, each once.
+ */
+export function prefixesOf(globs: readonly Pick<Glob, "pattern">[]): readonly string[] {
+  const prefixes: string[] = [];
+  for (const prefix of globs.map(({ pattern }) => LITERAL_START.exec(pattern)?.[0] ?? "").toSorted()) {
+    const last = prefixes.at(-1);
+    if (last === undefined || !prefix.startsWith(last)) prefixes.push(prefix);
+  }
+  return prefixes;
 }
 
 function matcherOf(pattern: string): Glob["matches"] {

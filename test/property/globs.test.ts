@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { compileGlob, isWellFormedGlob } from "../../shared/glob/glob.ts";
+import { compileGlob, isWellFormedGlob, prefixesOf } from "../../shared/glob/glob.ts";
 import { globProblem } from "../../shared/glob/syntax.ts";
 import { matchesByManual, NAMES, releasedMatcher } from "../support/fixtures/glob-reference.ts";
 import { effort } from "../support/runner/effort.ts";
@@ -44,3 +44,17 @@ test.each(["repository", "tag"] as const)(
     );
   },
 );
+
+test("a repository that one of some stored globs matches begins with exactly one of their prefixes", async () => {
+  const stored = GLOBS.filter((glob) => isWellFormedGlob(glob, "repository"));
+  await fc.assert(
+    fc.property(fc.array(stored, { maxLength: 3 }), (patterns) => {
+      const globs = patterns.map(compileGlob);
+      const prefixes = prefixesOf(globs);
+      const matched = NAMES.repository.filter((name) => globs.some(({ matches }) => matches(name)));
+
+      expect(matched.filter((name) => prefixes.filter((one) => name.startsWith(one)).length !== 1)).toEqual([]);
+    }),
+    { ...RUNS, examples: [[["a/**"]], [["a/**/b"]], [["a/b", "a*"]], [["a{,/**}"]], [["!a"]], [["a/./b"]], [["a.*"]]] },
+  );
+});

@@ -50,7 +50,7 @@ async function withOwnCounts(
   { caller }: Call,
   { operations: { catalog, watchOutcomes }, scans }: HandlerDeps,
 ): Promise<MemberJson[]> {
-  const all = await watchOutcomes.unlessStuck(scans.run("", async () => await catalog.all()));
+  const all = await watchOutcomes.unlessStuck(scans.run("", async () => await catalog.all(caller.listPrefixes())));
   const own = all?.filter(({ name }) => maySeeNames(caller, name));
   const counts = own && { repositories: own.length, tags: own.reduce((sum, { tags }) => sum + tags, 0) };
   return members.map(({ repositories: _repositories, tags: _tags, ...member }) => ({

@@ -1,5 +1,6 @@
 import type { AccessKind } from "../../../shared/api/access.ts";
 import { ANONYMOUS, type Caller, type Permission } from "../../../shared/auth/caller.ts";
+import { prefixesOf } from "../../../shared/glob/glob.ts";
 import type { LoginWrite } from "../../cluster/accounts/person-logins.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -84,6 +85,13 @@ export class Principal implements Caller {
 
   mayList(repo: string): boolean {
     return this.hasScope("catalog", undefined) && this.hasListPermission(repo);
+  }
+
+  listPrefixes(): readonly string[] {
+    const { phase, directory } = this.#deps.accounts;
+    if (phase !== "ready") return [""];
+    const { rights } = directory.current;
+    return prefixesOf([...rights.globsOf(this.name, "pull"), ...rights.globsOf(this.name, "view")]);
   }
 
   requireScope(permission: Permission, repo: string, message: string): void {

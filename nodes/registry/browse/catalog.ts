@@ -57,8 +57,8 @@ export class Catalog {
     this.#deps = deps;
   }
 
-  async all(): Promise<readonly CountedRepository[]> {
-    return await this.#deps.lists.countedRepositories({ limit: Number.POSITIVE_INFINITY });
+  async all(prefixes?: readonly string[]): Promise<readonly CountedRepository[]> {
+    return await this.#deps.lists.countedRepositories({ limit: Number.POSITIVE_INFINITY }, prefixes);
   }
 
   /**

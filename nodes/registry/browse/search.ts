@@ -23,7 +23,8 @@ export class Search {
   async repositories(text: string, page: Page, caller: Caller): Promise<ListPage<FoundRepository>> {
     const { reader, lists } = this.#deps;
     const { matches } = await repositorySearchOf(text, this.#deps, caller);
-    const { entries, hasMore } = await filteredPageOf(page, async (nextPage) => await lists.repositories(nextPage), {
+    const prefixes = caller.listPrefixes();
+    const { entries, hasMore } = await filteredPageOf(page, async (next) => await lists.repositories(next, prefixes), {
       isShown: (repo) => matches(repo) && caller.mayList(repo),
       cursorOf: (repo) => repo,
     });

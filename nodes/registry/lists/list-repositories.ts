@@ -11,7 +11,8 @@ export async function listRepositories(
   page: Page,
   caller?: Caller,
 ): Promise<ListPage<RepositoryName>> {
-  return await filteredPageOf(page, async (range) => await lists.repositories(range), {
+  const prefixes = caller?.listPrefixes();
+  return await filteredPageOf(page, async (range) => await lists.repositories(range, prefixes), {
     isShown: (repo) => caller?.mayList(repo) ?? true,
     cursorOf: (repo) => repo,
   });

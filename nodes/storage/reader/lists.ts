@@ -6,7 +6,7 @@ import { isBuildAttestation } from "../../../shared/oci/build-attestation.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { fromIndex, isVisibleTag } from "../registers/non-deleted-index.ts";
-import type { StoredView } from "../rows/view.ts";
+import type { Row, StoredView } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import {
   decodeReferrer,
@@ -15,6 +15,10 @@ import {
   type ReferrerRow,
   type RepositoryRow,
 } from "../schema/rows.ts";
+
+const ANY_NAME: readonly string[] = [""];
+/** Each prefix costs an iterator, which is as much as some dozen rows. With more, one scan of all rows is cheaper. */
+const PREFIXES_MAX = 100;
 
 /** `after` is exclusive and need not exist. */
 export type Page = { readonly after?: string | undefined; readonly limit: number };
@@ -47,11 +51,19 @@ export class Lists {
     return tags.slice(0, limit);
   }
 
-  /** Repositories with at least one manifest, in byte order. */
-  async repositories({ after, limit }: Page): Promise<readonly RepositoryName[]> {
-    if (limit <= 0) return [];
-    const groups = await Array.fromAsync(this.#view.groups(keys.after(keys.REPOSITORIES.all, after), { limit }));
-    return groups.flatMap((rows) => rows.map(({ key }) => keys.repositoryPart(key, 0)));
+  /** Repositories with at least one manifest, in byte order. `prefixes`, from `prefixesOf`, may leave out others. */
+  async repositories(page: Page, prefixes = ANY_NAME): Promise<readonly RepositoryName[]> {
+    return (await this.#repositoryRows(page, prefixes)).map(({ key }) => keys.repositoryPart(key, 0));
+  }
+
+  async #repositoryRows({ after, limit }: Page, prefixes: readonly string[]): Promise<readonly Row[]> {
+    const rows: Row[] = [];
+    for (const prefix of prefixes.length > PREFIXES_MAX ? ANY_NAME : prefixes) {
+      const span = keys.repositoriesStartingWith(prefix, after);
+      if (rows.length >= limit || span.from >= span.to) continue;
+      for await (const group of this.#view.groups(span, { limit: limit - rows.length })) rows.push(...group);
+    }
+    return rows;
   }
 
   /** Every manifest of `repo` that has a subject. Only a build attestation has its type, since the list may be long. */
@@ -68,11 +80,9 @@ export class Lists {
   }
 
   /** Like `repositories`, with their numbers of manifests and tags. */
-  async countedRepositories({ after, limit }: Page): Promise<readonly CountedRepository[]> {
-    const groups = await Array.fromAsync(this.#view.groups(keys.after(keys.REPOSITORIES.all, after), { limit }));
-    return groups.flatMap((rows) =>
-      rows.map(({ key, value }) => ({ name: keys.repositoryPart(key, 0), ...decodeRepository(value) })),
-    );
+  async countedRepositories(page: Page, prefixes = ANY_NAME): Promise<readonly CountedRepository[]> {
+    const rows = await this.#repositoryRows(page, prefixes);
+    return rows.map(({ key, value }) => ({ name: keys.repositoryPart(key, 0), ...decodeRepository(value) }));
   }
 
   /** Yields batches of the referrers of `subject` in `repo`, in digest order, starting after the digest `after`. */

@@ -411,6 +411,13 @@ export function blobsStartingWith(prefix: string): KeySpan {
   return under(BLOBS.all.from + prefix);
 }
 
+/** Spans the rows of `REPOSITORIES` whose names begin with `prefix`, and follow `last`. It may be empty. */
+export function repositoriesStartingWith(prefix: string, last: string | undefined): KeySpan {
+  const { from, to } = prefix === "" ? REPOSITORIES.all : under(REPOSITORIES.all.from + prefix);
+  const start = after(REPOSITORIES.all, last).from;
+  return { from: from < start ? start : from, to };
+}
+
 export function moveRow(repo: RepositoryName, tag: Tag, at: Hlc, dot: Dot): Key {
   return `${MOVES.row(repo, tag)}${timestamp(at)}${dot.origin}\0${number(dot.seq)}`;
 }

@@ -37,6 +37,7 @@ function callerWith(...repos: readonly string[]): Caller {
     may,
     hasPermission: may,
     mayList: no,
+    listPrefixes: () => [],
     requireScope: no,
   };
 }

@@ -15,6 +15,7 @@ const EDGE: Caller = {
   hasPermission: (permission) => permission === "pull",
   may: (permission) => permission === "pull",
   mayList: () => true,
+  listPrefixes: () => [""],
   requireScope: () => {},
 };
 
