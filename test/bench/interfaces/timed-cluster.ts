@@ -20,6 +20,8 @@ import { fillStore, LARGE_REPOSITORY, policyOf, robotsFileOf, TEAM_REPOSITORY } 
 
 const PASSWORD = "password of the bench";
 const NODES = ["us-1", "eu-1"];
+/** `--quiet` leaves out the plan, which reads every image. */
+const APPLY_POLICY = "policy apply {folder}/lazy.yaml --yes --quiet";
 const NEW_ROBOTS = 50;
 const IDLE = { periodMs: 200, cpuMsMax: 15 };
 const COPIES_POLL_MS = 15_000;
@@ -64,7 +66,7 @@ export class TimedCluster {
       "push sample:hello {host}/{name}:sample",
       `push sample:hello {host}/${TEAM_REPOSITORY}:v1`,
       "in-use report {list} {folder}/running.txt --region eu",
-      "policy apply {folder}/lazy.yaml --yes",
+      APPLY_POLICY,
     ]) {
       await cluster.run({ text });
     }
@@ -81,7 +83,7 @@ export class TimedCluster {
     const cluster = await TimedCluster.#start(setting, name, data);
     await writeFile(join(cluster.#folder, "robots.yaml"), robotsFileOf("robots", images / 100));
     // The upstream has another port in every run.
-    await cluster.run({ text: "policy apply {folder}/lazy.yaml --yes" });
+    await cluster.run({ text: APPLY_POLICY });
     return cluster;
   }
 
