@@ -61,8 +61,11 @@ export class DumpView implements View {
   async *groups(span: keys.KeySpan, { reverse, limit }: RowsOptions = {}): AsyncGenerator<readonly Row[], void> {
     invariant(reverse !== true, "a dump is read in key order");
     let rowsLeft = limit ?? Number.POSITIVE_INFINITY;
+    let isFirst = true;
     for (const block of this.#blocksOf(span)) {
-      const rows = rowsWithin(await this.#read(block), span, rowsLeft);
+      // The rest of a scan is not cached: it would evict the blocks of lookups, and its rows would not die young.
+      const rows = rowsWithin(isFirst ? await this.#read(block) : await this.#decode(block), span, rowsLeft);
+      isFirst = false;
       if (rows.length > 0) yield rows;
       rowsLeft -= rows.length;
       if (rowsLeft <= 0) return;
@@ -101,9 +104,13 @@ export class DumpView implements View {
   async #read(block: Block): Promise<readonly KvEntry[]> {
     const cached = this.#cached.get(block);
     if (cached !== undefined) return cached;
-    const rows = decodeWrites(await this.#readAt(block.start, block.length)).filter((write) => write.kind === "put");
+    const rows = await this.#decode(block);
     this.#cached.set(block, rows, { size: block.length });
     return rows;
+  }
+
+  async #decode({ start, length }: Block): Promise<readonly KvEntry[]> {
+    return decodeWrites(await this.#readAt(start, length)).filter((write) => write.kind === "put");
   }
 }
 
