@@ -6,7 +6,6 @@ import { WriteStream } from "node:tty";
 import { runCli } from "./cli/run-cli.ts";
 import { EXIT } from "./cli/terminal/cli-error.ts";
 import type { Session, Sink } from "./cli/terminal/session.ts";
-import { keepParserUnoptimised } from "./cli/unoptimised-parser.ts";
 import { codeOf } from "./platform/system/system-error.ts";
 
 const COLUMNS_DEFAULT = 100;
@@ -69,9 +68,7 @@ const session: Session = {
   ...handleSignals(),
 };
 
-const args = process.argv.slice(2);
-if (args[0] !== "serve") keepParserUnoptimised();
-const exitCode = await runCli(args, session);
+const exitCode = await runCli(process.argv.slice(2), session);
 // Exiting before stdout is flushed would truncate the output in a pipe.
 await flush(process.stdout);
 // Flush stderr too, with a timeout: a stalled reader must not keep the process alive.

@@ -19,7 +19,6 @@ import {
 import { lazyBuiltins } from "./lazy-builtins.ts";
 import { licensesOf } from "./licenses.ts";
 import { ModuleGraph } from "./module-graph.ts";
-import { trimUndici } from "./trim-undici.ts";
 
 const BUNDLE_DIRECTORY = fileURLToPath(BUNDLE);
 /** Temporary builds go here, at the same depth as the bundle, so their source maps stay valid after the move. */
@@ -28,7 +27,7 @@ const ENTRIES = { main: "nodes/main.ts", ...THREAD_SOURCES };
 /** Files that shape the bundle without being part of it. */
 const BUILD_INPUTS = [
   "package.json",
-  ...["build", "lazy-builtins", "module-graph", "trim-undici"].map((name) => `nodes/bundle/${name}.ts`),
+  ...["build", "lazy-builtins", "module-graph"].map((name) => `nodes/bundle/${name}.ts`),
 ];
 const EXTERNAL = [
   // LevelDB loads its native addon by a path relative to its own files.
@@ -77,7 +76,7 @@ async function buildInto(directory: string): Promise<void> {
       tsconfig: false,
       preserveEntrySignatures: "allow-extension",
       external: EXTERNAL,
-      plugins: [recordSources(sources), trimUndici(), lazyBuiltins(), isMain && graph.recorder()],
+      plugins: [recordSources(sources), lazyBuiltins(), isMain && graph.recorder()],
       checks: { bundlerTimings: false, ineffectiveDynamicImport: false },
       output: {
         dir: directory,

@@ -32,8 +32,13 @@ export type ImageReader = {
   readonly close: () => Promise<void>;
 };
 
+export type BlobToWrite = BlobToUpload & {
+  /** Frees a chunk. Only a writer that knows when it is done with one calls this, which undici does not report. */
+  readonly release?: ((chunk: Uint8Array) => void) | undefined;
+};
+
 export type ImageWriter = {
-  readonly putBlob: (offer: BlobToUpload, signal: AbortSignal) => Promise<BlobArrival>;
+  readonly putBlob: (offer: BlobToWrite, signal: AbortSignal) => Promise<BlobArrival>;
   /** Writes a child manifest. Everything that it references has already been written. */
   readonly putManifest: (content: ManifestContent, signal: AbortSignal) => Promise<void>;
   /** The tag that the image's attachments announce, so that they take its write concern. */

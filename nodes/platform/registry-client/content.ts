@@ -11,6 +11,4 @@ export type BlobToUpload = {
   readonly descriptor: Pick<SupportedDescriptor, "digest" | "size">;
   /** Returns the bytes from the start. Throws at the end instead of finishing when the digest or the size is wrong. */
   readonly open: () => AsyncIterable<Uint8Array>;
-  /** May be called with a chunk that the receiver is done with. Its memory is then freed. */
-  readonly release?: ((chunk: Uint8Array) => void) | undefined;
 };

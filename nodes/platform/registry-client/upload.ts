@@ -149,8 +149,8 @@ async function cancelSession({ expect }: Upload, session: HttpResponse): Promise
 }
 
 async function sendMonolithic(upload: Upload, session: HttpResponse, isLastAttempt: boolean): Promise<Outcome> {
-  const { descriptor, open, release, expect } = upload;
-  const body = { kind: "stream", length: descriptor.size, open, release } as const;
+  const { descriptor, open, expect } = upload;
+  const body = { kind: "stream", length: descriptor.size, open } as const;
   const request = { ...finalRequest(upload, session), body };
   const response = await expect(request, [201, 204, TOO_LARGE, ...(isLastAttempt ? [] : SERVER_ERROR_STATUSES)]);
   return await outcomeOf(request, response, descriptor.size);

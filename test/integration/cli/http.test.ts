@@ -2,8 +2,6 @@
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { type AddressInfo, connect } from "node:net";
-import { buffer, text as textOf } from "node:stream/consumers";
-import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, describe, expect, test } from "vitest";
 import { ManagementClient } from "../../../nodes/cli/remote/management-client.ts";
 import { exitCodeOf, isUserError } from "../../../nodes/cli/terminal/cli-error.ts";
@@ -14,7 +12,6 @@ import type { SupportedDescriptor } from "../../../shared/oci/descriptor.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import { type } from "../../support/clients/cli-session.ts";
-import { noise } from "../../support/fixtures/oci-fixtures.ts";
 import { rejectionOf } from "../../support/thrown-by.ts";
 
 const NEVER = new AbortController().signal;
@@ -68,36 +65,6 @@ function streamOf(...chunks: readonly string[]): Body & { readonly kind: "stream
     },
   };
 }
-
-test("no chunk of an upload is released before a slow server has it", async () => {
-  const blob = Buffer.concat([1, 2, 3].map((seed) => noise(8 * 2 ** 20, String(seed))));
-  const sizes = [2 ** 20, 100, 65_536, 65_535, 300_000];
-  const url = await serve((request, response) => {
-    sleep(200)
-      .then(async () => response.end(digestOf(await buffer(request))))
-      .catch(() => response.destroy());
-  });
-  let released = 0;
-  const body: Body = {
-    kind: "stream",
-    length: blob.length,
-    async *open() {
-      for (let [at, count] = [0, 0]; at < blob.length; count += 1) {
-        const chunk = Buffer.from(blob.subarray(at, at + (sizes[count % sizes.length] ?? 1)));
-        at += chunk.length;
-        yield await Promise.resolve(chunk);
-      }
-    },
-    release: (chunk) => {
-      released += chunk.fill(0).length;
-    },
-  };
-
-  const answer = await http().send({ method: "PUT", url, body }, NEVER);
-
-  expect(await textOf(answer.body)).toBe(digestOf(blob));
-  expect(released).toBeGreaterThan(blob.length / 2);
-});
 
 describe("a server that is busy", () => {
   test("is asked again after its Retry-After, with the body from the start", async () => {

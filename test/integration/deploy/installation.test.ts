@@ -156,7 +156,7 @@ describe("the packed file, where npm installs it,", async () => {
     await expect(failing).rejects.toThrow(`meridian/nodes/main.ts:${line}:`);
   });
 
-  test.for(["digest", "push", "pull", "copy"])("loads neither schemas nor fetch for %s", async (command) => {
+  test.for(["digest", "push", "pull", "copy"])("loads no schemas for %s", async (command) => {
     const tracer = join(root, "tracer.cjs");
     const trace = "(url, context, next) => { console.error(url); return next(url, context); }";
     await writeFile(tracer, `require("node:module").registerHooks({ load: ${trace} });`);
@@ -164,7 +164,7 @@ describe("the packed file, where npm installs it,", async () => {
     const { stderr } = await run(bundled.launcher, [command, "--help"], { env: { NODE_OPTIONS: `-r "${tracer}"` } });
 
     expect(stderr).toContain(`main.${command}.js`);
-    expect(stderr).not.toMatch(/main\.management|node:stream\/web/);
+    expect(stderr).not.toContain("main.management");
   });
 
   test("carries the licences of the bundled libraries", async () => {

@@ -11,11 +11,11 @@ import { isJsonArray, isJsonObject, type JsonObject } from "../../../../shared/e
 import { DIGEST_ALGORITHMS } from "../../../../shared/oci/digest.ts";
 import { OCI_IMAGE_INDEX } from "../../../../shared/oci/media-types.ts";
 import { makeDirectories } from "../../../platform/files/directories.ts";
-import type { BlobArrival, BlobToUpload, ManifestContent } from "../../../platform/registry-client/content.ts";
+import type { BlobArrival, ManifestContent } from "../../../platform/registry-client/content.ts";
 import { replaceFile, withFileLock } from "../../shared-file.ts";
 import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { withFileFailure } from "../../terminal/file-failure.ts";
-import type { AttachmentRef, ImageWriter, LayoutWriter } from "../image.ts";
+import type { AttachmentRef, BlobToWrite, ImageWriter, LayoutWriter } from "../image.ts";
 import { directoryFiles } from "../read/directory-files.ts";
 import { blobName, readJsonObject } from "../read/image-files.ts";
 import { expectLayout, findInLayout, REF_NAME, SUBJECT } from "../read/oci-layout.ts";
@@ -75,7 +75,7 @@ async function prepare(directory: string): Promise<void> {
   for (const algorithm of DIGEST_ALGORITHMS) await makeDirectories(join(directory, "blobs", algorithm));
 }
 
-async function storeBlob(directory: string, { descriptor, open, release }: BlobToUpload): Promise<BlobArrival> {
+async function storeBlob(directory: string, { descriptor, open, release }: BlobToWrite): Promise<BlobArrival> {
   const path = join(directory, blobName(descriptor.digest));
   const found = await lstat(path).catch(() => undefined);
   if (found?.isFile() === true && found.size === descriptor.size) return "already there";

@@ -1,6 +1,6 @@
 /** Writes a download in batches, because handing each chunk to the thread pool costs more than writing it. */
 import type { FileHandle } from "node:fs/promises";
-import type { BlobToUpload } from "../../../platform/registry-client/content.ts";
+import type { BlobToWrite } from "../image.ts";
 
 const BATCH_BYTES = 1024 * 1024;
 
@@ -8,7 +8,7 @@ const BATCH_BYTES = 1024 * 1024;
 export async function writeChunks(
   file: FileHandle,
   chunks: AsyncIterable<Uint8Array>,
-  release: BlobToUpload["release"],
+  release: BlobToWrite["release"],
 ): Promise<void> {
   const write = async (batch: readonly Uint8Array[], bytes: number): Promise<void> => {
     const { bytesWritten } = await file.writev(batch);

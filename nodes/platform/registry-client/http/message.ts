@@ -1,4 +1,3 @@
-import type { BlobToUpload } from "../content.ts";
 import { RemoteError } from "../remote-error.ts";
 
 /** Statuses that mean that the server has not executed the request. */
@@ -9,7 +8,7 @@ export const SERVER_ERROR_STATUSES: readonly number[] = [500, 502, 504];
 export type Body =
   | { readonly kind: "bytes"; readonly bytes: Uint8Array }
   /** Opened anew for each attempt. */
-  | ({ readonly kind: "stream"; readonly length: number } & Pick<BlobToUpload, "open" | "release">);
+  | { readonly kind: "stream"; readonly length: number; readonly open: () => AsyncIterable<Uint8Array> };
 
 export type HttpRequest = {
   readonly method: "GET" | "HEAD" | "POST" | "PUT" | "PATCH" | "DELETE";

@@ -31,10 +31,6 @@ export type TransportOptions = Pick<AgentOptions, "onCertificate" | "localOrigin
 type WatchBody = (chunks: AsyncIterable<Uint8Array>) => AsyncIterable<Uint8Array>;
 
 const ORIGINS_MAX = 256;
-/** The high-water mark of Node's streams and of undici's sockets. */
-const STREAM_BUFFER_BYTES = 64 * 1024;
-/** The body's stream and the socket each hold at most two chunks that fill their buffer. This is twice as many. */
-const UNSENT_CHUNKS_MAX = 8;
 
 export class Transport {
   readonly #options: TransportOptions;
@@ -105,29 +101,12 @@ async function openBody(
   watch: WatchBody = (chunks) => chunks,
 ): Promise<Readable | Uint8Array | null> {
   if (body?.kind !== "stream") return body?.bytes ?? null;
-  const chunks = watch(body.release === undefined ? body.open() : releasingSent(body.open(), body.release))[
-    Symbol.asyncIterator
-  ]();
+  const chunks = watch(body.open())[Symbol.asyncIterator]();
   const first = await chunks.next();
   if (first.done === true) return null;
   const stream = Readable.from({ [Symbol.asyncIterator]: () => chunks }, { objectMode: false });
   stream.unshift(first.value);
   return stream;
-}
-
-/** undici does not report when a chunk has left the socket, but back-pressure limits how far it reads ahead. */
-async function* releasingSent(
-  chunks: AsyncIterable<Uint8Array>,
-  release: (chunk: Uint8Array) => void,
-): AsyncGenerator<Uint8Array> {
-  const recent: Uint8Array[] = [];
-  for await (const chunk of chunks) {
-    yield chunk;
-    // A smaller chunk does not fill a buffer, and so says nothing about those before it.
-    if (chunk.length < STREAM_BUFFER_BYTES) continue;
-    recent.push(chunk);
-    for (const sent of recent.splice(0, recent.length - UNSENT_CHUNKS_MAX)) release(sent);
-  }
 }
 
 function responseOf(url: URL, data: Dispatcher.ResponseData, mapError: (cause: unknown) => unknown): HttpResponse {
