@@ -7,12 +7,12 @@
  */
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { ImageChange } from "../../storage/feed/image-changes.ts";
+import { storedBlobPages } from "../../storage/gc/tables.ts";
 import { findUnindexed, partsKeptBy, referencedAmong } from "../../storage/gc/unindexed-parts.ts";
 import { formatManifestName } from "../../storage/images/images.ts";
 import type { ManifestName, SizedBlob } from "../../storage/images/repository-graph.ts";
-import type { Row } from "../../storage/rows/view.ts";
-import * as keys from "../../storage/schema/keys.ts";
-import { decodeBlob } from "../../storage/schema/rows.ts";
+import { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import type { BlobRow } from "../../storage/schema/rows.ts";
 import { createTableScan, type GcDeps } from "./gc-deps.ts";
 import { isLazyCopy } from "./surplus.ts";
 
@@ -135,19 +135,20 @@ export class BlobTotals {
     await this.#deps.unnamed.update();
     for (const prefix of prefixes) {
       tally.sums.delete(prefix);
-      for await (const page of tableScan.pages(keys.blobsStartingWith(prefix), PAGE_BLOBS)) {
+      for await (const page of storedBlobPages(tableScan, prefix, PAGE_BLOBS)) {
         await this.#countPage(tally, page, unindexed);
       }
     }
   }
 
-  async #countPage(tally: Tally, page: readonly Row[], unindexed: ReadonlySet<Digest>): Promise<void> {
+  async #countPage(
+    tally: Tally,
+    page: readonly (SizedBlob & BlobRow)[],
+    unindexed: ReadonlySet<Digest>,
+  ): Promise<void> {
     const { metadata, blobs, unnamed } = this.#deps;
     // Uploads are looked up before references, so that a push that ends in between does not count as trash.
-    const stored = page.map(({ key, value }) => {
-      const digest = keys.digestPart(key, 0);
-      return { digest, ...decodeBlob(value), isUpload: unnamed.has(digest) };
-    });
+    const stored = page.map((blob) => ({ ...blob, isUpload: unnamed.has(blob.digest) }));
     const referenced = await referencedAmong(
       metadata.bulkReads,
       stored.map(({ digest }) => digest),
@@ -167,7 +168,7 @@ export class BlobTotals {
 
   /** A manifest that was also uploaded as a blob keeps that blob until both are collected. */
   async #isManifest(digest: Digest): Promise<boolean> {
-    return (await this.#deps.metadata.bulkReads.get(keys.CONTENTS.row(digest))) !== undefined;
+    return (await new MetadataReader(this.#deps.metadata.bulkReads).contentRow(digest)) !== undefined;
   }
 
   async #neededKind({ placement }: Tally, blob: SizedBlob): Promise<keyof BlobBytes> {

@@ -9,8 +9,17 @@ import { type BlobRow, type ContentRow, decodeBlob, decodeContent } from "../sch
 type RepoDigest = { readonly repo: RepositoryName; readonly digest: Digest };
 
 export async function* storedBlobs(tableScan: TableScan): AsyncGenerator<SizedBlob & BlobRow, void> {
-  for await (const page of tableScan.pages(keys.BLOBS.all)) {
-    for (const { key, value } of page) yield { digest: keys.digestPart(key, 0), ...decodeBlob(value) };
+  for await (const page of storedBlobPages(tableScan, "")) yield* page;
+}
+
+/** Yields the blobs whose digests begin with `prefix`. */
+export async function* storedBlobPages(
+  tableScan: TableScan,
+  prefix: string,
+  pageRows?: number,
+): AsyncGenerator<readonly (SizedBlob & BlobRow)[], void> {
+  for await (const page of tableScan.pages(keys.blobsStartingWith(prefix), pageRows)) {
+    yield page.map(({ key, value }) => ({ digest: keys.digestPart(key, 0), ...decodeBlob(value) }));
   }
 }
 
