@@ -151,7 +151,7 @@ const READING_COMMANDS = calls(
   "config check {config}",
   "config print {config}",
   "config client containerd --region eu",
-  "config front haproxy --region eu",
+  "config front haproxy --region eu --shared https://localhost",
 );
 
 const PUSH = "push sample:{new} {host}/{name}:{new}";
@@ -161,7 +161,6 @@ const LOG_IN = "login {host} --username admin --password-stdin";
 const CREATE_CA = "cert create-ca --dir {folder}/{new}";
 const REPORT = "in-use report {new} {folder}/running.txt --region eu";
 const BACK_UP = "backup {folder}/{new}";
-const INVITE = "members invite {new} --region ap --host 127.0.0.1";
 
 const CHANGING_COMMANDS = calls(
   PUSH,
@@ -173,7 +172,7 @@ const CHANGING_COMMANDS = calls(
   given([PUSH], DELETE),
   given([PUSH, DELETE], "undelete {host}/{name}:{new} --yes"),
   linear("gc purge {host}/{name}@{pushed} --yes", { before: [PUSH, DELETE] }),
-  "probe {host}/probe",
+  { text: "probe {host}/probe", before: [LOG_IN], after: ["logout {host}"] },
   given(["push sample:{new} {upstream}/library/app:{new}"], "upstream warm {host}/cache/library/app:{new}"),
   "sync run",
   REPORT,
@@ -198,7 +197,6 @@ const CHANGING_COMMANDS = calls(
   given([CREATE_CA], "cert create-server proxy --dir {folder}/{new} --host 127.0.0.1"),
   "cert create-secret --password-stdin",
   "init --region ap --host 127.0.0.1 --dir {folder}/{new} --password-stdin",
-  INVITE,
   given(["members drain eu-1"], "members undrain eu-1"),
   linear("drill --region eu --for 1s --report {folder}/{new}.html --yes"),
   linear(BACK_UP),
@@ -222,6 +220,7 @@ export const EXCUSES: Readonly<Record<string, string>> = {
   lab: "it has a cluster of its own",
   service: "it changes the machine's systemd",
   release: "it needs a node whose clock is far ahead",
+  "members invite": "it needs nodes that serve HTTPS",
   "members admit": "it needs a node outside the trust domain",
   "gc reclaim": "it needs the bucket of a removed node",
   "gc claim": "it needs the bucket of a restored node",
