@@ -172,7 +172,7 @@ const CHANGING_COMMANDS = calls(
   given([PUSH], DELETE),
   given([PUSH, DELETE], "undelete {host}/{name}:{new} --yes"),
   linear("gc purge {host}/{name}@{pushed} --yes", { before: [PUSH, DELETE] }),
-  { text: "probe {host}/probe", before: [LOG_IN], after: ["logout {host}"] },
+  { text: "probe {host}/probe" },
   given(["push sample:{new} {upstream}/library/app:{new}"], "upstream warm {host}/cache/library/app:{new}"),
   "sync run",
   REPORT,

@@ -85,6 +85,23 @@ describe("meridian probe", () => {
     expect(front.counts.connections).toBe(front.counts.requests);
   });
 
+  test("logs in with a job's variables", async () => {
+    const [username = "", token = ""] = atob(auth).split(":");
+    await writeFile(join(folder, "token"), token);
+    await using front = await startFront(port, () => undefined, certificate);
+    const environment = {
+      DOCKER_CONFIG: await mkdtemp(join(folder, "docker-")),
+      MERIDIAN_CA_FILE: join(folder, "ca.crt"),
+      MERIDIAN_SERVER: front.origin,
+      MERIDIAN_USERNAME: username,
+      MERIDIAN_PASSWORD_FILE: join(folder, "token"),
+    };
+
+    const { exitCode, passed } = await probe([`${front.origin}/team/job`], { environment });
+
+    expect([exitCode, passed]).toEqual([0, true]);
+  });
+
   test("says which steps it could not examine, and goes on with the others", async () => {
     await using front = await startFront(port, ({ path }) => (path.startsWith("/token") ? 404 : undefined));
     const { exitCode, out, err } = await type(["probe", `${front.origin}/team/app`], await loggedIn(front.host));
