@@ -54,9 +54,14 @@ export class BlobConnections {
     return this.#pool.getOrInsertComputed(number, () => ({ calls: this.#create(), streams: 0, idleTimer: undefined }));
   }
 
+  /**
+   * Leaves closed what the peer has closed. A crowded listener does that to keep room for its members, and cannot tell
+   * that a connection belongs to a pool until its first read.
+   */
   #replace(number: number): void {
+    const wasOpen = this.#pool.get(number)?.calls.isOpen === true;
     this.#closePooled(number);
-    if (this.#isClosed) return;
+    if (!wasOpen) return;
     const pooled = this.#pooled(number);
     pooled.calls.preconnect();
     pooled.idleTimer = setTimeout(() => this.#closePooled(number), POOL_WARM_MS).unref();

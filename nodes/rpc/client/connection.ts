@@ -51,6 +51,11 @@ export class PeerConnection<Transport extends PeerTransport> {
     return this.#deps.address;
   }
 
+  /** As far as this side can know. */
+  get isOpen(): boolean {
+    return this.#current?.isReady() === true;
+  }
+
   /**
    * Returns a connection that is open, as far as this side can know; opens one if necessary.
    * @throws {PeerError} `unreachable`

@@ -49,6 +49,10 @@ export class Http2Calls {
     this.#outcomes = new CallOutcomes(deps.connection.address, deps.telemetry);
   }
 
+  get isOpen(): boolean {
+    return this.#deps.connection.isOpen;
+  }
+
   /** Opens the connection before it is needed. If that fails, the first call reports it. */
   preconnect(): void {
     this.#deps.connection.ready().catch(() => undefined);
