@@ -221,9 +221,10 @@ export class DrillRun {
     }
   }
 
+  /** The report sorts an event back to `atMs`. The terminal cannot, so its line has the time of printing. */
   #record(text: string, atMs = this.#nowMs()): void {
     this.#seen.events.push({ atMs, text });
-    this.#deps.onLine(timedLine(atMs, text));
+    this.#deps.onLine(timedLine(this.#nowMs(), text));
   }
 
   #nowMs(): number {

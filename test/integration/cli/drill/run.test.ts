@@ -1,7 +1,7 @@
 /** Whole drills, each with its report: those that pass, those that show nothing, and those that end early. */
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";
-import { createServer } from "node:net";
+import { connect, createServer, type Socket } from "node:net";
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from "vitest";
 import { Front } from "../../../../cluster-sim/lab/front/front.ts";
 import { htmlOf } from "../../../../nodes/cli/drill/report/html.ts";
@@ -74,6 +74,37 @@ test("a sound cluster passes, with the shared name as the only address, and keep
   expect(await readFile(cluster.html, "utf8")).toContain("<title>Failover drill of eu: passed</title>");
   expect([await cluster.isGreen("eu"), await lastEnd()]).toEqual([true, "passed"]);
   expect(await cluster.run("repos")).not.toContain("probe");
+});
+
+test("the progress lines are in time order, even if the clients move before a node has confirmed the drain", async () => {
+  let held: Socket | undefined;
+  const port = await reservedPort();
+  const proxy = createServer((near) => {
+    const far = connect(cluster.nodes.us.port, HOST);
+    for (const socket of [near, far]) socket.on("error", () => undefined);
+    near.pipe(far).pipe(near);
+    near.on("data", (request) => {
+      if (!request.toString().startsWith("POST /api/v1/drills ")) return;
+      near.cork();
+      held = near;
+    });
+  }).listen(port, HOST);
+  onTestFinished(() => void proxy.close());
+  await once(proxy, "listening");
+  const onErr = (text: string): void => {
+    if (/^ *[\d.]+m?s {2}.*us-1/.test(text)) held?.uncork();
+  };
+
+  const { err } = await cluster.drill(`--yes --for 0s --through ${cluster.through()}`, {
+    environment: { MERIDIAN_SERVER: `${HOST}:${port}` },
+    onErr,
+  });
+
+  const timesMs = Array.from(err.matchAll(/^ *([\d.]+)(m?)s {2}/gm), ([, time, milli]) =>
+    milli === "" ? 1000 * Number(time) : Number(time),
+  );
+  expect(err).toMatch(/s {2}.*us-1[^]*s {2}draining eu-1/);
+  expect(timesMs, err).toEqual(timesMs.toSorted((left, right) => left - right));
 });
 
 test("an image that only eu holds fails the drill, and the probe's own does not count", async () => {
