@@ -30,7 +30,7 @@ STOPSIGNAL SIGTERM
 # The image has no curl. If a configuration file moves the ops listener, pass `--health-cmd` as well.
 HEALTHCHECK --interval=10s --timeout=3s --start-period=20s CMD ["node", "-e", \
   "fetch(`http://127.0.0.1:${process.env.MERIDIAN_LISTEN_OPS?.split(':').at(-1) ?? 9000}/readyz`).then(({ ok }) => process.exit(ok ? 0 : 1), () => process.exit(1))"]
-# The same options of Node as in nodes/cli/meridian.
+# The options of Node that nodes/cli/meridian gives to `serve`.
 ENTRYPOINT ["node", "--disable-warning=ExperimentalWarning", "--max-semi-space-size=8", "--initial-old-space-size=64", "--heap-growing-percent=100", "/app/nodes/bundle/start.mjs"]
 CMD ["serve"]
 
