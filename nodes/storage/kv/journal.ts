@@ -136,33 +136,40 @@ export class Journal {
   }
 
   /**
-   * Returns the last writes of the batches after `from` up to `to`. Returns `undefined` if one of them is pruned or
+   * Returns the last writes of the batches after `from` up to `to`. Returns `undefined` if one of them is missing or
    * damaged, if the hash chain does not lead from the one to the other, or if the writes exceed `bytesMax`.
    */
   async writesBetween(from: JournalPosition, to: JournalPosition, bytesMax: number): Promise<LastWrites | undefined> {
-    return await this.#retryIfPruned(async () => {
-      const writes = new LastWrites();
-      let { seq, hash } = from;
-      const first = this.#segments.findLastIndex(({ number }) => number <= from.seq + 1);
-      for await (const record of this.#batchesIn(seq >= to.seq || first < 0 ? [] : this.#segments.slice(first))) {
-        if (Buffer.compare(record.previous, hash) !== 0) continue;
-        // Copied, because a write that is kept would keep its whole chunk of the file in memory.
-        const batch = decodeBatch(Buffer.from(record.payload));
-        for (const write of batch.writes) writes.add(write);
-        [seq, hash] = [batch.seq, chainHashAfter(record)];
-        if (writes.bytes > bytesMax) return undefined;
-        if (seq >= to.seq) break;
-      }
-      return seq === to.seq && Buffer.compare(hash, to.hash) === 0 ? writes : undefined;
-    });
+    const writes = new LastWrites();
+    let { seq, hash } = from;
+    const first = this.#segments.findLastIndex(({ number }) => number <= from.seq + 1);
+    for await (const record of this.#batchesIn(seq >= to.seq || first < 0 ? [] : this.#segments.slice(first))) {
+      if (Buffer.compare(record.previous, hash) !== 0) continue;
+      // Copied, because a write that is kept would keep its whole chunk of the file in memory.
+      const batch = decodeBatch(Buffer.from(record.payload));
+      for (const write of batch.writes) writes.add(write);
+      [seq, hash] = [batch.seq, chainHashAfter(record)];
+      if (writes.bytes > bytesMax) return undefined;
+      if (seq >= to.seq) break;
+    }
+    return seq === to.seq && Buffer.compare(hash, to.hash) === 0 ? writes : undefined;
   }
 
   /** Yields the intact batches. */
   async *#batchesIn(segments: readonly JournalFileInfo[]): AsyncGenerator<JournalRecord, void> {
     for (const { name } of segments) {
-      for await (const found of readRecords(this.#files.read(name), this.id)) {
+      for await (const found of this.#recordsIn(name)) {
         if (found.kind === "record" && found.record.kind === "batch") yield found.record;
       }
+    }
+  }
+
+  /** A file that no longer exists has none. */
+  async *#recordsIn(name: string): ReturnType<typeof readRecords> {
+    try {
+      yield* readRecords(this.#files.read(name), this.id);
+    } catch (cause) {
+      if ((await this.#files.list()).some((file) => file.name === name)) throw cause;
     }
   }
 
@@ -196,16 +203,11 @@ export class Journal {
     pause: () => Promise<void>,
   ): Promise<{ bytes: number; batches: number }> {
     const intact = { bytes: 0, batches: 0 };
-    try {
-      for await (const found of readRecords(this.#files.read(name), this.id)) {
-        if (found.kind !== "record" || !found.isChained) break;
-        if (Math.floor(found.end / PAUSE_EVERY_BYTES) > Math.floor(intact.bytes / PAUSE_EVERY_BYTES)) await pause();
-        intact.bytes = found.end;
-        if (found.record.kind === "batch") intact.batches += 1;
-      }
-    } catch (cause) {
-      // A file that no longer exists has no intact prefix.
-      if ((await this.#files.list()).some((file) => file.name === name)) throw cause;
+    for await (const found of this.#recordsIn(name)) {
+      if (found.kind !== "record" || !found.isChained) break;
+      if (Math.floor(found.end / PAUSE_EVERY_BYTES) > Math.floor(intact.bytes / PAUSE_EVERY_BYTES)) await pause();
+      intact.bytes = found.end;
+      if (found.record.kind === "batch") intact.batches += 1;
     }
     return intact;
   }

@@ -70,3 +70,13 @@ test("writes are not reported if they are too many, or if one of their batches i
   expect(await store.kv.history.writesSince(since, 60)).toBeUndefined();
   expect(await pruned.kv.history.writesSince(sincePruned, 1e9)).toBeUndefined();
 });
+
+test("writes are not reported if a file of the journal has vanished", async () => {
+  const store = await opened();
+  const since = store.kv.history.position();
+  await writeAtRandom(store, 30);
+
+  await store.files.remove(store.filesOf("segment")[1] ?? "");
+
+  expect(await store.kv.history.writesSince(since, 1e9)).toBeUndefined();
+});
