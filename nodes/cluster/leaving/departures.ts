@@ -34,7 +34,7 @@ type DeparturesDeps = LeaveClusterDeps &
       "hasLeft" | "rejoin" | "gossipAbout" | "members" | "digest" | "receiveGossip"
     >;
     readonly directory: Pick<PeerDirectory, "peer">;
-    readonly drain: Pick<Drain, "set" | "endForRemoval" | "isWritable">;
+    readonly drain: Pick<Drain, "endForRemoval" | "restore">;
     readonly pushes: Pick<ActivePushes, "waitUntilFinished">;
   };
 
@@ -42,6 +42,8 @@ export class Departures {
   readonly #deps: DeparturesDeps;
   readonly #leaveCluster: LeaveCluster;
   #activeLeaves = 0;
+  /** Whether one of the active leaves has ended this node's drain. */
+  #hasEndedDrain = false;
 
   constructor(deps: DeparturesDeps) {
     this.#deps = deps;
@@ -101,7 +103,7 @@ export class Departures {
   }
 
   async #perform(action: DepartureRequest["action"], signal: AbortSignal): Promise<void> {
-    const { membership, pushes, regionChecks, config, timers } = this.#deps;
+    const { metadata, membership, drain, pushes, regionChecks, config, timers } = this.#deps;
     if (action === "rejoin") return await membership.rejoin();
     await this.#leaveCluster.expectPossible(LEAVE_TIMEOUT_MS, signal);
     this.#activeLeaves += 1;
@@ -110,23 +112,20 @@ export class Departures {
       await pause(timers, regionChecks.noticeLeftMs(config.shutdownGrace.ms), signal);
       await pushes.waitUntilFinished(signal);
       signal.throwIfAborted();
-      await this.#leaveWithoutDrain(signal);
+      // A node that has left writes nothing, so its drain ends beforehand.
+      if (await drain.endForRemoval(metadata.self.node, metadata.self.node)) this.#hasEndedDrain = true;
+      await this.#leaveCluster.run(LEAVE_TIMEOUT_MS, signal);
     } finally {
       this.#activeLeaves -= 1;
+      await this.#restoreDrain();
     }
   }
 
-  /** A node that has left writes nothing, so its drain ends beforehand, and returns if the node stays. */
-  async #leaveWithoutDrain(signal: AbortSignal): Promise<void> {
-    const { drain, metadata } = this.#deps;
-    const { node } = metadata.self;
-    const wasDrained = await drain.endForRemoval(node, node);
-    try {
-      await this.#leaveCluster.run(LEAVE_TIMEOUT_MS, signal);
-    } catch (cause) {
-      if (wasDrained && drain.isWritable) await drain.set(node, true, node);
-      throw cause;
-    }
+  /** Puts the drain back if the node stays, once no caller tries to leave. */
+  async #restoreDrain(): Promise<void> {
+    if (this.#activeLeaves > 0 || !this.#hasEndedDrain) return;
+    this.#hasEndedDrain = false;
+    if (!this.#deps.membership.hasLeft) await this.#deps.drain.restore();
   }
 
   async #forward(

@@ -8,6 +8,8 @@ import { DRAINED_NODES } from "../../../shared/crdt/drained-nodes.ts";
 import type { Timers } from "../../ports/timers.ts";
 import { DocumentView } from "../../storage/documents/document-view.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
+import { writeIfPossible } from "../../storage/metadata/saved-state.ts";
+import type { Transaction } from "../../storage/writer/transaction.ts";
 import { hasReceived } from "./has-received.ts";
 import type { PeerDirectory } from "./peer-directory.ts";
 
@@ -51,14 +53,18 @@ export class Drain {
    * whether it did. A node that cannot write leaves the drain in place, which must not prevent the removal.
    */
   async endForRemoval(node: NodeId, actor: string): Promise<boolean> {
-    const { metadata } = this.#deps;
-    if (!this.isDrained(node) || !this.isWritable) return false;
-    await metadata.transact(actor, async (transaction) => await transaction.deleteDocument(DRAINED_NODES, node));
-    return true;
+    if (!this.isDrained(node)) return false;
+    const end = async (transaction: Transaction): Promise<void> =>
+      await transaction.deleteDocument(DRAINED_NODES, node);
+    return await writeIfPossible(this.#deps.metadata, end, actor);
   }
 
-  get isWritable(): boolean {
+  /** Drains this node again after a leave that has failed, if it can write. */
+  async restore(): Promise<void> {
     const { metadata } = this.#deps;
-    return metadata.writeGate.isOpen && metadata.fenceReason() === undefined;
+    await writeIfPossible(metadata, async (transaction) => {
+      await transaction.useDiskReserve();
+      await transaction.putDocument(DRAINED_NODES, metadata.self.node, {});
+    });
   }
 }

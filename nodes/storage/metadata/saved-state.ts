@@ -92,9 +92,10 @@ export async function saveState<Name extends keyof States>(
 export async function writeIfPossible(
   metadata: Writer,
   write: (transaction: Transaction) => Promise<void>,
+  actor: string = metadata.self.node,
 ): Promise<boolean> {
   try {
-    await metadata.transact(metadata.self.node, write);
+    await metadata.transact(actor, write);
     return true;
   } catch (cause) {
     if (!(cause instanceof RegistryError || cause instanceof DiskFullError)) throw cause;

@@ -1,7 +1,9 @@
 /** What an orchestrator relies on: when a node serves, when it may stop, and that a leave lasts. */
 import { describe, expect, test } from "vitest";
 import { allowsServing, isReady } from "../../../nodes/cluster/health/health-checks.ts";
+import { RESERVE_START_MS } from "../../../nodes/cluster/health/watch-disk.ts";
 import { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
+import { RESERVE_BYTES } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
 import { Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
@@ -296,6 +298,43 @@ describe("a drain", () => {
     for (const other of [one, us]) other.storageFaults.takenBytes = 2 ** 40 - 1e8;
 
     await expect(change(two, "leave", two)).rejects.toMatchObject({ status: 503 });
+    await world.runFor(3_000);
+
+    expect([one, two, us].map(isDrained)).toEqual([true, true, true]);
+  });
+
+  test.for([
+    ["leave", "two"],
+    ["evict", "one"],
+  ] as const)("ends with `members %s` at node %s, even if its disk is full", async ([action, via]) => {
+    const scene = await withDrainedNode();
+    const { writeGate } = scene[via].parts.core.metadata;
+    await scene.world.runFor(2 * RESERVE_START_MS);
+    scene[via].storageFaults.takenBytes = 2 ** 40 - RESERVE_BYTES;
+    await scene[via].run(writeGate.releaseDiskReserve);
+    await scene.world.runFor(2_000);
+    expect(writeGate.reason("disk")).toBeDefined();
+
+    await scene[via].run(async ({ changeMember }) => await changeMember.run(scene.two.name, action, SIGNAL));
+    await scene.world.runFor(3_000);
+
+    expect(scene.isDrained(scene.us)).toBe(false);
+  });
+
+  test("stays after a leave that has failed for a second caller, after the first gave up", async () => {
+    const { world, one, two, us, isDrained } = await withDrainedNode();
+    await two.upload(REPO, Buffer.alloc(1_000_000, "only here"));
+    for (const other of [one, us]) other.storageFaults.takenBytes = 2 ** 40 - 1e8;
+    const [first, { timers }] = [new AbortController(), two.parts.core];
+
+    await two.run(async ({ changeMember }) => {
+      const leaves = [first.signal, SIGNAL].map(async (signal, turn) => {
+        await timers.sleep(turn * 10_000);
+        timers.after(20_000, () => first.abort());
+        return await changeMember.run(two.name, "leave", signal);
+      });
+      expect((await Promise.allSettled(leaves)).map(({ status }) => status)).toEqual(["rejected", "rejected"]);
+    });
     await world.runFor(3_000);
 
     expect([one, two, us].map(isDrained)).toEqual([true, true, true]);
