@@ -34,10 +34,11 @@ export async function* dumpMetadata(kv: Pick<Kv, "entries">): AsyncGenerator<Uin
   yield END_OF_DUMP;
 }
 
-/** Encodes writes as batches of a dump. */
+/** Encodes writes as batches of equal size. If one stayed full, each patch that adds to it would split off a tiny one. */
 export function* framesOf(writes: readonly KvWrite[]): Generator<Uint8Array, void> {
-  for (let at = 0; at < writes.length; at += BATCH_ROWS_MAX) {
-    yield frameBatch(encodeBatch({ seq: 0, writes: writes.slice(at, at + BATCH_ROWS_MAX) }));
+  const rows = Math.ceil(writes.length / Math.ceil(writes.length / BATCH_ROWS_MAX));
+  for (let at = 0; at < writes.length; at += rows) {
+    yield frameBatch(encodeBatch({ seq: 0, writes: writes.slice(at, at + rows) }));
   }
 }
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { dumpMetadata, rowsOfDump } from "../../../nodes/storage/backup/metadata-dump.ts";
+import { batchesOfDump, dumpMetadata, rowsOfDump } from "../../../nodes/storage/backup/metadata-dump.ts";
 import { patchDump, patchSince, positionOf } from "../../../nodes/storage/backup/patch-dump.ts";
 import { JournaledStore, type JournaledStoreOptions, putOf } from "../../support/simulated/journaled-store.ts";
 
@@ -41,6 +41,20 @@ test.each([1, 2, 3])("a dump that is patched again and again has exactly the sto
 
     expect(await rowsOf(replay(dump))).toEqual(await rowsOf(dumpMetadata(store.kv)));
   }
+});
+
+test("a dump does not fall into ever smaller batches as patches add rows", async () => {
+  const store = await opened();
+  const rowsNamed = (count: number) => Array.from({ length: count }, () => putOf(`key ${store.prng.fraction()}`, ""));
+  let dump = await Array.fromAsync(dumpMetadata(store.kv));
+
+  for (let run = 0; run < 100; run += 1) {
+    const position = positionOf(store.kv, BOOT) ?? "";
+    await store.kv.commit(rowsNamed(run === 0 ? 1_000 : 10));
+    dump = await Array.fromAsync(patchDump(replay(dump), (await patchSince(store.kv, BOOT, position)) ?? replay([])));
+  }
+
+  expect((await Array.fromAsync(batchesOfDump(replay(dump)))).length).toBeLessThanOrEqual(2_000 / 128);
 });
 
 test("there is no patch for a position of another boot or another store, or for no position at all", async () => {
