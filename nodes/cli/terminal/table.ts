@@ -24,7 +24,7 @@ export function formatLines(lines: readonly string[]): string {
 export function formatTable(header: readonly Column[], rows: readonly (readonly string[])[]): string {
   const columns = header.map((column) => (typeof column === "string" ? { title: column } : column));
   const cells = [columns.map(({ title }) => title), ...rows.map((row) => columns.map((_, at) => cellOf(row[at])))];
-  const widths = columns.map((_, at) => Math.max(...cells.map((row) => (row[at] ?? "").length)));
+  const widths = columns.map((_, at) => cells.reduce((width, row) => Math.max(width, row[at]?.length ?? 0), 0));
   return cells.map((row) => `${formatRow(row, columns, widths)}\n`).join("");
 }
 

@@ -18,6 +18,12 @@ function sessionWith(isTerminal: boolean): { readonly session: Session; readonly
 }
 
 describe("a table", () => {
+  test("may have more rows than a call has room for arguments", () => {
+    const rows = Array.from({ length: 600_000 }, () => ["x"]);
+
+    expect(formatTable(["N"], rows)).toHaveLength(2 * (1 + rows.length));
+  });
+
   test("aligns its columns, shows missing values as a dash, and has no trailing spaces", () => {
     const columns = [{ title: "NAME" }, { title: "SIZE", align: "right" }, { title: "NOTE" }] as const;
 
