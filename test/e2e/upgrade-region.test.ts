@@ -1,7 +1,7 @@
 /**
  * Three nodes on one bucket behind HAProxy, a second region through tunnels and an edge go from the last release to this
- * checkout. They have accounts and TLS, and follow the manual's commands, while crane pushes and pulls and retention
- * deletes. A member in a third region misses the upgrade. The tests are the stages of one run.
+ * checkout. They have TLS, an access file, immutable tags and a gate, and follow the manual's commands, while crane pushes
+ * and pulls and retention deletes. A member in a third region misses the upgrade. The tests are the stages of one run.
  */
 import { dirname, join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, type TestContext, test, vi } from "vitest";
@@ -16,7 +16,10 @@ import { listLayers } from "../support/region/region-bucket.ts";
 import { needs } from "../support/runner/requirements.ts";
 
 const TIMEOUT_MS = 1_800_000;
-const OPTIONS = { ...needs("history", "mounts", "curl", "haproxy", "crane", "seaweedfs"), timeout: TIMEOUT_MS };
+const OPTIONS = {
+  ...needs("history", "mounts", "curl", "haproxy", "crane", "cosign", "seaweedfs"),
+  timeout: TIMEOUT_MS,
+};
 const CURRENT = join(PROJECT, "nodes/cli/meridian");
 const EU = ["eu-1", "eu-2", "eu-3"];
 const PRESENT = [...EU, "us-1"];
@@ -28,6 +31,8 @@ const GC = { grace: "30s", trash: "1s", interval: "5s", absentAfter: "5s" };
 const LOCAL = "local/app";
 /** Enough that each node of eu is almost sure to hold one. */
 const LOCAL_IMAGES = 12;
+/** The stages delete the first of them, and the load pulls the others. */
+const LOCAL_DELETES = PRESENT.length + 1;
 const KEPT_BUILDS = 3;
 /** What `verify` and `backup --all` say when their only problem is the member that is down. */
 const ONLY_ABSENT = /not compared: ap-1 \(unreachable\)(?!,)|could not catch up with ap-1\b/;
@@ -43,6 +48,20 @@ const POLICY = {
   retention: [{ match: BUILDS, tags: "v*", keepImages: KEPT_BUILDS, untagged: "1s" }],
 };
 
+/** The edge logs in as `shop`. */
+const ROBOTS = ["ci", "runtime", "support", "shop"];
+const ACCESS = {
+  groups: { readers: ["runtime", "shop"] },
+  grants: [
+    { to: "ci", allow: "pull,push,delete", match: "**" },
+    { to: "group:readers", allow: "pull", match: "**" },
+  ],
+};
+/** Leaves the access file after the upgrade. */
+const SUPPORT_RELEASES = { to: "support", allow: "pull", match: RELEASES };
+/** Leaves the access file before the upgrade, when an apply only adds. */
+const SUPPORT_BUILDS = { to: "support", allow: "pull", match: BUILDS };
+
 let region: DeployedRegion;
 let clients: PacedClients;
 let released: string;
@@ -50,6 +69,10 @@ let released: string;
 let running = MEMBERS;
 /** The builds that the absent member knows, and that expire during its absence. */
 let knownBuilds: readonly Image[] = [];
+/** A release that the gate must refuse until the last stage signs it. */
+let unsigned: Image;
+/** What `access list` prints before the upgrade. */
+let grants: string;
 
 /** Types the block of the guide that has `words`, with `program` as `meridian`, and `node` in place of eu-1. */
 async function type(words: string, program: string, node = "eu-1", server = node): Promise<string> {
@@ -77,6 +100,8 @@ async function untilAllReachable(node?: string): Promise<void> {
 
 /** The guide's step for one node. The load goes on while the node is stopped. */
 async function upgrade(node: string): Promise<void> {
+  // A region with one node is down while that node restarts.
+  clients.alsoPulled.delete(region.registryOf(node));
   await type("members drain", released, node, "us-1");
   await region.untilBalancedOver(EU.filter((other) => other !== node));
   await clients.untilNextRound();
@@ -89,6 +114,13 @@ async function upgrade(node: string): Promise<void> {
   await untilAllReachable(node);
   await type("members undrain", CURRENT, node);
   await region.untilBalancedOver(EU);
+}
+
+async function upgradeEdge(): Promise<void> {
+  clients.alsoPulled.delete(region.registryOf(EDGE));
+  await clients.untilNextRound();
+  await region.stop(EDGE);
+  await region.start(EDGE, CURRENT);
 }
 
 async function reloadHaproxy(): Promise<void> {
@@ -129,6 +161,30 @@ async function untilExpired(builds: readonly Image[]): Promise<void> {
   clients.noteDeleted(builds);
 }
 
+/** Returns at least `count` builds that the load pushes from now on, once it has pushed so many more that they expire. */
+async function nextExpiredBuilds(count: number): Promise<readonly Image[]> {
+  const earlier = new Set(clients.stored);
+  const later = (): readonly Image[] => expiredBuilds().filter((build) => !earlier.has(build));
+  // A busy machine slows the load, so each round has a deadline of its own.
+  while (later().length < count) await clients.untilNextRound();
+  return later();
+}
+
+/** Resolves when retention, which nobody starts, has deleted a build that is pushed from now on. */
+async function untilNewBuildExpires(): Promise<void> {
+  const earlier = new Set(clients.stored);
+  await nextExpiredBuilds(1);
+  const deleted: Image[] = [];
+  await region.until(async () => {
+    // After a restart, the nodes freeze their images again for the absent member, which may spare the first builds.
+    for (const build of new Set(expiredBuilds()).difference(earlier)) {
+      if ((await clients.findAny(`https://${NAME}`, [build])).length === 0) deleted.push(build);
+    }
+    return deleted.length > 0;
+  });
+  await untilExpired(deleted);
+}
+
 /** Resolves when the bucket has lost the layers that only these deleted images had. */
 async function untilCollected(images: readonly Image[]): Promise<void> {
   const needed = new Set(Array.from(clients.stored, ({ layerHex }) => layerHex));
@@ -140,6 +196,69 @@ async function deleteOldestLocalImage(): Promise<void> {
   const [oldest] = clients.storedIn(LOCAL);
   invariant(oldest !== undefined, "a local image is left");
   await clients.delete(oldest);
+}
+
+/** Writes the access file with further grants, applies it, and returns the command's last line. */
+async function applyAccess(
+  program: string,
+  further: readonly object[],
+  keys: object = {},
+): Promise<string | undefined> {
+  await region.write("access.yaml", JSON.stringify({ ...keys, ...ACCESS, grants: [...ACCESS.grants, ...further] }));
+  return (await region.admin("access apply access.yaml --yes", "eu-1", program)).trim().split("\n").at(-1);
+}
+
+/** Leaves `support` with a grant that is in the access file, one that was, and one that never was. */
+async function setUpAccess(): Promise<void> {
+  for (const robot of ROBOTS) await region.admin(`robot add ${robot} > ${robot}.token`, "eu-1", released);
+  await applyAccess(released, [SUPPORT_RELEASES, SUPPORT_BUILDS]);
+  await applyAccess(released, [SUPPORT_RELEASES]);
+  await region.admin(`access grant support pull ${LOCAL}`, "eu-1", released);
+  grants = await region.admin("access list", "eu-1", released);
+  const hosts = [NAME, ...MEMBERS.map((node) => region.registryOf(node))];
+  await region.shell(`for robot in ${ROBOTS.join(" ")}; do for host in ${hosts.join(" ")}; do
+    DOCKER_CONFIG=$robot crane auth login $host -u $robot --password-stdin < $robot.token; done; done`);
+}
+
+/** Returns a release that is signed from now on, once each running region serves it, and the edge has copied it. */
+async function nextFollowedRelease(): Promise<Image> {
+  const earlier = clients.signed.length;
+  await region.until(async () => clients.signed.length > earlier);
+  const release = clients.signed[earlier];
+  invariant(release !== undefined, "the load has signed a release");
+  const wait = (node: string) =>
+    `wait ${region.registryOf(node)}/${RELEASES}:${release.tag} --timeout ${PATIENCE_MS}ms`;
+  const regions = new Set(running.map((node) => node.slice(0, node.indexOf("-"))));
+  await region.admin(`${wait("eu-1")} --regions ${[...regions].join(",")}`, "eu-1", released);
+  // Unlike a pull, this makes the edge fetch nothing.
+  await region.admin(`${wait(EDGE)} --level resident`, EDGE, released);
+  return release;
+}
+
+/** Checks the gate, the immutable tags and the permissions at each node. A pipeline has the last release's command. */
+async function expectGuards(): Promise<void> {
+  const [first] = clients.signed;
+  invariant(first !== undefined, "a release was signed before the upgrade");
+  const release = await nextFollowedRelease();
+  expect(await applyAccess(released, [SUPPORT_RELEASES])).toBe("0 changes applied");
+  for (const node of [...running, EDGE]) {
+    const host = region.registryOf(node);
+    await clients.expectUnsigned(host, unsigned);
+    await clients.pull(host, [first, release]);
+    if (!EU.includes(node)) clients.alsoPulled.set(host, [first, release]);
+  }
+  for (const node of running) {
+    const repository = `${region.registryOf(node)}/${RELEASES}`;
+    await clients.expectRefusal("ci", `tag ${repository}:${first.tag} ${release.tag}`, /DENIED.*immutable/);
+    await clients.expectRefusal("ci", `delete ${repository}@${first.digest}`, /DENIED.*immutable/);
+    await clients.expectRefusal("runtime", `tag ${repository}:${first.tag} other`, /DENIED.*push/);
+    expect(await region.admin("access list", node, released)).toBe(grants);
+  }
+}
+
+/** Shows that everything works with the present mix of releases. The load must be running. */
+async function expectInService(): Promise<void> {
+  await Promise.all([expectGuards(), untilNewBuildExpires()]);
 }
 
 async function expectNothingLostOrRevived({ annotate }: TestContext): Promise<void> {
@@ -180,19 +299,20 @@ describe("a region on one bucket behind HAProxy, with two more regions and an ed
     region.useTunnels();
     for (const node of MEMBERS) await region.add(node, released);
     await region.loadHaproxy(released);
-    await region.write("policy.json", JSON.stringify(POLICY));
-    await region.admin("policy apply policy.json --yes");
-    await region.admin("robot add ci > ci.token");
-    await region.admin("access grant ci pull,push,delete '**'");
+    await region.shell("COSIGN_PASSWORD= cosign generate-key-pair");
+    const security = [{ match: RELEASES, signedBy: [await region.read("cosign.pub")] }];
+    await region.write("policy.json", JSON.stringify({ ...POLICY, security }));
+    await region.admin("policy apply policy.json --yes", "eu-1", released);
+    await setUpAccess();
     await region.admin("verify --timeout 1m");
     await region.untilBalancedOver(EU);
-    await region.shell(`for host in ${[NAME, ...MEMBERS.map((node) => region.registryOf(node))].join(" ")}; do
-      DOCKER_CONFIG=ci crane auth login $host -u ci --password-stdin < ci.token; done`);
-    await region.addEdge(EDGE, "ci/config.json", released);
+    await region.addEdge(EDGE, "shop/config.json", released);
 
     clients = new PacedClients(region);
-    await clients.push(RELEASES);
+    await clients.sign(await clients.push(RELEASES));
+    unsigned = await clients.push(RELEASES);
     while (clients.storedIn(LOCAL).length < LOCAL_IMAGES) await clients.push(LOCAL);
+    clients.alsoPulled.set(NAME, clients.storedIn(LOCAL).slice(LOCAL_DELETES));
     while (expiredBuilds().length === 0) await clients.push(BUILDS);
     await untilExpired(expiredBuilds());
     await region.admin("verify --timeout 1m");
@@ -207,17 +327,18 @@ describe("a region on one bucket behind HAProxy, with two more regions and an ed
 
   test("is upgraded node by node while a member is down, and no request of a client fails", async (context) => {
     const result = await clients.during(async () => {
-      await clients.untilNextRound();
+      await expectGuards();
       await type("meridian backup", released);
       for (const node of PRESENT) {
         // The absent member has these images, and no retention rule would hide their return.
         await deleteOldestLocalImage();
         await upgrade(node);
+        await expectInService();
       }
       await reloadHaproxy();
-      await region.stop(EDGE);
-      await region.start(EDGE, CURRENT);
+      await upgradeEdge();
       await expectUpgraded();
+      await expectGuards();
     });
 
     await expectNoFailure(result, context);
@@ -226,13 +347,10 @@ describe("a region on one bucket behind HAProxy, with two more regions and an ed
 
   test("then deletes and collects later builds without that member, and spares those that it may know", async (context) => {
     for (const node of PRESENT) await untilSays("gc status", `${node} keeps `);
-    const earlier = new Set(clients.stored);
-    const later = (): readonly Image[] => expiredBuilds().filter((build) => !earlier.has(build));
 
     const result = await clients.during(async () => {
       await deleteOldestLocalImage();
-      await region.until(async () => later().length >= KEPT_BUILDS);
-      const expired = later();
+      const expired = await nextExpiredBuilds(KEPT_BUILDS);
       await untilExpired(expired);
       await untilCollected(expired);
     });
@@ -249,15 +367,36 @@ describe("a region on one bucket behind HAProxy, with two more regions and an ed
       await region.admin("verify --timeout 1m");
       for (const node of MEMBERS) expect(await clients.findAny(region.urlOf(node), clients.deleted)).toEqual([]);
       await untilExpired(expiredBuilds());
+      await expectInService();
       await upgrade(ABSENT);
       await expectUpgraded();
+      await expectGuards();
     });
 
     await expectNoFailure(result, context);
     await untilCollected(clients.deleted);
   });
 
+  test("then revokes what is deleted from the access file, and no grant that it has lacked since before", async () => {
+    const newestIn = (repository: string) => clients.storedIn(repository).slice(-1);
+    const named = { name: "platform" };
+
+    expect(await applyAccess(CURRENT, [SUPPORT_RELEASES], named)).toBe("0 changes applied");
+    expect(JSON.parse(await region.admin("access plan access.yaml --prune --format json"))).toMatchObject({
+      changes: [BUILDS, LOCAL].map((match) => ({ action: "revoke", who: "support", rights: ["pull"], match })),
+    });
+    await clients.pull(NAME, newestIn(RELEASES), [], "support");
+    expect(await applyAccess(CURRENT, [], named)).toBe("1 change applied");
+    await region.admin("verify --timeout 1m");
+
+    for (const host of MEMBERS.map((node) => region.registryOf(node))) {
+      await clients.expectRefusal("support", `ls ${host}/${RELEASES}`, /DENIED.*pull/);
+      await clients.pull(host, [...newestIn(BUILDS), ...newestIn(LOCAL)], [], "support");
+    }
+  });
+
   test("then serves every acknowledged push at every node, and no deleted image", async (context) => {
+    await clients.sign(unsigned);
     await region.admin("verify --deep --timeout 1m");
     await expectNothingLostOrRevived(context);
   });

@@ -1,19 +1,23 @@
 /**
  * A light load on a `DeployedRegion`: crane pushes and pulls small images through the load balancer, with a pause after
- * each. crane repeats a request that has failed, so its trace is read too.
+ * each, and cosign signs the releases. Both repeat a request that has failed, so their traces are read too.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { invariant } from "../../../shared/invariant.ts";
 import { type DeployedRegion, NAME } from "./deployed-region.ts";
 
 const PAUSE_MS = 1_000;
-/** The load pushes to both. The images of the first must all stay, whereas retention may delete builds. */
+/** The load pushes to both. The images of the first need a signature and must all stay, whereas retention may delete builds. */
 export const RELEASES = "team/app";
 export const BUILDS = "ci/app";
 
 /** The layer is too large to be stored with the metadata. Prints the layer's hash, and the image's name with its digest. */
 const PUSH = `head -c 40000 /dev/urandom > app; tar -czf app.tgz app; sha256sum app.tgz
   crane -v append --oci-empty-base --new_layer app.tgz --new_tag "$IMAGE"`;
+
+/** Whatever cosign would ask of Sigstore's services ends at the load balancer. */
+const SIGN = `COSIGN_PASSWORD= TUF_MIRROR=https://${NAME} \\
+  cosign sign --verbose --yes --key ../cosign.key --use-signing-config=false --tlog-upload=false "$IMAGE"`;
 
 /** crane checks the digest of each blob that it downloads. */
 const PULL = "crane -v pull --format oci --annotate-ref $IMAGES pulled; cat pulled/index.json";
@@ -23,6 +27,11 @@ const PROBE = String.raw`curl -sS -I --cacert "$SSL_CERT_FILE" -u "ci:$(cat ../c
 
 /** Successes, the challenge before a login, and the 404 by which a push learns what to upload. A pull fails at a 404. */
 const EXPECTED_RESPONSE = /^(?:[23]\d\d |404 |401 \S+\/v2\/ )/;
+/** At a loopback address, crane asks for `/v2/` both with and without TLS, so one of the two fails. */
+const SCHEME_PROBE = /:\/\/127\.0\.0\.1:\d+\/v2\/ /;
+
+/** The clients push as `ci`, and pull as `runtime`, because a gate lets a pusher read more. */
+export type Robot = "ci" | "runtime" | "support";
 
 export type LoadResult = {
   readonly pushes: number;
@@ -45,12 +54,16 @@ export class PacedClients {
   /** The acknowledged pushes that are not known to be deleted, oldest first. */
   readonly stored = new Set<Image>();
   readonly deleted: Image[] = [];
+  /** The releases that the gate must admit, oldest first. */
+  readonly signed: Image[] = [];
+  /** Further images that the load pulls in each round, by host. */
+  readonly alsoPulled = new Map<string, readonly Image[]>();
   readonly #region: DeployedRegion;
   #commands = 0;
   #pushesOfLoad = 0;
   #pullsOfLoad = 0;
 
-  /** The directory `ci` must have a login for each host that the clients use, with the password in `ci.token`. */
+  /** The machine must have `cosign.key`, `ci.token`, and for each robot a directory with a login for each host. */
   constructor(region: DeployedRegion) {
     this.#region = region;
   }
@@ -67,6 +80,31 @@ export class PacedClients {
     const image = { repository, tag, digest, layerHex: output.slice(0, 64) };
     this.stored.add(image);
     return image;
+  }
+
+  /** Signs the image through the load balancer. @throws unless the gate refuses it before that. */
+  async sign(image: Image, responses: string[] = []): Promise<void> {
+    await this.expectUnsigned(NAME, image);
+    const own: string[] = [];
+    await this.#run(SIGN, { IMAGE: `${NAME}/${image.repository}@${image.digest}` }, own);
+    // cosign reads the blocked manifest with a token for `pull`, and asks for `push` when it is challenged.
+    responses.push(...own.filter((response) => !response.startsWith("401 ")));
+    this.signed.push(image);
+  }
+
+  async expectUnsigned(host: string, { repository, tag }: Image): Promise<void> {
+    await this.expectRefusal(
+      "runtime",
+      `pull ${host}/${repository}:${tag} pulled`,
+      /DENIED.*security policy.*signature/,
+    );
+  }
+
+  /** Runs crane with these words. @throws unless it fails for that reason. */
+  async expectRefusal(robot: Robot, words: string, reason: RegExp): Promise<void> {
+    const script = `if crane ${words} 2>&1; then echo "not refused: crane ${words}" >&2; exit 1; fi`;
+    const output = await this.#run(script, { DOCKER_CONFIG: `../${robot}` }, []);
+    if (!reason.test(output)) throw new Error(`crane ${words} failed for another reason than ${reason}: ${output}`);
   }
 
   /** Gives the image a further tag. */
@@ -90,9 +128,15 @@ export class PacedClients {
   }
 
   /** Downloads the images whole. @throws unless each has the digest with which it was pushed. */
-  async pull(host: string, images: readonly Image[], responses: string[] = []): Promise<void> {
+  async pull(
+    host: string,
+    images: readonly Image[],
+    responses: string[] = [],
+    robot: Robot = "runtime",
+  ): Promise<void> {
     const nameOf = ({ repository, tag }: Image): string => `${host}/${repository}:${tag}`;
-    const output = await this.#run(PULL, { IMAGES: images.map(nameOf).join(" ") }, responses);
+    const variables = { DOCKER_CONFIG: `../${robot}`, IMAGES: images.map(nameOf).join(" ") };
+    const output = await this.#run(PULL, variables, responses);
     const { manifests }: OciIndex = JSON.parse(output);
     const digests = new Map(manifests.map((one) => [one.annotations["org.opencontainers.image.ref.name"], one.digest]));
     const wrong = images.filter((image) => digests.get(nameOf(image)) !== image.digest);
@@ -117,8 +161,8 @@ export class PacedClients {
   }
 
   /**
-   * Until `work` has ended, one client pushes releases and builds in turn, and pulls each at once. Another pulls the
-   * newest release and an older one, and asks for the deleted images.
+   * Until `work` has ended, one client pushes releases and builds in turn, signs the releases, and pulls each image at
+   * once. Another pulls the newest release, an older one and `alsoPulled`, and asks for the deleted images.
    */
   async during(work: () => Promise<void>): Promise<LoadResult> {
     const [pushesBefore, pullsBefore] = [this.#pushesOfLoad, this.#pullsOfLoad];
@@ -148,24 +192,26 @@ export class PacedClients {
       pulls: this.#pullsOfLoad - pullsBefore,
       requests: responses.length,
       failedCommands,
-      failedRequests: responses.filter((response) => !EXPECTED_RESPONSE.test(response)),
+      failedRequests: responses.filter((response) => !EXPECTED_RESPONSE.test(response) && !SCHEME_PROBE.test(response)),
     };
   }
 
   async #pushNext(responses: string[]): Promise<void> {
     const image = await this.push(this.#pushesOfLoad % 2 === 0 ? RELEASES : BUILDS, NAME, responses);
+    if (image.repository === RELEASES) await this.sign(image, responses);
     await this.pull(NAME, [image], responses);
   }
 
   async #pullNext(responses: string[]): Promise<void> {
-    await this.pull(NAME, this.#sample(this.storedIn(RELEASES)), responses);
+    await this.pull(NAME, this.#sample(this.signed), responses);
+    for (const [host, images] of this.alsoPulled) await this.pull(host, images, responses);
     const found = await this.findAny(`https://${NAME}`, this.#sample(this.deleted));
     if (found.length > 0) throw new Error(`deleted images have returned: ${found.join(", ")}`);
   }
 
   /** Returns the last image, and in each round another of the earlier ones. */
   #sample(images: readonly Image[]): readonly Image[] {
-    invariant(images.length > 0, "the load begins after a release was pushed and an image was deleted");
+    invariant(images.length > 0, "the load begins after a release was signed and an image was deleted");
     return images.filter((_, index) => index === images.length - 1 || index === this.#pullsOfLoad % images.length);
   }
 
@@ -174,7 +220,7 @@ export class PacedClients {
     this.#commands += 1;
     const directory = `client-${this.#commands}`;
     const { folder } = this.#region.machine;
-    const environment = { ...variables, DOCKER_CONFIG: `${folder}/ci`, SSL_CERT_FILE: `${folder}/eu-1/ca.crt` };
+    const environment = { DOCKER_CONFIG: `${folder}/ci`, SSL_CERT_FILE: `${folder}/eu-1/ca.crt`, ...variables };
     const output = await this.#region
       .shell(`mkdir ${directory}; cd ${directory}; exec 2> trace; ${script}`, environment)
       .catch(() => undefined);
