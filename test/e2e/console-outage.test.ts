@@ -127,6 +127,9 @@ describe("during and after an outage", needs("chromium"), () => {
 
     await card("Conflict").waitFor({ state: "detached" });
     await card("Layers").getByText(layer("in us").digest.slice(7, 19)).waitFor({ state: "attached" });
+    // The history has a request of its own, and offers the rollback until that has returned.
+    const { digest } = image({ config: config("in us"), layers: [layer("in us")] });
+    await card("History").getByRole("listitem").filter({ hasText: "current" }).getByText(digest.slice(7, 19)).waitFor();
     expect(await page.getByRole("button", { name: /^(Roll back|Keep|Delete)/ }).count()).toBe(0);
   });
 
