@@ -11,6 +11,8 @@ import { REGION_NAMES } from "../network/regions.ts";
 import type { Story } from "../stories/story.ts";
 
 const FORMAT = "meridian story 1";
+/** Frames name the folders of one machine, and a replay prints them again. */
+const STACK_FRAME = /\n {4}at .*/g;
 
 /** Numeric settings that running a story needs. The others are only for drawing one. */
 const NUMBERS = ["safetyMs", "tags", "images", "opLogOpsMax", "commitMsMax", "jitterMs"] as const;
@@ -23,9 +25,10 @@ export class StoryFileError extends Error {
 /** `finding` is what the story's run has found; it is there for the reader and is not parsed. */
 export function storyToText(story: Story, finding: Finding | undefined, commit: string): string {
   const { seed, settings, faults, work } = story;
+  const found = finding === undefined ? "nothing" : `${finding.invariant}: ${finding.what}`;
   const lines = [
     `  "format": ${JSON.stringify(FORMAT)},`,
-    `  "found": ${JSON.stringify(finding === undefined ? "nothing" : `${finding.invariant}: ${finding.what}`)},`,
+    `  "found": ${JSON.stringify(found.replaceAll(STACK_FRAME, ""))},`,
     `  "commit": ${JSON.stringify(commit)},`,
     `  "seed": ${seed},`,
     `  "settings": ${JSON.stringify(settings)},`,

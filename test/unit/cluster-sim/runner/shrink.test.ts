@@ -77,6 +77,14 @@ describe("a story that is saved to a file", () => {
     expect(parseStory(storyToText(LONG, FINDING, "abc"))).toEqual(LONG);
   });
 
+  test("says what was found without the stack, which names the folders of one machine", () => {
+    const what = `the run came to no end: ${new Error("first\nsecond").stack}`;
+
+    expect(JSON.parse(storyToText(LONG, { invariant: "no mistake of ours", what }, "abc"))).toMatchObject({
+      found: "no mistake of ours: the run came to no end: Error: first\nsecond",
+    });
+  });
+
   test.for<readonly [name: string, change: (story: Story) => object, why: string]>([
     ["no JSON", () => ({}), "format must be meridian story 1"],
     [
