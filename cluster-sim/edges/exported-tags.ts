@@ -11,12 +11,15 @@ export class ExportedTags {
   readonly target: SimTarget;
   readonly #deps: Checking;
   readonly #stripsPrefix: boolean;
+  /** By `NAME:TAG`, the node that has set it last. */
+  readonly #writers = new Map<string, string>();
 
   constructor(deps: Checking, stripsPrefix: boolean) {
     this.#deps = deps;
     this.#stripsPrefix = stripsPrefix;
     this.target = new SimTarget(deps.world);
-    this.target.onTag = (name, digest, node) => this.#checkMove(name, digest, node);
+    this.target.checksConditions = deps.world.prngFor("export target").chance(0.5);
+    this.target.onTag = (name, digest, node, isOvertaken) => this.#checkMove(name, digest, node, isOvertaken);
   }
 
   /**
@@ -48,13 +51,17 @@ export class ExportedTags {
   }
 
   /** Each side of a partition exports its own pushes, so only a write that the target's has replaced counts as older. */
-  #checkMove(name: string, digest: Digest, node: string): void {
+  #checkMove(name: string, digest: Digest, node: string, isOvertaken: boolean): void {
     const { hub, findings, note, count } = this.#deps;
     const key = hub.tags().find((one) => `${this.#remoteOf(one)}:${one.tag}` === name);
     const before = this.target.tags.get(name);
     const what = `${node} moves ${name} from ${imageName(before)} to ${imageName(digest)}`;
     note(node, what);
+    const lastWriter = this.#writers.get(name);
+    this.#writers.set(name, node);
     if (key === undefined || before === undefined) return;
+    // Only the target can stop a write that is on its way from a node which the last writer may be unable to reach.
+    if (isOvertaken && lastWriter !== node) return count("exports overtaken");
     count("checked exports");
     const writesOf = (image: Digest) => hub.oracle.writesTo(key).filter(({ version }) => digestIn(version) === image);
     const isOlder = writesOf(before).every((held) =>

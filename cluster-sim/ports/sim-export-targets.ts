@@ -25,10 +25,14 @@ export class SimTarget {
   readonly listedReferrers = new Set<string>();
   /** Manifests that the target blocks, so that it does not tell which one a tag names. */
   readonly withheld = new Set<string>();
+  /** Whether it refuses to set a tag that has moved since the caller read it, as Meridian does. */
+  checksConditions = true;
   roundTripMs = 40;
+  /** What a request takes beyond `roundTripMs`, so that later ones can overtake it. */
+  delayMsOf: (request: TargetRequest) => number = () => 0;
   fault: (request: TargetRequest) => UpstreamError | undefined = () => undefined;
-  /** Called before `node` sets `NAME:TAG`. */
-  onTag: (name: string, digest: Digest, node: string) => void = () => undefined;
+  /** Called before `node` sets `NAME:TAG`. `isOvertaken`: the write has a condition that fails, and is ignored. */
+  onTag: (name: string, digest: Digest, node: string, isOvertaken: boolean) => void = () => undefined;
   onManifest: (digest: Digest) => void = () => undefined;
   readonly #timers: SimTimers;
 
@@ -40,7 +44,7 @@ export class SimTarget {
   portOf(node: string, hasCrashed: () => boolean): ExportTargets {
     const arrive = async (call: TargetRequest["call"], { remote }: ExportTarget, name: string, signal: AbortSignal) => {
       this.requests.push({ node, call, remote, name });
-      await this.#timers.sleep(this.roundTripMs, signal);
+      await this.#timers.sleep(this.roundTripMs + this.delayMsOf({ node, call, remote, name }), signal);
       if (hasCrashed()) await Promise.withResolvers<never>().promise;
       const fault = this.fault({ node, call, remote, name });
       if (fault !== undefined) throw fault;
@@ -80,11 +84,16 @@ export class SimTarget {
           blobs.every(({ digest }) => this.blobs.has(`${target.remote}@${digest}`)) &&
           children.every(({ digest }) => this.manifests.has(`${target.remote}@${digest}`));
         if (!isWhole) throw new UpstreamError("invalid", "it lacks a part that the manifest names");
+        const current = this.tags.get(key) ?? "nothing";
+        const { replaces = current } = manifest;
+        const isOvertaken = current !== replaces && current !== manifest.digest;
+        if (isOvertaken && this.checksConditions) return "overtaken";
         this.onManifest(manifest.digest);
         this.manifests.set(`${target.remote}@${manifest.digest}`, manifest);
-        if (reference.kind !== "tag") return;
-        this.onTag(key, manifest.digest, node);
+        if (reference.kind !== "tag") return "stored";
+        this.onTag(key, manifest.digest, node, isOvertaken);
         this.tags.set(key, manifest.digest);
+        return "stored";
       },
       listAsReferrer: async (target, { digest }, signal) => {
         this.listedReferrers.add(await arrive("listAsReferrer", target, digest, signal));

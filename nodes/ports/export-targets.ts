@@ -13,6 +13,13 @@ export type ExportedBlob = {
   readonly open: () => AsyncIterable<Uint8Array>;
 };
 
+export type ExportedManifest = UpstreamManifest & {
+  /** The tag that the manifest, or the image to which it is attached, is about to get. */
+  readonly beforeTag?: Tag | undefined;
+  /** The condition of a write by tag: what the caller has read there. Most registries cannot check it. */
+  readonly replaces?: Digest | "nothing" | undefined;
+};
+
 /**
  * Pushes to other registries; it cannot delete. Registry failures throw `UpstreamError`, while errors from a blob's
  * `open` propagate unchanged. Rate-limited calls fail instead of waiting.
@@ -30,13 +37,13 @@ export type ExportTargets = {
   readonly manifest: (target: ExportTarget, digest: Digest, signal: AbortSignal) => Promise<UpstreamManifest>;
   /** Uploads the blob unless the target already has it, in which case `open` is not called. */
   readonly putBlob: (target: ExportTarget, blob: ExportedBlob, signal: AbortSignal) => Promise<void>;
-  /** `beforeTag` is the tag that the manifest, or the image to which it is attached, is about to get. */
+  /** `overtaken`: nothing was written, because the tag names neither what the manifest `replaces` nor the manifest. */
   readonly putManifest: (
     target: ExportTarget,
     reference: Reference,
-    manifest: UpstreamManifest & { readonly beforeTag?: Tag | undefined },
+    manifest: ExportedManifest,
     signal: AbortSignal,
-  ) => Promise<void>;
+  ) => Promise<"stored" | "overtaken">;
   /** Makes sure that a stored manifest is found from its subject: by the referrers API, or else under the fallback tag. */
   readonly listAsReferrer: (target: ExportTarget, manifest: UpstreamManifest, signal: AbortSignal) => Promise<void>;
 };

@@ -31,6 +31,7 @@ import { ExportBacklog, type ExportReason, type QueuedImage } from "./export-bac
 import { toExportFailure } from "./export-failure.ts";
 import { mayExport } from "./exported-names.ts";
 import { ImageExport, type ImageExportDeps } from "./image-export.ts";
+import { TagLocks } from "./tag-locks.ts";
 
 const BATCH_MS = 100;
 const POLL_MS = 1_000;
@@ -39,7 +40,7 @@ const RUN_POLL_MS = 100;
 const RECENT_CONTACT_MS = 30_000;
 const DEFER_DELAY = { leastMs: 1_000, spreadMs: 4_000 };
 
-type ExportsDeps = Omit<ImageExportDeps, "images" | "targets"> &
+type ExportsDeps = Omit<ImageExportDeps, "images" | "targets" | "tagLocks"> &
   Pick<Ports, "clock" | "timers" | "random" | "telemetry" | "exportTargets"> & {
     readonly feed: ImageFeed;
     readonly workers: Workers;
@@ -65,6 +66,7 @@ export class Exports implements SyncWork {
   readonly #subscription: Subscription;
   readonly #ring: () => Ring;
   readonly #wakeup = new Notifier();
+  readonly #tagLocks = new TagLocks();
   #jobs: readonly RuleJob[] = [];
   #lastFullContactMs = Number.NEGATIVE_INFINITY;
   /** Decides which repositories this node exports; `undefined` while nothing may be exported. */
@@ -170,7 +172,7 @@ export class Exports implements SyncWork {
   }
 
   #enqueue(image: ImageRoot, why: ExportReason): void {
-    const reachedAllMembers = this.#deps.clock.monotonicMs() - this.#lastFullContactMs < RECENT_CONTACT_MS;
+    const reachedAllMembers = this.#hasRecentContact();
     for (const { rule, backlog } of this.#jobsFor(image.repo).filter((job) => mayExport(job.rule, image))) {
       backlog.add(
         image,
@@ -180,6 +182,10 @@ export class Exports implements SyncWork {
       );
       this.#subscription.pending.add(image);
     }
+  }
+
+  #hasRecentContact(): boolean {
+    return this.#deps.clock.monotonicMs() - this.#lastFullContactMs < RECENT_CONTACT_MS;
   }
 
   #clearPending(name: ManifestName): void {
@@ -250,7 +256,8 @@ export class Exports implements SyncWork {
         isRecent: queued.isRecent,
         mayDefer: queued.deferredUntilMs === undefined,
       };
-      attempt = request && new ImageExport({ ...this.#deps, images: feed.images, targets }, request, signal);
+      const deps = { ...this.#deps, images: feed.images, targets, tagLocks: this.#tagLocks };
+      attempt = request && new ImageExport(deps, request, signal);
       await attempt?.run();
       if (attempt?.isDeferred !== true) backlog.succeed(queued, attempt !== undefined);
     } catch (cause) {
@@ -262,7 +269,12 @@ export class Exports implements SyncWork {
       if (attempt?.isDeferred !== true) backlog.fail(queued, failure);
     }
     if (attempt?.hasCopied === true) job.copied += 1;
-    for (const successor of attempt?.successors ?? []) this.#subscription.addPending({ repo, digest: successor });
+    for (const successor of attempt?.successors ?? []) {
+      const name = { repo, digest: successor };
+      // The owner may have exported the successor already, and cannot know that this node has written after it.
+      if (!this.#ownsRepo(repo)) backlog.add(name, queued.reference, "forced", this.#hasRecentContact());
+      this.#subscription.addPending(name);
+    }
     this.#clearPending(queued);
     this.#wakeup.notify();
     if (attempt?.isDeferred !== true) return;

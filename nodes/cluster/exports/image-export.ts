@@ -3,11 +3,14 @@
  * there would block a tag whose signature is still on its way. The target is asked what is missing, and nothing is
  * recorded here, so any node can repeat it at any time.
  *
- * Moving a tag at the target is the only write that can do harm, in three ways:
+ * Moving a tag at the target is the only write that can do harm, in four ways:
  *
  * - Somebody else has set the tag (`tag-claim.ts`). That is a conflict, unless the rule has `overwrite`.
  * - A stale node would revert the tag, so it runs a sync barrier first. It skips that only if its view is recent and
  *   the replaced digest is in the local tag history. With an older view, that digest may be another node's rollback.
+ * - A write can arrive after a newer one. So a node writes each tag in turn, and on the condition that it still names what
+ *   was read. If the target cannot check that, nothing stops another node's write that is on its way. The tag then goes
+ *   back until that node learns of the move (`successors`), or until a partition ends and the owner compares again.
  * - Two registries that export to each other could swap two digests for ever. So a move to an image that the target
  *   had already is `deferred` once, for a random time in which the other side's move arrives.
  */
@@ -21,7 +24,7 @@ import { type ExportRule, whyBarred } from "../../../shared/policy/sections/expo
 import { type UpstreamRepository, upstreamOf } from "../../../shared/policy/sections/upstreams.ts";
 import { TRIVY_REPORT } from "../../../shared/security/content-kind.ts";
 import { SCANNER_ACTOR } from "../../../shared/security/verdict.ts";
-import type { ExportTarget, ExportTargets } from "../../ports/export-targets.ts";
+import type { ExportedManifest, ExportTarget, ExportTargets } from "../../ports/export-targets.ts";
 import type { UpstreamManifest } from "../../ports/upstreams.ts";
 import { describeUnserved, type Part } from "../../storage/images/direct-parts.ts";
 import type { Images } from "../../storage/images/images.ts";
@@ -38,6 +41,7 @@ import type { Transfers } from "../transfer/transfers.ts";
 import { combineFailures, ExportFailure, ScanPending, TagConflicts, toExportFailure } from "./export-failure.ts";
 import { referencesFor, targetFor } from "./exported-names.ts";
 import { type AtTarget, claimOf, type TagClaim } from "./tag-claim.ts";
+import type { TagLocks } from "./tag-locks.ts";
 
 const BLOB_CONCURRENCY = 3;
 const BARRIER_TIMEOUT_MS = 5_000;
@@ -60,6 +64,7 @@ export type ImageExportDeps = SyncBarrierDeps & {
   readonly cachedManifests: { ensure(from: UpstreamRepository, reference: Reference): Promise<unknown> };
   readonly evidence: { fetchSignaturesOf(from: UpstreamRepository, subject: Digest): Promise<readonly Error[]> };
   readonly targets: ExportTargets;
+  readonly tagLocks: TagLocks;
 };
 
 type ExportRequest = {
@@ -202,7 +207,7 @@ export class ImageExport {
     for (const [tag, replaced] of differing) if (await this.#isWorthSending(tag, replaced, digest)) tags.push(tag);
     if (tags.length === 0 && !isDigestMissing) return undefined;
     await this.#sendParts(digest);
-    if (isDigestMissing) await this.#putManifest(digest, { kind: "digest", digest }, beforeTag);
+    if (isDigestMissing) await this.#putManifest(digest, { kind: "digest", digest }, { beforeTag });
     return { digest, tags, wasAtTarget: false, beforeTag };
   }
 
@@ -214,7 +219,10 @@ export class ImageExport {
   }
 
   async #setTags(staged: Staged): Promise<void> {
-    for (const tag of staged.tags) await this.#collectFailure(this.#putTag(tag, staged));
+    const { tagLocks } = this.#deps;
+    for (const tag of staged.tags) {
+      await this.#collectFailure(tagLocks.run(this.#target, tag, async () => await this.#putTag(tag, staged)));
+    }
   }
 
   async #sendParts(digest: Digest): Promise<void> {
@@ -283,8 +291,13 @@ export class ImageExport {
       await this.#assertNoAwaitedMove(tag);
       if ((await localDigest()) !== digest) return;
     }
+    const replaces = replaced === "withheld" ? undefined : (replaced ?? "nothing");
     try {
-      await this.#putManifest(digest, { kind: "tag", tag }, isCosignTag(tag) ? beforeTag : tag);
+      await this.#putManifest(
+        digest,
+        { kind: "tag", tag },
+        { beforeTag: isCosignTag(tag) ? beforeTag : tag, replaces },
+      );
     } catch (cause) {
       const { kind, message, scope } = toExportFailure(cause);
       // A refused move says nothing about the repository: the tag may be immutable.
@@ -333,11 +346,16 @@ export class ImageExport {
     throw new ExportFailure("unreachable", `the tag ${tag} has moved to ${latest}, which has not arrived here yet`);
   }
 
-  async #putManifest(digest: Digest, reference: Reference, beforeTag?: Tag): Promise<void> {
+  async #putManifest(
+    digest: Digest,
+    reference: Reference,
+    write: Pick<ExportedManifest, "beforeTag" | "replaces"> = {},
+  ): Promise<void> {
     // Check the gate again: a vulnerability scan may have finished while the layers were sent.
     await this.#assertAllowed(digest);
-    const manifest = { ...(await this.#manifest(digest)), beforeTag };
-    await this.#deps.targets.putManifest(this.#target, reference, manifest, this.#signal);
+    const manifest = { ...(await this.#manifest(digest)), ...write };
+    const outcome = await this.#deps.targets.putManifest(this.#target, reference, manifest, this.#signal);
+    if (outcome === "overtaken") throw new ExportFailure("unreachable", "it has just changed there");
     this.#sent.add(digest);
     this.hasCopied = true;
   }

@@ -1,10 +1,12 @@
 /** Pushes images to export targets, with the same credentials and link-local blocking as for upstreams. */
 import { LRUCache } from "lru-cache";
+import { ifUnchanged } from "../../../shared/api/endpoint.ts";
 import { UpstreamError } from "../../../shared/cluster/upstream-error.ts";
 import { Mutex } from "../../../shared/collections/mutex.ts";
-import type { Digest } from "../../../shared/oci/digest.ts";
+import { isJsonObject } from "../../../shared/encoding/json.ts";
+import { algorithmOf, type Digest } from "../../../shared/oci/digest.ts";
 import type { Reference, RepositoryName } from "../../../shared/oci/reference.ts";
-import type { ExportedBlob, ExportTarget, ExportTargets } from "../../ports/export-targets.ts";
+import type { ExportedBlob, ExportedManifest, ExportTarget, ExportTargets } from "../../ports/export-targets.ts";
 import type { UpstreamManifest } from "../../ports/upstreams.ts";
 import { BodyLimit } from "../registry-client/chunks.ts";
 import type { HttpSender } from "../registry-client/client.ts";
@@ -17,6 +19,7 @@ import { type SessionOptions, UpstreamSession } from "./session.ts";
 
 /** A registry may be silent for minutes while it moves a large layer into its storage. */
 const IDLE_MS = 5 * 60_000;
+const PRECONDITION_FAILED = 412;
 const SESSIONS_MAX = 256;
 const LOCATIONS_MAX = 10_000;
 /** A learned request size limit expires, because the limit may be raised and chunked uploads are slower. */
@@ -47,6 +50,11 @@ export class HttpExportTargets implements ExportTargets {
     ttl: BODY_LIMIT_TTL_MS,
     memoMethod: () => new BodyLimit(),
   });
+  /**
+   * The URLs at which a Meridian has answered. Only they are sent conditions: another registry's ETag need not be the
+   * digest, and Harbor's 412 means something else.
+   */
+  readonly #meridians = new LRUCache<string, true>({ max: SESSIONS_MAX });
 
   constructor({ environment, authFile }: SessionOptions) {
     const sessions = (options: SessionOptions): LRUCache<string, UpstreamSession> =>
@@ -90,13 +98,29 @@ export class HttpExportTargets implements ExportTargets {
   async putManifest(
     target: ExportTarget,
     reference: Reference,
-    manifest: Parameters<ExportTargets["putManifest"]>[2],
+    { replaces, ...manifest }: ExportedManifest,
     signal: AbortSignal,
-  ): Promise<void> {
-    await this.#withClient(
-      target,
-      async (client) => await client.putManifest(target.remote, reference, manifest, signal),
-    );
+  ): ReturnType<ExportTargets["putManifest"]> {
+    // Any other algorithm is pushed by digest, and a condition would then be about the manifest.
+    const canCheck = this.#meridians.has(target.url) && algorithmOf(manifest.digest) === "sha256";
+    return await this.#withClient(target, async (client) => {
+      if (replaces === undefined || !canCheck) {
+        await client.putManifest(target.remote, reference, manifest, signal);
+        return "stored";
+      }
+      const putOver = async (expected: Digest | undefined): Promise<"stored" | "overtaken"> => {
+        try {
+          await client.putManifest(target.remote, reference, { ...manifest, condition: ifUnchanged(expected) }, signal);
+          return "stored";
+        } catch (cause) {
+          if (!(cause instanceof RemoteError) || cause.status !== PRECONDITION_FAILED) throw cause;
+          // A Meridian reports the tag as missing if it needs the same push again, as for an unmet write concern.
+          const isRepeat = isJsonObject(cause.detail) && cause.detail["current"] === manifest.digest;
+          return isRepeat && expected !== manifest.digest ? await putOver(manifest.digest) : "overtaken";
+        }
+      };
+      return await putOver(replaces === "nothing" ? undefined : replaces);
+    });
   }
 
   async listAsReferrer(target: ExportTarget, manifest: UpstreamManifest, signal: AbortSignal): Promise<void> {
@@ -123,7 +147,9 @@ export class HttpExportTargets implements ExportTargets {
     const client = new RegistryClient(session.base, { mayResume: true, send }, options);
     client.intendPush(remote);
     try {
-      return await call(client);
+      const result = await call(client);
+      if (client.isMeridian) this.#meridians.set(url, true);
+      return result;
     } catch (cause) {
       const failure = upstreamFailure(cause, session.base.host);
       if (!(failure instanceof UpstreamError)) throw failure;

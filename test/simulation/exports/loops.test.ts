@@ -36,6 +36,7 @@ function pushingTo(member: Member, timers: SimTimers, puts: string[]): ExportTar
         puts.push(remote);
         const request = pushRequest(remote, reference.kind === "tag" ? reference.tag : digest, bytes);
         await member.node.operations.pushManifest.run(request, signal);
+        return "stored" as const;
       }),
     manifest: unused,
     listAsReferrer: unused,
