@@ -1,4 +1,5 @@
 /** The port for objects on S3 and the servers that are compatible with it. */
+import http from "node:http";
 import { env } from "node:process";
 import { Readable } from "node:stream";
 import { GetObjectCommand, type HeadObjectOutput, S3, type S3ClientConfig } from "@aws-sdk/client-s3";
@@ -12,6 +13,7 @@ import type { Content, ObjectStore, ObjectVersion, Upload } from "../bucket/obje
 import { expectETag, toPortError } from "./s3-errors.ts";
 
 const WRITE_ID = "meridian-write";
+const GLOBAL_AGENT_DEFAULTS = { keepAlive: true, timeout: 5_000 };
 
 export class S3ObjectStore implements ObjectStore {
   readonly provider = "S3";
@@ -25,6 +27,9 @@ export class S3ObjectStore implements ObjectStore {
 
   constructor({ bucket, endpoint, region, forcePathStyle }: S3Config, log: Telemetry["log"], idleMs = IDLE_TIMEOUT_MS) {
     this.name = bucket;
+    // The SDK requests instance credentials with the global agent, which `NODE_USE_ENV_PROXY` points at `HTTP_PROXY`.
+    // The proxy would see them, or return those of its own machine.
+    http.globalAgent = new http.Agent(GLOBAL_AGENT_DEFAULTS);
     const handler = { connectionTimeout: CONNECT_TIMEOUT_MS, ...createAgents(log) };
     const config: S3ClientConfig = {
       ...(endpoint === undefined ? {} : { endpoint, region: env["AWS_REGION"] ?? "us-east-1" }),

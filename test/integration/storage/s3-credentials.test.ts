@@ -1,5 +1,6 @@
 import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
+import { setGlobalProxyFromEnv } from "node:http";
 import { get } from "node:https";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
@@ -100,6 +101,26 @@ test("STS is reached through HTTPS_PROXY even when the bucket is not", async () 
   await expect(store.stat(DIGEST)).rejects.toThrow("unavailable");
 
   expect([...tunnels]).toEqual([`${remote} Basic ${btoa("me:hunter2")}`]);
+});
+
+test("instance credentials are requested directly, even if NODE_USE_ENV_PROXY has given Node a proxy", async () => {
+  const Expiration = new Date(Date.now() + 3_600_000).toISOString();
+  const startMachine = async (AccessKeyId: string) =>
+    await startScriptedServer(({ url }) =>
+      url.pathname.endsWith("/role")
+        ? { json: { AccessKeyId, SecretAccessKey: "secret", Token: "token", Expiration } }
+        : { bytes: Buffer.from("role") },
+    );
+  await using instance = await startMachine("own");
+  await using proxy = await startMachine("of-the-proxy");
+  onTestFinished(setGlobalProxyFromEnv({ HTTP_PROXY: `http://${proxy.host}` }));
+  const endpoint = `http://${instance.host}`;
+  const environment = { AWS_EC2_METADATA_DISABLED: "", AWS_EC2_METADATA_SERVICE_ENDPOINT: endpoint };
+  const { store } = open(endpoint, { AWS_ACCESS_KEY_ID: "", ...environment });
+
+  const url = await (await store.open(DIGEST))?.url?.();
+
+  expect(URL.parse(url ?? "")?.searchParams.get("X-Amz-Credential")).toMatch(/^own\//);
 });
 
 test.each([
