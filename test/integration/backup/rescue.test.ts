@@ -3,10 +3,12 @@ import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { type } from "../../support/clients/cli-session.ts";
 import { artifact, EMPTY } from "../../support/fixtures/oci-fixtures.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
+import { S3_ENVIRONMENT } from "../../support/servers/s3-server.ts";
+import { startScriptedServer } from "../../support/servers/scripted-server.ts";
 import { expectImages, imageOf, layerOf, pushImage, REPO } from "../storage/images.ts";
 import { applyPolicy, backup, restore, scratchPaths } from "./commands.ts";
 
@@ -55,6 +57,29 @@ test("a rescue brings back an image that retention, never and a gate would each 
 
   await expectImages(live.client, ["v1"]);
   expect((await live.client.getManifest(REPO, signature.digest)).status).toBe(200);
+});
+
+test("a restore into a spare directory refuses the bucket of the node that MERIDIAN_CONFIG names", async () => {
+  const [dir, own, spare, file] = [newFolder(), newFolder(), newFolder(), newFolder()];
+  await using node = await startConfiguredNode({ data: newFolder() });
+  await pushImage(node.client, "v1");
+  await backup(node, dir);
+  await using bucket = await startScriptedServer(() => ({ status: 403 }));
+  for (const [name, value] of Object.entries(S3_ENVIRONMENT)) vi.stubEnv(name, value);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  const storage = { driver: "s3", s3: { bucket: "images", endpoint: `http://${bucket.host}` } };
+  const restoreWith = async (config: object, data: string) => {
+    await writeFile(file, JSON.stringify({ data: own, ...config }));
+    return await type(["restore", dir, "--data", data, "-q"], { environment: { MERIDIAN_CONFIG: file } });
+  };
+
+  const refused = await restoreWith({ storage }, spare);
+
+  expect(refused).toMatchObject({ exitCode: 2, err: expect.stringContaining(`--config ${file}`) });
+  expect(bucket.received).toEqual([]);
+  expect(await restoreWith({}, spare)).toMatchObject({ exitCode: 0, err: "" });
+  await restoreWith({ storage }, own);
+  expect(bucket.received).not.toEqual([]);
 });
 
 test("a rescue node enforces accounts, opens the gate only to administrators, and takes no writes", async () => {

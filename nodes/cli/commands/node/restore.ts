@@ -1,5 +1,6 @@
 import { resolve } from "node:path";
 import { Option } from "commander";
+import type { NodeConfig } from "../../../../shared/config/config.ts";
 import { formatSize } from "../../../../shared/format.ts";
 import { TOTAL_LOSS_ADVICE } from "../../../../shared/status/restore-text.ts";
 import { BackupDirectory } from "../../backup/backup-directory.ts";
@@ -13,7 +14,7 @@ import { prepareService, readService, startRestored } from "../../setup/restored
 import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
 import { createProgress } from "../../terminal/progress.ts";
-import type { Session } from "../../terminal/session.ts";
+import { getEnv, type Session } from "../../terminal/session.ts";
 
 type RestoreOptions = OutputOptions & {
   readonly data?: string;
@@ -72,10 +73,21 @@ async function endWait(options: RestoreOptions, session: Session): Promise<void>
   await printResult(session, options.format, { value: { data }, text });
 }
 
+/** A spare directory is for a rescue or a rehearsal, which must not write to a live node's bucket by accident. */
+function expectNoBucket({ storage, node }: NodeConfig, { environment }: Session): void {
+  const file = getEnv(environment, "MERIDIAN_CONFIG");
+  if (file === undefined || storage.driver === "filesystem") return;
+  throw usageError(
+    `--data is not the directory of ${node}, but MERIDIAN_CONFIG would send the layers to that node's bucket`,
+    `unset MERIDIAN_CONFIG to restore into the directory alone, or add --config ${file} to use the bucket`,
+  );
+}
+
 async function restore(dir: string, options: RestoreOptions, session: Session): Promise<void> {
   const service = options.systemd === true ? await prepareService(options.config, session) : undefined;
   const { config } = service ?? (await loadConfig(options.config, session.environment));
   const target = { ...config, data: resolve(options.data ?? config.data) };
+  if (options.config === undefined && target.data !== resolve(config.data)) expectNoBucket(config, session);
   const progress = createProgress(session, options.quiet);
   const result = await restoreBackup(
     {
