@@ -1,8 +1,6 @@
 /** Sets up a probe for `meridian probe` and `meridian drill`. It sends nothing to the registry yet. */
-import { findCredentials } from "../../platform/registry-client/auth/docker-config.ts";
 import { RemoteError } from "../../platform/registry-client/remote-error.ts";
-import { type HttpSettings, httpClientFor } from "../remote/connect.ts";
-import { environmentCredentials } from "../remote/environment-credentials.ts";
+import { type HttpSettings, httpClientFor, ownLoginFor } from "../remote/connect.ts";
 import { findImage, type RegistryImage } from "../remote/registry-image.ts";
 import { usageError } from "../terminal/cli-error.ts";
 import { warn } from "../terminal/output.ts";
@@ -44,9 +42,7 @@ async function accessTo(
   session: Session,
 ): Promise<Access> {
   const http = httpClientFor({ ...options, closesConnections: true }, session, "none");
-  const fromEnvironment = await environmentCredentials(host, session.environment);
-  if (fromEnvironment !== undefined) return { http, credentials: fromEnvironment };
-  const credentials = await findCredentials(host, session, repo).catch((cause: unknown) => {
+  const credentials = await ownLoginFor(host, repo, session).catch((cause: unknown) => {
     // A locked keychain must not stop the probe of a registry that needs no login.
     if (!(cause instanceof RemoteError)) throw cause;
     warn(session, `continuing without credentials: ${cause.message}`);

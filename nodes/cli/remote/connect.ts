@@ -58,13 +58,14 @@ export function httpClientFor(
   });
 }
 
-/** Returns the user's login at `host`: from the environment, else the stored one, else that of the local node. */
+/** Returns the user's own login at `host`, else that of the local node's administrator. */
 export async function loginFor(host: string, namespace: string, session: Session): Promise<Credentials | undefined> {
-  return (
-    (await environmentCredentials(host, session.environment)) ??
-    (await findCredentials(host, session, namespace)) ??
-    (await localCredentials(host, session.environment))
-  );
+  return (await ownLoginFor(host, namespace, session)) ?? (await localCredentials(host, session.environment));
+}
+
+/** Returns the login at `host` from the environment, else the stored one. */
+export async function ownLoginFor(host: string, namespace: string, session: Session): Promise<Credentials | undefined> {
+  return (await environmentCredentials(host, session.environment)) ?? (await findCredentials(host, session, namespace));
 }
 
 /** Reads Docker's configuration once. If it is unusable, the search for the host's login reports that. */

@@ -54,7 +54,7 @@ export class BlobTotals {
     const saved = deps.feed.persistUntilChanged("blob totals", () =>
       this.#tally === undefined || this.#isCounting ? undefined : toSaved(this.#tally),
     );
-    this.#tally = isSavedTally(saved) ? fromSaved(saved) : undefined;
+    this.#tally = saved && fromSaved(saved);
     deps.metadata.changeLog.onAppended((changes) => this.#note(changes));
     deps.inUse.onChange((repos) => {
       if (repos.size > 0 && this.#tally?.placement !== "") this.#tally = undefined;
@@ -198,11 +198,6 @@ function toSaved({ placement, sums, staleRanges, changed, unindexed }: Tally): S
     changed: [...changed],
     unindexed: [...unindexed],
   };
-}
-
-/** The checkpoint's checksum was verified, so the fields need no validation. */
-function isSavedTally(value: unknown): value is SavedTally {
-  return value !== undefined;
 }
 
 function fromSaved({ placement, sums, staleRanges, changed, unindexed }: SavedTally): Tally {

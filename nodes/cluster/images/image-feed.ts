@@ -103,13 +103,16 @@ export class ImageFeed {
    * Like `persistOnStop`, for a cache that listens to the change log, and must begin to in the same turn as this call.
    * @returns the saved JSON value, unless a change was logged after it was saved.
    */
-  persistUntilChanged(name: string, value: () => object | undefined): unknown {
+  persistUntilChanged<Value extends object>(name: string, value: () => Value | undefined): Value | undefined {
     const { changeLog } = this.#deps.metadata;
     const { head, json } = this.persistOnStop(name, () => {
       const current = value();
       return current === undefined ? {} : { head: `${changeLog.head}`, json: JSON.stringify(current) };
     });
-    return json !== undefined && head === `${changeLog.head}` ? JSON.parse(json) : undefined;
+    if (json === undefined || head !== `${changeLog.head}`) return undefined;
+    // oxlint-disable-next-line typescript/no-unsafe-assignment -- the checkpoint's checksum was verified
+    const saved: Value = JSON.parse(json);
+    return saved;
   }
 
   /** Writes a checkpoint, and trims the changes that every subscriber has seen. */

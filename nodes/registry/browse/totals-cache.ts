@@ -53,7 +53,7 @@ export class TotalsCache {
         return { name, total, countedMs, isUpToDate: this.#upToDate.has(name) };
       }),
     );
-    for (const { name, total, countedMs, isUpToDate } of isTotalList(saved) ? saved : []) {
+    for (const { name, total, countedMs, isUpToDate } of saved ?? []) {
       this.#totals.set(name, { total, countedMs, cooldownEndsMs: Number.NEGATIVE_INFINITY });
       if (isUpToDate) this.#upToDate.add(name);
     }
@@ -166,9 +166,4 @@ export class TotalsCache {
       this.#upToDate.delete(name);
     }
   }
-}
-
-/** The checkpoint's checksum was verified, so the items need no validation. */
-function isTotalList(value: unknown): value is readonly SavedTotal[] {
-  return Array.isArray(value);
 }
