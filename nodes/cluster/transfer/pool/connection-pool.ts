@@ -99,6 +99,12 @@ export class ConnectionPool {
     return this.usable().some((connection) => connection !== this.#first && this.#isOpen(connection));
   }
 
+  /** How long the link needs for the bytes that have been requested; 0 until it has been measured. */
+  get queueMs(): number {
+    const pendingBytes = this.usable().reduce((sum, connection) => sum + connection.pendingBytes(true), 0);
+    return pendingBytes / (this.meter.typicalBytesPerMs ?? Number.POSITIVE_INFINITY);
+  }
+
   get timeoutMsMin(): number {
     return this.#options.timeoutMsMin?.() ?? 0;
   }

@@ -79,6 +79,8 @@ type Read = {
   /** Whether bytes have arrived since the last alarm. */
   hasProgress: boolean;
   promotedMs: number;
+  /** Requests that are only queued on the link get this much longer. Reissued, they would cross it twice. */
+  queueMsAtPromotion: number;
   requestedMs: number;
 };
 
@@ -128,6 +130,7 @@ export class PieceReader {
       isClientPaced,
       hasProgress: false,
       promotedMs: 0,
+      queueMsAtPromotion: 0,
       requestedMs: neverMs,
     };
     const usage = this.pool.enter({
@@ -166,6 +169,7 @@ export class PieceReader {
       promote: () => {
         read.isBackground = false;
         read.promotedMs = this.#clock.monotonicMs();
+        read.queueMsAtPromotion = this.pool.queueMs;
         this.#dispatch();
       },
     };
@@ -329,8 +333,9 @@ export class PieceReader {
     const { pool } = this;
     if (piece.offset === piece.end) return undefined;
     if (request.isBackground && !read.isBackground) {
-      const gracePeriods = read.limitBytesPerSecond?.() === undefined ? PROMOTION_GRACE_PERIODS : 1;
-      return nowMs - read.promotedMs >= gracePeriods * pool.latencyMs ? pool.leastLoaded() : undefined;
+      const isLimited = read.limitBytesPerSecond?.() !== undefined;
+      const graceMs = isLimited ? pool.latencyMs : PROMOTION_GRACE_PERIODS * pool.latencyMs + read.queueMsAtPromotion;
+      return nowMs - read.promotedMs >= graceMs ? pool.leastLoaded() : undefined;
     }
     // All connections share the link's queue, so a request that waits there would be no faster on another.
     if (nowMs - sentMs < Math.max(SLOW_AFTER_PERIODS * pool.latencyMs, pool.timeoutMsMin)) return undefined;
