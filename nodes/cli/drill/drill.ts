@@ -57,7 +57,7 @@ export function define(program: CliCommand, session: Session): void {
     .addOption(new Option("--observe", "drain nothing, and measure while you stop the region").conflicts("dryRun"))
     .option("--report <file>", "the HTML report, with the JSON beside it; else drill-REGION-TIME.html")
     .yesOption("begin without asking; needed without a terminal")
-    .option("--force", "begin although never rules would refuse clients that move")
+    .option("--force", "begin although another region's node is silent, or never rules would refuse clients that move")
     .examples([
       ["meridian drill --region eu --images 'prod/**' --dry-run", "changes nothing"],
       ["meridian drill --region eu --through registry.example.com/probe", "a planned failover"],

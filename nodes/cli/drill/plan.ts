@@ -77,7 +77,16 @@ export function refusalOf({ region, cluster, loss }: Plan, isForced: boolean): C
   if (!loss.survivors.some(({ healthy }) => healthy)) {
     return refuse(`no healthy region could take the clients of ${region}`, "see meridian status");
   }
-  if (loss.refused.length === 0 || isForced) return undefined;
+  if (isForced) return undefined;
+  // A node that is only cut off from the others passes its health check, so a load balancer would send it clients.
+  const silent = loss.unreachable.filter((node) => !loss.nodes.includes(node));
+  if (silent.length > 0) {
+    return refuse(
+      `${silent.join(", ")} could not be asked, and may get the clients of ${region} without having their images`,
+      "see meridian status; add --force if the load balancers cannot reach them either",
+    );
+  }
+  if (loss.refused.length === 0) return undefined;
   const globs = loss.refused.map(({ match }) => match).join(", ");
   return refuse(
     `the policy would refuse pulls and pushes of ${globs} for the clients that leave ${region}`,

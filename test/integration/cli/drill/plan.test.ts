@@ -98,6 +98,20 @@ test("it refuses without a healthy region to take the clients, even with --force
   expect([exitCode, err]).toEqual([5, expect.stringMatching(/us-1[^]*no healthy region could take/)]);
 });
 
+test("it needs --force while a node that could get the clients does not answer", async () => {
+  await cluster.nodes.ap.stop();
+  onTestFinished(async () => {
+    await cluster.nodes.ap.restart();
+    await cluster.untilSettled();
+  });
+
+  const refused = await cluster.drill("--yes --for 1s");
+  const forced = await cluster.drill("--force", { isTerminal: true, input: "n\n" });
+
+  expect([refused.exitCode, refused.err]).toEqual([5, expect.stringMatching(/ap-1 could not be asked[^]*add --force/)]);
+  expect(forced.err).toContain("Drain eu?");
+});
+
 test("it does not begin if the probe cannot push and pull", async () => {
   const { exitCode, err } = await cluster.drill(`--yes --through https://${cluster.through()}`);
 
