@@ -1,4 +1,5 @@
 import { CLIENT_REGION_HEADER } from "../../../shared/cluster/client-region.ts";
+import { STALENESS_WARNING } from "../../../shared/cluster/staleness-warning.ts";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import type { Headers } from "../response/reply.ts";
 
@@ -23,5 +24,5 @@ export function versionHeader(token: CausalToken | undefined): Headers {
 export function stalenessHeaders(stalenessMs: number): Headers {
   const age: Headers = Number.isFinite(stalenessMs) ? { "Meridian-Staleness-Ms": String(Math.ceil(stalenessMs)) } : {};
   if (stalenessMs <= STALENESS_WARNING_MS) return age;
-  return { ...age, Warning: '299 - "this may be stale: changes from parts of the cluster may not have arrived"' };
+  return { ...age, Warning: `299 - "this ${STALENESS_WARNING}"` };
 }

@@ -5,6 +5,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { backoffMs } from "../../../shared/backoff.ts";
+import { STALENESS_WARNING } from "../../../shared/cluster/staleness-warning.ts";
 import { formatDuration } from "../../../shared/format.ts";
 import { retryAfterMs } from "../outbound/retry-after.ts";
 import { Authenticator, type FindCredentials, type FindNamespace } from "./auth/authenticator.ts";
@@ -33,7 +34,7 @@ export type HttpClientOptions = TransportOptions & {
   readonly loginMsMax?: number;
   /** Receives lines for the user, such as that a server is busy. */
   readonly onNotice?: (line: string) => void;
-  /** Receives the `Warning` that came with a successful write, such as an unmet write concern. */
+  /** Receives the `Warning` that came with a successful write, such as an unmet write concern, or with a stale read. */
   readonly onWarning?: (text: string) => void;
 };
 
@@ -52,6 +53,7 @@ export class RegistryHttpClient {
   readonly #transport: Transport;
   readonly #authenticator: Authenticator | undefined;
   readonly #reportedRetries = new Set<string>();
+  readonly #staleHosts = new Set<string>();
 
   constructor(options: HttpClientOptions) {
     const { credentials, namespaceOf, onNotice, loginMsMax } = options;
@@ -68,7 +70,15 @@ export class RegistryHttpClient {
     const response = await (this.#authenticator?.send(request, signal) ?? this.#retry(request, signal));
     const warning = /^299 - "(.*)"$/.exec(response.header("warning") ?? "")?.[1];
     if (response.status === 201 && warning !== undefined) this.#options.onWarning?.(warning);
+    if (warning?.includes(STALENESS_WARNING) === true) this.#reportStaleness(request, response);
     return response;
+  }
+
+  /** Reports each host once. The check before a push is left out, because the push does not depend on its answer. */
+  #reportStaleness({ headers }: HttpRequest, { url: { host } }: HttpResponse): void {
+    if (headers?.["meridian-before-push"] !== undefined || this.#staleHosts.has(host)) return;
+    this.#staleHosts.add(host);
+    this.#options.onWarning?.(`the answer of ${host} ${STALENESS_WARNING}`);
   }
 
   async #retry(request: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
