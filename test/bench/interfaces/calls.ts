@@ -26,7 +26,8 @@ const FILTERED_READS = calls(
   "GET whoami",
   "GET cluster",
   "GET cluster/lag",
-  "GET catalog?n=100",
+  // Every page has the number and the size of all repositories.
+  linear("GET catalog?n=100"),
   linear("GET catalog?n=100&sort=-size"),
   "GET repositories?n=100",
   linear("GET search?text=v999"),
