@@ -94,5 +94,5 @@ function* grantProblems({ to, allow, match }: FileGrant, state: AccessState): Ge
 }
 
 function unknownAccount(name: string): string {
-  return `names ${quoted(name)}, which is not an account; add the user first, or declare it under robots`;
+  return `names ${quoted(name)}, which is not an account; remove it from the file, add the user, or declare it under robots`;
 }

@@ -27,7 +27,6 @@ export async function awaitArrival(
       throw new CliError({
         exitCode: EXIT.partial,
         what: `after ${formatDuration(waitMs)} the image has not arrived in ${pendingRegions.join(", ")}`,
-        where: image,
         hint: "meridian status and meridian lag show the nodes and their links; --wait gives it longer",
       });
     }

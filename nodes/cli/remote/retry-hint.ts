@@ -1,4 +1,5 @@
 /** The usual hint after a lost response is "try again", which is wrong for a command that is not idempotent. */
+import { isJsonObject } from "../../../shared/encoding/json.ts";
 import { isConnectionReset } from "../../platform/registry-client/http/network-failure.ts";
 import { RemoteError } from "../../platform/registry-client/remote-error.ts";
 
@@ -19,4 +20,9 @@ export async function withRetryHint<Value>(
 /** After a 412, an earlier attempt or another client has made a change, which may be the same one. */
 function mayHaveApplied({ kind, status = 0, cause }: RemoteError): boolean {
   return kind === "timedOut" || status === 412 || status >= 500 || isConnectionReset(cause);
+}
+
+/** Whether the `detail` of a refused push says that it has set no tag. */
+export function hasSetNoTag(detail: unknown): boolean {
+  return isJsonObject(detail) && detail["tagMayExist"] === false;
 }

@@ -7,6 +7,7 @@ import { entriesOf } from "../../../../shared/access-file/entries.ts";
 import { type AccessStep, formerNames, planAccess } from "../../../../shared/access-file/plan.ts";
 import type { RobotsInput } from "../../../../shared/access-file/robots.ts";
 import { ACCESS_FILES_API, type AccessRecordJson, joinRecord } from "../../../../shared/api/access-files.ts";
+import { ACCOUNTS_API } from "../../../../shared/api/accounts.ts";
 import { grantWarnings } from "../../../../shared/auth/grant-warnings.ts";
 import { defined } from "../../../../shared/defined.ts";
 import { pluralize, safeText } from "../../../../shared/format.ts";
@@ -44,7 +45,7 @@ import { apiCommand } from "./api-command.ts";
 const PRUNE_HELP = "also remove the groups, members and grants that the file never listed, or that another file lists";
 
 type Options = ServerOptions & { readonly prune?: true; readonly yes?: true };
-type Plan = Pick<AccessState, "caller"> & {
+type Plan = {
   readonly value: PlanReport;
   readonly text: string;
   readonly steps: readonly AccessStep[];
@@ -85,11 +86,12 @@ async function applyFile(file: string, options: Options, session: Session): Prom
   const server = await findServer(options, session);
   // One node gets all changes. Another may lack a new group, and would give its grants to the identity provider's.
   const api = server.at((await server.cluster(session.signal)).node);
-  const { value, text, steps, caller } = await planFile(api, file, options, session);
+  const caller = await api.request(ACCOUNTS_API.whoami, {}, session.signal);
   if (!caller.admin) {
     const what = `${safeText(caller.name)} is not a cluster administrator; nothing was changed`;
     throw new CliError({ exitCode: EXIT.denied, what, hint: "meridian access plan needs only view on **" });
   }
+  const { value, text, steps } = await planFile(api, file, options, session);
   const count = pluralize(value.changes.length, "change");
   const isConfirmed = options.yes === true || value.changes.length === 0;
   const showsPlan = options.quiet !== true || willAsk(session, isConfirmed);
@@ -169,12 +171,7 @@ async function planFile(api: ManagementClient, path: string, options: Options, s
     );
   }
   const value = reportOf(input, plan, state);
-  return {
-    value,
-    text: planText(value, entriesOf(input.wanted).length === 0),
-    steps: plan.steps,
-    caller: state.caller,
-  };
+  return { value, text: planText(value, entriesOf(input.wanted).length === 0), steps: plan.steps };
 }
 
 /** Without the records, an apply would succeed and leave in force what was deleted from the file. */

@@ -19,7 +19,7 @@ import {
   type RegistryImage,
   readFromRegistry,
 } from "../../remote/registry-image.ts";
-import { withRetryHint } from "../../remote/retry-hint.ts";
+import { hasSetNoTag, withRetryHint } from "../../remote/retry-hint.ts";
 import { WrittenVersions } from "../../remote/written-versions.ts";
 import { CliError, EXIT, ignoreErrors, usageError } from "../../terminal/cli-error.ts";
 import { note, warn } from "../../terminal/output.ts";
@@ -57,7 +57,8 @@ export function define(program: CliCommand, session: Session): void {
       const reader = await readFromRegistry(source, signal);
       const { root } = reader;
       const readGate = async () => await readGateDecision(target, root.digest, signal, { minVersion: written.token() });
-      const hint = `the tag may have moved; to repeat it with the same image: meridian promote ${nameWithDigest(source, root.digest)} ${targetName}`;
+      const repeat = `to repeat it with the same image: meridian promote ${nameWithDigest(source, root.digest)} ${targetName}`;
+      const hint = (detail: unknown): string => (hasSetNoTag(detail) ? repeat : `the tag may have moved; ${repeat}`);
       const copied = await copy.copyImage(reader, target, async (setTag) => {
         note(session, options.quiet, `referrers: ${copy.referrers.copied} copied`);
         const gate = await pollWhile(readGate, "isScanPending", options, session);

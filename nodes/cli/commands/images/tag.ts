@@ -1,11 +1,10 @@
-import { isJsonObject } from "../../../../shared/encoding/json.ts";
 import { formatImageName } from "../../../../shared/oci/image-name.ts";
 import { isTag, type Tag } from "../../../../shared/oci/reference.ts";
 import { byTag } from "../../../platform/registry-client/registry-client.ts";
 import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
 import { readGateDecision } from "../../remote/gate-decision.ts";
 import { findImage } from "../../remote/registry-image.ts";
-import { withRetryHint } from "../../remote/retry-hint.ts";
+import { hasSetNoTag, withRetryHint } from "../../remote/retry-hint.ts";
 import { EXIT, ignoreErrors, usageError } from "../../terminal/cli-error.ts";
 import { printResult, warn } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
@@ -44,8 +43,4 @@ function parseTagWord(word: string): Tag {
     `${JSON.stringify(word)} is not a tag`,
     "a tag has at most 128 letters, digits, _ . or -; give the repository in the first argument only",
   );
-}
-
-function hasSetNoTag(detail: unknown): boolean {
-  return isJsonObject(detail) && detail["tagMayExist"] === false;
 }

@@ -142,7 +142,7 @@ async function printFile(program: BalancerProgram, options: BalancerOptions, ses
   }
   if (options.zone === undefined && !isRegionStated) note(session, options.quiet, unstatedRegionNote(isEdge));
   if (movesWithinSeconds === undefined) warn(session, "nginx notices a hung node only if the nodes have TLS");
-  if (program !== "gdnsd") note(session, options.quiet, "add the proxy's address to trustedProxies at every node");
+  if (program !== "gdnsd") note(session, options.quiet, "every node must have the proxy's address in trustedProxies");
 }
 
 /** Omits read-only nodes for nginx, which has no active checks. The others avoid them via `/healthz/region`. */
