@@ -1,6 +1,6 @@
 /** Prints each failure and the end of each kind of test, records how long each file took, and says how to repeat the run. */
 import process from "node:process";
-import type { Reporter, TestCase, TestModule, TestSpecification } from "vitest/node";
+import type { Reporter, SerializedError, TestCase, TestModule, TestSpecification } from "vitest/node";
 import { IS_SOAK } from "./effort.ts";
 import { type FileTime, LAST_RUN, writeSeconds } from "./file-seconds.ts";
 import type { Suite } from "./suites.ts";
@@ -31,15 +31,15 @@ export class ProgressReporter implements Reporter {
   /** Vitest prints errors only when the whole run ends, so an interrupted run would lose them. */
   onTestCaseResult(test: TestCase): void {
     const { state, errors } = test.result();
-    if (state !== "failed") return;
-    process.stdout.write(`${elapsed()}  failed: ${test.module.relativeModuleId} > ${test.fullName}\n`);
-    for (const { stack, message, diff } of errors) {
-      process.stdout.write(`${stack ?? message}\n`);
-      if (diff !== undefined) process.stdout.write(`${diff}\n`);
-    }
+    if (state === "failed") printFailure(`${test.module.relativeModuleId} > ${test.fullName}`, errors);
   }
 
-  onTestModuleEnd({ project: { name } }: TestModule): void {
+  onTestModuleEnd(module: TestModule): void {
+    // A failed `beforeAll` or `afterAll` is the error of no test.
+    const errors = [module, ...module.children.allSuites()].flatMap((suite) => suite.errors());
+    if (errors.length > 0) printFailure(module.relativeModuleId, errors);
+
+    const { name } = module.project;
     const left = (this.#filesLeft.get(name) ?? 0) - 1;
     this.#filesLeft.set(name, left);
     if (left === 0) process.stdout.write(`${elapsed()}  ${name} ended\n`);
@@ -50,6 +50,14 @@ export class ProgressReporter implements Reporter {
 
     const failed = modules.filter((module) => !module.ok()).map(({ relativeModuleId }) => relativeModuleId);
     if (failed.length > 0) process.stdout.write(`Replay: ${this.#replay} FILES="${failed.join(" ")}"\n`);
+  }
+}
+
+function printFailure(name: string, errors: readonly SerializedError[]): void {
+  process.stdout.write(`${elapsed()}  failed: ${name}\n`);
+  for (const { stack, message, diff } of errors) {
+    process.stdout.write(`${stack ?? message}\n`);
+    if (typeof diff === "string") process.stdout.write(`${diff}\n`);
   }
 }
 
