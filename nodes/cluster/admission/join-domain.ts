@@ -7,6 +7,7 @@
 
 import { SIGNING_KEY_NAME, SIGNING_KEYS } from "../../../shared/auth/account.ts";
 import { DOMAIN_NAME, DOMAINS, NO_DOMAIN, WAITING } from "../../../shared/auth/trust-domain.ts";
+import { backoffMs } from "../../../shared/backoff.ts";
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { type Collection, hasLiveVersion } from "../../../shared/crdt/document.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -18,7 +19,11 @@ import type { PeerDirectory } from "../membership/peer-directory.ts";
 import { type Inspector, isOlder, type Side, type Sides } from "./inspector.ts";
 import type { UntrustedNode, UntrustedNodes } from "./untrusted-nodes.ts";
 
-const INSPECTION_TIMEOUT_MS = 10_000;
+/**
+ * Each inspection opens new connections, which takes a dozen round trips through a tunnel. A node that has to join would
+ * repeat that in vain on a slow link or a busy machine, so its timeout grows after each late answer.
+ */
+const INSPECTION_TIMEOUT = { firstMs: 10_000, maxMs: 40_000 };
 const INSPECTION_PERIOD_MS = 2_000;
 const INSPECTION_CONCURRENCY = 8;
 
@@ -36,6 +41,8 @@ type CachedInspection = Inspection & {
   readonly nodeInfo: UntrustedNode["nodeInfo"];
   readonly ownDomain: Enforcement["domain"];
   readonly atMs: number;
+  /** How many inspections in a row have timed out. */
+  readonly timeouts: number;
 };
 
 export class JoinDomain {
@@ -87,19 +94,21 @@ export class JoinDomain {
   }
 
   async #inspect(untrusted: UntrustedNode, signal: AbortSignal): Promise<Inspection> {
-    const { inspector, clock } = this.#deps;
+    const { inspector, clock, enforcement } = this.#deps;
     const examine = async (sides: Sides): Promise<InspectionResult> => ({
       ...sides,
       meeting: await inspector.compare(sides),
     });
-    const options = { timeoutMs: INSPECTION_TIMEOUT_MS, signal };
+    const timeouts = enforcement.storedPhase === "ready" ? 0 : (this.latestInspectionOf(untrusted)?.timeouts ?? 0);
+    const options = { timeoutMs: backoffMs(INSPECTION_TIMEOUT, timeouts + 1), signal };
     const { answer, failure } = await inspector.inspect(inspector.endpointOf(untrusted), options, examine);
     const inspection: Inspection = failure === undefined ? { found: answer } : { problem: failure.error.message };
     this.#inspections.set(untrusted.nodeInfo.node, {
       ...inspection,
       nodeInfo: untrusted.nodeInfo,
-      ownDomain: this.#deps.enforcement.domain,
+      ownDomain: enforcement.domain,
       atMs: clock.monotonicMs(),
+      timeouts: failure?.reason === "late" ? timeouts + 1 : 0,
     });
     return inspection;
   }

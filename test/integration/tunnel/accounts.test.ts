@@ -7,12 +7,13 @@ import { openProxyLink } from "../../support/wan/proxy-link.ts";
 import { openRegions, type RegionNode } from "./regions.ts";
 
 async function expectAccounts({ logs }: RegionNode): Promise<void> {
-  await expect.poll(() => logs.join("\n"), { timeout: 60_000 }).toContain("this node enforces the cluster's accounts");
+  await expect.poll(() => logs.join("\n"), { timeout: 120_000 }).toContain("this node enforces the cluster's accounts");
 }
 
 test("an emptied node gets the accounts back from a distant member that only dials out", async () => {
   await using regions = await openRegions();
-  await using link = openProxyLink({ roundTripMs: 300, bytesPerSecond: 10_000_000, lossPercent: 0 });
+  // At this round trip, an inspection through the tunnel outlasts its first timeout.
+  await using link = openProxyLink({ roundTripMs: 900, bytesPerSecond: 10_000_000, lossPercent: 0 });
   const auth = { initialPasswordFile: join(regions.folder.path, "password") };
   await writeFile(auth.initialPasswordFile, "a long first password");
   const port = await reservedPort();
@@ -29,4 +30,4 @@ test("an emptied node gets the accounts back from a distant member that only dia
 
   await expectAccounts(emptied);
   expect(emptied.logs).toContain('this node joins a cluster with accounts {"peer":"dc-1"}');
-}, 200_000);
+}, 300_000);
