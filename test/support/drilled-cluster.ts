@@ -31,7 +31,7 @@ export type DrilledCluster = AsyncDisposable & {
   readonly isGreen: (region: Region) => Promise<boolean>;
   /** The probe's repository at the address of the clients in `region`, by default eu. */
   readonly through: (region?: Region) => string;
-  /** Resolves when the clients of each region reach it. */
+  /** Resolves when the clients of each region reach it, and the nodes reach each other. */
   readonly untilSettled: () => Promise<void>;
   /** Types a drill of eu. By default it selects `prod/**`, and is sent to eu. */
   readonly drill: (options: string, typed?: TypedIn) => Promise<Typed>;
@@ -83,8 +83,14 @@ export async function startDrilledCluster(): Promise<DrilledCluster> {
     run,
     isGreen,
     through: (region: Region = "eu") => `${front.status().find((one) => one.region === region)?.address}/probe`,
-    untilSettled: async () =>
-      await eventually(async () => front.status().every(({ region, leadsTo }) => leadsTo.join() === `${region}-1`)),
+    untilSettled: async () => {
+      await eventually(async () => front.status().every(({ region, leadsTo }) => leadsTo.join() === `${region}-1`));
+      // The load balancer finds a restarted node before its peers do, and until then they refuse a drill.
+      for (const { client } of [nodes.eu, nodes.us, nodes.ap]) {
+        const readLoss = async () => (await client.get("/api/v1/region-loss?region=eu")).body.toString();
+        await eventually(async () => (await readLoss()).includes('"complete":true'));
+      }
+    },
     drill: async (options: string, { environment, ...typed }: TypedIn = {}) => {
       const images = options.includes("--images") ? [] : ["--images", "prod/**"];
       const report = options.includes("--report") ? [] : ["--report", html];
