@@ -9,6 +9,8 @@ export const API_PREFIX = "/api/v1";
 
 /** In a request, the node that must answer it; in a response, the node that did. */
 export const NODE_HEADER = "meridian-node";
+/** The request header with which a `HEAD` of a manifest names the digest that its sender is about to push. */
+export const BEFORE_PUSH_HEADER = "meridian-before-push";
 
 /** Paths that are also needed by commands which start without typebox. */
 export const PATHS = { whoami: "/whoami", members: "/members", verify: "/verify" } as const;

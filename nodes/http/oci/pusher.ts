@@ -13,6 +13,7 @@
  * token to crane or cosign, and our challenges make some readers request it to get past the security gate.
  */
 
+import { BEFORE_PUSH_HEADER } from "../../../shared/api/endpoint.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import {
   DOCKER_MANIFEST,
@@ -53,7 +54,7 @@ function classifyRequest(
   { repo, reference, digest }: HeadTarget,
   policy: Pick<PolicyView, "current">,
 ): PushIntent | undefined {
-  const declaredDigest = headers["meridian-before-push"];
+  const declaredDigest = headers[BEFORE_PUSH_HEADER];
   if (declaredDigest !== undefined && (digest === undefined || declaredDigest === digest)) return "comparing";
   const { accept = "", "user-agent": agent = "" } = headers;
   if (accept === RESOLVE_ACCEPT || isInspecting({ headers })) return undefined;

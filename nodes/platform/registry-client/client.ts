@@ -4,6 +4,7 @@
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
+import { BEFORE_PUSH_HEADER } from "../../../shared/api/endpoint.ts";
 import { backoffMs } from "../../../shared/backoff.ts";
 import { STALENESS_WARNING } from "../../../shared/cluster/staleness-warning.ts";
 import { formatDuration } from "../../../shared/format.ts";
@@ -76,7 +77,7 @@ export class RegistryHttpClient {
 
   /** Reports each host once. The check before a push is left out, because the push does not depend on its answer. */
   #reportStaleness({ headers }: HttpRequest, { url: { host } }: HttpResponse): void {
-    if (headers?.["meridian-before-push"] !== undefined || this.#staleHosts.has(host)) return;
+    if (headers?.[BEFORE_PUSH_HEADER] !== undefined || this.#staleHosts.has(host)) return;
     this.#staleHosts.add(host);
     this.#options.onWarning?.(`the answer of ${host} ${STALENESS_WARNING}`);
   }

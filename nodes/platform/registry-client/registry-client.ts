@@ -1,5 +1,6 @@
 /** Client of the OCI distribution API. Source: distribution-spec 1.1 and its main branch. */
 
+import { BEFORE_PUSH_HEADER } from "../../../shared/api/endpoint.ts";
 import type { ImportMode } from "../../../shared/crdt/imports.ts";
 import { isJsonArray, isJsonObject, type JsonObject } from "../../../shared/encoding/json.ts";
 import { tryParseJson } from "../../../shared/encoding/try-parse-json.ts";
@@ -148,7 +149,7 @@ export class RegistryClient {
     why: Purpose | { readonly beforePush: Digest } = "inspect",
   ): Promise<Resolved | undefined> {
     const purpose = typeof why === "string" ? why : "inspect";
-    const beforePush = typeof why === "string" ? {} : { "meridian-before-push": why.beforePush };
+    const beforePush = typeof why === "string" ? {} : { [BEFORE_PUSH_HEADER]: why.beforePush };
     const headers = { accept: ACCEPT, ...PURPOSE_HEADERS[purpose], ...beforePush };
     const request = { method: "HEAD", url: this.#manifestUrl(repo, reference), headers } as const;
     const response = await unlessRemoteFails(["notFound"], this.#request(repo, request, [200, 400], signal));
