@@ -78,7 +78,7 @@ test("a restore into a spare directory refuses the bucket of the node that MERID
   expect(refused).toMatchObject({ exitCode: 2, err: expect.stringContaining(`--config ${file}`) });
   expect(bucket.received).toEqual([]);
   expect(await restoreWith({}, spare)).toMatchObject({ exitCode: 0, err: "" });
-  await restoreWith({ storage }, own);
+  expect(await restoreWith({ storage }, own)).toMatchObject({ exitCode: 8, err: expect.stringContaining("403") });
   expect(bucket.received).not.toEqual([]);
 });
 
