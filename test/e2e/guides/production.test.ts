@@ -157,9 +157,12 @@ describe("the recommended set-up", OPTIONS, () => {
     const { policy }: { policy: unknown } = parse(values?.text ?? "");
     await writeFile(join(shared, "chart-policy.json"), JSON.stringify(policy));
 
-    const printed = await typeOn("eu-1", "meridian policy test prod/app:v2 chart-policy.json");
+    const rulesOf = async (tag: string) =>
+      await typeOn("eu-1", `meridian policy test prod/app:${tag} chart-policy.json`);
 
-    expect(printed).toMatch(/^write concern +2 regions/m);
+    expect(await rulesOf("v2")).toMatch(/^write concern +2 regions/m);
+    expect(await rulesOf("2027.01")).toMatch(/^write concern +2 regions/m);
+    expect(await rulesOf("stable")).not.toMatch(/^write concern +2 regions/m);
   });
 
   test("serves a release through the proxy after a node that stores its layer is killed", async () => {
