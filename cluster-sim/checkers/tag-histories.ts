@@ -75,7 +75,9 @@ function faultOf({ oracle, hasLost }: TagHistoriesDeps, key: TagKey, moves: Move
   // A forgotten tag loses its history, and a later move that had seen it rightly says so.
   const hasForgotten = oracle.writesTo(key).some((write) => oracle.isForgotten(write));
   if (hasGap && !hasLost && !hasForgotten) return "has a gap, although no disk was lost";
-  const writes = oracle.movesOf(key);
+  const writes = oracle.movesOf(key, ({ hlc, author }) =>
+    moves.some((move) => move.at === hlc && move.author.node === author.node),
+  );
   let shown = 0;
   for (const [index, { version }] of writes.entries()) {
     if (shown === TAG_HISTORY_MOVES_MAX) return undefined;

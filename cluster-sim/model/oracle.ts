@@ -142,19 +142,26 @@ export class Oracle {
     for (const written of this.#lost.values()) if (isHeld(written.version.dot)) this.#regain(written);
   }
 
-  /** The writes of a tag that its history lists, the latest first: of those that repeat one move, only the latest. */
-  movesOf(key: TagKey): readonly Written[] {
+  /**
+   * The writes of a tag that its history lists, the latest first: of those that repeat one move, only the latest. A lost
+   * write for which `isCopied` holds lives on in a peer's copy of the history, and there replaces the earlier repeats.
+   */
+  movesOf(key: TagKey, isCopied: (version: Version) => boolean = () => false): readonly Written[] {
     const repeated = new Set<string>();
-    const latestFirst = this.#remembered(key).toSorted(({ version: left }, { version: right }) =>
+    const copied = [...this.#lost.values()].filter(
+      (lost) => isCopied(lost.version) && keyNameOf(lost.key) === keyNameOf(key),
+    );
+    const latestFirst = [...this.#remembered(key), ...copied].toSorted(({ version: left }, { version: right }) =>
       left.hlc === right.hlc ? compareDots(right.dot, left.dot) : Number(right.hlc - left.hlc),
     );
-    return latestFirst.filter(({ version: { value } }) => {
+    const listed = latestFirst.filter(({ version: { value } }) => {
       if (value.kind !== "tag" || value.repeats === undefined) return true;
       const move = `${value.digest} ${value.repeats}`;
       const isLatest = !repeated.has(move);
       repeated.add(move);
       return isLatest;
     });
+    return listed.filter((write) => !copied.includes(write));
   }
 
   /** Every op there is, in the order in which it was learnt. */

@@ -50,6 +50,21 @@ describe("the expected result of all ops", () => {
     }
   });
 
+  test("lists a repeated push unless a later repeat, whose op is lost, lives on in a copied history", () => {
+    const repeat = (origin: typeof EU, seq: number, at: number): Version => ({
+      ...version(origin, seq, at),
+      value: { kind: "tag", digest: digestOf(Buffer.from(`${EU} 1`)), repeats: first.hlc },
+    });
+    const [kept, lost] = [repeat(EU, 2, 20), repeat(US, 1, 30)];
+    const oracle = new Oracle();
+    for (const bytes of [op(first), op(kept, [first]), op(lost, [kept])]) oracle.learn(bytes);
+    oracle.lose(({ origin }) => origin === EU);
+    const listedIf = (isCopied: boolean) => oracle.movesOf(KEY, () => isCopied).map((move) => move.version.dot);
+
+    expect(listedIf(false)).toEqual([kept.dot, first.dot]);
+    expect(listedIf(true)).toEqual([first.dot]);
+  });
+
   test("is the last write that had seen all others, however wrong its clock", () => {
     const oracle = new Oracle();
     const last = version(US, 2, 1);
