@@ -1,35 +1,110 @@
 /** Compares globs by their text. An exact comparison takes exponential time, so the results are conservative. */
-import type { Glob } from "./glob.ts";
+import { type Glob, literalStartOf } from "./glob.ts";
 
 /** A leading dot counts as a wildcard, because a stored glob may begin with `./`, which picomatch ignores. */
 const WILDCARD = /[*?[{!]|^\./;
 
-/** Reports whether `outer` certainly matches all that `inner` does. */
-export function covers(outer: Glob, { pattern }: Glob): boolean {
-  if (outer.pattern === "**" || outer.pattern === pattern) return true;
-  if (!WILDCARD.test(pattern)) return outer.matches(pattern);
-  const prefix = literalPrefixOf(outer.pattern);
-  const rest = outer.pattern.slice(prefix.length);
-  if (rest === "*") return pattern.startsWith(prefix) && !/[/!]|\*\*/.test(pattern.slice(prefix.length));
-  const directory = literalPrefixOf(pattern).split("/").slice(0, -1).join("/");
-  return /^[^!].*\/\*\*$/.test(outer.pattern) && directory !== "" && outer.matches(directory);
+/** A step is about 10 ns. */
+const COMPARISON_STEPS = 4;
+const PREFIX_CHARACTERS_PER_STEP = 16;
+const COMPILE_STEPS_PER_CHARACTER = 60;
+/** A match takes two steps per character of the glob, for every so many characters of the name. */
+const NAME_CHARACTERS_PER_PASS = 30;
+
+/** What the comparisons need of a glob's text. */
+type Shape = {
+  readonly isLiteral: boolean;
+  /** The text before the first wildcard, and its complete components. */
+  readonly prefix: string;
+  readonly directory: string;
+  /** Sorted. Every matching name begins with one. There are several if the first wildcard lists plain words. */
+  readonly prefixes: readonly string[];
+  readonly start: string;
+  /** Whether the glob ends in `/**`, and so matches everything below a name that it matches. */
+  readonly isSubtree: boolean;
+  isCompiled: boolean;
+};
+
+/** Reads each glob once, so use one comparer for many pairs. */
+export class GlobComparer {
+  readonly #shapes = new Map<Glob, Shape>();
+  /** Is told the cost of each comparison, before the work is done. */
+  readonly spend: (steps: number) => void;
+
+  constructor(spend: (steps: number) => void = () => {}) {
+    this.spend = spend;
+  }
+
+  /** Reports whether `outer` certainly matches all that `inner` does. */
+  covers(outer: Glob, inner: Glob): boolean {
+    const { pattern } = inner;
+    this.spend(COMPARISON_STEPS + pattern.length / PREFIX_CHARACTERS_PER_STEP);
+    if (outer.pattern === "**" || outer.pattern === pattern) return true;
+    const { isLiteral, directory } = this.#shapeOf(inner);
+    if (isLiteral) return this.matches(outer, pattern);
+    const { prefix, isSubtree } = this.#shapeOf(outer);
+    if (outer.pattern.length === prefix.length + 1 && outer.pattern.endsWith("*")) {
+      return pattern.startsWith(prefix) && !/[/!]|\*\*/.test(pattern.slice(prefix.length));
+    }
+    return isSubtree && directory !== "" && this.matches(outer, directory);
+  }
+
+  /** Returns `false` only if no name matches both. */
+  mayOverlap(left: Glob, right: Glob): boolean {
+    this.spend(COMPARISON_STEPS);
+    const ofLeft = this.#shapeOf(left);
+    if (ofLeft.isLiteral) return this.matches(right, left.pattern);
+    const ofRight = this.#shapeOf(right);
+    if (ofRight.isLiteral) return this.matches(left, right.pattern);
+
+    // In sorted order, a text that does not begin the next greater one begins no later one.
+    for (let [leftAt, rightAt] = [0, 0]; ;) {
+      const [one, other] = [ofLeft.prefixes[leftAt], ofRight.prefixes[rightAt]];
+      if (one === undefined || other === undefined) return false;
+      this.spend(1 + one.length / PREFIX_CHARACTERS_PER_STEP);
+      if (one < other ? other.startsWith(one) : one.startsWith(other)) return true;
+      if (one < other) leftAt += 1;
+      else rightAt += 1;
+    }
+  }
+
+  /** Like `glob.matches`, but counts the work. */
+  matches(glob: Glob, name: string): boolean {
+    const shape = this.#shapeOf(glob);
+    this.spend(1 + shape.start.length / PREFIX_CHARACTERS_PER_STEP);
+    if (!name.startsWith(shape.start)) return false;
+    const { length } = glob.pattern;
+    if (!shape.isCompiled) this.spend(length * COMPILE_STEPS_PER_CHARACTER);
+    shape.isCompiled = true;
+    this.spend(2 * length * Math.ceil(name.length / NAME_CHARACTERS_PER_PASS));
+    return glob.matches(name);
+  }
+
+  #shapeOf(glob: Glob): Shape {
+    return this.#shapes.getOrInsertComputed(glob, this.#read);
+  }
+
+  readonly #read = ({ pattern }: Glob): Shape => {
+    this.spend(COMPILE_STEPS_PER_CHARACTER + 2 * pattern.length);
+    const prefix = pattern.split(WILDCARD, 1)[0] ?? "";
+    const words = /^\{([\w-]+(?:,[\w-]+)+)\}/.exec(pattern.slice(prefix.length))?.[1]?.split(",") ?? [""];
+    return {
+      isLiteral: prefix === pattern,
+      prefix,
+      directory: prefix.slice(0, Math.max(0, prefix.lastIndexOf("/"))),
+      prefixes: words.toSorted().map((word) => prefix + word),
+      start: literalStartOf(pattern),
+      isSubtree: /^[^!].*\/\*\*$/.test(pattern),
+      isCompiled: false,
+    };
+  };
 }
 
-/** Returns `false` only if no name matches both. */
+/** For a single pair. Code that compares the rules of a policy with each other runs in `analyze`. */
 export function mayOverlap(left: Glob, right: Glob): boolean {
-  if (!WILDCARD.test(left.pattern)) return right.matches(left.pattern);
-  if (!WILDCARD.test(right.pattern)) return left.matches(right.pattern);
-  const others = prefixesOf(right.pattern);
-  return prefixesOf(left.pattern).some((one) => others.some((other) => one.startsWith(other) || other.startsWith(one)));
+  return new GlobComparer().mayOverlap(left, right);
 }
 
-/** Every matching name begins with one of these. There are several if the first wildcard lists plain words. */
-function prefixesOf(pattern: string): readonly string[] {
-  const prefix = literalPrefixOf(pattern);
-  const words = /^\{([\w-]+(?:,[\w-]+)+)\}/.exec(pattern.slice(prefix.length))?.[1]?.split(",") ?? [""];
-  return words.map((word) => prefix + word);
-}
-
-function literalPrefixOf(pattern: string): string {
-  return pattern.split(WILDCARD, 1)[0] ?? "";
+export function covers(outer: Glob, inner: Glob): boolean {
+  return new GlobComparer().covers(outer, inner);
 }

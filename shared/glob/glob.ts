@@ -40,11 +40,16 @@ export function compileGlob(pattern: string): Glob {
  */
 export function prefixesOf(globs: readonly Pick<Glob, "pattern">[]): readonly string[] {
   const prefixes: string[] = [];
-  for (const prefix of globs.map(({ pattern }) => LITERAL_START.exec(pattern)?.[0] ?? "").toSorted()) {
+  for (const prefix of globs.map(({ pattern }) => literalStartOf(pattern)).toSorted()) {
     const last = prefixes.at(-1);
     if (last === undefined || !prefix.startsWith(last)) prefixes.push(prefix);
   }
   return prefixes;
+}
+
+/** Returns a text with which every name begins that the glob matches. */
+export function literalStartOf(pattern: string): string {
+  return LITERAL_START.exec(pattern)?.[0] ?? "";
 }
 
 function matcherOf(pattern: string): Glob["matches"] {

@@ -1,13 +1,12 @@
 /** Tells how many regions must agree to a new immutable tag. If that is a majority, a 201 is final. */
 import type { ReleaseRuleJson } from "../api/policies.ts";
 import type { Region } from "../cluster/identity.ts";
-import { mayOverlap } from "../glob/compare.ts";
 import type { Glob } from "../glob/glob.ts";
+import { AllowedRegions } from "./allowed-regions.ts";
+import { type Analysis, analyze, type Findings } from "./analysis.ts";
 import type { Policy } from "./policy.ts";
 import { type Rule, ruleJson } from "./rule.ts";
-import { includes, overlaps } from "./rule-scope.ts";
 import { DEFAULT_RULE, type ReplicationRule } from "./sections/replication.ts";
-import { regionsAllowedFor } from "./unsatisfiable-rules.ts";
 
 /** The tags to which both rules apply. `required` of the `allowed` regions must agree to each. */
 export type ReleaseRule = {
@@ -28,37 +27,68 @@ export function regionsToAgree({ writeConcern, prefersAvailability }: Replicatio
  * Pairs each immutable rule with the replication rules that may apply to its tags. It compares globs, not existing
  * names, so complex globs may give a pair that no tag matches. `regions` are those that store blobs.
  */
-export function releaseRules(policy: Policy, regions: readonly Region[]): ReleaseRule[] {
-  const candidates = [...policy.replication, DEFAULT_RULE];
-  // Cached by glob, or the cost would be cubic in the number of rules.
-  const scopes = new Map<string, { readonly regions: readonly Region[]; readonly rules: readonly ReplicationRule[] }>();
-  const scopeOf = (glob: Glob) =>
-    scopes.getOrInsertComputed(glob.pattern, () => ({
-      regions: regionsAllowedFor(policy, glob, regions),
-      rules: candidates.filter(({ match }) => mayOverlap(match, glob)),
-    }));
-  const allowedFor = (...globs: readonly Glob[]) =>
-    regions.filter((region) => globs.every((glob) => scopeOf(glob).regions.includes(region)));
-  const pairs = (immutable: Rule, match: Glob): ReleaseRule[] =>
-    applicableRules(scopeOf(match).rules, { ...immutable, match }).map((replication) => {
-      const allowed = allowedFor(immutable.match, replication.match, match);
-      return { immutable, replication, allowed, required: regionsToAgree(replication, allowed.length) };
-    });
-  // A `never` applies wherever its rule stands, even behind the rule that wins.
-  const barred = [...new Map(policy.neverRules.map(({ match }) => [match.pattern, match])).values()];
-  return policy.immutable.flatMap((immutable) => [
-    ...pairs(immutable, immutable.match),
-    ...barred
-      .filter((within) => mayOverlap(within, immutable.match))
-      .flatMap((within) => pairs(immutable, within).map((pair) => ({ ...pair, within })))
-      .filter(({ replication, allowed }) => allowed.length < allowedFor(immutable.match, replication.match).length),
-  ]);
+export function releaseRules(policy: Policy, regions: readonly Region[]): Findings<ReleaseRule> {
+  return analyze((analysis) => policy.immutable.values().flatMap(pairing(analysis, policy, regions)));
 }
 
-/** Returns the overlapping replication rules, up to the first that includes all of `scope`. */
-function applicableRules(rules: readonly ReplicationRule[], scope: Rule): readonly ReplicationRule[] {
-  const last = rules.findIndex((rule) => includes(rule, scope));
-  return (last < 0 ? rules : rules.slice(0, last + 1)).filter((rule) => overlaps(rule, scope));
+/**
+ * Returns, for each immutable rule, the first result of `select` among its `releaseRules`. This is complete even if those
+ * are too many to list. `select` must be cheap.
+ */
+export function firstReleaseRules<Selected>(
+  policy: Policy,
+  regions: readonly Region[],
+  select: (rule: ReleaseRule) => Selected | undefined,
+): Findings<Selected> {
+  return analyze(function* (analysis) {
+    const pairsOf = pairing(analysis, policy, regions);
+    for (const immutable of policy.immutable) {
+      const selected = pairsOf(immutable)
+        .map(select)
+        .find((one) => one !== undefined);
+      if (selected !== undefined) yield selected;
+    }
+  });
+}
+
+function pairing(
+  analysis: Analysis,
+  policy: Policy,
+  regions: readonly Region[],
+): (immutable: Rule) => Generator<ReleaseRule> {
+  const candidates = [...policy.replication, DEFAULT_RULE];
+  const allowedRegions = new AllowedRegions(analysis, policy, regions);
+  const barred = [...new Map(policy.neverRules.map(({ match }) => [match.pattern, match])).values()];
+  const overlapping = new Map<string, readonly ReplicationRule[]>();
+
+  /** Pairs with the overlapping replication rules, up to the first that includes all these tags. */
+  function* pairsIn(immutable: Rule, match: Glob): Generator<ReleaseRule> {
+    const scope = { ...immutable, match };
+    const rules = overlapping.getOrInsertComputed(match.pattern, () =>
+      candidates.filter((rule) => analysis.mayOverlap(rule.match, match)),
+    );
+    for (const replication of rules) {
+      if (analysis.overlaps(replication, scope)) {
+        const allowed = allowedRegions.of(immutable.match, replication.match, match);
+        yield { immutable, replication, allowed, required: regionsToAgree(replication, allowed.length) };
+      }
+      if (analysis.includes(replication, scope)) return;
+    }
+  }
+
+  return function* (immutable) {
+    yield* pairsIn(immutable, immutable.match);
+    const { length } = allowedRegions.of(immutable.match);
+    // A `never` applies wherever its rule stands, even behind the rule that wins.
+    for (const within of barred) {
+      if (!analysis.mayOverlap(within, immutable.match)) continue;
+      if (allowedRegions.of(immutable.match, within).length === length) continue;
+      for (const pair of pairsIn(immutable, within)) {
+        const isNarrower = pair.allowed.length < allowedRegions.of(immutable.match, pair.replication.match).length;
+        if (isNarrower) yield { ...pair, within };
+      }
+    }
+  };
 }
 
 export function releaseRuleJson({ immutable, replication, within, allowed, required }: ReleaseRule): ReleaseRuleJson {

@@ -1,10 +1,11 @@
 /** Finds replication rules that need more regions than may hold their images. It compares globs, not existing names. */
 import type { Region } from "../cluster/identity.ts";
-import { covers } from "../glob/compare.ts";
 import type { Glob } from "../glob/glob.ts";
+import { AllowedRegions } from "./allowed-regions.ts";
+import { type Analysis, analyze, type Findings, NO_FINDINGS } from "./analysis.ts";
 import type { Policy } from "./policy.ts";
 import { formatRule, ruleJson } from "./rule.ts";
-import { canFail, modeInRule, type ReplicationRule } from "./sections/replication.ts";
+import { canFail, type ReplicationRule, type WriteConcern } from "./sections/replication.ts";
 
 export type UnsatisfiableRule = {
   readonly rule: ReplicationRule;
@@ -14,32 +15,23 @@ export type UnsatisfiableRule = {
 };
 
 /** `regions` are those that store blobs. */
-export function unsatisfiableRules(policy: Policy, regions: readonly Region[]): readonly UnsatisfiableRule[] {
-  if (policy.isUnknown) return [];
-  const scopes = new Map([...policy.replication, ...policy.neverRules].map(({ match }) => [match.pattern, match]));
-  return [...scopes.values()].flatMap((scope) => {
-    const allowed = regionsAllowedFor(policy, scope, regions);
-    return applicableRules(policy, scope)
-      .filter(({ writeConcern }) => writeConcern.regions > allowed.length)
-      .filter(
-        ({ match }) =>
-          match.pattern === scope.pattern || allowed.length < regionsAllowedFor(policy, match, regions).length,
-      )
-      .map((rule) => ({ rule, scope, allowed }));
-  });
+export function unsatisfiableRules(policy: Policy, regions: readonly Region[]): Findings<UnsatisfiableRule> {
+  return analyze((analysis) => findUnsatisfiable(analysis, policy, regions, () => true));
 }
 
-/** Returns a rule whose write concern needs one of the regions that are in `before` and not in `after`. */
+/** Finds a rule whose write concern needs one of the regions that are in `before` and not in `after`. */
 export function writeConcernLost(
   policy: Policy,
   before: readonly Region[],
   after: readonly Region[],
-): UnsatisfiableRule | undefined {
-  if (after.length === before.length) return undefined;
-  return unsatisfiableRules(policy, after).find(
-    ({ rule, scope, allowed }) =>
-      rule.writeConcern.regions > 1 && allowed.length < regionsAllowedFor(policy, scope, before).length,
-  );
+): Findings<UnsatisfiableRule> {
+  if (after.length === before.length) return NO_FINDINGS;
+  return analyze((analysis) => {
+    const allowedBefore = new AllowedRegions(analysis, policy, before);
+    return findUnsatisfiable(analysis, policy, after, ({ regions }) => regions > 1)
+      .filter(({ scope, allowed }) => allowed.length < allowedBefore.of(scope).length)
+      .take(1);
+  });
 }
 
 /** `allowed` are the reachable regions that may hold the images, and `unreachable` the others that may. */
@@ -50,12 +42,15 @@ export function unmetConcerns(
   policy: Policy,
   regions: readonly Region[],
   reachable: readonly Region[],
-): readonly UnmetConcern[] {
-  if (!policy.replication.some(({ writeConcern }) => canFail(writeConcern))) return [];
+): Findings<UnmetConcern> {
   const others = regions.filter((region) => !reachable.includes(region));
-  return unsatisfiableRules(policy, reachable)
-    .filter(({ rule }) => canFail(rule.writeConcern))
-    .map((unmet) => ({ ...unmet, unreachable: regionsAllowedFor(policy, unmet.scope, others) }));
+  return analyze((analysis) => {
+    const unreachable = new AllowedRegions(analysis, policy, others);
+    return findUnsatisfiable(analysis, policy, reachable, canFail).map((unmet) => ({
+      ...unmet,
+      unreachable: unreachable.of(unmet.scope),
+    }));
+  });
 }
 
 export function describeUnsatisfiable({ rule, scope, allowed }: UnsatisfiableRule): string {
@@ -66,14 +61,29 @@ export function describeUnsatisfiable({ rule, scope, allowed }: UnsatisfiableRul
   return `replication ${formatRule(ruleJson(rule))} ${need}, but ${holders} can hold ${images}`;
 }
 
-export function regionsAllowedFor({ neverRules }: Policy, scope: Glob, regions: readonly Region[]): readonly Region[] {
-  const barring = neverRules.filter(({ match }) => covers(match, scope));
-  return regions.filter((region) => barring.every((rule) => modeInRule(rule, region) !== "never"));
-}
-
-/** Returns the matching rules up to the first one without `tags`, which shadows all later rules. */
-function applicableRules({ replication }: Policy, scope: Glob): readonly ReplicationRule[] {
-  const matching = replication.filter(({ match }) => covers(match, scope));
-  const last = matching.findIndex(({ tags }) => tags === undefined);
-  return last < 0 ? matching : matching.slice(0, last + 1);
+function* findUnsatisfiable(
+  analysis: Analysis,
+  policy: Policy,
+  regions: readonly Region[],
+  isWanted: (concern: WriteConcern) => boolean,
+): Generator<UnsatisfiableRule> {
+  const concerns = policy.replication.map(({ writeConcern }) => writeConcern).filter(isWanted);
+  if (policy.isUnknown || concerns.length === 0) return;
+  const mostRegions = Math.max(...concerns.map((concern) => concern.regions));
+  const allowedRegions = new AllowedRegions(analysis, policy, regions);
+  const scopes = new Map([...policy.replication, ...policy.neverRules].map(({ match }) => [match.pattern, match]));
+  for (const scope of scopes.values()) {
+    const allowed = allowedRegions.of(scope);
+    if (allowed.length >= mostRegions) continue;
+    for (const rule of policy.replication) {
+      const { match, tags, writeConcern } = rule;
+      if (!analysis.covers(match, scope)) continue;
+      const isUnmet = isWanted(writeConcern) && writeConcern.regions > allowed.length;
+      if (isUnmet && (match.pattern === scope.pattern || allowed.length < allowedRegions.of(match).length)) {
+        yield { rule, scope, allowed };
+      }
+      // A rule without `tags` shadows all later ones.
+      if (tags === undefined) break;
+    }
+  }
 }

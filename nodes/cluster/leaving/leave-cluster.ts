@@ -12,6 +12,7 @@ import { type ClusterMember, isBelievedAlive } from "../../../shared/cluster/mem
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { formatSize, pluralize } from "../../../shared/format.ts";
 import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
+import { caveatsOf } from "../../../shared/policy/analysis.ts";
 import { describeUnsatisfiable, writeConcernLost } from "../../../shared/policy/unsatisfiable-rules.ts";
 import type { NodeReport } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -251,7 +252,9 @@ export class LeaveCluster {
       new Ring(membership.members().filter(({ node }) => !gone.includes(node))).regions;
     const leaving = [metadata.self.node, ...others];
     const lost = writeConcernLost(policy.current(), regionsWithout(others), regionsWithout(leaving));
-    return lost === undefined ? undefined : `without ${leaving.join(", ")}, ${describeUnsatisfiable(lost)}`;
+    const [caveat] = caveatsOf(lost, "replication", "write concerns that would lack a region");
+    const problem = lost.found.map(describeUnsatisfiable)[0] ?? caveat?.message;
+    return problem === undefined ? undefined : `without ${leaving.join(", ")}, ${problem}`;
   }
 
   /** Skips unreferenced blobs that no other member may hold. Returns the members that must answer first. */

@@ -1,7 +1,8 @@
 /** Watches for replication and immutable rules whose pushes fail at this node now, because it reaches too few others. */
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
+import { type Findings, NO_FINDINGS } from "../../../shared/policy/analysis.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
-import { type ReleaseRule, releaseRules } from "../../../shared/policy/release-rules.ts";
+import { firstReleaseRules, type ReleaseRule } from "../../../shared/policy/release-rules.ts";
 import { type UnmetConcern, unmetConcerns } from "../../../shared/policy/unsatisfiable-rules.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
 import { isReached, type Quorum, votersOf } from "../../protocol/quorum.ts";
@@ -21,13 +22,16 @@ type UnmetConcernsDeps = {
   readonly workers: Pick<Workers, "add">;
 };
 
-export type UnmetQuorum = ReleaseRule & { readonly quorum: Quorum; readonly unreachable: readonly NodeId[] };
+type Shortfall = { readonly quorum: Quorum; readonly unreachable: readonly NodeId[] };
+export type UnmetQuorum = ReleaseRule & Shortfall;
+
+type Cached<Finding> = { readonly policy: Policy; readonly key: string; readonly unmet: Findings<Finding> };
 
 export class UnmetConcerns {
   readonly #deps: UnmetConcernsDeps;
-  /** Cached until the policy or the regions change, because the check is quadratic in the number of rules. */
-  #cached: { readonly policy: Policy; readonly key: string; readonly concerns: readonly UnmetConcern[] } | undefined;
-  #releases: { readonly policy: Policy; readonly key: string; readonly rules: readonly ReleaseRule[] } | undefined;
+  /** Cached until the policy or the reachable members change, because each is an analysis of the policy. */
+  #concerns: Cached<UnmetConcern> | undefined;
+  #quorums: Cached<UnmetQuorum> | undefined;
   /** The labels of the rules that have a series in the gauge. */
   #reported: ReadonlySet<string> = new Set();
 
@@ -45,36 +49,47 @@ export class UnmetConcerns {
   }
 
   /** With `lost`, returns what would fail without that region too. */
-  list(policy = this.#deps.policy.current(), lost?: Region): readonly UnmetConcern[] {
+  list(policy = this.#deps.policy.current(), lost?: Region): Findings<UnmetConcern> {
     const { regions } = this.#deps.map.ring;
     const reached = new Set(this.#reached(lost).map(({ region }) => region));
     const reachable = regions.filter((region) => reached.has(region));
     const key = `${reachable.join()} of ${regions.join()}`;
-    if (this.#cached?.policy !== policy || this.#cached.key !== key) {
-      this.#cached = { policy, key, concerns: unmetConcerns(policy, regions, reachable) };
+    if (this.#concerns?.policy !== policy || this.#concerns.key !== key) {
+      this.#concerns = { policy, key, unmet: unmetConcerns(policy, regions, reachable) };
     }
-    return this.#cached.concerns;
+    return this.#concerns.unmet;
   }
 
   /** Returns each immutable rule whose new tags fail, except under a replication rule that `list` has already. */
-  quorums(policy = this.#deps.policy.current(), lost?: Region): readonly UnmetQuorum[] {
-    const { map } = this.#deps;
+  quorums(policy = this.#deps.policy.current(), lost?: Region): Findings<UnmetQuorum> {
+    const { ring } = this.#deps.map;
     const reached = new Set(this.#reached(lost).map(({ node }) => node));
-    if (new Set([...map.ring.membersIn(map.ring.regions).values()].flat()).isSubsetOf(reached)) return [];
-    const key = map.ring.regions.join();
-    if (this.#releases?.policy !== policy || this.#releases.key !== key) {
-      this.#releases = { policy, key, rules: releaseRules(policy, map.ring.regions) };
+    const members = ring.membersIn(ring.regions);
+    if (new Set([...members.values()].flat()).isSubsetOf(reached)) return NO_FINDINGS;
+    const key = `${[...reached].toSorted().join()} of ${JSON.stringify([...members])}`;
+    if (this.#quorums?.policy !== policy || this.#quorums.key !== key) {
+      const listed = new Set(this.list(policy, lost).found.map(({ rule }) => rule));
+      const shortfalls = new Map<string, Shortfall | undefined>();
+      const unmet = firstReleaseRules(policy, ring.regions, (rule) => {
+        if (listed.has(rule.replication)) return undefined;
+        const shortfall = shortfalls.getOrInsertComputed(`${rule.required} of ${rule.allowed.join()}`, () =>
+          this.#shortfallOf(rule, reached),
+        );
+        return shortfall && { ...rule, ...shortfall };
+      });
+      // Conflicting versions of the policy repeat the numbers of rules.
+      const byNumber = Map.groupBy(unmet.found, ({ immutable }) => immutable.number);
+      const found = [...byNumber.values()].flatMap((same) => same.slice(0, 1));
+      this.#quorums = { policy, key, unmet: { ...unmet, found } };
     }
-    const listed = this.list(policy, lost);
-    const unmet = new Map<number, UnmetQuorum>();
-    for (const rule of this.#releases.rules) {
-      const quorum = { regions: rule.required, voters: map.ring.membersIn(rule.allowed) };
-      const isListed = listed.some((one) => one.rule === rule.replication);
-      if (rule.required === 1 || isListed || isReached(quorum, reached)) continue;
-      const unreachable = votersOf(quorum).filter((node) => !reached.has(node));
-      if (unreachable.length > 0) unmet.getOrInsert(rule.immutable.number, { ...rule, quorum, unreachable });
-    }
-    return [...unmet.values()];
+    return this.#quorums.unmet;
+  }
+
+  #shortfallOf({ required, allowed }: ReleaseRule, reached: ReadonlySet<NodeId>): Shortfall | undefined {
+    const quorum = { regions: required, voters: this.#deps.map.ring.membersIn(allowed) };
+    if (required === 1 || isReached(quorum, reached)) return undefined;
+    const unreachable = votersOf(quorum).filter((node) => !reached.has(node));
+    return unreachable.length === 0 ? undefined : { quorum, unreachable };
   }
 
   /** As for a push, a node counts as reachable on a detour too. */
@@ -85,8 +100,8 @@ export class UnmetConcerns {
 
   #setGauge(): Progress {
     const failing = new Set([
-      ...this.list().map(({ rule }) => `${rule.number}`),
-      ...this.quorums().map(({ immutable }) => `immutable ${immutable.number}`),
+      ...this.list().found.map(({ rule }) => `${rule.number}`),
+      ...this.quorums().found.map(({ immutable }) => `immutable ${immutable.number}`),
     ]);
     for (const rule of this.#reported.union(failing)) {
       this.#deps.telemetry.set("meridian_write_concern_failing", { rule }, failing.has(rule) ? 1 : undefined);

@@ -6,6 +6,7 @@ import {
 } from "../../../shared/api/policies.ts";
 import { defined } from "../../../shared/defined.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
+import { caveatsOf } from "../../../shared/policy/analysis.ts";
 import { effectsOfLoser, replacesLoser } from "../../../shared/policy/conflict-text.ts";
 import { usesAuto } from "../../../shared/policy/evaluate.ts";
 import { explainPolicy, withAddedCopies, withPlatformLimits } from "../../../shared/policy/explain.ts";
@@ -80,9 +81,10 @@ export const POLICY_ROUTES: readonly Route[] = [
       if (isLocal) warnings.push(...omittedFromLocalPlan(policy, current));
       if (text !== undefined) warnings.push(...(await operations.policyHistory.state()).conflicts.map(replacesLoser));
       const removedProtections = operations.applyPolicy.removedBy(policy);
-      const releases = releaseRules(policy, operations.placement.map.ring.regions).map(releaseRuleJson);
+      const releases = releaseRules(policy, operations.placement.map.ring.regions).found.map(releaseRuleJson);
       const { ring } = operations.placement.map;
       const whole = wholeImages(policy, ring.regions, ring.liveRegions);
+      warnings.push(...caveatsOf(whole, "replication", "regions with platforms that keep whole images"));
       const autoRegions = regions.map(({ region }) => region).filter((region) => usesAuto(policy, region));
       return {
         ...defined({ rollbackOf: earlier?.version }),
@@ -90,7 +92,7 @@ export const POLICY_ROUTES: readonly Route[] = [
         images,
         regions: [...regions],
         unreachable: [...unreachable],
-        ...(whole.length === 0 ? {} : { wholeImages: whole }),
+        ...(whole.found.length === 0 ? {} : { wholeImages: [...whole.found] }),
         ...defined({ costs }),
         ...(autoRegions.length === 0 ? {} : { autoRegions: autoRegions.toSorted() }),
         retention,

@@ -6,6 +6,7 @@ import type { RegionLossJson } from "../../../shared/api/region-loss.ts";
 import type { Region } from "../../../shared/cluster/identity.ts";
 import type { NodeConfig } from "../../../shared/config/config.ts";
 import { globProblem } from "../../../shared/glob/syntax.ts";
+import { caveatsOf, type Findings } from "../../../shared/policy/analysis.ts";
 import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { type ReleaseRule, releaseRules } from "../../../shared/policy/release-rules.ts";
 import { formatRule, ruleJson } from "../../../shared/policy/rule.ts";
@@ -33,8 +34,8 @@ export class PolicyAlerts {
   readonly #deps: PolicyAlertsDeps;
   /** Cached alerts, keyed by the array of grants, which is replaced on every change. */
   readonly #alertsByGrants = new WeakMap<object, readonly string[]>();
-  /** Cached per version of the placement map, because the check is quadratic in the number of rules. */
-  #unsatisfiable: { readonly version: string; readonly rules: readonly UnsatisfiableRule[] } | undefined;
+  /** Cached per version of the placement map, because it is an analysis of the policy. */
+  #unsatisfiable: { readonly version: string; readonly rules: Findings<UnsatisfiableRule> } | undefined;
 
   constructor(deps: PolicyAlertsDeps) {
     this.#deps = deps;
@@ -44,7 +45,7 @@ export class PolicyAlerts {
   run(isViewer: boolean): Pick<ClusterJson, "policyUnreadable" | "unsatisfiableRules" | "refusedGlobs"> {
     const unreadable = this.#deps.policy.unreadable();
     const refusedGlobs = isViewer ? this.#refusedGlobs() : [];
-    const unsatisfiable = this.#unsatisfiableRules().map((one) =>
+    const unsatisfiable = this.#unsatisfiableRules().found.map((one) =>
       isViewer
         ? describeUnsatisfiable(one)
         : `replication rule ${one.rule.number} needs more regions than can hold its images`,
@@ -61,18 +62,21 @@ export class PolicyAlerts {
   /** Warns of the pushes that `policy` would fail at this node now, or as soon as one of two regions is down. */
   failingPushes(policy: Policy): PolicyWarningJson[] {
     const { map, unmetConcerns } = this.#deps.placement;
-    const inTwoRegions = releaseRules(policy, map.ring.regions)
+    const releases = releaseRules(policy, map.ring.regions);
+    const inTwoRegions = releases.found
       .filter(({ allowed, required }) => allowed.length === 2 && required === 2)
       .map((rule) => `${newTagsOf(rule, true)} need both ${rule.allowed.join(" and ")}, and fail while either is down`);
     const withoutQuorum = unmetConcerns
       .quorums(policy)
-      .map((unmet) => `${newTagsOf(unmet, true)} would fail now: ${this.#causeOf(unmet)}`);
+      .found.map((unmet) => `${newTagsOf(unmet, true)} would fail now: ${this.#causeOf(unmet)}`);
     return [
       ...this.#failingConcerns(policy, true).map(({ name, cause }) => ({
         section: "replication",
         message: `pushes under replication ${name} would fail now: ${cause}`,
       })),
       ...[...withoutQuorum, ...new Set(inTwoRegions)].map((message) => ({ section: "immutable", message })),
+      ...caveatsOf(releases, "immutable", "the regions that must agree to new tags"),
+      ...this.#caveats(policy),
     ];
   }
 
@@ -84,20 +88,45 @@ export class PolicyAlerts {
       rule: `replication ${formatRule(ruleJson(rule))}`,
       message: `pushes under replication ${name} would fail: its write concern needs ${rule.writeConcern.regions} regions, and ${allowed.length === 0 ? "none" : `only ${allowed.join(", ")}`} would be left`,
     }));
-    const quorums = this.#deps.placement.unmetConcerns.quorums(policy, region).map((unmet) => ({
+    const quorums = this.#deps.placement.unmetConcerns.quorums(policy, region).found.map((unmet) => ({
       cause: "quorum" as const,
       rule: `immutable ${formatRule(ruleJson(unmet.immutable))}`,
       message: `${newTagsOf(unmet, true)} would fail: they need ${describeQuorum(unmet.quorum)}, and ${unmet.unreachable.join(", ")} would be missing`,
     }));
-    return [...concerns, ...quorums];
+    const unchecked = this.#caveats(policy, region).map(({ section, message }) => ({
+      cause: section === "immutable" ? ("quorum" as const) : ("write-concern" as const),
+      rule: section,
+      message,
+    }));
+    return [...concerns, ...quorums, ...unchecked];
   }
 
   failingWriteConcerns(isViewer: boolean): readonly AlertJson[] {
-    return [...this.#concernAlerts(isViewer), ...this.#quorumAlerts(isViewer)];
+    return [...this.#concernAlerts(isViewer), ...this.#quorumAlerts(isViewer), ...this.#uncheckedAlerts()];
+  }
+
+  #uncheckedAlerts(): readonly AlertJson[] {
+    return [
+      ...caveatsOf(this.#unsatisfiableRules(), "replication", "rules that need more regions than there are"),
+      ...this.#caveats(this.#deps.policy.current()),
+    ].map(({ message }) => ({
+      severity: "warning",
+      kind: "policy-too-large",
+      summary: `the policy's ${message}`,
+      advice: "its rules are enforced all the same; use fewer rules, or globs that begin with different text",
+    }));
+  }
+
+  #caveats(policy: Policy, lost?: Region): readonly PolicyWarningJson[] {
+    const { unmetConcerns } = this.#deps.placement;
+    return [
+      ...caveatsOf(unmetConcerns.list(policy, lost), "replication", "pushes that fail while members are missing"),
+      ...caveatsOf(unmetConcerns.quorums(policy, lost), "immutable", "new tags that fail while members are missing"),
+    ];
   }
 
   #quorumAlerts(isViewer: boolean): readonly AlertJson[] {
-    return this.#deps.placement.unmetConcerns.quorums().map((unmet) => {
+    return this.#deps.placement.unmetConcerns.quorums().found.map((unmet) => {
       const { replication, quorum, unreachable } = unmet;
       // Nodes that only this one cannot reach may be releasing among themselves.
       const condition = isReached(quorum, new Set(unreachable))
@@ -147,7 +176,7 @@ export class PolicyAlerts {
     lost?: Region,
   ): readonly (UnmetConcern & { name: string; cause: string })[] {
     const { placement, self } = this.#deps;
-    return placement.unmetConcerns.list(policy, lost).flatMap((unmet) => {
+    return placement.unmetConcerns.list(policy, lost).found.flatMap((unmet) => {
       const { rule, scope, allowed, unreachable } = unmet;
       const required = rule.writeConcern.regions;
       if (allowed.length + unreachable.length < required) return [];
@@ -163,7 +192,7 @@ export class PolicyAlerts {
     });
   }
 
-  #unsatisfiableRules(): readonly UnsatisfiableRule[] {
+  #unsatisfiableRules(): Findings<UnsatisfiableRule> {
     const { version, ring } = this.#deps.placement.map;
     if (this.#unsatisfiable?.version !== version) {
       this.#unsatisfiable = { version, rules: unsatisfiableRules(this.#deps.policy.current(), ring.regions) };

@@ -1,9 +1,10 @@
 import { expect, test } from "vitest";
 import { parseRegion } from "../../../../shared/cluster/identity.ts";
+import { FINDINGS_MAX } from "../../../../shared/policy/analysis.ts";
 import { describeRelease } from "../../../../shared/policy/plan-text.ts";
-import type { PolicyDocument } from "../../../../shared/policy/policy.ts";
+import { type PolicyDocument, parsePolicy } from "../../../../shared/policy/policy.ts";
 import { readPolicy } from "../../../../shared/policy/read-policy.ts";
-import { releaseRuleJson, releaseRules } from "../../../../shared/policy/release-rules.ts";
+import { firstReleaseRules, releaseRuleJson, releaseRules } from "../../../../shared/policy/release-rules.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
 
 const REGIONS = ["eu", "us", "ap", "sa"].map(parseRegion);
@@ -14,7 +15,7 @@ function linesOf(replication: NonNullable<PolicyDocument["replication"]>, region
   const regions = REGIONS.slice(0, regionCount);
   const parsed = readPolicy(JSON.stringify({ replication, immutable: [{ match, tags: "v*" }] }), regions);
   if (parsed.kind === "invalid") throw new Error(JSON.stringify(parsed.mistakes));
-  return releaseRules(parsed.value, regions).map((one) =>
+  return releaseRules(parsed.value, regions).found.map((one) =>
     describeRelease(releaseRuleJson(one), formatRule).replace(`${SUBJECT} `, ""),
   );
 }
@@ -70,4 +71,26 @@ test("each replication rule that may apply to the tags has a line, and so do the
 test("a rule with alternatives is paired only if one of them can match", () => {
   expect(linesOf([{ match: "{ci,test}/**" }])).toEqual([expect.stringContaining("without a replication rule")]);
   expect(linesOf([{ match: "{ci,prod}/**" }])[0]).toContain("under replication rule 1");
+});
+
+test("pairs that are too many to list are cut off, and still searched for each immutable rule", () => {
+  const rules = (name: string) => Array.from({ length: 100 }, (_, at) => ({ match: `*/${name}${at}/**` }));
+  const replication = rules("private").map((rule) => ({ ...rule, regions: { cn: "never" } as const }));
+  const policy = parsePolicy({ immutable: rules("release"), replication });
+
+  const listed = releaseRules(policy, REGIONS);
+  const searched = firstReleaseRules(policy, REGIONS, (one) => (one.replication.number === 100 ? one : undefined));
+
+  expect([listed.found.length, listed.isComplete]).toEqual([FINDINGS_MAX, false]);
+  expect([searched.found.length, searched.isComplete]).toEqual([100, true]);
+});
+
+test("500 teams with a never rule and an immutable rule each are listed completely", () => {
+  const immutable = Array.from({ length: 500 }, (_, at) => ({ match: `team${at}/**` }));
+  const replication = immutable.map((rule) => ({ ...rule, regions: { sa: "never" } as const }));
+
+  const { found, isComplete } = releaseRules(parsePolicy({ immutable, replication }), REGIONS);
+
+  expect(isComplete).toBe(true);
+  expect(found.map((one) => [one.replication.number, one.required])).toEqual(immutable.map((_, at) => [at + 1, 2]));
 });

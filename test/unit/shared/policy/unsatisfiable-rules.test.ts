@@ -28,5 +28,5 @@ test.each([
     lines: ["replication rule 1 (ap/**) needs a region, but none can hold its images"],
   },
 ])("names $lines.length rules when $when", ({ replication, lines }) => {
-  expect(unsatisfiableRules(parsePolicy({ replication }), REGIONS).map(describeUnsatisfiable)).toEqual(lines);
+  expect(unsatisfiableRules(parsePolicy({ replication }), REGIONS).found.map(describeUnsatisfiable)).toEqual(lines);
 });
