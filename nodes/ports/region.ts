@@ -39,7 +39,7 @@ export type ReservationAnswer = {
   readonly rivalUntilMs: number;
   /** The callee's registers of the tags, if one has another digest that the caller does not know of. */
   readonly changes: readonly Uint8Array[];
-  /** The nodes that have stored the reservation. An agreement that names none counts for all nodes of the region. */
+  /** The nodes that have stored the reservation. */
   readonly storedBy: readonly NodeId[];
   /** Set if a node knows that the tags have these digests for good. The caller then needs no other answer. */
   readonly isConfirmed?: true;

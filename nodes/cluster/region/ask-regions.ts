@@ -43,7 +43,7 @@ export async function askRegions(
   const doneSignal = AbortSignal.any([signal, decided.signal]);
   const { self } = deps.metadata;
   // The node that is asked may not reach all of its neighbours, so the others are asked in turn.
-  const askRegion = async ([region, members]: readonly [Region, readonly NodeId[]]): Promise<void> => {
+  const askRegion = async (region: Region): Promise<void> => {
     const peers = deps.paths.reachable().filter(({ nodeInfo }) => nodeInfo.region === region);
     for (const peer of region === self.region ? [undefined, ...peers] : peers) {
       if (doneSignal.aborted || agreed.has(peer?.nodeInfo.node ?? self.node)) continue;
@@ -53,11 +53,11 @@ export async function askRegions(
       if (answer === undefined) continue;
       if (answer.isConfirmed) return decided.abort();
       if (answer.rivalUntilMs > 0 || answer.changes.length > 0) return void refusals.push(answer.rivalUntilMs);
-      for (const node of answer.storedBy.length > 0 ? answer.storedBy : members) agreed.add(node);
+      for (const node of answer.storedBy) agreed.add(node);
       if (quorums.every((quorum) => isReached(quorum, agreed))) decided.abort();
     }
   };
-  await Promise.all(Array.from(new Map(quorums.flatMap(({ voters }) => [...voters])), askRegion));
+  await Promise.all(Array.from(new Set(quorums.flatMap(({ voters }) => [...voters.keys()])), askRegion));
   return { agreed, isCarried: quorums.length === 0 || decided.signal.aborted, refusals };
 }
 

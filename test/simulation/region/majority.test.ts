@@ -135,7 +135,7 @@ describe("a new immutable tag", () => {
     },
   );
 
-  test("takes an agreement that names no node for that of the whole region", async () => {
+  test("counts an agreement that names no node for nobody", async () => {
     const cluster = SimCluster.unstarted(TWO_BY_TWO);
     const peers: Ports["peers"] = (self) => ({
       dial: (address) => {
@@ -149,7 +149,7 @@ describe("a new immutable tag", () => {
     await cluster.apply({ immutable: [{ match: "**" }] });
     await split(cluster, "eu-1", "us-1");
 
-    await expect(push(cluster.at("eu-1"), "app:v1", FIRST)).resolves.toBeUndefined();
+    await expect(push(cluster.at("eu-1"), "app:v1", FIRST)).rejects.toMatchObject(NO_TAG);
   });
 
   test.for([100, 20_000])("with a manifest of over %d bytes copies no layer", async (size) => {
