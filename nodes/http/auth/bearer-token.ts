@@ -9,7 +9,6 @@ import { Type } from "typebox";
 import { Check } from "typebox/schema";
 import { ANONYMOUS } from "../../../shared/auth/caller.ts";
 import { signJwt, type TokenContext, verifyJwt } from "../../../shared/auth/cluster-jwt.ts";
-import { hashSecret } from "../../../shared/auth/secret-hash.ts";
 import type { Login } from "./principal.ts";
 import { ScopeSchema } from "./scope.ts";
 
@@ -42,8 +41,9 @@ export async function verifyToken(token: string, context: TokenContext): Promise
   if (!Check(CLAIMS, claims)) return undefined;
   const { sub: name, cred: credentialId, access: scopes, crane: isFromCrane, push: isForPush, write } = claims;
   const login = { name, credentialId, expiresMs, keyId, scopes, isFromCrane, isForPush, write, sessionId: claims.sid };
-  // A token of 0.7.0 has no `jti`. Its hash serves instead, because `verifyJwt` accepts only one spelling of a token.
-  return isEndedById(login) ? { ...login, tokenId: claims.jti ?? hashSecret(token) } : login;
+  if (!isEndedById(login)) return login;
+  // No logout could end it without an ID.
+  return claims.jti === undefined ? undefined : { ...login, tokenId: claims.jti };
 }
 
 /** Clients drop a token with scopes without logging out, and a login by single sign-on is ended as a whole. */

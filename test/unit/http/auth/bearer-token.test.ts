@@ -13,10 +13,14 @@ test("two tokens of one login and one second have different IDs", async () => {
   expect(new Set(ids).size).toBe(2);
 });
 
-test("a token of 0.7.0 gets an ID too, by which a logout ends only that token", async () => {
-  const issue = (expiresMs: number): string => signJwt({ sub: "ann", cred: "password" }, expiresMs, context);
+test.each([
+  ["is refused without its ID", {}, false],
+  ["is accepted with its ID", { jti: "id" }, true],
+  ["needs no ID with scopes", { access: [] }, true],
+  ["needs no ID for a login by single sign-on", { write: { version: "", atMs: 0 } }, true],
+  ["needs no ID for anonymous", { sub: "anonymous" }, true],
+])("a token %s", async (_, claims, isAccepted) => {
+  const token = signJwt({ sub: "ann", cred: "password", ...claims }, 60_000, context);
 
-  const [first, again, other] = [await idOf(issue(60_000)), await idOf(issue(60_000)), await idOf(issue(61_000))];
-
-  expect([typeof first, again === first, other === first]).toEqual(["string", true, false]);
+  expect((await verifyToken(token, context)) !== undefined).toBe(isAccepted);
 });
