@@ -179,7 +179,7 @@ export const BLOB_MEMORY_BYTES_MAX = 64 * MIB;
  * Versions of the protocol between nodes that this one speaks; two nodes need one in common. The minimum is that of the
  * last release. The maximum rises with the first policy key added since: see `policy/added-keys.ts`.
  */
-export const PROTOCOL_VERSION_MIN = 8;
+export const PROTOCOL_VERSION_MIN = 9;
 export const PROTOCOL_VERSION_MAX = 9;
 
 /** How long a handshake or a search for holders still accepts an answer, after its caller has stopped waiting. */

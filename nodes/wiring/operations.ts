@@ -7,7 +7,6 @@ import type { RepositoryName } from "../../shared/oci/reference.ts";
 import { DEFAULT_POLICY } from "../../shared/policy/policy.ts";
 import { explainAuto } from "../cluster/demand/explain-auto.ts";
 import { listEdges } from "../cluster/edges/describe-edges.ts";
-import { outdatedMembers } from "../cluster/membership/outdated-members.ts";
 import { RepositoryPulls } from "../cluster/pulls/repository-pulls.ts";
 import { awaitReplication, catchUpBriefly } from "../cluster/replication/sync-barrier.ts";
 import { AccessRecords } from "../registry/accounts/access-records.ts";
@@ -202,7 +201,6 @@ function basicOperations(parts: Parts) {
     /** Finds the nodes to forward a read to when either wait times out. */
     findNodesAhead: bind(findNodesAhead, members),
     awaitReplication: bind(awaitReplication, core),
-    outdatedMembers: bind(outdatedMembers, core),
     locateMember: new LocateMember({ ...members, clusterView }),
 
     ...edgeOperations(parts),
@@ -336,7 +334,7 @@ function policyOperations(parts: Parts) {
     policyAlerts: new PolicyAlerts({ self: storage.metadata.self, config, policy, accounts, placement }),
     policyHistory: new PolicyHistory(storage),
     advise: bind(advise, { policy, audit: parts.audit }),
-    applyPolicy: new ApplyPolicy({ ...core, config, accounts, pushedImages }),
+    applyPolicy: new ApplyPolicy({ ...core, config, accounts, pushedImages, addedKeys: parts.addedKeys }),
     countRuleCoverage: bind(countRuleCoverage, { ...runtime, ...storage }),
     describeScan,
     requestScan,

@@ -15,7 +15,7 @@ import { fingerprintSettings } from "../../shared/config/region-settings.ts";
 import { hubRule } from "../../shared/config/sections/edge.ts";
 import { refusesInvitations } from "../../shared/config/sections/tls.ts";
 import { PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from "../../shared/limits.ts";
-import { protocolFor } from "../../shared/policy/added-keys.ts";
+import { ADDED_KEYS, type AddedKeys, protocolFor } from "../../shared/policy/added-keys.ts";
 import { VERSION } from "../../shared/version.ts";
 import { Freeze } from "../cluster/absence/freeze.ts";
 import { Enforcement } from "../cluster/accounts/enforcement.ts";
@@ -138,11 +138,12 @@ export type RunConfig = NodeConfig & { readonly isRescue?: boolean; readonly idl
 export type Advertised = { readonly registry: string; readonly peer: string };
 
 /**
- * Overrides for simulations, which randomize these limits so that rare code paths become common. With `protocol` and
- * `read` (the decoder of replicated changes), a simulation runs nodes of other releases.
+ * Overrides for simulations, which randomize these limits so that rare code paths become common. With `protocol`,
+ * `addedKeys` and `read` (the decoder of replicated changes), a simulation runs nodes of other releases.
  */
 export type Tunables = Pick<MetadataDeps, "opLogOpsMax" | "read"> & {
   readonly protocol?: NodeInfo["protocol"];
+  readonly addedKeys?: AddedKeys;
   readonly blobInlineBytesMax?: number;
   readonly auditPeriodMs?: number;
   readonly laneRegistersMax?: number;
@@ -234,19 +235,19 @@ async function openRules(lower: Awaited<ReturnType<typeof openStorage>>) {
   const { config, runtime, storage } = lower;
   const policy = await openPolicyView(storage.metadata, runtime.telemetry, config.follow && hubRule(config.follow));
   const inUse = await InUseLists.open(storage.metadata);
-  return { ...lower, policy, inUse };
+  return { ...lower, policy, addedKeys: lower.tunables.addedKeys ?? ADDED_KEYS, inUse };
 }
 
 /** Returns what this node says of itself in each call. It changes with the origin, the accounts and the policy. */
 function handshakeOf(
-  { config, tunables, storage, policy }: Awaited<ReturnType<typeof openRules>>,
+  { config, tunables, storage, policy, addedKeys }: Awaited<ReturnType<typeof openRules>>,
   advertise: Advertised,
   enforcement: Enforcement,
 ): () => NodeInfo {
   const inbound = inboundOf(config.peers);
   const announced = { advertise, version: VERSION, ...(inbound !== undefined && { inbound }) };
   return () => {
-    const protocol = protocolFor(policy.current().document, tunables.protocol ?? PROTOCOL);
+    const protocol = protocolFor(policy.current().document, tunables.protocol ?? PROTOCOL, addedKeys);
     return enforcement.announce({ ...storage.metadata.self, ...announced, protocol });
   };
 }

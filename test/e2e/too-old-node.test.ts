@@ -1,4 +1,4 @@
-/** What an operator sees who upgrades a cluster of 0.6.0 node by node, with real processes. */
+/** What an operator sees who upgrades a cluster of 0.7.0 node by node, with real processes. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
@@ -28,7 +28,7 @@ async function tagsAt({ listen }: NodeConfig): Promise<unknown> {
   return tags;
 }
 
-test("a node of 0.6.0 is refused with the reason, and loses nothing once it is upgraded", OPTIONS, async () => {
+test("a node of 0.7.0 is refused with the reason, and loses nothing once it is upgraded", OPTIONS, async () => {
   const { path: root, remove } = await temporaryFolder();
   const [eu, us] = [await newNode(root, "eu"), await newNode(root, "us")];
   const processes = new Map<NodeConfig, ChildProcess>();
@@ -64,8 +64,8 @@ test("a node of 0.6.0 is refused with the reason, and loses nothing once it is u
 
   await expect
     .poll(async () => (await meridian(eu, "status")).out, POLL)
-    .toContain("us-1 is too old: it speaks peer protocol 7, and the cluster needs 8");
-  await expect.poll(() => logs.get(us), POLL).toContain("no protocol version in common: eu-1 speaks 8 to ");
+    .toContain("us-1 is too old: it speaks peer protocol 8, and the cluster needs 9");
+  await expect.poll(() => logs.get(us), POLL).toContain("no protocol version in common: eu-1 speaks 9 to ");
   await push(eu, "new");
   await push(us, "old");
   expect([await tagsAt(eu), await tagsAt(us)]).toEqual([

@@ -23,7 +23,7 @@ export function withUnconfirmed<Result>(
 }
 
 /** A caller who may not see the cluster's status learns no member's name. */
-export function visibleMembers(members: readonly string[], mayObserve: boolean): readonly string[] {
+function visibleMembers(members: readonly string[], mayObserve: boolean): readonly string[] {
   return mayObserve || members.length === 0 ? members : ["a part of the cluster"];
 }
 

@@ -6,7 +6,6 @@ import { isWithin } from "../../../shared/auth/permissions.ts";
 import { documentKey } from "../../../shared/crdt/document.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Accounts } from "../../cluster/accounts.ts";
-import { outdatedMembers } from "../../cluster/membership/outdated-members.ts";
 import { readBarrier, type SyncBarrierDeps } from "../../cluster/replication/sync-barrier.ts";
 import type { Workers } from "../../cluster/runtime/worker.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
@@ -26,7 +25,6 @@ export async function changePermissions(deps: Deps, change: PermissionChange): P
   const { metadata, accounts } = deps;
   const { action, actor, who, rights, match } = change;
   validate(deps, change);
-  if (action === "grant" && rights.includes("view")) expectViewReadable(deps);
   if (action === "grant" && mayBeUnknownLocalGroup(accounts, who)) {
     const unanswered = await readBarrier(deps, CATCH_UP_MS_MAX, deps.workers.signal);
     if (unanswered.length > 0 && mayBeUnknownLocalGroup(accounts, who)) throw undecidedGroup(who, unanswered);
@@ -54,17 +52,6 @@ export async function changePermissions(deps: Deps, change: PermissionChange): P
     return changed;
   });
   return result;
-}
-
-/**
- * A member of 0.7.0 ignores a grant of `view` and keeps all others, so the viewer would be denied at that node alone.
- * Like the entries of `added-keys.ts`, this check goes once such members can no longer join.
- */
-function expectViewReadable(deps: Deps): void {
-  const outdated = outdatedMembers(deps);
-  if (outdated.length === 0) return;
-  const hint = "upgrade or evict these members; meridian members lists the versions";
-  throw conflict(`cannot grant view: ${outdated.join(", ")} cannot read that yet`, hint);
 }
 
 /**

@@ -4,7 +4,7 @@ import type { NodeConfig } from "../../../shared/config/config.ts";
 import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { decodeText } from "../../../shared/encoding/text.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
-import { addedKeysIn } from "../../../shared/policy/added-keys.ts";
+import { type AddedKeys, addedKeysIn } from "../../../shared/policy/added-keys.ts";
 import { HOW_TO_REMOVE_ALL, isEmptyInPlaceOfRules } from "../../../shared/policy/empty-policy.ts";
 import { hashOf } from "../../../shared/policy/fingerprint.ts";
 import { forgetWarnings } from "../../../shared/policy/forget-checks.ts";
@@ -58,6 +58,7 @@ export type ApplyPolicyDeps = MemberSources &
     readonly floor: Pick<FloorView, "current">;
     readonly accounts: Pick<Accounts, "auditLog" | "phase" | "directory">;
     readonly policy: PolicyView;
+    readonly addedKeys: AddedKeys;
     readonly pushedImages: Pick<PushedImages, "problemsOf">;
   };
 
@@ -177,7 +178,7 @@ export class ApplyPolicy {
   }
 
   #expectReadableByMembers({ document }: Policy): void {
-    const keys = addedKeysIn(document);
+    const keys = addedKeysIn(document, this.#deps.addedKeys);
     if (keys.length === 0) return;
     const outdated = outdatedMembers(this.#deps);
     if (outdated.length === 0) return;

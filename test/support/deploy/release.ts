@@ -3,9 +3,9 @@ import { mkdir, readFile, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { PROJECT, run } from "./programs.ts";
 
-export const LAST_RELEASE = { commit: "ba488881", version: "0.7.0" } as const;
+export const LAST_RELEASE = { commit: "de157512f", version: "0.8.0" } as const;
 /** The latest release whose nodes are refused. */
-export const TOO_OLD_RELEASE = { commit: "39bb0035", version: "0.6.0" } as const;
+export const TOO_OLD_RELEASE = { commit: "ba488881", version: "0.7.0" } as const;
 /** A checkout keeps the version of the last release until the next, which would hide a node that was not upgraded. */
 export const LAST_RELEASE_MARKED = `${LAST_RELEASE.version}+${LAST_RELEASE.commit}`;
 

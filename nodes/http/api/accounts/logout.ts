@@ -3,7 +3,7 @@ import { verifyToken } from "../../auth/bearer-token.ts";
 import { verifySession } from "../../auth/session-password.ts";
 import type { Route } from "../../request/call.ts";
 import { apiRoute } from "../api-route.ts";
-import { visibleMembers, warningsJson, withUnconfirmed } from "../write-outcome.ts";
+import { withUnconfirmed } from "../write-outcome.ts";
 
 // The secret is in the body: a 401 could not distinguish a revoked login from one that has not replicated here yet.
 export const LOGOUT_ROUTE: Route = apiRoute(SSO_API.logOut, {
@@ -24,10 +24,6 @@ export const LOGOUT_ROUTE: Route = apiRoute(SSO_API.logOut, {
 
     if (id === undefined) await accounts.personLogins.revoke(name, login.credentialId);
     else await accounts.endedTokens.end(name, { id, expiresMs });
-    // A member of 0.7.0 stores and confirms the record of an ended token, but does not read it.
-    const outdated = visibleMembers(id === undefined ? [] : operations.outdatedMembers(), mayObserve);
-    const warnings = outdated.map((member) => `${member} has not been upgraded yet, and still accepts this login`);
-    const result = { revoked: true, ...warningsJson(warnings) };
-    return withUnconfirmed(SSO_API.logOut, result, await operations.awaitReplication(signal), mayObserve);
+    return withUnconfirmed(SSO_API.logOut, { revoked: true }, await operations.awaitReplication(signal), mayObserve);
   },
 });

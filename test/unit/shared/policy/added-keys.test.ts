@@ -9,9 +9,14 @@ import { originalTextOf } from "../../../../shared/policy/stored-policy.ts";
 
 /** What nodes of the last release read. A release moves the entries of `ADDED_KEYS` here. */
 const RELEASED_KEYS = `
-  replication[].match replication[].tags replication[].regions replication[].copies replication[].minRegions
+  replication[].match replication[].tags replication[].regions replication[].platforms replication[].copies
+  replication[].minRegions
   replication[].writeConcern.regions replication[].writeConcern.timeout replication[].writeConcern.onTimeout
+  repairAfter
   bandwidth[].from bandwidth[].to bandwidth[].limit bandwidth[].window
+  prices[].from prices[].to prices[].perGB
+  networks
+  limits[].to limits[].pullRate
   immutable[].match immutable[].tags
   retention[].match retention[].tags retention[].keepImages retention[].keepLast retention[].keepFor
   retention[].keepPulledFor retention[].keepTags[] retention[].untagged
@@ -30,7 +35,7 @@ const RELEASED_KEYS = `
   upstreams[].prefix upstreams[].url upstreams[].allow upstreams[].tagTtl upstreams[].unusedFor upstreams[].default
   upstreams[].follow[].match upstreams[].follow[].tags upstreams[].follow[].newest upstreams[].follow[].platforms[]
   upstreams[].follow[].every upstreams[].follow[].prune
-  exports[].match exports[].tags exports[].stripPrefix exports[].to exports[].overrideNever
+  exports[].match exports[].tags exports[].stripPrefix exports[].to exports[].overrideNever exports[].overwrite
   forgetDeletesAfter
 `;
 
