@@ -35,7 +35,7 @@ import {
 import { type CallClient, type CallRow, type CallServer, download, duplex, stream, unary } from "./call-kinds.ts";
 import { nodeInfoFromMessage, nodeInfoToMessage, reportFromMessage, reportToMessage } from "./control.ts";
 import { edgePageFromMessage, edgeRequestFromMessage } from "./edges.ts";
-import { bytes, decodeDigest, integer, jsonToMessage, milliseconds } from "./fields.ts";
+import { bytes, decodeDigest, integer, jsonToMessage, milliseconds, required } from "./fields.ts";
 import {
   forgottenAnswerFromMessage,
   forgottenAnswerToMessage,
@@ -368,7 +368,7 @@ const CALLS: { readonly [Name in keyof PeerCalls]: CallRow<PeerCalls[Name]> } = 
           upload: integer(upload),
           receivedBytes: integer(receivedBytes),
           isStoring,
-          ...(storingProgressBytes !== undefined && { storingProgressBytes: integer(storingProgressBytes) }),
+          storingProgressBytes: integer(required(storingProgressBytes, "a report of an upload lacks its progress")),
         },
         signal,
       ],

@@ -32,7 +32,7 @@ export function trafficToMessage({ rows, next, accounts }: TrafficPage): Traffic
 }
 
 export function trafficFromMessage({ repositories, days, links, next, accounts }: TrafficAnswer__Output): TrafficPage {
-  if (days.length !== repositories.length || (links.length > 0 && links.length !== days.length)) {
+  if (days.length !== repositories.length || links.length !== days.length) {
     throw new MalformedMessageError("a response lacks counts or names");
   }
   return {

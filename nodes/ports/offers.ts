@@ -20,8 +20,8 @@ export type StreamerReport = {
   readonly upload: UploadNumber;
   readonly receivedBytes: number;
   readonly isStoring: boolean;
-  /** Grows while the bucket takes the copy, and may exceed its size. Absent if the caller cannot tell. */
-  readonly storingProgressBytes?: number;
+  /** Grows while the bucket takes the copy, and may exceed its size. */
+  readonly storingProgressBytes: number;
 };
 
 export type UploadProgress = {

@@ -12,6 +12,7 @@ import {
   DEMAND_MS,
   type Demand,
   NO_DEMAND,
+  othersOf,
   type TagPattern,
 } from "../../shared/cluster/demand.ts";
 import { formatAge } from "../../shared/format.ts";
@@ -37,7 +38,7 @@ export function mergeDemand(records: readonly Demand[]): Demand {
     pulledMs: Math.max(left.pulledMs, right.pulledMs),
     platforms: latest([...left.platforms, ...right.platforms], later),
     patterns: latest([...left.patterns, ...right.patterns], mergePatterns),
-    others: mergePatterns(left.others, right.others),
+    others: mergePatterns(othersOf(left), othersOf(right)),
   });
   return records.reduce(mergeTwo, NO_DEMAND);
 }
@@ -66,12 +67,12 @@ export function withCopy(demand: Demand, image: TaggedImage, decidedMs: number):
   const matching = patternsOf(demand, image);
   const copies = [{ name: image.digest, atMs: image.writtenMs, decidedMs }];
   const add = (pattern: TagPattern): TagPattern => (matching.includes(pattern) ? { ...pattern, copies } : pattern);
-  return mergeDemand([demand, { ...demand, patterns: demand.patterns.map(add), others: add(demand.others) }]);
+  return mergeDemand([demand, { ...demand, patterns: demand.patterns.map(add), others: add(othersOf(demand)) }]);
 }
 
 /** Whether the region has decided to copy the image since it was last tagged. */
-export function hasCopy({ patterns, others }: Demand, { digest, writtenMs }: TaggedImage): boolean {
-  return [...patterns, others].some(({ copies }) =>
+export function hasCopy(demand: Demand, { digest, writtenMs }: TaggedImage): boolean {
+  return [...demand.patterns, othersOf(demand)].some(({ copies }) =>
     copies.some(({ name, atMs }) => name === digest && atMs >= writtenMs),
   );
 }
@@ -89,7 +90,7 @@ export function decide(demand: Demand, image: TaggedImage, { payoffs, isNewlyTag
   if (nowMs - image.writtenMs > DEMAND_MS) return no(`the image was tagged over ${DEMAND_DAYS} days ago`);
   if (!hasCopy(demand, image)) {
     const reasons = patternsOf(demand, image)
-      .filter((pattern) => pattern !== demand.others)
+      .filter((pattern) => pattern !== othersOf(demand))
       .map((pattern) => reasonAgainst(pattern, image, payoffs));
     if (!reasons.includes(undefined)) return no(reasons[0] ?? "no image with such tags has been pulled");
     if (!isNewlyTagged) return no("the region was not copying such tags when it was tagged");
@@ -122,8 +123,8 @@ function patternsOf(demand: Demand, { tags }: TaggedImage): readonly TagPattern[
   return [...new Set(tags.map((tag) => find(demand, patternOf(tag))))];
 }
 
-function find({ patterns, others }: Demand, name: string): TagPattern {
-  return patterns.find((pattern) => pattern.name === name) ?? others;
+function find(demand: Demand, name: string): TagPattern {
+  return demand.patterns.find((pattern) => pattern.name === name) ?? othersOf(demand);
 }
 
 function later<One extends Entry>(left: One, right: One): One {

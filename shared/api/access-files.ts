@@ -26,7 +26,7 @@ const ListedRecordSchema = Type.Object({
   ...AccessRecordSchema.properties,
   extended: Type.Optional(
     Type.Omit(AccessRecordSchema, ["name"], {
-      description: "The entries that older clients would reject in `listed` and `dropped`: those of `view`.",
+      description: "The entries of `view`, which `listed` and `dropped` leave out.",
     }),
   ),
 });

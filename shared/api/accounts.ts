@@ -55,7 +55,7 @@ export type PersonJson = Static<typeof PersonSchema>;
 
 export const UsersSchema = Type.Object({
   users: Type.Array(AccountSchema),
-  // A separate list, because older clients reject `users` if it has an unknown kind.
+  // A separate list, where clients of 0.8.0 read it. They reject `users` if it has an unknown kind.
   people: optionalList(PersonSchema, "Users who have logged in by single sign-on, if any."),
 });
 export const RobotsSchema = Type.Object({
@@ -117,7 +117,7 @@ const GrantSchema = Type.Object({
   rights: Type.Array(Type.Enum(ACTIONS)),
   match: text("Glob on the repository name."),
 });
-// Grants of `view` are a separate list: older clients reject it in `rights`, and cannot apply an export without rights.
+// Grants of `view` are a separate list, where clients of 0.8.0 read them. They reject it in `rights`.
 const GrantListSchema = Type.Object({
   grants: Type.Array(GrantSchema),
   viewGrants: optionalList(Type.Omit(GrantSchema, ["rights"]), "The grants of `view`, if there are any."),

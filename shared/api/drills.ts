@@ -40,7 +40,7 @@ const DrillNodeSchema = Type.Object({
   node: text("Its name."),
   version: optionalText("Version of Meridian that runs there."),
   answered: flag("Whether it has answered this query."),
-  drained: flag("Whether it reports that this drill drains it. A node of 0.7.0 never does."),
+  drained: flag("Whether it reports that this drill drains it."),
   drainedByOperator: flag("Whether `members drain` drains it too. That outlasts the drill."),
 });
 

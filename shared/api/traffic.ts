@@ -106,8 +106,8 @@ export const TrafficSchema = Type.Object({
     Type.Object({ day: text("A UTC date, such as 2027-01-31."), region: Type.String(), ...CountsSchema.properties }),
     "By day, then region. Only those with traffic.",
   ),
-  bill: Type.Optional(BillSchema),
-  clients: Type.Optional(ClientsSchema),
+  bill: BillSchema,
+  clients: ClientsSchema,
   links: optionalList(
     Type.Object({
       source: optionalText("Absent for copies that a node counted without their source."),

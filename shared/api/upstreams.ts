@@ -62,8 +62,9 @@ export type UpstreamReport = Static<typeof UpstreamReportsSchema>[number];
 const UPSTREAM_STATUS = Type.Object({
   ...UPSTREAM_FIELDS,
   ...ACTIVITY,
-  state: Type.Optional(
-    oneOf(["working", "failing", "unused"], "The outcome of the latest call by any node. unused: none has called it."),
+  state: oneOf(
+    ["working", "failing", "unused"],
+    "The outcome of the latest call by any node. unused: none has called it.",
   ),
   savedBytes: count("`servedBytes` minus `fetchedBytes`."),
 });

@@ -57,7 +57,7 @@ const VulnerabilitiesSchema = Type.Object({
   coverage: Type.Optional(CoverageSchema),
   isIndexing: flag("The node's index is not up to date, so images may be missing."),
   isStale: flag("The node may lack pushes and scans of other members."),
-  hasScanner: Type.Optional(flag("A member of the cluster has a scanner.")),
+  hasScanner: flag("A member of the cluster has a scanner."),
   ...PullCoverageSchema.properties,
   next: NEXT_PAGE,
 });

@@ -26,10 +26,8 @@ export type OidcRule = Static<typeof RULE> & {
 export type ConfiguredRule = Static<typeof RULE> & { readonly jwksFile?: string };
 
 /**
- * Older releases drop all accounts of a node that publishes a nested claim. They would also ignore a JWKS file and
- * trust discovery, where one issuer's name may lead to another Kubernetes cluster. So such a rule is stored under
- * `extended`, inside a placeholder that matches nothing. Later rules of that issuer are wrapped too, or they would
- * match its tokens.
+ * A rule with a nested claim or a JWKS file is stored under `extended`, inside a placeholder that matches nothing, and so
+ * are the later rules of its issuer. Stored accounts have this form, and nodes of 0.8.0 read it.
  */
 const STORED_RULE = Type.Object({
   ...RULE.properties,
@@ -74,7 +72,7 @@ export function storedOidc(
 
 /**
  * Yields a rule once per key, so that removing a key revokes only the logins made with it. Without a JWKS file,
- * `identity` is the text that older releases hash, so they accept the rule's bearer tokens.
+ * `identity` is the text that nodes of 0.8.0 hash, so they accept the rule's bearer tokens.
  */
 export function* rulesIn({ oidc, keySets, issuerKeys }: StoredOidc): Generator<{ rule: OidcRule; identity: string }> {
   for (const stored of oidc) {

@@ -21,7 +21,7 @@ export function passwordFileRecord(
   return changes === 0 ? {} : { passwordFile: { changes } };
 }
 
-/** Returns the credential ID for `admin`. Until a file first changes, it equals the ID that older releases use. */
+/** Returns the credential ID for `admin`. Until a file first changes, it is the one that nodes of 0.8.0 use. */
 export function passwordFileId(own: Providers, others: readonly Published[]): string {
   const changes = others.reduce((sum, published) => sum + changesIn(published), own.passwordFile?.changes ?? 0);
   return changes === 0 ? "password-file" : `password-file-${changes}`;

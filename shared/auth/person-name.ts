@@ -4,7 +4,7 @@
  */
 
 export const SSO_ID_LENGTH = 16;
-/** Clients of earlier releases take names of up to 64 characters. */
+/** Clients of 0.8.0 take names of up to 64 characters. */
 const LABEL_LENGTH_MAX = 64 - 1 - SSO_ID_LENGTH;
 
 export function isSsoUserName(name: string): boolean {

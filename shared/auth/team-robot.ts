@@ -1,8 +1,7 @@
 /**
  * Robots that are confined to a glob, and managed by its administrators. Each has its own document, separate from other
  * accounts, and its grants name that document. So no write of a team administrator, even during a partition, can
- * replace or remove another account or take over its permissions. Older releases, which would not confine such a robot,
- * do not read this collection.
+ * replace or remove another account or take over its permissions.
  */
 
 import { type Static, Type } from "typebox";

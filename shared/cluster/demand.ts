@@ -17,7 +17,7 @@ const COPY = Type.Object({ ...ENTRY, decidedMs: UNIX_MS });
 const PATTERN = Type.Object({
   ...ENTRY,
   copies: Type.Array(COPY, BOUNDED),
-  /** The images of which a layer was read: their digests, and when they were tagged. Release 0.4.0 records none. */
+  /** The images of which a layer was read: their digests, and when they were tagged. Absent in records of 0.4.0. */
   pulled: Type.Optional(Type.Array(Type.Object(ENTRY), BOUNDED)),
 });
 
@@ -27,19 +27,20 @@ const DEMAND = Type.Object({
   /** The last pull of each platform of an index. */
   platforms: Type.Array(Type.Object(ENTRY), BOUNDED),
   patterns: Type.Array(PATTERN, BOUNDED),
-  /** All patterns that were never pulled, as one. Nodes of 0.7.0 require the field. */
-  others: PATTERN,
+  /** All patterns that were never pulled, as one. Nodes of 0.8.0 require the field, so every merge writes it. */
+  others: Type.Optional(PATTERN),
 });
 
 export type Demand = Static<typeof DEMAND>;
 export type TagPattern = Static<typeof PATTERN>;
 
-export const NO_DEMAND: Demand = {
-  pulledMs: 0,
-  platforms: [],
-  patterns: [],
-  others: { name: "", atMs: 0, copies: [] },
-};
+const NO_OTHERS: TagPattern = { name: "", atMs: 0, copies: [] };
+
+export const NO_DEMAND: Demand = { pulledMs: 0, platforms: [], patterns: [], others: NO_OTHERS };
+
+export function othersOf({ others = NO_OTHERS }: Demand): TagPattern {
+  return others;
+}
 
 export function isDemand(value: unknown): value is Demand {
   return Check(DEMAND, value);

@@ -31,7 +31,6 @@ export type InvitationToken = {
   readonly node: NodeId;
   readonly region: Region;
   readonly host: string;
-  /** The `join` of 0.5.0 and earlier drops this last field, so the issuer refuses the token that it sends. */
   readonly peerMode?: PeerMode | undefined;
 };
 

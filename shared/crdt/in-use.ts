@@ -37,7 +37,7 @@ export const IN_USE_REPORTS = defineCollection(
   "in-use/reports",
   Type.Object({
     region: checked<Region>(isRegion),
-    /** Each `OS/ARCH[/VARIANT]`. Release 0.6.0 neither reads nor writes them. */
+    /** Each `OS/ARCH[/VARIANT]`. Absent in lists that 0.6.0 has stored. */
     platforms: Type.Optional(Type.Array(Type.String())),
     foreign: Type.Integer({ minimum: 0 }),
     denied: Type.Integer({ minimum: 0 }),

@@ -10,10 +10,7 @@ export function isEmptyPolicy(text: string): boolean {
   return document.kind === "valid" && document.value === null;
 }
 
-/**
- * `inForce` includes the conflicting versions, because the text would replace them too. A node refuses such a text. So
- * does the CLI, because a node that has not been upgraded accepts it.
- */
+/** `inForce` includes the conflicting versions, because the text would replace them too. */
 export function isEmptyInPlaceOfRules(text: string, inForce: readonly string[]): boolean {
   return isEmptyPolicy(text) && inForce.some(hasRules);
 }

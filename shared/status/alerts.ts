@@ -1,6 +1,6 @@
 /**
  * The one list of alerts, for `status`, its JSON and the console. The client derives it from the node's status, so a
- * new CLI also raises its alerts for nodes of earlier releases.
+ * new CLI also raises its alerts for nodes of the last release.
  */
 import type { ClusterJson, LagJson } from "../api/cluster.ts";
 import type { ConflictsJson } from "../api/repositories.ts";

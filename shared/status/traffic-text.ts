@@ -25,7 +25,7 @@ export function trafficHeadline(report: TrafficJson, view: TrafficView, size: Si
     total.servedBytes === 0
       ? "No layers were served."
       : `${localShare(total)} of the ${size(total.servedBytes)} served was already in the region.`;
-  if (bill === undefined || bill.bytes === 0) {
+  if (bill.bytes === 0) {
     return view === "repository" ? served : "No layers crossed between regions.";
   }
   const crossed = `${size(bill.bytes)} crossed between regions${costClause(bill, size)}.`;
@@ -46,7 +46,7 @@ function recentHeadline({ accounts = [] }: TrafficJson, size: Size): string {
 
 /** One sentence for each pair of regions between which clients pulled. */
 export function outsidePulls({ clients }: TrafficJson, size: Size): readonly string[] {
-  return (clients?.outside ?? []).map(
+  return clients.outside.map(
     ({ source, target, pulls, servedBytes, ...cost }) =>
       `Clients in ${target} were served by ${source}: ${pluralize(pulls, "pull")}, ${size(servedBytes)}${costClause(cost, size)}.`,
   );
@@ -61,7 +61,7 @@ export function trafficNotes(report: TrafficJson, view: TrafficView, size: Size)
     return accounts.some(({ account }) => account === undefined) ? [note] : [];
   }
   const notes = [];
-  const unlocatedBytes = total.servedBytes - (clients?.locatedBytes ?? 0);
+  const unlocatedBytes = total.servedBytes - clients.locatedBytes;
   if (unlocatedBytes > 0) {
     notes.push(
       `${size(unlocatedBytes)} of the ${size(total.servedBytes)} served went to clients of unknown region, and is not included. ` +
@@ -71,18 +71,18 @@ export function trafficNotes(report: TrafficJson, view: TrafficView, size: Size)
   if (links.some(({ source }) => source === undefined)) {
     notes.push("Copies from (unknown) were counted by a node before it was upgraded.");
   }
-  if (bill?.unpricedBytes === undefined) notes.push("Costs need the permission view on **.");
+  if (bill.unpricedBytes === undefined) notes.push("Costs need the permission view on **.");
   else if (bill.unpricedBytes > 0) notes.push("Unpriced bytes have no known source, or no rule in prices.");
   return notes;
 }
 
-/** Returns `undefined` if the report lacks that view. */
+/** `view` is the one that the report was requested with. */
 export function trafficTable(
-  { bill, links, namespaces, accounts }: TrafficJson,
+  { bill, links = [], namespaces = [], accounts = [] }: TrafficJson,
   view: Exclude<TrafficView, "repository">,
   size: Size,
-): TrafficTable | undefined {
-  const cost: Columns<CostJson> = bill?.unpricedBytes === undefined ? {} : { "#Cost": (row) => costCell(row, size) };
+): TrafficTable {
+  const cost: Columns<CostJson> = bill.unpricedBytes === undefined ? {} : { "#Cost": (row) => costCell(row, size) };
   const bills: Columns<BillJson> = {
     "#On demand": (row) => size(row.onDemandBytes),
     "#In advance": (row) => size(row.inAdvanceBytes),
@@ -110,8 +110,7 @@ export function trafficTable(
   }
 }
 
-function tableOf<Row>(rows: readonly Row[] | undefined, columns: Columns<NoInfer<Row>>): TrafficTable | undefined {
-  if (rows === undefined) return undefined;
+function tableOf<Row>(rows: readonly Row[], columns: Columns<NoInfer<Row>>): TrafficTable {
   return {
     columns: Object.keys(columns).map((label) => ({ label: label.replace("#", ""), isNumber: label.startsWith("#") })),
     rows: rows.map((row) => Object.values(columns).map((cell) => cell(row))),

@@ -11,7 +11,7 @@ import { resolveAliases } from "./resolve-aliases.ts";
 import { findSourceMistake } from "./source-text.ts";
 
 export const YAML_BYTES_MAX = 1024 * 1024;
-/** This limit must not be raised: a node of an earlier release drops all rules of a policy with more aliases. */
+/** This limit must not be raised: a node of 0.8.0 drops all rules of a policy with more aliases. */
 const ALIASES_MAX = 100;
 const TOO_MANY_ALIASES = `Excessive alias count: a value may appear ${ALIASES_MAX} times, fewer if it has aliases itself; repeat it under another anchor`;
 const SYNTAX_ERRORS_MAX = 10;

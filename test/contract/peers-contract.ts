@@ -430,8 +430,8 @@ export function peersContract(name: string, makePair: () => Promise<PeersUnderTe
       "exchanges the progress of an upload, expecting %o",
       async (expected) => {
         const heard: unknown[] = [];
-        const stored = expected === undefined ? {} : { storingProgressBytes: 0 };
-        const report = { upload: 7, receivedBytes: 2 ** 39, isStoring: true, ...stored };
+        const storingProgressBytes = expected?.size ?? 0;
+        const report = { upload: 7, receivedBytes: 2 ** 39, isStoring: true, storingProgressBytes };
         const progress = { size: 2 ** 40, isUrgent: true, expected, isCommitted: expected !== undefined };
         const link = await linkTo({
           reportUpload: async (one) => {

@@ -16,6 +16,8 @@ const LARGE: TrafficJson = {
   total: { ...COUNTS, savedBytes: -2048, grossSavedBytes: 1024 },
   rows: Array.from({ length: 10_000 }, (_, pulls) => ({ ...COUNTS, pulls, repository: `app${pulls}`, region: "eu" })),
   days: ["2026-03-01", "2026-03-03"].map((day) => ({ ...COUNTS, day, region: "eu" })),
+  bill: { bytes: 0, onDemandBytes: 0, inAdvanceBytes: 0, outsideBytes: 0 },
+  clients: { locatedBytes: 0, outside: [] },
   advice: [
     { repository: "app0", region: "eu", kind: "unused", suggestedMode: "auto", message: "eu never pulls app0." },
   ],

@@ -3,7 +3,6 @@ import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { startLab } from "../../cluster-sim/lab/lab.ts";
 import { type } from "../support/clients/cli-session.ts";
-import { LAST_RELEASE, LAST_RELEASE_MARKED, unpackRelease } from "../support/deploy/release.ts";
 import { blockOf } from "../support/deploy/typed-guides.ts";
 import { parseReport } from "../support/drilled-cluster.ts";
 import { DeployedRegion, NAME } from "../support/region/deployed-region.ts";
@@ -48,7 +47,7 @@ async function msUntilBack(name: string, node?: string): Promise<number> {
   return performance.now() - killedMs;
 }
 
-describe("a drill behind HAProxy", needs("history", "mounts", "curl", "haproxy"), () => {
+describe("a drill behind HAProxy", needs("mounts", "curl", "haproxy"), () => {
   beforeAll(async () => {
     region = await DeployedRegion.create();
     for (const node of [...EU, "us-1"]) await region.add(node);
@@ -124,27 +123,6 @@ describe("a drill behind HAProxy", needs("history", "mounts", "curl", "haproxy")
     expect(await msUntilBack("orphaned", "us-1")).toBeLessThan(BACK_WITHIN_MS);
 
     await region.start("us-1");
-  });
-
-  test("a node of the last release stops the drill and is named, also if it is --server", async () => {
-    const released = await unpackRelease(
-      LAST_RELEASE.commit,
-      join(region.machine.folder, "release"),
-      LAST_RELEASE_MARKED,
-    );
-    await region.add("eu-3", released);
-    await region.shell(`meridian login ${region.registryOf("eu-3")} -u admin --password-stdin < eu-1/admin-password`, {
-      DOCKER_CONFIG: "operator",
-    });
-
-    const drill = start("mixed", `--images 'prod/**' --server ${region.urlOf("eu-3")}`);
-
-    expect(await drill.exited, await drill.log()).toEqual([1, null]);
-    expect((await drill.report()).failures).toContainEqual({
-      kind: "not-drained",
-      message: `the drill ended early: eu-3 (version ${LAST_RELEASE_MARKED}) does not report itself drained`,
-    });
-    await region.untilBalancedOver(EU);
   });
 });
 

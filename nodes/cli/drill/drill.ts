@@ -78,11 +78,10 @@ async function drill(options: DrillOptions, session: Session): Promise<void> {
   const server = new ManagementClient(base, httpClientFor(options, session));
   const cluster = await server.cluster(signal);
   expectRegion(cluster, region);
-  const routes = await NodeRoutes.open({ base, cluster, region }, options, session);
-  const assess = async () =>
-    await assessLoss({ server, routes }, { region, images }, createCountLine(session, quiet), signal);
+  const assess = async () => await assessLoss(server, { region, images }, createCountLine(session, quiet), signal);
   if (options.dryRun === true) return await dryRun(await assess(), options, session);
 
+  const routes = await NodeRoutes.open({ base, cluster, region }, options, session);
   const authority = await readAuthority(server, signal);
   const files = await prepareReportFiles(options.report, region);
   const isDrain = options.observe !== true;

@@ -64,7 +64,7 @@ export class NodeRoutes {
     } catch (cause) {
       signal.throwIfAborted();
       const errors: readonly unknown[] = cause instanceof AggregateError ? cause.errors : [cause];
-      throw mostTelling(deadline.aborted ? errors.filter(isUserError) : errors);
+      throw firstOf(deadline.aborted ? errors.filter(isUserError) : errors);
     } finally {
       answered.abort();
     }
@@ -83,10 +83,7 @@ export class NodeRoutes {
         errors.push(cause);
       }
     }
-    if (!errors.every((error) => hasExitCode(error, EXIT.notFound))) throw mostTelling(errors);
-    const nodes = [...new Set(this.#within(reach).map(({ client }) => client.node))].join(", ");
-    const hint = "upgrade them; meridian members shows their versions";
-    throw new CliError({ exitCode: EXIT.conflict, what: `none of these nodes can run a drill: ${nodes}`, hint });
+    throw firstOf(errors);
   }
 
   #within(reach: Reach): readonly Route[] {
@@ -98,12 +95,8 @@ export class NodeRoutes {
   }
 }
 
-/** A node of an earlier release answers 404 to every call of a drill, which says least. */
-function mostTelling(errors: readonly unknown[]): unknown {
+/** The routes are in order of preference, so the first error says most. */
+function firstOf(errors: readonly unknown[]): unknown {
   const what = `no node has answered within ${formatDuration(CALL_MS_MAX)}`;
-  return (
-    errors.find((error) => !hasExitCode(error, EXIT.notFound)) ??
-    errors[0] ??
-    new CliError({ exitCode: EXIT.timedOut, what, hint: "see meridian status" })
-  );
+  return errors[0] ?? new CliError({ exitCode: EXIT.timedOut, what, hint: "see meridian status" });
 }

@@ -7,9 +7,8 @@ import { formatDuration, pluralize } from "../../../shared/format.ts";
 import { isFormerMember } from "../../../shared/status/members.ts";
 import { RemoteError } from "../../platform/registry-client/remote-error.ts";
 import type { ManagementClient } from "../remote/management-client.ts";
-import { CliError, EXIT, hasExitCode, usageError } from "../terminal/cli-error.ts";
+import { CliError, EXIT, usageError } from "../terminal/cli-error.ts";
 import type { CountLine } from "../terminal/progress.ts";
-import type { NodeRoutes } from "./node-routes.ts";
 import type { Plan } from "./report/observations.ts";
 import type { ReportFiles } from "./report/report-files.ts";
 
@@ -20,19 +19,15 @@ export function expectRegion({ members }: ClusterJson, region: string): void {
   throw usageError(`no member is in the region ${region}`, `write one of ${[...regions].toSorted().join(", ")}`);
 }
 
-/** Asks `server`, and the other nodes only if it does not know the call. @throws {CliError} if no image is selected. */
+/** @throws {CliError} if no image is selected. */
 export async function assessLoss(
-  { server, routes }: { readonly server: ManagementClient; readonly routes: NodeRoutes },
+  server: ManagementClient,
   query: SelectionJson,
   progress: CountLine,
   signal: AbortSignal,
 ): Promise<RegionLossJson> {
-  const assess = async (client: ManagementClient) =>
-    await client.request(REGION_LOSS_API.assess, { query, progress }, signal);
-  const loss = await assess(server).catch(async (cause: unknown) => {
-    if (cause instanceof RemoteError && cause.status === 400) throw usageError(cause.message, cause.hint);
-    if (!hasExitCode(cause, EXIT.notFound)) throw cause;
-    return await routes.inTurn("any", assess, signal);
+  const loss = await server.request(REGION_LOSS_API.assess, { query, progress }, signal).catch((cause: unknown) => {
+    throw cause instanceof RemoteError && cause.status === 400 ? usageError(cause.message, cause.hint) : cause;
   });
   if (loss.selected > 0) return loss;
   const hint = "meridian repos lists the repositories; prod/** matches all that are below prod";

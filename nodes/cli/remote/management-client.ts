@@ -113,7 +113,7 @@ export class ManagementClient {
     return response;
   }
 
-  /** Retries while a load balancer picks nodes that cannot forward the request. */
+  /** Retries while a load balancer picks nodes that cannot forward the request, or that have not got its header. */
   async #send(request: HttpRequest, isHarmless: boolean, signal: AbortSignal): Promise<HttpResponse> {
     // Retry on a new connection, because some load balancers pick a node per connection.
     const retryRequest = { ...request, headers: { ...request.headers, connection: "close" } };
@@ -132,7 +132,7 @@ export class ManagementClient {
           exitCode: EXIT.unreachable,
           what: `${safeText(responder ?? "")} has ${wasExecuted ? "carried out" : "answered"} the request in place of ${this.node}`,
           where: displayUrl(request.url),
-          hint: `upgrade it, so that it forwards requests; or give ${this.node}'s own address as --server`,
+          hint: `let your proxy pass on the header Meridian-Node, or give ${this.node}'s own address as --server`,
         });
       }
     }

@@ -100,13 +100,12 @@ export class UploadPacing {
     const copy = this.#copyOf(region);
     const nowMs = this.#deps.clock.monotonicMs();
     const addedBytes = Math.max(0, report.receivedBytes - copy.receivedBytes);
-    const storedBytes = Math.max(0, (report.storingProgressBytes ?? 0) - (copy.storingProgressBytes ?? 0));
+    const storedBytes = Math.max(0, report.storingProgressBytes - copy.storingProgressBytes);
     Object.assign(copy, report, { recentBytes: this.#recentBytesOf(copy) + addedBytes, recentAtMs: nowMs });
     copy.progressBytes += addedBytes + storedBytes;
     this.#changed.notify();
 
-    // A streamer that cannot tell its bucket's progress is waited for until its own write ends.
-    const mayHang = copy.isStoring && addedBytes === 0 && report.storingProgressBytes !== undefined;
+    const mayHang = copy.isStoring && addedBytes === 0;
     const hasCaughtUp = copy.receivedBytes === this.#uploadedBytes() && !mayHang;
     if (!hasCaughtUp && copy.progressBytes < STALL_BYTES_PER_MS * this.#stallMs) return;
     const wasStalled = copy.waitedMs >= this.#stallMs;
@@ -193,6 +192,7 @@ export class UploadPacing {
       progressBytes: 0,
       progressAtMs: this.#deps.clock.monotonicMs(),
       isStoring: false,
+      storingProgressBytes: 0,
       sinceMs: Number.NEGATIVE_INFINITY,
     }));
   }

@@ -122,9 +122,7 @@ export class DueRepositories {
     if (expiryRules(policy).length === 0) return "off";
     // Treat all members as alive: what has expired before one went down is frozen, so its outage need not cause a sweep.
     const members = this.#deps.membership.members().filter(({ status }) => isInCluster(status));
-    const ring = new Ring(
-      members.map(({ node, region, labels, protocol }) => ({ node, region, labels, protocol, status: "alive" })),
-    );
+    const ring = new Ring(members.map(({ node, region, labels }) => ({ node, region, labels, status: "alive" })));
     return { global: ring.fingerprint, rules: this.#rulesHash(policy).rules };
   }
 

@@ -1,5 +1,5 @@
 /**
- * The result of a scan belongs to the digest. It is stored for each repository, where 0.7.0 and events look
+ * The result of a scan belongs to the digest. It is stored for each repository, where nodes of 0.8.0 and events look
  * for it, and shared among those that have the complete image. Anyone with the layers could scan them, so this reveals
  * nothing of another repository. Failures are not shared: their causes may name one.
  */

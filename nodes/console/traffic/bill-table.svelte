@@ -12,36 +12,32 @@
 
   const { report, view }: { report: TrafficJson; view: Exclude<TrafficView, "repository"> } = $props();
   const table = $derived(trafficTable(report, view, spacedSize));
-  const { shown, next } = $derived(pageOf(table?.rows ?? [], address.list.last, PAGE_SIZE));
+  const { shown, next } = $derived(pageOf(table.rows, address.list.last, PAGE_SIZE));
 </script>
 
-{#if table === undefined}
-  <p class="card empty"><strong>This node cannot report traffic by {view}</strong>Upgrade it, or open another.</p>
-{:else}
-  <Card title={trafficHeadline(report, view, spacedSize)} hint={pluralize(table.rows.length, "row")}>
-    {#if shown.length > 0}
-      <table class="responsive">
-        <thead>
+<Card title={trafficHeadline(report, view, spacedSize)} hint={pluralize(table.rows.length, "row")}>
+  {#if shown.length > 0}
+    <table class="responsive">
+      <thead>
+        <tr>
+          {#each table.columns as { label, isNumber } (label)}
+            <th class={{ end: isNumber }}>{label}</th>
+          {/each}
+        </tr>
+      </thead>
+      <tbody>
+        {#each shown as row}
           <tr>
-            {#each table.columns as { label, isNumber } (label)}
-              <th class={{ end: isNumber }}>{label}</th>
+            {#each table.columns as { label, isNumber }, at (label)}
+              <td data-label={at === 0 ? undefined : label} class={{ "end nowrap": isNumber }}>{row[at]}</td>
             {/each}
           </tr>
-        </thead>
-        <tbody>
-          {#each shown as row}
-            <tr>
-              {#each table.columns as { label, isNumber }, at (label)}
-                <td data-label={at === 0 ? undefined : label} class={{ "end nowrap": isNumber }}>{row[at]}</td>
-              {/each}
-            </tr>
-          {/each}
-        </tbody>
-      </table>
-    {/if}
-    <Pager {next} />
-    {#each trafficNotes(report, view, spacedSize) as note (note)}
-      <p class="footer muted small">{note}</p>
-    {/each}
-  </Card>
-{/if}
+        {/each}
+      </tbody>
+    </table>
+  {/if}
+  <Pager {next} />
+  {#each trafficNotes(report, view, spacedSize) as note (note)}
+    <p class="footer muted small">{note}</p>
+  {/each}
+</Card>

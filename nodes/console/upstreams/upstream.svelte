@@ -21,9 +21,7 @@
 
 <Card title={prefix === "" ? "Hub" : prefix} hint={upstream.default ? `${url} (default)` : url}>
   {#snippet actions()}
-    {#if state}
-      <span class={["badge dot", TONES[state]]}>{state}</span>
-    {/if}
+    <span class={["badge dot", TONES[state]]}>{state}</span>
   {/snippet}
   <Figures {figures} />
   {#if rateLimit}

@@ -22,7 +22,7 @@
 <Card title="Affected images" hint={results.value ? searchedText(results.value) : ""}>
   <Loaded query={results}>
     {#snippet children(page)}
-      {#if page.hasScanner === false}
+      {#if !page.hasScanner}
         <p class="note warn">
           No node has a scanner, so this cluster scans no images. Set <code>scanner</code> in a node's configuration, as
           docs/scanning.md describes.

@@ -108,7 +108,7 @@ export class Provider {
     const start = async (configuration: openid.Configuration) => {
       if (configuration.serverMetadata().device_authorization_endpoint === undefined) {
         throw ssoDeniedError("the provider does not offer the device flow", {
-          hint: "upgrade meridian, which then logs in through the console; or get a password on the console's Access page",
+          hint: "use meridian login, which also logs in through the console; or get a password on the console's Access page",
         });
       }
       const [scope = "openid", next] = this.#scopeChoices(configuration).slice(scopeChoice);

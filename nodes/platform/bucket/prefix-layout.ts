@@ -15,7 +15,7 @@ import { relativeBlobPath } from "../blobs/blob-directories.ts";
 export const MARKER_PATH = "meridian-store";
 export const OWNER_PATH = "meridian-owner";
 
-/** Precedes the number. Named like a nonce, so that a member on 0.7.0 does not take it for a foreign object. */
+/** Precedes the number. Named like a nonce. Buckets hold such objects, and nodes of 0.8.0 read them. */
 export const CHANGE_MARKER_PATH = noncePath("change-");
 
 export function noncePath(nonce: string): string {

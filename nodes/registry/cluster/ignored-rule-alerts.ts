@@ -2,7 +2,7 @@ import type { AlertJson } from "../../../shared/api/cluster.ts";
 import type { OidcRule } from "../../../shared/auth/oidc-rule.ts";
 import { missingOwnerProblem } from "../../../shared/auth/public-issuers.ts";
 
-/** Only administrators learn which rules, because a member of an earlier release still accepts them. */
+/** Only those who may view the accounts learn which rules, because a rule names an account. */
 export function ignoredRuleAlerts(rules: readonly OidcRule[], isViewer: boolean): readonly AlertJson[] {
   const common = { severity: "critical", kind: "oidc-rule-ignored" } as const;
   if (!isViewer) return rules.length === 0 ? [] : [{ ...common, summary: "an OIDC rule is ignored" }];

@@ -20,7 +20,6 @@ import {
   formatToken,
   type InvitationToken,
   isCertifiableHost,
-  PEER_MODES,
   type PeerMode,
   parseToken,
 } from "../../../shared/cluster/invitation-token.ts";
@@ -238,7 +237,7 @@ export class Invitations {
     }
     const id = hashSecret(text);
     const { value: invitation } = await metadata.reader.document(INVITATIONS, id);
-    if (invitation === undefined) throw await this.#unknown(token);
+    if (invitation === undefined) throw refusal(403, "this cluster does not know the token", INVITE_AGAIN);
     if (token.issuer !== config.node) {
       throw refusal(403, `only ${token.issuer} redeems this token`, "its advertise.registry must lead to it alone");
     }
@@ -270,16 +269,6 @@ export class Invitations {
     if (other === undefined) return;
     const message = `the region ${other.region} dials out already, and two such regions could not reach each other`;
     throw refusal(409, message, "use --tunnel, or make the site an edge");
-  }
-
-  async #unknown(token: InvitationToken): Promise<RegistryError> {
-    for (const peerMode of PEER_MODES) {
-      const id = hashSecret(formatToken({ ...token, peerMode }));
-      if ((await this.#deps.metadata.reader.document(INVITATIONS, id)).value === undefined) continue;
-      const hint = "upgrade meridian on this machine, and repeat the command; the token is still valid";
-      return refusal(403, `this release of meridian join cannot set peers.${peerMode}`, hint);
-    }
-    return refusal(403, "this cluster does not know the token", INVITE_AGAIN);
   }
 
   #expectCurrentKey({ signingKeyId }: Invitation): void {

@@ -41,7 +41,7 @@ const TIMEOUT_MS = 30_000;
 const STOP_TIMEOUT_MS = 2_000;
 const PAUSE_MS_MIN = 2 * EDGE_REPORT_GAP_MS;
 const RETRY = { firstMs: 1_000, maxMs: 30_000 };
-/** Backoff for a hub whose release does not support reports. Behind a load balancer, a retry may reach a newer node. */
+/** Backoff for a hub that takes no reports, as behind a proxy that forwards only /v2. */
 const RETRY_UNSUPPORTED = { firstMs: 1_000, maxMs: 5 * 60_000 };
 
 type Deps = UnreportedPullsDeps &

@@ -51,7 +51,7 @@ type PruneRun = PruneScope & {
   readonly followed: ReadonlySet<Digest>;
   /** Unwanted manifests known to exist at an upstream that lists no manifests. `prune` adds those that it checks. */
   readonly confirmed: Set<Digest>;
-  /** Manifests that an older Meridian has reported as deleted or untagged. `prune` removes those that it deletes. */
+  /** Manifests that a Meridian without its API has reported as deleted or untagged. `prune` removes those it deletes. */
   readonly announced: Set<Digest>;
   /** Returns the newest listing, because comparisons continue during a prune. */
   readonly latestListing: () => Listing;
@@ -96,7 +96,7 @@ export function expectNoneLost({ from }: PruneScope, { lost }: UnlistedTags): vo
 export async function prune(deps: PruneDeps, pruning: PruneRun): Promise<void> {
   const { from, listing, announced, signal } = pruning;
   const isMeridian = deps.upstreamAccess.isMeridian(from.rule);
-  const isOlderMeridian = isMeridian && listing.versions === undefined;
+  const isMeridianWithoutApi = isMeridian && listing.versions === undefined;
   const refusals: string[] = [];
   // With retention's actor prefix, the delete loses against any concurrent write.
   const actor = `${RETENTION_ACTOR_PREFIX}prune of ${upstreamName(from.rule)}`.slice(0, ACTOR_LENGTH_MAX);
@@ -120,12 +120,12 @@ export async function prune(deps: PruneDeps, pruning: PruneRun): Promise<void> {
   for (const { tag, digest } of tags) {
     if (pruning.latestListing().tags.has(tag)) continue;
     await remove({ reference: { kind: "tag", tag }, precondition: { oneOf: [digest], noneOf: undefined } });
-    if (isOlderMeridian) announced.add(digest);
+    if (isMeridianWithoutApi) announced.add(digest);
   }
   // Without tombstones, the signatures of a lost image would look deleted.
   if (listing.versions === undefined) expectNoneLost(pruning, pruning.absent);
   for (const digest of listing.tags.size > 0 || isMeridian
-    ? await staleManifests(deps, pruning, isOlderMeridian)
+    ? await staleManifests(deps, pruning, isMeridianWithoutApi)
     : []) {
     const latest = pruning.latestListing();
     if (latest.versions?.has(digest) ?? latest !== listing) continue;

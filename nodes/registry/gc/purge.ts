@@ -125,12 +125,12 @@ class PurgeRun {
   async #erase(): Promise<readonly string[]> {
     return (await this.#broadcast({ kind: "erase" })).flatMap(({ node, problem }) => {
       if (problem === undefined) return [];
-      const why = problem === NO_ANSWER ? "it did not answer, or runs a release that cannot erase them" : problem;
+      const why = problem === NO_ANSWER ? "it did not answer" : problem;
       return `${node}: its metadata files may still hold purged manifests and configs: ${why}`;
     });
   }
 
-  /** Removes abandoned upload sessions on all members that are reachable and support this step. */
+  /** Removes abandoned upload sessions on all members that are reachable. */
   async #removeUploads(): Promise<void> {
     for (const { node, items } of await this.#broadcast({ kind: "remove-uploads" })) {
       if (items.length > 0) this.#countFreed(node, items);

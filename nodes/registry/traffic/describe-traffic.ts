@@ -107,7 +107,7 @@ export async function describeTraffic(
   };
 }
 
-function billsOf(sums: TrafficSums, by: TrafficView | undefined, prices: Prices): Partial<TrafficJson> {
+function billsOf(sums: TrafficSums, by: TrafficView | undefined, prices: Prices) {
   const flows = flowsOf(sums);
   return {
     bill: totalBill(flows, prices),

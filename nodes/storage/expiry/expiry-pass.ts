@@ -5,7 +5,7 @@ import { unlessDamaged } from "../schema/envelope.ts";
 import * as keys from "../schema/keys.ts";
 import type { Transaction } from "../writer/transaction.ts";
 
-/** Release 0.2.0 stores clock readings in these fields. With zeros, it expires nothing early after a downgrade. */
+/** Stored rows have these fields, in which 0.2.0 kept clock readings. */
 const UNUSED_FIELDS = 3;
 
 export type ExpiryPass = {

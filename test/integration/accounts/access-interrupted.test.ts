@@ -60,10 +60,10 @@ test.for(WRITES.flatMap((writes) => ["new", "newer"].map((next) => [writes, next
   },
 );
 
-test("a node that keeps no records is refused a file with a name, and still takes one that only adds", async () => {
+test("without the records, a file with a name changes nothing, and one that only adds is applied", async () => {
   refusalOf = ({ url }) => (url === "/api/v1/access/files" ? 404 : undefined);
 
-  expect(await apply("new")).toMatchObject({ exitCode: 1, err: expect.stringContaining("keeps no record") });
+  expect(await apply("new")).toMatchObject({ exitCode: 3 });
   expect(await exported()).toBe(fileOf("old"));
 
   expect((await admin("access apply -", grantsOn("added"))).out).toBe("1 change applied\n");

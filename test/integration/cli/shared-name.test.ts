@@ -181,17 +181,17 @@ test("--node with a name that no member has is refused", async () => {
   expect(typed).toMatchObject({ exitCode: 8, out: "", err: expect.stringContaining("no member has this name") });
 });
 
-test("a node that does not pass requests on is passed over, and named if it has acted in place of another", async () => {
-  await using old = await startScriptedServer(() => ({ headers: { "Meridian-Node": "old-1" }, json: {} }));
+test("a node that gets a request without its header is passed over, and named if it has acted in place of another", async () => {
+  await using other = await startScriptedServer(() => ({ headers: { "Meridian-Node": "other-1" }, json: {} }));
   await using current = await startConfiguredNode({ data: join(folder.path, "current") });
-  await using mixed = await startRoundRobin([old.host, current.registry]);
+  await using mixed = await startRoundRobin([other.host, current.registry]);
   const flags = `--server ${mixed.address} --node eu-1`;
 
   expect(await meridian(`backup DIR/mixed ${flags}`)).toContain("of eu-1");
   mixed.turnTo(0);
   expect(await attempt(`release 01a00cc2937126aa ${flags}`)).toMatchObject({
     exitCode: 8,
-    err: expect.stringContaining("old-1 has carried out the request in place of eu-1"),
+    err: expect.stringContaining("other-1 has carried out the request in place of eu-1"),
   });
 }, 60_000);
 

@@ -55,7 +55,7 @@ const YES = { ...NODE, "Meridian-Reaches-Member": "true" };
 
 test.each<[string, RequestListener, unknown]>([
   ["a yes", (_, reply) => reply.writeHead(200, YES).end(), { node: "us-1", region: "us", reachesMember: true }],
-  ["an older node", (_, reply) => reply.writeHead(404, NODE).end(), undefined],
+  ["a node's refusal", (_, reply) => reply.writeHead(404, NODE).end(), undefined],
   ["a proxy's own page", (_, reply) => reply.end("true\n"), undefined],
   ["a redirect", (_, reply) => reply.writeHead(302, { ...YES, Location: "/" }).end(), undefined],
   ["a name that no node has", (_, reply) => reply.writeHead(200, { ...YES, "Meridian-Node": "<b>" }).end(), undefined],

@@ -98,13 +98,13 @@ test("a region that dials out is no fallback for the clients of others, unless -
   }
 });
 
-test("a join that drops the setting, as that of 0.5.0 does, is refused and leaves the token valid", async () => {
+test("a token without its setting is refused, and the whole one stays valid", async () => {
   const [eu, us] = [await withTunnel(), await newMachine()];
   const token = await eu.invite("--dial-out");
 
   const dropped = await us.join(formatToken({ ...findToken(token), peerMode: undefined }));
 
-  expect(dropped).toEqual(refusal(4, "this release of meridian join cannot set peers.dialOut"));
+  expect(dropped).toEqual(refusal(4, "this cluster does not know the token"));
   expect(existsSync(us.at())).toBe(false);
   expect(await us.join(token)).toMatchObject(DONE);
 });

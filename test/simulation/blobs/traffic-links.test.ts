@@ -75,7 +75,7 @@ test("copies are shown by link, also after a restart, and a link without a price
     { ...NO_BYTES, source: "eu", target: "ap", bytes: SIZE, onDemandBytes: SIZE, cost: 2, unpricedBytes: 0 },
     { ...NO_BYTES, source: "us", target: "ap", bytes: 2 * SIZE, onDemandBytes: 2 * SIZE, unpricedBytes: 2 * SIZE },
   ]);
-  expect(trafficTable(byLink, "link", formatSize)?.rows.map((row) => row.at(-1))).toEqual(["2.00", "unpriced"]);
+  expect(trafficTable(byLink, "link", formatSize).rows.map((row) => row.at(-1))).toEqual(["2.00", "unpriced"]);
   expect(trafficHeadline(byLink, "link", formatSize)).toBe(
     "293KiB crossed between regions, at a cost of 2.00 plus 195KiB unpriced.",
   );
@@ -108,11 +108,14 @@ test("copies that were stored without links are of unknown source, and unpriced"
   ]);
 });
 
-test("a peer's answer may lack links and accounts", () => {
+test("a peer's answer may lack the accounts, but not the links of a repository", () => {
   const days = new Map([[20_000, { ...zeroCounts(), pulls: 1 }]]);
   const answer = { repositories: [APP], days: [Buffer.from(encodeDays(days))], next: "", accounts: Buffer.alloc(0) };
 
-  expect(trafficFromMessage({ ...answer, links: [] })).toEqual({ rows: [{ repo: APP, days, links: new Map() }] });
+  expect(trafficFromMessage({ ...answer, links: [Buffer.alloc(0)] })).toEqual({
+    rows: [{ repo: APP, days, links: new Map() }],
+  });
+  expect(() => trafficFromMessage({ ...answer, links: [] })).toThrow("a response lacks counts or names");
 });
 
 test("a team sees its own bytes, but no cost, no other team and no account", async () => {
@@ -129,7 +132,7 @@ test("a team sees its own bytes, but no cost, no other team and no account", asy
 
   const own = { ...NO_BYTES, bytes: SIZE + 5, onDemandBytes: SIZE, outsideBytes: 5 };
   expect([namespaces, bill]).toEqual([[{ namespace: "web", ...own }], own]);
-  expect(clients?.outside).toEqual([{ source: "eu", target: "ap", pulls: 0, servedBytes: 5 }]);
+  expect(clients.outside).toEqual([{ source: "eu", target: "ap", pulls: 0, servedBytes: 5 }]);
   expect(await billed(eu)).toEqual({ ads: SIZE, web: SIZE + 5 });
   await expect(report(eu, "account", team)).rejects.toThrow("needs the permission view on **");
 });

@@ -142,11 +142,13 @@ test("a pull counts if the image shares all its layers with another", async () =
   expect(await release("rc2")).toEqual(["rc2"]);
 });
 
-test("demand that release 0.4.0 stored still copies", async () => {
+test.for([
+  { record: "that release 0.4.0 stored", others: { name: "", atMs: 0, copies: [] } },
+  { record: "without `others`", others: undefined },
+])("demand $record still copies", async ({ others }) => {
   const { cluster, us, release } = await start();
   await us.stop();
   const [key, atMs] = [bytesOf(DEMAND.row(APP)), Math.floor(us.clock.wallMs())];
-  const others = { name: "", atMs: 0, copies: [] };
   const row = JSON.stringify({ pulledMs: atMs, platforms: [], patterns: [{ name: "rc#", atMs, copies: [] }], others });
   await cluster.world.run(us.kv.commit([{ kind: "put", key, value: addChecksum(key, Buffer.from(row)) }]));
   await us.start();

@@ -2,8 +2,6 @@
 import { describe, expect, test } from "vitest";
 import { SimDisk } from "../../../cluster-sim/ports/sim-disk.ts";
 import type { BlobStore } from "../../../nodes/ports/blob-store.ts";
-import type { PeerLink } from "../../../nodes/ports/peers.ts";
-import type { Ports } from "../../../nodes/ports/ports.ts";
 import { RESPONSE_DEADLINE_MS, UPLOAD_PACED_BYTES_PER_SECOND_MIN } from "../../../shared/limits.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseRepositoryName } from "../../../shared/oci/reference.ts";
@@ -48,27 +46,12 @@ function storeOn(bucket: Bucket, { world }: SimCluster): BlobStore {
   return { ...objects.ofProcess(), isRemote: true, put, beginPut };
 }
 
-function peersWithoutProgress({ network }: SimCluster): Ports["peers"] {
-  return (self) => ({
-    dial: (address) => {
-      const link = network.peers(self).dial(address);
-      const { reportUpload } = link;
-      const withoutProgress: PeerLink["reportUpload"] = async ({ upload, receivedBytes, isStoring }, signal) =>
-        await reportUpload({ upload, receivedBytes, isStoring }, signal);
-      return Object.assign(link, { reportUpload: withoutProgress });
-    },
-  });
-}
-
-type Store = "bucket" | "bucket without progress" | "disk";
+type Store = "bucket" | "disk";
 
 async function started(store: Store, timeout = "10s", rule: object = EAGER, names = ["eu-1", "us-1"]) {
   const cluster = SimCluster.unstarted(names);
   const bucket = { hangsFromBytes: Number.POSITIVE_INFINITY, msPerMebibyte: 0 };
-  const ports = {
-    ...(store !== "disk" && { blobStore: storeOn(bucket, cluster) }),
-    ...(store === "bucket without progress" && { peers: peersWithoutProgress(cluster) }),
-  };
+  const ports = store === "bucket" ? { blobStore: storeOn(bucket, cluster) } : {};
   await cluster.startAll({ wan, portsOf: ({ name }) => (name === "us-1" ? ports : {}) });
   await cluster.apply({ replication: [{ match: "**", ...rule, writeConcern: { regions: 2, timeout } }] });
   const [{ world }, eu, us] = [cluster, cluster.at("eu-1"), cluster.at("us-1")];
@@ -102,14 +85,6 @@ describe.each(STYLES)("a layer in %s", (style) => {
     expect(await upload("v1", style)).toBeGreaterThan(8_000);
     expect(await release("v1")).toBeUndefined();
   });
-});
-
-test("a closing PUT waits for a slow bucket whose node does not report its progress", async () => {
-  const { bucket, upload, release } = await started("bucket without progress", "6s");
-  bucket.msPerMebibyte = 1_000;
-
-  expect(await upload("v1", "one PATCH")).toBeGreaterThan(30_000);
-  expect(await release("v1")).toBeUndefined();
 });
 
 test.each(["is cut off", "has a hung disk", "has a full disk"])(

@@ -157,7 +157,7 @@ test("the sample takes the images in use first, and then the newest of each repo
   expect(Object.keys(reasonsIn((await checkAt(us)).failed))).toEqual(["app:v0", "app:v100", "old:v1"]);
 });
 
-test("an image fails if its only holder does not answer the check, as one of an older release", async () => {
+test("an image fails if its only holder does not answer the check", async () => {
   const cluster = await withImages(TWO, "app:v1");
   const eu = cluster.at("eu-1");
   await eu.shutDown();

@@ -6,7 +6,7 @@ import type { Access } from "../../../../shared/access-file/entries.ts";
 import { entriesOf } from "../../../../shared/access-file/entries.ts";
 import { type AccessStep, formerNames, planAccess } from "../../../../shared/access-file/plan.ts";
 import type { RobotsInput } from "../../../../shared/access-file/robots.ts";
-import { ACCESS_FILES_API, type AccessRecordJson, joinRecord } from "../../../../shared/api/access-files.ts";
+import { ACCESS_FILES_API, joinRecord } from "../../../../shared/api/access-files.ts";
 import { ACCOUNTS_API } from "../../../../shared/api/accounts.ts";
 import { grantWarnings } from "../../../../shared/auth/grant-warnings.ts";
 import { defined } from "../../../../shared/defined.ts";
@@ -34,7 +34,7 @@ import { readYamlSource } from "../../config/read-source.ts";
 import type { CliCommand, ServerOptions } from "../../options.ts";
 import { findServer } from "../../remote/find-server.ts";
 import type { ManagementClient } from "../../remote/management-client.ts";
-import { CliError, EXIT, ignoreErrors } from "../../terminal/cli-error.ts";
+import { CliError, EXIT } from "../../terminal/cli-error.ts";
 import { type ExitCodeOptions, exitCodeOption, runPlan } from "../../terminal/exit-code.ts";
 import { manualPath } from "../../terminal/manual.ts";
 import { note, printResult, warn } from "../../terminal/output.ts";
@@ -132,7 +132,8 @@ async function planFile(api: ManagementClient, path: string, options: Options, s
   expectNone(accessProblems(file, state, isPruning));
 
   const name = nameOf(file, path);
-  const records = name === undefined ? [] : await readRecords(api, session.signal);
+  const records =
+    name === undefined ? [] : (await api.request(ACCESS_FILES_API.list, {}, session.signal)).files.map(joinRecord);
   const robots = await readRobots(api, { file, name, state: current }, session.signal);
   const input = {
     name,
@@ -172,16 +173,6 @@ async function planFile(api: ManagementClient, path: string, options: Options, s
   }
   const value = reportOf(input, plan, state);
   return { value, text: planText(value, entriesOf(input.wanted).length === 0), steps: plan.steps };
-}
-
-/** Without the records, an apply would succeed and leave in force what was deleted from the file. */
-async function readRecords(api: ManagementClient, signal: AbortSignal): Promise<readonly AccessRecordJson[]> {
-  const listed = await ignoreErrors([EXIT.notFound], api.request(ACCESS_FILES_API.list, {}, signal));
-  if (listed !== undefined) return listed.files.map(joinRecord);
-  throw refusal(
-    `${safeText(api.node ?? api.host)} keeps no record of access files, so it cannot revoke what was deleted from one`,
-    "upgrade it, or ask an upgraded node with --server",
-  );
 }
 
 async function readRobots(

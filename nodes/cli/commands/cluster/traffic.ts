@@ -17,7 +17,7 @@ import {
 } from "../../../../shared/status/traffic-text.ts";
 import type { CliCommand, ServerOptions } from "../../options.ts";
 import { printCall } from "../../remote/find-server.ts";
-import { CliError, EXIT, usageError } from "../../terminal/cli-error.ts";
+import { usageError } from "../../terminal/cli-error.ts";
 import type { Session } from "../../terminal/session.ts";
 import { alignRight, formatLines, formatTable } from "../../terminal/table.ts";
 import { apiCommand } from "../accounts/api-command.ts";
@@ -54,7 +54,7 @@ export function define(program: CliCommand, session: Session): void {
 function trafficText(report: TrafficJson, view: TrafficView): string {
   const { since, rows, bill, advice, unanswered } = report;
   const table = tableText(report, view);
-  const isEmpty = rows.length === 0 && (bill?.bytes ?? 0) === 0 && table === "";
+  const isEmpty = rows.length === 0 && bill.bytes === 0 && table === "";
   const alerts = [
     ...(view === "account" ? [] : outsidePulls(report, formatSize)),
     ...(view === "repository" ? advice.map(({ message }) => message) : []),
@@ -76,13 +76,6 @@ function tableText(report: TrafficJson, view: TrafficView): string {
     return rows.length === 0 ? "" : formatTable(["REPOSITORY", "REGION", "MODE", ...COUNT_COLUMNS], rows.map(rowOf));
   }
   const table = trafficTable(report, view, formatSize);
-  if (table === undefined) {
-    throw new CliError({
-      exitCode: EXIT.failed,
-      what: `this node cannot report traffic by ${view}`,
-      hint: "upgrade it, or ask an upgraded node with --server",
-    });
-  }
   const header = table.columns.map(({ label, isNumber }) =>
     isNumber ? alignRight(label.toUpperCase()) : label.toUpperCase(),
   );

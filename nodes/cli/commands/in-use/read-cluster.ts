@@ -59,7 +59,7 @@ export async function readCluster(
       const page = unlessInvalid((): unknown => JSON.parse(text));
       if (response.status !== 200 || !isJsonObject(page) || !isJsonArray(page["items"])) {
         if (resource !== NODES) throw listError(resource, response.status);
-        // The ClusterRole of release 0.6.0 lacks nodes. The platforms of some pages would mislead.
+        // A ClusterRole may lack nodes. The platforms of some pages would mislead.
         findings.platforms.clear();
         const problem = `Kubernetes answered ${response.status} instead of a list of nodes, so their platforms are unknown`;
         warn(session, `${problem}; allow it as deploy/in-use.yaml does, or give --platform`);

@@ -39,7 +39,7 @@ export function parsePolicyFile(
   });
 }
 
-export function emptyPolicyError(file: string, consequence = ""): CliError {
-  const what = `${file === "-" ? "standard input" : file} is empty${consequence}`;
+export function emptyPolicyError(file: string): CliError {
+  const what = `${file === "-" ? "standard input" : file} is empty`;
   return new CliError({ exitCode: EXIT.failed, what, hint: HOW_TO_REMOVE_ALL });
 }

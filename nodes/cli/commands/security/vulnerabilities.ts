@@ -100,14 +100,14 @@ function onlyInUse(images: readonly AffectedImageJson[], lists: readonly InUseDe
 
 /** Merges the pages. A warning on any page applies to the entire result. */
 function mergePages(pages: readonly VulnerabilitiesJson[]): VulnerabilitiesJson {
-  const { coverage, hasScanner } = pages[0] ?? {};
+  const coverage = pages[0]?.coverage;
   const times = pages.flatMap((page) => page.pullsCompleteSince ?? []);
   const pullsCompleteSince = times.toSorted().at(-1);
   const pullsMissingFrom = [...new Set(pages.flatMap((page) => page.pullsMissingFrom ?? []))];
   return {
     images: pages.flatMap(({ images }) => images),
     ...(coverage === undefined ? {} : { coverage }),
-    ...(hasScanner === undefined ? {} : { hasScanner }),
+    hasScanner: pages.every(({ hasScanner }) => hasScanner),
     isIndexing: pages.some(({ isIndexing }) => isIndexing),
     isStale: pages.some(({ isStale }) => isStale),
     ...(pullsCompleteSince === undefined ? {} : { pullsCompleteSince }),

@@ -130,9 +130,7 @@ function classify(
         return { kind: "notFound", hint: "the answer to a first attempt was lost, and that one may have removed it" };
       }
       if (message === "no such endpoint" && request.url.pathname.startsWith(API_PREFIX)) {
-        // The ops port of 0.5.0 and earlier gives the same answer.
-        const hint = `upgrade ${host}, or ask an upgraded node with --server; check first that this is not its ops port`;
-        return { kind: "notFound", hint };
+        return { kind: "notFound", hint: `upgrade ${host}, or ask an upgraded node with --server` };
       }
       return { kind: "notFound", hint: hintFor404(request, hasRepository) };
     case 405:
