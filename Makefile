@@ -1,4 +1,4 @@
-# `make` alone lists the tasks. Needs make, npm and any Node from 20 on; everything else is
+# `make` alone lists the tasks. Needs make, npm and Node 26; everything else is
 # brought into this directory: the pinned Node into .node/, packages into node_modules/ from the lock file.
 
 # The launcher pins it. `make test NODE_VERSION=27.0.0` tries another, until the next make without it.
@@ -20,7 +20,7 @@ endif
 
 # The make of macOS looks up the program of a simple line on the PATH that it was given, and not on the exported one.
 NODE := env node
-# A version manager may tie `npm` to an older Node, where it refuses this package or leaves out native parts.
+# A version manager may tie `npm` to a Node before the pinned one, where it refuses this package.
 NPM := $(NODE) "$$(npm exec --call 'echo "$$npm_execpath"')"
 NEW_NODE := .cache/new-node
 BIN := node_modules/.bin
@@ -185,8 +185,8 @@ $(CONSOLE): $(CONSOLE_SOURCES) $(INSTALLED)
 	then echo "make: warning: could not install Node $*; going on with $$found" >&2; \
 	else echo "make: could not install Node $*; that needs npm and its registry" >&2; exit 1; fi
 
-# npm before 11 knows no allow-list for install scripts. No package here needs its script, so there none may run.
+# No package here needs its install script.
 $(INSTALLED): package.json package-lock.json .npmrc | $(OWN_NODE)
-	@command -v npm >/dev/null || { echo "make: npm is not on PATH; install npm and any Node from 20 on" >&2; exit 1; }
-	@$(NPM) ci --loglevel=error $$(npm config ls -l 2>/dev/null | grep -q '^allow-scripts-pending' || echo --ignore-scripts)
+	@command -v npm >/dev/null || { echo "make: npm is not on PATH; install Node 26, which includes it" >&2; exit 1; }
+	@$(NPM) ci --loglevel=error --ignore-scripts
 	@touch $@

@@ -21,14 +21,14 @@ test("make setup works with an npm that is tied to an older Node, as under asdf"
   const cwd = join(await realpath(path), "a clone");
   await mkdir(cwd);
   for (const file of ["Makefile", ".npmrc"]) await copyFile(join(PROJECT, file), join(cwd, file));
-  const manifest = { engines: { node: ">=26" }, dependencies: { library: "file:library" } };
+  const manifest = { engines: { node: `>=${process.versions.node}` }, dependencies: { library: "file:library" } };
   await writeFile(join(cwd, "package.json"), JSON.stringify(manifest));
   await mkdir(join(cwd, "library"));
   await writeFile(join(cwd, "library/package.json"), '{"name":"library","version":"1.0.0"}');
   const offline = { npm_config_offline: "true", npm_config_cache: join(path, "cache") };
   const npm = (await run("npm", ["exec", "--call", 'echo "$npm_execpath"'], { cwd, env: offline })).stdout.trim();
   await run(process.execPath, [npm, "install", "--package-lock-only"], { cwd, env: offline });
-  await writeFile(join(path, "old.cjs"), 'Object.defineProperty(process, "version", { value: "v22.20.0" });');
+  await writeFile(join(path, "old.cjs"), 'Object.defineProperty(process, "version", { value: "v26.0.0" });');
   const shim = `#!/bin/sh\nexec "${process.execPath}" --require "${path}/old.cjs" "${npm}" "$@"\n`;
   await writeFile(join(path, "npm"), shim, { mode: 0o755 });
   const env = { ...offline, MAKEFLAGS: "", PATH: `${path}${delimiter}${process.env["PATH"]}` };

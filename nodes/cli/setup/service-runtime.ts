@@ -1,6 +1,6 @@
 /**
- * Copies what the launcher has downloaded for root to where the service can read it. The service could not download it
- * again, because it has none of root's npm settings. The copies are outside the package, which an upgrade replaces.
+ * Copies the Node that root runs, and the console that the launcher has built for root, to where the service can read
+ * them. The service has neither root's PATH nor its npm settings. An upgrade replaces the package, so they lie outside.
  * A Node that is part of the package is linked instead, so that the service follows an upgrade of the package.
  */
 import { copyFile, cp, open, realpath, rm, symlink } from "node:fs/promises";

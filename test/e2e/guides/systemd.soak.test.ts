@@ -1,4 +1,4 @@
-/** The life of a cluster under real systemd, typed from the guides, installed by npm on machines with Node 20 and no internet. */
+/** The life of a cluster under real systemd, typed from the guides, installed by npm on machines without internet. */
 import { cp, mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
@@ -42,7 +42,7 @@ async function prepareSite(stack: AsyncDisposableStack): Promise<(release: Relea
     const setUp = async ({ shell }: SystemdContainer, index: number) =>
       await shell(`ip address add 10.0.0.${index + 1}/24 dev host0; ip address add fd00::${index + 1}/64 dev host0 nodad
         ip link set host0 up; echo "${HOSTS}\n127.0.1.1 $HOSTNAME" > /etc/hosts
-        node --version | grep ^v20; cd /mnt/${release}; ${install}`);
+        cd /mnt/${release}; ${install}`);
     await Promise.all([eu, us].map(setUp));
     return { eu, us };
   };

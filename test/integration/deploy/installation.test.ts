@@ -2,7 +2,7 @@
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { glob, mkdir, readdir, readFile, rename, stat, symlink, utimes, writeFile } from "node:fs/promises";
+import { glob, mkdir, readdir, readFile, realpath, rename, stat, symlink, utimes, writeFile } from "node:fs/promises";
 import { delimiter, dirname, join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { digestOf } from "../../../shared/oci/digest.ts";
@@ -146,6 +146,12 @@ describe("the packed file, where npm installs it,", async () => {
     await expectInitAndPull(join(root, "packed"), bundled.launcher);
   });
 
+  test("runs the lab and its console", async () => {
+    const offline = userWith("lab", { npm_config_offline: "true" });
+
+    expect(await expectLabAndConsole(offline, bundled.launcher, "eu")).toBe("");
+  });
+
   test("names the sources and their lines in a stack trace", async () => {
     const fault = join(root, "fault.cjs");
     await writeFile(fault, 'process.stdout.write = () => { throw new Error("no output"); };');
@@ -260,34 +266,27 @@ describe("a Node that the launcher has accepted", async () => {
   });
 });
 
-describe("the packed file on a Node that is too old", async () => {
-  const { launcher } = await unpack("old node");
-  const oldNode = nodeScript("26.15.0", `exec "${process.execPath}" "$@"`);
-  await writeFile(join(root, "node"), oldNode, { mode: 0o755 });
-  const offline = { PATH: root + delimiter + PATH, npm_config_offline: "true" };
-
-  test("downloads nothing under MERIDIAN_NO_DOWNLOAD, and names the remedy", async () => {
-    const user = userWith("refusing", { ...offline, MERIDIAN_NO_DOWNLOAD: "1" });
-
-    await expect(user(launcher, "version")).rejects.toThrow(
-      `needs Node ${NODE_VERSION} or newer; found v26.15.0 on PATH\ntry: install Node ${NODE_VERSION}`,
-    );
-    expect(await readdir(root)).not.toContain("refusing");
+test("on a Node that is too old, the launcher says what to install, and downloads nothing", async () => {
+  const { folder, launcher } = await unpack("old node");
+  const programs = join(root, "old node/bin");
+  await mkdir(programs);
+  await writeFile(join(programs, "node"), nodeScript("26.15.0", `exec "${process.execPath}" "$@"`), { mode: 0o755 });
+  await writeFile(join(programs, "npm"), `#!/bin/sh\ntouch "${programs}/npm-has-run"\n`, { mode: 0o755 });
+  const user = userWith("refusing", { PATH: programs + delimiter + PATH });
+  const refusal = (advice: string) => ({
+    code: 1,
+    stdout: "",
+    stderr: `meridian: needs Node ${NODE_VERSION} or later; found v26.15.0 on PATH\ntry: ${advice}\n`,
   });
 
-  test("leaves nothing of a failed download in the cache", async () => {
-    await expect(userWith("failing", offline)(launcher, "version")).rejects.toThrow(/installing Node .*try: install/s);
+  await expect(user(launcher, "version")).rejects.toMatchObject(
+    refusal("install it from https://nodejs.org, or use Meridian's .deb or tarball, which include it"),
+  );
+  await writeFile(join(folder, "Makefile"), "");
+  await expect(user(launcher, "version")).rejects.toMatchObject(refusal(`make -C '${await realpath(folder)}' setup`));
 
-    expect(await readdir(join(root, `failing/meridian/node-${NODE_VERSION}`))).toEqual([]);
-  });
-
-  test("runs the lab and its console on the Node in the cache", async () => {
-    const cached = join(root, `a cache/meridian/node-${NODE_VERSION}`);
-    await mkdir(cached, { recursive: true });
-    await symlink(process.execPath, join(cached, "node"));
-
-    expect(await expectLabAndConsole(userWith("a cache", offline), launcher, "eu")).toBe("");
-  });
+  expect((await readdir(programs)).toSorted()).toEqual(["node", "npm"]);
+  expect(await readdir(root)).not.toContain("refusing");
 });
 
 if (IS_SOAK) {
@@ -295,22 +294,18 @@ if (IS_SOAK) {
     { name: "the packed file", source: packed, buildsConsole: false },
     { name: "a git URL", source: `git+file://${PROJECT}`, buildsConsole: true },
   ])(
-    "installed from $name, it runs the lab, its console and init on the machine's own Node",
+    "installed from $name, it runs the lab, its console and init",
     { timeout: 900_000 },
     async ({ name, source, buildsConsole }) => {
-      const withoutOwnNode = PATH.split(delimiter).filter((folder) => !folder.includes("/.node/"));
-      const user = userWith(name, { PATH: withoutOwnNode.join(delimiter) });
-      const own = (await user("node", "-p", "process.versions.node")).stdout.trim();
-      const isTooOld = own.localeCompare(NODE_VERSION, "en", { numeric: true }) < 0;
+      const user = userWith(name, {});
       const launcher = join(root, name, "global/bin/meridian");
 
       await user("npm", "install", "--global", "--allow-git=root", "--prefix", join(root, name, "global"), source);
       const notes = await expectLabAndConsole(user, launcher, "eu,us,ap");
 
-      expect(notes.includes("installing Node")).toBe(isTooOld);
       expect(notes.includes("building the web console")).toBe(buildsConsole);
       expect(await user(launcher, "version")).toEqual({ stdout: `${VERSION}\n`, stderr: "" });
-      await expectInitAndPull(join(root, name), launcher, { PATH: withoutOwnNode.join(delimiter) });
+      await expectInitAndPull(join(root, name), launcher);
     },
   );
 }

@@ -1,11 +1,12 @@
 /**
- * The disk of a new server: Debian with systemd, Node 20 and npm. Only root's npm can install anything there, from a
+ * The disk of a new server: Debian with systemd, Node and npm. Only root's npm can install anything there, from a
  * cache that is filled here. Downloads use this machine's apt and npm settings, and are kept in `.cache/`.
  */
 import { hash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { NODE_VERSION } from "../../../shared/version.ts";
 import { PROJECT, run } from "./programs.ts";
 
 const CACHE = join(PROJECT, ".cache/debian-image");
@@ -15,7 +16,10 @@ const DEBIAN_PACKAGES = "systemd,systemd-sysv,sudo,iproute2,libatomic1,ca-certif
 export async function debianImage(sources: readonly string[]): Promise<readonly string[]> {
   const manifests = await Promise.all(sources.map(downloadsOf));
   return [
-    await cached(`npm-${hash("sha1", manifests.join())}`, async (root) => await installNpm(root, manifests)),
+    await cached(
+      `npm-${hash("sha1", [NODE_VERSION, ...manifests].join())}`,
+      async (root) => await installNpm(root, manifests),
+    ),
     ...(await bareDebianImage()),
   ];
 }
@@ -48,11 +52,10 @@ async function bootstrap(root: string): Promise<void> {
   await writeFile(join(root, "etc/apt/apt.conf.d/assume-yes"), 'APT::Get::Assume-Yes "true";\n');
 }
 
-/** Returns a package.json with the package's dependencies, and the Node that its launcher downloads. */
+/** Returns a package.json with the package's dependencies. */
 async function downloadsOf(source: string): Promise<string> {
   const { dependencies }: { dependencies: object } = JSON.parse(await readFile(join(source, "package.json"), "utf8"));
-  const node = /^NODE_VERSION=(.+)/m.exec(await readFile(join(source, "nodes/cli/meridian"), "utf8"))?.[1];
-  return manifestOf({ ...dependencies, node });
+  return manifestOf(dependencies);
 }
 
 function manifestOf(dependencies: object): string {
@@ -70,7 +73,7 @@ async function installNpm(root: string, manifests: readonly string[]): Promise<v
     await install(join(root, "scratch"), manifest);
     await rm(join(root, "scratch"), { recursive: true });
   }
-  await install(join(root, "usr/lib/nodejs"), manifestOf({ node: "20", npm: "11" }));
+  await install(join(root, "usr/lib/nodejs"), manifestOf({ node: NODE_VERSION, npm: "11" }));
   const script = `mkdir usr/bin; chmod 700 root
     ln -s ../lib/nodejs/node_modules/.bin/node ../lib/nodejs/node_modules/.bin/npm usr/bin
     printf '%s\n' offline=true prefix=/usr/local "registry=$(npm config get registry)" > root/.npmrc`;
