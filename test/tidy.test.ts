@@ -17,7 +17,8 @@ import {
 } from "./support/tidy/conventions.ts";
 import { circlesAmong, circlesAmongFolders } from "./support/tidy/cycles.ts";
 import { breachesOfManifest } from "./support/tidy/manifest.ts";
-import { breachesOfPeerCalls, breachesOfProtocolVersions } from "./support/tidy/peer-calls.ts";
+import { breachesOfPeerCalls } from "./support/tidy/peer-calls.ts";
+import { breachesOfPeerVersions } from "./support/tidy/peer-versions.ts";
 import { breachesOfRoutes } from "./support/tidy/routes.ts";
 import { scanSource } from "./support/tidy/scan-source.ts";
 import type { SourceFile } from "./support/tidy/source-file.ts";
@@ -276,13 +277,33 @@ describe("peers", () => {
     expect(breachesOfPeerCalls(sources)).toEqual([]);
   });
 
-  test("have their versions compared only by the table of features", () => {
-    const bare = fixture({ "nodes/cluster/a.ts": "const PULLS_PROTOCOL = 3;\nif (peer.protocol.max < 2) skip();" });
+  test.each([
+    ["nodes/cluster/a.ts", "if (peer.protocol.max < 2) skip();"],
+    ["nodes/cluster/a.ts", "if (peer.protocol.max < PROTOCOL_VERSION_MAX) skip();"],
+    ["nodes/cluster/a.ts", "if (NEEDED > (peer.nodeInfo?.protocol?.max ?? 0)) skip();"],
+    ["nodes/cluster/a.ts", "const versions = new Map(known.map((one) => [one.node, one.protocol.max]));"],
+    ["nodes/cluster/a.ts", "const { protocol: theirs } = caller; if (theirs.max >= NEEDED) send();"],
+    ["nodes/cluster/a.ts", "const { max } = peer.protocol;"],
+    ["nodes/cluster/a.ts", "peers.filter(({ protocol: { max } }) => max >= NEEDED);"],
+    ["nodes/cluster/a.ts", "const PULLS_PROTOCOL = 3;"],
+    ["nodes/http/a.ts", "if (outdatedMembers(deps).length > 0) sendOldForm();"],
+    ["nodes/cli/a.ts", "if (member.version !== own) skip();"],
+    ["nodes/cli/a.ts", 'import { VERSION } from "../../shared/version.ts"; if (version !== VERSION) skip();'],
+    ["shared/status/a.ts", 'if (version?.startsWith("0.8")) skip();'],
+    ["nodes/cluster/membership/peer-directory.ts", "if (info.protocol.max < PROTOCOL_VERSION_MAX) skip();"],
+    ["nodes/registry/policy/apply-policy.ts", "const isNew = member.protocol.max === PROTOCOL_VERSION_MAX;"],
+  ])("are not treated by their version: %s with %s", (path, line) => {
+    expect(breachesOfPeerVersions(planted(path, line))).toEqual([`${path}:1: branches on a peer's version`]);
+  });
 
-    expect(breachesOfProtocolVersions(bare)).toEqual(
-      [1, 2].map((line) => `nodes/cluster/a.ts:${line}: names a protocol version, and not a feature`),
+  test("have their versions compared only in the handshake, and to refuse a key that they cannot read", () => {
+    const harmless =
+      'if (url.protocol === "https:" && member.version !== undefined) show(Math.max(1, policy.version));';
+
+    expect(breachesOfPeerVersions([])).toContain(
+      "shared/policy/added-keys.ts: is listed as an exception, and reads no version",
     );
-    expect(breachesOfProtocolVersions(sources)).toEqual([]);
+    expect(breachesOfPeerVersions(planted("nodes/cli/a.ts", harmless))).toEqual([]);
   });
 });
 

@@ -52,7 +52,6 @@ const READ = /(?<!\.)\.\s*(?:link|dial|linkTo)\b/g;
 /** `{ link }` as a pattern: an object that is returned or assigned ends its statement. */
 const DESTRUCTURED = /\{(?:[^{}();]|\{[^{}]*\})*?(?<=[{,]\s*)link\s*(?=[,:}])(?:[^{}();]|\{[^{}]*\})*\}(?!;)/g;
 const USE = /\blink\b(?:\s*\??\.\s*(?<member>\w+))?/g;
-const BARE_VERSION = /\bprotocol\.(?:max|min)\s*[<>=!]=*\s*\d|\bconst \w*PROTOCOL(?!_VERSION_M)\w* = \d/g;
 
 /** Also reports a listed file that needs no exception, and so fails if it was given no sources or finds no links. */
 export function breachesOfPeerCalls(files: readonly SourceFile[]): readonly Breach[] {
@@ -71,17 +70,6 @@ export function breachesOfPeerCalls(files: readonly SourceFile[]): readonly Brea
       ),
     ),
   ];
-}
-
-/** Finds protocol versions outside the table of features. */
-export function breachesOfProtocolVersions(files: readonly SourceFile[]): readonly Breach[] {
-  return files
-    .filter(({ path }) => /^(?:nodes|shared)\//.test(path))
-    .flatMap(({ path, text, scan }) =>
-      [...scan.code.matchAll(BARE_VERSION)].map(
-        ({ index }) => `${path}:${lineAt(text, index)}: names a protocol version, and not a feature`,
-      ),
-    );
 }
 
 function callsOfPort(files: readonly SourceFile[]): ReadonlySet<string> {
