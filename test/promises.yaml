@@ -225,6 +225,7 @@ stolen-machine:
     - e2e/region.soak: keeps every image when the destroyed node is evicted
 upgrading:
   Images, accounts:
+    - e2e/upgrade-two-nodes: two nodes with accounts and TLS are upgraded
     - e2e/upgrade: a cluster is upgraded node by node
     - e2e/upgrade-region: then serves every acknowledged push at every node
   Behind HAProxy, these steps:

@@ -83,7 +83,7 @@ const MAIN_TESTS = {
   signatures: "integration/security/cosign",
   tls: "integration/lab/secure-lab",
   tunnels: "integration/tunnel/three-regions",
-  upgrade: "e2e/upgrade",
+  upgrade: "e2e/upgrade-two-nodes",
   upstreams: "e2e/upstreams",
 };
 

@@ -1,18 +1,13 @@
 /** A node, edges and a backup from before `forgetDeletesAfter` has forgotten a delete, as real processes. */
-import { type ChildProcess, spawn } from "node:child_process";
-import { once } from "node:events";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, test } from "vitest";
 import { type } from "../support/clients/cli-session.ts";
-import { PROJECT } from "../support/deploy/programs.ts";
 import { LAST_RELEASE, unpackRelease } from "../support/deploy/release.ts";
-import { eventually } from "../support/eventually.ts";
 import { needs } from "../support/runner/requirements.ts";
-import { temporaryFolder } from "../support/temporary-folder.ts";
-import { configFileOf, type NodeConfig, newNode, PATIENCE_MS, writeConfig } from "./cluster-setup.ts";
+import { type NodeConfig, newNode, PATIENCE_MS, writeConfig } from "./cluster-setup.ts";
+import { CURRENT, newSite } from "./node-processes.ts";
 
-const CURRENT = join(PROJECT, "nodes/cli/meridian");
 const OPTIONS = { ...needs("history"), timeout: 600_000 };
 const POLL = { timeout: PATIENCE_MS, interval: 500 };
 const SETTINGS = { shutdownGrace: "200ms", gc: { grace: "1s", trash: "0s", interval: "1s" } };
@@ -45,23 +40,8 @@ async function expectTags(node: NodeConfig, ...tags: readonly string[]): Promise
 }
 
 test("a node, an edge and a backup from before a floor revive nothing and lose no push", OPTIONS, async () => {
-  const { path: root, remove } = await temporaryFolder();
+  const { root, start, stop } = await newSite();
   const [eu, us, edge] = [await newNode(root, "eu"), await newNode(root, "us"), await newNode(root, "shop")];
-  const processes = new Map<NodeConfig, ChildProcess>();
-  const stop = async (node: NodeConfig): Promise<void> => {
-    const child = processes.get(node);
-    if (child?.kill() === true) await once(child, "exit");
-  };
-  const start = async (node: NodeConfig, program = CURRENT, ...flags: readonly string[]): Promise<void> => {
-    const words = ["serve", "--config", configFileOf(node), "--stop-with-input", ...flags];
-    processes.set(node, spawn(program, words, { stdio: ["pipe", "ignore", "ignore"] }));
-    const isUp = async () => (await fetch(`http://${node.listen.registry}/v2/`).catch(() => undefined)) !== undefined;
-    await eventually(isUp, PATIENCE_MS);
-  };
-  onTestFinished(async () => {
-    await Promise.all([eu, us, edge].map(stop));
-    await remove();
-  });
   const backups = join(root, "backups");
   const restore = async (words: string): Promise<void> => {
     await stop(eu);
@@ -113,7 +93,7 @@ test("a node, an edge and a backup from before a floor revive nothing and lose n
   await restore(`${backups} --total-loss`);
   await expectTags(eu, "kept", "later", "own");
   await stop(eu);
-  await start(eu, CURRENT, "--rescue");
+  await start(eu, CURRENT, { flags: ["--rescue"] });
   await expectTags(eu, "kept", "later", "own");
   await restore(`${backups}-before --total-loss`);
   await expectTags(eu, "kept", "old");

@@ -1,40 +1,19 @@
 /** Follows the alert's advice for a conflict of an immutable tag, in a cluster with accounts and a member of the last release. */
-import { type ChildProcess, spawn } from "node:child_process";
-import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, test } from "vitest";
 import { type } from "../support/clients/cli-session.ts";
-import { PROJECT } from "../support/deploy/programs.ts";
 import { LAST_RELEASE, unpackRelease } from "../support/deploy/release.ts";
 import { eventually } from "../support/eventually.ts";
 import { needs } from "../support/runner/requirements.ts";
-import { temporaryFolder } from "../support/temporary-folder.ts";
-import { configFileOf, type NodeConfig, newNode, PATIENCE_MS, withInitAndJoin } from "./cluster-setup.ts";
+import { type NodeConfig, newNode, PATIENCE_MS, withInitAndJoin } from "./cluster-setup.ts";
+import { CURRENT, newSite } from "./node-processes.ts";
 
-const CURRENT = join(PROJECT, "nodes/cli/meridian");
 const OPTIONS = { ...needs("history"), timeout: 600_000 };
 
 test("only an administrator chooses the digest that lost, once, and an older member follows", OPTIONS, async () => {
-  const { path: root, remove } = await temporaryFolder();
+  const { root, start, stop } = await newSite({ health: "healthz/region" });
   const [eu, us] = [await newNode(root, "eu"), await newNode(root, "us")];
-  const processes = new Map<NodeConfig, ChildProcess>();
-  onTestFinished(async () => {
-    await Promise.all([eu, us].map(stop));
-    await remove();
-  });
-
-  async function start(node: NodeConfig, program: string): Promise<void> {
-    const words = ["serve", "--config", configFileOf(node), "--stop-with-input"];
-    processes.set(node, spawn(program, words, { stdio: ["pipe", "ignore", "ignore"] }));
-    const isGreen = async () => (await fetch(`http://${node.listen.ops}/healthz/region`).catch(() => undefined))?.ok;
-    await eventually(async () => (await isGreen()) === true, PATIENCE_MS);
-  }
-
-  async function stop(node: NodeConfig): Promise<void> {
-    const child = processes.get(node);
-    if (child?.kill() === true) await once(child, "exit");
-  }
 
   /** `HOST` in the line stands for the node's address. */
   async function meridian(who: string, { listen }: NodeConfig, line: string, input = "") {

@@ -128,7 +128,7 @@ test("a released edge is failing as soon as its robot has lost its grant", OPTIO
   expect(await listed()).toMatch(/failing.*its robot shop-17 may not pull shop\/\*\*/s);
 });
 
-test("a released hub no longer lists an edge as current after its clean stop", OPTIONS, async () => {
+test("a released hub lists an edge as stopped after its clean stop", OPTIONS, async () => {
   const { hub, edge, admin, expectToFollow } = await startPair(root.path, { edge: "current", hub: "released" });
   const listed = async (): Promise<string> => (await hub.meridian("edges")).out;
   await push(admin, "v1");
@@ -137,5 +137,5 @@ test("a released hub no longer lists an edge as current after its clean stop", O
 
   await edge.stop();
 
-  expect(await listed()).toContain("unknown");
+  expect(await listed()).toContain("stopped");
 });

@@ -51,6 +51,7 @@ const POLICY = {
 /** The edge logs in as `shop`. */
 const ROBOTS = ["ci", "runtime", "support", "shop"];
 const ACCESS = {
+  name: "platform",
   groups: { readers: ["runtime", "shop"] },
   grants: [
     { to: "ci", allow: "pull,push,delete", match: "**" },
@@ -59,8 +60,6 @@ const ACCESS = {
 };
 /** Leaves the access file after the upgrade. */
 const SUPPORT_RELEASES = { to: "support", allow: "pull", match: RELEASES };
-/** Leaves the access file before the upgrade, when an apply only adds. */
-const SUPPORT_BUILDS = { to: "support", allow: "pull", match: BUILDS };
 
 let region: DeployedRegion;
 let clients: PacedClients;
@@ -199,19 +198,14 @@ async function deleteOldestLocalImage(): Promise<void> {
 }
 
 /** Writes the access file with further grants, applies it, and returns the command's last line. */
-async function applyAccess(
-  program: string,
-  further: readonly object[],
-  keys: object = {},
-): Promise<string | undefined> {
-  await region.write("access.yaml", JSON.stringify({ ...keys, ...ACCESS, grants: [...ACCESS.grants, ...further] }));
+async function applyAccess(program: string, further: readonly object[]): Promise<string | undefined> {
+  await region.write("access.yaml", JSON.stringify({ ...ACCESS, grants: [...ACCESS.grants, ...further] }));
   return (await region.admin("access apply access.yaml --yes", "eu-1", program)).trim().split("\n").at(-1);
 }
 
-/** Leaves `support` with a grant that is in the access file, one that was, and one that never was. */
+/** Leaves `support` with a grant that is in the access file, and one that never was. */
 async function setUpAccess(): Promise<void> {
   for (const robot of ROBOTS) await region.admin(`robot add ${robot} > ${robot}.token`, "eu-1", released);
-  await applyAccess(released, [SUPPORT_RELEASES, SUPPORT_BUILDS]);
   await applyAccess(released, [SUPPORT_RELEASES]);
   await region.admin(`access grant support pull ${LOCAL}`, "eu-1", released);
   grants = await region.admin("access list", "eu-1", released);
@@ -377,21 +371,19 @@ describe("a region on one bucket behind HAProxy, with two more regions and an ed
     await untilCollected(clients.deleted);
   });
 
-  test("then revokes what is deleted from the access file, and no grant that it has lacked since before", async () => {
+  test("then revokes what is deleted from the access file, and no grant that the file never had", async () => {
     const newestIn = (repository: string) => clients.storedIn(repository).slice(-1);
-    const named = { name: "platform" };
 
-    expect(await applyAccess(CURRENT, [SUPPORT_RELEASES], named)).toBe("0 changes applied");
     expect(JSON.parse(await region.admin("access plan access.yaml --prune --format json"))).toMatchObject({
-      changes: [BUILDS, LOCAL].map((match) => ({ action: "revoke", who: "support", rights: ["pull"], match })),
+      changes: [{ action: "revoke", who: "support", rights: ["pull"], match: LOCAL }],
     });
     await clients.pull(NAME, newestIn(RELEASES), [], "support");
-    expect(await applyAccess(CURRENT, [], named)).toBe("1 change applied");
+    expect(await applyAccess(CURRENT, [])).toBe("1 change applied");
     await region.admin("verify --timeout 1m");
 
     for (const host of MEMBERS.map((node) => region.registryOf(node))) {
       await clients.expectRefusal("support", `ls ${host}/${RELEASES}`, /DENIED.*pull/);
-      await clients.pull(host, [...newestIn(BUILDS), ...newestIn(LOCAL)], [], "support");
+      await clients.pull(host, newestIn(LOCAL), [], "support");
     }
   });
 

@@ -2,26 +2,20 @@
  * Upgrades real processes of the last release to this checkout, node by node, under pushes and pulls. They have accounts,
  * TLS and two edges. `upgrade-region.test.ts` adds a bucket, a load balancer and tunnels.
  */
-import { type ChildProcess, spawn } from "node:child_process";
-import { once } from "node:events";
 import { cp, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { text } from "node:stream/consumers";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, test } from "vitest";
 import { VERSION } from "../../shared/version.ts";
 import { type } from "../support/clients/cli-session.ts";
-import { PROJECT } from "../support/deploy/programs.ts";
 import { LAST_RELEASE, LAST_RELEASE_MARKED, unpackRelease } from "../support/deploy/release.ts";
-import { eventually } from "../support/eventually.ts";
 import { IS_SOAK } from "../support/runner/effort.ts";
 import { needs } from "../support/runner/requirements.ts";
-import { temporaryFolder } from "../support/temporary-folder.ts";
-import { configFileOf, type NodeConfig, newNode, PATIENCE_MS, withInitAndJoin, writeConfig } from "./cluster-setup.ts";
+import { type NodeConfig, newNode, PATIENCE_MS, withInitAndJoin, writeConfig } from "./cluster-setup.ts";
+import { CURRENT, newSite } from "./node-processes.ts";
 
 const OPTIONS = { ...needs("history"), timeout: 900_000 };
 /** The cache of an upstream doubles the pushes and pulls. */
 const CACHES = IS_SOAK;
-const CURRENT = join(PROJECT, "nodes/cli/meridian");
 const POLICY = {
   replication: [
     { match: "team/**", regions: { "*": "eager" }, writeConcern: { regions: 2, timeout: "60s" } },
@@ -39,7 +33,7 @@ function digestIn(output: string): string {
 }
 
 test("a cluster is upgraded node by node from the last release under load, and loses nothing", OPTIONS, async () => {
-  const { path: root, remove } = await temporaryFolder();
+  const { root, stop, ...site } = await newSite({ health: "readyz" });
   const [eu, us, ap] = [await newNode(root, "eu"), await newNode(root, "us"), await newNode(root, "ap")];
   const regions = [eu, us, ap];
   /** Invited before the upgrade, and joins after it. */
@@ -55,7 +49,6 @@ test("a cluster is upgraded node by node from the last release under load, and l
     ...(CACHES && { upstreams: [{ prefix: "hub", url: `http://${upstream.listen.registry}` }] }),
     exports: [{ match: "team/**", to: `http://${target.listen.registry}/mirror` }],
   };
-  const processes = new Map<NodeConfig, ChildProcess>();
   /** The digest of each image, by name. */
   type Images = Map<string, string>;
   const pushed: Images = new Map();
@@ -66,11 +59,6 @@ test("a cluster is upgraded node by node from the last release under load, and l
   const cachedByRelease = new Map<string, Images>();
   /** A copy of each data folder as the release left it, with the images that it had served. */
   const copies = new Map<NodeConfig, Images>();
-
-  onTestFinished(async () => {
-    await Promise.all([...processes.keys()].map(stop));
-    await remove();
-  });
 
   const released = await unpackRelease(LAST_RELEASE.commit, join(root, "release"), LAST_RELEASE_MARKED);
   const setup = withInitAndJoin({ root, released, members: [eu, us, ap], start });
@@ -92,20 +80,7 @@ test("a cluster is upgraded node by node from the last release under load, and l
   }
 
   async function start(node: NodeConfig, program: string, variables: NodeJS.ProcessEnv = {}): Promise<void> {
-    const words = ["serve", "--config", configFileOf(node), "--stop-with-input"];
-    const env = { ...process.env, NODE_EXTRA_CA_CERTS: setup.caFile, ...variables };
-    const child = spawn(program, words, { env, stdio: ["pipe", "ignore", "pipe"] });
-    processes.set(node, child);
-    const errors = text(child.stderr);
-    await eventually(async () => {
-      if (child.exitCode !== null) throw new Error(`${node.node} did not start: ${await errors}`);
-      return (await fetch(`http://${node.listen.ops}/readyz`).catch(() => undefined))?.ok === true;
-    }, PATIENCE_MS);
-  }
-
-  async function stop(region: NodeConfig): Promise<void> {
-    const child = processes.get(region);
-    if (child?.kill() === true) await once(child, "exit");
+    await site.start(node, program, { variables: { NODE_EXTRA_CA_CERTS: setup.caFile, ...variables } });
   }
 
   /** `HOST` in the line stands for the region's address. @throws unless the command succeeds. */

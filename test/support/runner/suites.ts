@@ -67,13 +67,13 @@ const NOT_BASIC = [
 
 /**
  * Files of more than 10 seconds, and simulations of 8 or more. The gate keeps the main tests of each area, the
- * simulations of blobs, and the upgrade from the last release, which a change to any part of a node can break.
+ * simulations of blobs, and an upgrade of two nodes, which a change to any part of a node can break.
  */
 const SLOW = [
   "containers/{docker-build,in-use-hosts}",
   "contract/{object-store,s3}",
   "e2e/{console,console-tags,drill-report,drills,follow,histories,long-link,npm-install,one-name,release-recipe,shared-name,sso}",
-  "e2e/{current-containerd,deltas,proxied-rollout,rollout,thin-link,three-regions,too-old-node,traffic,upgrade-edges}",
+  "e2e/{current-containerd,deltas,proxied-rollout,rollout,thin-link,three-regions,too-old-node,traffic,upgrade,upgrade-edges}",
   "e2e/{before-floor,buildkit,limited-clients,paced-upload,prefix-ownership,separate-clusters,small-disk,upgrade-region}",
   "e2e/{guides/region-outage,immutable-conflict,immutable-majority,immutable-releases}",
   "e2e/guides/{access,deployment,generated-files,other-registries,policy,production,setup,stolen-machine}",
