@@ -2,6 +2,7 @@
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import type { ClusterJson } from "../../shared/api/cluster.ts";
 import { VERSION } from "../../shared/version.ts";
 import { type } from "../support/clients/cli-session.ts";
 import { LAST_RELEASE, LAST_RELEASE_MARKED, unpackRelease } from "../support/deploy/release.ts";
@@ -18,116 +19,111 @@ const POLICY = {
   ],
   immutable: [{ match: "team/**", tags: "v*" }],
 };
+const OPTIONS = needs("history");
 const POLL = { timeout: PATIENCE_MS };
 
-test(
-  "two nodes with accounts and TLS are upgraded in turn under load, and lose nothing",
-  needs("history"),
-  async () => {
-    const { root, start, stop } = await newSite({ health: "readyz" });
-    const [eu, us] = [await newNode(root, "eu"), await newNode(root, "us")];
-    const nodes = [eu, us] as const;
-    const released = await unpackRelease(LAST_RELEASE.commit, join(root, "release"), LAST_RELEASE_MARKED);
-    const setup = withInitAndJoin({ root, released, members: nodes, start });
-    /** The digest of each acknowledged push, by the image's name. */
-    const pushed = new Map<string, string>();
-    let pulls = 0;
+test("two nodes with accounts and TLS are upgraded in turn under load, and lose nothing", OPTIONS, async () => {
+  const { root, start, stop } = await newSite({ health: "readyz" });
+  const [eu, us] = [await newNode(root, "eu"), await newNode(root, "us")];
+  const nodes = [eu, us] as const;
+  const released = await unpackRelease(LAST_RELEASE.commit, join(root, "release"), LAST_RELEASE_MARKED);
+  const setup = withInitAndJoin({ root, released, members: nodes, start });
+  /** The digest of each acknowledged push, by the image's name. */
+  const pushed = new Map<string, string>();
+  let pulls = 0;
 
-    /** `HOST` in the line stands for the node's address. @throws unless the command succeeds. */
-    async function meridian(who: string, { listen }: NodeConfig, line: string, input = ""): Promise<string> {
-      const server = { MERIDIAN_SERVER: `https://${listen.registry}`, MERIDIAN_CA_FILE: setup.caFile };
-      const environment = { ...server, DOCKER_CONFIG: join(root, who) };
-      const { exitCode, out, err } = await type(line.replace("HOST", listen.registry).split(" "), {
-        environment,
-        input,
-      });
-      if (exitCode !== 0) throw new Error(`${line} at ${listen.registry}: ${out}${err}`);
-      return out.trim();
-    }
+  /** `HOST` in the line stands for the node's address. @throws unless the command succeeds. */
+  async function meridian(who: string, { listen }: NodeConfig, line: string, input = ""): Promise<string> {
+    const server = { MERIDIAN_SERVER: `https://${listen.registry}`, MERIDIAN_CA_FILE: setup.caFile };
+    const environment = { ...server, DOCKER_CONFIG: join(root, who) };
+    const { exitCode, out, err } = await type(line.replace("HOST", listen.registry).split(" "), {
+      environment,
+      input,
+    });
+    if (exitCode !== 0) throw new Error(`${line} at ${listen.registry}: ${out}${err}`);
+    return out.trim();
+  }
 
-    /** A layer of this size is stored as a file, and the config with the metadata. */
-    async function push(node: NodeConfig, prefix: string): Promise<string> {
-      const image = `${prefix}${pushed.size}`;
-      const printed = await meridian("ci", node, `push sample:n${pushed.size}:32KiB HOST/${image}`);
-      pushed.set(image, printed.slice(printed.lastIndexOf("@")));
-      return image;
-    }
+  /** A layer of this size is stored as a file, and the config with the metadata. */
+  async function push(node: NodeConfig, prefix: string): Promise<string> {
+    const image = `${prefix}${pushed.size}`;
+    const printed = await meridian("ci", node, `push sample:n${pushed.size}:32KiB HOST/${image}`);
+    pushed.set(image, printed.slice(printed.lastIndexOf("@")));
+    return image;
+  }
 
-    /** Pulls into a new folder, so that every layer is read. */
-    async function expectToServe(node: NodeConfig, image: string, who = "ci"): Promise<void> {
-      pulls += 1;
-      const printed = await meridian(who, node, `pull HOST/${image} oci:${root}/pulled-${pulls}`);
-      expect(/@sha256:\w{64}$/.exec(printed)?.[0], `${image} at ${node.node}`).toBe(pushed.get(image));
-    }
+  /** Pulls into a new folder, so that every layer is read. */
+  async function expectToServe(node: NodeConfig, image: string, who = "ci"): Promise<void> {
+    pulls += 1;
+    const printed = await meridian(who, node, `pull HOST/${image} oci:${root}/pulled-${pulls}`);
+    expect(/@sha256:\w{64}$/.exec(printed)?.[0], `${image} at ${node.node}`).toBe(pushed.get(image));
+  }
 
-    async function expectVersions(...expected: readonly string[]): Promise<void> {
-      const membersAt = async (node: NodeConfig): Promise<unknown> =>
-        JSON.parse(await meridian("admin", node, "members --format json"));
-      const members = nodes.map(({ node }, at) =>
-        expect.objectContaining({ node, version: expected[at], reachability: "reachable" }),
+  async function expectVersions(...expected: readonly string[]): Promise<void> {
+    const membersAt = async (node: NodeConfig): Promise<readonly string[]> => {
+      const { members }: Pick<ClusterJson, "members"> = JSON.parse(
+        await meridian("admin", node, "members --format json"),
       );
-      for (const node of nodes) {
-        await expect
-          .poll(async () => await membersAt(node), POLL)
-          .toMatchObject({ members: expect.arrayContaining(members) });
-      }
-    }
+      return members.map((one) => `${one.node} ${one.version} ${one.reachability}`).toSorted();
+    };
+    const members = nodes.map(({ node }, at) => `${node} ${expected[at]} reachable`);
+    for (const node of nodes) await expect.poll(async () => await membersAt(node), POLL).toEqual(members);
+  }
 
-    /** An immutable tag needs the agreement of both regions, so each node asks the other, and then serves its push. */
-    async function releaseAtBoth(): Promise<void> {
-      await expectToServe(us, await push(eu, "team/app:v"));
-      await expectToServe(eu, await push(us, "team/app:v"));
-    }
+  /** An immutable tag needs the agreement of both regions, so each node asks the other, and then serves its push. */
+  async function releaseAtBoth(): Promise<void> {
+    await expectToServe(us, await push(eu, "team/app:v"));
+    await expectToServe(eu, await push(us, "team/app:v"));
+  }
 
-    /** Restarts `node` on this checkout, while `other` takes pushes and pulls without a pause. */
-    async function upgrade(node: NodeConfig, other: NodeConfig): Promise<void> {
-      const done = new AbortController();
-      const round = async () => await expectToServe(other, await push(other, "team/app:build-"));
-      const load = async (): Promise<void> => {
-        while (!done.signal.aborted) await round();
-      };
-      const restart = async (): Promise<void> => {
-        await stop(node);
-        // The second push has begun after the stop, so the node has one to catch up on.
-        const stopped = pushed.size;
-        await expect.poll(() => pushed.size, POLL).toBeGreaterThan(stopped + 1);
-        await start(node, CURRENT);
-      };
-      await Promise.all([load(), restart().finally(() => done.abort())]);
-      await meridian("admin", other, "verify --timeout 1m");
-    }
+  /** Restarts `node` on this checkout, while `other` takes pushes and pulls without a pause. */
+  async function upgrade(node: NodeConfig, other: NodeConfig): Promise<void> {
+    const done = new AbortController();
+    const round = async () => await expectToServe(other, await push(other, "team/app:build-"));
+    const load = async (): Promise<void> => {
+      while (!done.signal.aborted) await round();
+    };
+    const restart = async (): Promise<void> => {
+      await stop(node);
+      // The second push has begun after the stop, so the node has one to catch up on.
+      const stopped = pushed.size;
+      await expect.poll(() => pushed.size, POLL).toBeGreaterThan(stopped + 1);
+      await start(node, CURRENT);
+    };
+    await Promise.all([load(), restart().finally(() => done.abort())]);
+    await meridian("admin", other, "verify --timeout 1m");
+  }
 
-    await setup.startMembers();
-    const password = await readFile(setup.passwordFile, "utf8");
-    for (const node of nodes) await meridian("admin", node, "login -u admin --password-stdin", password);
-    const token = await meridian("admin", eu, "robot add ci");
-    await meridian("admin", eu, "access grant ci pull,push **");
-    await meridian("admin", eu, "policy apply - --yes", JSON.stringify(POLICY));
-    for (const node of nodes) {
-      await meridian("ci", node, "login -u ci --password-stdin", token);
-      await push(node, `${node.region}/app:only-`);
-    }
-    const grants = await meridian("admin", eu, "access list");
-    await expectVersions(LAST_RELEASE_MARKED, LAST_RELEASE_MARKED);
-    await releaseAtBoth();
+  await setup.startMembers();
+  const password = await readFile(setup.passwordFile, "utf8");
+  for (const node of nodes) await meridian("admin", node, "login -u admin --password-stdin", password);
+  const token = await meridian("admin", eu, "robot add ci");
+  await meridian("admin", eu, "access grant ci pull,push **");
+  await meridian("admin", eu, "policy apply - --yes", JSON.stringify(POLICY));
+  for (const node of nodes) {
+    await meridian("ci", node, "login -u ci --password-stdin", token);
+    await push(node, `${node.region}/app:only-`);
+  }
+  const grants = await meridian("admin", eu, "access list");
+  await expectVersions(LAST_RELEASE_MARKED, LAST_RELEASE_MARKED);
+  await releaseAtBoth();
 
-    await upgrade(eu, us);
-    await expectVersions(VERSION, LAST_RELEASE_MARKED);
-    await releaseAtBoth();
-    await upgrade(us, eu);
-    await expectVersions(VERSION, VERSION);
+  await upgrade(eu, us);
+  await expectVersions(VERSION, LAST_RELEASE_MARKED);
+  await releaseAtBoth();
+  await upgrade(us, eu);
+  await expectVersions(VERSION, VERSION);
 
-    await meridian("admin", eu, "verify --deep");
-    const [release = ""] = pushed.keys().filter((image) => image.startsWith("team/app:v"));
-    for (const node of nodes) {
-      // A rebuild from the journal would hide that the old store was not understood.
-      expect(await readdir(node.data)).not.toContainEqual(expect.stringContaining("meta.damaged"));
-      for (const image of pushed.keys()) {
-        if (image.startsWith("team/") || image.startsWith(node.region)) await expectToServe(node, image);
-      }
-      expect(await meridian("admin", node, "access list")).toBe(grants);
-      await expect(expectToServe(node, release, "stranger")).rejects.toThrow("UNAUTHORIZED");
-      await expect(meridian("ci", node, `push sample:other HOST/${release}`)).rejects.toThrow("immutable");
+  await meridian("admin", eu, "verify --deep");
+  const [release = ""] = pushed.keys().filter((image) => image.startsWith("team/app:v"));
+  for (const node of nodes) {
+    // A rebuild from the journal would hide that the old store was not understood.
+    expect(await readdir(node.data)).not.toContainEqual(expect.stringContaining("meta.damaged"));
+    for (const image of pushed.keys()) {
+      if (image.startsWith("team/") || image.startsWith(node.region)) await expectToServe(node, image);
     }
-  },
-);
+    expect(await meridian("admin", node, "access list")).toBe(grants);
+    await expect(expectToServe(node, release, "stranger")).rejects.toThrow("UNAUTHORIZED");
+    await expect(meridian("ci", node, `push sample:other HOST/${release}`)).rejects.toThrow("immutable");
+  }
+});

@@ -85,7 +85,7 @@ function protocolReads(file: SourceFile): readonly number[] {
 
 function releaseComparisons(file: SourceFile): readonly number[] {
   const { text, scan } = file;
-  const knowsOwn = scan.imports.some(({ specifier }) => specifier?.endsWith("/version.ts"));
+  const knowsOwn = scan.imports.some(({ specifier }) => specifier?.endsWith("/version.ts") === true);
   // The scanner has blanked the literals, and also the comments, which do not count.
   const literals = Array.from(text.matchAll(RELEASE_LITERAL), ({ index }) => index).filter(
     (at) => scan.code[at] !== " ",
