@@ -126,6 +126,9 @@ moving-from-harbor:
     - integration/cli/images/repeated-import: a tag that a client has moved is kept
     - integration/cli/images/repeated-import: a tag stays deleted
     - integration/cli/images/repeated-import: a push to a %s tag that arrives
+  Retention deletes no client's tag:
+    - integration/cli/images/import: under %s, after an import of builds without dates
+    - unit/protocol/retention/retention: imported tags displace each other
   A broken image:
     - integration/cli/images/copy: with a lost layer has its other images imported
 on-call:

@@ -24,6 +24,8 @@ export type TagFacts = {
   readonly dot: Dot;
   readonly hlc: Hlc;
   readonly digest: Digest;
+  /** Whether an import set the tag. Its timestamp then says nothing about the age of the build. */
+  readonly isImported?: boolean;
 };
 
 export type ManifestFacts = {
@@ -307,9 +309,14 @@ function expiredTags(policy: Policy, { repo, tags, manifests }: RepositoryFacts,
     if (rule?.keep === undefined) continue;
     const { keep } = rule;
     const isKeptByName = (tag: Tag): boolean => keep.tags.some((glob) => glob.matches(tag));
-    const images = newestImages(own, manifests, keep.images ?? 0, isKeptByName);
-    for (const facts of own.slice(keep.last)) {
+    const rankings = rankingsOf(own);
+    const last = new Set(rankings.flatMap((ranked) => ranked.slice(0, keep.last)));
+    const images = new Set(
+      rankings.flatMap((ranked) => [...newestImages(ranked, manifests, keep.images ?? 0, isKeptByName)]),
+    );
+    for (const facts of own) {
       const isKept =
+        last.has(facts) ||
         images.has(facts.digest) ||
         (keep.forMs !== undefined && !ages.hasAge(wallMsOf(facts.hlc), keep.forMs)) ||
         isKeptByName(facts.tag) ||
@@ -320,6 +327,15 @@ function expiredTags(policy: Policy, { repo, tags, manifests }: RepositoryFacts,
     }
   }
   return expired;
+}
+
+/**
+ * A tag stays if it is among the newest of all tags, or of those that clients have pushed. So an import of old builds
+ * displaces no client's tag. Ranking imports last would instead expire at once those of a registry that is still in use.
+ */
+function rankingsOf(newestFirst: readonly TagFacts[]): readonly (readonly TagFacts[])[] {
+  const pushed = newestFirst.filter(({ isImported }) => isImported !== true);
+  return pushed.length === newestFirst.length ? [newestFirst] : [newestFirst, pushed];
 }
 
 /**

@@ -18,7 +18,6 @@ import {
 import { note, printResult, warn } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
 import { type CopiedTag, type CopySettings, isPerImageError, type RepositoryCopy } from "./repository-copy.ts";
-import { repushNewerTags } from "./repush-newer-tags.ts";
 import { builtMsOf, oldestFirst, type TagBuildTime } from "./tag-order.ts";
 
 const NAMES_LISTED_MAX = 10;
@@ -53,7 +52,6 @@ export class AllTagsCopy {
     } else note(this.#session, this.#options.quiet, `reading the dates of ${name}`);
     const { dated, left, fatal } = await this.#read(repository, name, tags);
 
-    const conflicts = new Set<string>();
     for (const [at, { tag, image }] of oldestFirst(dated).entries()) {
       const source = `${name}:${tag}`;
       const outcome = await this.#attempt(source, async () => {
@@ -61,7 +59,6 @@ export class AllTagsCopy {
         const target = imageIn(repository.target, { tag }).fullName;
         this.#images.push({ source, target, ...copied });
         if (copied.outcome === "conflict") {
-          conflicts.add(tag);
           const reason = copied.deleted
             ? "stays deleted: somebody has removed it there"
             : "is kept: its last change is not marked as an import's";
@@ -73,12 +70,6 @@ export class AllTagsCopy {
       left.delete(tag);
     }
     for (const tag of left) this.#remaining.tags.add(`${name}:${tag}`);
-    const notCopied = left.union(conflicts);
-    await this.#repushTargetTags(
-      repository,
-      tags.filter((tag) => !notCopied.has(tag)),
-      dated.filter(({ tag }) => !notCopied.has(tag)),
-    );
     this.#referrers.copied += repository.referrers.copied;
     this.#referrers.left += repository.referrers.left;
     this.#referrersUnknown.push(...(repository.referrers.unknown ?? []));
@@ -118,22 +109,6 @@ export class AllTagsCopy {
     }
     // Tags of equal rank, such as 1 and 01, must have the same order in every run.
     return { dated: byName.flatMap((tag) => read.get(tag) ?? []), left, fatal };
-  }
-
-  async #repushTargetTags(
-    repository: RepositoryCopy,
-    tags: readonly string[],
-    dated: readonly TagBuildTime[],
-  ): Promise<void> {
-    const { target } = repository;
-    // Names such as `latest` and those of signatures sort last, whatever their age.
-    const ordered = oldestFirst(dated);
-    const newest = ordered.findLast(({ tag }) => /\d/.test(tag) && !tag.startsWith("sha256-")) ?? ordered.at(-1);
-    if (newest === undefined) return;
-    await this.#attempt(`the order of the tags in ${target.repo}`, async () => {
-      const left = await repushNewerTags(target, repository.otherTargetTags(tags), newest, this.#session.signal);
-      warnOfOvertaken(this.#session, target.repo, left);
-    });
   }
 
   /** Runs `step`, which lists and copies the repository `name`, unless a rate limit has been reached. */
@@ -263,14 +238,6 @@ function rateLimitFailure(
 function abbreviateList(names: readonly string[]): string {
   const more = names.length > NAMES_LISTED_MAX ? ` and ${names.length - NAMES_LISTED_MAX} more` : "";
   return `${names.slice(0, NAMES_LISTED_MAX).join(", ")}${more}`;
-}
-
-function warnOfOvertaken(session: Session, repo: string, tags: readonly string[]): void {
-  if (tags.length === 0) return;
-  warn(
-    session,
-    `a keepLast rule would delete the other tags of ${repo} before the copied ones: ${abbreviateList(tags)}. Push those again that are newer`,
-  );
 }
 
 export function warnOfUncopiedReferrers(session: Session, count: number, how = "--referrers"): void {

@@ -6,7 +6,7 @@
 import type { ImportMode } from "../../../shared/crdt/imports.ts";
 import { isCosignTag, isDigestTag } from "../../../shared/oci/cosign-tags.ts";
 import { type Digest, parseDigest } from "../../../shared/oci/digest.ts";
-import { parseTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
+import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { UnreachableError } from "../../platform/registry-client/http/network-failure.ts";
 import { RateLimitError } from "../../platform/registry-client/http/rate-limit.ts";
 import { listAsReferrer, type Repository } from "../../platform/registry-client/referrers.ts";
@@ -23,7 +23,6 @@ import { AttachmentCopy, type ReferrerCounts, wouldLoseSignatures } from "./atta
 import { isReferrersList } from "./attachments.ts";
 import { copyWithAttachments, type TagGuard } from "./copy-with-attachments.ts";
 import type { DeletedTags } from "./deleted-tags.ts";
-import { type TargetTag, unchangedMark } from "./repush-newer-tags.ts";
 import { SourceImages } from "./source-images.ts";
 
 export type CopySettings = {
@@ -35,6 +34,9 @@ export type CopySettings = {
   /** Maps each blob to a target repository that has it. Shared between copies, to enable cross-repository mounts. */
   readonly blobLocations?: Map<Digest, RepositoryName>;
 };
+
+/** A tag of the target as it was before the copy. */
+type TargetTag = { readonly digest: Digest; readonly pushedMs: number; readonly isImported: boolean };
 
 type Outcome = "copied" | "replaced" | "skipped" | "conflict";
 
@@ -91,13 +93,6 @@ export class RepositoryCopy {
     // Referrers tags go last too, because a target with the referrers API never stores them.
     const rank = (tag: string): number => Number(targetTags.has(tag) || isDigestTag(tag));
     return tags.toSorted((one, other) => rank(one) - rank(other));
-  }
-
-  /** Returns the target tags that were not copied. Retention now ranks them as older than the copied ones. */
-  otherTargetTags(copied: readonly string[]): readonly TargetTag[] {
-    if (this.#previousMs !== Infinity) return [];
-    const written = new Set(copied);
-    return [...(this.#initialTags?.values() ?? [])].filter(({ tag }) => !written.has(tag) && !isCosignTag(tag));
   }
 
   async copyImage(image: ImageReader, name: RegistryImage, guard?: TagGuard): Promise<Transferred> {
@@ -212,10 +207,10 @@ export class RepositoryCopy {
   /** A tag that names the image already is pushed again only to repair it, and stays a client's if it was one. */
   #importModeFor(tag: Tag, digest: Digest): ImportMode | undefined {
     const state = this.#initialTags?.get(tag);
-    return state?.digest === digest ? unchangedMark(state) : this.#settings.importMode;
+    return state?.digest === digest && !state.isImported ? undefined : this.#settings.importMode;
   }
 
-  /** Reads the target's push times. Empty if a proxy forwards only /v2/; then only this run's pushes are ordered. */
+  /** Empty if a proxy forwards only /v2/. Every tag of the target then counts as a client's. */
   async #readTags(): Promise<ReadonlyMap<string, TargetTag>> {
     if (!this.target.client.isMeridian) return new Map();
     const { readTagStates } = await import("../remote/tag-states.ts");
@@ -223,22 +218,23 @@ export class RepositoryCopy {
     return new Map(
       states?.tags.map(({ tag, digest, at, imported }) => [
         tag,
-        { tag: parseTag(tag), digest: parseDigest(digest), pushedMs: Date.parse(at), isImported: imported === true },
+        { digest: parseDigest(digest), pushedMs: Date.parse(at), isImported: imported === true },
       ]),
     );
   }
 
-  /** Re-pushes a tag whose push time is before the previous tag's. Only at Meridian: others may reject a re-push. */
+  /**
+   * Pushes an imported tag again if its push time is before the previous tag's. A client's tag stays as it is: no import
+   * displaces it, and a new push would make it displace the client's later ones.
+   */
   async #keepOrder({ root }: ImageReader, tag: Tag): Promise<void> {
     const { client, repo } = this.target;
-    const { signal } = this.#session;
-    if (!client.isMeridian) return;
     const state = this.#initialTags?.get(tag);
-    const atMs = state?.pushedMs ?? 0;
-    const isInOrder = atMs >= this.#previousMs;
-    const content = { ...root, condition: { "if-match": `"${root.digest}"` }, importMode: unchangedMark(state) };
-    if (!isInOrder) await unlessMoved(this.target, client.putManifest(repo, byTag(tag), content, signal));
-    this.#previousMs = isInOrder ? atMs : Infinity;
+    if (state?.isImported !== true) return;
+    const isInOrder = state.pushedMs >= this.#previousMs;
+    const content = { ...root, condition: { "if-match": `"${root.digest}"` }, importMode: "keep" } as const;
+    if (!isInOrder) await unlessMoved(this.target, client.putManifest(repo, byTag(tag), content, this.#session.signal));
+    this.#previousMs = isInOrder ? state.pushedMs : Infinity;
   }
 
   async #wouldLoseSignatures({ root }: ImageReader, tag: Tag | undefined): Promise<boolean> {

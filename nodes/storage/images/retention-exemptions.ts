@@ -1,5 +1,6 @@
 /** Exempts recently restored images and certain signed indexes from retention rules. */
 import { type Hlc, wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { isImport } from "../../../shared/crdt/imports.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
@@ -14,7 +15,7 @@ import { hasRestores, originalPush } from "./restore-marks.ts";
 /** How long a restored image is exempt, so that the user can change the rule or add a tag that is retained. */
 const RESTORE_EXEMPTION_MS = 7 * 24 * 60 * 60 * 1000;
 
-/** A restored tag is exempt at first, and then ages from its original push. `exemptUntilMs`: when the next exemption ends. */
+/** A restored tag is exempt at first, and then counts as its original push. `exemptUntilMs`: when the next exemption ends. */
 export async function withExemptions(
   view: View,
   policy: Policy,
@@ -35,8 +36,12 @@ export async function withExemptions(
   const tags: TagFacts[] = [];
   for (const entry of facts.tags) {
     const pushed = await originalPush(reader, { repo, tag: entry.tag }, entry.hlc);
-    if (pushed !== undefined && isRecent(entry.hlc)) addExemption(entry, entry.digest);
-    else tags.push({ ...entry, hlc: pushed ?? entry.hlc });
+    if (pushed === undefined) tags.push(entry);
+    else if (isRecent(entry.hlc)) addExemption(entry, entry.digest);
+    else {
+      const original = (await reader.history(repo, entry.tag)).find(({ at }) => at === pushed);
+      tags.push({ ...entry, hlc: pushed, isImported: original !== undefined && isImport(original.author) });
+    }
   }
   const manifests = new Map(facts.manifests);
   for (const [digest, entry] of facts.manifests) {

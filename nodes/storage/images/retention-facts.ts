@@ -9,6 +9,7 @@
 import type { Origin } from "../../../shared/cluster/identity.ts";
 import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { isImport } from "../../../shared/crdt/imports.ts";
 import type { Register, Version } from "../../../shared/crdt/register.ts";
 import { hasConflict, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
 import { TAG_HISTORY_MOVES_MAX } from "../../../shared/limits.ts";
@@ -170,7 +171,10 @@ class RepositoryScan {
       } else if (winner !== undefined && digest !== undefined) {
         const subject = subjectOfTag(tag);
         if (firstMatch(policy.immutable, repo, tag) !== undefined) this.#protect(digest);
-        if (subject === undefined || subject === digest) tags.push({ tag, digest, dot: winner.dot, hlc: winner.hlc });
+        // A client's concurrent push of the same image counts, whichever of the two is the later.
+        const isImported = row.register.versions.every((one) => targetOf(one) !== digest || isImport(one.author));
+        const facts = { tag, digest, dot: winner.dot, hlc: winner.hlc, isImported };
+        if (subject === undefined || subject === digest) tags.push(facts);
         else await this.#attach(subject, digest);
       }
     }

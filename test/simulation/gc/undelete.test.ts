@@ -319,6 +319,22 @@ test("retention leaves a restored image for a week, and never takes a newer one 
   expect([await eu.tags(), await eu.has(untagged)]).toEqual([["v2"], false]);
 });
 
+test("an imported tag that is restored displaces no client's tag after that week either", async () => {
+  const { cluster, pass, eu } = await start();
+  await eu.push(named("own"), "own");
+  await eu.import(named("old"), "old");
+  await eu.remove("old");
+  await eu.undelete("old");
+  await cluster.apply({ retention: [{ match, keepLast: 1 }] });
+
+  for (const member of cluster.members) member.clock.elapse(7 * 86_400_000);
+  await pass(20_000);
+  for (const member of cluster.members) await new Repository(member).runRetention();
+  await pass();
+
+  expect(await eu.tags()).toEqual(["old", "own"]);
+});
+
 test("undoing the delete of a repository brings back exactly what it had then", async () => {
   const { eu, us } = await start();
   const root = named("root", [app]);

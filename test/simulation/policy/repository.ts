@@ -3,6 +3,8 @@
 import { registerAt } from "../../../cluster-sim/checkers/honesty.ts";
 import type { RetentionRun } from "../../../nodes/cluster/retention/retention.ts";
 import type { Tunables } from "../../../nodes/node.ts";
+import { asImport } from "../../../nodes/registry/manifests/import-push.ts";
+import type { PushManifestRequest } from "../../../nodes/registry/manifests/push-manifest.ts";
 import type { PushIntent } from "../../../nodes/registry/manifests/repeated-push.ts";
 import { winnerOf } from "../../../shared/crdt/register.ts";
 import { invariant } from "../../../shared/invariant.ts";
@@ -11,6 +13,7 @@ import { RegistryError } from "../../../shared/oci/errors.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
 import type { PolicyDocument } from "../../../shared/policy/policy.ts";
 import { type Content, index } from "../../support/fixtures/oci-fixtures.ts";
+import { pushRequest } from "../../support/simulated/exporting.ts";
 import { type Member, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { headBeforePush } from "../placement/placing.ts";
 
@@ -25,6 +28,10 @@ export function signatureTag({ digest }: Content): string {
   return `${digest.replace(":", "-")}.sig`;
 }
 
+function requestFor({ bytes }: Content, reference: string): PushManifestRequest {
+  return { ...pushRequest(repo, reference, bytes), actor };
+}
+
 export class Repository {
   readonly member: Member;
 
@@ -32,17 +39,12 @@ export class Repository {
     this.member = member;
   }
 
-  async push({ bytes, digest }: Content, reference = digest): Promise<void> {
-    const precondition = { oneOf: undefined, noneOf: undefined };
-    const request = {
-      repo,
-      reference: parseReference(reference),
-      tags: [],
-      bytes,
-      contentType: undefined,
-      precondition,
-      actor,
-    };
+  async push(content: Content, reference = content.digest): Promise<void> {
+    await this.member.run(async ({ pushManifest }) => await pushManifest.run(requestFor(content, reference), SIGNAL));
+  }
+
+  async import(content: Content, tag: string): Promise<void> {
+    const request = asImport(requestFor(content, tag), "keep");
     await this.member.run(async ({ pushManifest }) => await pushManifest.run(request, SIGNAL));
   }
 

@@ -55,17 +55,35 @@ describe("retention sees copied tags in their order", () => {
     await expectAges("new/twice", ["v1", "v2"]);
     expect(await meridian(`history ${host}/new/twice:v2 --format json`)).toBe(history);
   });
+});
 
-  test("and the target's own newer releases after them, with a warning of its older ones", async () => {
-    const line = ["import", "-q", `${host}/late`, `${host}/new/late`];
-    await pushBuilt("late", "v1", 2021);
-    for (const [tag, year] of Object.entries({ v0: 2020, v2: 2022, stable: 2019 })) {
-      await pushBuilt("new/late", tag, year);
-    }
+describe("retention keeps a client's builds", () => {
+  async function expectExpired(repo: string, keep: string, tags: readonly string[]): Promise<void> {
+    const input = `retention: [{ match: ${repo}, ${keep} }]`;
+    const plan = await meridian(`retention plan - --server ${host} --format json`, { input });
+    expect(JSON.parse(plan)).toMatchObject({ deletes: tags.map((tag) => ({ tag })) });
+  }
 
-    expect(await type(line)).toMatchObject({ exitCode: 0, err: expect.stringMatching(/keepLast.*: v0\./) });
-    await expectAges("new/late", ["v0", "v1", "v2", "stable"]);
-    expect(await type(line)).toMatchObject({ exitCode: 0, err: "" });
+  test.each(["keepLast", "keepImages"])("under %s, after an import of builds without dates", async (key) => {
+    const repo = key.toLowerCase();
+    for (const tag of ["1b9", "8d0", "c41"]) await pushBuilt(repo, tag, 1970);
+    for (const tag of ["3f9", "a7d", "5e8"]) await pushBuilt(`new/${repo}`, tag, 1970);
+
+    expect(await type(["import", "-q", `${host}/${repo}`, `${host}/new/${repo}`])).toMatchObject({
+      exitCode: 0,
+      err: "",
+    });
+
+    await expectExpired(`new/${repo}`, `${key}: 2`, ["1b9", "3f9"]);
+  });
+
+  test("when an import finds older tags without its mark, as an earlier copy has left them", async () => {
+    for (const tag of ["v1", "v2"]) await pushBuilt("unmarked", tag, 1970);
+    for (const tag of ["v2", "3f9"]) await pushBuilt("new/unmarked", tag, 1970);
+
+    await meridian(`import ${host}/unmarked ${host}/new/unmarked`);
+
+    await expectExpired("new/unmarked", "keepLast: 1", ["v2"]);
   });
 });
 

@@ -30,6 +30,8 @@ import {
 type Rule = Partial<NonNullable<PolicyDocument["retention"]>[number]>;
 type Image = {
   readonly tags?: AgesByName;
+  /** The tags that an import has set. */
+  readonly imported?: AgesByName;
   readonly formerTags?: readonly string[];
   /** Since its push, or the loss of its last tag. A year by default. */
   readonly ageMs?: number;
@@ -59,7 +61,10 @@ function decide(rules: readonly Rule[], images: Images, circumstances: Circumsta
   const policy = parsePolicy({ ...circumstances.policy, retention: rules.map((rule) => ({ match: "**", ...rule })) });
   const facts = {
     repo: parseRepositoryName("team/app"),
-    tags: Object.entries(images).flatMap(([name, { tags }]) => tagsOf(name, tags)),
+    tags: Object.entries(images).flatMap(([name, { tags, imported }]) => [
+      ...tagsOf(name, tags),
+      ...tagsOf(name, imported).map((one) => ({ ...one, isImported: true })),
+    ]),
     manifests: new Map(Object.keys(images).map((name) => [digestNamed(name), manifestNamed(name, images)])),
     gaps: circumstances.gaps ?? { tags: [], untilMs: 0 },
     ...listedOf(circumstances),
@@ -106,6 +111,32 @@ describe("tags", () => {
     expect(deletedBy([rule], { ...builds, "@4": { tags: { v1: 2 } }, "@5": { tags: { v2: 1 } } })).toEqual(["b1"]);
     expect(deletedBy([rule], { ...builds, "@4": { tags: { v1: 2, b4: 3 } } })).toEqual(["b1", "b2"]);
     expect(deletedBy([rule], { ...builds, "@1": { tags: { b1: 9, v1: 1 } } })).toEqual([]);
+  });
+
+  describe.for<Rule>([{ keepLast: 2 }, { keepImages: 2 }])("under %j", (rule) => {
+    const pushed = { "@p1": { tags: { p1: 30 } }, "@p2": { tags: { p2: 20 } }, "@p3": { tags: { p3: 10 } } };
+    const importedAgo = (ageMs: number): Images =>
+      Object.fromEntries([1, 2, 3].map((n) => [`@i${n}`, { imported: { [`i${n}`]: ageMs - n } }]));
+
+    test("imported tags displace each other, and none that a client has pushed", () => {
+      expect(deletedBy([rule], { ...pushed, ...importedAgo(9) })).toEqual(["i1", "p1"]);
+    });
+
+    test("later pushes displace imported tags", () => {
+      expect(deletedBy([rule], { ...pushed, ...importedAgo(19) })).toEqual(["i1", "i2", "p1"]);
+      expect(deletedBy([rule], { ...pushed, ...importedAgo(99) })).toEqual(["i1", "i2", "i3", "p1"]);
+    });
+  });
+
+  test("an imported index that lists a client's platform displaces none of its images", () => {
+    const images = {
+      "@old": { tags: { old: 9 } },
+      "@new": { tags: { new: 8 }, children: ["@amd64"] },
+      "@amd64": { tags: { "new-amd64": 7 } },
+      "@imported": { imported: { imported: 1 }, children: ["@amd64"] },
+    };
+
+    expect(deletedBy([{ keepImages: 2 }], images)).toEqual([]);
   });
 
   test("a tag counts only for the first rule that matches it", () => {
