@@ -1,7 +1,8 @@
 /**
- * `meridian import` replaces only a tag that an import set last, so its pushes carry a mark. The mark is a suffix of
- * the actor, like that of `repeats.ts`: every release stores and passes on the same bytes, whether it knows the mark or
- * not. No account has a space in its name, and the longest name leaves room for both marks.
+ * An import (`meridian import` or `copy --all-tags`) replaces only a tag that an import set last, and its tags displace no
+ * client's in retention, so its pushes carry a mark. The mark is a suffix of the actor, like that of `repeats.ts`: every
+ * release stores and passes on the same bytes, whether it knows the mark or not. No account has a space in its name, and
+ * the longest name leaves room for both marks.
  */
 import type { Author } from "./register.ts";
 

@@ -1,8 +1,13 @@
-/** Copies whole repositories. A failed image is reported and skipped; only a rate limit ends the run early. */
+/**
+ * Copies whole repositories, for `import` and `copy --all-tags`. It keeps the tags that somebody else has set or deleted at
+ * the target. A failed image is reported and skipped; only a rate limit ends the run early.
+ */
 
 import { safeText } from "../../../shared/format.ts";
-import { isTag, type Tag } from "../../../shared/oci/reference.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
+import { isTag, type RepositoryName, type Tag } from "../../../shared/oci/reference.ts";
 import { RateLimitError } from "../../platform/registry-client/http/rate-limit.ts";
+import type { Repository } from "../../platform/registry-client/referrers.ts";
 import type { ImageReader } from "../images/image.ts";
 import type { OutputOptions } from "../options.ts";
 import { imageIn } from "../remote/registry-image.ts";
@@ -17,12 +22,16 @@ import {
 } from "../terminal/cli-error.ts";
 import { note, printResult, warn } from "../terminal/output.ts";
 import type { Session } from "../terminal/session.ts";
-import { type CopiedTag, type CopySettings, isPerImageError, type RepositoryCopy } from "./repository-copy.ts";
+import { type CopiedTag, type CopySettings, isPerImageError, RepositoryCopy } from "./repository-copy.ts";
 import { builtMsOf, oldestFirst, type TagBuildTime } from "./tag-order.ts";
 
 const NAMES_LISTED_MAX = 10;
 
-type AllTagsOptions = OutputOptions & Pick<CopySettings, "referrers">;
+export const OVERWRITE_HELP =
+  "also replace tags that somebody else has set or deleted; without it they are kept, with exit code 6";
+
+export type AllTagsOptions = OutputOptions &
+  Pick<CopySettings, "referrers" | "platform"> & { readonly overwrite?: true };
 type FetchedTag = TagBuildTime & { readonly tag: Tag; readonly image: ImageReader };
 type Failure = { readonly source: string; readonly error: UserError };
 
@@ -31,6 +40,7 @@ export class AllTagsCopy {
   readonly #session: Session;
   readonly #images: (CopiedTag & { readonly source: string; readonly target: string })[] = [];
   readonly #failures: Failure[] = [];
+  readonly #blobLocations = new Map<Digest, RepositoryName>();
   /** Repositories to warn of: a registry lists no untagged image, so nothing of theirs is copied. */
   readonly #withoutTags: string[] = [];
   readonly #referrers = { copied: 0, left: 0 };
@@ -44,8 +54,11 @@ export class AllTagsCopy {
     this.#session = session;
   }
 
-  async copy(repository: RepositoryCopy, tags: readonly string[]): Promise<void> {
-    const name = `${repository.source.client.host}/${repository.source.repo}`;
+  async copy(from: Repository, to: Repository, tags: readonly string[]): Promise<void> {
+    const importMode = this.#options.overwrite === true ? "overwrite" : "keep";
+    const settings = { ...this.#options, importMode, blobLocations: this.#blobLocations } as const;
+    const repository = new RepositoryCopy(from, to, settings, this.#session);
+    const name = `${from.client.host}/${from.repo}`;
     if (tags.length === 0) {
       this.#withoutTags.push(name);
       warn(this.#session, `${name} has no tags, so nothing of it is copied`);
@@ -56,14 +69,9 @@ export class AllTagsCopy {
       const source = `${name}:${tag}`;
       const outcome = await this.#attempt(source, async () => {
         const copied = await repository.copyTag(tag, image);
-        const target = imageIn(repository.target, { tag }).fullName;
+        const target = imageIn(to, { tag }).fullName;
         this.#images.push({ source, target, ...copied });
-        if (copied.outcome === "conflict") {
-          const reason = copied.deleted
-            ? "stays deleted: somebody has removed it there"
-            : "is kept: its last change is not marked as an import's";
-          warn(this.#session, `${target} ${reason}`);
-        }
+        if (copied.outcome === "conflict") warn(this.#session, `${target} ${describeConflict(copied, to)}`);
         note(this.#session, this.#options.quiet, `tag ${at + 1}/${dated.length}  ${target}  ${copied.outcome}`);
       });
       if (outcome === "limited") break;
@@ -194,6 +202,13 @@ export class AllTagsCopy {
       hint,
     });
   }
+}
+
+function describeConflict({ deleted }: CopiedTag, { client }: Repository): string {
+  if (deleted) return "stays deleted: somebody has removed it there";
+  return client.isMeridian
+    ? "is kept: its last change is not marked as that of an import or of copy --all-tags"
+    : "is kept: it may name another image, and that registry does not tell who has set it";
 }
 
 /** `unlisted` are the repositories whose referrers were wanted, and which the source has refused to list. */

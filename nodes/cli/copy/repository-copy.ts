@@ -29,7 +29,7 @@ export type CopySettings = {
   readonly referrers?: true;
   readonly platform?: string;
   readonly quiet?: true;
-  /** Set by `import`. Other copies replace any tag. */
+  /** Set for a copy of all tags. The copy of one image replaces the tag that its user has named. */
   readonly importMode?: ImportMode;
   /** Maps each blob to a target repository that has it. Shared between copies, to enable cross-repository mounts. */
   readonly blobLocations?: Map<Digest, RepositoryName>;
@@ -50,8 +50,8 @@ export function isPerImageError(cause: unknown): cause is UserError {
 }
 
 export class RepositoryCopy {
-  readonly source: Repository;
-  readonly target: Repository;
+  readonly #source: Repository;
+  readonly #target: Repository;
   readonly #settings: CopySettings;
   readonly #session: Session;
   readonly #images: SourceImages;
@@ -63,8 +63,8 @@ export class RepositoryCopy {
   #previousMs = 0;
 
   constructor(source: Repository, target: Repository, settings: CopySettings, session: Session) {
-    this.source = source;
-    this.target = target;
+    this.#source = source;
+    this.#target = target;
     this.#settings = settings;
     this.#session = session;
     this.#images = new SourceImages(source, target, session.signal);
@@ -87,7 +87,7 @@ export class RepositoryCopy {
   /** Sorts the tags that are missing at the target first, so that the rate limit is not spent on the others. */
   async missingFirst(tags: readonly string[]): Promise<readonly string[]> {
     if (tags.length < 2) return tags;
-    const listing = Array.fromAsync(this.target.client.tags(this.target.repo, this.#session.signal));
+    const listing = Array.fromAsync(this.#target.client.tags(this.#target.repo, this.#session.signal));
     // Ignore errors here: the copy itself reports them.
     const targetTags = new Set(await ignoreErrors(Object.values(EXIT), listing));
     // Referrers tags go last too, because a target with the referrers API never stores them.
@@ -161,7 +161,7 @@ export class RepositoryCopy {
     });
     if (existing === undefined && (await this.#staysDeleted(tag))) return "deleted";
     const isSkipped = existing === digest || (existing !== undefined && (await this.#wouldLoseSignatures(image, tag)));
-    const name = imageIn(this.target, { tag, digest });
+    const name = imageIn(this.#target, { tag, digest });
     const isOrdered = tag !== undefined && !isCosignTag(tag);
     // Snapshot the target's tags before a push triggers retention. Errors are ignored when a push follows.
     if (isOrdered) {
@@ -169,12 +169,12 @@ export class RepositoryCopy {
     }
     if (isOrdered && !isSkipped && !this.#mayReplace(tag, existing)) return "conflict";
     const writer = writeToRegistry(name, beforeTag, isOrdered ? this.#importModeFor(tag, digest) : undefined);
-    const transferred = isSkipped ? { external: 0 } : await unlessMoved(this.target, this.#transfer(image, writer));
+    const transferred = isSkipped ? { external: 0 } : await unlessMoved(this.#target, this.#transfer(image, writer));
     if (transferred === undefined) return "conflict";
     const { external } = transferred;
     // An earlier run may have failed between storing a referrer and listing it.
-    if (existing === digest && !this.target.client.isMeridian) {
-      await listAsReferrer(this.target, image.root, this.#session.signal);
+    if (existing === digest && !this.#target.client.isMeridian) {
+      await listAsReferrer(this.#target, image.root, this.#session.signal);
     }
     if (external > 0) {
       warn(this.#session, `${name.fullName}: parts left out, which the source does not hold: ${external}`);
@@ -193,7 +193,7 @@ export class RepositoryCopy {
   async #staysDeleted(tag: Tag | undefined): Promise<boolean> {
     if (tag === undefined || this.#settings.importMode !== "keep") return false;
     const deleted = await import("./deleted-tags.ts");
-    this.#deletedTags ??= new deleted.DeletedTags(this.target);
+    this.#deletedTags ??= new deleted.DeletedTags(this.#target);
     return await this.#deletedTags.has(tag, this.#session.signal);
   }
 
@@ -212,9 +212,9 @@ export class RepositoryCopy {
 
   /** Empty if a proxy forwards only /v2/. Every tag of the target then counts as a client's. */
   async #readTags(): Promise<ReadonlyMap<string, TargetTag>> {
-    if (!this.target.client.isMeridian) return new Map();
+    if (!this.#target.client.isMeridian) return new Map();
     const { readTagStates } = await import("../remote/tag-states.ts");
-    const states = await ignoreErrors([EXIT.notFound, EXIT.denied], readTagStates(this.target, this.#session.signal));
+    const states = await ignoreErrors([EXIT.notFound, EXIT.denied], readTagStates(this.#target, this.#session.signal));
     return new Map(
       states?.tags.map(({ tag, digest, at, imported }) => [
         tag,
@@ -228,18 +228,19 @@ export class RepositoryCopy {
    * displaces it, and a new push would make it displace the client's later ones.
    */
   async #keepOrder({ root }: ImageReader, tag: Tag): Promise<void> {
-    const { client, repo } = this.target;
+    const { client, repo } = this.#target;
+    const { signal } = this.#session;
     const state = this.#initialTags?.get(tag);
     if (state?.isImported !== true) return;
     const isInOrder = state.pushedMs >= this.#previousMs;
     const content = { ...root, condition: { "if-match": `"${root.digest}"` }, importMode: "keep" } as const;
-    if (!isInOrder) await unlessMoved(this.target, client.putManifest(repo, byTag(tag), content, this.#session.signal));
+    if (!isInOrder) await unlessMoved(this.#target, client.putManifest(repo, byTag(tag), content, signal));
     this.#previousMs = isInOrder ? state.pushedMs : Infinity;
   }
 
   async #wouldLoseSignatures({ root }: ImageReader, tag: Tag | undefined): Promise<boolean> {
     if (tag === undefined || !isCosignTag(tag)) return false;
-    const name = imageIn(this.target, { tag });
+    const name = imageIn(this.#target, { tag });
     const existing = await readFromRegistry(name, this.#session.signal, "inspect");
     return wouldLoseSignatures(name.fullName, existing.root, root, this.#session);
   }
@@ -248,14 +249,14 @@ export class RepositoryCopy {
     { digest, tag }: AttachmentRef,
     purpose?: { readonly beforePush: Digest },
   ): Promise<Digest | "withheld" | undefined> {
-    const { client, repo } = this.target;
+    const { client, repo } = this.#target;
     const reference = tag === undefined ? byDigest(digest) : byTag(tag);
     const found = await client.findAtTarget(repo, reference, this.#session.signal, purpose);
     return found === "withheld" && tag === undefined ? digest : found;
   }
 
   #mountSourceOf(digest: Digest): RepositoryName | undefined {
-    const { source, target } = this;
+    const [source, target] = [this.#source, this.#target];
     if (source.client.host === target.client.host) return source.repo;
     // Two Meridians may be one cluster. If they are not, the target answers the mount by starting an upload.
     const mayBeOneCluster = source.client.isMeridian && target.client.isMeridian;
@@ -263,7 +264,7 @@ export class RepositoryCopy {
   }
 
   async #transfer(image: ImageReader, registryWriter: ImageWriter, guard?: TagGuard): Promise<Transferred> {
-    const { target } = this;
+    const target = this.#target;
     const { blobLocations, quiet, referrers } = this.#settings;
     const putBlob: ImageWriter["putBlob"] = async (offer, signal) => {
       const { digest } = offer.descriptor;

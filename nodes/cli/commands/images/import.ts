@@ -1,16 +1,14 @@
-import type { Digest } from "../../../../shared/oci/digest.ts";
 import { isRepositoryName, type RepositoryName } from "../../../../shared/oci/reference.ts";
 import { RegistryClient } from "../../../platform/registry-client/registry-client.ts";
-import { AllTagsCopy, invalidName } from "../../copy/copy-all-tags.ts";
-import { RepositoryCopy } from "../../copy/repository-copy.ts";
-import { type CliCommand, type HttpOptions, httpCommand, type OutputOptions } from "../../options.ts";
+import { AllTagsCopy, type AllTagsOptions, invalidName, OVERWRITE_HELP } from "../../copy/copy-all-tags.ts";
+import { type CliCommand, type HttpOptions, httpCommand } from "../../options.ts";
 import { copyByNameHint, readCatalog } from "../../remote/catalog.ts";
 import { httpClientFor, resolveServer } from "../../remote/connect.ts";
 import { CliError, EXIT, hasExitCode, ignoreErrors } from "../../terminal/cli-error.ts";
 import { note } from "../../terminal/output.ts";
 import type { Session } from "../../terminal/session.ts";
 
-type ImportOptions = OutputOptions & HttpOptions & { readonly overwrite?: true };
+type ImportOptions = HttpOptions & AllTagsOptions;
 /** A registry, or the repositories in it under a prefix. */
 type Namespace = { readonly client: RegistryClient; readonly prefix: string };
 
@@ -19,10 +17,7 @@ export function define(program: CliCommand, session: Session): void {
     .description(
       "Copy every tag of every repository in a registry's catalogue, with signatures and other referrers. Digests stay the same, and what is there is skipped. A tag is replaced only if an import set it last. SOURCE and TARGET are HOST or HOST/PREFIX.",
     )
-    .option(
-      "--overwrite",
-      "also replace tags that somebody else has set or deleted; without it they are kept, with exit code 6",
-    )
+    .option("--overwrite", OVERWRITE_HELP)
     .examples([
       ["meridian import old.example.com 127.0.0.1:5001", "everything; run it again for what is new"],
       ["meridian import old.example.com/team 127.0.0.1:5001/shop", "team/api becomes shop/api"],
@@ -44,10 +39,7 @@ async function importAll(
   session: Session,
 ): Promise<void> {
   const names = await listRepositories(source, session);
-  const importMode = options.overwrite === true ? "overwrite" : "keep";
-  const blobLocations = new Map<Digest, RepositoryName>();
-  const settings = { ...options, referrers: true, importMode, blobLocations } as const;
-  const bulkCopy = new AllTagsCopy(settings, session);
+  const bulkCopy = new AllTagsCopy({ ...options, referrers: true }, session);
   const sources = new Map<RepositoryName, RepositoryName>();
   for (const [at, name] of names.entries()) {
     await bulkCopy.attemptRepository(`${source.client.host}/${name}`, async () => {
@@ -60,8 +52,8 @@ async function importAll(
         const what = `${other} and ${repo} would both become ${renamed}`;
         throw new CliError({ exitCode: EXIT.conflict, what, hint: "give the target a prefix" });
       }
-      const copy = new RepositoryCopy({ ...source, repo }, { ...target, repo: renamed }, settings, session);
-      await bulkCopy.copy(copy, await listTags(source.client, repo, session.signal));
+      const tags = await listTags(source.client, repo, session.signal);
+      await bulkCopy.copy({ ...source, repo }, { ...target, repo: renamed }, tags);
     });
   }
   await bulkCopy.report();

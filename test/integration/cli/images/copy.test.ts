@@ -65,15 +65,16 @@ describe("copy", () => {
     expect(await meridian(`digest ${host}/resigned:${COSIGN_TAG}`)).toBe(own.digest);
   });
 
-  test("--all-tags copies what is missing or different, and refuses a tag", async () => {
+  test("--all-tags --overwrite copies what is missing or different, and refuses a tag", async () => {
     for (const tag of ["a", "b", "c"]) await meridian(`push sample:${tag} ${host}/many:${tag}`);
     for (const tag of ["a", "b"]) await meridian(`push sample:a ${host}/mirror:${tag}`);
 
-    expect(await meridian(`copy --all-tags ${host}/many ${host}/mirror`)).toContain(
+    expect(await meridian(`copy --all-tags --overwrite ${host}/many ${host}/mirror`)).toContain(
       "1 copied, 1 replaced, 1 skipped, 0 failed",
     );
     expect(await meridian(`digest ${host}/mirror:b`)).toBe(await meridian(`digest ${host}/many:b`));
     expect((await type(["copy", "--all-tags", `${host}/many:a`, `${host}/mirror`])).exitCode).toBe(2);
+    expect((await type(["copy", "--overwrite", `${host}/many:a`, `${host}/mirror:a`])).exitCode).toBe(2);
   });
 
   test.each([

@@ -1,8 +1,8 @@
-/** A repeated `import` replaces only the tags that an import set last. */
+/** A repeated `import` or `copy --all-tags` replaces only the tags that an import set last. */
 import { expect, onTestFinished, test } from "vitest";
 import { type } from "../../../support/clients/cli-session.ts";
 import { meridian, startWorkspace } from "../../../support/clients/cli-workspace.ts";
-import { config, image } from "../../../support/fixtures/oci-fixtures.ts";
+import { config, descriptorOf, image, index } from "../../../support/fixtures/oci-fixtures.ts";
 import { startWatchingProxy } from "../../../support/servers/watching-proxy.ts";
 
 const { node, host } = await startWorkspace();
@@ -38,6 +38,51 @@ test("a tag that a client has moved is kept and named, while one that an import 
     failed: 0,
     images: [{ target: `${host}/new/moved:latest`, outcome: "conflict" }, { outcome: "replaced" }],
   });
+});
+
+test("copy --all-tags follows the source too, and keeps a client's push and delete until --overwrite", async () => {
+  const copy = async (...flags: readonly string[]) =>
+    await type(["copy", "--all-tags", "-q", `${host}/all`, `${host}/new/all`, ...flags]);
+  const state = async () => [
+    await digestOf("new/all:latest"),
+    await digestOf("new/all:stable"),
+    await statusOf("new/all", "leak"),
+  ];
+  const [old, leak] = [await push("all:latest", "old"), await push("all:leak", "leak")];
+  await push("all:stable", "old");
+  await copy();
+  const hotfix = await push("new/all:latest", "hotfix");
+  await meridian(`rm ${host}/new/all@${leak} --yes`);
+  const next = await push("all:stable", "next");
+
+  expect(await copy()).toMatchObject({ exitCode: 6, err: expect.stringMatching(/latest is kept.*--overwrite/s) });
+  expect(await state()).toEqual([hotfix, next, 404]);
+  expect(await copy("--overwrite")).toMatchObject({ exitCode: 0 });
+  expect(await state()).toEqual([old, next, 200]);
+});
+
+test("copy --all-tags --platform skips, replaces and keeps tags by the platform's digest", async () => {
+  const release = async (seed: string): Promise<string> => {
+    const child = image({ config: config(seed) });
+    await node.client.pushManifest("multi", child.digest, child, [config(seed)]);
+    const manifests = [{ ...descriptorOf(child), platform: { os: "linux", architecture: "arm64" } }];
+    await node.client.pushManifest("multi", "latest", index([], { fields: { manifests } }));
+    return child.digest;
+  };
+  const copy = async () => {
+    const { out } = await type(
+      `copy --all-tags --platform linux/arm64 --format json ${host}/multi ${host}/arm`.split(" "),
+    );
+    return [/"outcome": ?"(\w+)"/.exec(out)?.[1], await digestOf("arm:latest")];
+  };
+
+  const first = await release("1");
+  expect(await copy()).toEqual(["copied", first]);
+  expect(await copy()).toEqual(["skipped", first]);
+  const second = await release("2");
+  expect(await copy()).toEqual(["replaced", second]);
+  const hotfix = await push("arm:latest", "hotfix");
+  expect(await copy()).toEqual(["conflict", hotfix]);
 });
 
 test("a rollback at the source is followed, and a client's rollback at the target is kept", async () => {

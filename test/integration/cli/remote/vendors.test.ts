@@ -499,7 +499,19 @@ test("`copy` replaces a tag whose image Harbor blocks, also by one that it block
   await succeed("copy THERE/app:v2 HERE/app:v1");
   for (const { digest } of [old, fixed]) vendor.withheld.add(digest);
 
-  await succeed("copy HERE/app THERE/app --all-tags");
+  await succeed("copy HERE/app THERE/app --all-tags --overwrite");
 
   expect(vendor.repositories.get("app")?.tags.get("v1")).toBe(fixed.digest);
+});
+
+test("`copy --all-tags` adds tags at a registry that is no Meridian, and moves one only with --overwrite", async () => {
+  const { vendor, run, succeed, release } = await start(HARBOR);
+  const [old, fixed] = [release("app", "v1").root, release("app", "v2").root];
+  for (const tag of ["v1", "v3"]) await succeed(`copy THERE/app:v2 HERE/app:${tag}`);
+  const tags = () => ["v1", "v3"].map((tag) => vendor.repositories.get("app")?.tags.get(tag));
+
+  expect(await run("copy HERE/app THERE/app --all-tags")).toMatchObject(saying(6, "does not tell who has set it"));
+  expect(tags()).toEqual([old.digest, fixed.digest]);
+  await succeed("copy HERE/app THERE/app --all-tags --overwrite");
+  expect(tags()).toEqual([fixed.digest, fixed.digest]);
 });
