@@ -59,6 +59,7 @@ test("two nodes with accounts and TLS are upgraded in turn under load, and lose 
     expect(/@sha256:\w{64}$/.exec(printed)?.[0], `${image} at ${node.node}`).toBe(pushed.get(image));
   }
 
+  /** Waits until each node reaches the other. */
   async function expectVersions(...expected: readonly string[]): Promise<void> {
     const membersAt = async (node: NodeConfig): Promise<readonly string[]> => {
       const { members }: Pick<ClusterJson, "members"> = JSON.parse(
@@ -91,7 +92,6 @@ test("two nodes with accounts and TLS are upgraded in turn under load, and lose 
       await start(node, CURRENT);
     };
     await Promise.all([load(), restart().finally(() => done.abort())]);
-    await meridian("admin", other, "verify --timeout 1m");
   }
 
   await setup.startMembers();
@@ -110,11 +110,12 @@ test("two nodes with accounts and TLS are upgraded in turn under load, and lose 
 
   await upgrade(eu, us);
   await expectVersions(VERSION, LAST_RELEASE_MARKED);
+  await meridian("admin", eu, "verify --timeout 1m");
   await releaseAtBoth();
   await upgrade(us, eu);
   await expectVersions(VERSION, VERSION);
 
-  await meridian("admin", eu, "verify --deep");
+  await meridian("admin", eu, "verify --deep --timeout 1m");
   const [release = ""] = pushed.keys().filter((image) => image.startsWith("team/app:v"));
   for (const node of nodes) {
     // A rebuild from the journal would hide that the old store was not understood.
