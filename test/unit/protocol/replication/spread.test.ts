@@ -156,7 +156,9 @@ describe("the routes of ops", () => {
 
     expect(gone?.region).toBe("us");
     expect(Math.max(...relayed)).toBeLessThanOrEqual(6);
-    expect(Math.min(...relayed)).toBeGreaterThanOrEqual(0);
+    expect(relayed.reduce((sum, count) => sum + count)).toBe(30 * RELAYS_PER_REGION);
+    // With two origins for each node on average, chance leaves about one node in eight without any.
+    expect(relayed.filter((count) => count === 0).length).toBeLessThanOrEqual(7);
     expect(moved).toEqual([]);
   });
 });
