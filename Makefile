@@ -32,9 +32,10 @@ KEYCLOAK := .cache/keycloak-$(KEYCLOAK_VERSION)
 # The table in that section is the one list of them.
 PRIVATE_INTERFACE_TESTS = $(sort $(shell sed -n '/ Private interfaces$$/,/ Vocabulary$$/p' docs/internals/architecture.md | grep -o 'test/[^`]*\.test\.ts'))
 VITEST := $(BIN)/vitest run --config test/vitest.config.ts
+IN_SHARD := $(if $(SHARD),--shard=$(SHARD))
 
 .PHONY: help setup run demo test test-all test-rest test-gate test-slow test-private test-times check unit sim e2e containers kubernetes keycloak bench fuzz torture soak docs proto dist image console bundle clean
-.PHONY: check-types check-console check-lint check-format check-dead check-tidy
+.PHONY: check-types check-console check-lint check-format check-dead check-budget check-tidy
 
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## / && $$1 != "help" { printf "  make %-11s %s\n", $$1, $$2 }' Makefile
@@ -48,7 +49,7 @@ demo: console bundle ## run three regions with wide-area latency, sample images 
 	@nodes/cli/meridian lab up $(if $(REGIONS),--regions $(REGIONS)) $(if $(filter 1,$(EMPTY)),,--samples) $(if $(filter 1,$(DETACH)),--detach) $(if $(filter 1,$(SECURE)),--secure) $(if $(filter 1,$(FRONT)),--front) $(if $(filter 1,$(SCAN)),--scan)
 
 test: console bundle ## run the tests that need no root and no other program; FILES=… picks from all tests, SAMPLE=n replays a run
-	@MERIDIAN_SUITE=basic MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(FILES)
+	@MERIDIAN_SUITE=basic MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(IN_SHARD) $(FILES)
 
 test-all: console bundle ## run every test that this machine can run; REQUIRE_DOCKER=1 REQUIRE_ROOT=1 REQUIRE_TOOLS=1 make a skip a failure
 	@MERIDIAN_SUITE=all MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(FILES)
@@ -57,23 +58,23 @@ test-rest: console bundle ## run what test-all adds to test
 	@MERIDIAN_SUITE=rest MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(FILES)
 
 test-gate: console bundle ## run the part of test-rest that .ci/run runs on every change; SHARD=1/4 runs a quarter of it
-	@MERIDIAN_SUITE=gate MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(if $(SHARD),--shard=$(SHARD)) $(FILES)
+	@MERIDIAN_SUITE=gate MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(IN_SHARD) $(FILES)
 
 test-slow: console bundle ## run the other part, which .ci/run --full adds; SHARD=1/4 runs a quarter of it
-	@MERIDIAN_SUITE=slow MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(if $(SHARD),--shard=$(SHARD)) $(FILES)
+	@MERIDIAN_SUITE=slow MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(IN_SHARD) $(FILES)
 
 test-private: console bundle ## run the tests of the private interfaces; NODE_VERSION=x.y.z runs them on another Node
 	@MERIDIAN_SUITE=all MERIDIAN_TEST_COUNTS=$(TEST_COUNTS) $(VITEST) $(PRIVATE_INTERFACE_TESTS)
 
-test-times: setup ## record how long the files of the last run took, so that the longest start first
+test-times: setup ## record how long the files of the last run took, for the gate's budget and the order of a run
 	@$(NODE) test/support/runner/record-times.ts
 
 soak: console bundle ## all tests with their sweeps in full: all seeds, power cuts and planted bugs; FILES=… picks some
 	@MERIDIAN_SOAK=1 $(VITEST) $(FILES)
 
-check: setup ## types, lint, format, dead code and the architecture; TIDY=0 leaves the last to make test
+check: setup ## types, lint, format, dead code, the gate's budget and the architecture; TIDY=0 leaves the last to make test
 	@$(MAKE) --no-print-directory -k -j2 $(if $(filter output-sync,$(.FEATURES)),--output-sync=target) \
-		check-types check-console check-lint check-format check-dead $(if $(filter 0,$(TIDY)),,check-tidy)
+		check-types check-console check-lint check-format check-dead check-budget $(if $(filter 0,$(TIDY)),,check-tidy)
 
 unit: setup ## tests that start no process: tidy, unit, property, contract, storage
 	@$(VITEST) --project tidy --project unit --project property --project contract --project storage
@@ -161,6 +162,9 @@ check-format: setup
 
 check-dead: setup
 	@$(BIN)/knip --no-progress
+
+check-budget: setup
+	@$(NODE) test/support/runner/check-budget.ts
 
 check-tidy: setup
 	@$(VITEST) --project tidy --reporter=dot

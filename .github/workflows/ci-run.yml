@@ -22,11 +22,11 @@ jobs:
         - /var/lib/docker
         - /tmp
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - uses: actions/setup-go@v7
         with:
           go-version-file: test/support/rollout/go.mod

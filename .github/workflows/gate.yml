@@ -7,7 +7,13 @@ permissions:
   contents: read
 jobs:
   gate:
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1, 2, 3]
     uses: ./.github/workflows/ci-run.yml
+    with:
+      arguments: --shard ${{ matrix.shard }}/3
   make-test:
     strategy:
       fail-fast: false
@@ -16,10 +22,10 @@ jobs:
     runs-on: ${{ matrix.os }}
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v6
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - run: make test

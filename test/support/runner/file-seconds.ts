@@ -1,31 +1,43 @@
-/** Tables of how long test files took. A line has seconds, path and, if measured, CPU seconds; the longest comes first. */
+/** Tables of how long test files took. A line has seconds, project, path and, if measured, CPU seconds. */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 
-export type FileTime = { readonly seconds: number; readonly cpuSeconds?: number | undefined };
-export type FileSeconds = ReadonlyMap<string, FileTime>;
+/** Some files run in several projects, and take another time in each. */
+export type TestFile = { readonly project: string; readonly path: string };
+export type FileTime = TestFile & { readonly seconds: number; readonly cpuSeconds?: number | undefined };
 
 export const LAST_RUN = new URL("../../../.cache/test-seconds.tsv", import.meta.url);
-/** It is committed, because a fresh clone has no run to learn from. */
+/** It is committed, because the gate's budget counts it, and a fresh clone has no run to learn from. */
 export const RECORDED = new URL("recorded-seconds.tsv", import.meta.url);
 
-export function readSeconds(table: URL): FileSeconds {
-  const lines = readFileSync(table, "utf8").matchAll(/^([\d.]+)\t([^\t\n]+)(?:\t([\d.]+))?$/gm);
-  return new Map(
-    lines.map(([, seconds, file = "", cpu]) => [
-      file,
-      { seconds: Number(seconds), cpuSeconds: cpu === undefined ? undefined : Number(cpu) },
-    ]),
-  );
+export function readTimes(table: URL): readonly FileTime[] {
+  const lines = readFileSync(table, "utf8").matchAll(/^([\d.]+)\t([^\t\n]+)\t([^\t\n]+)(?:\t([\d.]+))?$/gm);
+  return Array.from(lines, ([, seconds, project = "", path = "", cpu]) => ({
+    project,
+    path,
+    seconds: Number(seconds),
+    cpuSeconds: cpu === undefined ? undefined : Number(cpu),
+  }));
 }
 
-export function writeSeconds(table: URL, files: FileSeconds): void {
-  const longestFirst = [...files].toSorted(([, left], [, right]) => right.seconds - left.seconds);
+/** Sorts the lines by path, so that two branches that record different files merge. */
+export function writeTimes(table: URL, times: readonly FileTime[]): void {
+  const byPath = times.toSorted((left, right) => (nameOf(left) < nameOf(right) ? -1 : 1));
   mkdirSync(new URL(".", table), { recursive: true });
-  writeFileSync(table, longestFirst.map(([file, time]) => lineOf(file, time)).join(""));
+  writeFileSync(table, byPath.map(lineOf).join(""));
 }
 
-function lineOf(file: string, { seconds, cpuSeconds }: FileTime): string {
-  const columns = [seconds.toFixed(1), file];
+/** Returns a lookup of a file's seconds. */
+export function secondsIn(times: readonly FileTime[]): (file: TestFile) => number | undefined {
+  const byName = new Map(times.map((time) => [nameOf(time), time.seconds]));
+  return (file) => byName.get(nameOf(file));
+}
+
+export function nameOf({ project, path }: TestFile): string {
+  return `${path} (${project})`;
+}
+
+function lineOf({ seconds, project, path, cpuSeconds }: FileTime): string {
+  const columns = [seconds.toFixed(1), project, path];
   if (cpuSeconds !== undefined) columns.push(cpuSeconds.toFixed(1));
   return `${columns.join("\t")}\n`;
 }

@@ -1,35 +1,54 @@
 /** Starts the longest files first: at the end of a phase, one of them would run alone, with a processor idle. */
 import { relative } from "node:path";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
-import { type FileSeconds, RECORDED, readSeconds } from "./file-seconds.ts";
+import { type FileTime, nameOf, RECORDED, readTimes, secondsIn, type TestFile } from "./file-seconds.ts";
 
 export class LongestFirst extends BaseSequencer {
-  /** The runner lists the kinds in no fixed order, so two shards could disagree on a file that runs in several. */
   override async shard(specifications: TestSpecification[]): Promise<TestSpecification[]> {
-    const byKind = specifications.toSorted((left, right) => left.project.name.localeCompare(right.project.name));
-    return await super.shard(byKind);
+    const { index = 1, count = 1 } = this.ctx.config.shard ?? {};
+    const shards = evenShards(this.#filesOf(specifications), readTimes(RECORDED), count);
+    return (shards[index - 1] ?? []).map(({ specification }) => specification);
   }
 
   override async sort(specifications: TestSpecification[]): Promise<TestSpecification[]> {
     // oxlint-disable-next-line unicorn/no-array-sort -- the runner's own order of files, and no array's
-    const files = (await super.sort(specifications)).map((specification) => ({
+    const files = this.#filesOf(await super.sort(specifications));
+    return longestFirst(files, readTimes(RECORDED)).map(({ specification }) => specification);
+  }
+
+  #filesOf(specifications: readonly TestSpecification[]) {
+    return specifications.map((specification) => ({
       specification,
       path: relative(this.ctx.config.root, specification.moduleId),
-      kind: specification.project.name,
+      project: specification.project.name,
     }));
-    return longestFirst(files, readSeconds(RECORDED)).map(({ specification }) => specification);
   }
 }
 
 /**
- * The files of a kind stay together, because a worker is replaced whenever the kind changes, and loads the sources anew.
- * The kind with the longest file comes first. Files without a time end their kind, in the given order.
+ * The files of a project stay together, because a worker is replaced whenever the project changes, and loads the sources
+ * anew. The project with the longest file comes first. Files without a time end their project, in the given order.
  */
-export function longestFirst<File extends { readonly path: string; readonly kind: string }>(
+export function longestFirst<File extends TestFile>(files: readonly File[], times: readonly FileTime[]): readonly File[] {
+  const secondsOf = secondsIn(times);
+  const sorted = files.toSorted((left, right) => (secondsOf(right) ?? 0) - (secondsOf(left) ?? 0));
+  return [...Map.groupBy(sorted, ({ project }) => project).values()].flat();
+}
+
+/** Gives each file, the longest first, to the shard with the least time. The runner lists files in no fixed order. */
+export function evenShards<File extends TestFile>(
   files: readonly File[],
-  seconds: FileSeconds,
-): readonly File[] {
-  const secondsOf = ({ path }: File): number => seconds.get(path)?.seconds ?? 0;
-  const sorted = files.toSorted((left, right) => secondsOf(right) - secondsOf(left));
-  return [...Map.groupBy(sorted, ({ kind }) => kind).values()].flat();
+  times: readonly FileTime[],
+  count: number,
+): readonly (readonly File[])[] {
+  const secondsOf = secondsIn(times);
+  const timed = files.map((file) => ({ file, name: nameOf(file), seconds: Math.max(secondsOf(file) ?? 1, 0.1) }));
+  const sorted = timed.toSorted((left, right) => right.seconds - left.seconds || (left.name < right.name ? -1 : 1));
+  const shards = Array.from({ length: count }, () => ({ seconds: 0, files: new Array<File>() }));
+  for (const { file, seconds } of sorted) {
+    const shortest = shards.reduce((best, shard) => (shard.seconds < best.seconds ? shard : best));
+    shortest.seconds += seconds;
+    shortest.files.push(file);
+  }
+  return shards.map((shard) => shard.files);
 }

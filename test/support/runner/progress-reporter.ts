@@ -2,7 +2,7 @@
 import process from "node:process";
 import type { Reporter, SerializedError, TestCase, TestModule, TestSpecification } from "vitest/node";
 import { IS_SOAK } from "./effort.ts";
-import { type FileTime, LAST_RUN, writeSeconds } from "./file-seconds.ts";
+import { type FileTime, LAST_RUN, writeTimes } from "./file-seconds.ts";
 import type { Suite } from "./suites.ts";
 
 const TARGETS: Readonly<Record<Suite, string>> = {
@@ -46,7 +46,7 @@ export class ProgressReporter implements Reporter {
   }
 
   onTestRunEnd(modules: readonly TestModule[]): void {
-    writeSeconds(LAST_RUN, new Map(modules.map((module) => [module.relativeModuleId, timeOf(module)])));
+    writeTimes(LAST_RUN, IS_SOAK ? [] : modules.filter(hasPassedInFull).map(timeOf));
 
     const failed = modules.filter((module) => !module.ok()).map(({ relativeModuleId }) => relativeModuleId);
     if (failed.length > 0) process.stdout.write(`Replay: ${this.#replay} FILES="${failed.join(" ")}"\n`);
@@ -65,10 +65,16 @@ function elapsed(): string {
   return `${process.uptime().toFixed(0).padStart(5)} s`;
 }
 
+/** The time of a file that has skipped or failed a test says nothing about its cost. */
+function hasPassedInFull(module: TestModule): boolean {
+  return module.ok() && module.children.allTests().every((test) => test.result().state === "passed");
+}
+
 function timeOf(module: TestModule): FileTime {
   const { collectDuration, duration } = module.diagnostic();
-  // `cpu-time.ts` sets it, unless every test was skipped.
+  // `cpu-time.ts` sets it.
   const meta = module.meta();
   const cpuSeconds = "cpuSeconds" in meta ? Number(meta.cpuSeconds) : undefined;
-  return { seconds: (collectDuration + duration) / 1000, cpuSeconds };
+  const seconds = (collectDuration + duration) / 1000;
+  return { project: module.project.name, path: module.relativeModuleId, seconds, cpuSeconds };
 }

@@ -1,12 +1,17 @@
 /** `make test-times`: takes the times of the last run into the recorded ones. Files that did not run keep theirs. */
 import { existsSync } from "node:fs";
-import { LAST_RUN, RECORDED, readSeconds, writeSeconds } from "./file-seconds.ts";
+import process from "node:process";
+import { filesIn } from "./budget.ts";
+import { LAST_RUN, nameOf, RECORDED, readTimes, writeTimes } from "./file-seconds.ts";
 
-/** The order of shorter files does not matter, and their times would only churn. */
-const SECONDS_MIN = 3;
-
-const merged = new Map([...readSeconds(RECORDED), ...readSeconds(LAST_RUN)]);
-writeSeconds(
+const measured = existsSync(LAST_RUN) ? readTimes(LAST_RUN) : [];
+if (measured.length === 0) {
+  process.stderr.write("make test-times: no file passed in full in the last run\ntry: make test FILES=PATH\n");
+  process.exit(1);
+}
+const latest = new Map([...readTimes(RECORDED), ...measured].map((time) => [nameOf(time), time]));
+writeTimes(
   RECORDED,
-  new Map(merged.entries().filter(([file, { seconds }]) => seconds >= SECONDS_MIN && existsSync(file))),
+  filesIn("all").flatMap((file) => latest.get(nameOf(file)) ?? []),
 );
+process.stdout.write(`Recorded the times of ${measured.length} files.\n`);
