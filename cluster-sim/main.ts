@@ -15,7 +15,7 @@ import { EDGES_BEHIND, NAMES_REUSED, NODES_BEHIND, TOMBSTONES_FORGOTTEN } from "
 import { DRAINS_JUDGED, EXPIRIES_JUDGED } from "./drills/drills-run.ts";
 import { DELTA_COUNTS } from "./edges/delta-faults.ts";
 import { FAULT_SHAPES } from "./faults/faults.ts";
-import { LAST_STEP_FAILURES, RELEASES_JUDGED } from "./immutable/immutable-run.ts";
+import { EXPIRED_JUDGED, FORGOTTEN_JUDGED, LAST_STEP_FAILURES, RELEASES_JUDGED } from "./immutable/immutable-run.ts";
 import { DELETES_JUDGED, LISTED_JUDGED } from "./in-use/in-use-run.ts";
 import { PROBES, type Probe } from "./model/probes.ts";
 import { PULLS_JUDGED } from "./pulls/pulls-run.ts";
@@ -130,6 +130,7 @@ function judgedIn({ settings }: Story): readonly string[] {
   if (settings.awayPlan !== undefined) return AWAY_COUNTS;
   if (settings.inUseSteps !== undefined) return [DELETES_JUDGED, LISTED_JUDGED];
   if (settings.drillSteps !== undefined) return [DRAINS_JUDGED, EXPIRIES_JUDGED];
+  if (settings.expireAfter !== undefined) return [RELEASES_JUDGED, EXPIRED_JUDGED, FORGOTTEN_JUDGED];
   if (settings.immutableSteps !== undefined) return [RELEASES_JUDGED, LAST_STEP_FAILURES];
   if (settings.bucketPlan !== undefined) return [LOSSES_JUDGED, PULLS_WITHOUT_OWNER, MISTAKES_MADE];
   return settings.regionSteps === undefined ? [] : [READS_JUDGED, RACES_JUDGED];
@@ -160,7 +161,8 @@ async function main(): Promise<number> {
   for await (const { spec, outcome } of runAll(options)) {
     if (outcome.story.settings.buildMs !== undefined) runsWithJobs += 1;
     if (outcome.story.settings.edgePlan?.deltaFaults !== undefined) runsWithDeltas += 1;
-    if (outcome.story.settings.forgetDeletesAfter !== undefined) withFloors.push(outcome.story.settings);
+    const { forgetDeletesAfter, expireAfter } = outcome.story.settings;
+    if (forgetDeletesAfter !== undefined && expireAfter === undefined) withFloors.push(outcome.story.settings);
     // A story file is about one failure, and need not meet all that a sweep must.
     if (!("file" in spec)) for (const name of judgedIn(outcome.story)) mustJudge.add(name);
     add(sums, outcome);

@@ -180,7 +180,7 @@ export const BLOB_MEMORY_BYTES_MAX = 64 * MIB;
  * last release. The maximum rises with the first policy key added since: see `policy/added-keys.ts`.
  */
 export const PROTOCOL_VERSION_MIN = 9;
-export const PROTOCOL_VERSION_MAX = 9;
+export const PROTOCOL_VERSION_MAX = 10;
 
 /** How long a handshake or a search for holders still accepts an answer, after its caller has stopped waiting. */
 export const LATE_ANSWER_MS_MAX = 15_000;

@@ -43,6 +43,10 @@ clean-up:
     - simulation/gc/collection: leaves the layers that another repository names
   A node that was offline:
     - simulation/gc/collection: a node that was offline
+  The name of an immutable tag:
+    - simulation/policy/expirable-tags: is deleted by retention and not by a client
+    - simulation/policy/expirable-tags: after deletes are forgotten
+    - simulation/region/release-seeds: a release keeps its digest
   While a member is absent:
     - simulation/gc/absent-member: removes what was pushed after it went
     - simulation/gc/frozen-reports: the plan marks what is frozen
@@ -181,6 +185,8 @@ policy:
   An immutable tag that got 201:
     - simulation/region/majority: fails in a region that is cut off
     - simulation/region/majority: is set on only one side of a partition through a region
+    - simulation/region/majority: needs a majority of the nodes in
+    - simulation/region/majority: needs a majority, and no more
     - simulation/region/releases: that got 201 is not replaced
     - simulation/region/release-seeds: a release keeps its digest
   A partitioned node:

@@ -6,6 +6,7 @@ import type { ImmutableFault } from "../model/immutable-plan.ts";
 import type { StepRun } from "../steps/step-run.ts";
 
 const SLOW_SYNC_MS = 2_500;
+const FAR_SHIFT_MS = 10_000;
 
 type Link = readonly [NodeHost, NodeHost];
 
@@ -16,6 +17,7 @@ export class ImmutableFaults {
   readonly #impaired = new Set<NodeHost>();
   /** The links of each cut that lasts. */
   readonly #cuts = new Set<readonly Link[]>();
+  #hasFarClock = false;
 
   constructor(deps: StepRun["deps"], hosts: readonly NodeHost[]) {
     this.#deps = deps;
@@ -27,16 +29,12 @@ export class ImmutableFaults {
     const region = this.#hosts.filter((one) => one.region === host.region);
     const named = (names: readonly string[]) => this.#hosts.filter(({ name }) => names.includes(name));
     if (fault.kind === "partition" || fault.kind === "split") {
-      const side = fault.kind === "split" ? named(fault.side) : region;
+      const side = fault.kind === "split" ? named(fault.side) : this.#sideOf(host, region);
       const others = this.#hosts.filter((one) => !side.includes(one));
       return await this.#cut(side, others, fault.forMs);
     }
     if (fault.kind === "cut") return await this.#cut([host], named([fault.other]), fault.forMs);
-    if (fault.kind === "clock") {
-      host.clock.shift(fault.shiftMs);
-      await world.delay(fault.forMs);
-      return host.clock.shift(-fault.shiftMs);
-    }
+    if (fault.kind === "clock") return await this.#shiftClock(host, fault);
 
     const victims = (fault.kind === "region power" ? region : [host]).filter((one) => !this.#impaired.has(one));
     for (const victim of victims) this.#impaired.add(victim);
@@ -44,6 +42,21 @@ export class ImmutableFaults {
     await world.delay(fault.forMs);
     await end();
     for (const victim of victims) this.#impaired.delete(victim);
+  }
+
+  #sideOf(host: NodeHost, region: readonly NodeHost[]): readonly NodeHost[] {
+    return region.length === this.#hosts.length ? [host] : region;
+  }
+
+  /** The promise needs most clocks to be right, so only one at a time is wrong by more than a window may be ahead. */
+  async #shiftClock({ clock }: NodeHost, { shiftMs, forMs }: ImmutableFault): Promise<void> {
+    const isFar = Math.abs(shiftMs) > FAR_SHIFT_MS;
+    if (isFar && this.#hasFarClock) return;
+    if (isFar) this.#hasFarClock = true;
+    clock.shift(shiftMs);
+    await this.#deps.world.delay(forMs);
+    clock.shift(-shiftMs);
+    if (isFar) this.#hasFarClock = false;
   }
 
   async #cut(side: readonly NodeHost[], others: readonly NodeHost[], forMs: number): Promise<void> {

@@ -2,8 +2,10 @@
 
 import type { Node } from "../../nodes/node.ts";
 import type { Operations } from "../../nodes/wiring/operations.ts";
-import { winnerOf } from "../../shared/crdt/register.ts";
+import { documentOf } from "../../shared/crdt/document.ts";
+import { boundDigestOf, contextDots, winnerOf } from "../../shared/crdt/register.ts";
 import { isJsonObject } from "../../shared/encoding/json.ts";
+import { FLOOR_KEY, FLOOR_NAME, FLOORS, floorOf } from "../../shared/floor/floor.ts";
 import { type Digest, digestOf } from "../../shared/oci/digest.ts";
 import { RegistryError } from "../../shared/oci/errors.ts";
 import { parseRepositoryName, parseTag, type RepositoryName } from "../../shared/oci/reference.ts";
@@ -19,10 +21,15 @@ import { ImmutableFaults } from "./immutable-faults.ts";
 export const RELEASES_JUDGED = "releases judged";
 /** Counts the pushes whose 503 came after the commit. */
 export const LAST_STEP_FAILURES = "failures in the last step";
+/** Counts the tags that got 201 and then expired, and whose name refused another build at the end. */
+export const EXPIRED_JUDGED = "expired names judged";
+/** Counts those of them whose delete was below the floor by then. */
+export const FORGOTTEN_JUDGED = "expired names judged below the floor";
 
 const INVARIANT = "I30 a release keeps its digest";
 const SETTLE_MS = 3_000;
 const HEALED_MS = 20_000;
+const RETENTION_EVERY_MS = 4_000;
 const AIM_POLL_MS = 20;
 const AIM_MS_MAX = 2_000;
 const IMAGE_AFTER_FAULTS = 3;
@@ -31,7 +38,7 @@ const actor = "client";
 const { signal } = new AbortController();
 
 type Result = "acknowledged" | "no tag" | "tag may exist";
-type Push = { readonly digest: Digest; readonly result: Result };
+type Push = { readonly image: Image; readonly result: Result };
 
 export class ImmutableRun {
   readonly #run: StepRun;
@@ -39,6 +46,7 @@ export class ImmutableRun {
   readonly #hosts: readonly NodeHost[];
   readonly #faults: ImmutableFaults;
   readonly #pushes = new Map<RepositoryName, Push[]>();
+  #isOver = false;
 
   constructor(story: Story, steps: readonly ImmutableStep[], telling: Telling) {
     this.#run = new StepRun(story, telling);
@@ -59,17 +67,28 @@ export class ImmutableRun {
     const { world } = this.#run.deps;
     await Promise.all(this.#hosts.map(async (host) => await host.start()));
     await world.delay(SETTLE_MS);
-    const { concernRegions: regions } = this.#run.deps.settings;
-    const replication =
-      regions === undefined ? [] : [{ match: "**", tags: "v*", writeConcern: { regions, timeout: "4s" } }];
-    const text = JSON.stringify({ replication, immutable: [{ match: "**" }] });
+    const text = JSON.stringify(policyOf(this.#run.deps.settings));
     await this.#hosts[0]?.ask(async ({ operations }) => await operations.applyPolicy.run({ text, actor: "operator" }));
     await world.delay(SETTLE_MS);
 
+    const retention = this.#hosts.map(async (host) => await this.#runRetention(host));
     await Promise.all(await this.#run.begin(this.#steps, async (step) => await this.#perform(step)));
     await world.delay(HEALED_MS);
+    this.#isOver = true;
+    await Promise.all(retention);
+    await world.delay(SETTLE_MS);
     await Promise.all(this.#pushes.entries().map(async ([repo, pushes]) => await this.#judge(repo, pushes)));
     if (this.#run.isClean()) await Promise.all(this.#hosts.map(async (host) => await host.stop()));
+  }
+
+  /** A node by itself would run retention only twice a minute. */
+  async #runRetention(host: NodeHost): Promise<void> {
+    const { world, settings } = this.#run.deps;
+    const run = async () => await host.ask(async ({ operations }) => await operations.retention.run(signal));
+    while (settings.expireAfter !== undefined && !this.#isOver) {
+      await world.delay(RETENTION_EVERY_MS);
+      if (host.node !== undefined) await this.#run.attempt("retention", run);
+    }
   }
 
   async #perform(step: ImmutableStep): Promise<void> {
@@ -79,7 +98,7 @@ export class ImmutableRun {
     const repo = parseRepositoryName(`prod/app-${step.contest}`);
     const image = imageOf(step.image, "small");
     const [result] = await Promise.all([this.#push(host, repo, image, step.skipsKnown), this.#aim(step, host, repo)]);
-    this.#pushes.getOrInsert(repo, []).push({ digest: image.digest, result });
+    this.#pushes.getOrInsert(repo, []).push({ image, result });
   }
 
   /** Causes the step's fault once the push has reached its stage. A push that is refused before that causes none. */
@@ -131,28 +150,69 @@ export class ImmutableRun {
   }
 
   async #judge(repo: RepositoryName, pushes: readonly Push[]): Promise<void> {
-    const { findings, count } = this.#run;
-    const acknowledged = new Set(pushes.filter(({ result }) => result === "acknowledged").map(({ digest }) => digest));
+    const { findings, count, deps } = this.#run;
+    const released = new Set(pushes.filter(({ result }) => result === "acknowledged").map(({ image }) => image.digest));
+    findings.expect(released.size < 2, INVARIANT, () => `${repo}:${tag} got 201 for ${[...released].join(" and ")}`);
     const shown = new Set<Digest | undefined>();
     for (const host of this.#hosts) {
       const digest = await host.ask(async ({ operations }) => await resolve(operations, repo));
       shown.add(digest);
-      for (const released of acknowledged) {
-        const finding = (): string => `${repo}:${tag} got 201 for ${released}, and is ${digest} at ${host.name}`;
-        findings.expect(digest === released, INVARIANT, finding);
+      const mayHaveExpired = digest === undefined && deps.settings.expireAfter !== undefined;
+      for (const one of released) {
+        const finding = (): string => `${repo}:${tag} got 201 for ${one}, and is ${digest} at ${host.name}`;
+        findings.expect(digest === one || mayHaveExpired, INVARIANT, finding);
       }
-      const isAllowed = digest === undefined || pushes.some((one) => one.digest === digest && one.result !== "no tag");
-      findings.expect(isAllowed, INVARIANT, () => `a push that failed has left ${repo}:${tag} at ${host.name}`);
+      const isAllowed = pushes.some(({ image, result }) => image.digest === digest && result !== "no tag");
+      const finding = (): string => `a push that failed has left ${repo}:${tag} at ${host.name}`;
+      findings.expect(digest === undefined || isAllowed, INVARIANT, finding);
     }
     findings.expect(shown.size === 1, "I1 convergence", () => `${repo}:${tag} is ${[...shown].join(" or ")}`);
-    if (acknowledged.size > 0 && pushes.some(({ digest }) => !acknowledged.has(digest))) count(RELEASES_JUDGED);
+    if (released.size > 0 && pushes.some(({ image }) => !released.has(image.digest))) count(RELEASES_JUDGED);
 
     const host = this.#hosts[pushes.length % this.#hosts.length];
     if (!shown.has(undefined) || host === undefined) return;
-    count("unused tags released");
-    const result = await this.#push(host, repo, imageOf(IMAGE_AFTER_FAULTS, "small"));
-    findings.expect(result === "acknowledged", INVARIANT, () => `${repo}:${tag} is unused, and cannot be released`);
+    const image = pushes.find(({ result }) => result === "acknowledged")?.image;
+    await (image === undefined ? this.#judgeUnreleased(host, repo) : this.#judgeExpired(host, repo, image));
   }
+
+  /** A tag whose 503 said that it may exist can have expired too, and then binds the name. */
+  async #judgeUnreleased(host: NodeHost, repo: RepositoryName): Promise<void> {
+    const { versions } = await host.ask(async ({ operations }) => await registerOf(operations, repo));
+    if (versions.some((version) => boundDigestOf(version) !== undefined)) return;
+    this.#run.count("unused tags released");
+    const result = await this.#push(host, repo, imageOf(IMAGE_AFTER_FAULTS, "small"));
+    const finding = (): string => `${repo}:${tag} is unused, and cannot be released`;
+    this.#run.findings.expect(result === "acknowledged", INVARIANT, finding);
+  }
+
+  async #judgeExpired(host: NodeHost, repo: RepositoryName, image: Image): Promise<void> {
+    const { findings, count } = this.#run;
+    count(EXPIRED_JUDGED);
+    if (await host.ask(async ({ operations }) => await isBelowFloor(operations, repo))) count(FORGOTTEN_JUDGED);
+    const rival = await this.#push(host, repo, imageOf(IMAGE_AFTER_FAULTS, "small"));
+    findings.expect(rival === "no tag", INVARIANT, () => `${repo}:${tag} has expired, and took another image`);
+    const again = await this.#push(host, repo, image);
+    findings.expect(again === "acknowledged", INVARIANT, () => `${repo}:${tag} has expired, and refuses its image`);
+  }
+}
+
+function policyOf({ concernRegions: regions, concernDegrades, expireAfter, forgetDeletesAfter }: Story["settings"]) {
+  const writeConcern = { regions, timeout: "4s", onTimeout: concernDegrades === true ? "degrade" : "fail" };
+  const replication = regions === undefined ? [] : [{ match: "**", tags: "v*", writeConcern }];
+  if (expireAfter === undefined) return { replication, immutable: [{ match: "**" }] };
+  const retention = [{ match: "**", keepFor: expireAfter, untagged: expireAfter }];
+  return { replication, immutable: [{ match: "**", expirable: true }], retention, forgetDeletesAfter };
+}
+
+async function registerOf({ manifestTags }: Operations, repo: RepositoryName) {
+  return await manifestTags.register({ kind: "tag", repo, tag });
+}
+
+/** Whether the floor would have removed an ordinary tombstone with the tag's writes. */
+async function isBelowFloor(operations: Operations, repo: RepositoryName): Promise<boolean> {
+  const floor = floorOf(documentOf(FLOORS, FLOOR_NAME, await operations.manifestTags.register(FLOOR_KEY)));
+  const writes = contextDots(await registerOf(operations, repo));
+  return floor !== undefined && writes.every((dot) => floor.removable.includes(dot));
 }
 
 /** Returns a value that changes when a push reaches the stage at this node. */

@@ -21,11 +21,20 @@ const FAULTS = [
   "pause",
   "slow disk",
   "clock",
+  "clock",
 ] as const;
+const HOUR_MS = 3_600_000;
+/** From an offset that a node tolerates to one at which its peers would quarantine its writes. */
+const SHIFTS_MS = [400, 4_000, 30_000, 2 * HOUR_MS].flatMap((shiftMs) => [shiftMs, -shiftMs]);
+/** A rerun of the job, long after its tag may have expired and its delete be forgotten. */
+const RERUN_MS_MAX = 30_000;
 
 type Site = { readonly name: NodeId; readonly region: RegionName };
 
-/** A partition separates the region of `node` from all others, a split the nodes of `side`, and a cut `node` from `other`. */
+/**
+ * A partition separates the region of `node` from all others, or `node` itself if there is one region. A split separates
+ * the nodes of `side`, and a cut `node` from `other`.
+ */
 export type ImmutableFault = {
   readonly kind: (typeof FAULTS)[number];
   readonly node: NodeId;
@@ -63,7 +72,7 @@ export function planImmutable(prng: Prng, sites: readonly Site[], safetyMs: numb
       const client = { node: site.name, image: prng.integer(0, 2), skipsKnown: prng.chance(0.3) };
       const push = { kind: "push", atMs, contest, ...client } as const;
       steps.push(prng.chance(0.5) ? { ...push, aimed } : push);
-      atMs += prng.integer(0, prng.pick([50, 1_000, 5_000]));
+      atMs += prng.integer(0, prng.pick([50, 50, 1_000, 1_000, 5_000, 5_000, RERUN_MS_MAX]));
     }
   }
   return steps.toSorted((left, right) => left.atMs - right.atMs);
@@ -71,12 +80,13 @@ export function planImmutable(prng: Prng, sites: readonly Site[], safetyMs: numb
 
 function drawFault(prng: Prng, { name, region }: Site, sites: readonly Site[]): ImmutableFault {
   const kind = prng.pick(FAULTS);
+  const far = sites.filter((site) => site.region !== region);
   return {
     kind,
     node: name,
-    other: prng.pick(sites.filter((site) => site.region !== region)).name,
+    other: prng.pick(far.length > 0 ? far : sites.filter((site) => site.name !== name)).name,
     side: kind === "split" ? sites.filter(() => prng.chance(0.5)).map((site) => site.name) : [],
     forMs: prng.pick(kind === "partition" || kind === "split" ? [1_500, 8_000, 12_000] : [300, 1_500, 5_000]),
-    shiftMs: prng.pick([-4_000, -400, 400, 4_000]),
+    shiftMs: prng.pick(SHIFTS_MS),
   };
 }

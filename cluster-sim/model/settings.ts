@@ -153,6 +153,10 @@ export type Settings = {
   readonly immutableSteps?: readonly ImmutableStep[];
   /** The regions of that run's write concern. Without it, the policy has only an immutable rule. */
   readonly concernRegions?: number;
+  /** Whether that write concern has `onTimeout: degrade`. */
+  readonly concernDegrades?: boolean;
+  /** The age at which retention deletes that run's tags, which are then expirable. */
+  readonly expireAfter?: string;
   /** The whole run of the scenario `bucket`. */
   readonly bucketPlan?: BucketPlan;
   /** The steps of the scenario `away`. Its faults of processes and members are the story's. */
@@ -450,11 +454,14 @@ function drawNeighbours(prng: Prng): Partial<Settings> {
 /** Two to four regions, of which one or two have several nodes. The clocks differ by less than stops writes. */
 function drawVoters(prng: Prng): Partial<Settings> {
   const all: readonly RegionName[] = ["us-east", "eu-west", "ap-south", "sa-east"];
-  const regions = all.slice(0, prng.pick([2, 3, 3, 3, 4]));
+  const regions = all.slice(0, prng.pick([1, 1, 2, 3, 3, 4]));
   const neighbours = Array.from({ length: prng.integer(1, 4) }, () => prng.pick(regions));
   const places = placesIn([...regions, ...neighbours]).map((place) => ({ ...place, aheadMs: prng.integer(-200, 200) }));
-  const concern = prng.chance(0.6) ? {} : { concernRegions: prng.integer(2, regions.length) };
-  return { places, auditPeriodMs: ANTI_ENTROPY_PERIOD_MS, ...concern };
+  const hasConcern = regions.length > 1 && prng.chance(0.5);
+  const concern = hasConcern && { concernRegions: prng.integer(2, regions.length), concernDegrades: prng.chance(0.3) };
+  const gc = { enabled: true, interval: "3s", absentAfter: prng.pick(["2s", "1h"]) };
+  const expiry = prng.chance(0.5) && { expireAfter: "1s", forgetDeletesAfter: "1s", config: { gc } };
+  return { places, auditPeriodMs: ANTI_ENTROPY_PERIOD_MS, ...concern, ...expiry };
 }
 
 /** Two to four regions, with accounts for the audit log. */

@@ -59,7 +59,7 @@ export class ReleaseJobs {
       const committed = await pushManifest.commit(requestFor(reference, bytes), signal);
       await checkIfSet();
       try {
-        await pushManifest.finish(committed, signal);
+        await pushManifest.finish(committed);
       } finally {
         await checkIfSet();
       }

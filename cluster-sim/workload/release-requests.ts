@@ -82,10 +82,10 @@ async function push({ node, signal }: Job, { digest, bytes }: Image, tags: reado
 }
 
 async function promote(job: Job, image: Image): Promise<void> {
-  const { host, node, tag, signal, releases } = job;
+  const { host, node, tag, releases } = job;
   const committed = await push(job, image, [tag]);
   const acknowledge = releases.promoting(host, tag, image);
-  await node.operations.pushManifest.finish(committed, signal);
+  await node.operations.pushManifest.finish(committed);
   host.expectAlive(node);
   acknowledge();
 }

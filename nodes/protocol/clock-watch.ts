@@ -51,6 +51,9 @@ export type ClockWatchEffect =
   | { readonly kind: "refuse"; readonly why: "epoch" }
   | { readonly kind: "take" };
 
+/** `clocks` counts the nodes whose clocks show that time, give or take the allowed offset. */
+export type ClusterTime = { readonly wallMs: number; readonly clocks: number };
+
 const SAMPLES_KEPT = 4;
 const SAMPLE_AGE_MS_MAX = 10 * 60 * 1000;
 /** Minimum number of peers to compare with: a median needs three clocks, this node's included. */
@@ -94,6 +97,17 @@ export class ClockWatch implements Machine<ClockWatchInput, ClockWatchEffect> {
   /** Returns how far this clock is ahead of the median while writes are refused for it, and else 0. */
   errorMs(wallMs: number, nowMs: number): number {
     return (this.#isRefusing || this.#isClockUnset ? this.#aheadMs(wallMs, nowMs) : undefined) ?? 0;
+  }
+
+  /**
+   * Returns the median of all clocks, without waiting for rounds. Of two clocks it takes the earlier, because a time
+   * that is too late outlasts the correction of its clock.
+   */
+  clusterTime(wallMs: number, nowMs: number): ClusterTime {
+    const leads = [0, ...this.#aheadOfOthers(wallMs, nowMs, SAMPLE_AGE_MS_MAX).map(({ aheadMs }) => aheadMs)];
+    const aheadMs = leads.length > PEERS_MIN ? medianOf(leads) : Math.max(...leads);
+    const clocks = leads.filter((lead) => Math.abs(lead - aheadMs) <= CLOCK_OFFSET_REFUSED_MS).length;
+    return { wallMs: wallMs - aheadMs, clocks };
   }
 
   #round({ wallMs, nowMs }: ClockWatchInput & { readonly kind: "round" }): readonly ClockWatchEffect[] {

@@ -37,7 +37,7 @@ export type ManifestFacts = {
   readonly children: readonly Digest[];
   /** The tags that the manifest has had, including present ones and those of parents that retention has deleted. */
   readonly formerTags: readonly Tag[];
-  /** Whether a tag that retention must not touch points to it: immutable, or either side of a conflict. */
+  /** Whether a tag that retention must not touch points to it: immutable and not expirable, or either side of a conflict. */
   readonly isProtected: boolean;
   /** If the manifest is untagged: the latest Unix time at which it may still have had a tag. */
   readonly untaggedSinceMs: number;
@@ -320,7 +320,7 @@ function expiredTags(policy: Policy, { repo, tags, manifests }: RepositoryFacts,
         images.has(facts.digest) ||
         (keep.forMs !== undefined && !ages.hasAge(wallMsOf(facts.hlc), keep.forMs)) ||
         isKeptByName(facts.tag) ||
-        firstMatch(policy.immutable, repo, facts.tag) !== undefined ||
+        firstMatch(policy.unexpirable, repo, facts.tag) !== undefined ||
         // A followed tag would be copied from the upstream again.
         followRuleOf(from, facts.tag) !== undefined;
       if (!isKept) expired.push({ kind: "tag", rule, pulledForMs: rule.pulledForMs ?? 0, ...facts });

@@ -77,7 +77,6 @@ import { deleteManifest } from "../registry/manifests/delete-manifest.ts";
 import { deleteRepository } from "../registry/manifests/delete-repository.ts";
 import { PullManifest } from "../registry/manifests/pull-manifest.ts";
 import { PushManifest } from "../registry/manifests/push-manifest.ts";
-import { type ReleaseTags, releaseTags } from "../registry/manifests/release-tags.ts";
 import { checkRepeatedPush } from "../registry/manifests/repeated-push.ts";
 import { planRollback, rollbackTag } from "../registry/manifests/rollback-tag.ts";
 import { ApplyPolicy } from "../registry/policy/apply-policy.ts";
@@ -361,11 +360,10 @@ function imageWrites(parts: Parts) {
   const { refuseDeletes, allowSparse } = parts.config;
   const { metadata } = parts.storage;
   const { auditLog } = parts.accounts;
-  const release: ReleaseTags = async (...request) => await releaseTags({ ...core, ...parts.region }, ...request);
   const writeDeps = {
     ...core,
     ...parts.region,
-    releaseTags: release,
+    probeMiss,
     quotas,
     placement,
     askPeers,
@@ -375,7 +373,6 @@ function imageWrites(parts: Parts) {
     ...writeDeps,
     pulls: parts.pulls,
     signatures,
-    probeMiss,
     allowSparse,
   });
   const deleteOrRefuse = refuseDeletes

@@ -300,6 +300,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
   const replicate = new Replicate({ ...runtime, ...members, metadata, onContradicted, receivedRate });
   const audit = await AntiEntropy.open({ ...runtime, metadata, floor, directory, periodMs, laneRegistersMax });
   const newNode = await NewNode.open({ ...runtime, ...members, metadata, floor, policy, config, isRescue, restored });
+  const watchClock = new WatchClock({ ...runtime, writeGate, membership });
   return {
     ...lower,
     ports,
@@ -313,7 +314,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
     audit,
     watchParked: new WatchQuarantine({ ...runtime, metadata }),
     watchDisk: new WatchDisk({ ...runtime, metadata, reserve: storage.disk.reserve }),
-    watchClock: new WatchClock({ ...runtime, writeGate, membership }),
+    watchClock,
     isolation: new WatchIsolation({ ...runtime, ...members, metadata, askRegistry: ports.askRegistry }),
     fetchContent: new FetchContent({ ...runtime, metadata, directory }),
     copyHistories: new CopyHistories({ ...runtime, metadata, directory }),
@@ -321,7 +322,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
     probeMiss: new ProbeMiss({ ...runtime, metadata, directory }),
     drain: await Drain.open({ ...runtime, ...members, metadata }),
     startCatchUp: new StartCatchUp({ ...runtime, ...members, metadata, newNode }),
-    region: await openRegion({ ...runtime, ...members, metadata, policy, newNode, isRescue }),
+    region: await openRegion({ ...runtime, ...members, metadata, policy, newNode, isRescue, watchClock }),
     pushes: new ActivePushes({ ...runtime, ...members, metadata, unnamed, config }),
   };
 }

@@ -106,7 +106,7 @@ const ListedImageSchema = Type.Object({
 const TaggedImageSchema = Type.Object({
   tag: Type.String(),
   ...ListedImageSchema.properties,
-  isImmutable: Type.Optional(flag("The policy lets nobody move or delete the tag.")),
+  isImmutable: Type.Optional(flag("The policy lets no client move or delete the tag.")),
   hasConflict: Type.Optional(flag("It has concurrent writes that nobody has resolved.")),
 });
 export type ListedImageJson = Static<typeof ListedImageSchema> & Partial<Static<typeof TaggedImageSchema>>;

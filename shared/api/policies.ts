@@ -73,6 +73,8 @@ const RELEASE_RULE = Type.Object({
   within: Type.Optional(Type.String({ description: "The part of the repositories that a `never` rule restricts." })),
   required: count("Regions that must agree to a new tag."),
   allowed: count("Regions that may hold the images."),
+  nodes: Type.Optional(count("The nodes of those regions.")),
+  mayDegrade: Type.Optional(flag("Present if the write concern may degrade, which does not concern the tag.")),
   isSetLast: Type.Boolean({ description: "Whether a push that reaches too few regions leaves no tag." }),
   isFinal: Type.Boolean({ description: "Whether a tag that got 201 keeps its digest through partitions." }),
 });
@@ -137,6 +139,12 @@ export const RetentionPlanSchema = Type.Object({
           first: Type.Object({ name: Type.String(), tag: Type.String(), keptAs: KEPT_AS }),
           byKeepLast: flag("Whether the rule uses `keepLast`, which counts tags rather than images."),
         }),
+      ),
+      immutable: Type.Optional(
+        Type.Object(
+          { tags: count("Its tags that are immutable and not expirable."), rule: RULE },
+          { description: "What it cannot delete, with the `immutable` rule of the first such tag." },
+        ),
       ),
       pausedUntil: optionalText("Records of pulls are incomplete, so `keepPulledFor` keeps everything until then."),
     }),
@@ -348,7 +356,14 @@ export const PolicyTestSchema = Type.Object({
     timeoutMs: count("How long a push waits for them."),
     onTimeout: Type.String(),
   }),
-  otherRules: listOf(Type.Object({ section: Type.String(), rule: RULE }), "Matching rules in other sections."),
+  otherRules: listOf(
+    Type.Object({
+      section: Type.String(),
+      rule: RULE,
+      isExpirable: Type.Optional(flag("Present for an immutable tag that retention may delete.")),
+    }),
+    "Matching rules in other sections.",
+  ),
   upstream: Type.Optional(
     Type.Object({
       ...UPSTREAM_FIELDS,

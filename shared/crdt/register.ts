@@ -15,6 +15,7 @@ import type { NodeId, Origin, Region } from "../cluster/identity.ts";
 import { unreachable } from "../invariant.ts";
 import type { Digest } from "../oci/digest.ts";
 import type { RepositoryName, Tag } from "../oci/reference.ts";
+import { asBound, boundDigestIn } from "./expired-tags.ts";
 import type { Hlc } from "./hlc.ts";
 import { withRepeatMark } from "./repeats.ts";
 import { compareDots, type Dot } from "./version-vector.ts";
@@ -208,6 +209,16 @@ export function isRetentionDelete({ value, author }: Version): boolean {
   return value.kind === "removed" && author.actor.startsWith(RETENTION_ACTOR_PREFIX);
 }
 
+/** Returns the digest to which the tombstone of an expired immutable tag binds its name: see `expired-tags.ts`. */
+export function boundDigestOf({ value, author }: Version): string | undefined {
+  return value.kind === "removed" ? boundDigestIn(author.actor) : undefined;
+}
+
+/** Returns the image that a version of a tag stands for, even if it has expired, in the form of `asBound`. */
+export function imageOf(version: Version): string | undefined {
+  return version.value.kind === "tag" ? asBound(version.value.digest) : boundDigestOf(version);
+}
+
 /** Prefix of the actor of a write to an upstream's cache. The upstream's prefix follows. Not a valid account name. */
 export const UPSTREAM_ACTOR_PREFIX = "upstream: ";
 
@@ -217,13 +228,13 @@ export function isFromUpstream({ author }: Pick<Version, "author">): boolean {
 
 /**
  * Whether a tag's concurrent versions have different targets. Without a client's push among them there is no conflict,
- * because the next check of the upstream resolves the tag.
+ * because the next check of the upstream resolves the tag. An expired immutable tag still stands for its digest.
  */
 export function hasConflict({ versions }: Register): boolean {
   return (
     versions.length > 1 &&
     versions.some((version) => version.value.kind === "tag" && !isFromUpstream(version)) &&
-    new Set(versions.filter((version) => !isRetentionDelete(version)).map(targetOf)).size > 1
+    new Set(versions.filter((one) => !isRetentionDelete(one) || boundDigestOf(one) !== undefined).map(imageOf)).size > 1
   );
 }
 

@@ -12,7 +12,13 @@ import { isOrigin } from "../cluster/identity.ts";
 import { ABSENT_ATTACHMENTS } from "../crdt/absent-attachments.ts";
 import { DEFERRED_IMAGES } from "../crdt/deferred-images.ts";
 import { type ClusterDocument, defineCollection, documentKey } from "../crdt/document.ts";
-import { contextDots, RETENTION_ACTOR_PREFIX, type Register, type RegisterKey } from "../crdt/register.ts";
+import {
+  boundDigestOf,
+  contextDots,
+  RETENTION_ACTOR_PREFIX,
+  type Register,
+  type RegisterKey,
+} from "../crdt/register.ts";
 import { USED_PLATFORMS } from "../crdt/used-platforms.ts";
 import { VersionVector } from "../crdt/version-vector.ts";
 import { WANTED_IMAGES } from "../crdt/wanted-images.ts";
@@ -120,8 +126,13 @@ export function isTombstone({ versions }: Register): boolean {
   return versions.length > 0 && versions.every(({ value }) => value.kind === "removed");
 }
 
-/** Whether all versions are deletes, and `floor` covers every write that the register has seen. */
-export function isForgettable(key: RegisterKey, register: Register, floor: VersionVector): boolean {
+/** Whether all versions are deletes that a floor removes in time. That of an immutable tag binds its name, and stays. */
+export function isTemporaryTombstone(key: RegisterKey, register: Register): boolean {
   if (!isForgettableKind(key) || !isTombstone(register)) return false;
-  return contextDots(register).every((dot) => floor.includes(dot));
+  return register.versions.every((version) => boundDigestOf(version) === undefined);
+}
+
+/** Whether it is such a tombstone, and `floor` covers every write that the register has seen. */
+export function isForgettable(key: RegisterKey, register: Register, floor: VersionVector): boolean {
+  return isTemporaryTombstone(key, register) && contextDots(register).every((dot) => floor.includes(dot));
 }

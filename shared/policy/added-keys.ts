@@ -13,7 +13,9 @@ type ProtocolRange = ClusterMember["protocol"];
 /** By its name, such as `section[].key`, whether a policy uses the key or value. */
 export type AddedKeys = Readonly<Record<string, (document: PolicyDocument) => boolean>>;
 
-export const ADDED_KEYS: AddedKeys = {};
+export const ADDED_KEYS: AddedKeys = {
+  "immutable[].expirable": ({ immutable = [] }) => immutable.some(({ expirable }) => expirable !== undefined),
+};
 
 export function addedKeysIn(document: PolicyDocument, added: AddedKeys): readonly string[] {
   return Object.entries(added).flatMap(([name, isUsed]) => (isUsed(document) ? name : []));

@@ -18,8 +18,9 @@ export function explainPolicy(
 ): Omit<PolicyTestJson, "image"> {
   const { rule, minRegions } = placementOf(policy, repo, tag, regions);
   const cached = upstreamOf(policy.upstreams, repo);
+  const unexpirable = tag && firstMatch(policy.unexpirable, repo, tag);
   const others = {
-    immutable: tag === undefined ? undefined : firstMatch(policy.immutable, repo, tag),
+    immutable: unexpirable ?? (tag && firstMatch(policy.immutable, repo, tag)),
     retention: cached?.rule.unusedForMs === undefined ? firstMatch(policy.retention, repo, tag) : undefined,
     quotas: firstMatch(policy.quotas, repo),
     security: securityRulesFor(policy, repo)[0],
@@ -38,7 +39,10 @@ export function explainPolicy(
     minRegions,
     writeConcern: rule.writeConcern,
     otherRules: [...Object.entries(others), ...exports.map((matched) => ["exports", matched] as const)].flatMap(
-      ([section, matched]) => (matched === undefined ? [] : [{ section, rule: ruleJson(matched) }]),
+      ([section, matched]) => {
+        const isExpirable = section === "immutable" && unexpirable === undefined;
+        return matched === undefined ? [] : [{ section, rule: ruleJson(matched), ...(isExpirable && { isExpirable }) }];
+      },
     ),
     ...(cached === undefined ? {} : { upstream: explainUpstream(cached) }),
   };

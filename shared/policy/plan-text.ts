@@ -77,6 +77,14 @@ export function describeDeletedTags({ tags, first: { name, tag, keptAs }, byKeep
   return `takes ${pluralize(tags, "tag")} from images that stay, such as ${name}:${tag}, which is also ${keptAs}${remedy}`;
 }
 
+/** Says why a retention rule leaves tags alone. The caller prefixes the rule's name. */
+export function describeUnexpirable({
+  tags,
+  rule,
+}: NonNullable<RetentionPlanJson["rules"][number]["immutable"]>): string {
+  return `cannot delete ${pluralize(tags, "immutable tag")}, unless immutable rule ${rule.number} and every other that matches has expirable: true`;
+}
+
 /** Describes what has expired but is frozen, in all rules together. */
 export function describeSpared({ rules, frozen }: RetentionPlanJson): string | undefined {
   const amounts = (["tag", "manifest"] as const).flatMap((kind) => {
@@ -110,16 +118,19 @@ export function describeCoverage({ repositories, tags, partial }: RuleCoverageJs
 
 /** Says whether an acknowledged tag of an immutable rule is final, and if not, why. */
 export function describeRelease(
-  { immutable, replication, within, required, allowed, isFinal }: ReleaseRuleJson,
+  { immutable, replication, within, required, allowed, nodes, mayDegrade, isFinal }: ReleaseRuleJson,
   formatRule: (rule: RuleJson) => string,
 ): string {
   const under =
     replication === undefined ? "without a replication rule" : `under replication ${formatRule(replication)}`;
   const subject = `immutable ${formatRule(immutable)} ${under}${within === undefined ? "" : `, in ${within}`}`;
-  const regions = `${required} of ${pluralize(allowed, "region")}`;
-  if (isFinal) return `${subject}: an acknowledged tag keeps its digest (${regions} must agree)`;
-  if (allowed < 2) return `${subject}: one region decides alone`;
-  return `${subject}: a partition can give a tag two digests, because its write concern needs no majority`;
+  if (!isFinal) return `${subject}: a partition can give a tag two digests, because no majority must agree`;
+  const voters =
+    required === 1 && nodes !== undefined
+      ? `${Math.floor(nodes / 2) + 1} of ${pluralize(nodes, "node")}`
+      : `${required} of ${pluralize(allowed, "region")}`;
+  const despite = mayDegrade === true ? ", despite onTimeout: degrade; only regions: 1 gives that up" : "";
+  return `${subject}: an acknowledged tag keeps its digest (${voters} must agree${despite})`;
 }
 
 /** Says whether, or in which outage, a region with `platforms` keeps whole images. The caller prefixes the rule's name. */

@@ -7,11 +7,9 @@ import { TRUSTED_ROOT } from "../security/trusted-root.ts";
 
 import { parseDuration } from "../units.ts";
 import { checkedString, closedObject, durationField, millisecondsOf } from "../yaml/fields.ts";
-import type { Rule } from "./rule.ts";
-import { parseRule } from "./rule.ts";
 import { BANDWIDTH_RULE, type BandwidthRule, parseBandwidthRule } from "./sections/bandwidth.ts";
 import { EXPORT_RULE, type ExportRule, parseExportRule } from "./sections/exports.ts";
-import { IMMUTABLE_RULE } from "./sections/immutable.ts";
+import { IMMUTABLE_RULE, type ImmutableRule, parseImmutableRule } from "./sections/immutable.ts";
 import { LIMIT_RULE, type LimitRule, parseLimitRule } from "./sections/limits.ts";
 import { NETWORKS, type Networks, parseNetworks } from "./sections/networks.ts";
 import { PRICE_RULE, type PriceRule } from "./sections/prices.ts";
@@ -43,7 +41,7 @@ export const POLICY_SCHEMA = closedObject({
   prices: section(PRICE_RULE, "What transfers between regions cost."),
   networks: Type.Optional(NETWORKS),
   limits: section(LIMIT_RULE, "Limits on the rate of clients' pulls."),
-  immutable: section(IMMUTABLE_RULE, "Tags that cannot be moved or deleted."),
+  immutable: section(IMMUTABLE_RULE, "Tags that no client can move or delete."),
   retention: section(RETENTION_RULE, "Which tags and untagged manifests are deleted."),
   quotas: section(QUOTA_RULE, "How much repositories may hold."),
   security: section(SECURITY_RULE, "Which images may be pulled."),
@@ -79,7 +77,9 @@ export type Policy = {
   readonly networks: readonly Networks[];
   readonly limits: readonly LimitRule[];
   /** Includes the rules of conflicting versions. */
-  readonly immutable: readonly Rule[];
+  readonly immutable: readonly ImmutableRule[];
+  /** Those of `immutable` that keep their tags from retention too. */
+  readonly unexpirable: readonly ImmutableRule[];
   readonly retention: readonly RetentionRule[];
   readonly quotas: readonly QuotaRule[];
   /** One rule list per concurrent version of the policy. An image must pass them all. */
@@ -96,6 +96,7 @@ export type Policy = {
 export function parsePolicy(document: PolicyDocument): Policy {
   const replication = (document.replication ?? []).map(parseReplicationRule);
   const security = document.security?.map((rule, index) => parseSecurityRule(rule, index, document.trustedRoot));
+  const immutable = (document.immutable ?? []).map(parseImmutableRule);
   return {
     isUnknown: false,
     document,
@@ -106,7 +107,8 @@ export function parsePolicy(document: PolicyDocument): Policy {
     prices: document.prices ?? [],
     networks: document.networks === undefined ? [] : [parseNetworks(document.networks)],
     limits: (document.limits ?? []).map(parseLimitRule),
-    immutable: (document.immutable ?? []).map(parseRule),
+    immutable,
+    unexpirable: immutable.filter(({ isExpirable }) => isExpirable !== true),
     retention: (document.retention ?? []).map(parseRetentionRule),
     quotas: (document.quotas ?? []).map(parseQuotaRule),
     security: security === undefined ? [] : [security],
@@ -154,6 +156,7 @@ export function mergeConflicting(winner: Policy, losers: readonly Policy[]): Pol
     neverRules: all.flatMap(({ neverRules }) => neverRules),
     networks: all.flatMap(({ networks }) => networks),
     immutable: all.flatMap(({ immutable }) => immutable),
+    unexpirable: all.flatMap(({ unexpirable }) => unexpirable),
     security: all.flatMap(({ security }) => security),
     upstreams: winner.upstreams.map((rule) => {
       const versions = all.flatMap(({ upstreams }) => upstreams.filter(({ prefix }) => prefix === rule.prefix));

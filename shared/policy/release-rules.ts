@@ -1,12 +1,12 @@
 /** Tells how many regions must agree to a new immutable tag. If that is a majority, a 201 is final. */
 import type { ReleaseRuleJson } from "../api/policies.ts";
-import type { Region } from "../cluster/identity.ts";
+import type { NodeId, Region } from "../cluster/identity.ts";
 import type { Glob } from "../glob/glob.ts";
 import { AllowedRegions } from "./allowed-regions.ts";
 import { type Analysis, analyze, type Findings } from "./analysis.ts";
 import type { Policy } from "./policy.ts";
 import { type Rule, ruleJson } from "./rule.ts";
-import { DEFAULT_RULE, type ReplicationRule } from "./sections/replication.ts";
+import { canFail, DEFAULT_RULE, type ReplicationRule } from "./sections/replication.ts";
 
 /** The tags to which both rules apply. `required` of the `allowed` regions must agree to each. */
 export type ReleaseRule = {
@@ -18,9 +18,10 @@ export type ReleaseRule = {
   readonly required: number;
 };
 
-/** Returns 1 if the node that takes the push decides alone. */
+/** A write concern that can fail raises the majority. One that degrades concerns only the layers. */
 export function regionsToAgree({ writeConcern, prefersAvailability }: ReplicationRule, allowedCount: number): number {
-  return prefersAvailability ? 1 : Math.max(Math.floor(allowedCount / 2) + 1, writeConcern.regions);
+  if (prefersAvailability) return 1;
+  return Math.max(Math.floor(allowedCount / 2) + 1, canFail(writeConcern) ? writeConcern.regions : 1);
 }
 
 /**
@@ -91,14 +92,19 @@ function pairing(
   };
 }
 
-export function releaseRuleJson({ immutable, replication, within, allowed, required }: ReleaseRule): ReleaseRuleJson {
+export function releaseRuleJson(
+  { immutable, replication, within, allowed, required }: ReleaseRule,
+  members: ReadonlyMap<Region, readonly NodeId[]>,
+): ReleaseRuleJson {
   return {
     immutable: ruleJson(immutable),
     ...(replication === DEFAULT_RULE ? {} : { replication: ruleJson(replication) }),
     ...(within === undefined ? {} : { within: within.pattern }),
     required,
     allowed: allowed.length,
-    isSetLast: required > 1,
-    isFinal: required > 1,
+    nodes: allowed.reduce((sum, region) => sum + (members.get(region)?.length ?? 0), 0),
+    isSetLast: !replication.prefersAvailability,
+    isFinal: !replication.prefersAvailability,
+    ...(replication.writeConcern.onTimeout === "degrade" && { mayDegrade: true }),
   };
 }

@@ -65,6 +65,11 @@ export function removedProtections(before: Policy, after: Policy, regions: reado
     ...compare("immutable", before.immutable, after.immutable, (_, next) => [
       next === undefined && "its tags can be moved and deleted",
     ]),
+    ...(after.unexpirable.length === after.immutable.length
+      ? []
+      : compare("immutable", before.unexpirable, after.unexpirable, (_, next) => [
+          next === undefined && "retention may delete its tags",
+        ])),
     ...compare("retention", before.retention, after.retention, retentionLosses),
     ...compare("quotas", before.quotas, after.quotas, quotaLosses),
     ...before.security.flatMap((rules) => compare("security", rules, after.security.flat(), securityLosses)),

@@ -1,7 +1,12 @@
 import { isBelievedAlive } from "../../../shared/cluster/member.ts";
 import { unreachable } from "../../../shared/invariant.ts";
 import type { Ports } from "../../ports/ports.ts";
-import { ClockWatch, type ClockWatchEffect, type ClockWatchInput } from "../../protocol/clock-watch.ts";
+import {
+  ClockWatch,
+  type ClockWatchEffect,
+  type ClockWatchInput,
+  type ClusterTime,
+} from "../../protocol/clock-watch.ts";
 import { TICK_MS } from "../../protocol/outcomes.ts";
 import type { WriteGate } from "../../storage/writer/write-gate.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -39,6 +44,11 @@ export class WatchClock {
   get aheadMs(): number {
     const { clock } = this.#deps;
     return this.#watch.errorMs(clock.wallMs(), clock.monotonicMs());
+  }
+
+  clusterTime(): ClusterTime {
+    const { clock } = this.#deps;
+    return this.#watch.clusterTime(clock.wallMs(), clock.monotonicMs());
   }
 
   #tick(): void {

@@ -5,7 +5,7 @@ import type { Policy, PolicyView } from "../../../shared/policy/policy.ts";
 import { firstReleaseRules, type ReleaseRule } from "../../../shared/policy/release-rules.ts";
 import { type UnmetConcern, unmetConcerns } from "../../../shared/policy/unsatisfiable-rules.ts";
 import type { Telemetry } from "../../ports/telemetry.ts";
-import { isReached, type Quorum, votersOf } from "../../protocol/quorum.ts";
+import { isReached, type Quorum, quorumFor, votersOf } from "../../protocol/quorum.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { Paths } from "../paths/paths.ts";
 import { Notifier } from "../runtime/notifier.ts";
@@ -71,7 +71,7 @@ export class UnmetConcerns {
       const listed = new Set(this.list(policy, lost).found.map(({ rule }) => rule));
       const shortfalls = new Map<string, Shortfall | undefined>();
       const unmet = firstReleaseRules(policy, ring.regions, (rule) => {
-        if (listed.has(rule.replication)) return undefined;
+        if (listed.has(rule.replication) || rule.replication.prefersAvailability) return undefined;
         const shortfall = shortfalls.getOrInsertComputed(`${rule.required} of ${rule.allowed.join()}`, () =>
           this.#shortfallOf(rule, reached),
         );
@@ -85,9 +85,9 @@ export class UnmetConcerns {
     return this.#quorums.unmet;
   }
 
-  #shortfallOf({ required, allowed }: ReleaseRule, reached: ReadonlySet<NodeId>): Shortfall | undefined {
-    const quorum = { regions: required, voters: this.#deps.map.ring.membersIn(allowed) };
-    if (required === 1 || isReached(quorum, reached)) return undefined;
+  #shortfallOf({ replication, allowed }: ReleaseRule, reached: ReadonlySet<NodeId>): Shortfall | undefined {
+    const quorum = quorumFor(replication, this.#deps.map.ring.membersIn(allowed));
+    if (quorum === undefined || isReached(quorum, reached)) return undefined;
     const unreachable = votersOf(quorum).filter((node) => !reached.has(node));
     return unreachable.length === 0 ? undefined : { quorum, unreachable };
   }

@@ -1,7 +1,7 @@
 /**
  * Delays the response to a push until enough regions store the image and its attachments. The push is committed
  * before that and is not rolled back: other regions may have served it already. A release therefore waits twice, first
- * without its tags: see `registry/manifests/release-tags.ts`.
+ * without its tags: see `registry/manifests/commit-tags.ts`.
  *
  * Only as many regions are asked as are needed, because these transfers bypass bandwidth limits. Those that keep the
  * image anyway come first. Another is asked for each that fails, and one more when half of the time has passed.

@@ -1,4 +1,4 @@
-/** Sends a reservation to every allowed region, and collects the nodes that agree. See `release-tags.ts`. */
+/** Sends a reservation to every allowed region, and collects the nodes that agree. See `quorum-write.ts`. */
 import type { NodeId, Region } from "../../../shared/cluster/identity.ts";
 import { InvariantError } from "../../../shared/invariant.ts";
 import type { Ports } from "../../ports/ports.ts";

@@ -5,7 +5,7 @@
  * A claim refuses nothing by itself. A rival waits until the holder's tag is committed, merges it, and is then refused
  * by its own transaction. If the holder fails instead, the rival wins. There is no election: nodes that reach different
  * members pick different owners, and a silent owner is bypassed. So under faults, only a quorum keeps both writes from
- * succeeding: see `registry/manifests/release-tags.ts`.
+ * succeeding: see `registry/manifests/quorum-write.ts`.
  */
 import type { NodeId } from "../../../shared/cluster/identity.ts";
 import { InvariantError } from "../../../shared/invariant.ts";

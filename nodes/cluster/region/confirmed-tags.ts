@@ -13,12 +13,11 @@ import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import { allowedRegions, ruleFor } from "../../../shared/policy/evaluate.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
-import { regionsToAgree } from "../../../shared/policy/release-rules.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Claim, TagTarget } from "../../ports/region.ts";
 import type { Ring } from "../../protocol/placement.ts";
-import type { Quorum } from "../../protocol/quorum.ts";
+import { type Quorum, quorumFor } from "../../protocol/quorum.ts";
 import type { Metadata } from "../../storage/metadata/metadata.ts";
 import { readStateOfAnyOrigin, saveState } from "../../storage/metadata/saved-state.ts";
 import { readMoves } from "../../storage/registers/history.ts";
@@ -92,12 +91,12 @@ export class ConfirmedTags {
     if (immutable.length === 0) return [];
     const ring = this.#ring();
     const voters = ring.membersIn(allowedRegions(policy, repo, ring.regions));
-    const sizes = new Set<number>();
+    const bySize = new Map<number, Quorum>();
     for (const target of immutable) {
-      const regions = regionsToAgree(ruleFor(policy, repo, target.tag), voters.size);
-      if (regions > 1 && !(await this.#isConfirmed(repo, target))) sizes.add(regions);
+      const quorum = quorumFor(ruleFor(policy, repo, target.tag), voters);
+      if (quorum !== undefined && !(await this.#isConfirmed(repo, target))) bySize.set(quorum.regions, quorum);
     }
-    return Array.from(sizes, (regions) => ({ regions, voters }));
+    return [...bySize.values()];
   }
 
   /** Remembers that a quorum has confirmed the tags. */

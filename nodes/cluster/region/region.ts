@@ -8,7 +8,8 @@ import { ReservationTable } from "./reservation-table.ts";
 
 type Deps = ConstructorParameters<typeof NeighbourCatchUp>[0] &
   Parameters<typeof ConfirmedTags.open>[0] &
-  Omit<ConstructorParameters<typeof ClaimTags>[0], "claimTable">;
+  Omit<ConstructorParameters<typeof ClaimTags>[0], "claimTable"> &
+  Pick<ConstructorParameters<typeof ReservationTable>[0], "watchClock">;
 
 export type RegionParts = {
   readonly claimTable: ClaimTable;

@@ -1,6 +1,14 @@
 /** Restores immutable tags that a new node overwrote before it knew them. The losing image is not deleted. */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
-import { latestFirst, targetOf, type Version } from "../../../shared/crdt/register.ts";
+import {
+  boundDigestOf,
+  imageOf,
+  latestFirst,
+  RETENTION_ACTOR_PREFIX,
+  sameDot,
+  targetOf,
+  type Version,
+} from "../../../shared/crdt/register.ts";
 import type { TagName } from "../../../shared/oci/reference.ts";
 import { expectPolicyKnown, type PolicyView } from "../../../shared/policy/policy.ts";
 import { firstMatch } from "../../../shared/policy/rule.ts";
@@ -74,22 +82,33 @@ async function restoreAll(deps: Deps, choose: PickWinner): Promise<void> {
       expectPolicyKnown(policy.current());
       const isImmutable = firstMatch(policy.current().immutable, repo, tag) !== undefined;
       const chosen = isImmutable ? choose([winner, ...losers]) : undefined;
-      if (chosen !== undefined && chosen !== winner) await restore(deps, { repo, tag }, choose);
+      if (chosen !== undefined && chosen !== winner) await restore(deps, { repo, tag }, chosen, choose);
       after = `${repo}:${tag}`;
     }
     if (conflicts.length < PAGE_SIZE) return;
   }
 }
 
-async function restore({ metadata, telemetry }: Deps, { repo, tag }: TagName, choose: PickWinner): Promise<void> {
+/** Writes `chosen` again, if it is still the choice. It may be the tombstone of an expired tag. */
+async function restore(
+  { metadata, telemetry }: Deps,
+  { repo, tag }: TagName,
+  chosen: Version,
+  choose: PickWinner,
+): Promise<void> {
   const key = { kind: "tag", repo, tag } as const;
-  const { result } = await metadata.transact(ACTOR, async (transaction) => {
+  const [digest, bound] = [targetOf(chosen), boundDigestOf(chosen)];
+  const actor = bound === undefined ? ACTOR : `${RETENTION_ACTOR_PREFIX}${ACTOR}`;
+  const { result } = await metadata.transact(actor, async (transaction) => {
     const versions = latestFirst(await transaction.register(key));
-    const [accepted, digest] = [targetOf(versions[0]), targetOf(choose(versions))];
-    if (digest === undefined || digest === accepted) return undefined;
+    const [winner, choice] = [versions[0], choose(versions)];
+    if (winner === undefined || choice === undefined || !sameDot(choice.dot, chosen.dot)) return undefined;
+    if (imageOf(winner) === imageOf(chosen)) return undefined;
     await transaction.useDiskReserve();
-    await transaction.set(key, { kind: "tag", digest }, undefined, true);
-    return { digest, accepted };
+    if (digest !== undefined) await transaction.set(key, { kind: "tag", digest }, undefined, true);
+    else if (bound !== undefined) await transaction.expireTag({ repo, tag }, bound);
+    else return undefined;
+    return { digest: digest ?? bound, accepted: targetOf(winner) };
   });
   if (result === undefined) return;
   const fields = { repository: repo, tag, ...result };

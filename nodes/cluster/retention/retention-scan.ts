@@ -4,11 +4,10 @@ import type { RetentionPlanJson } from "../../../shared/api/policies.ts";
 import type { OnScanProgress } from "../../../shared/api/progress.ts";
 import { mapAhead } from "../../../shared/collections/map-ahead.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
-import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
-import { ruleJson } from "../../../shared/policy/rule.ts";
+import { firstMatch, ruleJson } from "../../../shared/policy/rule.ts";
 import {
   type ExpiringUpstream,
   expiringUpstreamOf,
@@ -30,6 +29,7 @@ import type { Freeze } from "../absence/freeze.ts";
 import type { InUseLists } from "../in-use/in-use-lists.ts";
 import { askLastPulls, askLastPushes, type LastPulls, type LastPullsDeps, pauseEndMs } from "../pulls/last-pulls.ts";
 import { type AwaitedEdgesDeps, awaitedEdge, edgeNameOf } from "./awaited-edges.ts";
+import { findFrozen } from "./find-frozen.ts";
 
 const PAGE_SIZE = 500;
 /** Scans run concurrently, because one that finds something waits for the farthest member. */
@@ -217,7 +217,7 @@ export async function planRetention(
   const scan = async (repo: RepositoryName) => {
     const now = await scanRepository(deps, policy, repo, { signal, reportedMs: reportedMsIn(deps, repo, reportedMs) });
     const scanned = { ...now, ...now.afterReport, dueNow: new Set(now.expired.map(nameOf)) };
-    const frozen = await findFrozen(deps, scanned.expired, signal).catch((cause: unknown) => {
+    const frozen = await findFrozen(deps, policy, scanned, signal).catch((cause: unknown) => {
       if (!(cause instanceof RegistryError)) throw cause;
       waitingFor ??= cause.message;
       return new Set<Expired>();
@@ -234,6 +234,7 @@ export async function planRetention(
       const untilMs = pauseEndMs(pulls, pulledForMsOf(rule), deps.ageClock.now());
       if (untilMs > atMs) totals.pausedUntil = new Date(untilMs).toISOString();
     }
+    countImmutable(rules, policy, repo, tags);
     const remaining = remainingTags(tags, expired);
     for (const one of expired) {
       const totals = rules.get(one.rule);
@@ -264,16 +265,20 @@ export async function planRetention(
   return { rules: [...rules.values()], deletes, ...(waitingFor === undefined ? {} : { waitingFor }) };
 }
 
-/** A later signature of a frozen image is not frozen itself, but stays with that image. */
-async function findFrozen(
-  { freeze, absence }: PlanDeps,
-  expired: readonly Expired[],
-  signal: AbortSignal,
-): Promise<ReadonlySet<Expired>> {
-  if (absence === undefined) return new Set();
-  const keepersOf = (one: Expired): Digest[] => [one.digest, ...(one.kind === "manifest" ? one.parents : [])];
-  const frozen = await freeze.frozenAmong(absence, expired.flatMap(keepersOf), signal);
-  return new Set(expired.filter((one) => keepersOf(one).some((digest) => frozen.has(digest))));
+function countImmutable(
+  rules: ReadonlyMap<Expired["rule"], RetentionPlanJson["rules"][number]>,
+  { retention, unexpirable }: Policy,
+  repo: RepositoryName,
+  tags: StoredFacts["tags"],
+): void {
+  for (const { tag } of tags) {
+    const by = firstMatch(unexpirable, repo, tag);
+    const rule = by && firstMatch(retention, repo, tag);
+    const totals = rule?.keep && rules.get(rule);
+    if (by === undefined || totals === undefined) continue;
+    totals.immutable ??= { tags: 0, rule: ruleJson(by) };
+    totals.immutable.tags += 1;
+  }
 }
 
 function countExpired(

@@ -37,6 +37,7 @@ import { pause } from "../runtime/deadline.ts";
 import { waitForEdgeReports } from "./awaited-edges.ts";
 import { deleteExpired } from "./delete-expired.ts";
 import { DueRepositories, type DueRepositoriesDeps } from "./due-repositories.ts";
+import { findFrozen } from "./find-frozen.ts";
 import { type KeepingList, listsKeeping } from "./lists-keeping.ts";
 import { BlockedError, RetentionPauses, type RetentionPausesDeps } from "./retention-pauses.ts";
 import type { ScannedRepository } from "./retention-scan.ts";
@@ -253,13 +254,11 @@ export class Retention {
   async #unfrozen(
     repo: RepositoryName,
     expired: readonly Expired[],
-    { absence, signal }: RunState,
+    { absence, policy, signal }: RunState,
   ): Promise<readonly Expired[]> {
-    if (absence === undefined) return expired;
-    const digests = expired.map(({ digest }) => digest);
-    const frozen = await this.#deps.freeze.frozenAmong(absence, digests, signal);
+    const frozen = await findFrozen({ freeze: this.#deps.freeze, absence }, policy, { repo, expired }, signal);
     if (frozen.size > 0) this.#spared.add(repo);
-    return expired.filter(({ digest }) => !frozen.has(digest));
+    return expired.filter((one) => !frozen.has(one));
   }
 
   async #deleteInRounds(repositories: readonly RepositoryName[], progress: RunState): Promise<void> {
@@ -293,7 +292,7 @@ export class Retention {
         // A report has arrived since the scan. The next round scans again.
         if (!this.#deps.inUse.namesIn(repo).isSubsetOf(progress.listed)) return [];
         const deleted: Expired[] = [];
-        for (const one of items) if (await deleteExpired(transaction, repo, one, progress.settled)) deleted.push(one);
+        for (const one of items) if (await deleteExpired(transaction, repo, one, progress)) deleted.push(one);
         return deleted;
       });
       for (const { kind } of result) {

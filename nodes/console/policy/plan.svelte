@@ -14,6 +14,7 @@
     describeFollow,
     describeRelease,
     describeSpared,
+    describeUnexpirable,
     describeWholeImages,
     needsAttention,
     refusesNewImages,
@@ -145,12 +146,15 @@
       {/if}
     </p>
   {/each}
-  {#each retention.rules as { rule, tags, manifests, manifestsLater, ofKeptImages, pausedUntil }}
+  {#each retention.rules as { rule, tags, manifests, manifestsLater, ofKeptImages, immutable, pausedUntil }}
     <p class={["footer", { "note bad": tags + manifests + manifestsLater > 0 }]}>
       Retention of <code>{rule.match}</code> would delete {pluralize(tags, "tag")} and
       {pluralize(manifests, "manifest")} now, and {pluralize(manifestsLater, "manifest")} later.
       {#if ofKeptImages}
         It {describeDeletedTags(ofKeptImages)}.
+      {/if}
+      {#if immutable}
+        It {describeUnexpirable(immutable)}.
       {/if}
       {#if pausedUntil}
         Some pulls are unknown, so it keeps everything until {new Date(pausedUntil).toLocaleString()}.

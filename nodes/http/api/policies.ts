@@ -81,8 +81,9 @@ export const POLICY_ROUTES: readonly Route[] = [
       if (isLocal) warnings.push(...omittedFromLocalPlan(policy, current));
       if (text !== undefined) warnings.push(...(await operations.policyHistory.state()).conflicts.map(replacesLoser));
       const removedProtections = operations.applyPolicy.removedBy(policy);
-      const releases = releaseRules(policy, operations.placement.map.ring.regions).found.map(releaseRuleJson);
       const { ring } = operations.placement.map;
+      const members = ring.membersIn(ring.regions);
+      const releases = releaseRules(policy, ring.regions).found.map((rule) => releaseRuleJson(rule, members));
       const whole = wholeImages(policy, ring.regions, ring.liveRegions);
       warnings.push(...caveatsOf(whole, "replication", "regions with platforms that keep whole images"));
       const autoRegions = regions.map(({ region }) => region).filter((region) => usesAuto(policy, region));

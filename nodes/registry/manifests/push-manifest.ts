@@ -4,8 +4,8 @@
  * transaction must not wait for the network. Local parts are checked inside the write transaction, so that no delete
  * can intervene. `allowSparse` lifts the rule for parts that the repository does not have.
  *
- * A release runs that transaction once a quorum has agreed to its tags. If it must wait for copies too, its tags,
- * mutable ones included, are left out of the transaction, and set once enough regions hold the image.
+ * The manifest and its tags are one transaction of `commit-tags.ts`. Only a release that must wait for copies stores its
+ * manifest first, because other regions can copy nothing before that. Its tags, mutable ones included, come afterwards.
  */
 
 import { hlcOf, wallMsOf } from "../../../shared/crdt/hlc.ts";
@@ -19,37 +19,40 @@ import { type Manifest, parseManifest, readManifest } from "../../../shared/oci/
 import type { Reference, RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import { securityRulesFor } from "../../../shared/policy/evaluate.ts";
 import type { Policy } from "../../../shared/policy/policy.ts";
-import { firstMatch } from "../../../shared/policy/rule.ts";
 import { mayDeleteManifests } from "../../../shared/policy/sections/retention.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
 import type { CommittedPush, ReleaseConcern } from "../../cluster/placement/write-concern.ts";
-import type { ClaimTags } from "../../cluster/region/claim-tags.ts";
-import type { NeighbourAcks } from "../../cluster/region/neighbour-acks.ts";
-import type { ProbeMiss } from "../../cluster/replication/probe-miss.ts";
 import type { RequestDeadline } from "../../cluster/runtime/request-deadline.ts";
 import { inheritScanResult } from "../../cluster/scanning/shared-results.ts";
 import type { Residency } from "../../cluster/transfer/residency.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import { findWrongSize } from "../../storage/images/wrong-size.ts";
-import type { Recorded } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { linkStateOf } from "../blobs/blob-link-state.ts";
 import type { Quotas } from "../policy/quotas.ts";
 import { expectPushable } from "../policy/upstream-prefixes.ts";
+import {
+  type Acknowledge,
+  type CommitRequest,
+  type CommittedTags,
+  commitTags,
+  type TagWrite,
+  writableTags,
+} from "./commit-tags.ts";
 import { type LocatePartsDeps, locateParts } from "./locate-parts.ts";
 import { expectParts, hasBlob, type IncomingManifest, type RemoteBlobs, sparseChildren } from "./manifest-parts.ts";
 import { expectPrecondition, type Precondition } from "./precondition.ts";
 import {
   linkedAttachments,
-  type PendingRelease,
-  type PushReleaseDeps,
-  releaseOf,
-  writableTargets,
-} from "./push-release.ts";
-import type { ReleaseTags } from "./release-tags.ts";
+  type Push,
+  type PushTagsDeps,
+  prepareChecks,
+  tagCommitOf,
+  taggingStored,
+} from "./push-tags.ts";
 import { rewriteManifest } from "./rewrite-manifest.ts";
-import { expectTagsWritable, writeTags } from "./write-tags.ts";
+import { writeTags } from "./write-tags.ts";
 
 export type PushManifestRequest = {
   readonly repo: RepositoryName;
@@ -69,22 +72,19 @@ export type PushManifestRequest = {
   readonly beforeWrite?: (transaction: Transaction) => Promise<void>;
 };
 
-/** `tags` include that of the reference. */
-type DigestedPush = PushManifestRequest & { readonly digest: Digest };
-
-type ManifestWrite = IncomingManifest &
-  Pick<PushManifestRequest, "bytes" | "tags" | "mayResolveConflict"> & { readonly isPendingRelease?: boolean };
+type ManifestWrite = IncomingManifest & { readonly bytes: Uint8Array; readonly isPendingRelease?: boolean };
 
 type CommittedManifest = CommittedPush & {
-  /** Present if the tags have not been set yet. */
-  readonly release: PendingRelease | undefined;
+  /** Whether the tags are set only by `acknowledge`. */
+  readonly isPendingRelease: boolean;
+  readonly acknowledge: Acknowledge;
   /** The digest in the manifest's `subject` field. That manifest need not exist. */
   readonly subject: string | undefined;
   /** Why a pull of the manifest may fail. */
   readonly warnings: readonly string[];
 };
 
-export type PushedManifest = CommittedManifest & {
+export type PushedManifest = Omit<CommittedManifest, "isPendingRelease" | "acknowledge"> & {
   /** A warning that the write concern was not met, if its rule allows degraded writes. */
   readonly degraded: string | undefined;
 };
@@ -95,15 +95,11 @@ export type QueuedPush = (
 ) => Promise<CommittedManifest>;
 
 export type PushManifestDeps = LocatePartsDeps &
-  PushReleaseDeps & {
+  PushTagsDeps & {
     readonly blobs: Pick<Blobs, "confirm" | "expectSpaceForManifest">;
     readonly quotas: Pick<Quotas, "reserve">;
     readonly placement: Pick<Placement, "releaseConcernOf">;
     readonly residency: Pick<Residency, "expectAllowed">;
-    readonly probeMiss: Pick<ProbeMiss, "manifest">;
-    readonly claimTags: Pick<ClaimTags, "around">;
-    readonly releaseTags: ReleaseTags;
-    readonly neighbourAcks: Pick<NeighbourAcks, "wait">;
   };
 
 const CHILD_FRESH_MS = 60_000;
@@ -118,7 +114,7 @@ export class PushManifest {
   /**
    * Resolves when the push may be acknowledged.
    * @throws {RegistryError} as `commit` does; `UNAVAILABLE` when the write concern is not met, which undoes nothing;
-   *   for a release, as `releaseTags` does.
+   *   for a release, as `commitTags` does.
    */
   async run(request: PushManifestRequest, signal: AbortSignal): Promise<PushedManifest> {
     return await this.runQueued(async (commit) => await commit(request), signal);
@@ -126,24 +122,13 @@ export class PushManifest {
 
   /** Like `run`, but releases the queue slot and the manifest's bytes before it waits for other nodes. */
   async runQueued(push: QueuedPush, signal: AbortSignal, deadline?: RequestDeadline): Promise<PushedManifest> {
-    const committed = await push(async (request) => await this.commit(request, signal));
-    return await this.finish(committed, signal, deadline);
+    return await this.finish(await push(async (request) => await this.commit(request, signal, deadline)));
   }
 
   /** The second half of `run`. */
-  async finish(committed: CommittedManifest, signal: AbortSignal, deadline?: RequestDeadline): Promise<PushedManifest> {
-    const { placement, neighbourAcks } = this.#deps;
-    if (committed.release !== undefined) {
-      const release = releaseOf(this.#deps, committed, committed.release, signal);
-      const { token, warning } = await this.#deps.releaseTags(release, signal, deadline);
-      const visible = neighbourAcks.wait([{ repo: committed.repo, digest: committed.digest }]);
-      await (deadline?.waitFor(visible) ?? visible);
-      return { ...committed, release: undefined, token, degraded: warning };
-    }
-    const visible = neighbourAcks.wait([{ repo: committed.repo, digest: committed.digest }]);
-    const degraded = await placement.awaitWriteConcern(committed, signal, deadline);
-    await (deadline?.waitFor(visible) ?? visible);
-    return { ...committed, degraded };
+  async finish({ acknowledge, isPendingRelease: _, ...pushed }: CommittedManifest): Promise<PushedManifest> {
+    const { token, warning } = await acknowledge();
+    return { ...pushed, token, degraded: warning };
   }
 
   /**
@@ -154,90 +139,80 @@ export class PushManifest {
    *   unreachable, or a silent member may have a part; `DENIED` (412) when the precondition fails, and (403) for an
    *   immutable tag or a full quota.
    */
-  async commit(request: PushManifestRequest, signal: AbortSignal): Promise<CommittedManifest> {
-    const { repo, reference, bytes, mayResolveConflict, beforeTag } = request;
-    expectPushable(this.#deps.policy.current(), repo);
-    this.#deps.residency.expectAllowed(repo);
-    const manifest = parseManifest(bytes, request.contentType);
+  async commit(
+    { bytes, contentType, ...request }: PushManifestRequest,
+    signal: AbortSignal,
+    deadline?: RequestDeadline,
+  ): Promise<CommittedManifest> {
+    const deps = this.#deps;
+    const { repo, reference, beforeTag } = request;
+    expectPushable(deps.policy.current(), repo);
+    deps.residency.expectAllowed(repo);
+    const manifest = parseManifest(bytes, contentType);
     const digest = digestFor(reference, bytes);
 
-    const atPeers = await locateParts(this.#deps, { repo, digest, manifest }, signal);
+    const atPeers = await locateParts(deps, { repo, digest, manifest }, signal);
     const tags = reference.kind === "tag" ? [reference.tag, ...request.tags] : request.tags;
-    const release = await this.#deps.placement.releaseConcernOf({ repo, digest, tags, manifest, beforeTag });
-    // A large manifest must not stay in memory, and hold its queue slot, while its release waits.
-    const isDeferred = release !== undefined && (release.regions > 1 || bytes.length > BUFFERED_SMALL_BYTES);
-    const [concern, immediate] = isDeferred ? [release, undefined] : [undefined, release];
-    // A quorum sends a rival's tag by itself, before anything is written.
-    if (immediate === undefined) await this.fetchImmutableTags(repo, tags);
-    const attachments =
-      concern === undefined ? [] : await linkedAttachments(this.#deps.metadata.reader, { repo, digest });
-    const tagsNow = concern === undefined ? tags : [];
-    const moves = tags.map((tag) => ({ kind: "tag", tag, to: manifest }) as const);
-    const expectSignaturesKept = await this.#deps.signatures.prepare(repo, moves);
-    using _ = await this.#deps.quotas.reserve({ repo, digest, size: bytes.length, manifest }, atPeers);
-    await this.#deps.blobs.expectSpaceForManifest(digest, bytes.length);
-    const push = async (transaction: Transaction): Promise<readonly Digest[]> => {
-      await expectPrecondition(transaction, request, request.precondition, digest);
-      await expectSignaturesKept(transaction);
-      const policy = this.#deps.policy.current();
-      expectPushable(policy, repo);
-      if (concern === undefined) await request.beforeWrite?.(transaction);
-      else await expectTagsWritable(transaction, policy, { repo, digest, tags, mayResolveConflict });
-      const incoming = { repo, digest, manifest, bytes, tags: tagsNow, mayResolveConflict };
-      const isPendingRelease = concern !== undefined && tags.length > 0;
-      return await this.write(transaction, { ...incoming, isPendingRelease }, atPeers, this.#deps.allowSparse);
+    const concern = await deps.placement.releaseConcernOf({ repo, digest, tags, manifest, beforeTag });
+    const push: Push = { ...request, digest, tags, concern };
+    // A large manifest must not stay in memory, and hold its queue slot, while it waits for a quorum.
+    const isPendingRelease = concern !== undefined && (concern.regions > 1 || bytes.length > BUFFERED_SMALL_BYTES);
+    const expectAllowed = await prepareChecks(deps, push, manifest);
+    using _ = await deps.quotas.reserve({ repo, digest, size: bytes.length, manifest }, atPeers);
+    await deps.blobs.expectSpaceForManifest(digest, bytes.length);
+
+    const store = async (transaction: Transaction): Promise<readonly Digest[]> => {
+      if (reference.kind === "digest") await expectPrecondition(transaction, push, push.precondition, digest);
+      await expectAllowed(transaction);
+      if (!isPendingRelease) await push.beforeWrite?.(transaction);
+      const incoming = { repo, digest, manifest, bytes, isPendingRelease };
+      return await this.write(transaction, incoming, atPeers, deps.allowSparse);
     };
-    const pushed = { ...request, digest, tags };
-    const { token, result: absent } = await (immediate === undefined
-      ? this.#claimAndWrite(pushed, tagsNow, push, signal)
-      : this.#releaseAndWrite(pushed, immediate, push, signal));
-    const wrongSize = await findWrongSize(this.#deps.metadata.reader, repo, manifest, atPeers);
+    const { token, result, acknowledge } = await (isPendingRelease
+      ? this.#storeFirst({ ...push, concern }, store, { signal, deadline })
+      : this.#storeWithTags(push, store, { signal, deadline }));
+
+    const wrongSize = await findWrongSize(deps.metadata.reader, repo, manifest, atPeers);
     const warnings = wrongSize === undefined ? [] : [wrongSize];
-    if (absent.length > 0) {
-      warnings.push(`sparse manifest: the repository lacks ${absent.length} of its parts, such as ${absent[0]}`);
+    if (result.length > 0) {
+      warnings.push(`sparse manifest: the repository lacks ${result.length} of its parts, such as ${result[0]}`);
     }
-    const { bytes: _bytes, ...rest } = request;
-    const pending = concern && { ...rest, concern, attachments };
-    return { repo, digest, tags, beforeTag, subject: manifest.subject?.digest, token, warnings, release: pending };
+    const subject = manifest.subject?.digest;
+    return { repo, digest, tags, beforeTag, subject, token, warnings, isPendingRelease, acknowledge };
   }
 
-  async #claimAndWrite<Result>(
-    { repo, digest, tags, actor }: DigestedPush,
-    tagsNow: readonly Tag[],
-    write: (transaction: Transaction) => Promise<Result>,
-    signal: AbortSignal,
-  ): Promise<Recorded<Result>> {
-    const written = [
-      { kind: "manifest", repo, digest } as const,
-      ...tags.map((tag) => ({ kind: "tag", repo, tag }) as const),
-    ];
-    const claim = { repo, tags: tagsNow.map((tag) => ({ tag, digest })) };
-    const transact = async () => await this.#deps.metadata.transact(actor, write, written);
-    return await this.#deps.claimTags.around(claim, transact, signal);
+  async #storeWithTags<Result>(push: Push, store: TagWrite<Result>, request: CommitRequest) {
+    const write = async (transaction: Transaction): Promise<Result> => {
+      const result = await store(transaction);
+      await writeTags(transaction, push);
+      return result;
+    };
+    return await commitTags(this.#deps, tagCommitOf(this.#deps, push, request.signal), async () => write, request);
   }
 
-  /** Leaves a write concern, which can only degrade here, to `finish`. */
-  async #releaseAndWrite<Result>(
-    push: DigestedPush,
-    concern: ReleaseConcern,
-    write: (transaction: Transaction) => Promise<Result>,
-    signal: AbortSignal,
-  ): Promise<Recorded<Result>> {
-    const { metadata, policy, releaseTags } = this.#deps;
-    const targets = async () => await writableTargets(metadata.reader, policy.current(), push);
-    const steps = { prepare: async () => write, targets, awaitConcern: async () => undefined };
-    return await releaseTags({ repo: push.repo, actor: push.actor, concern, ...steps }, signal);
+  async #storeFirst<Result>(
+    push: Push & { readonly concern: ReleaseConcern },
+    store: TagWrite<Result>,
+    request: CommitRequest,
+  ): Promise<CommittedTags<Result>> {
+    const deps = this.#deps;
+    const attachments = await linkedAttachments(deps.metadata.reader, push);
+    const { token, result } = await deps.metadata.transact(push.actor, async (transaction) => {
+      // A push that is certain to be refused leaves no untagged image.
+      await writableTags(deps, tagCommitOf(deps, push, request.signal), transaction);
+      return await store(transaction);
+    });
+    return { token, result, acknowledge: taggingStored(deps, { ...push, token, attachments }, request) };
   }
 
-  /** Checks and writes a manifest and its tags. Returns the absent parts. */
+  /** Checks and writes a manifest. Returns the absent parts. */
   async write(
     transaction: Transaction,
-    { repo, digest, manifest, bytes, tags, mayResolveConflict, isPendingRelease }: ManifestWrite,
+    { repo, digest, manifest, bytes, isPendingRelease }: ManifestWrite,
     atPeers: RemoteBlobs,
     allowSparse: boolean,
   ): Promise<readonly Digest[]> {
     const policy = this.#deps.policy.current();
-    await expectTagsWritable(transaction, policy, { repo, digest, tags, mayResolveConflict });
     const absent = await expectParts(transaction, { repo, digest, manifest }, atPeers, allowSparse);
     await linkExternal(transaction, { repo, digest, manifest }, atPeers);
 
@@ -250,19 +225,7 @@ export class PushManifest {
     );
     if (securityRulesFor(policy, repo).length > 0) await inheritScanResult(transaction, { repo, digest });
     await rewriteChildren(transaction, { repo, digest, manifest }, policy);
-    await writeTags(transaction, { repo, digest, tags });
     return absent;
-  }
-
-  /** Looks up locally unknown immutable tags at peers, because another region may just have created them. */
-  async fetchImmutableTags(repo: RepositoryName, tags: readonly Tag[]): Promise<void> {
-    const { metadata, policy, probeMiss } = this.#deps;
-    for (const tag of tags) {
-      if (firstMatch(policy.current().immutable, repo, tag) === undefined) continue;
-      if ((await metadata.reader.lastWrittenTo(repo, tag)) === undefined) {
-        await probeMiss.manifest(repo, { kind: "tag", tag });
-      }
-    }
   }
 }
 

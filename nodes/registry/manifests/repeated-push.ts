@@ -24,8 +24,8 @@ import type { ConcernState } from "../../cluster/placement/met-concerns.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
 import type { PullRecorder } from "../../cluster/pulls/pull-recorder.ts";
 import type { Images } from "../../storage/images/images.ts";
-import { type ConfirmTagDeps, confirmTag } from "./confirm-tag.ts";
 import type { PulledManifest } from "./pull-manifest.ts";
+import { type ConfirmDeps, confirmExisting } from "./quorum-write.ts";
 
 /** How likely a HEAD is to precede a push. With `comparing`, the client says that it is about to push this digest. */
 export type PushIntent = "certain" | "possible" | "comparing";
@@ -33,7 +33,7 @@ export type PushIntent = "certain" | "possible" | "comparing";
 type ManifestHead = { readonly repo: RepositoryName; readonly found: PulledManifest; readonly pusher: PushIntent };
 
 export type RepeatedPushDeps = AvailabilityDeps &
-  ConfirmTagDeps & {
+  ConfirmDeps & {
     readonly images: Pick<Images, "graphOf">;
     readonly policy: Pick<PolicyView, "current">;
     readonly placement: Pick<Placement, "metConcerns">;
@@ -63,7 +63,7 @@ export async function checkRepeatedPush(
     if (state !== "met") throw new RegistryError("MANIFEST_UNKNOWN", detail);
   };
   if (found.tag !== undefined && policy.current().immutable.length > 0) {
-    expectMet(await confirmTag(deps, { ...detail, repo, tag: found.tag.tag }, signal), "the immutable tag");
+    expectMet(await confirmExisting(deps, { ...detail, repo, tag: found.tag.tag }, signal), "the immutable tag");
   }
   if (hasWriteConcern(policy.current(), repo)) {
     expectMet(await placement.metConcerns.check(repo, found, signal), "the write concern");

@@ -147,7 +147,7 @@ async function pushRollback(
   try {
     return await deps.pushManifest.runQueued(async (commit) => {
       const committed = await commit(request);
-      move.isCommitted = committed.release === undefined;
+      move.isCommitted = !committed.isPendingRelease;
       return committed;
     }, signal);
   } catch (cause) {

@@ -1,20 +1,8 @@
-/** Checks and writes the tags of a push. */
 import { repeatedMove } from "../../../shared/crdt/register.ts";
-import type { Policy } from "../../../shared/policy/policy.ts";
 import type { TaggedManifest } from "../../cluster/placement/concern-scope.ts";
-import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
-import { expectTagWritable } from "../policy/immutable-tags.ts";
 
-/** @throws {RegistryError} `DENIED` for an immutable tag. */
-export async function expectTagsWritable(
-  reader: MetadataReader,
-  policy: Policy,
-  { repo, digest, tags, mayResolveConflict }: TaggedManifest & { readonly mayResolveConflict?: boolean | undefined },
-): Promise<void> {
-  for (const tag of tags) await expectTagWritable(reader, policy, { repo, tag, mayResolveConflict }, digest);
-}
-
+/** Writes the tags of a push, even those that are unchanged. `commit-tags.ts` has checked them. */
 export async function writeTags(transaction: Transaction, { repo, digest, tags }: TaggedManifest): Promise<void> {
   for (const tag of tags) {
     const key = { kind: "tag", repo, tag } as const;

@@ -1,6 +1,14 @@
 /** Refuses writes that would change what an immutable tag serves. Both checks belong in the writing transaction. */
 
-import { hasConflict, targetOf, winnerOf } from "../../../shared/crdt/register.ts";
+import { asBound } from "../../../shared/crdt/expired-tags.ts";
+import {
+  boundDigestOf,
+  hasConflict,
+  imageOf,
+  type Register,
+  targetOf,
+  winnerOf,
+} from "../../../shared/crdt/register.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, TagName } from "../../../shared/oci/reference.ts";
@@ -25,12 +33,14 @@ export async function expectTagWritable(
 ): Promise<void> {
   expectPolicyKnown(policy);
   const rule = firstMatch(policy.immutable, repo, tag);
-  const current = rule === undefined ? undefined : await protectedDigest(reader, { repo, tag });
-  if (rule === undefined || current === undefined || current === target) return;
+  if (rule === undefined) return;
+  const register = await reader.register({ kind: "tag", repo, tag });
+  const current = await protectedDigest(reader, { repo, tag }, register);
+  if (current === undefined) return expectNotBound(rule, { repo, tag }, register, target);
+  if (current === target) return;
   if (target === undefined) throw immutableRefusal(rule, { repo, tag }, "it cannot be deleted");
 
-  const register = await reader.register({ kind: "tag", repo, tag });
-  const hasLost = hasConflict(register) && register.versions.some((version) => targetOf(version) === target);
+  const hasLost = hasConflict(register) && register.versions.some((version) => imageOf(version) === asBound(target));
   if (hasLost && mayResolveConflict === true) return;
   const consequence = `it points to ${current} and cannot be moved`;
   if (!hasLost) throw immutableRefusal(rule, { repo, tag }, consequence, "push under another tag");
@@ -39,9 +49,21 @@ export async function expectTagWritable(
   throw immutableRefusal(rule, { repo, tag }, `${consequence}; ${remedy}`, hint);
 }
 
+/** An expired tag may be set again only to the image that it had. */
+function expectNotBound(rule: Rule, name: TagName, { versions }: Register, target: Digest | undefined): void {
+  const bound = versions.flatMap((version) => boundDigestOf(version) ?? []);
+  if (target === undefined || bound.length === 0 || bound.includes(asBound(target))) return;
+  const consequence = `it has expired, and its name stays bound to ${bound.join(" or ")}`;
+  throw immutableRefusal(rule, name, consequence, "push under another tag");
+}
+
 /** Returns the protected digest. A deleted manifest counts while add-wins may still restore it. */
-async function protectedDigest(reader: MetadataReader, { repo, tag }: TagName): Promise<Digest | undefined> {
-  const digest = targetOf(winnerOf(await reader.register({ kind: "tag", repo, tag })));
+async function protectedDigest(
+  reader: MetadataReader,
+  { repo, tag }: TagName,
+  register: Register,
+): Promise<Digest | undefined> {
+  const digest = targetOf(winnerOf(register));
   if (digest === undefined || (await reader.lastWrittenTo(repo, tag)) !== undefined) return digest;
   return (await pendingDelete(reader.view, { kind: "manifest", repo, digest })) && digest;
 }

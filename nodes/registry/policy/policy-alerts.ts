@@ -20,7 +20,7 @@ import {
 import type { Accounts } from "../../cluster/accounts.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
 import type { UnmetQuorum } from "../../cluster/placement/unmet-concerns.ts";
-import { describeQuorum, isReached } from "../../protocol/quorum.ts";
+import { describeQuorum, isReached, pairOf, quorumFor } from "../../protocol/quorum.ts";
 
 type PolicyAlertsDeps = {
   readonly self: { readonly node: string };
@@ -59,13 +59,18 @@ export class PolicyAlerts {
     };
   }
 
-  /** Warns of the pushes that `policy` would fail at this node now, or as soon as one of two regions is down. */
+  /** Warns of the pushes that `policy` would fail at this node now, or as soon as one of two regions or nodes is down. */
   failingPushes(policy: Policy): PolicyWarningJson[] {
     const { map, unmetConcerns } = this.#deps.placement;
     const releases = releaseRules(policy, map.ring.regions);
-    const inTwoRegions = releases.found
-      .filter(({ allowed, required }) => allowed.length === 2 && required === 2)
-      .map((rule) => `${newTagsOf(rule, true)} need both ${rule.allowed.join(" and ")}, and fail while either is down`);
+    const inPairs = releases.found.flatMap((rule) => {
+      if (rule.allowed.length > 2) return [];
+      const quorum = quorumFor(rule.replication, map.ring.membersIn(rule.allowed));
+      const pair = quorum && pairOf(quorum);
+      if (pair === undefined) return [];
+      const remedy = `add a third ${pair.of}, or set writeConcern.regions to 1 in ${replicationRuleOf(rule)}`;
+      return `${newTagsOf(rule, true)} need both ${pair.both.join(" and ")}, and fail while either is down; ${remedy}`;
+    });
     const withoutQuorum = unmetConcerns
       .quorums(policy)
       .found.map((unmet) => `${newTagsOf(unmet, true)} would fail now: ${this.#causeOf(unmet)}`);
@@ -74,7 +79,7 @@ export class PolicyAlerts {
         section: "replication",
         message: `pushes under replication ${name} would fail now: ${cause}`,
       })),
-      ...[...withoutQuorum, ...new Set(inTwoRegions)].map((message) => ({ section: "immutable", message })),
+      ...[...withoutQuorum, ...new Set(inPairs)].map((message) => ({ section: "immutable", message })),
       ...caveatsOf(releases, "immutable", "the regions that must agree to new tags"),
       ...this.#caveats(policy),
     ];
@@ -127,21 +132,19 @@ export class PolicyAlerts {
 
   #quorumAlerts(isViewer: boolean): readonly AlertJson[] {
     return this.#deps.placement.unmetConcerns.quorums().found.map((unmet) => {
-      const { replication, quorum, unreachable } = unmet;
+      const { quorum, unreachable } = unmet;
       // Nodes that only this one cannot reach may be releasing among themselves.
       const condition = isReached(quorum, new Set(unreachable))
         ? "release there if they are running; only if they are not, "
         : "";
-      const rule =
-        replication === DEFAULT_RULE
-          ? "a new, last replication rule for these tags"
-          : `replication rule ${replication.number}`;
+      const pair = pairOf(quorum);
+      const lasting = pair === undefined ? "" : `; with a third ${pair.of}, one may be down`;
       return {
         severity: "critical",
         kind: "write-concern-failing",
         summary: `${newTagsOf(unmet, isViewer)} fail`,
         cause: this.#causeOf(unmet),
-        advice: `bring back ${unreachable.join(", ")}, or ${condition}set writeConcern.regions to 1 in ${rule} with meridian policy apply until then`,
+        advice: `bring back ${unreachable.join(", ")}, or ${condition}set writeConcern.regions to 1 in ${replicationRuleOf(unmet)} with meridian policy apply until then${lasting}`,
       };
     });
   }
@@ -215,6 +218,12 @@ export class PolicyAlerts {
       ]),
     ];
   }
+}
+
+function replicationRuleOf({ replication }: ReleaseRule): string {
+  return replication === DEFAULT_RULE
+    ? "a new, last replication rule for these tags"
+    : `replication rule ${replication.number}`;
 }
 
 function newTagsOf({ immutable, within }: ReleaseRule, isViewer: boolean): string {

@@ -2,9 +2,11 @@
  * Decides which former tags are restored with an image, and gives the user a reason for each skipped one. An
  * undelete never moves a tag that points to another image now.
  */
+import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
 import type { MetadataReader } from "../../storage/reader/metadata-reader.ts";
+import { expectTagWritable } from "../policy/immutable-tags.ts";
 import { upstreamPrefixOf } from "../policy/upstream-prefixes.ts";
 import type { FormerTag } from "./deleted-images.ts";
 
@@ -26,14 +28,27 @@ export async function selectRestorableTags(
   for (const former of tags.toSorted((left, right) => (left.tag < right.tag ? -1 : 1))) {
     const current = (await reader.lastWrittenTo(scope.repo, former.tag))?.digest;
     if (current === former.digest) continue;
-    const reason = current === undefined ? reasonToSkip(deps, scope, former) : `it now points to ${current}`;
+    const reason =
+      current === undefined ? await reasonToSkip(deps, reader, scope, former) : `it now points to ${current}`;
     if (reason === undefined) restorable.push(former);
     else skippedTags.push({ tag: former.tag, reason });
   }
   return { restorable, skippedTags };
 }
 
-function reasonToSkip(deps: Deps, { repo, isOneOfMany }: Scope, { isLast }: FormerTag): string | undefined {
-  if (upstreamPrefixOf(deps.policy.current(), repo) !== undefined) return "only the upstream sets tags here";
-  return isOneOfMany === true && !isLast ? "another image had it later" : undefined;
+async function reasonToSkip(
+  { policy }: Deps,
+  reader: MetadataReader,
+  { repo, isOneOfMany }: Scope,
+  { tag, digest, isLast }: FormerTag,
+): Promise<string | undefined> {
+  if (upstreamPrefixOf(policy.current(), repo) !== undefined) return "only the upstream sets tags here";
+  if (isOneOfMany === true && !isLast) return "another image had it later";
+  try {
+    await expectTagWritable(reader, policy.current(), { repo, tag }, digest);
+    return undefined;
+  } catch (cause) {
+    if (cause instanceof RegistryError && cause.code === "DENIED") return cause.message;
+    throw cause;
+  }
 }

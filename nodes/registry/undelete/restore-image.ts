@@ -13,35 +13,27 @@ import { isBuildAttestation } from "../../../shared/oci/build-attestation.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
-import type { PolicyView } from "../../../shared/policy/policy.ts";
-import { firstMatch } from "../../../shared/policy/rule.ts";
 import type { AuditLog } from "../../cluster/accounts/audit-log.ts";
 import type { Placement } from "../../cluster/placement/placement.ts";
-import type { ConcernDeadline, ReleaseConcern } from "../../cluster/placement/write-concern.ts";
-import type { ClaimTags } from "../../cluster/region/claim-tags.ts";
+import type { ReleaseConcern } from "../../cluster/placement/write-concern.ts";
 import { purgeNoticedAt } from "../../storage/gc/purge-notice.ts";
 import { markRestored, restoreTag } from "../../storage/images/restore-marks.ts";
-import type { Metadata, Recorded } from "../../storage/metadata/metadata.ts";
 import type { Transaction } from "../../storage/writer/transaction.ts";
 import { linkStateOf } from "../blobs/blob-link-state.ts";
 import type { RemoteBlob } from "../consistency/ask-peers.ts";
 import { describeTags } from "../manifests/audit-detail.ts";
+import { type CommitTagsDeps, commitTags, type TagCommit } from "../manifests/commit-tags.ts";
 import type { PushManifest } from "../manifests/push-manifest.ts";
-import type { Released, ReleaseTags } from "../manifests/release-tags.ts";
 import type { Quotas } from "../policy/quotas.ts";
 import { upstreamPrefixOf } from "../policy/upstream-prefixes.ts";
 import type { DeletedImages, FormerTag } from "./deleted-images.ts";
 import { type MissingPart, type PlannedManifest, planRestore, type RestorePlan } from "./plan-restore.ts";
 import { type SkippedTag, selectRestorableTags } from "./restorable-tags.ts";
 
-export type RestoreDeps = {
-  readonly claimTags: Pick<ClaimTags, "around">;
-  readonly releaseTags: ReleaseTags;
-  readonly metadata: Metadata;
+export type RestoreDeps = CommitTagsDeps & {
   readonly auditLog: Pick<AuditLog, "append">;
-  readonly policy: Pick<PolicyView, "current">;
   readonly quotas: Pick<Quotas, "reserve">;
-  readonly pushManifest: Pick<PushManifest, "write" | "fetchImmutableTags">;
+  readonly pushManifest: Pick<PushManifest, "write">;
   readonly placement: Pick<Placement, "awaitWriteConcern" | "releaseConcernOf">;
 };
 
@@ -90,13 +82,15 @@ export async function restoreImage(
   const { repo, signal } = deleted.content;
   const { digest } = wanted;
   const restore = await planWithAttachments(deleted, wanted);
-  await deps.pushManifest.fetchImmutableTags(repo, [...restore.tags.keys()]);
   using reservations = new DisposableStack();
   for (const one of restore.manifests.values()) {
     reservations.use(await deps.quotas.reserve({ ...one, repo, size: one.bytes.length }));
   }
 
-  const { result, token, warning } = await commit(deps, restore, signal);
+  const commit = await tagCommitOf(deps, restore, signal);
+  const writeAll = async (transaction: Transaction) => await write(deps, transaction, restore);
+  const { result, acknowledge } = await commitTags(deps, commit, async () => writeAll, { signal });
+  const { token, warning } = await acknowledge();
   const warnings = new Set(restore.warnings);
   if (result.manifests.length > 0 && upstreamPrefixOf(deps.policy.current(), repo) !== undefined) {
     warnings.add("it now counts as pushed below an upstream's prefix; copy it to another name, then remove it");
@@ -105,36 +99,27 @@ export async function restoreImage(
   return { ...result, digest, token, warnings: [...warnings] };
 }
 
-/** Writes the restore, and waits for its write concern. */
-async function commit(deps: RestoreDeps, restore: Restore, signal: AbortSignal): Promise<Released<Written>> {
-  const { metadata, placement, policy } = deps;
+async function tagCommitOf(deps: RestoreDeps, restore: Restore, signal: AbortSignal): Promise<TagCommit<Written>> {
+  const { metadata, placement } = deps;
   const { repo, actor } = restore;
   const tags = [...restore.tags.values()];
-  const decide = async (transaction: Transaction) => await write(deps, transaction, restore);
-  const awaitConcern = async ({ result, token }: Recorded<Written>, deadline?: ConcernDeadline) => {
-    for (const digest of new Set([restore.digest, ...result.manifests])) {
-      const push = { repo, digest, tags: await metadata.reader.tagsAt(repo, digest), token };
-      const warning = await placement.awaitWriteConcern(push, signal, deadline);
-      // Stop at the first unmet write concern: each further manifest would wait for the same timeout.
-      if (warning !== undefined) return warning;
-    }
-    return undefined;
+  return {
+    repo,
+    actor,
+    manifests: [...restore.manifests.keys()],
+    tags,
+    concern: await strictestConcern(deps, restore, tags),
+    check: async (reader) => (await selectRestorableTags(deps, reader, restore, tags)).restorable,
+    awaitConcern: async ({ result, token }, deadline) => {
+      for (const digest of new Set([restore.digest, ...result.manifests])) {
+        const push = { repo, digest, tags: await metadata.reader.tagsAt(repo, digest), token };
+        const warning = await placement.awaitWriteConcern(push, signal, deadline);
+        // Stop at the first unmet write concern: each further manifest would wait for the same timeout.
+        if (warning !== undefined) return warning;
+      }
+      return undefined;
+    },
   };
-  const targets = async () => {
-    const { restorable } = await selectRestorableTags(deps, metadata.reader, restore, tags);
-    return restorable.filter(({ tag }) => firstMatch(policy.current().immutable, repo, tag) !== undefined);
-  };
-
-  const concern = await strictestConcern(deps, restore, tags);
-  if (concern !== undefined) {
-    return await deps.releaseTags({ repo, actor, concern, prepare: async () => decide, targets, awaitConcern }, signal);
-  }
-  const committed = await deps.claimTags.around(
-    { repo, tags },
-    async () => await metadata.transact(actor, decide),
-    signal,
-  );
-  return { ...committed, warning: await awaitConcern(committed) };
 }
 
 /** The tags may belong to several manifests, such as an image and its signature. */
@@ -215,7 +200,7 @@ async function write(deps: RestoreDeps, transaction: Transaction, restore: Resto
   const detail = describeTags(restorable.map(({ tag }) => tag));
   await deps.auditLog.append(transaction, { action: "image.undelete", subject: `${repo}@${restore.digest}`, detail });
   for (const one of restore.manifests.values()) {
-    await deps.pushManifest.write(transaction, { ...one, repo, tags: [] }, held, (one.link?.absent.length ?? 0) > 0);
+    await deps.pushManifest.write(transaction, { ...one, repo }, held, (one.link?.absent.length ?? 0) > 0);
   }
   const root = restore.manifests.get(restore.digest);
   const pushed = root?.link?.pushed ?? root?.tombstone?.hlc;

@@ -6,7 +6,7 @@
 
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import type { VersionVector } from "../../../shared/crdt/version-vector.ts";
-import { isForgettable, isTombstone } from "../../../shared/floor/floor.ts";
+import { isForgettable, isTemporaryTombstone, isTombstone } from "../../../shared/floor/floor.ts";
 import { type Digest, isDigest } from "../../../shared/oci/digest.ts";
 import { FingerprintSet } from "../gc/fingerprint-set.ts";
 import { referencedBy } from "../gc/references.ts";
@@ -34,7 +34,7 @@ export async function findCoveredTombstones(
   let lastDeleteMs = 0;
   let forgetsAny = false;
   for await (const { key, register } of registersOfForgettableKinds(tableScan)) {
-    if (!isTombstone(register) || !register.versions.some(({ dot }) => floor.includes(dot))) continue;
+    if (!isTemporaryTombstone(key, register) || !register.versions.some(({ dot }) => floor.includes(dot))) continue;
     if (key.kind === "manifest" && kept.has(key.digest, key.repo)) {
       needed.push({ repo: key.repo, digest: key.digest });
     } else {

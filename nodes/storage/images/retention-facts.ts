@@ -170,7 +170,7 @@ class RepositoryScan {
         for (const version of [...row.register.versions, row.visible]) this.#protect(targetOf(version));
       } else if (winner !== undefined && digest !== undefined) {
         const subject = subjectOfTag(tag);
-        if (firstMatch(policy.immutable, repo, tag) !== undefined) this.#protect(digest);
+        if (firstMatch(policy.unexpirable, repo, tag) !== undefined) this.#protect(digest);
         // A client's concurrent push of the same image counts, whichever of the two is the later.
         const isImported = row.register.versions.every((one) => targetOf(one) !== digest || isImport(one.author));
         const facts = { tag, digest, dot: winner.dot, hlc: winner.hlc, isImported };

@@ -1,11 +1,11 @@
-/** How many registers a store has, and how many of them are tombstones of the kinds that a floor removes. */
+/** How many registers a store has, and how many of them are tombstones that a floor removes. */
 import type { RegisterCountsJson } from "../../../shared/api/usage.ts";
 import type { Register, RegisterKey } from "../../../shared/crdt/register.ts";
-import { isForgettableKind, isTombstone } from "../../../shared/floor/floor.ts";
+import { isTemporaryTombstone } from "../../../shared/floor/floor.ts";
 import type { Replacement } from "../rows/view.ts";
 
 export function tombstonesIn(key: RegisterKey, register: Register): 0 | 1 {
-  return isTombstone(register) && isForgettableKind(key) ? 1 : 0;
+  return isTemporaryTombstone(key, register) ? 1 : 0;
 }
 
 export class RegisterCounts {

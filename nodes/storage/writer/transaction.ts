@@ -4,6 +4,7 @@ import type { MemberUpdate } from "../../../shared/cluster/member.ts";
 import { encodeMemberUpdates } from "../../../shared/cluster/member-updates.ts";
 import { encodeChange, inlineContent, opOf } from "../../../shared/crdt/change.ts";
 import { type Collection, documentKey, documentValue } from "../../../shared/crdt/document.ts";
+import { expiryMarkFor } from "../../../shared/crdt/expired-tags.ts";
 import { type Hlc, hlcOf, nextHlc } from "../../../shared/crdt/hlc.ts";
 import {
   type Register,
@@ -13,9 +14,9 @@ import {
   winnerOf,
 } from "../../../shared/crdt/register.ts";
 import type { Dot, VersionVector } from "../../../shared/crdt/version-vector.ts";
-import { BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
+import { ACTOR_LENGTH_MAX, BLOB_INLINE_BYTES_MAX } from "../../../shared/limits.ts";
 import { type Digest, digestOf, hexOf } from "../../../shared/oci/digest.ts";
-import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { RepositoryName, TagName } from "../../../shared/oci/reference.ts";
 import { EventWriter } from "../events/event-rows.ts";
 import { eventsOf } from "../events/register-events.ts";
 import { MetadataReader } from "../reader/metadata-reader.ts";
@@ -107,7 +108,7 @@ export class Transaction extends MetadataReader {
     if (tombstone !== undefined) await noteOwnDelete(rows, key, tombstone, this.#deps.versionVector());
   }
 
-  /** Runs `write` with `mark` appended to the actor of its ops. */
+  /** Runs `write` with `mark` appended to the actor of its ops, which is cut to make room. */
   async marked(mark: string, write: () => Promise<void>): Promise<void> {
     this.#mark = mark;
     try {
@@ -115,6 +116,12 @@ export class Transaction extends MetadataReader {
     } finally {
       this.#mark = "";
     }
+  }
+
+  /** Deletes an immutable tag, and binds its name to `digest`. */
+  async expireTag(name: TagName, digest: string): Promise<void> {
+    const remove = async () => await this.set({ kind: "tag", ...name }, { kind: "removed" }, undefined, true);
+    await this.marked(expiryMarkFor(digest), remove);
   }
 
   #write(key: RegisterKey, value: RegisterValue, content: Uint8Array | undefined, isRenewed: boolean): WrittenOp {
@@ -134,7 +141,8 @@ export class Transaction extends MetadataReader {
     if (writeGate.isDeferring) throw new WriteDeferredError();
     if (!this.#hasWritten) rate.expectCapacity();
     const hlc = this.#tick();
-    const author = { node: self.node, region: self.region, actor: actor + this.#mark };
+    const marked = actor.slice(0, ACTOR_LENGTH_MAX - this.#mark.length) + this.#mark;
+    const author = { node: self.node, region: self.region, actor: marked };
     const dot = log.next(self.origin);
     const op = opOf(key, { dot, hlc, author, value }, seen.context, inlineContent(content));
     log.append(dot, encodeChange(op));

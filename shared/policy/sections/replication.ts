@@ -44,7 +44,7 @@ export const REPLICATION_RULE = closedObject({
       ),
       onTimeout: Type.Optional(
         Type.Enum(["fail", "degrade"], {
-          description: "503, or 201 with a warning. With degrade, an immutable tag needs no majority.",
+          description: "503, or 201 with a warning. It concerns the layers, and not the majority for an immutable tag.",
         }),
       ),
     }),
@@ -73,7 +73,7 @@ export type ReplicationRule = Rule & {
   readonly writeConcern: WriteConcern;
   /** Marks the default timeout of `degrade`, which other waits of the push may shorten. */
   readonly isTimeoutFlexible?: true;
-  /** Whether the rule has a write concern that cannot fail. Its immutable tags then need no majority. */
+  /** Whether the rule says `regions: 1`, which differs from having no write concern: its immutable tags then need no majority. */
   readonly prefersAvailability: boolean;
 };
 
@@ -93,7 +93,7 @@ export function parseReplicationRule(rule: Static<typeof REPLICATION_RULE>, inde
     minRegions: rule.minRegions ?? 2,
     writeConcern,
     ...(onTimeout === "degrade" && rule.writeConcern?.timeout === undefined && { isTimeoutFlexible: true }),
-    prefersAvailability: rule.writeConcern !== undefined && !canFail(writeConcern),
+    prefersAvailability: rule.writeConcern?.regions === 1,
   };
 }
 

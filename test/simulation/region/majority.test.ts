@@ -13,12 +13,17 @@ const [FIRST, SECOND] = [blob("first"), blob("second")];
 const [A, B] = [digestOf(manifestOf([FIRST])), digestOf(manifestOf([SECOND]))];
 const NO_TAG = { status: 503, detail: { tagMayExist: false } };
 const MAY_EXIST = { status: 503, detail: { tagMayExist: true } };
+const ONE_REGION = ["eu-1", "eu-2", "eu-3"];
 const TWO_BY_TWO = ["eu-1", "eu-2", "us-1", "us-2"];
 
 async function start(names = THREE, replication: PolicyDocument["replication"] = [LAZY]) {
   const cluster = await SimCluster.start(names);
   await cluster.apply({ replication, immutable: [{ match: "**", tags: "v*" }] });
-  return { cluster, eu: cluster.at("eu-1"), us: cluster.at("us-1") };
+  return {
+    cluster,
+    eu: cluster.at("eu-1"),
+    us: cluster.members.find(({ region }) => region === "us") ?? cluster.at(1),
+  };
 }
 
 /** Separates the named nodes from all others, until `healAll`. */
@@ -116,17 +121,43 @@ describe("a new immutable tag", () => {
     await expect(push(eu, "app:v1", FIRST)).resolves.toBeUndefined();
   });
 
-  test("is taken by the last node of the only allowed region", async () => {
-    const { cluster, eu } = await start(["eu-1", "eu-2", "eu-3", "us-1"], [{ ...LAZY, regions: { us: "never" } }]);
+  test.for([
+    { where: "a cluster of one region", names: ONE_REGION, replication: LAZY },
+    {
+      where: "the only allowed region",
+      names: [...ONE_REGION, "us-1"],
+      replication: { ...LAZY, regions: { us: "never" } },
+    },
+  ] as const)("needs a majority of the nodes in $where", async ({ names, replication }) => {
+    const { cluster, eu } = await start([...names], [replication]);
     await split(cluster, "eu-1");
 
-    await expect(push(eu, "app:v1", FIRST)).resolves.toBeUndefined();
+    await push(cluster.at("eu-2"), "app:v1", FIRST);
+    await expect(push(eu, "app:v1", SECOND)).rejects.toMatchObject({
+      ...NO_TAG,
+      message:
+        "an immutable tag needs 2 of 3 nodes, and eu-2, eu-3 did not agree; no tag was set; push at a node that reaches a majority, or run meridian status",
+    });
+
+    expect(await digestsAfterHeal(cluster)).toEqual([A]);
   });
 
-  test.for([{ regions: 1 }, { regions: 2, timeout: "2s", onTimeout: "degrade" }] as const)(
-    "needs no majority under the write concern %o",
-    async (writeConcern) => {
-      const { cluster, eu } = await start(THREE, [{ ...LAZY, writeConcern }]);
+  test("in one region of two nodes waits while the other restarts, and fails while it stays down", async () => {
+    const { cluster, eu } = await start(["eu-1", "eu-2"]);
+    await cluster.at("eu-2").shutDown();
+    await expect(push(eu, "app:v1", FIRST)).rejects.toMatchObject(NO_TAG);
+
+    const restart = cluster.world.delay(5_000).then(async () => await cluster.at("eu-2").start());
+    await push(eu, "app:v1", FIRST);
+    await restart;
+
+    expect(await digestsAfterHeal(cluster)).toEqual([A]);
+  });
+
+  test.for([THREE, ONE_REGION].map((names) => ({ names })))(
+    "needs no majority of $names with regions: 1",
+    async ({ names }) => {
+      const { cluster, eu } = await start(names, [{ ...LAZY, writeConcern: { regions: 1 } }]);
       await split(cluster, "eu-1");
 
       await push(eu, "app:v1", FIRST);
@@ -134,6 +165,17 @@ describe("a new immutable tag", () => {
       expect(await digestsAfterHeal(cluster)).toEqual([A]);
     },
   );
+
+  test("needs a majority, and no more, under a write concern that degrades", async () => {
+    const writeConcern = { regions: 3, timeout: "2s", onTimeout: "degrade" } as const;
+    const { cluster, eu, us } = await start(THREE, [{ ...LAZY, writeConcern }]);
+    await split(cluster, "eu-1");
+
+    expect(await push(us, "app:v1", FIRST)).toContain("the image is in 2 of 3 regions");
+    await expect(push(eu, "app:v1", SECOND)).rejects.toMatchObject(NO_TAG);
+
+    expect(await digestsAfterHeal(cluster)).toEqual([A]);
+  });
 
   test("counts an agreement that names no node for nobody", async () => {
     const cluster = SimCluster.unstarted(TWO_BY_TWO);
@@ -262,6 +304,15 @@ describe("the alert for failing pushes", () => {
     expect(failingAt(cluster.at("ap-1"))).toEqual({ isSet: false, alerts: [] });
   });
 
+  test("names both ways out in a region of two nodes", async () => {
+    const { cluster, eu } = await start(["eu-1", "eu-2"]);
+    await split(cluster, "eu-1");
+
+    expect(failingAt(eu).alerts).toEqual([
+      "new tags under immutable rule 1 (**:v*) fail: they need 2 of 2 nodes, and eu-1 does not reach eu-2; bring back eu-2, or set writeConcern.regions to 1 in replication rule 1 with meridian policy apply until then; with a third node, one may be down",
+    ]);
+  });
+
   test("names the repositories that a later never rule leaves in two regions", async () => {
     const { cluster, eu } = await start(THREE, [LAZY, { match: "west/**", regions: { ap: "never" } }]);
     await split(cluster, "us-1");
@@ -284,8 +335,17 @@ describe("the alert for failing pushes", () => {
   test.for([
     {
       names: ["eu-1", "us-1"],
-      warnings: ["new tags under immutable rule 1 (**:v*) need both eu and us, and fail while either is down"],
+      warnings: [
+        "new tags under immutable rule 1 (**:v*) need both eu and us, and fail while either is down; add a third region, or set writeConcern.regions to 1 in replication rule 1",
+      ],
     },
+    {
+      names: ["eu-1", "eu-2"],
+      warnings: [
+        "new tags under immutable rule 1 (**:v*) need both eu-1 and eu-2, and fail while either is down; add a third node, or set writeConcern.regions to 1 in replication rule 1",
+      ],
+    },
+    { names: ONE_REGION, warnings: [] },
     { names: THREE, warnings: [] },
   ])("is announced by a plan for $names", async ({ names, warnings }) => {
     const { policyAlerts, policy } = (await start(names)).eu.node.operations;

@@ -1,6 +1,10 @@
 import { describe, expect, test } from "vitest";
-import { RESERVED_TAGS_MAX } from "../../../nodes/cluster/region/reservation-table.ts";
-import { LEASE_MS } from "../../../nodes/registry/manifests/release-tags.ts";
+import {
+  CEILING_SLACK_MS,
+  RESERVED_TAGS_MAX,
+  WINDOW_AHEAD_MS_MAX,
+} from "../../../nodes/cluster/region/reservation-table.ts";
+import { LEASE_MS } from "../../../nodes/registry/manifests/quorum-write.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { parseReference, parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
@@ -269,11 +273,12 @@ describe("a region", () => {
   /** Windows are given in milliseconds after `baseMs`, which is far enough ahead to outlast a restart. */
   async function startRegion() {
     const { cluster, eu, us } = await start(["eu-1", "us-1", "us-2"]);
-    const baseMs = eu.clock.wallMs() + 60_000;
+    const baseMs = eu.clock.wallMs() + WINDOW_AHEAD_MS_MAX - 2_000;
     const ask = async (member: Member, digest: typeof A, window: number[], tags = [v1]) =>
       await cluster.world.run(reserve(eu, member, digest, { window: window.map((ms) => baseMs + ms), tags }));
     const blocked = { rivalUntilMs: baseMs + 100, changes: [], storedBy: [] };
-    return { cluster, eu, first: us, second: cluster.at("us-2"), ask, blocked };
+    const blockedByCeiling = { ...blocked, rivalUntilMs: blocked.rivalUntilMs + CEILING_SLACK_MS };
+    return { cluster, eu, first: us, second: cluster.at("us-2"), ask, blocked, blockedByCeiling };
   }
 
   test("gives two digests windows that do not touch, at whichever node they ask", async () => {
@@ -290,18 +295,18 @@ describe("a region", () => {
   });
 
   test("keeps its word through a crash of all its nodes", async () => {
-    const { first, second, ask, blocked } = await startRegion();
+    const { first, second, ask, blockedByCeiling } = await startRegion();
     await ask(first, A, [0, 100]);
 
     for (const member of [first, second]) await member.crash();
     await second.start();
 
-    expect(await ask(second, B, [100, 200])).toEqual(blocked);
-    expect(await ask(second, B, [101, 200])).toEqual(AGREED);
+    expect(await ask(second, B, [100, 200])).toEqual(blockedByCeiling);
+    expect(await ask(second, B, [101 + CEILING_SLACK_MS, 2_000])).toEqual(AGREED);
   });
 
   test("keeps its word through a rolling restart", async () => {
-    const { cluster, first, second, ask, blocked } = await startRegion();
+    const { cluster, first, second, ask, blockedByCeiling } = await startRegion();
     await second.stop();
     await ask(first, A, [0, 100]);
 
@@ -309,7 +314,7 @@ describe("a region", () => {
     await cluster.world.runFor(3_000);
     await first.stop();
 
-    expect(await ask(second, B, [100, 200])).toEqual(blocked);
+    expect(await ask(second, B, [100, 200])).toEqual(blockedByCeiling);
   });
 
   test("keeps its word when it has more reservations than room", async () => {
@@ -321,23 +326,6 @@ describe("a region", () => {
     expect(await ask(first, A, [0, 50], others)).toEqual(AGREED);
 
     expect(await ask(first, B, [100, 200])).toEqual(blocked);
-  });
-
-  test.for([
-    { minutes: 50, isKept: true },
-    { minutes: 70, isKept: false },
-  ])("keeps a window from a clock $minutes minutes ahead through a restart: $isKept", async ({ minutes, isKept }) => {
-    const { cluster, eu, us } = await start(["eu-1", "us-1"]);
-    const [nowMs, aheadMs] = [us.clock.wallMs(), minutes * 60_000];
-    us.clock.shift(aheadMs);
-    await cluster.world.run(reserve(eu, us, A, { window: [nowMs + aheadMs, nowMs + aheadMs + 100] }));
-    await us.crash();
-    us.clock.shift(-aheadMs);
-    await us.start();
-
-    const { rivalUntilMs } = await cluster.world.run(reserve(eu, us, B, { window: [nowMs, nowMs + 100] }));
-
-    expect(rivalUntilMs).toBe(isKept ? nowMs + aheadMs + 100 : 0);
   });
 
   test("answers a rival with the tag that it holds", async () => {

@@ -29,14 +29,14 @@ export const REGION_BUGS = [
   {
     name: "set the tag of a release first",
     file: "nodes/registry/manifests/push-manifest.ts",
-    correct: "const tagsNow = concern === undefined ? tags : [];",
-    wrong: "const tagsNow = tags;",
+    correct: "return await store(transaction);",
+    wrong: "const stored = await store(transaction); await writeTags(transaction, push); return stored;",
     // Otherwise each refusal says that the tag may exist, which is true and allowed.
     also: [
       {
-        file: "nodes/registry/manifests/release-tags.ts",
-        correct: "(await hasTag(deps, release)) ? unconfirmed(cause) : cause;",
-        wrong: "(await hasTag(deps, release)) ? cause : cause;",
+        file: "nodes/registry/manifests/commit-tags.ts",
+        correct: "throw mayExist ? unconfirmed(cause) : cause;",
+        wrong: "throw cause;",
       },
     ],
     seed: 3,
@@ -59,10 +59,39 @@ export const REGION_BUGS = [
   },
   {
     name: "let a client skip the push of an unconfirmed tag",
-    file: "nodes/registry/manifests/confirm-tag.ts",
+    file: "nodes/registry/manifests/quorum-write.ts",
     correct: 'if (quorums.length === 0) return "met";',
     wrong: 'return "met";',
     story: "head-finds-an-unconfirmed-tag",
+    ...REPLACED,
+  },
+  {
+    name: "let one node of a single region set an immutable tag",
+    file: "nodes/protocol/quorum.ts",
+    correct: "votersOf(quorum).length < 2",
+    wrong: "voters.size < 2",
+    ...REPLACED,
+  },
+  {
+    name: "free the name of an expired immutable tag",
+    file: "nodes/cluster/retention/delete-expired.ts",
+    correct: "await transaction.expireTag({ repo, tag }, digest);",
+    wrong: 'await transaction.set({ kind: "tag", repo, tag }, { kind: "removed" });',
+    ...REPLACED,
+  },
+  {
+    name: "forget the tombstone that binds an expired name",
+    file: "shared/floor/floor.ts",
+    correct: "return register.versions.every((version) => boundDigestOf(version) === undefined);",
+    wrong: "return true;",
+    ...REPLACED,
+  },
+  {
+    name: "reserve a window by a clock that is hours ahead",
+    file: `${REGION}/reservation-table.ts`,
+    correct: "if (aheadMs <= WINDOW_AHEAD_MS_MAX) return;",
+    wrong: "return;",
+    also: [{ file: `${REGION}/reservation-table.ts`, correct: "this.#shortenFarWindows();", wrong: "" }],
     ...REPLACED,
   },
 ] as const;

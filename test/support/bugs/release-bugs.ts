@@ -19,8 +19,8 @@ export const RELEASE_BUGS = [
     also: [
       {
         file: "nodes/registry/manifests/push-manifest.ts",
-        correct: "concern === undefined ? tags : []",
-        wrong: "tags",
+        correct: "return await store(transaction);",
+        wrong: "const stored = await store(transaction); await writeTags(transaction, push); return stored;",
       },
     ],
     scenario: "promotions",
@@ -39,8 +39,8 @@ export const RELEASE_BUGS = [
     name: "move an immutable tag",
     breaks: "I11 immutability",
     file: "nodes/registry/policy/immutable-tags.ts",
-    correct: "|| current === target) return;",
-    wrong: "|| target !== undefined) return;",
+    correct: "if (current === target) return;",
+    wrong: "if (target !== undefined) return;",
     scenario: "promotions",
   },
   {

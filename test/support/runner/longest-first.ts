@@ -29,7 +29,10 @@ export class LongestFirst extends BaseSequencer {
  * The files of a project stay together, because a worker is replaced whenever the project changes, and loads the sources
  * anew. The project with the longest file comes first. Files without a time end their project, in the given order.
  */
-export function longestFirst<File extends TestFile>(files: readonly File[], times: readonly FileTime[]): readonly File[] {
+export function longestFirst<File extends TestFile>(
+  files: readonly File[],
+  times: readonly FileTime[],
+): readonly File[] {
   const secondsOf = secondsIn(times);
   const sorted = files.toSorted((left, right) => (secondsOf(right) ?? 0) - (secondsOf(left) ?? 0));
   return [...Map.groupBy(sorted, ({ project }) => project).values()].flat();

@@ -78,13 +78,21 @@ const members = {
   directory: { peers: () => [] },
   membership: { members: () => [], membersByAddress: () => new Map() },
 };
+function noRelease(): never {
+  throw new Error("no push is a release");
+}
 const ALONE = {
+  clock: { wallMs: noRelease, monotonicMs: noRelease },
+  random: { fraction: noRelease, bytes: noRelease },
+  telemetry: new SimTelemetry(),
+  paths: { reachable: () => [] },
+  reservationTable: { reserve: noRelease, expectNotAhead: noRelease },
+  confirmedTags: { quorumsFor: noRelease, record: noRelease },
   claimTags: { around: async <Committed>(_: unknown, commit: () => Promise<Committed>) => await commit() },
   neighbourAcks: { wait: async () => {} },
 };
 const PUSHING = {
   ...ALONE,
-  releaseTags: async () => await Promise.reject(new Error("no push is a release")),
   pulls: { recordWait: () => undefined },
   signatures,
   blobs: NO_FILES,

@@ -4,6 +4,7 @@ import {
   describeClockJump,
   describeDeletedTags,
   describeSpared,
+  describeUnexpirable,
 } from "../../../../shared/policy/plan-text.ts";
 import { formatRule } from "../../../../shared/policy/rule.ts";
 import { type CliCommand, type Example, type ServerOptions, serverCommand } from "../../options.ts";
@@ -64,6 +65,9 @@ export function retentionText(plan: RetentionPlanJson, rowsMax: number): string 
       upstream === undefined
         ? `retention ${formatRule(rule)} deletes tags: ${tags}, manifests now: ${manifests}, manifests later: ${manifestsLater}`
         : `unusedFor of ${upstream} deletes tags: ${tags}, manifests: ${manifests}`,
+    ),
+    ...rules.flatMap(({ rule, immutable }) =>
+      immutable === undefined ? [] : `retention ${formatRule(rule)} ${describeUnexpirable(immutable)}`,
     ),
     ...(awaiting === undefined ? [] : [`! of these, ${awaiting}`]),
     ...rules.flatMap(({ rule, ofKeptImages }) =>

@@ -68,7 +68,10 @@ function testText(test: PolicyTestJson): string {
     `min. regions   ${test.minRegions}`,
     `copies         ${copiesLine(test)}`,
     `write concern  ${regions === 1 ? "1 region" : `${regions} regions within ${formatDuration(timeoutMs)}, else ${onTimeout}`}`,
-    ...test.otherRules.map(({ section, rule }) => `${section.padEnd(15)}${formatRule(rule)}`),
+    ...test.otherRules.map(
+      ({ section, rule, isExpirable }) =>
+        `${section.padEnd(15)}${formatRule(rule)}${isExpirable === true ? ", expirable" : ""}`,
+    ),
     ...upstreamLines(test),
   ];
   const rows = test.regions.map(({ region, mode, barredBy, auto, platforms, whole }) => [

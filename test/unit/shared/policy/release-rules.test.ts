@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { parseRegion } from "../../../../shared/cluster/identity.ts";
+import { parseNodeId, parseRegion } from "../../../../shared/cluster/identity.ts";
 import { FINDINGS_MAX } from "../../../../shared/policy/analysis.ts";
 import { describeRelease } from "../../../../shared/policy/plan-text.ts";
 import { type PolicyDocument, parsePolicy } from "../../../../shared/policy/policy.ts";
@@ -15,8 +15,9 @@ function linesOf(replication: NonNullable<PolicyDocument["replication"]>, region
   const regions = REGIONS.slice(0, regionCount);
   const parsed = readPolicy(JSON.stringify({ replication, immutable: [{ match, tags: "v*" }] }), regions);
   if (parsed.kind === "invalid") throw new Error(JSON.stringify(parsed.mistakes));
+  const members = new Map(regions.map((region) => [region, [1, 2, 3].map((n) => parseNodeId(`${region}-${n}`))]));
   return releaseRules(parsed.value, regions).found.map((one) =>
-    describeRelease(releaseRuleJson(one), formatRule).replace(`${SUBJECT} `, ""),
+    describeRelease(releaseRuleJson(one, members), formatRule).replace(`${SUBJECT} `, ""),
   );
 }
 
@@ -35,17 +36,17 @@ test("a never rule behind the rule that wins gets a line of its own", () => {
 
   expect(linesOf([{ match }, secret, { ...secret, match: "ci/**" }])).toEqual([
     expect.stringContaining("keeps its digest (2 of 3"),
-    "under replication rule 1 (prod/**), in prod/secret/**: one region decides alone",
+    "under replication rule 1 (prod/**), in prod/secret/**: an acknowledged tag keeps its digest (2 of 3 nodes must agree)",
   ]);
   expect(linesOf([secret, { match }])).toEqual([
-    expect.stringContaining("decides alone"),
-    expect.stringContaining("2 of 3"),
+    expect.stringContaining("2 of 3 nodes"),
+    expect.stringContaining("2 of 3 regions"),
   ]);
 });
 
-test("one allowed region decides alone", () => {
+test("in one allowed region, its nodes must agree", () => {
   expect(linesOf([{ match, regions: { us: "never", ap: "never" } }])).toEqual([
-    expect.stringContaining("decides alone"),
+    expect.stringContaining("(2 of 3 nodes must agree)"),
   ]);
 });
 
@@ -55,8 +56,13 @@ test("a region that may not hold the images does not count, even if another rule
   expect(linesOf(replication, 4)).toEqual([expect.stringContaining("keeps its digest (2 of 3 regions")]);
 });
 
-test.for([{ regions: 1 }, { regions: 3, onTimeout: "degrade" }] as const)("%o makes no tag final", (writeConcern) => {
-  expect(linesOf([{ match, writeConcern }])).toEqual([expect.stringContaining("can give a tag two digests")]);
+test("only regions: 1 makes no tag final", () => {
+  expect(linesOf([{ match, writeConcern: { regions: 1 } }])).toEqual([
+    expect.stringContaining("can give a tag two digests"),
+  ]);
+  expect(linesOf([{ match, writeConcern: { regions: 3, onTimeout: "degrade" } }])).toEqual([
+    expect.stringContaining("(2 of 3 regions must agree, despite onTimeout: degrade; only regions: 1 gives that up)"),
+  ]);
 });
 
 test("each replication rule that may apply to the tags has a line, and so do the tags that none covers", () => {

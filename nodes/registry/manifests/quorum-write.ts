@@ -1,35 +1,33 @@
 /**
- * Sets the tags of a *release*: a write of an immutable tag to which a quorum must agree (`protocol/quorum.ts`). An
+ * The steps of `commit-tags.ts` by which a quorum (`protocol/quorum.ts`) agrees to an immutable tag, so that an
  * acknowledged tag keeps its digest.
  *
  * A conflict goes to the later timestamp, so it is enough that no rival ever writes a later one than an acknowledged
- * release. The pusher therefore reserves a *window* of timestamps, like a ballot in Paxos:
+ * tag. The pusher therefore reserves a *window* of timestamps, like a ballot in Paxos:
  *
- * 1. Reserve. A quorum durably agrees to the window. A node refuses while a reservation for another digest reaches
- *    into the window or beyond it, and sends a rival's tag that the pusher does not know.
- * 2. Commit. The transaction is undone unless the tag's timestamp lies in the window.
- * 3. Confirm. A quorum stores the tag, and has given no rival a window that reaches its timestamp. Otherwise the
- *    pusher writes the tag again, in a new window.
+ * - Reserve. A quorum durably agrees to the window. A node refuses while a reservation for another digest reaches
+ *   into the window or beyond it, and sends a rival's tag that the pusher does not know.
+ * - Write. The transaction is undone unless the tag's timestamp lies in the window.
+ * - Confirm. A quorum stores the tag, and has given no rival a window that reaches its timestamp. Otherwise the
+ *   pusher writes the tag again, in a new window.
  *
  * Two quorums share a node. If a rival reserved there before the confirmation, its window ends before the tag's
  * timestamp, so it loses however late it commits. If it comes afterwards, it gets the tag and is refused. Only timestamps
  * are compared, so a clock that differs costs time, not safety. A dead pusher blocks the tag until its window is over.
  */
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
-import { sameDot, targetOf, type Version, winnerOf } from "../../../shared/crdt/register.ts";
-import { isJsonObject } from "../../../shared/encoding/json.ts";
-import { RESPONSE_DEADLINE_MS } from "../../../shared/limits.ts";
+import { type RegisterKey, sameDot, targetOf, type Version, winnerOf } from "../../../shared/crdt/register.ts";
+import type { Digest } from "../../../shared/oci/digest.ts";
 import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
-import type { RepositoryName } from "../../../shared/oci/reference.ts";
+import type { RepositoryName, TagName } from "../../../shared/oci/reference.ts";
 import type { PolicyView } from "../../../shared/policy/policy.ts";
-import type { ConcernDeadline, ReleaseConcern } from "../../cluster/placement/write-concern.ts";
+import type { ConcernState } from "../../cluster/placement/met-concerns.ts";
 import { type AskRegionsDeps, askRegions, type Votes } from "../../cluster/region/ask-regions.ts";
 import type { ClaimTags } from "../../cluster/region/claim-tags.ts";
 import type { ConfirmedTags } from "../../cluster/region/confirmed-tags.ts";
-import { LEASE_MS_MAX } from "../../cluster/region/reservation-table.ts";
+import { LEASE_MS_MAX, type ReservationTable } from "../../cluster/region/reservation-table.ts";
 import { tagChanges } from "../../cluster/region/tag-changes.ts";
-import { detach, pause, withTimeout } from "../../cluster/runtime/deadline.ts";
-import type { RequestDeadline } from "../../cluster/runtime/request-deadline.ts";
+import { pause, withTimeout } from "../../cluster/runtime/deadline.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { Claim, TagTarget } from "../../ports/region.ts";
 import { describeQuorum, isReached, type Quorum, regionsAgreeing, votersOf } from "../../protocol/quorum.ts";
@@ -40,45 +38,33 @@ import type { Transaction } from "../../storage/writer/transaction.ts";
 import { expectTagWritable } from "../policy/immutable-tags.ts";
 import { writeTags } from "./write-tags.ts";
 
-/** The length of the first window. It doubles whenever a commit comes too late. */
+/** The length of the first window. It doubles whenever a write comes too late. */
 export const LEASE_MS = 2_000;
-/** Left for the three steps, if the copies take all of the concern's timeout. */
-const LAST_STEPS_MS = 2_000;
 const RETRY_PAUSE_MS = 250;
+const HEAD_TIMEOUT_MS = 5_000;
 
-type ReleaseDeps = AskRegionsDeps &
+export type ConfirmDeps = AskRegionsDeps & { readonly confirmedTags: Pick<ConfirmedTags, "quorumsFor" | "record"> };
+
+export type QuorumWriteDeps = ConfirmDeps &
   Pick<Ports, "clock" | "random"> & {
     readonly policy: Pick<PolicyView, "current">;
     readonly claimTags: Pick<ClaimTags, "around">;
-    readonly confirmedTags: Pick<ConfirmedTags, "record">;
+    readonly reservationTable: Pick<ReservationTable, "expectNotAhead">;
   };
 
-export type Release<Result> = {
+type Steps = {
   readonly repo: RepositoryName;
   readonly actor: string;
-  readonly concern: ReleaseConcern;
-  /** Copies the image to enough regions, and returns the transaction that sets the tags. */
-  readonly prepare: (timeoutMs: number) => Promise<(transaction: Transaction) => Promise<Result>>;
   /** Returns the immutable tags that the transaction would write now, or throws the error that it would. */
   readonly targets: () => Promise<readonly TagTarget[]>;
-  /** Waits for the write concern of the committed tags. Returns its warning. */
-  readonly awaitConcern: (committed: Recorded<Result>, deadline: ConcernDeadline) => Promise<string | undefined>;
-};
-
-export type Released<Result> = Recorded<Result> & { readonly warning: string | undefined };
-
-export type ReleaseTags = <Result>(
-  release: Release<Result>,
-  signal: AbortSignal,
-  deadline?: RequestDeadline,
-) => Promise<Released<Result>>;
-
-type Steps = Pick<Release<unknown>, "repo" | "actor" | "targets"> & {
+  /** Without any, nothing is reserved or confirmed. */
   readonly quorums: readonly Quorum[];
   readonly signal: AbortSignal;
 };
-/** `tags` are the immutable ones that were written, none before `writtenMs`. */
-type Committed<Result> = Recorded<Result> & Claim & { readonly writtenMs: number };
+
+/** `tags` are those that a quorum must confirm. None was written before `writtenMs`. */
+type Unconfirmed = Claim & { readonly writtenMs: number };
+export type Written<Result> = Recorded<Result> & Unconfirmed;
 
 /** Ends an attempt, and with it the claim. Without `votes`, it undoes a transaction that has missed its window. */
 class AttemptError extends Error {
@@ -91,76 +77,23 @@ class AttemptError extends Error {
   }
 }
 
-/** @throws {RegistryError} `UNAVAILABLE`, whose `detail.tagMayExist` tells whether this node has committed a tag. */
-export async function releaseTags<Result>(
-  deps: ReleaseDeps,
-  release: Release<Result>,
-  signal: AbortSignal,
-  deadline?: RequestDeadline,
-): Promise<Released<Result>> {
-  try {
-    return await runSteps(deps, release, signal, deadline);
-  } catch (cause) {
-    // Clients retry by themselves and show only their last error, so it must cover the earlier attempts.
-    throw isUnavailable(cause) && (await hasTag(deps, release)) ? unconfirmed(cause) : cause;
-  }
-}
-
-async function hasTag({ metadata }: ReleaseDeps, { repo, targets }: Pick<Steps, "repo" | "targets">): Promise<boolean> {
-  const tags = await targets().catch((cause: unknown) => {
-    if (cause instanceof RegistryError) return [];
-    throw cause;
-  });
-  const winners = await winnersOf(metadata.reader, { repo, tags });
-  return winners.entries().some(([{ digest }, version]) => targetOf(version) === digest);
-}
-
-function isUnavailable(cause: unknown): cause is RegistryError {
-  return cause instanceof RegistryError && cause.code === "UNAVAILABLE";
-}
-
-async function runSteps<Result>(
-  deps: ReleaseDeps,
-  release: Release<Result>,
-  signal: AbortSignal,
-  deadline?: RequestDeadline,
-): Promise<Released<Result>> {
-  const { clock, timers } = deps;
-  const allowedMs = release.concern.timeoutMs + LAST_STEPS_MS;
-  if (release.concern.timeoutMs > RESPONSE_DEADLINE_MS) deadline?.allow(allowedMs);
-  const timeoutMs = Math.min(allowedMs, deadline?.leftMs ?? allowedMs);
-  const endMs = clock.monotonicMs() + timeoutMs;
-  const leftMs = (): number => Math.max(0, Math.ceil(endMs - clock.monotonicMs()));
-  const write = await release.prepare(Math.max(0, timeoutMs - LAST_STEPS_MS));
-
-  const run = async (stepsSignal: AbortSignal) => {
-    const steps = { ...release, quorums: release.concern.quorums, signal: stepsSignal };
-    const committed = await reserveAndCommit(deps, steps, write);
-    const elapsedMs = deadline?.elapsedMs ?? 0;
-    const held = release.awaitConcern(committed, { leftMs: leftMs(), elapsedMs, allow: () => undefined });
-    detach(held);
-    try {
-      await confirm(deps, steps, committed);
-      return { result: committed.result, token: committed.token, warning: await held };
-    } catch (cause) {
-      throw isUnavailable(cause) ? unconfirmed(cause) : cause;
-    }
-  };
-  return await withTimeout(timers, leftMs(), run, signal);
-}
-
-async function reserveAndCommit<Result>(
-  deps: ReleaseDeps,
+/** Claims, reserves and writes, until that succeeds or `signal` aborts. `expected` are the registers to prefetch. */
+export async function reserveAndWrite<Result>(
+  deps: QuorumWriteDeps,
   steps: Steps,
   write: (transaction: Transaction) => Promise<Result>,
-): Promise<Committed<Result>> {
-  const { repo, quorums, signal } = steps;
+  expected: readonly RegisterKey[] = [],
+): Promise<Written<Result>> {
+  const { repo, actor, quorums, signal } = steps;
   let leaseMs = LEASE_MS;
   let agreed: Votes["agreed"] = new Set();
-  while (!signal.aborted) {
+  const attempt = async (): Promise<Written<Result>> =>
+    quorums.length === 0
+      ? { ...(await deps.metadata.transact(actor, write, expected)), repo, tags: [], writtenMs: 0 }
+      : await writeInWindow(deps, steps, leaseMs, write);
+  do {
     try {
-      const claim = { repo, tags: await steps.targets() };
-      return await deps.claimTags.around(claim, async () => await attempt(deps, steps, leaseMs, write), signal);
+      return await deps.claimTags.around({ repo, tags: await steps.targets() }, attempt, signal);
     } catch (cause) {
       if (cause === signal.reason) break;
       if (!(cause instanceof AttemptError)) throw cause;
@@ -168,17 +101,17 @@ async function reserveAndCommit<Result>(
       else if (cause.votes.agreed.size > agreed.size) agreed = cause.votes.agreed;
       await pause(deps.timers, backoffMs(deps, cause.votes?.refusals ?? []), signal);
     }
-  }
-  deps.telemetry.count("meridian_write_concern_total", { result: "failed" });
+  } while (!signal.aborted);
+  if (quorums.length > 0) deps.telemetry.count("meridian_write_concern_total", { result: "failed" });
   throw noQuorum(quorums, agreed);
 }
 
-async function attempt<Result>(
-  deps: ReleaseDeps,
+async function writeInWindow<Result>(
+  deps: QuorumWriteDeps,
   { repo, actor, quorums, targets, signal }: Steps,
   leaseMs: number,
   write: (transaction: Transaction) => Promise<Result>,
-): Promise<Committed<Result>> {
+): Promise<Written<Result>> {
   const { metadata, clock } = deps;
   // The claim may have waited for a rival, whose confirmation a needless reservation would disturb.
   const claim = { repo, tags: await targets() };
@@ -186,6 +119,9 @@ async function attempt<Result>(
   const changes = await tagChanges(metadata.reader, claim);
   const fromMs = Math.floor(Math.max(clock.wallMs(), wallMsOf(await latestTimestamp(metadata.reader.view))));
   const untilMs = fromMs + leaseMs;
+  // A node that cannot write in the window must not keep other nodes from the tag.
+  metadata.writeGate.expectNoHold();
+  deps.reservationTable.expectNotAhead(fromMs);
   const votes = await askRegions(deps, quorums, { ...claim, fromMs, untilMs, changes, isFromNeighbour: false }, signal);
   if (!votes.isCarried) throw new AttemptError(votes);
 
@@ -209,10 +145,11 @@ async function attempt<Result>(
   return { ...result, repo, token };
 }
 
-async function confirm(deps: ReleaseDeps, steps: Steps, committed: Committed<unknown>): Promise<void> {
+/** Asks until a quorum has confirmed the tags, and writes them again whenever a rival's window is in the way. */
+export async function confirm(deps: QuorumWriteDeps, steps: Steps, written: Unconfirmed): Promise<void> {
   const { metadata, policy } = deps;
   const { quorums, signal } = steps;
-  const { repo, tags } = committed;
+  const { repo, tags } = written;
   if (quorums.length === 0) return;
   const expectWritable = async (reader: MetadataReader): Promise<readonly TagTarget[]> => {
     for (const { tag, digest } of tags) await expectTagWritable(reader, policy.current(), { repo, tag }, digest);
@@ -225,25 +162,69 @@ async function confirm(deps: ReleaseDeps, steps: Steps, committed: Committed<unk
   };
   const targets = async () => await expectWritable(metadata.reader);
 
-  let { writtenMs } = committed;
+  let { writtenMs } = written;
   let agreed: Votes["agreed"] = new Set();
   while (!signal.aborted) {
-    const changes = await tagChanges(metadata.reader, committed);
-    // Checked after the read: a region does not object to a rival that is among the changes.
+    const changes = await tagChanges(metadata.reader, written);
+    // Checked after the read: a node does not object to a rival that is among the changes.
     await targets();
-    const request = { repo, tags, fromMs: writtenMs, untilMs: writtenMs, changes, isFromNeighbour: false };
-    const votes = await askRegions(deps, quorums, request, signal);
-    if (votes.isCarried) return await deps.confirmedTags.record(committed);
+    const votes = await askToConfirm(deps, quorums, { repo, tags, writtenMs, changes }, signal);
+    if (votes.isCarried) return;
     if (votes.agreed.size > agreed.size) agreed = votes.agreed;
     await pause(deps.timers, backoffMs(deps, votes.refusals), signal);
     if (votes.refusals.length === 0) continue;
-    ({ writtenMs } = await reserveAndCommit(deps, { ...steps, targets }, rewrite));
+    ({ writtenMs } = await reserveAndWrite(deps, { ...steps, targets }, rewrite));
   }
   throw noQuorum(quorums, agreed);
 }
 
+/** Asks once whether a tag that this node has is confirmed, so that a client may skip its push. Writes nothing. */
+export async function confirmExisting(
+  deps: ConfirmDeps,
+  { repo, tag, digest }: TagName & { readonly digest: Digest },
+  signal: AbortSignal,
+): Promise<ConcernState> {
+  const { confirmedTags, metadata, timers } = deps;
+  const claim = { repo, tags: [{ tag, digest }] };
+  const quorums = await confirmedTags.quorumsFor(claim);
+  if (quorums.length === 0) return "met";
+  const changes = await tagChanges(metadata.reader, claim);
+  // Read after the changes, as in `confirm`.
+  const current = await metadata.reader.lastWrittenTo(repo, tag);
+  if (current?.digest !== digest) return "unmet";
+
+  const written = { ...claim, writtenMs: wallMsOf(current.version.hlc), changes };
+  const ask = async (deadline: AbortSignal) => await askToConfirm(deps, quorums, written, deadline);
+  const { isCarried, refusals } = await withTimeout(timers, HEAD_TIMEOUT_MS, ask, signal);
+  if (isCarried) return "met";
+  return refusals.length > 0 ? "unmet" : "out-of-reach";
+}
+
+/** A confirmation is the reservation of an empty window, whose `changes` carry the tags. */
+async function askToConfirm(
+  deps: ConfirmDeps,
+  quorums: readonly Quorum[],
+  { writtenMs, ...claim }: Unconfirmed & { readonly changes: readonly Uint8Array[] },
+  signal: AbortSignal,
+): Promise<Votes> {
+  const reservation = { ...claim, fromMs: writtenMs, untilMs: writtenMs, isFromNeighbour: false };
+  const votes = await askRegions(deps, quorums, reservation, signal);
+  if (votes.isCarried) await deps.confirmedTags.record(claim);
+  return votes;
+}
+
+/** Whether this node has one of the tags with its digest, as after an earlier attempt that was not confirmed. */
+export async function hasAnyTag({ metadata }: ConfirmDeps, { repo, targets }: Steps): Promise<boolean> {
+  const tags = await targets().catch((cause: unknown) => {
+    if (cause instanceof RegistryError) return [];
+    throw cause;
+  });
+  const winners = await winnersOf(metadata.reader, { repo, tags });
+  return winners.entries().some(([{ digest }, version]) => targetOf(version) === digest);
+}
+
 /** Waits for the first rival's window to end. The jitter parts two pushers that each got some of the regions. */
-function backoffMs({ clock, random }: ReleaseDeps, refusals: Votes["refusals"]): number {
+function backoffMs({ clock, random }: QuorumWriteDeps, refusals: Votes["refusals"]): number {
   const blockedMs = refusals.length === 0 ? 0 : Math.min(...refusals) - clock.wallMs();
   return Math.min(Math.max(0, blockedMs), LEASE_MS_MAX) + (0.5 + random.fraction()) * RETRY_PAUSE_MS;
 }
@@ -266,13 +247,7 @@ function noQuorum(quorums: readonly Quorum[], agreed: Votes["agreed"]): Registry
   if (quorum === undefined) return retryableError("the release has timed out; no tag was set", { tagMayExist: false });
   const missing = votersOf(quorum).filter((node) => !agreed.has(node));
   const reason = `an immutable tag needs ${describeQuorum(quorum)}, and ${missing.join(", ")} did not agree`;
-  const advice = "push in a region that reaches a majority, or run meridian status";
+  const advice = `push ${quorum.voters.size > 1 ? "in a region" : "at a node"} that reaches a majority, or run meridian status`;
   const detail = { required: quorum.regions, regions: regionsAgreeing(quorum, agreed), tagMayExist: false };
   return retryableError(`${reason}; no tag was set; ${advice}`, detail);
-}
-
-function unconfirmed({ message, detail }: RegistryError): RegistryError {
-  const [reason] = message.split("; ");
-  const advice = "the tag may exist, so push the same image again";
-  return retryableError(`${reason}; ${advice}`, { ...(isJsonObject(detail) ? detail : {}), tagMayExist: true });
 }
