@@ -286,8 +286,6 @@ export const CLOCK_OFFSET_REFUSED_MS = 500;
  * a battery.
  */
 export const CLOCK_EARLIEST_MS = 1_735_689_600_000;
-/** How far an origin's clock may be ahead. Later ops are quarantined until the local clock catches up. */
-export const CLOCK_QUARANTINE_MS = 60_000;
 
 /**
  * Maximum number of changes that are kept although this version can't apply them. A batch with more is refused, and its

@@ -60,7 +60,6 @@ export class Convergence {
     const startedMs = world.nowMs;
     let differences: readonly string[] = [];
     while (world.nowMs - startedMs <= withinMs) {
-      await this.releaseParked();
       differences = await this.#differences();
       if (differences.length === 0) return world.nowMs;
       await world.delay(LOOK_EVERY_MS);
@@ -81,7 +80,6 @@ export class Convergence {
     const core = hosts.filter(({ name }) => name !== outsider);
     let reports: readonly NodeReport[] = [];
     for (let waitedMs = 0; waitedMs <= withinMs; waitedMs += LOOK_EVERY_MS) {
-      await this.releaseParked();
       reports = await Promise.all(core.flatMap(({ node }) => (node === undefined ? [] : [reportOf(node)])));
       if (new Set(reports.map(({ stateHash }) => stateHash)).size <= 1) return;
       await world.delay(LOOK_EVERY_MS);
@@ -102,20 +100,6 @@ export class Convergence {
       await this.#checkImages(name, node);
     });
     await Promise.all(checking);
-  }
-
-  /**
-   * Releases the ops that were set aside because of a wrong clock, as an operator would after the alarm. Those of a
-   * clock that was far ahead would otherwise wait longer than any run.
-   */
-  async releaseParked(): Promise<void> {
-    for (const { node, hasStorageFault } of this.#deps.hosts) {
-      // It may be fenced, and is about to be restarted.
-      if (hasStorageFault) continue;
-      for (const { origin, reason } of node?.operations.releaseOrigin.list() ?? []) {
-        if (reason === "clock") await node?.operations.releaseOrigin.run(origin).catch(unlessGone);
-      }
-    }
   }
 
   async #differences(): Promise<readonly string[]> {

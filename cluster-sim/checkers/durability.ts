@@ -4,10 +4,10 @@
  * - I3, in part: an op is on the disk of its origin before any other node holds it, and before the client who wrote it
  *   gets an answer. `convergence.ts` checks that it is not lost later.
  * - I18: an origin announces no boot number twice, and none before it is durable.
- * - I19: the timestamps of an origin only rise, stay near its own clock, and are never from a time that it has declared
- *   closed.
+ * - I19: the timestamps of an origin stay near its own clock, and rise unless that was set back far.
  * - I9 and I12: the bytes of a blob are durable, and match its digest, before its name is.
  */
+import { HLC_AHEAD_MS_MAX } from "../../nodes/cluster/health/watch-clock.ts";
 import { parseCausalToken } from "../../shared/crdt/causal-token.ts";
 import { wallMsOf } from "../../shared/crdt/hlc.ts";
 import type { RegisterKey, RegisterValue } from "../../shared/crdt/register.ts";
@@ -30,8 +30,6 @@ export class Durability {
   readonly #findings: Findings;
   readonly #latest = new Map<string, bigint>();
   readonly #boots = new Map<string, number>();
-  /** The highest closed timestamp that each origin has announced. */
-  readonly #promised = new Map<string, bigint>();
 
   constructor(oracle: Oracle, findings: Findings) {
     this.#oracle = oracle;
@@ -51,14 +49,13 @@ export class Durability {
     const hlc = isNew ? this.#oracle.at(dot)?.version.hlc : undefined;
     if (hlc === undefined) return;
     const latest = this.#latest.get(dot.origin) ?? -1n;
-    this.#findings.expect(hlc > latest, "I19 clock", () => `${nameOf(dot)} is older than the op before it`);
-    this.#latest.set(dot.origin, hlc);
-    const promised = this.#promised.get(dot.origin) ?? -1n;
+    const wasSetBack = holder.clock.setBackMs > HLC_AHEAD_MS_MAX - CLOCK_AHEAD_MS_MAX;
     this.#findings.expect(
-      hlc > promised || holder.isCopied,
+      hlc > latest || wasSetBack,
       "I19 clock",
-      () => `${nameOf(dot)} is from a time that ${holder.name} had said was over`,
+      () => `${nameOf(dot)} is older than the op before it`,
     );
+    this.#latest.set(dot.origin, hlc);
     // A node adopts the time of a peer only up to a limit ahead of its own clock.
     const aheadMs = origin === dot.origin ? wallMsOf(hlc) - holder.clock.latestMs : 0;
     this.#findings.expect(
@@ -66,11 +63,6 @@ export class Durability {
       "I19 clock",
       () => `${holder.name} wrote ${nameOf(dot)} ${aheadMs} ms ahead of all that its clock has ever shown`,
     );
-  }
-
-  /** Called when an origin has announced a closed timestamp to another node. */
-  promised(origin: string, closed: bigint): void {
-    if (closed > (this.#promised.get(origin) ?? -1n)) this.#promised.set(origin, closed);
   }
 
   /** Called when ops were lost with the only disk that held them: their numbers and timestamps may be used again. */
@@ -82,10 +74,9 @@ export class Durability {
     }
   }
 
-  /** Called when the origin's directory was restored or copied: it may announce earlier boots and times again. */
+  /** Called when the origin's directory was restored or copied: it may announce earlier boots again. */
   repeated(origin: string): void {
     this.#boots.delete(origin);
-    this.#promised.delete(origin);
   }
 
   /** Checks that a blob was durable before a row named it. `kept` is the digest of the bytes that the disk has. */

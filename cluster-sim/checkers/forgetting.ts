@@ -24,7 +24,6 @@ import { hasSeen, keyNameOf, nameOf, type Oracle } from "../model/oracle.ts";
 import type { Probes } from "../model/probes.ts";
 import type { World } from "../world.ts";
 import { correctClocks } from "./clocks.ts";
-import type { Convergence } from "./convergence.ts";
 
 export const TOMBSTONES_FORGOTTEN = "tombstones forgotten";
 export const NAMES_REUSED = "forgotten names written again";
@@ -42,7 +41,6 @@ export type ForgettingDeps = {
   readonly oracle: Oracle;
   readonly findings: Findings;
   /** Left out where no clock is wrong. */
-  readonly convergence?: Pick<Convergence, "releaseParked">;
 };
 
 /** Call when the floor has changed. Nodes that lose their disk or their membership in this run may lack any floor. */
@@ -93,14 +91,13 @@ export function countForgetting(oracle: Oracle, { counts }: Probes): Record<stri
 }
 
 async function expectNone(deps: ForgettingDeps, look: () => readonly string[]): Promise<void> {
-  const { world, hosts, findings, convergence } = deps;
+  const { world, hosts, findings } = deps;
   let left = look();
   for (let waitedMs = 0; left.length > 0 && waitedMs < FORGOTTEN_MS_MAX; waitedMs += POLL_MS) {
-    // Collection rightly waits for a node whose clock forbids writes, and for one that has parked an origin.
+    // Collection rightly waits for a node whose clock forbids writes.
     correctClocks(hosts);
     await evictGoneMembers(hosts);
     await deleteLostManifest(hosts);
-    await convergence?.releaseParked();
     await world.delay(POLL_MS);
     left = look();
   }

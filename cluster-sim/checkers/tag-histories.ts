@@ -10,7 +10,6 @@ import type { NodeHost } from "../host/node-host.ts";
 import type { Findings } from "../model/findings.ts";
 import { hasSeen, keyNameOf, nameOf, type Oracle, type TagKey } from "../model/oracle.ts";
 import type { World } from "../world.ts";
-import type { Convergence } from "./convergence.ts";
 
 const LOOK_EVERY_MS = 500;
 /** A node with gaps asks its peers again at least once a minute. */
@@ -22,8 +21,6 @@ type TagHistoriesDeps = {
   readonly oracle: Oracle;
   readonly findings: Findings;
   readonly hasLost: boolean;
-  /** An origin whose ops are all superseded may be parked after the registers have converged, with its moves. */
-  readonly convergence: Pick<Convergence, "releaseParked">;
 };
 
 type Moves = Awaited<ReturnType<Node["operations"]["listHistory"]>>;
@@ -32,7 +29,6 @@ type Shown = { readonly name: string; readonly lines: readonly string[] };
 export async function checkTagHistories(deps: TagHistoriesDeps): Promise<void> {
   let faults = await faultsIn(deps);
   for (let waitedMs = 0; faults.length > 0 && waitedMs < COPIED_MS_MAX; waitedMs += LOOK_EVERY_MS) {
-    await deps.convergence.releaseParked();
     await deps.world.delay(LOOK_EVERY_MS);
     faults = await faultsIn(deps);
   }

@@ -20,7 +20,7 @@ const DRAINED_MS_MAX = 31_000;
 /** A few rounds of calls that time out. */
 const STRANDED_MS_MAX = 15_000;
 const SETTLE_MS = 10_000;
-/** A restarted node waits for a lease before it ends a drill, and a quarantine ends with the clock's error. */
+/** A restarted node waits for a lease before it ends a drill. */
 const RECOVERY_MS = 70_000;
 const POLL_MS = 100;
 const SIGNAL = new AbortController().signal;

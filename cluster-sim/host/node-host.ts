@@ -37,7 +37,7 @@ import type { Footprint, Footprints } from "./footprint.ts";
 import { hostKv } from "./host-kv.ts";
 import { EMPTY_STORE, everyRowOf, type HostStore, journaledStore, plainStore, type StoreImage } from "./host-store.ts";
 import { refusingEvicted } from "./refusing-evicted.ts";
-import { chopped, type Lie, lying, observed, tapped } from "./service-wrappers.ts";
+import { chopped, type Lie, lying, tapped } from "./service-wrappers.ts";
 import { diskError, mayFence, type StorageFault } from "./storage-fault.ts";
 import { StoredOps } from "./stored-ops.ts";
 
@@ -72,8 +72,6 @@ export type HostDeps = {
   /** Called when `holder`'s own rows say that it holds more ops. */
   readonly onHeld: (holder: NodeHost) => void;
   readonly onStarted: (started: Started) => void;
-  /** Called when the node has promised that no further op of `origin` will have this timestamp or an earlier one. */
-  readonly onPromised: (origin: string, closed: bigint) => void;
   /** Called when a process has put acknowledged ops at risk, whether or not any is lost. */
   readonly onRisk: (what: string) => void;
   /** Called when `holder`'s store says that the blob is durable. `kept` is the digest of what its disk has for it. */
@@ -314,11 +312,7 @@ export class NodeHost {
     });
     const honest = this.#deps.bounds.watching(tapped(refusingEvicted(node, this.#config), onSent), this.name);
     const service = this.#deps.probes.watching(
-      observed(
-        lying(honest, () => this.lie),
-        { origin: () => node.self.origin, wallMs: () => this.clock.wallMs() },
-        (closed) => this.#deps.onPromised(node.self.origin, closed),
-      ),
+      lying(honest, () => this.lie),
       node,
     );
     life.stopListening = network.listen(node.self, isChopped ? chopped(service) : service);

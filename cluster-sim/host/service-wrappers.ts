@@ -4,10 +4,9 @@
  * intact, so a run goes on normally once the lie is over; what must never happen is that another node believes the lie.
  */
 import type { NodeInfo, OpBatch, PeerService, PullFrame } from "../../nodes/ports/peers.ts";
-import type { Origin } from "../../shared/cluster/identity.ts";
 import { mapAsync } from "../../shared/collections/map-async.ts";
 import { decodeOp, encodeChange } from "../../shared/crdt/change.ts";
-import { type Hlc, hlcAt, hlcOf } from "../../shared/crdt/hlc.ts";
+import { hlcOf } from "../../shared/crdt/hlc.ts";
 
 /**
  * What a lying node sends. `ops`: a different op under the same dot. `bytes`: a blob or manifest with a flipped bit.
@@ -61,37 +60,6 @@ export function lying(service: PeerService, lieNow: () => Lie | undefined): Peer
       readBatch: (...read) => mapAsync(calls.readBatch(...read), (chunk) => twistedBytes(chunk, lieNow())),
       readBlob: (...read) => mapAsync(calls.readBlob(...read), (chunk) => twistedBytes(chunk, lieNow())),
     };
-  };
-}
-
-/**
- * Calls `onPromised` with each closed timestamp that the node with this `origin` and clock sends for its own ops, as
- * such or as an age. The age 0 stands for no timestamp: a node that can't write tells it
- * (`Metadata.closedAgoMs`), and `checkers/staleness.ts` checks what readers make of it.
- */
-export function observed(
-  service: PeerService,
-  { origin, wallMs }: { readonly origin: () => Origin; readonly wallMs: () => number },
-  onPromised: (closed: Hlc) => void,
-): PeerService {
-  return (caller) => {
-    const calls = service(caller);
-    const replicate: typeof calls.replicate = (frames, signal) => {
-      // A heartbeat speaks for all wanted origins that are not lost, so it counts only when the node's own is the only one.
-      let isOwn = false;
-      const asked = mapAsync(frames, (frame) => {
-        if (frame.kind === "want") isOwn = frame.wanted.length === 1 && frame.wanted[0]?.origin === origin();
-        return frame;
-      });
-      return mapAsync(calls.replicate(asked, signal), (frame) => {
-        if (frame.kind === "heads") onPromised(frame.closed);
-        if (frame.kind === "lost") isOwn = false;
-        const agoMs = frame.kind === "heads" || (frame.kind === "heartbeat" && isOwn) ? frame.closedAgoMs : undefined;
-        if (agoMs !== undefined && agoMs > 0) onPromised(hlcAt(wallMs() - agoMs));
-        return frame;
-      });
-    };
-    return { ...calls, replicate };
   };
 }
 

@@ -15,6 +15,7 @@ export class SimClock implements Clock {
   #driftsSinceMs = 0;
   #strobe: Strobe | undefined;
   #latestMs = 0;
+  #setBackMs = 0;
   #elapsedMs = 0;
   /** How far the wall clock was ahead each time before it was set or changed its pace. */
   readonly formerAheadMs = new Set<number>();
@@ -27,12 +28,18 @@ export class SimClock implements Clock {
   readonly wallMs = (): number => {
     const wallMs = Math.floor(BEGINNING_MS + this.#world.nowMs + this.aheadMs());
     this.#latestMs = Math.max(this.#latestMs, wallMs);
+    this.#setBackMs = Math.max(this.#setBackMs, this.#latestMs - wallMs);
     return wallMs;
   };
 
   /** Latest wall-clock time that the clock has shown. */
   get latestMs(): number {
     return this.#latestMs;
+  }
+
+  /** The furthest that the clock has been behind a time that it had shown. */
+  get setBackMs(): number {
+    return this.#setBackMs;
   }
 
   readonly monotonicMs = (): number => this.#world.nowMs + this.#elapsedMs;

@@ -169,7 +169,6 @@ class Run {
     const durability = new Durability(this.#oracle, findings);
     this.#durability = durability;
 
-    const onPromised: HostDeps["onPromised"] = (origin, closed) => durability.promised(origin, closed);
     const deps = {
       world,
       network: this.#network,
@@ -180,7 +179,6 @@ class Run {
       onDurable: this.#durable.bind(this),
       onHeld: (holder: NodeHost): void => this.#oracle.regain((dot) => holder.holds(dot)),
       onStarted: (started: Started): void => durability.started(started),
-      onPromised,
       onRisk: (what: string): void => findings.add("I3 no lost acknowledged op", what),
       onRemoved: this.#removed.bind(this),
       onNamed: this.#named.bind(this),
@@ -409,7 +407,6 @@ class Run {
       hosts,
       oracle: this.#oracle,
       findings: this.#findings,
-      convergence: this.#convergence,
     };
     correctClocks(hosts);
     await this.#world.run(this.#within(END_MS_MAX, removeUnknownSeeds(hosts)));
@@ -455,8 +452,7 @@ class Run {
     this.#isHealed = true;
     for (const host of this.#hosts.values()) await this.#world.run(this.#look(host));
     const watched = { world: this.#world, hosts: [...this.#hosts.values()], oracle: this.#oracle };
-    const judges = { findings: this.#findings, convergence: this.#convergence };
-    await this.#world.run(checkTagHistories({ ...watched, ...judges, hasLost: this.#hasLost }));
+    await this.#world.run(checkTagHistories({ ...watched, findings: this.#findings, hasLost: this.#hasLost }));
     await this.#stopAll();
     return agreedAfterMs;
   }

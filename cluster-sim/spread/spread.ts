@@ -136,7 +136,6 @@ class SpreadRun {
       onDurable: (op: Uint8Array, holder: NodeHost) => this.#durable(op, holder),
       onHeld: () => undefined,
       onStarted: () => undefined,
-      onPromised: () => undefined,
       onNamed: () => undefined,
       settings: { opLogOpsMax: OPS_KEPT, commitMsMax: COMMIT_MS_MAX, isChopped: false },
     };

@@ -36,7 +36,7 @@ export class StepRun {
       this.#foundAtMs ??= world.nowMs;
       note("FOUND", `${invariant}: ${what}`);
     });
-    const unused = { onDurable: ignore, onHeld: ignore, onStarted: ignore, onPromised: ignore, onNamed: ignore };
+    const unused = { onDurable: ignore, onHeld: ignore, onStarted: ignore, onNamed: ignore };
     this.deps = {
       world,
       network: new SimNetwork(world, { witness: eventLog?.carried }),

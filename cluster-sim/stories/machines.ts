@@ -46,23 +46,18 @@ export const MACHINES: readonly Row[] = [
       trafficMs: 200,
       settings: { opLogOpsMax: 16 },
       faults: [
-        // n3 then catches up from n1 alone and sets n1's latest writes aside. So it lacks what those have overwritten,
-        // and must not claim to hold it.
-        { kind: "cut", shape: "isolated", atMs: 2_500, forMs: 3_500, lines: bothWays([N3], [N1, N2]) },
-        { kind: "cut", shape: "one line", atMs: 6_000, forMs: 8_000, lines: bothWays([N3], [N2]) },
+        { kind: "cut", shape: "isolated", atMs: 4_900, forMs: 9_000, lines: bothWays([N3], [N1, N2]) },
         { kind: "clock", atMs: 5_000, node: N1, byMs: 3_600_000 },
         { kind: "clock", atMs: 9_000, node: N1, byMs: -3_600_000 },
       ],
       work: [
         push(1_000, N2, 4),
-        push(3_000, N2, 1),
-        ...every({ fromMs: 3_200, everyMs: 50, count: 20 }, (atMs, index) =>
-          push(atMs, N2, 2, { tag: `next${index}` }),
-        ),
         push(5_001, N1, 3),
         push(5_001, N1, 3, { client: "hasty", tag: "new" }),
+        ask("read-after", 5_500, N2, { client: "hasty", tag: "new", ends: "ok" }),
         ask("read-after", 7_000, N3, { client: "hasty", tag: "new", ends: "UNAVAILABLE" }),
-        ask("read-after", 7_000, N3, { client: `teller at ${N2}`, ends: "UNAVAILABLE" }),
+        push(16_000, N1, 5, { client: "patient", tag: "after" }),
+        ask("read-after", 17_000, N3, { client: "patient", tag: "after", ends: "ok" }),
       ],
     }),
   ),
@@ -261,8 +256,7 @@ export const MACHINES: readonly Row[] = [
           node: N1,
           ailment: { isReadOnly: true },
         },
-        // Seed 1512686: the fenced node tells a new follower its closed timestamp, which it can't make durable any more,
-        // and starts again with a clock that was set back.
+        // The fenced node gets a new follower, and starts again with a clock that was set back.
         { kind: "exit", atMs: 12_000, forMs: 100, node: N2 },
         { kind: "clock", atMs: 15_900, node: N1, byMs: -60_000 },
         { kind: "clock", atMs: 17_500, node: N1, byMs: 60_000 },

@@ -13,7 +13,6 @@ import type {
 } from "../../proto/gen/meridian/v1/SubscriberFrame.ts";
 import type { Want__Output } from "../../proto/gen/meridian/v1/Want.ts";
 import type { Origin } from "../../shared/cluster/identity.ts";
-import { type Hlc, isHlc } from "../../shared/crdt/hlc.ts";
 import {
   type Dot,
   decodeVersionVector,
@@ -73,9 +72,8 @@ export function publisherFrameToMessage(frame: PublisherFrame): PublisherFrameMe
     case "ops":
       return { ops: batchToMessage(frame.batch) };
     case "heads": {
-      const { held, chains, closed, wallMs } = frame;
-      const times = { closed: closed.toString(), wallMs, ...timesToMessage(frame) };
-      return { heads: { held: encodeVersionVector(held), chains: chainsToMessages(chains), ...times } };
+      const { held, chains } = frame;
+      return { heads: { held: encodeVersionVector(held), chains: chainsToMessages(chains), ...timesToMessage(frame) } };
     }
     case "heartbeat": {
       const { hash } = frame;
@@ -103,13 +101,8 @@ export function publisherFrameFromMessage(message: PublisherFrame__Output): Publ
     case "ops":
       return { kind: "ops", batch: batchFromMessage(required(message.ops, "a frame holds no ops")) };
     case "heads": {
-      const { held, chains, closed, closedAgoMs, wallMs, sentMs } = required(message.heads, "a frame holds no heads");
-      const times = {
-        closed: decodeHlc(closed),
-        closedAgoMs,
-        wallMs: milliseconds(wallMs),
-        sentMs: decodeSentMs(sentMs),
-      };
+      const { held, chains, closedAgoMs, sentMs } = required(message.heads, "a frame holds no heads");
+      const times = { closedAgoMs, sentMs: decodeSentMs(sentMs) };
       return { kind: "heads", held: decodeVersionVector(held), chains: chainsFromMessages(chains), ...times };
     }
     case "heartbeat": {
@@ -230,10 +223,4 @@ function decodeVectorHash(buffer: Buffer): Uint8Array {
 function decodeChain(buffer: Buffer): Uint8Array {
   if (buffer.length !== CHAIN_BYTES) throw new MalformedMessageError(`a hash chain has ${CHAIN_BYTES} bytes`);
   return bytes(buffer);
-}
-
-function decodeHlc(text: string): Hlc {
-  const value = BigInt(text);
-  if (isHlc(value)) return value;
-  throw new MalformedMessageError("a timestamp does not fit 64 bits");
 }

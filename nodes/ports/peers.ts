@@ -30,7 +30,6 @@ import type { PurgeAnswer, PurgeStep } from "../../shared/cluster/purge-step.ts"
 import type { TrafficPage, TrafficRequest } from "../../shared/cluster/traffic-counts.ts";
 import type { SettingsFingerprints } from "../../shared/config/region-settings.ts";
 import type { CausalToken } from "../../shared/crdt/causal-token.ts";
-import type { Hlc } from "../../shared/crdt/hlc.ts";
 import type { Dot, VersionVector } from "../../shared/crdt/version-vector.ts";
 import type { ByteSpan } from "../../shared/oci/byte-range.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
@@ -94,18 +93,16 @@ export type SubscriberFrame =
 export type PublisherFrame =
   | { readonly kind: "ops"; readonly batch: OpBatch }
   /**
-   * The publisher's version vector entries not yet reported on this stream. `closed` is its watermark: it will create
-   * no more ops with a timestamp up to that. Sent as the first frame of a stream, and in reply to each `ask`.
+   * The publisher's version vector entries not yet reported on this stream. Sent as the first frame of a stream, and in
+   * reply to each `ask`.
    */
   | {
       readonly kind: "heads";
       readonly held: VersionVector;
       /** The hash chains at the heads of `held`, where they are known. */
       readonly chains: ReadonlyMap<Origin, Uint8Array>;
-      readonly closed: Hlc;
       /** Watermark age: `held` has every op acknowledged more than this long ago. */
       readonly closedAgoMs: number | undefined;
-      readonly wallMs: number;
       /** When the frame was sent, by the publisher's monotonic clock. */
       readonly sentMs: number | undefined;
     }

@@ -2,7 +2,7 @@
  * Decides whether this node's wall clock is accurate enough to timestamp writes.
  *
  * Timestamps only order concurrent writes, so a wrong clock cannot mask later writes forever. But a node whose
- * clock is ahead wins every conflict, and if it is far ahead the others quarantine its changes. Each probe carries four
+ * clock is ahead wins every conflict, and its images look newer than they are to retention. Each probe carries four
  * timestamps, as in NTP, and shows how far the peer's clock is from this one, give or take half the round trip. The
  * median over all nodes, with 0 for this one, counts as the right time: a minority of wrong clocks does not move it.
  * Two nodes have no median, and neither knows which of them is wrong.

@@ -56,7 +56,7 @@ import { DISK_WATCH_MS, WatchDisk } from "../cluster/health/watch-disk.ts";
 import { WatchImpairments } from "../cluster/health/watch-impairments.ts";
 import { WatchIsolation } from "../cluster/health/watch-isolation.ts";
 import { WatchOutcomes } from "../cluster/health/watch-outcomes.ts";
-import { WatchQuarantine } from "../cluster/health/watch-quarantine.ts";
+import { watchQuarantine } from "../cluster/health/watch-quarantine.ts";
 import { ImageFeed } from "../cluster/images/image-feed.ts";
 import { InUseLists } from "../cluster/in-use/in-use-lists.ts";
 import { WatchInUse } from "../cluster/in-use/watch-in-use.ts";
@@ -285,6 +285,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
 
   discoverSeeds({ ...runtime, ...members, ownInfo, join, routes, peers });
   warnOfSharedRegistry({ ...runtime, directory, config });
+  watchQuarantine({ ...runtime, metadata });
   const onNewOrigin = (): void => {
     directory.updateHandshake(ownInfo());
     membership.announceSelf();
@@ -300,7 +301,7 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
   const replicate = new Replicate({ ...runtime, ...members, metadata, onContradicted, receivedRate });
   const audit = await AntiEntropy.open({ ...runtime, metadata, floor, directory, periodMs, laneRegistersMax });
   const newNode = await NewNode.open({ ...runtime, ...members, metadata, floor, policy, config, isRescue, restored });
-  const watchClock = new WatchClock({ ...runtime, writeGate, membership });
+  const watchClock = new WatchClock({ ...runtime, ...members, metadata });
   return {
     ...lower,
     ports,
@@ -312,7 +313,6 @@ async function openReplication(lower: Awaited<ReturnType<typeof openRules>>, adv
     rollbackCheck,
     replicate,
     audit,
-    watchParked: new WatchQuarantine({ ...runtime, metadata }),
     watchDisk: new WatchDisk({ ...runtime, metadata, reserve: storage.disk.reserve }),
     watchClock,
     isolation: new WatchIsolation({ ...runtime, ...members, metadata, askRegistry: ports.askRegistry }),
@@ -508,7 +508,12 @@ function createClusterView(lower: ReturnType<typeof withDeltas>, { gate, alerts 
     ...core,
     ...healthSources,
     ...workSources,
-    alertSources: [...(ports.tunnels === undefined ? [] : [ports.tunnels]), members.prefixOwner, alerts],
+    alertSources: [
+      ...(ports.tunnels === undefined ? [] : [ports.tunnels]),
+      members.prefixOwner,
+      lower.watchClock,
+      alerts,
+    ],
     certificates: lower.enrollment?.certificates ?? ports.certificates,
     settings: fingerprintSettings(config),
     drillLeases: lower.drillLeases,

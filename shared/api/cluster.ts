@@ -151,12 +151,12 @@ const QuarantinedSchema = Type.Object({
   origin: text("ID of the data directory whose changes are quarantined."),
   reason: oneOf(
     QUARANTINE_REASONS,
-    "clock: its clock is far ahead; equivocation: it sent two different histories under the same numbers.",
+    "equivocation: it sent two different histories under the same numbers; clock: 0.8.0 found its clock far ahead.",
   ),
   since: text("When the quarantine began."),
   from: count("Sequence number of its first change that is not merged."),
   kept: count("Number of quarantined changes."),
-  until: optionalText("When they merge automatically; absent if an operator must release them."),
+  until: optionalText("When a node of 0.8.0 merges them automatically; absent if an operator must release them."),
   proof: optionalText("Where the two histories diverge."),
 });
 export type QuarantinedJson = Static<typeof QuarantinedSchema>;

@@ -2,7 +2,7 @@ import { counter, gauge, histogram, type MetricTable, REPLICATION_BUCKETS } from
 
 export const REPLICATION_METRICS = {
   meridian_parked_origins: gauge(
-    "Origins whose changes are held back: a clock too far ahead (clock), or two different histories (equivocation).",
+    "Origins whose changes are held back: two different histories (equivocation), or timestamps that 0.8.0 found too far ahead (clock).",
     ["reason"],
   ),
   meridian_unapplied_changes: gauge(

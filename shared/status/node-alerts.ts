@@ -24,8 +24,8 @@ const POLICY_FALLBACKS = {
 };
 
 export function* changeAlerts({ node, parked = [], unapplied = [] }: ClusterJson): Iterable<Alert> {
-  for (const { origin, reason, kept, until, proof } of parked) {
-    const cause = reason === "clock" ? `its clock is far ahead; merged at ${until}` : `it sent two histories, ${proof}`;
+  for (const { origin, reason, kept, proof } of parked) {
+    const cause = reason === "clock" ? "its clock was far ahead" : `it sent two histories, ${proof}`;
     const advice = `meridian release ${origin} --node ${node} merges them now`;
     yield critical("changes-held-back", `${kept} changes of origin ${origin} are held back`, { node, cause, advice });
   }

@@ -7,7 +7,6 @@ import { digestOfMembers } from "../../shared/cluster/member-updates.ts";
 import { OriginInUseError, type PeerError } from "../../shared/cluster/peer-error.ts";
 import { UpstreamError } from "../../shared/cluster/upstream-error.ts";
 import { encodeCausalToken } from "../../shared/crdt/causal-token.ts";
-import { hlcOf } from "../../shared/crdt/hlc.ts";
 import { VersionVector } from "../../shared/crdt/version-vector.ts";
 import { RPC_BLOB_CHUNK_BYTES } from "../../shared/limits.ts";
 import { type Digest, digestOf } from "../../shared/oci/digest.ts";
@@ -39,7 +38,7 @@ export type PeersUnderTest = {
 
 const REPO = parseRepositoryName("shop/api");
 const US = nodeInfo("us-1");
-const AT = { closed: hlcOf(7n << 16n), closedAgoMs: 0, wallMs: 1, sentMs: 1 };
+const AT = { closedAgoMs: 0, sentMs: 1 };
 
 export function peersContract(name: string, makePair: () => Promise<PeersUnderTest>): void {
   describe(name, () => {

@@ -14,7 +14,6 @@ import { formatSize, pluralize } from "../../../shared/format.ts";
 import { RegistryError, retryableError } from "../../../shared/oci/errors.ts";
 import { caveatsOf } from "../../../shared/policy/analysis.ts";
 import { describeUnsatisfiable, writeConcernLost } from "../../../shared/policy/unsatisfiable-rules.ts";
-import type { NodeReport } from "../../ports/peers.ts";
 import type { Ports } from "../../ports/ports.ts";
 import { Ring } from "../../protocol/placement.ts";
 import type { Blobs } from "../../storage/blobs/blobs.ts";
@@ -214,7 +213,7 @@ export class LeaveCluster {
       successors.some(({ node, report }) => node === nodeInfo.node && report?.held.covers(requiredOps) === true),
     );
     if (!(await areHistoriesHandedOver(this.#deps, upToDatePeers, signal))) {
-      return "no other node has the histories of tags yet; if this lasts, check this node's clock";
+      return "no other node has the histories of tags yet; if this lasts, run meridian status";
     }
     const strandedOrigin = this.#findUnreplicatedQuarantine(successors);
     if (strandedOrigin !== undefined) {
@@ -275,18 +274,9 @@ export class LeaveCluster {
     return otherMembers(directory, membership).flatMap(({ node }) => (reached.has(node) ? [] : node));
   }
 
-  /**
-   * Returns an origin whose quarantined ops may exist only here. They are safe if a successor is that origin's node, or
-   * has merged as many of its ops, unless the origin has two histories.
-   */
-  #findUnreplicatedQuarantine(
-    successors: readonly { readonly origin: Origin; readonly report: NodeReport | undefined }[],
-  ): Origin | undefined {
-    const isReplicated = ({ origin, reason, upto }: QuarantinedOrigin): boolean =>
-      successors.some(
-        (successor) =>
-          successor.origin === origin || (reason === "clock" && (successor.report?.held.upto(origin) ?? 0) >= upto),
-      );
+  /** Returns an origin whose quarantined ops may exist only here. They are safe if a successor is that origin's node. */
+  #findUnreplicatedQuarantine(successors: readonly { readonly origin: Origin }[]): Origin | undefined {
+    const isReplicated = ({ origin }: QuarantinedOrigin): boolean => successors.some((one) => one.origin === origin);
     return this.#deps.metadata.quarantined().find((entry) => entry.upto >= entry.at && !isReplicated(entry))?.origin;
   }
 

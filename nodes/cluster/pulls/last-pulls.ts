@@ -1,7 +1,7 @@
 /** Asks every member when its clients last pulled tags and manifests. */
 
 import type { NodeId } from "../../../shared/cluster/identity.ts";
-import { CLOCK_QUARANTINE_MS, CRASH_PAUSE_MS, DIGESTS_PER_CALL_MAX } from "../../../shared/limits.ts";
+import { CRASH_PAUSE_MS, DIGESTS_PER_CALL_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName, Tag } from "../../../shared/oci/reference.ts";
 import type { PeerCalls } from "../../ports/peers.ts";
@@ -16,6 +16,9 @@ import type { PullRecorder } from "./pull-recorder.ts";
 
 const CALL_TIMEOUT_MS = 2_000;
 const DATE_MS_MAX = 8.64e15;
+
+/** A clock that is further behind this one shows that one of the two is wrong. */
+const FAR_BEHIND_MS = 60_000;
 
 export type LastPullsDeps = AskMembersDeps & Pick<Ports, "clock"> & { readonly pulls: Pick<PullRecorder, "lastPulls"> };
 
@@ -69,7 +72,7 @@ export async function askLastPulls(
 
   const { answers, unanswered } = await askMembers(deps, { signal }, ask);
   await ask(pulls);
-  const behind = [...answers].flatMap(([node, { behindMs }]) => (behindMs > CLOCK_QUARANTINE_MS ? node : []));
+  const behind = [...answers].flatMap(([node, { behindMs }]) => (behindMs > FAR_BEHIND_MS ? node : []));
   const aheadOf = 2 * behind.length >= answers.size + unanswered.size + 1 ? behind.toSorted() : [];
   const { pulledMs, servedMs, pushedMs, waitedMs, completeSinceMs, lostMs } = merged;
   return {

@@ -4,7 +4,6 @@
  * origin's rate limit.
  */
 
-import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
 import { invariant, unreachable } from "../../../shared/invariant.ts";
 import type { OpBatch, PublisherFrame, SubscriberFrame } from "../../ports/peers.ts";
@@ -115,7 +114,7 @@ export class InboundStream {
     const nowMs = this.#nowMs();
     switch (frame.kind) {
       case "heads": {
-        const { held, chains, closed, wallMs, sentMs, closedAgoMs = Math.max(0, wallMs - wallMsOf(closed)) } = frame;
+        const { held, chains, sentMs, closedAgoMs = 0 } = frame;
         this.#deps.chains.receive(this.#member, held, chains);
         dispatch({ kind: "heads", peer, held, closedAgoMs: closedAgoMs + this.#frameAgeMs(sentMs), nowMs });
         return;

@@ -36,10 +36,7 @@ const RESUBSCRIBE_MS_MAX = 2 * REFUSED_RETRY_MS_MAX;
 const OP_BYTES_SMOOTHING = 1 / 16;
 
 export type PublishDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & {
-  readonly metadata: Pick<
-    Metadata,
-    "self" | "versionVector" | "upto" | "chain" | "closedHlc" | "closedAgoMs" | "onCommitted" | "opsFrom"
-  >;
+  readonly metadata: Pick<Metadata, "self" | "versionVector" | "upto" | "chain" | "onCommitted" | "opsFrom">;
   /** Returns an origin's watermark, as an age: all its older ops have been applied here. */
   readonly closedAgoMs: (origin: Origin) => number | undefined;
 };
@@ -247,8 +244,6 @@ export class Publish {
 
   #heads(stream: Stream): PublisherFrame {
     const { metadata, clock } = this.#deps;
-    // Read the watermark before `held`, which must include every op that the watermark covers.
-    const watermark = { closedAgoMs: metadata.closedAgoMs(), closed: metadata.closedHlc() };
     const own = metadata.versionVector(this.#rangesMax()).entry(metadata.self.origin);
     const held = VersionVector.from([...this.#unannounced(stream), own]).truncated(this.#rangesMax());
     stream.announced.merge(held);
@@ -257,8 +252,8 @@ export class Publish {
       const chain = metadata.chain(origin);
       return chain.length === 0 ? [] : [[origin, chain] as const];
     });
-    const at = { wallMs: clock.wallMs(), sentMs: clock.monotonicMs() };
-    return { kind: "heads", held, chains: new Map(chains), ...watermark, ...at };
+    // An op is in the version vector before it is acknowledged, so this node's own watermark is the present.
+    return { kind: "heads", held, chains: new Map(chains), closedAgoMs: 0, sentMs: clock.monotonicMs() };
   }
 
   /** Returns the version vector entries that were neither announced nor sent on this stream. */
@@ -329,12 +324,10 @@ export class Publish {
   /** Returns the stream's watermark, as an age: all older ops of the wanted origins were sent. Or `undefined`. */
   #watermarkAgeMs(stream: Stream): number | undefined {
     const { metadata, closedAgoMs } = this.#deps;
-    // Read the watermark before the heads, which must include every op that it covers.
-    const ownAgoMs = metadata.closedAgoMs();
     let oldestMs = 0;
     for (const [origin, next] of stream.next) {
       if (stream.lost.get(origin) === next) continue;
-      const agoMs = origin === metadata.self.origin ? ownAgoMs : closedAgoMs(origin);
+      const agoMs = origin === metadata.self.origin ? 0 : closedAgoMs(origin);
       if (agoMs === undefined || next <= metadata.upto(origin)) return undefined;
       oldestMs = Math.max(oldestMs, agoMs);
     }

@@ -155,10 +155,8 @@ export class Replicate {
   }
 
   #reportQuarantined(): void {
-    const quarantined = this.#deps.metadata.quarantined();
-    const origins = quarantined.map(({ origin }) => origin);
-    const early = quarantined.flatMap(({ origin, reason }) => (reason === "clock" ? [origin] : []));
-    this.#dispatch({ kind: "quarantined", origins, early, nowMs: this.#nowMs() });
+    const origins = this.#deps.metadata.quarantined().map(({ origin }) => origin);
+    this.#dispatch({ kind: "quarantined", origins, nowMs: this.#nowMs() });
   }
 
   #dispatch(input: ReplicationInput): void {

@@ -69,13 +69,7 @@ export type ReplicationInput =
   /** This node continues under the origin `self`, and treats its former one like any other. */
   | { readonly kind: "origin-rotated"; readonly self: Origin; readonly nowMs: number }
   /** All quarantined origins: their ops are stored but not applied, and missing ones are not waited for. */
-  | {
-      readonly kind: "quarantined";
-      readonly origins: readonly Origin[];
-      /** The quarantined origins that will be released automatically as time passes. */
-      readonly early: readonly Origin[];
-      readonly nowMs: number;
-    }
+  | { readonly kind: "quarantined"; readonly origins: readonly Origin[]; readonly nowMs: number }
   | { readonly kind: "woke"; readonly nowMs: number };
 
 /**

@@ -59,8 +59,6 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
   #accepted: VersionVector;
   readonly #pulls: PullScheduler;
   #quarantined: ReadonlySet<Origin> = new Set();
-  /** Quarantined origins whose clocks are ahead, and that will be released as time passes. */
-  #clockAhead: readonly Origin[] = [];
   readonly #watermarks = new Watermarks();
   readonly #rates: OriginRates;
   #plan: SpreadPlan | undefined;
@@ -328,10 +326,7 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
 
   /** Reports whether ops of `entry` are not yet durable here, but will be without an operator's help. */
   #isPending(entry: VectorEntry): boolean {
-    return (
-      !this.#held.coversEntry(entry) &&
-      (!this.#quarantined.has(entry.origin) || this.#clockAhead.includes(entry.origin))
-    );
+    return !this.#held.coversEntry(entry) && !this.#quarantined.has(entry.origin);
   }
 
   #onLost({ peer: key, origin }: InputOf<"lost">): readonly ReplicationEffect[] {
@@ -421,10 +416,9 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
    * Replaces the list of quarantined origins. Ops of theirs that were being applied are on the disk, but do not count
    * as held. When an origin is released, the missing rest is pulled.
    */
-  #onQuarantined({ origins, early, nowMs }: InputOf<"quarantined">): readonly ReplicationEffect[] {
+  #onQuarantined({ origins, nowMs }: InputOf<"quarantined">): readonly ReplicationEffect[] {
     const released = [...this.#quarantined].filter((origin) => !origins.includes(origin));
     this.#quarantined = new Set(origins);
-    this.#clockAhead = early;
     for (const origin of origins) for (const peer of this.#ahead) this.#dropGap(peer, origin);
     if (released.length === 0) return [];
     for (const origin of released) this.#applying.delete(origin);

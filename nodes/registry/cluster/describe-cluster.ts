@@ -168,14 +168,13 @@ function scrubJson({ startedMs, isUnderWay, blobs, bytes, corrupt, lost }: Scrub
   return { ...since, underWay: isUnderWay, blobs, bytes, rotten: corrupt, lost };
 }
 
-function quarantinedJson({ origin, reason, sinceMs, at, upto, untilMs, proof }: QuarantinedOrigin): QuarantinedJson {
+function quarantinedJson({ origin, reason, sinceMs, at, upto, proof }: QuarantinedOrigin): QuarantinedJson {
   const hex = (chain: Uint8Array): string => Buffer.from(chain).toString("hex");
-  const until = reason === "clock" ? new Date(untilMs).toISOString() : undefined;
   const divergence =
     proof === undefined ? undefined : `up to change ${proof.seq}: ${hex(proof.held)} here, ${hex(proof.told)} there`;
   // `from` is the first quarantined op and `kept` their count. `proof` has the local (`held`) and peer (`told`) hashes.
   const row = { origin, reason, since: new Date(sinceMs).toISOString(), from: at, kept: upto - at + 1 };
-  return { ...row, ...defined({ until, proof: divergence }) };
+  return { ...row, ...defined({ proof: divergence }) };
 }
 
 function unappliedJson({ reason, changes, origin, first, sinceMs }: UnappliedSummary): UnappliedJson {

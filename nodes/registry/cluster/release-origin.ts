@@ -17,7 +17,7 @@ export class ReleaseOrigin {
 
   /** Durably lifts the quarantine, on this node only. @throws {RegistryError} `NAME_UNKNOWN` if there is none. */
   async run(name: string): Promise<Origin> {
-    if (isOrigin(name) && (await this.#metadata.release(name, true))) return name;
+    if (isOrigin(name) && (await this.#metadata.release(name))) return name;
     const message = `no changes of this origin are held back at ${this.#metadata.self.node}`;
     const hint = "meridian status --node NODE shows what a node holds back; give release the same --node";
     throw new RegistryError("NAME_UNKNOWN", { origin: name, hint }, { message });

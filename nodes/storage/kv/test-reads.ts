@@ -3,8 +3,8 @@ import * as keys from "../schema/keys.ts";
 
 /** The health self-test for metadata reads: calls each read method of the store once. */
 export async function testReads(kv: Kv): Promise<void> {
-  // Any small row would do. This one, the upper bound of the watermark, is written at startup.
-  const key = keys.bytesOf(keys.WATERMARK_CEILING);
+  // Any small row would do. This one is written at startup.
+  const key = keys.bytesOf(keys.SELF);
   await kv.get(key);
   await kv.getMany([key]);
   await Array.fromAsync(kv.entries({ from: key, to: keys.ALL.to, limit: 1 }));

@@ -9,9 +9,10 @@ import type { CausalToken } from "../../../shared/crdt/causal-token.ts";
 import { encodeCausalToken } from "../../../shared/crdt/causal-token.ts";
 import type { Change } from "../../../shared/crdt/change.ts";
 import { decodeChange } from "../../../shared/crdt/change.ts";
+import { type Hlc, hlcAt } from "../../../shared/crdt/hlc.ts";
 import type { RegisterKey } from "../../../shared/crdt/register.ts";
 import { EMPTY_REGISTER, winnerOf } from "../../../shared/crdt/register.ts";
-import { OP_LOG_OPS_MAX } from "../../../shared/limits.ts";
+import { CLOCK_AHEAD_MS_MAX, OP_LOG_OPS_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { RepositoryName } from "../../../shared/oci/reference.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -25,12 +26,12 @@ import { readQuarantined } from "../replication/quarantine.ts";
 import type { UnappliedChanges } from "../replication/unapplied.ts";
 import { type Store, StoredView } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
+import { encodeHlc } from "../schema/rows.ts";
 import { CommittedState, readHlc } from "../writer/committed-state.ts";
 import { GroupCommit } from "../writer/group-commit.ts";
 import type { NodeName } from "../writer/stored-identity.ts";
 import { recordStart, StoredIdentity } from "../writer/stored-identity.ts";
 import { Transaction } from "../writer/transaction.ts";
-import { WatermarkClock } from "../writer/watermark-clock.ts";
 import { WriteDeferredError, WriteGate } from "../writer/write-gate.ts";
 import { WriteRate } from "../writer/write-rate.ts";
 import { RemoteApplier } from "./remote-applier.ts";
@@ -58,7 +59,6 @@ export type Recorded<Result> = {
 type Components = {
   readonly state: CommittedState;
   readonly writer: GroupCommit;
-  readonly closed: WatermarkClock;
   readonly identity: StoredIdentity;
   readonly reader: MetadataReader;
   readonly source: ReplicationSource;
@@ -95,9 +95,6 @@ export class Metadata {
   readonly rotateOrigin: StoredIdentity["rotateOrigin"] = async (...args) =>
     await this.#parts.identity.rotateOrigin(...args);
 
-  readonly closedHlc: WatermarkClock["closedHlc"] = () => this.#parts.closed.closedHlc();
-  readonly closedAgoMs: WatermarkClock["closedAgoMs"] = () => this.#parts.closed.closedAgoMs();
-
   readonly chainAt: ReplicationSource["chainAt"] = async (...args) => await this.#parts.source.chainAt(...args);
   readonly opsFrom: ReplicationSource["opsFrom"] = async (...args) => await this.#parts.source.opsFrom(...args);
   readonly missing: ReplicationSource["missing"] = (...args) => this.#parts.source.missing(...args);
@@ -133,18 +130,18 @@ export class Metadata {
   /** Opens the metadata in `deps.kv`, and durably records this boot's identity: see `recordStart`. */
   static async open(deps: MetadataDeps, name: NodeName): Promise<Metadata> {
     const { kv, opLogOpsMax = OP_LOG_OPS_MAX, read = decodeChange } = deps;
-    const { self, formerCeiling } = await recordStart(deps, name);
+    const self = await recordStart(deps, name);
     const state = await CommittedState.open(deps);
     const { stored } = state;
     const writer = new GroupCommit(state, deps);
     const common = { ...deps, state, writer };
-    const closed = new WatermarkClock(common, formerCeiling, await readHlc(stored, keys.WATERMARK_CEILING));
-    const identity = new StoredIdentity({ ...common, closed }, self, state.upto(self.origin));
+    const identity = new StoredIdentity(common, self, state.upto(self.origin));
     const reader = new MetadataReader(stored);
     const source = new ReplicationSource({ kv, stored, reader, writer });
     const remote = new RemoteApplier({ ...common, identity, opLogOpsMax, read }, await readQuarantined(stored));
     await remote.retryUnapplied();
-    return new Metadata(deps, { state, writer, closed, identity, reader, source, remote });
+    await remote.releaseClockQuarantines();
+    return new Metadata(deps, { state, writer, identity, reader, source, remote });
   }
 
   get self(): NodeIdentity {
@@ -153,6 +150,22 @@ export class Metadata {
 
   get releases(): number {
     return this.#parts.remote.releases;
+  }
+
+  /** The hybrid clock: this node's next write gets a later timestamp. */
+  get lastHlc(): Hlc {
+    return this.#parts.state.lastHlc;
+  }
+
+  /**
+   * Sets the hybrid clock back to the latest timestamp that it may have adopted from a right clock. Call only if the
+   * wall clock is known to be right. @throws {RegistryError} as a transaction may.
+   */
+  async stepBackHlc(): Promise<void> {
+    await this.#parts.writer.run(async (rows) => {
+      const latest = hlcAt(this.#deps.clock.wallMs() + CLOCK_AHEAD_MS_MAX);
+      if ((await readHlc(rows, keys.CLOCK)) > latest) rows.put(keys.CLOCK, encodeHlc(latest));
+    });
   }
 
   ownHead(): number {
@@ -198,7 +211,6 @@ export class Metadata {
           writeGate: this.writeGate,
           rate: this.#writeRate,
           wallMs: this.#deps.clock.wallMs(),
-          clockFloor: this.#parts.closed.promised,
         });
         const result = await decide(transaction);
         return { result, token: transaction.dots.length === 0 ? undefined : encodeCausalToken(transaction.dots) };
@@ -232,16 +244,12 @@ export class Metadata {
     });
   }
 
-  /** The health self-test for commits. Rewrites one row unchanged, chosen because its batch wakes no listener. */
+  /** The health self-test for commits. */
   async testCommit(): Promise<void> {
-    await this.#parts.writer.run(async (rows) => {
-      const ceiling = await rows.get(keys.WATERMARK_CEILING);
-      if (ceiling === undefined) rows.delete(keys.WATERMARK_CEILING);
-      else rows.put(keys.WATERMARK_CEILING, ceiling);
-    });
+    await this.#parts.writer.run(async (rows) => rows.delete(keys.SELF_TEST));
   }
 
-  /** Drains the writer, then closes the store: a background write of the watermark's upper bound may be in flight. */
+  /** Drains the writer, then closes the store. */
   async close(): Promise<void> {
     await this.#parts.writer.drain();
     await this.#deps.kv.close();

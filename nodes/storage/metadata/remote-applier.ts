@@ -4,6 +4,7 @@ import type { Origin } from "../../../shared/cluster/identity.ts";
 import { Listeners } from "../../../shared/collections/listeners.ts";
 import type { Change } from "../../../shared/crdt/change.ts";
 import { TRANSACTIONS_PER_COMMIT_MAX } from "../../../shared/limits.ts";
+import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
 import type { OperationOutcomes, StorageCall } from "../../protocol/outcomes.ts";
 import type { RemoteData } from "../replication/merge-remote.ts";
@@ -118,22 +119,30 @@ export class RemoteApplier {
   readonly onQuarantineChanged = this.#quarantineListeners.add;
 
   /**
-   * Merges the quarantined ops of `origin`, and releases it. `isForced`: an operator requested it, so timestamps are
-   * ignored. A forked origin continues with its current history; anti-entropy finds and merges the differences.
-   * Resolves when everything is durable.
+   * Merges the quarantined ops of `origin`, and releases it. It continues with its current history; anti-entropy finds
+   * and merges the differences. Resolves when everything is durable.
    * @returns whether the origin was quarantined.
    */
-  async release(origin: Origin, isForced: boolean): Promise<boolean> {
+  async release(origin: Origin): Promise<boolean> {
     const quarantined = this.#quarantined.get(origin);
     if (quarantined === undefined) return false;
     const releaseBatch = async (merger: MergeRemote): Promise<boolean> => {
       this.#releases += 1;
       this.#releasedAt.set(origin, this.#releases);
-      return await merger.release(origin, isForced);
+      return await merger.release(origin);
     };
     while (await this.#runMerge(releaseBatch));
     await this.#reloadQuarantine();
     return true;
+  }
+
+  /** Merges what 0.8.0 has held back for its timestamps. What does not fit on the disk waits for the next start. */
+  async releaseClockQuarantines(): Promise<void> {
+    for (const { origin } of this.quarantined().filter(({ reason }) => reason === "clock")) {
+      await this.release(origin).catch((cause: unknown) => {
+        if (!(cause instanceof RegistryError)) throw cause;
+      });
+    }
   }
 
   /** Runs `merge` in a transaction. If a change throws, retries change by change, and stores that one as unapplied. */

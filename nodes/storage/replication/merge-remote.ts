@@ -1,17 +1,17 @@
 /**
  * Merges what a peer has sent, inside one transaction: ops of one origin, whole registers of a catch-up session, or the
  * session's end. It must contain no op of this node that is missing here. Ops of a quarantined origin are stored but
- * not merged. An op whose timestamp is too far in the future quarantines its origin.
+ * not merged.
  */
 
 import type { NodeId, Origin } from "../../../shared/cluster/identity.ts";
 import { asOp, type Change, dotOf, type Op } from "../../../shared/crdt/change.ts";
 import type { HistoryGaps } from "../../../shared/crdt/history-gaps.ts";
-import { absorbHlc, hlcOf, wallMsOf } from "../../../shared/crdt/hlc.ts";
-import { sameDot, type Version } from "../../../shared/crdt/register.ts";
+import { absorbHlc, hlcOf } from "../../../shared/crdt/hlc.ts";
+import { sameDot } from "../../../shared/crdt/register.ts";
 import { type Dot, type VectorEntry, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { MalformedBytesError } from "../../../shared/encoding/bytes.ts";
-import { CLOCK_AHEAD_MS_MAX, CLOCK_QUARANTINE_MS, UNAPPLIED_MAX } from "../../../shared/limits.ts";
+import { CLOCK_AHEAD_MS_MAX, UNAPPLIED_MAX } from "../../../shared/limits.ts";
 import type { Digest } from "../../../shared/oci/digest.ts";
 import type { HistoriesPage } from "../../ports/histories.ts";
 import type { OpBatch, PullFrame } from "../../ports/peers.ts";
@@ -27,10 +27,9 @@ import { readOrigin } from "../rows/origins.ts";
 import type { Overlay } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
 import { decodeHlc, encodeHlc } from "../schema/rows.ts";
-import { chainWithin } from "./hash-chain.ts";
 import { mergeHistoriesPage } from "./history-pages.ts";
 import { chainAt, type EquivocationError, type OpLog } from "./op-log.ts";
-import { type ForkProof, Quarantine, type QuarantineRow } from "./quarantine.ts";
+import { type ForkProof, Quarantine } from "./quarantine.ts";
 import { type QuarantinedEntry, SessionClaims } from "./session-claims.ts";
 import { ApplyError, deleteUnapplied, putUnapplied, type Unapplied, unappliedReason } from "./unapplied.ts";
 
@@ -148,30 +147,23 @@ export class MergeRemote {
   }
 
   /**
-   * Merges one batch of the origin's quarantined ops, and releases it when none is left. `isForced`: an operator
-   * overrides its clock skew or fork.
+   * Merges one batch of the origin's quarantined ops, and releases it when none is left.
    * @returns whether there may be more.
    */
-  async release(origin: Origin, isForced: boolean): Promise<boolean> {
+  async release(origin: Origin): Promise<boolean> {
     const quarantined = await this.#quarantine.get(origin);
-    const isWaiting = quarantined?.reason === "equivocation" && !isForced;
-    if (quarantined === undefined || isWaiting) return false;
+    if (quarantined === undefined) return false;
     if (quarantined.reason === "equivocation") await this.#deps.log.forgetChain(origin, quarantined.base);
     const batch = await this.#quarantine.next(origin);
     if (batch === undefined) {
-      await this.#quarantine.release(origin, isForced);
+      await this.#quarantine.release(origin);
       return false;
     }
 
-    const skewed = await this.#mergeUntilSkewed(batch, isForced);
+    await this.#appendAndMerge(batch);
     // The version vector is not used here: whole registers may have advanced it to where no hash chain is known.
-    const upto = skewed === undefined ? batch.from + batch.ops.length - 1 : skewed.dot.seq - 1;
-    const chain = chainWithin(batch, upto);
-    await this.#quarantine.dropMerged(origin, upto, chain);
-    if (skewed === undefined) return true;
-    const { untilMs } = clockSkewRow(skewed, this.#deps.wallMs, chain);
-    this.#quarantine.put(origin, { ...quarantined, at: upto + 1, base: chain, untilMs });
-    return false;
+    await this.#quarantine.dropMerged(origin, batch.from + batch.ops.length - 1, batch.chain);
+    return true;
   }
 
   async #mergeOps(batch: OpBatch): Promise<void> {
@@ -179,29 +171,16 @@ export class MergeRemote {
     // An origin is the only source of its own ops, so any that come back are an echo.
     if (origin === this.#deps.self) return this.#expectOwnOpKnown(from + ops.length - 1);
     if ((await this.#quarantine.get(origin)) !== undefined) return await this.#quarantine.storeOps(batch);
-
-    const isExempt = await this.#quarantine.isExempt(origin, this.#deps.wallMs);
-    const skewed = await this.#mergeUntilSkewed(batch, isExempt);
-    if (skewed === undefined) return;
-    const { rows, wallMs } = this.#deps;
-    const chain = await chainAt(rows, { origin, seq: (await readOrigin(rows, origin)).upto });
-    this.#quarantine.put(origin, clockSkewRow(skewed, wallMs, chain));
-    await this.#quarantine.storeOps(batch);
+    await this.#appendAndMerge(batch);
   }
 
-  /** Merges the ops before the first that is stamped too far ahead. @returns a version of that op, if there is one. */
-  async #mergeUntilSkewed(batch: OpBatch, ignoresSkew: boolean): Promise<Version | undefined> {
-    let skewed: Version | undefined;
+  async #appendAndMerge(batch: OpBatch): Promise<void> {
     const readable: DecodedChange[] = [];
     await this.#deps.log.appendBatch(batch, (bytes, dot) => {
       const change = this.#readOp(bytes, dot);
-      if (change === undefined) return true;
-      skewed = ignoresSkew ? undefined : change.register.versions.find((version) => this.#isTooFarAhead(version));
-      if (skewed === undefined) readable.push({ change, dot, bytes });
-      return skewed === undefined;
+      if (change !== undefined) readable.push({ change, dot, bytes });
     });
     await this.#mergeAll(readable);
-    return skewed;
   }
 
   /** Returns `undefined` for an op that cannot be decoded. It is stored as unapplied, and later ops proceed. */
@@ -303,7 +282,6 @@ export class MergeRemote {
       deleteUnapplied(rows, held);
       return true;
     }
-    // Merged even if its timestamp is too far ahead: it is in the version vector, so it is too late for quarantine.
     await this.#mergeAll([{ change, dot, bytes }]);
     if (dot === undefined) {
       const { key } = change;
@@ -395,11 +373,6 @@ export class MergeRemote {
     }
   }
 
-  /** Reports whether the version's timestamp is further ahead than clock skew can explain. */
-  #isTooFarAhead({ hlc }: Version): boolean {
-    return wallMsOf(hlc) > this.#deps.wallMs + CLOCK_QUARANTINE_MS;
-  }
-
   /**
    * @throws {OwnPastError} when the own op `seq` is beyond `ownHead`. A session that brings such ops must not end as
    * if they had been stored; it is repeated under the node's next origin.
@@ -419,10 +392,4 @@ export class MergeRemote {
     }
     rows.put(keys.CLOCK, encodeHlc(hlc));
   }
-}
-
-/** `chain` is the origin's hash chain before the op that is stamped too far ahead. */
-function clockSkewRow({ dot: { seq: at }, hlc }: Version, wallMs: number, chain: Uint8Array): QuarantineRow {
-  const untilMs = wallMsOf(hlc) - CLOCK_QUARANTINE_MS;
-  return { reason: "clock", sinceMs: wallMs, at, upto: at - 1, untilMs, proof: undefined, base: chain, chain };
 }

@@ -144,13 +144,13 @@ export class OpLog {
   }
 
   /**
-   * Appends the ops of `batch` that are new here, whatever they contain, up to the first that `accepts` refuses. Ops
-   * after a gap are left out. Ops whose registers came before, dot by dot, are appended as well, so that the log has no
+   * Appends the ops of `batch` that are new here, whatever they contain, and calls `onNew` with each. Ops after a gap
+   * are left out. Ops whose registers came before, dot by dot, are appended as well, so that the log has no
    * holes.
    * @throws {ChainError} when the batch does not hash to its own chain, or comes without one.
    * @throws {EquivocationError} when it does, but its chain differs from the one held here.
    */
-  async appendBatch(batch: OpBatch, accepts: (op: Uint8Array, dot: Dot) => boolean): Promise<void> {
+  async appendBatch(batch: OpBatch, onNew: (op: Uint8Array, dot: Dot) => void): Promise<void> {
     const { origin, from, ops } = batch;
     const row = await readOrigin(this.#rows, origin);
     if (from > row.upto + 1) return;
@@ -158,11 +158,10 @@ export class OpLog {
     if (from + ops.length - 1 < row.upto) return;
     let chain = known;
     const accepted: LogEntry[] = [];
-    let isOpen = true;
     for (const op of ops.slice(row.upto + 1 - from)) {
       chain = chainAfter(chain, op);
-      isOpen &&= accepts(op, { origin, seq: row.upto + accepted.length + 1 });
-      if (isOpen) accepted.push({ chain, op });
+      onNew(op, { origin, seq: row.upto + accepted.length + 1 });
+      accepted.push({ chain, op });
     }
     expectChain(batch, chain);
     const upto = row.upto + accepted.length;
@@ -176,8 +175,7 @@ export class OpLog {
       const run = accepted.slice(at, at + RUN_OPS_MAX);
       this.#rows.put(keys.OP_LOG.row({ origin, seq: row.upto + at + run.length }), encodeRun(run));
     }
-    const last = accepted.at(-1)?.chain ?? known;
-    putOrigin(this.#rows, origin, await this.#trim(origin, { ...row, ...entry, chain: last, base }));
+    putOrigin(this.#rows, origin, await this.#trim(origin, { ...row, ...entry, chain, base }));
   }
 
   /** Adds to the version vector the dots of whole registers from a peer's live index. */

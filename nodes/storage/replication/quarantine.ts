@@ -1,14 +1,14 @@
 /**
- * The quarantine of origins. An origin is untrusted for now if its clock is so far ahead that its writes would win
- * every conflict for a long time, or if it has forked: sent two different histories under the same sequence numbers.
- * Dropping its ops would lose what other nodes may have merged; merging them could not be undone. So they are
- * *quarantined*: stored as they came, but neither merged nor counted in the version vector. That delays them, and never
- * makes nodes diverge. All other origins continue.
+ * The quarantine of origins that have forked: sent two different histories under the same sequence numbers. Dropping
+ * their ops would lose what other nodes may have merged; merging them could not be undone. So they are *quarantined*:
+ * stored as they came, but neither merged nor counted in the version vector. That delays them, and never makes nodes
+ * diverge. All other origins continue.
  *
- * An origin with a wrong clock is released when real time catches up. A forked origin waits for an operator. A forced
- * release leaves an exemption (`pardon`): timestamps are trusted until real time catches up, or the origin's next op
- * would quarantine it again. For a fork, the exemption says up to which op it is resolved, because nodes that have not
- * released the origin yet keep sending the other branch.
+ * An operator releases the origin. That leaves an exemption (`pardon`), which says up to which op the fork is resolved,
+ * because nodes that have not released the origin yet keep sending the other branch.
+ *
+ * A timestamp that is far ahead is no reason to hold an op back. That would only make more writes concurrent with the
+ * op, and it would win against all of them. Rows with the reason `clock` are from 0.8.0, and are released at the start.
  *
  *   P origin        why, since when, from which op on, and what proves it
  *   p origin seq    one op, as it came
@@ -41,7 +41,7 @@ type QuarantineState = {
   readonly at: number;
   /** Sequence number of the last stored op; `at - 1` if there is none. */
   readonly upto: number;
-  /** Wall-clock time of the automatic release; 0 for never. */
+  /** 0, except in a row with the reason `clock`. */
   readonly untilMs: number;
   readonly proof: ForkProof | undefined;
   /** Hash chain values before op `at` and after op `upto`. Empty while no op is stored and the chain is unknown. */
@@ -124,13 +124,6 @@ export class Quarantine {
     return decoded !== undefined && isQuarantined(decoded) ? decoded : undefined;
   }
 
-  /** Reports whether an operator has exempted the origin's timestamps from the skew check for now. */
-  async isExempt(origin: Origin, wallMs: number): Promise<boolean> {
-    const row = await this.#rows.get(keys.QUARANTINED_ORIGINS.row(origin));
-    const decoded = row === undefined ? undefined : decodeRow(row);
-    return decoded?.reason === "pardon" && wallMs < decoded.untilMs;
-  }
-
   /** Reports whether an operator has resolved the origin's fork up to this op. */
   async isForkResolved({ origin, seq }: Dot): Promise<boolean> {
     const row = await this.#rows.get(keys.QUARANTINED_ORIGINS.row(origin));
@@ -143,8 +136,7 @@ export class Quarantine {
   }
 
   /**
-   * Stores the ops that continue the quarantined ones, up to a limit; the rest can be fetched again. A fork is recorded
-   * without its ops.
+   * Stores the ops that continue the quarantined ones, up to a limit; the rest can be fetched again.
    * @throws {ChainError} when the batch does not hash to its own chain.
    */
   async storeOps(batch: OpBatch): Promise<void> {
@@ -154,10 +146,7 @@ export class Quarantine {
     const seq = Math.min(quarantined.upto, from + ops.length - 1);
     const told = chainWithin(batch, seq);
     if (seq < quarantined.upto) return;
-    if (quarantined.chain.length > 0 && Buffer.compare(quarantined.chain, told) !== 0) {
-      this.#recordFork(origin, quarantined, told);
-      return;
-    }
+    if (quarantined.chain.length > 0 && Buffer.compare(quarantined.chain, told) !== 0) return;
     let { upto } = quarantined;
     let chain = told;
     for (const op of ops.slice(upto + 1 - from)) {
@@ -168,13 +157,6 @@ export class Quarantine {
     }
     const base = quarantined.base.length === 0 ? told : quarantined.base;
     if (upto !== quarantined.upto) this.put(origin, { ...quarantined, upto, base, chain });
-  }
-
-  /** Records that an origin which was quarantined for its clock has also forked. */
-  #recordFork(origin: Origin, quarantined: QuarantineRow, told: Uint8Array): void {
-    if (quarantined.reason === "equivocation") return;
-    const proof = { seq: quarantined.upto, held: quarantined.chain, told, ops: [] };
-    this.put(origin, { ...quarantined, reason: "equivocation", untilMs: 0, proof });
   }
 
   /** Returns the next ops to merge, as one batch; `undefined` when none is left. */
@@ -197,14 +179,12 @@ export class Quarantine {
     this.put(origin, { ...quarantined, ...kept, at: Math.max(quarantined.at, seq + 1), base: chain });
   }
 
-  /** Releases the origin and deletes its quarantined ops. `isExempt` leaves an exemption row. */
-  async release(origin: Origin, isExempt: boolean): Promise<void> {
+  /** Releases the origin and deletes its quarantined ops. */
+  async release(origin: Origin): Promise<void> {
     const quarantined = await this.get(origin);
     if (quarantined === undefined) return;
     await this.dropMerged(origin, quarantined.upto, quarantined.chain);
-    const exemption = isExempt ? encodeRow({ ...quarantined, reason: "pardon" }) : undefined;
-    if (exemption === undefined) this.#rows.delete(keys.QUARANTINED_ORIGINS.row(origin));
-    else this.#rows.put(keys.QUARANTINED_ORIGINS.row(origin), exemption);
+    this.#rows.put(keys.QUARANTINED_ORIGINS.row(origin), encodeRow({ ...quarantined, reason: "pardon" }));
   }
 }
 

@@ -83,10 +83,10 @@ export const HISTORY_GAPS: Key = "Ogaps\0";
 
 /** Node name, origin and boot counter. */
 export const SELF: Key = "I";
-/** High-water mark of the hybrid logical clock. */
+/** The hybrid logical clock. */
 export const CLOCK: Key = "H";
-/** Durable upper bound of this node's watermark. */
-export const WATERMARK_CEILING: Key = "E";
+/** The row that the self-test for commits deletes. Nothing reads the timestamp that 0.8.0 has left in it. */
+export const SELF_TEST: Key = "E";
 export const RUNNING_TIME: Key = "K";
 export const CLOCK_JUMPS: Key = "Kjumps\0";
 /** Present when acknowledged rows may be missing. The value says why. */

@@ -178,9 +178,9 @@ export class CommittedState {
     return newOps;
   }
 
-  /** Notifies `onCommitted`, unless the batch only raised the watermark's bound, as an idle node does every second. */
+  /** Notifies `onCommitted`, unless the batch is only a self-test. */
   announce(batch: Overlay, newOps: VersionVector): void {
-    if (batch.written().every(({ key }) => key === keys.WATERMARK_CEILING)) return;
+    if (batch.written().every(({ key }) => key === keys.SELF_TEST)) return;
     this.#listeners.notify(newOps);
   }
 

@@ -50,8 +50,6 @@ export class GroupCommit {
   readonly #telemetry: Telemetry;
   readonly #waiting: QueuedTransaction[] = [];
   #isWriting = false;
-  /** Number of transactions that have begun and not yet settled. */
-  #transactionsInFlight = 0;
   /** Settles when the writer becomes idle. */
   #writing = Promise.resolve();
   #wake = (): void => {};
@@ -61,10 +59,6 @@ export class GroupCommit {
     this.#state = state;
     this.#telemetry = telemetry;
     kv.onFailed((cause) => this.fence(asError(cause)));
-  }
-
-  get hasTransactionsInFlight(): boolean {
-    return this.#transactionsInFlight > 0;
   }
 
   /** Resolves when no transaction is waiting or being written. */
@@ -157,7 +151,6 @@ export class GroupCommit {
     // Prefetch errors are ignored: an unreadable row fails again, and only in the transaction that reads it.
     await batch.rows.fetch(transactions.flatMap(({ reads }) => reads)).catch(() => undefined);
     for (const transaction of transactions) {
-      this.#transactionsInFlight += 1;
       const rows = new Overlay(batch.rows);
       try {
         const settle = await transaction.run(rows);
@@ -176,7 +169,6 @@ export class GroupCommit {
       // Others may have fenced the node while the transactions were running.
       if (this.#fence !== undefined) throw this.#fence;
       const newOps = rows.isEmpty ? new VersionVector() : await this.#state.commit(rows, entries.length);
-      this.#transactionsInFlight -= entries.length;
       for (const { settle } of entries) settle();
       this.#state.announce(rows, newOps);
     } catch (cause) {
@@ -185,7 +177,6 @@ export class GroupCommit {
         return cause;
       }
       this.fence(asError(cause));
-      this.#transactionsInFlight = 0;
       for (const transaction of [...entries.map((one) => one.transaction), ...this.#waiting.splice(0)]) {
         transaction.refuse(fencedError(cause));
       }
@@ -195,7 +186,6 @@ export class GroupCommit {
 
   /** Rejects the transactions of a batch of which nothing was written. Later ones may find free space again. */
   #refuse({ entries }: Batch, cause: DiskFullError): void {
-    this.#transactionsInFlight -= entries.length;
     for (const { transaction } of entries) transaction.refuse(diskFull(cause));
   }
 }

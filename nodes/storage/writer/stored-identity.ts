@@ -3,7 +3,6 @@
 import { NO_REVOCATIONS } from "../../../shared/auth/revocations.ts";
 import type { ClusterId, NodeId, NodeIdentity, Origin, Region } from "../../../shared/cluster/identity.ts";
 import { nextNoncePrefix, parseOrigin } from "../../../shared/cluster/identity.ts";
-import type { Hlc } from "../../../shared/crdt/hlc.ts";
 import { encodeVersionVector, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { NO_BYTES } from "../../../shared/encoding/bytes.ts";
 import type { Ports } from "../../ports/ports.ts";
@@ -11,16 +10,13 @@ import type { Random } from "../../ports/random.ts";
 import { resumeChangeLog } from "../feed/change-log.ts";
 import { recordGapsAtStart } from "../registers/history-gaps.ts";
 import { INDEX_COMPLETE } from "../registers/non-deleted-index.ts";
-import { ceilingAt } from "../replication/closed-timestamp.ts";
 import { readOrigin, readOrigins } from "../rows/origins.ts";
 import { encodePendingRestore, PENDING_RESTORE_ROW } from "../rows/pending-restore.ts";
 import { Overlay, StoredView } from "../rows/view.ts";
 import * as keys from "../schema/keys.ts";
-import { decodeSelf, encodeHlc, encodeNumber, encodeSelf, RESTORED } from "../schema/rows.ts";
-import { readHlc } from "./committed-state.ts";
+import { decodeSelf, encodeNumber, encodeSelf, RESTORED } from "../schema/rows.ts";
 import type { GroupCommit } from "./group-commit.ts";
 import { recount } from "./recount.ts";
-import type { WatermarkClock } from "./watermark-clock.ts";
 
 /** Length of an origin, and of a nonce, in bytes. */
 const RANDOM_BYTES = 8;
@@ -35,10 +31,7 @@ export type NodeName = { readonly cluster: ClusterId; readonly node: NodeId; rea
  * sequence number for a different op. Replication restores the lost ops. A store that
  * another node has written also gets a new origin, because that node may be alive beside this copy.
  */
-export async function recordStart(
-  deps: Pick<Ports, "kv" | "clock" | "random">,
-  name: NodeName,
-): Promise<{ readonly self: NodeIdentity; readonly formerCeiling: Hlc }> {
+export async function recordStart(deps: Pick<Ports, "kv" | "clock" | "random">, name: NodeName): Promise<NodeIdentity> {
   const stored = new StoredView(deps.kv);
   const row = await stored.get(keys.SELF);
   const last = row === undefined ? undefined : decodeSelf(row);
@@ -78,15 +71,11 @@ export async function recordStart(
     origin: last?.origin,
     wallMs: deps.clock.wallMs(),
   });
-  // The *ceiling* is the durable upper bound of this node's watermark.
-  const formerCeiling = await readHlc(stored, keys.WATERMARK_CEILING);
-  const ceiling = ceilingAt(deps.clock.wallMs());
-  if (ceiling > formerCeiling) rows.put(keys.WATERMARK_CEILING, encodeHlc(ceiling));
   await deps.kv.commit(rows.checksummedWrites());
-  return { self, formerCeiling };
+  return self;
 }
 
-type StoredIdentityDeps = { readonly writer: GroupCommit; readonly closed: WatermarkClock; readonly random: Random };
+type StoredIdentityDeps = { readonly writer: GroupCommit; readonly random: Random };
 
 export class StoredIdentity {
   readonly #deps: StoredIdentityDeps;
@@ -98,7 +87,6 @@ export class StoredIdentity {
     this.#deps = deps;
     this.#self = self;
     this.#headAtStart = headAtStart;
-    deps.closed.warnIfAhead(self.origin);
   }
 
   get self(): NodeIdentity {
@@ -121,7 +109,6 @@ export class StoredIdentity {
     if (!isUnused) return undefined;
     this.#self = self;
     this.#headAtStart = 0;
-    this.#deps.closed.warnIfAhead(origin);
     return origin;
   }
 }

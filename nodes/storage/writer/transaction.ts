@@ -51,8 +51,6 @@ export type TransactionDeps = {
   readonly writeGate: Pick<WriteGate, "expectNoHoldFor" | "releaseDiskReserve" | "expectAllowed" | "isDeferring">;
   readonly rate: Pick<WriteRate, "expectCapacity" | "spend">;
   readonly wallMs: number;
-  /** The watermark that this node has announced. Every new op must have a later timestamp. */
-  readonly clockFloor: Hlc;
 };
 
 /** The op that holds the value. `isNew` is false if an existing op already did. */
@@ -301,10 +299,10 @@ export class Transaction extends MetadataReader {
   }
 
   #tick(): Hlc {
-    const { rows, clockFloor, wallMs } = this.#deps;
+    const { rows, wallMs } = this.#deps;
     const row = rows.at(keys.CLOCK);
     const last = row === undefined ? hlcOf(0n) : decodeHlc(row);
-    const hlc = nextHlc(last > clockFloor ? last : clockFloor, wallMs);
+    const hlc = nextHlc(last, wallMs);
     rows.put(keys.CLOCK, encodeHlc(hlc));
     return hlc;
   }

@@ -144,27 +144,6 @@ test("a restored node that has reused sequence numbers holds its writes while it
   await world.run(rollbackCheck.stop());
 });
 
-test("a node that has no room to raise its closed timestamp still tells that nothing older is to come", async () => {
-  const { world, kv, metadata } = await startNode();
-  const heartbeat = async (): Promise<number> => {
-    await world.runFor(995);
-    const first = metadata.closedAgoMs();
-    // A second follower's heartbeat comes while the raise that the first has begun is under way.
-    await world.runFor(5);
-    return Math.max(first, metadata.closedAgoMs());
-  };
-
-  kv.isFull = true;
-  for (let heartbeats = 0; heartbeats < 20; heartbeats += 1) expect(await heartbeat()).toBeLessThanOrEqual(1_000);
-  const whileFull = metadata.closedHlc();
-  kv.isFull = false;
-  await heartbeat();
-  await heartbeat();
-
-  expect(metadata.closedHlc()).toBeGreaterThan(whileFull);
-  expect(await heartbeat()).toBeGreaterThan(0);
-});
-
 test("an audit whose batch is refused by a full disk is repeated later, and stops nothing else", async () => {
   const { world, kv, metadata, deps } = await startNode();
   const workers = new Workers(deps);

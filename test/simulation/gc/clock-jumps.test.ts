@@ -110,17 +110,6 @@ async function logIn(member: Member) {
   return await member.run(async ({ accounts }) => await accounts.personLogins.start(vouched, terms));
 }
 
-/** The timestamps of a node never go back, so the others hold back its changes until an operator releases them. */
-async function releaseHeldBack({ members, world }: SimCluster): Promise<void> {
-  for (const member of members) await new Repository(member).push(named("brief"), "stays");
-  await world.runFor(2_000);
-  for (const member of members) {
-    for (const { origin } of member.node.operations.releaseOrigin.list()) {
-      await member.run(async ({ releaseOrigin }) => await releaseOrigin.run(origin));
-    }
-  }
-}
-
 const LONE = ["eu-1"];
 const TWO = ["eu-1", "us-1"];
 
@@ -152,7 +141,7 @@ test.for([
   expect(plan).toMatchObject({ deletes: [], clockJump: { byMs: expect.closeTo(YEAR_MS, -6) } });
 
   shift(-YEAR_MS);
-  await releaseHeldBack(cluster);
+  await cluster.world.runFor(3_000);
   expect(await left()).toEqual(EVERYTHING.filter((name) => name !== "garbage"));
   elapse(4 * DAY_MS);
   await restart();

@@ -253,9 +253,9 @@ test.each(["disk", "bucket"] as const)("an idle node on a %s makes no request fo
 
   await world.runFor(60_000);
 
-  // The ceiling of its closed timestamp, and the free space for that and for the disk monitor.
+  // The disk monitor measures the free space.
   const asked = [...faulty.calls].filter(([method]) => !/^(?:Journal|RowStore|Reserve\.measure)/.test(method));
-  expect(Object.fromEntries(asked)).toEqual({ "Kv.commit": 60, ...(kind === "bucket" && { "DiskCache.trim": 60 }) });
+  expect(Object.fromEntries(asked)).toEqual(kind === "bucket" ? { "DiskCache.trim": 60 } : {});
   expect(faulty.calls.get("Reserve.measure")).toBeLessThanOrEqual(3 * 60);
   expect(selfTests(eu)).toBe(0);
 });

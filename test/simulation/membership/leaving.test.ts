@@ -429,7 +429,9 @@ describe("a member that leaves", () => {
     const { world, network } = cluster;
     const [wrong, heard, missed] = [cluster.name(0), cluster.node(1), cluster.name(2)];
     const { origin } = cluster.node(0).metadata.self;
-    cluster.at(wrong).clock.shift(2 * 3_600_000);
+    await world.run(push(cluster.node(0).metadata, imageNamed("everywhere")));
+    await world.runFor(200);
+    await world.run(heard.metadata.applyRemote({ kind: "dispute", dot: { origin, seq: 2 }, told: new Uint8Array(16) }));
     network.cut(wrong, missed);
     await world.run(push(cluster.node(0).metadata, imageNamed("only here")));
     await world.runFor(200);
@@ -439,14 +441,10 @@ describe("a member that leaves", () => {
       message: expect.stringContaining(`if it is gone for good, meridian release ${origin} merges them`),
     });
 
-    for (const { metadata } of cluster.living) {
-      await world.run(metadata.release(origin, true));
-      // The next node gets the op, and sets it aside as well.
-      await world.runFor(5_000);
-    }
+    await world.run(heard.metadata.release(origin));
     expect(await refusalOf(world.run(leaveOf(cluster, 1).run(60_000, NEVER)))).toBe("it has left");
     await cluster.at(heard.name).shutDown();
-    expect(cluster.node(2).metadata.upto(origin)).toBe(2);
+    expect(cluster.node(2).metadata.upto(origin)).toBe(4);
     await cluster.stopAll();
   });
 

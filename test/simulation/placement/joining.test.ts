@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import { digestOf } from "../../../shared/oci/digest.ts";
 import { DAY_MS } from "../../../shared/units.ts";
+import { sync } from "../../support/fixtures/metadata-fixture.ts";
 import { Member, manifestOf, SIGNAL, SimCluster } from "../../support/simulated/sim-cluster.ts";
 import { blob, censusAt, EAGER, push, tag } from "./placing.ts";
 
@@ -54,8 +55,12 @@ test.for([
 test("a node copies the images that it knows while a quarantine keeps it from catching up", async () => {
   const layer = blob("layer", 20_000);
   const { cluster, eu, us } = await beforeJoin([layer]);
-  eu.clock.shift(DAY_MS);
-  await push(eu, "app0:future", blob("future"));
+  const dot = { origin: eu.node.self.origin, seq: eu.parts.core.metadata.ownHead() };
+  await us.open(JOIN);
+  await cluster.world.run(sync(eu.parts.core.metadata, us.parts.core.metadata));
+  await cluster.world.run(us.parts.core.metadata.applyRemote({ kind: "dispute", dot, told: new Uint8Array(16) }));
+  await us.stop();
+  await push(eu, "app0:later", blob("later"));
 
   await us.start(JOIN);
   await cluster.world.runFor(20_000);

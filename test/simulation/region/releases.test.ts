@@ -136,8 +136,6 @@ describe("a release", () => {
     eu.clock.shift(DAY_MS);
     await push(eu, "app:dev", SECOND);
     eu.clock.shift(-DAY_MS);
-    await cluster.world.runFor(10_000);
-    await us.run(async ({ releaseOrigin }) => await releaseOrigin.run(eu.node.self.origin));
     await cluster.world.runFor(3_000);
 
     await push(eu, "app:v1", FIRST);

@@ -59,24 +59,6 @@ test("pulls that are under way while a node takes its new origin do not fail", a
   expect((await runStory(story)).findings).toEqual([]);
 });
 
-test("a node may leave with parked ops of a sealed origin, because their writer still has them", async () => {
-  const story = told(1, {
-    aheadMs: [3_600_000],
-    trafficMs: 0,
-    faults: [
-      { kind: "exit", node: N3, atMs: 2_000, forMs: 17_000 },
-      { kind: "exit", node: N1, atMs: 3_000, forMs: 500 },
-      { kind: "leave", node: N2, atMs: 16_000, forMs: 500 },
-    ],
-    work: [push(100, N1, 1), ask("push-image", 3_600, N1, { number: 2 })],
-  });
-
-  const { findings, lines } = await runStory(story);
-
-  expect(findings).toEqual([]);
-  expect(lines).toContainEqual(expect.stringMatching(/n2 +has left$/));
-});
-
 test.for([
   { when: "all members answer", downMs: 2_000, seals: undefined },
   { when: "a member is down", downMs: 17_000, seals: 1 },

@@ -216,18 +216,21 @@ describe("pushes of an unchanged image", () => {
   });
 });
 
-test("a node whose clock is behind does not leave while only it can close the gap of a peer", async () => {
+test("a node that holds back ops does not leave while only it can close the gap of a peer", async () => {
   const { pass, without, eu, us } = await start();
-  const behindMs = 3_600_000;
   await eu.release([one]);
-  eu.member.clock.shift(-behindMs);
+  await us.release([one], "other");
+  await pass(1_000);
+  const { metadata } = eu.member.parts.core;
+  const dot = { origin: us.member.node.self.origin, seq: metadata.upto(us.member.node.self.origin) };
+  await eu.member.run(async () => await metadata.applyRemote({ kind: "dispute", dot, told: new Uint8Array(16) }));
   // It quarantines this op, so a copy of its histories closes no gap.
   await us.release([four], "other");
   await without(us, async () => await eu.release([two, three]));
   await pass();
 
-  await expect(eu.leave()).rejects.toThrow("check this node's clock");
-  eu.member.clock.shift(behindMs);
+  await expect(eu.leave()).rejects.toThrow("no other node has the histories of tags yet");
+  await eu.member.run(async () => await metadata.release(dot.origin));
   await pass();
   await eu.leave();
 

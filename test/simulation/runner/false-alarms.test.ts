@@ -77,17 +77,6 @@ describe("the checkers accept", () => {
 });
 
 describe("the simulated operator", () => {
-  test("releases no quarantined ops at a node that is still fenced", async () => {
-    const ailment = { isReadOnly: true, syncMs: 10_000 };
-    const { findings } = await run({
-      aheadMs: [3_600_000],
-      faults: [{ kind: "ailment", name: "read-only", node: N2, atMs: 3_000, forMs: 2_000, ailment }],
-      work: [ask("push-image", 0, N1), ask("push-image", 3_100, N3, { number: 2 })],
-    });
-
-    expect(findings).toEqual([]);
-  });
-
   test("admits a node again that was stopped for long just as it had left", async () => {
     const { findings } = await run({
       forMs: 17_000,

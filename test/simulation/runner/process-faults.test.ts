@@ -73,19 +73,6 @@ describe("a node whose data directory", () => {
     expect(findings).toEqual([]);
   });
 
-  test("was restored reuses no sequence number of ops that the others only hold back", async () => {
-    const places = PLACES.map((place) => (place.name === EU ? { ...place, aheadMs: 3_600_000 } : place));
-    const { findings } = await runStory({
-      seed: 1,
-      settings: settings({ places, safetyMs: 10_000 }),
-      faults: [{ kind: "restore", node: EU, atMs: 2_000, forMs: 1_000, imageAtMs: 100 }],
-      // Each before the node has noticed that its clock is wrong.
-      work: [step(500, EU, PUSH, ["v1", 1]), step(4_000, EU, PUSH, ["v2", 2])],
-    });
-
-    expect(findings).toEqual([]);
-  });
-
   test("was wiped becomes a new origin of the same name, and gets what the others have", async () => {
     const findings = await told(
       [{ kind: "wipe", node: EU, atMs: 5_000, forMs: 500 }],

@@ -592,7 +592,6 @@ describe("concurrent pushes of one tag", () => {
     await push(eu, imageNamed("from the future"));
     await push(us, imageNamed("now"));
     await sync(eu, us);
-    await us.release(eu.self.origin, true);
     expect((await us.reader.tag(REPO, LATEST))?.digest).toBe(imageNamed("from the future").digest);
 
     await push(us, imageNamed("later"));

@@ -2,7 +2,9 @@ import { describe, expect, test } from "vitest";
 import { SimKv } from "../../../cluster-sim/ports/sim-kv.ts";
 import type { OpBatch } from "../../../nodes/ports/peers.ts";
 import type { Metadata } from "../../../nodes/storage/metadata/metadata.ts";
-import { ChainError } from "../../../nodes/storage/replication/hash-chain.ts";
+import { ChainError, genesis } from "../../../nodes/storage/replication/hash-chain.ts";
+import { Quarantine } from "../../../nodes/storage/replication/quarantine.ts";
+import { Overlay, StoredView } from "../../../nodes/storage/rows/view.ts";
 import { type Change, decodeChange, UnknownKindError } from "../../../shared/crdt/change.ts";
 import { VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { OP_BATCH_OPS_MAX } from "../../../shared/limits.ts";
@@ -31,77 +33,87 @@ async function shown(metadata: Metadata, tag = LATEST): Promise<string | undefin
   return (await metadata.reader.tag(REPO, tag))?.digest;
 }
 
+/** Returns a store that holds back every op of `source`. */
+async function storeHoldingBack({ self: { origin } }: Metadata): Promise<SimKv> {
+  const kv = new SimKv();
+  await changeQuarantine(kv, (quarantine) => {
+    const [base, chain] = [genesis(origin), genesis(origin)];
+    quarantine.put(origin, {
+      reason: "equivocation",
+      sinceMs: 0,
+      at: 1,
+      upto: 0,
+      untilMs: 0,
+      proof: undefined,
+      base,
+      chain,
+    });
+  });
+  return kv;
+}
+
+async function changeQuarantine(kv: SimKv, change: (quarantine: Quarantine) => void): Promise<void> {
+  const rows = new Overlay(new StoredView(kv));
+  change(new Quarantine(rows));
+  await kv.commit(rows.checksummedWrites());
+}
+
 describe("an origin whose clock is an hour ahead", () => {
-  test("is parked from its first such op on, while its earlier ops and all other origins are merged", async () => {
-    const clock = stillClock(NOW_MS);
-    const eu = await openMetadata(new SimKv(), "eu", { clock });
+  test("is merged at once", async () => {
+    const eu = await openMetadata(new SimKv(), "eu", { clock: stillClock(NOW_MS + HOUR_MS) });
+    const us = await openMetadata(new SimKv(), "us", { clock: stillClock(NOW_MS) });
+    await push(eu, imageNamed("one"));
+
+    await us.applyRemote({ kind: "ops", batch: await opsOf(eu, 1) });
+
+    expect([us.quarantined(), us.stateHash()]).toEqual([[], eu.stateHash()]);
+  });
+
+  test.for([
+    { reason: "clock", left: 0 },
+    { reason: "equivocation", left: 1 },
+  ] as const)("and that 0.8.0 has parked for the reason $reason leaves $left parked after a start", async (stored) => {
+    const eu = await openMetadata(new SimKv(), "eu", { clock: stillClock(NOW_MS + HOUR_MS) });
+    const kv = await storeHoldingBack(eu);
+    const before = await openMetadata(kv, "us");
+    await push(eu, imageNamed("one"));
+    await sync(eu, before);
+    await changeQuarantine(kv, (quarantine) => {
+      for (const row of before.quarantined()) {
+        quarantine.put(row.origin, { ...row, reason: stored.reason, untilMs: NOW_MS + HOUR_MS });
+      }
+    });
+
+    const us = await openMetadata(kv, "us", { clock: stillClock(NOW_MS), seed: 5 });
+
+    expect(us.quarantined()).toHaveLength(stored.left);
+    expect(us.stateHash() === eu.stateHash()).toBe(stored.left === 0);
+  });
+});
+
+describe("a parked origin", () => {
+  test("is released with everything received since, even after a restart, while other origins are merged", async () => {
+    const eu = await openMetadata(new SimKv(), "eu");
     const ap = await openMetadata(new SimKv(), "ap");
-    const us = await openMetadata(new SimKv(), "us", { clock: stillClock(NOW_MS) });
-    await push(eu, imageNamed("one"));
-    clock.move(HOUR_MS);
-    await push(eu, imageNamed("two"));
+    const kv = await storeHoldingBack(eu);
+    const before = await openMetadata(kv, "us");
+    for (const name of ["one", "two"]) {
+      await push(eu, imageNamed(name));
+      await sync(eu, before);
+    }
     await push(ap, imageNamed("three"), [parseTag("other")]);
+    await sync(ap, before);
+    const us = await openMetadata(kv, "us", { seed: 5 });
+    expect([await shown(us), await shown(us, parseTag("other"))]).toEqual([undefined, imageNamed("three").digest]);
 
-    await sync(eu, us);
-    await sync(ap, us);
+    expect([await us.release(eu.self.origin), await us.release(eu.self.origin)]).toEqual([true, false]);
 
-    expect(us.quarantined()).toEqual([
-      {
-        origin: eu.self.origin,
-        reason: "clock",
-        sinceMs: NOW_MS,
-        at: 3,
-        upto: 4,
-        untilMs: NOW_MS + HOUR_MS - 60_000,
-        proof: undefined,
-        base: (await opsOf(eu, 3)).base,
-        chain: (await opsOf(eu, 1)).chain,
-      },
-    ]);
-    expect(us.versionVector().upto(eu.self.origin)).toBe(2);
-    expect(await shown(us)).toBe(imageNamed("one").digest);
-    expect(await shown(us, parseTag("other"))).toBe(imageNamed("three").digest);
-  });
-
-  test("is released when the local clock has caught up, with everything received since, even after a restart", async () => {
-    const clock = stillClock(NOW_MS);
-    const eu = await openMetadata(new SimKv(), "eu", { clock });
-    const kv = new SimKv();
-    const usClock = stillClock(NOW_MS);
-    const before = await openMetadata(kv, "us", { clock: usClock });
-    clock.move(HOUR_MS);
-    await push(eu, imageNamed("one"));
-    await before.applyRemote({ kind: "ops", batch: await opsOf(eu, 1) });
-    await push(eu, imageNamed("two"));
-    await before.applyRemote({ kind: "ops", batch: await opsOf(eu, 3) });
-    const us = await openMetadata(kv, "us", { clock: usClock, seed: 5 });
-    const early = await us.release(eu.self.origin, false);
-    const parked = us.quarantined().length;
-    usClock.move(HOUR_MS);
-
-    await us.release(eu.self.origin, false);
-
-    expect([early, parked]).toEqual([true, 1]);
-    expect(us.quarantined()).toEqual([]);
-    expect(us.stateHash()).toBe(eu.stateHash());
-    expect(us.versionVector().equals(eu.versionVector())).toBe(true);
-  });
-
-  test("is released at once when an operator says so", async () => {
-    const clock = stillClock(NOW_MS + HOUR_MS);
-    const eu = await openMetadata(new SimKv(), "eu", { clock });
-    const us = await openMetadata(new SimKv(), "us", { clock: stillClock(NOW_MS) });
-    await push(eu, imageNamed("one"));
-    await sync(eu, us);
-
-    expect(await us.release(eu.self.origin, true)).toBe(true);
-    expect(await us.release(eu.self.origin, true)).toBe(false);
-    expect(us.stateHash()).toBe(eu.stateHash());
+    expect([us.upto(eu.self.origin), await shown(us)]).toEqual([4, imageNamed("two").digest]);
   });
 
   test("keeps only ops that its origin really wrote, and refuses forged ones", async () => {
-    const eu = await openMetadata(new SimKv(), "eu", { clock: stillClock(NOW_MS + HOUR_MS) });
-    const us = await openMetadata(new SimKv(), "us", { clock: stillClock(NOW_MS) });
+    const eu = await openMetadata(new SimKv(), "eu");
+    const us = await openMetadata(await storeHoldingBack(eu), "us");
     await push(eu, imageNamed("one"));
     await us.applyRemote({ kind: "ops", batch: await opsOf(eu, 1) });
     await push(eu, imageNamed("two"));
@@ -113,42 +125,9 @@ describe("an origin whose clock is an hour ahead", () => {
     expect(us.quarantined()).toMatchObject([{ at: 1, upto: 2 }]);
   });
 
-  test("is parked for good when it also tells two different histories", async () => {
-    const clock = stillClock(NOW_MS + HOUR_MS);
-    const eu = await openMetadata(new SimKv(), "eu", { clock, seed: 7 });
-    const twin = await openMetadata(new SimKv(), "eu", { clock, seed: 7 });
-    const us = await openMetadata(new SimKv(), "us", { clock: stillClock(NOW_MS) });
-    await push(eu, imageNamed("one"));
-    await push(twin, imageNamed("another"));
-    await push(twin, imageNamed("more"));
-    const heard: unknown[] = [];
-    us.onQuarantineChanged(() => heard.push(us.quarantined()[0]?.reason));
-    await us.applyRemote({ kind: "ops", batch: await opsOf(eu, 1) });
-
-    await us.applyRemote({ kind: "ops", batch: await opsOf(twin, 3) });
-
-    expect(heard).toEqual(["clock", "equivocation"]);
-    expect(us.quarantined()).toMatchObject([{ reason: "equivocation", at: 1, upto: 2, untilMs: 0, proof: { seq: 2 } }]);
-  });
-
-  test("is merged when it arrives as whole registers, which another node has already merged", async () => {
-    const eu = await openMetadata(new SimKv(), "eu", { clock: stillClock(NOW_MS + HOUR_MS), opLogOpsMax: 1 });
-    const us = await openMetadata(new SimKv(), "us", { clock: stillClock(NOW_MS) });
-    await push(eu, imageNamed("one"));
-    await push(eu, imageNamed("two"));
-
-    await sync(eu, us);
-
-    expect(us.quarantined()).toEqual([]);
-    expect(us.stateHash()).toBe(eu.stateHash());
-  });
-
   test("is released even if registers have brought more of it in the meantime than one batch may hold", async () => {
-    const eu = await openMetadata(new SimKv(), "eu", {
-      clock: stillClock(NOW_MS + HOUR_MS),
-      opLogOpsMax: OP_BATCH_OPS_MAX,
-    });
-    const us = await openMetadata(new SimKv(), "us", { clock: stillClock(NOW_MS) });
+    const eu = await openMetadata(new SimKv(), "eu", { opLogOpsMax: OP_BATCH_OPS_MAX });
+    const us = await openMetadata(await storeHoldingBack(eu), "us");
     for (let pushed = 0; pushed < OP_BATCH_OPS_MAX; pushed += 2) {
       await push(eu, imageNamed(`${pushed}`), [parseTag(`${pushed}`)]);
     }
@@ -158,47 +137,21 @@ describe("an origin whose clock is an hour ahead", () => {
     // The session breaks after all registers but the last, so the hash chain of the new head is not known.
     await sync(eu, us, OP_BATCH_OPS_MAX + 1);
 
-    await us.release(eu.self.origin, true);
+    await us.release(eu.self.origin);
 
     expect(us.quarantined()).toEqual([]);
     expect(us.versionVector().equals(eu.versionVector())).toBe(true);
     expect(us.stateHash()).toBe(eu.stateHash());
   });
 
-  test("continues on its own hash chain when only its earlier ops are due, whatever registers have brought", async () => {
-    const clock = stillClock(NOW_MS + HOUR_MS);
-    const eu = await openMetadata(new SimKv(), "eu", { clock });
-    const usClock = stillClock(NOW_MS);
-    const us = await openMetadata(new SimKv(), "us", { clock: usClock });
-    await push(eu, imageNamed("one"));
-    clock.move(HOUR_MS);
-    await push(eu, imageNamed("two"), [parseTag("other")]);
-    await us.applyRemote({ kind: "ops", batch: await opsOf(eu, 1) });
-    for await (const row of await eu.registers()) {
-      const isLate = row.register.versions.some(({ dot }) => dot.seq > 2);
-      if (isLate) await us.applyRemote({ kind: "live", changes: [await eu.changeOf(row)] });
-    }
-    usClock.move(HOUR_MS);
-
-    await us.release(eu.self.origin, false);
-
-    expect(us.versionVector().upto(eu.self.origin)).toBe(4);
-    expect(us.quarantined()).toMatchObject([{ at: 3, upto: 4, base: (await opsOf(eu, 3)).base }]);
-    usClock.move(HOUR_MS);
-    await us.release(eu.self.origin, false);
-    expect(us.quarantined()).toEqual([]);
-    expect(us.stateHash()).toBe(eu.stateHash());
-  });
-
   test("is not claimed as complete by a catch-up session that began before the release", async () => {
-    const clock = stillClock(NOW_MS + HOUR_MS);
-    const eu = await openMetadata(new SimKv(), "eu", { clock });
-    const us = await openMetadata(new SimKv(), "us", { clock: stillClock(NOW_MS) });
+    const eu = await openMetadata(new SimKv(), "eu");
+    const us = await openMetadata(await storeHoldingBack(eu), "us");
     await push(eu, imageNamed("one"));
     await push(eu, imageNamed("two"));
     await us.applyRemote({ kind: "ops", batch: await opsOf(eu, 1) });
     const begunAt = us.releases;
-    await us.release(eu.self.origin, true);
+    await us.release(eu.self.origin);
     const held = us.versionVector();
     const chains = new Map();
     const told = new VersionVector();
@@ -243,9 +196,8 @@ describe("an origin that tells two different histories", () => {
   test("stays parked until an operator releases it, and then continues with its current history", async () => {
     const { us, first, second } = await forked();
     await us.applyRemote({ kind: "ops", batch: await opsOf(second, 1) });
-    await us.release(first.self.origin, false);
     const waiting = us.quarantined().length;
-    await us.release(first.self.origin, true);
+    await us.release(first.self.origin);
     await push(second, imageNamed("last"));
 
     await us.applyRemote({ kind: "ops", batch: await opsOf(second, 5) });
@@ -293,7 +245,7 @@ describe("an origin that tells two different histories", () => {
       await to.applyRemote({ kind: "live", changes });
     };
     await us.applyRemote({ kind: "ops", batch: await opsOf(second, 1) });
-    await us.release(first.self.origin, true);
+    await us.release(first.self.origin);
 
     await exchange(us, ap);
     await exchange(ap, us);
@@ -316,14 +268,14 @@ describe("a catch-up session that lacks what a parked op has overwritten", () =>
 
   test("claims everything else, and the rest once the op's origin is released", async () => {
     const ap = await writtenOver();
-    const eu = await openMetadata(new SimKv(), "eu", { clock: stillClock(NOW_MS + HOUR_MS), opLogOpsMax: 2 });
-    const us = await openMetadata(new SimKv(), "us", { clock: stillClock(NOW_MS) });
+    const eu = await openMetadata(new SimKv(), "eu", { opLogOpsMax: 2 });
+    const us = await openMetadata(await storeHoldingBack(eu), "us");
     await sync(ap, eu);
     await push(eu, imageNamed("four"));
     await sync(eu, us);
     const before = us.versionVector().entries();
     const chainBefore = us.chain(ap.self.origin);
-    await us.release(eu.self.origin, true);
+    await us.release(eu.self.origin);
 
     await sync(eu, us);
 
@@ -336,8 +288,8 @@ describe("a catch-up session that lacks what a parked op has overwritten", () =>
 
   test("claims everything when another op, which is merged, has overwritten the same", async () => {
     const ap = await writtenOver();
-    const eu = await openMetadata(new SimKv(), "eu", { clock: stillClock(NOW_MS + HOUR_MS), opLogOpsMax: 2 });
-    const us = await openMetadata(new SimKv(), "us", { clock: stillClock(NOW_MS) });
+    const eu = await openMetadata(new SimKv(), "eu", { opLogOpsMax: 2 });
+    const us = await openMetadata(await storeHoldingBack(eu), "us");
     const eve = await openMetadata(new SimKv(), "ve");
     await sync(ap, eu);
     await sync(ap, eve);
@@ -353,14 +305,14 @@ describe("a catch-up session that lacks what a parked op has overwritten", () =>
 
   test("claims everything when the op is released before the session ends", async () => {
     const ap = await writtenOver();
-    const eu = await openMetadata(new SimKv(), "eu", { clock: stillClock(NOW_MS + HOUR_MS), opLogOpsMax: 2 });
-    const us = await openMetadata(new SimKv(), "us", { clock: stillClock(NOW_MS) });
+    const eu = await openMetadata(new SimKv(), "eu", { opLogOpsMax: 2 });
+    const us = await openMetadata(await storeHoldingBack(eu), "us");
     await sync(ap, eu);
     await push(eu, imageNamed("four"));
     const begunAt = us.releases;
     const frames = await Array.fromAsync(eu.missing(us.versionVector()));
     for (const frame of frames) if (frame.kind !== "end") await us.applyRemote(frame);
-    await us.release(eu.self.origin, true);
+    await us.release(eu.self.origin);
 
     for (const frame of frames) if (frame.kind === "end") await us.applyRemote({ ...frame, begunAt });
 
@@ -370,23 +322,22 @@ describe("a catch-up session that lacks what a parked op has overwritten", () =>
 
   test("claims everything when the source has no ops of that origin and sent whole registers", async () => {
     const ap = await writtenOver();
-    const eu = await openMetadata(new SimKv(), "eu", { clock: stillClock(NOW_MS + HOUR_MS), opLogOpsMax: 2 });
-    const us = await openMetadata(new SimKv(), "us", { clock: stillClock(NOW_MS) });
+    const eu = await openMetadata(new SimKv(), "eu", { opLogOpsMax: 2 });
+    const us = await openMetadata(await storeHoldingBack(eu), "us");
     const sa = await openMetadata(new SimKv(), "sa", { opLogOpsMax: 2 });
     await sync(ap, eu);
     await sync(ap, sa);
     await push(eu, imageNamed("four"));
     await us.applyRemote({ kind: "ops", batch: await opsOf(eu, 1) });
-    // Released at `sa`, which then gets more of it by a session that breaks.
+    // `sa` merges it, and then gets more by a session that breaks.
     await sync(eu, sa);
-    await sa.release(eu.self.origin, true);
     await push(eu, imageNamed("five"));
     await push(eu, imageNamed("six"), [OTHER]);
     await sync(eu, sa, 4);
 
     await sync(sa, us);
 
-    expect(us.quarantined()).toMatchObject([{ reason: "clock", at: 1, upto: 2 }]);
+    expect(us.quarantined()).toMatchObject([{ at: 1, upto: 2 }]);
     expect(us.versionVector().entry(eu.self.origin)).toMatchObject({ upto: 1, beyond: [{ from: 3, to: 6 }] });
     expect(us.versionVector().upto(ap.self.origin)).toBe(6);
     expect(us.stateHash()).toBe(sa.stateHash());
@@ -403,20 +354,20 @@ describe("a catch-up session that lacks what a parked op has overwritten", () =>
 
   test("claims nothing when this version cannot read the parked op", async () => {
     const ap = await writtenOver();
-    const eu = await openMetadata(new SimKv(), "eu", { clock: stillClock(NOW_MS + HOUR_MS), opLogOpsMax: 2 });
+    const eu = await openMetadata(new SimKv(), "eu", { opLogOpsMax: 2 });
     const read = (bytes: Uint8Array): Change => {
       const change = decodeChange(bytes);
       const isLater = change.key.kind === "tag" && change.register.context.has(eu.self.origin);
       if (isLater) throw new UnknownKindError("a kind of a later version");
       return change;
     };
-    const us = await openMetadata(new SimKv(), "us", { clock: stillClock(NOW_MS), read });
+    const us = await openMetadata(await storeHoldingBack(eu), "us", { read });
     await sync(ap, eu);
     await push(eu, imageNamed("four"));
 
     await sync(eu, us);
 
-    expect(us.quarantined()).toMatchObject([{ reason: "clock", at: 1, upto: 2 }]);
+    expect(us.quarantined()).toMatchObject([{ at: 1, upto: 2 }]);
     expect(us.versionVector().entry(ap.self.origin)).toMatchObject(BROUGHT);
   });
 
@@ -452,7 +403,7 @@ describe("a catch-up session that lacks what a parked op has overwritten", () =>
     const begunAt = us.releases;
     const frames = await Array.fromAsync(first.missing(us.versionVector()));
     for (const frame of frames) if (frame.kind !== "end") await us.applyRemote(frame);
-    await us.release(first.self.origin, true);
+    await us.release(first.self.origin);
 
     for (const frame of frames) if (frame.kind === "end") await us.applyRemote({ ...frame, begunAt });
 

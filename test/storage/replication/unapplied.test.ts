@@ -88,20 +88,6 @@ describe("an op of a kind that this version does not know", () => {
     expect((await openMetadata(kv, "us")).unapplied.size).toBe(0);
   });
 
-  test("is applied then even if it turns out to be stamped far ahead, because it counts as held already", async () => {
-    const eu = await twoImages();
-    const kv = new SimKv();
-    const clock = { wallMs: () => 1_600_000_000_000, monotonicMs: () => 0 };
-    const before = await openMetadata(kv, "us", { clock });
-    await before.applyRemote({ kind: "ops", batch: await writtenLater(eu, [2, 4]) });
-    await before.release(eu.self.origin, true);
-
-    const after = await openMetadata(kv, "us", { clock, read: readLater });
-
-    expect([after.quarantined(), after.unapplied.all()]).toEqual([[], []]);
-    expect(after.stateHash()).toBe(eu.stateHash());
-  });
-
   test("also reaches nodes that catch up without ops, whether they know its kind or not", async () => {
     const eu = await twoImages();
     const us = await openMetadata(new SimKv(), "us", { opLogOpsMax: 1 });

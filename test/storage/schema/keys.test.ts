@@ -24,7 +24,7 @@ const KEYS: readonly (readonly [actual: keys.Key, expected: string])[] = [
   [keys.DEMAND.row(repo), `&demand\0${repo}\0`],
   [keys.SELF, "I"],
   [keys.CLOCK, "H"],
-  [keys.WATERMARK_CEILING, "E"],
+  [keys.SELF_TEST, "E"],
   [keys.INCARNATIONS, "N"],
   [keys.UPGRADE_STATE, "L"],
   [keys.COUNTERS, "C"],

@@ -37,7 +37,7 @@ const METADATA = "nodes/storage/metadata/metadata.ts";
 const GROUP_COMMIT = "nodes/storage/writer/group-commit.ts";
 const COMMITTED_STATE = "nodes/storage/writer/committed-state.ts";
 const IDENTITY = "nodes/storage/writer/stored-identity.ts";
-const CLOSED_CLOCK = "nodes/storage/writer/watermark-clock.ts";
+
 const REPLICATION_SOURCE = "nodes/storage/metadata/replication-source.ts";
 const CATCH_UP = "nodes/storage/replication/catch-up.ts";
 const OP_LOG = "nodes/storage/replication/op-log.ts";
@@ -95,8 +95,8 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     name: "let the clock follow the wall",
     breaks: "I19 clock",
     file: TRANSACTION,
-    correct: "const hlc = nextHlc(last > clockFloor ? last : clockFloor, wallMs);",
-    wrong: "const hlc = nextHlc(hlcOf(0n), wallMs + Number(last > clockFloor) * 0);",
+    correct: "const hlc = nextHlc(last, wallMs);",
+    wrong: "const hlc = nextHlc(hlcOf(last * 0n), wallMs);",
   },
   {
     name: "show a tag before its manifest is here",
@@ -391,30 +391,6 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     seed: 17,
   },
   {
-    name: "forget over a restart what was promised about timestamps",
-    breaks: "I19 clock",
-    file: CLOSED_CLOCK,
-    correct: "lastHlc > formerCeiling ? lastHlc : formerCeiling",
-    wrong: "lastHlc",
-    scenario: "story-24",
-  },
-  {
-    name: "promise beyond what is durable",
-    breaks: "I19 clock",
-    file: "nodes/storage/replication/closed-timestamp.ts",
-    correct: "const promised = closed < bound ? closed : bound;",
-    wrong: "const promised = closed;",
-    scenario: "story-24",
-  },
-  {
-    name: "promise timestamps by the clock when fenced",
-    breaks: "I19 clock",
-    file: CLOSED_CLOCK,
-    correct: "if (this.#isFenced) return this.#closed.promised;",
-    wrong: "if (this.#isFenced) return hlcAt(this.#deps.clock.wallMs());",
-    scenario: "story-39",
-  },
-  {
     name: "skip the check of the chain",
     breaks: "I4 dot uniqueness",
     file: HASH_CHAIN,
@@ -685,14 +661,6 @@ export const DELIBERATE_BUGS: readonly DeliberateBug[] = [
     correct: "entry.description = description;",
     wrong: "",
     scenario: "story-18",
-  },
-  {
-    name: "vouch for what an op that is kept aside has covered",
-    breaks: "I8 causality",
-    file: MERGE_ARRIVED,
-    correct: "log.advance(entry, chains.get(entry.origin), holes.get(entry.origin));",
-    wrong: "log.advance(entry, chains.get(entry.origin));",
-    scenario: "story-23",
   },
   {
     name: "serve a catch-up from rows that were cached before a batch failed",

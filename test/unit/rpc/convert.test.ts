@@ -20,7 +20,6 @@ import {
 } from "../../../nodes/codec/replication.ts";
 import type { PublisherFrame, PullFrame, SubscriberFrame } from "../../../nodes/ports/peers.ts";
 import { type Origin, parseOrigin } from "../../../shared/cluster/identity.ts";
-import { hlcOf } from "../../../shared/crdt/hlc.ts";
 import { encodeVersionVector, VersionVector } from "../../../shared/crdt/version-vector.ts";
 import { VECTOR_ORIGINS_MAX } from "../../../shared/limits.ts";
 import { calls, LAYER, NEVER } from "../../support/fixtures/rpc-fixture.ts";
@@ -47,21 +46,12 @@ const batches = fc.record({ origin: origins, from: sizes, ops: fc.array(bytes), 
 const ops = batches.map((batch) => ({ kind: "ops", batch }) as const);
 const optionalMs = fc.option(fc.nat(), { nil: undefined });
 const heads: fc.Arbitrary<PublisherFrame> = fc
-  .tuple(
-    vectors,
-    fc.bigInt({ min: 0n, max: (1n << 64n) - 1n }),
-    fc.double({ min: 0, max: 1e15, noNaN: true }),
-    fc.array(fc.tuple(origins, chains)),
-    optionalMs,
-    optionalMs,
-  )
-  .map(([held, closed, wallMs, told, at, closedAgoMs]) => ({
+  .tuple(vectors, fc.array(fc.tuple(origins, chains)), optionalMs, optionalMs)
+  .map(([held, told, at, closedAgoMs]) => ({
     kind: "heads",
     held,
     chains: new Map(told),
-    closed: hlcOf(closed),
     closedAgoMs,
-    wallMs: wallMs + 0,
     sentMs: at,
   }));
 const heartbeats: fc.Arbitrary<PublisherFrame> = fc
@@ -197,7 +187,7 @@ describe("a message is refused", () => {
     ],
     [
       "heads at no time",
-      published({ heads: { held: HELD, wallMs: Number.NaN } }),
+      published({ heads: { held: HELD, sentMs: Number.NaN } }),
       "a time is not a number of milliseconds",
     ],
     ["heads with half a vector", published({ heads: { held: HELD.subarray(1) } }), "a number ends early"],

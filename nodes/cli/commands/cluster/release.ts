@@ -8,7 +8,7 @@ import type { Session } from "../../terminal/session.ts";
 export function define(program: CliCommand, session: Session): void {
   withNodeOptions(httpCommand(program, "release"))
     .description(
-      "Make a node apply the replicated changes that it holds back, as from a member whose clock was far ahead. First remove the cause that meridian status shows, and repeat this on every node that lists the origin.",
+      "Make a node apply the replicated changes that it holds back, because their writer has sent two different histories. First remove the cause that meridian status shows, and repeat this on every node that lists the origin.",
     )
     .argument("<origin>", "the writer of the changes, as meridian status shows it")
     .yesOption()

@@ -97,7 +97,7 @@ describe("heads with another hash chain than this node knows", () => {
     const settled = await openMetadata(new SimKv(), "sa");
     await sync(first, settled);
     await heard(settled, second);
-    await settled.release(origin, true);
+    await settled.release(origin);
 
     await heard(same, first);
     await heard(unknowing, second);

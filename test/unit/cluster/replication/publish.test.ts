@@ -72,8 +72,7 @@ class Stream {
       metadata: {
         self: metadata.self,
         versionVector: (rangesMax) => metadata.versionVector(rangesMax),
-        closedHlc: () => metadata.closedHlc(),
-        closedAgoMs: () => metadata.closedAgoMs(),
+
         upto: (origin) => metadata.upto(origin),
         chain: (origin) => metadata.chain(origin),
         opsFrom: async (origin, seq) => {
@@ -218,8 +217,8 @@ describe("a publisher", () => {
     expect(stream.told.filter(({ atMs }) => atMs >= 1_100)).toEqual([
       { atMs: 1_100, frame: "ops 1 to 2" },
       { atMs: 1_200, frame: "ops 3 to 4" },
-      { atMs: 1_250, frame: "heartbeat of 1 ms with hash" },
-      { atMs: 1_500, frame: "heartbeat of 1 ms with hash" },
+      { atMs: 1_250, frame: "heartbeat of 0 ms with hash" },
+      { atMs: 1_500, frame: "heartbeat of 0 ms with hash" },
     ]);
   });
 
@@ -408,7 +407,7 @@ describe("a publisher", () => {
     stream.publish.stop();
     await stream.world.run(others);
 
-    expect(stream.told.map(({ frame }) => frame)).toContain("heartbeat of 1 ms with hash");
+    expect(stream.told.map(({ frame }) => frame)).toContain("heartbeat of 0 ms with hash");
     expect(new Set(stream.pausesMs.slice(1))).toEqual(new Set([3_600]));
   });
 

@@ -2,7 +2,6 @@ import { expect, test } from "vitest";
 import { STALENESS_WARNING_MS } from "../../../../nodes/http/request/meridian-headers.ts";
 import { systemClock } from "../../../../nodes/platform/system/system-clock.ts";
 import type { PeerLink, PublisherFrame } from "../../../../nodes/ports/peers.ts";
-import { hlcAt } from "../../../../shared/crdt/hlc.ts";
 import { VersionVector } from "../../../../shared/crdt/version-vector.ts";
 import { OCI_IMAGE_INDEX } from "../../../../shared/oci/media-types.ts";
 import { eventually } from "../../../support/eventually.ts";
@@ -13,8 +12,7 @@ import { type ListeningNode, listen } from "../listening-node.ts";
 function fallingSilent({ node }: ListeningNode): PeerLink {
   let isHeard = false;
   const frames = async function* frames(signal: AbortSignal): AsyncGenerator<PublisherFrame, void> {
-    const wallMs = systemClock.wallMs();
-    const at = { closed: hlcAt(wallMs), closedAgoMs: undefined, wallMs, sentMs: undefined };
+    const at = { closedAgoMs: 0, sentMs: undefined };
     if (!isHeard) yield { kind: "heads", held: new VersionVector(), chains: new Map(), ...at };
     isHeard = true;
     const { promise, resolve } = Promise.withResolvers<undefined>();

@@ -564,7 +564,7 @@ describe("a data directory that was restored from a backup", () => {
 describe("an origin that is parked", () => {
   test("is not pulled, and does not delay other origins", () => {
     const fra = fraThatFollowsIad();
-    fra.step({ kind: "quarantined", origins: [SIN], early: [], nowMs: 10 });
+    fra.step({ kind: "quarantined", origins: [SIN], nowMs: 10 });
 
     expect(
       fra.step({ kind: "heads", peer: "iad", held: held([IAD, 10], [SIN, 4]), closedAgoMs: 0, nowMs: 20 }),
@@ -576,21 +576,19 @@ describe("an origin that is parked", () => {
 
   test("is pulled like any other once it is released", () => {
     const fra = fraThatFollowsIad();
-    fra.step({ kind: "quarantined", origins: [SIN], early: [], nowMs: 10 });
+    fra.step({ kind: "quarantined", origins: [SIN], nowMs: 10 });
     fra.step({ kind: "heads", peer: "iad", held: held([IAD, 10], [SIN, 4]), closedAgoMs: 0, nowMs: 20 });
 
-    expect(fra.step({ kind: "quarantined", origins: [], early: [], nowMs: 30 })).toEqual([
-      { kind: "pull", peer: "iad" },
-    ]);
+    expect(fra.step({ kind: "quarantined", origins: [], nowMs: 30 })).toEqual([{ kind: "pull", peer: "iad" }]);
   });
 
   test("is pulled at once when it is released, even if sessions were refused because of it", () => {
     const fra = fraThatFollowsIad();
     fra.step({ kind: "heads", peer: "iad", held: held([IAD, 10], [SIN, 4]), closedAgoMs: 0, nowMs: 10 });
     fra.step({ kind: "pulled", peer: "iad", outcome: "refused", nowMs: 20 });
-    fra.step({ kind: "quarantined", origins: [SIN], early: [], nowMs: 30 });
+    fra.step({ kind: "quarantined", origins: [SIN], nowMs: 30 });
 
-    expect(fra.step({ kind: "quarantined", origins: [], early: [], nowMs: 40 })).toContainEqual({
+    expect(fra.step({ kind: "quarantined", origins: [], nowMs: 40 })).toContainEqual({
       kind: "pull",
       peer: "iad",
     });
@@ -709,10 +707,10 @@ test("the stream of a peer ends when its heads add up to more ranges than a vect
 
 describe("a peer that goes on under a new origin", () => {
   /** iad last vouched at 1 s, and is met again as `GRU` at 5 s, with two more ops of its sealed origin. */
-  function afterSeal(parked: { origins: Origin[]; early: Origin[] } = { origins: [], early: [] }): Replication {
+  function afterSeal(parked: readonly Origin[] = []): Replication {
     const fra = fraThatFollowsIad();
     fra.step({ kind: "heads", peer: "iad", held: held([IAD, 10]), closedAgoMs: 0, nowMs: 1_000 });
-    fra.step({ kind: "quarantined", ...parked, nowMs: 2_000 });
+    fra.step({ kind: "quarantined", origins: parked, nowMs: 2_000 });
     fra.step({ kind: "appeared", peer: "iad", origin: GRU, boot: 2, roundTripMs: 80, nowMs: 5_000 });
     fra.step({ kind: "heads", peer: "iad", held: held([IAD, 12]), closedAgoMs: 0, nowMs: 5_000 });
     return fra;
@@ -730,8 +728,7 @@ describe("a peer that goes on under a new origin", () => {
     expect(fra.closedAgoMs(GRU, 7_100)).toBe(100);
   });
 
-  test("is waited for while ops are parked for their clock, but not while only an operator can release them", () => {
-    expect(afterSeal({ origins: [IAD], early: [IAD] }).closedAgoMs(GRU, 6_000)).toBeUndefined();
-    expect(afterSeal({ origins: [IAD], early: [] }).closedAgoMs(GRU, 6_000)).toBe(1_000);
+  test("is not waited for while only an operator can release its ops", () => {
+    expect(afterSeal([IAD]).closedAgoMs(GRU, 6_000)).toBe(1_000);
   });
 });

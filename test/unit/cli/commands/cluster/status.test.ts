@@ -77,7 +77,7 @@ test("changes that a node has parked raise an alarm that says why and what to do
     .filter((line) => line.startsWith("!"));
 
   expect(alarms).toEqual([
-    "! 2 changes of origin 01a00cc2937126aa are held back: its clock is far ahead; merged at 2026-01-01T01:00:00.000Z; meridian release 01a00cc2937126aa --node eu-1 merges them now",
+    "! 2 changes of origin 01a00cc2937126aa are held back: its clock was far ahead; meridian release 01a00cc2937126aa --node eu-1 merges them now",
     "! 1 changes of origin 02a00cc2937126aa are held back: it sent two histories, up to change 2: aa here, bb there; meridian release 02a00cc2937126aa --node eu-1 merges them now",
   ]);
 });

@@ -1,0 +1,113 @@
+/** What is left of a wrong clock after it was corrected, with no restart and no operator. */
+import { describe, expect, test } from "vitest";
+import { Overlay, StoredView } from "../../../nodes/storage/rows/view.ts";
+import * as keys from "../../../nodes/storage/schema/keys.ts";
+import { encodeHlc } from "../../../nodes/storage/schema/rows.ts";
+import { hlcAt, wallMsOf } from "../../../shared/crdt/hlc.ts";
+import { parseRepositoryName, parseTag } from "../../../shared/oci/reference.ts";
+import { DAY_MS } from "../../../shared/units.ts";
+import { type Member, SimCluster } from "../../support/simulated/sim-cluster.ts";
+import { named, Repository } from "../policy/repository.ts";
+
+const repo = parseRepositoryName("ci/app");
+const HOUR_MS = 3_600_000;
+const [AHEAD_MS, BEHIND_MS, YEAR_MS] = [2 * HOUR_MS, -2 * HOUR_MS, 365 * DAY_MS];
+const [ONE, TWO, THREE] = [["eu-1"], ["eu-1", "us-1"], ["eu-1", "us-1", "ap-1"]];
+/** Long enough for each node to compare its clock with every other, and to decide. */
+const NOTICED_MS = 8_000;
+
+async function start(names: readonly string[]) {
+  const cluster = await SimCluster.start(names);
+  const pass = async (ms = NOTICED_MS): Promise<void> => await cluster.world.runFor(ms);
+  return { cluster, pass, eu: cluster.at("eu-1"), last: cluster.at(names.length - 1) };
+}
+
+async function push(member: Member, tag: string, image = tag): Promise<void> {
+  await new Repository(member).push(named(image), tag);
+}
+
+async function stampOf(member: Member, tag: string): Promise<number | undefined> {
+  const written = await member.run(async ({ manifestTags }) => await manifestTags.lastWrittenTo(repo, parseTag(tag)));
+  return written && wallMsOf(written.version.hlc);
+}
+
+/** Pushes and releases at `member`. Both must have the right time, and reach every node within a second. */
+async function expectRecovered(cluster: SimCluster, member: Member): Promise<void> {
+  for (const tag of ["after", "v1"]) {
+    await push(member, tag);
+    const nowMs = member.clock.wallMs();
+    await cluster.world.runFor(1_000);
+    for (const one of cluster.members) expect(await stampOf(one, tag)).toBeCloseTo(nowMs, -3.5);
+  }
+}
+
+describe("new writes have the right time and replicate at once", () => {
+  const RELEASES = { immutable: [{ match: "**", tags: "v*" }] };
+  const cases = [ONE, TWO, THREE].flatMap((names) =>
+    [AHEAD_MS, BEHIND_MS, YEAR_MS].flatMap((byMs) =>
+      ["while it runs", "at its start", "with all others"].map((when) => ({ names, byMs, when })),
+    ),
+  );
+
+  test.for(cases)("after a clock of $names jumped by $byMs ms $when", async ({ names, byMs, when }) => {
+    const { cluster, pass, eu } = await start(names);
+    await cluster.apply(RELEASES);
+    const wrong = when === "with all others" ? cluster.members : [eu];
+    if (when === "at its start") await eu.stop();
+    for (const { clock } of wrong) clock.shift(byMs);
+    if (when === "at its start") await eu.start();
+    await push(eu, "during");
+    await pass();
+
+    for (const { clock } of wrong) clock.shift(-byMs);
+    await pass();
+
+    await expectRecovered(cluster, eu);
+    for (const member of cluster.members) expect(await new Repository(member).tags()).toContain("during");
+  });
+
+  test.for([[ONE], [TWO], [THREE]])(
+    "in a directory with the clock and ceiling of 0.8.0 a year ahead (%s)",
+    async ([names = []]) => {
+      const { cluster, pass, eu } = await start(names);
+      await cluster.apply(RELEASES);
+      await eu.stop();
+      const rows = new Overlay(new StoredView(eu.kv));
+      for (const key of [keys.CLOCK, keys.SELF_TEST]) rows.put(key, encodeHlc(hlcAt(eu.clock.wallMs() + YEAR_MS)));
+      await eu.kv.commit(rows.checksummedWrites());
+
+      await eu.start();
+      await pass(3_000);
+
+      await expectRecovered(cluster, eu);
+    },
+  );
+});
+
+test.for([
+  { why: "the only other clock disagrees", names: TWO, byMs: BEHIND_MS },
+  { why: "it was set back by a few seconds", names: ONE, byMs: -4_000 },
+])("timestamps do not follow a clock back if $why", async ({ names, byMs }) => {
+  const { pass, eu } = await start(names);
+  await push(eu, "before");
+  eu.clock.shift(byMs);
+  await pass(2_500);
+
+  await push(eu, "after");
+
+  expect(await stampOf(eu, "after")).toBe(await stampOf(eu, "before"));
+});
+
+test("two nodes report that their clocks differ, until they agree again", async () => {
+  const { pass, eu, last: us } = await start(TWO);
+  const alerts = (): readonly string[] =>
+    [eu, us].flatMap(({ parts }) => parts.watchClock.alerts().map(({ summary }) => summary));
+  us.clock.shift(BEHIND_MS);
+  await pass();
+  expect(alerts()).toEqual(["the clock of eu-1 is 2h ahead of another node's"]);
+
+  us.clock.shift(-BEHIND_MS);
+  await pass();
+
+  expect(alerts()).toEqual([]);
+});
