@@ -278,6 +278,8 @@ export const TAG_HISTORY_MOVES_MAX = 50;
 
 /** How far ahead of a node's own clock a timestamp may be for the node to adopt it. */
 export const CLOCK_AHEAD_MS_MAX = 500;
+/** A hybrid clock that is further ahead steps back. Up to this it waits, so that small corrections reorder no writes. */
+export const HLC_AHEAD_MS_MAX = 5_000;
 
 /** A node refuses writes while its clock differs from the cluster's median by more than this. */
 export const CLOCK_OFFSET_REFUSED_MS = 500;

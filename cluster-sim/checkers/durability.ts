@@ -7,11 +7,10 @@
  * - I19: the timestamps of an origin stay near its own clock, and rise unless that was set back far.
  * - I9 and I12: the bytes of a blob are durable, and match its digest, before its name is.
  */
-import { HLC_AHEAD_MS_MAX } from "../../nodes/cluster/health/watch-clock.ts";
 import { parseCausalToken } from "../../shared/crdt/causal-token.ts";
 import { wallMsOf } from "../../shared/crdt/hlc.ts";
 import type { RegisterKey, RegisterValue } from "../../shared/crdt/register.ts";
-import { CLOCK_AHEAD_MS_MAX } from "../../shared/limits.ts";
+import { CLOCK_AHEAD_MS_MAX, HLC_AHEAD_MS_MAX } from "../../shared/limits.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import type { NodeHost, Started } from "../host/node-host.ts";
 import type { Findings } from "../model/findings.ts";

@@ -3,7 +3,7 @@ import { isBelievedAlive } from "../../../shared/cluster/member.ts";
 import { wallMsOf } from "../../../shared/crdt/hlc.ts";
 import { formatDuration } from "../../../shared/format.ts";
 import { unreachable } from "../../../shared/invariant.ts";
-import { CLOCK_OFFSET_REFUSED_MS } from "../../../shared/limits.ts";
+import { CLOCK_OFFSET_REFUSED_MS, HLC_AHEAD_MS_MAX } from "../../../shared/limits.ts";
 import { RegistryError } from "../../../shared/oci/errors.ts";
 import type { Ports } from "../../ports/ports.ts";
 import {
@@ -21,9 +21,6 @@ import { PeerGauge } from "../membership/peer-gauge.ts";
 import type { ProbeSample } from "../membership/swim-driver.ts";
 import { Driver } from "../runtime/driver.ts";
 import type { Workers } from "../runtime/worker.ts";
-
-/** A hybrid clock that is less far ahead waits for the wall clock, so that small corrections never reorder writes. */
-export const HLC_AHEAD_MS_MAX = 5_000;
 
 export type WatchClockDeps = Pick<Ports, "clock" | "telemetry"> & {
   readonly metadata: Pick<Metadata, "self" | "writeGate" | "lastHlc" | "stepBackHlc">;
