@@ -1,9 +1,10 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
-import { join } from "node:path";
 import { createInterface } from "node:readline";
+import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { START_FILE } from "../../../shared/package-files.ts";
 import { type } from "../../support/clients/cli-session.ts";
 import { artifact, EMPTY } from "../../support/fixtures/oci-fixtures.ts";
 import { startConfiguredNode } from "../../support/servers/configured-node.ts";
@@ -12,15 +13,12 @@ import { startScriptedServer } from "../../support/servers/scripted-server.ts";
 import { expectImages, imageOf, layerOf, pushImage, REPO } from "../storage/images.ts";
 import { applyPolicy, backup, restore, scratchPaths } from "./commands.ts";
 
-const ROOT = join(import.meta.dirname, "../../..");
 const GATE = 'security: [{ match: "**", unscanned: block }]';
 const newFolder = await scratchPaths();
 
 /** Runs `VARIABLE=… meridian serve …` until `cleanup` ends, and returns the address of its registry. */
 async function serve(words: readonly string[], cleanup: AsyncDisposableStack): Promise<string> {
-  const command = words.flatMap((word) =>
-    word === "meridian" ? [process.execPath, join(ROOT, "nodes/main.ts")] : word,
-  );
+  const command = words.flatMap((word) => (word === "meridian" ? [process.execPath, fileURLToPath(START_FILE)] : word));
   const child = spawn("env", command);
   const exited = once(child, "exit");
   cleanup.defer(async () => {

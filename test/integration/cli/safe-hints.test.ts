@@ -1,6 +1,6 @@
 /** A command that a second run would undo is sent once, and its hints never advise that run. */
 import { once } from "node:events";
-import { createServer, request } from "node:http";
+import { createServer, type IncomingMessage, request, type ServerResponse } from "node:http";
 import { afterAll, expect, test } from "vitest";
 import { named } from "../../simulation/policy/repository.ts";
 import { jsonOf } from "../../support/clients/registry-client.ts";
@@ -13,30 +13,37 @@ const eu = await cluster.add("eu");
 const [good, bad] = [named("good"), named("bad")];
 const LOSSES = ["a reset", 502, 503, 504, "a timeout"] as const;
 
-/** A load balancer that passes every request on, and loses the answer to the first one whose path ends in `suffix`. */
-async function losing(suffix: string, loss: (typeof LOSSES)[number], meanwhile?: () => Promise<unknown>) {
-  let isLost = false;
+/** A load balancer that passes every request on, and leaves the node's answer to `forward`. */
+async function startFront(forward: (got: IncomingMessage, answer: ServerResponse) => void) {
   const server = createServer((asked, answer) => {
-    const { method, url: path = "", headers } = asked;
-    const passed = request(`http://${eu.registry}`, { method, path, headers, agent: false }, (got) => {
-      if (isLost || !path.endsWith(suffix)) return void got.pipe(answer.writeHead(got.statusCode ?? 502, got.headers));
-      isLost = true;
-      got.resume();
-      if (loss === "a reset") answer.destroy();
-      else if (loss !== "a timeout") {
-        const lose = () => answer.writeHead(loss).end();
-        Promise.resolve(meanwhile?.()).then(lose, lose);
-      }
-    });
-    asked.pipe(passed);
+    const { method, url: path, headers } = asked;
+    asked.pipe(
+      request(`http://${eu.registry}`, { method, path, headers, agent: false }, (got) => forward(got, answer)),
+    );
   });
   const port = await reservedPort();
   await once(server.listen(port, "127.0.0.1"), "listening");
-  return {
-    address: `127.0.0.1:${port}`,
-    flags: loss === "a timeout" ? " --timeout 2s" : "",
-    [Symbol.dispose]: () => server.close().closeAllConnections(),
-  };
+  return { address: `127.0.0.1:${port}`, [Symbol.dispose]: () => server.close().closeAllConnections() };
+}
+
+function passOn(got: IncomingMessage, answer: ServerResponse, headers = {}): void {
+  got.pipe(answer.writeHead(got.statusCode ?? 502, { ...got.headers, ...headers }));
+}
+
+/** Loses the answer to the first request whose path ends in `suffix`. */
+async function losing(suffix: string, loss: (typeof LOSSES)[number], meanwhile?: () => Promise<unknown>) {
+  let isLost = false;
+  const front = await startFront((got, answer) => {
+    if (isLost || answer.req.url?.endsWith(suffix) !== true) return passOn(got, answer);
+    isLost = true;
+    got.resume();
+    if (loss === "a reset") answer.destroy();
+    else if (loss !== "a timeout") {
+      const lose = () => answer.writeHead(loss).end();
+      Promise.resolve(meanwhile?.()).then(lose, lose);
+    }
+  });
+  return { ...front, flags: loss === "a timeout" ? " --timeout 2s" : "" };
 }
 
 function hintOf({ err }: { readonly err: string }): string {
@@ -139,11 +146,16 @@ test("under an unmet write concern, a rollback says that the tag has moved, and 
 
 test("a release that has set no tag warns of moved tags only if another tag came before it", async () => {
   await cluster.apply({
-    replication: [{ match: "prod/**", tags: "v*", writeConcern: { regions: 2, timeout: "1s" } }],
+    replication: [{ match: "prod/**", tags: "v*", writeConcern: { regions: 2, timeout: "200ms" } }],
     immutable: [{ match: "prod/**", tags: "v*" }],
   });
   await eu.client.pushManifest("prod/web", "built", good);
+  // The CLI asks five times, and the node would have it pause for seconds in between.
+  using front = await startFront((got, answer) =>
+    passOn(got, answer, got.statusCode === 503 ? { "retry-after": "0" } : {}),
+  );
+  const tag = async (tags: string) => await cluster.type(`tag ${front.address}/prod/web:built ${tags}`);
 
-  expect(hintOf(await cluster.type("tag prod/web:built v1"))).toMatch(/^to repeat it/);
-  expect(hintOf(await cluster.type("tag prod/web:built stable v1"))).toMatch(/^some tags may have moved/);
+  expect(hintOf(await tag("v1"))).toMatch(/^to repeat it/);
+  expect(hintOf(await tag("stable v1"))).toMatch(/^some tags may have moved/);
 });

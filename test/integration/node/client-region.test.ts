@@ -13,7 +13,7 @@ import { config, image, layer } from "../../support/fixtures/oci-fixtures.ts";
 import { needs } from "../../support/runner/requirements.ts";
 import { GatedCluster } from "../../support/security/gated-cluster.ts";
 import { Signer, signatureTag } from "../../support/security/signer.ts";
-import { S3Server } from "../../support/servers/s3-server.ts";
+import { AzuriteServer } from "../../support/servers/azurite-server.ts";
 import { startHttpUpstream } from "../../support/upstreams/http-upstream.ts";
 import { ARCHITECTURE, imageFor } from "../../support/upstreams/unpackable-image.ts";
 import { startSecuredNode } from "../accounts/secured-node.ts";
@@ -139,8 +139,8 @@ describe("a read of a layer", () => {
     expect(await cacheControls("open/base")).toEqual(["max-age=31536000"]);
   });
 
-  test("is not redirected to the bucket", needs("seaweedfs"), async () => {
-    await using bucket = await S3Server.start();
+  test("is not redirected to the bucket", needs("azurite"), async () => {
+    await using bucket = await AzuriteServer.start();
     await using other = await GatedCluster.create();
     const { client } = await other.add("eu", { storage: bucket.storage({ redirect: true }) });
     await other.apply({ replication: [{ match: "**", regions: { cn: "never" } }] });
