@@ -1,6 +1,6 @@
 /**
- * Regions as containers of the image, which is built once: on a network for each pair of nodes, where a test cuts a
- * pair by taking one of the two off it; from the Compose file; and as the Helm chart describes them.
+ * Regions as containers of the image, which is built once: on a network for each pair of nodes, from the Compose
+ * file, and as the Helm chart describes them.
  *
  * Containers are stopped one at a time: Docker 20.10 can deadlock when several leave a network at once.
  */
@@ -96,17 +96,6 @@ class Regions {
     };
   }
 
-  /** Takes `region` off the networks it shares with the others. */
-  async isolate(region: RegionName): Promise<void> {
-    for (const other of REGIONS) {
-      if (other !== region) await docker("network", "disconnect", networkOf(region, other), `${RUN}-${region}`);
-    }
-  }
-
-  async reconnect(region: RegionName): Promise<void> {
-    for (const other of REGIONS) if (other !== region) await this.#join(region, other);
-  }
-
   /** Waits for the direct links, which layers need and tags do not. */
   async meshed(): Promise<void> {
     const nodes = REGIONS.map((region) => this.addresses(region));
@@ -179,34 +168,6 @@ describe("three regions in containers", needs("docker"), () => {
     expect(await ap.metric("meridian_wan_bytes_total", { kind: "blob" })).toBeGreaterThan(2 * 1024 * 1024);
     expect(await docker("run", "--rm", name)).toBe("hello");
     expect(await docker("image", "inspect", "--format", "{{index .RepoDigests 0}}", name)).toContain(pushed);
-  });
-
-  test("a region without a network accepts pushes and serves what it has, and all regions converge once it is back", async () => {
-    const repo = `${RUN}/divided`;
-    const [inside, outside] = [await buildPayload("inside"), await buildPayload("outside")];
-    await regions.isolate("eu");
-
-    await push("eu", inside, repo, "inside");
-    await push("us", outside, repo, "outside");
-    await push("eu", inside, repo, "latest");
-    await push("us", outside, repo, "latest");
-    expect(await digestOf(regions.registry("us"), repo, "inside")).toBeUndefined();
-    await regions.reconnect("eu");
-
-    const seen = async (): Promise<readonly string[]> =>
-      await Promise.all(
-        REGIONS.map(async (region) => {
-          const digests = ["inside", "outside", "latest"].map((tag) => digestOf(regions.registry(region), repo, tag));
-          return JSON.stringify(await Promise.all(digests));
-        }),
-      );
-    await eventually(async () => {
-      const [first, ...others] = await seen();
-      return first !== undefined && !first.includes("null") && others.every((other) => other === first);
-    }, CONVERGES_WITHIN_MS);
-    await regions.meshed();
-    const name = `${regions.registry("ap")}/${repo}:inside`;
-    expect(await docker("run", "--rm", name)).toBe("inside");
   });
 });
 

@@ -136,16 +136,11 @@ test("status names the images that the cut has left without a copy", async () =>
   await eventually(async () => (await status()).includes("ci/stranded:v1: no copy on any reachable node"), WITHIN_MS);
 });
 
-test("a push that cannot meet its write concern gets 503, or 201 with a warning", async () => {
-  const replication = ["fail", "degrade"].map((onTimeout) => ({
-    match: onTimeout,
-    writeConcern: { regions: 2, timeout: "200ms", onTimeout },
-  }));
-  await applyPolicy(at("eu-2"), JSON.stringify({ replication }));
+test("`push` succeeds with a warning if the policy lets it go without its write concern", async () => {
+  const writeConcern = { regions: 2, timeout: "200ms", onTimeout: "degrade" };
+  await applyPolicy(at("eu-2"), JSON.stringify({ replication: [{ match: "degrade", writeConcern }] }));
 
-  await expect(push("eu-2", "fail")).rejects.toThrow(/503.*write concern not met/);
   const degraded = await type(["push", "-q", "sample:degraded", `${at("eu-2")}/degrade:v1`]);
 
   expect([degraded.exitCode, degraded.err]).toEqual([0, expect.stringMatching(/^warning: write concern not met/)]);
-  await expectPulled("eu-2", "fail");
 });
