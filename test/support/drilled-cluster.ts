@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { expect } from "vitest";
 import { Front } from "../../cluster-sim/lab/front/front.ts";
 import type { DrillReport } from "../../nodes/cli/drill/report/drill-report.ts";
+import type { DrillJson } from "../../shared/api/drills.ts";
 import { type Typed, type TypedIn, type } from "./clients/cli-session.ts";
 import { eventually } from "./eventually.ts";
 import { applyPolicy } from "./fixtures/lazy-policy.ts";
@@ -36,6 +37,8 @@ export type DrilledCluster = AsyncDisposable & {
   /** Types a drill of eu. By default it selects `prod/**`, and is sent to eu. */
   readonly drill: (options: string, typed?: TypedIn) => Promise<Typed>;
   readonly report: () => Promise<DrillReport>;
+  /** Why the drill of the last report has ended, as the nodes have recorded it. */
+  readonly lastEnd: () => Promise<string | undefined>;
 };
 
 export function parseReport(text: string): DrillReport {
@@ -74,6 +77,7 @@ export async function startDrilledCluster(): Promise<DrilledCluster> {
   await run(`wait ${addressOf("eu")}/prod/app:v1 --regions all --level resident`);
 
   const html = join(folder.path, "eu.html");
+  const report = async () => parseReport(await readFile(join(folder.path, "eu.json"), "utf8"));
   const running = resources.move();
   return {
     nodes,
@@ -93,13 +97,18 @@ export async function startDrilledCluster(): Promise<DrilledCluster> {
     },
     drill: async (options: string, { environment, ...typed }: TypedIn = {}) => {
       const images = options.includes("--images") ? [] : ["--images", "prod/**"];
-      const report = options.includes("--report") ? [] : ["--report", html];
-      return await type(["drill", "--region", "eu", ...images, ...report, ...options.split(" ")], {
+      const file = options.includes("--report") ? [] : ["--report", html];
+      return await type(["drill", "--region", "eu", ...images, ...file, ...options.split(" ")], {
         ...typed,
         environment: environment ?? { MERIDIAN_SERVER: addressOf("eu") },
       });
     },
-    report: async () => parseReport(await readFile(join(folder.path, "eu.json"), "utf8")),
+    report,
+    lastEnd: async () => {
+      const { body } = await nodes.us.client.get(`/api/v1/drills/${(await report()).id}`);
+      const { ended }: DrillJson = JSON.parse(body.toString());
+      return ended?.reason;
+    },
     [Symbol.asyncDispose]: async () => await running.disposeAsync(),
   };
 }

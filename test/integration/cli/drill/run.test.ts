@@ -1,12 +1,9 @@
-/** Whole drills, each with its report: those that pass, those that show nothing, and those that end early. */
+/** Whole drills, each with its report: those that fail, show nothing or end early. `objectives.test.ts` has the plain case. */
 import { once } from "node:events";
-import { readFile } from "node:fs/promises";
 import { connect, createServer, type Socket } from "node:net";
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test } from "vitest";
 import { Front } from "../../../../cluster-sim/lab/front/front.ts";
 import { htmlOf } from "../../../../nodes/cli/drill/report/html.ts";
-import type { DrillJson } from "../../../../shared/api/drills.ts";
-import { VERSION } from "../../../../shared/version.ts";
 import { launchBrowser } from "../../../support/clients/browser.ts";
 import type { TypedIn } from "../../../support/clients/cli-session.ts";
 import { type DrilledCluster, parseReport, startDrilledCluster } from "../../../support/drilled-cluster.ts";
@@ -43,39 +40,6 @@ async function failureKinds(): Promise<readonly string[]> {
   return (await cluster.report()).failures.map(({ kind }) => kind);
 }
 
-async function lastEnd(): Promise<string | undefined> {
-  const { body } = await cluster.nodes.us.client.get(`/api/v1/drills/${(await cluster.report()).id}`);
-  const { ended }: DrillJson = JSON.parse(body.toString());
-  return ended?.reason;
-}
-
-test("a sound cluster passes, with the shared name as the only address, and keeps nothing of the probe", async () => {
-  const { exitCode, out, err } = await cluster.drill(`--yes --for 8s --through ${cluster.through()}`, {
-    environment: {},
-  });
-
-  const report = await cluster.report();
-  expect([exitCode, out], err).toEqual([
-    0,
-    expect.stringMatching(/^RTO .* planned failover[^]*drill of eu: passed\n$/m),
-  ]);
-  expect(report).toMatchObject({
-    result: "passed",
-    operator: "anonymous",
-    audited: false,
-    policy: { version: 1 },
-    versions: { cli: VERSION, nodes: ["ap", "eu", "us"].map((region) => ({ region, version: VERSION })) },
-    rto: { of: "planned failover", ms: expect.any(Number) },
-    rpo: expect.arrayContaining([expect.objectContaining({ images: 1, lost: 0, rpoMs: 0 })]),
-    failures: [],
-    check: { read: { images: 1 } },
-    clients: { movedTo: [{ node: "us-1", region: "us" }], backAtMs: expect.any(Number) },
-  });
-  expect(await readFile(cluster.html, "utf8")).toContain("<title>Failover drill of eu: passed</title>");
-  expect([await cluster.isGreen("eu"), await lastEnd()]).toEqual([true, "passed"]);
-  expect(await cluster.run("repos")).not.toContain("probe");
-});
-
 test("the progress lines are in time order, even if the clients move before a node has confirmed the drain", async () => {
   let held: Socket | undefined;
   const port = await reservedPort();
@@ -111,7 +75,7 @@ test("an image that only eu holds fails the drill, and the probe's own does not 
   const { exitCode, err } = await cluster.drill(`--yes --for 8s --images ** --through ${cluster.through()}`);
 
   expect([exitCode, err]).toEqual([1, expect.stringContaining("1 image would not survive the loss of eu: ci/job:1\n")]);
-  expect([await failureKinds(), await lastEnd()]).toEqual([["images-lost"], "failed"]);
+  expect([await failureKinds(), await cluster.lastEnd()]).toEqual([["images-lost"], "failed"]);
   const { check, loss } = await cluster.report();
   expect(check).toMatchObject({ selected: 2, read: { ...loss.reads, images: 1 } });
 });
@@ -185,7 +149,7 @@ test("Ctrl-C undrains, removes the probe's image, and writes a report; meanwhile
   expect([(await ended).exitCode, await cluster.isGreen("eu")]).toEqual([130, true]);
   expect([second.exitCode, second.err]).toEqual([5, expect.stringContaining("is running a drill of eu")]);
   expect(await cluster.report()).toMatchObject({ result: "stopped", failures: [{ kind: "interrupted" }] });
-  expect(await lastEnd()).toBe("cancelled");
+  expect(await cluster.lastEnd()).toBe("cancelled");
   expect(await cluster.run("repos")).not.toContain("probe");
 });
 
@@ -232,7 +196,7 @@ test("it also goes on when --server was a node of the drained region, and dies",
   await cluster.nodes.eu.stop();
 
   const { exitCode, err } = await ended;
-  expect([exitCode, await lastEnd()], err).toEqual([0, "passed"]);
+  expect([exitCode, await cluster.lastEnd()], err).toEqual([0, "passed"]);
   expect((await cluster.report()).warnings).toContain("eu-1 did not answer for a part of the drain");
 });
 
