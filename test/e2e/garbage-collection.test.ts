@@ -1,84 +1,22 @@
-/** Collection on real processes, with the shortest periods and next to no pause between cycles. */
+/** Collection on real processes, while clients reuse what it is about to remove. */
 import { randomBytes } from "node:crypto";
-import { readdir, writeFile } from "node:fs/promises";
-import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import { type Lab, type LabNode, startLab } from "../../cluster-sim/lab/lab.ts";
+import { expect, test } from "vitest";
+import type { LabNode } from "../../cluster-sim/lab/lab.ts";
 import { isMeshedWithin } from "../../cluster-sim/lab/mesh.ts";
 import { Prng } from "../../cluster-sim/prng.ts";
-import { type } from "../support/clients/cli-session.ts";
-import { RegionClient, sha256 } from "../support/clients/region-client.ts";
+import { sha256 } from "../support/clients/region-client.ts";
 import { eventually } from "../support/eventually.ts";
 import { effort, SAMPLE } from "../support/runner/effort.ts";
 import { manifestOf } from "../support/simulated/sim-cluster.ts";
+import { LAYER_BYTES, startCollectingLab, WITHIN_MS } from "./collecting-lab.ts";
 
 const PUSHES = effort(100, 2_000);
 const FAULTS = effort(2, 12);
 const FAULT_MS = effort(1_000, 4_000);
 const CLIENTS = 4;
-const WITHIN_MS = 90_000;
-/** Large enough to be a file. */
-const LAYER_BYTES = 20_000;
 
-let lab: Lab;
-
-beforeAll(async () => {
-  lab = await startLab({ latencies: "none", configuration: { gc: { grace: "1s", trash: "500ms", interval: "50ms" } } });
-  await isMeshedWithin(lab.nodes, WITHIN_MS);
-});
-
-afterAll(async () => await lab.stop());
-
-async function meridian(...words: readonly string[]): Promise<string> {
-  const { exitCode, out, err } = await type([...words, "--server", `http://${lab.node("eu").registry}`]);
-  expect(exitCode, out + err).toBe(0);
-  return out;
-}
-
-/** Counts the files of these layers on all disks. */
-async function filesOf(layers: readonly Buffer[]): Promise<number> {
-  const listing = lab.nodes.map(
-    async ({ name }) => await readdir(join(lab.dataDirectory, name, "blobs"), { recursive: true }),
-  );
-  const endings = new Set(layers.map((layer) => sha256(layer).slice(-32)));
-  return (await Promise.all(listing)).flat().filter((path) => endings.has(path.slice(-32))).length;
-}
-
-async function expectPulledEverywhere(repo: string, reference: string, layers: readonly Buffer[]): Promise<void> {
-  for (const client of lab.nodes.map((node) => new RegionClient(node))) {
-    expect(await client.digestOf(repo, reference)).toBeDefined();
-    for (const layer of layers) expect((await client.pullBlob(repo, sha256(layer))).isIntact).toBe(true);
-  }
-}
-
-test("a retention rule frees the disks of all three regions, and the kept image is pulled whole", async () => {
-  const [base, old, latest] = [randomBytes(LAYER_BYTES), randomBytes(LAYER_BYTES), randomBytes(LAYER_BYTES)];
-  const eu = new RegionClient(lab.node("eu"));
-  for (const [tag, layer] of Object.entries({ old, latest })) {
-    // On a busy machine a push may outlast this grace period, and is then refused.
-    await vi.waitFor(async () => await eu.pushImage("ci/app", [tag], [base, layer]), WITHIN_MS);
-  }
-  await expectPulledEverywhere("ci/app", "old", [base, old]);
-  // A pull ends before its copy is stored.
-  await eventually(async () => (await filesOf([old])) === 3);
-  const policy = join(lab.dataDirectory, "policy.yaml");
-  await writeFile(policy, 'retention: [{ match: "ci/**", keepLast: 1, untagged: 1s }]');
-  await meridian("policy", "apply", policy);
-
-  expect(await meridian("gc", "run")).toContain("deleted by retention: tags 1,");
-  await eventually(async () => {
-    await meridian("gc", "run");
-    return (await filesOf([old])) === 0;
-  }, WITHIN_MS);
-
-  await expectPulledEverywhere("ci/app", "latest", [base, latest]);
-  expect(await meridian("gc", "why", sha256(base))).toMatch(/needed by:\n {2}ci\/app@sha256:/);
-  expect(await meridian("gc", "why", sha256(old))).toContain("not stored\nno manifest names it");
-  expect(await meridian("gc", "status")).toMatch(/ap-1 +on .*KiB/);
-  expect(await meridian("gc", "plan")).toContain("WOULD REMOVE");
-  expect(await meridian("status")).toContain("garbage collection: on");
-});
+const { lab, meridian, filesOf, expectPulledEverywhere } = await startCollectingLab();
 
 test(`no acknowledged image breaks in ${PUSHES} pushes that reuse deleted layers, amid cuts and kills`, {
   timeout: effort(240_000, 1_800_000),

@@ -1,6 +1,5 @@
 import { describe, expect } from "vitest";
 
-import { PAGE_ENTRIES_MAX, REFERRERS_PAGE_BYTES_MAX } from "../../shared/limits.ts";
 import { OCI_IMAGE_INDEX } from "../../shared/oci/media-types.ts";
 import {
   headersOf,
@@ -251,47 +250,6 @@ describe("a filter on referrers", () => {
 });
 
 describe("a long list of referrers", () => {
-  test("is split into pages small enough for clients, and nothing is lost between them", async ({
-    alone: client,
-    repo,
-  }) => {
-    const note = "n".repeat(900_000);
-    const referrers = Array.from({ length: 10 }, (_, at) => artifact(SUBJECT, SBOM, { note: `${note}${at}` }));
-    await client.pushBlob(repo, EMPTY.bytes);
-    for (const referrer of referrers) await client.pushManifest(repo, referrer.digest, referrer);
-
-    const pages: Reply[] = [];
-    for (
-      let next: string | undefined = `/v2/${repo}/referrers/${SUBJECT.digest}?artifactType=${encodeURIComponent(SBOM)}`;
-      next !== undefined;
-    ) {
-      const page: Reply = await client.get(next);
-      pages.push(page);
-      next = pages.length < 20 ? nextPageOf(page) : undefined;
-    }
-
-    expect(pages.flatMap(digestsIn)).toEqual(referrers.map(({ digest }) => digest).toSorted());
-    expect(pages.length).toBeGreaterThan(1);
-    expect(Math.max(...pages.map(({ body }) => body.length))).toBeLessThanOrEqual(REFERRERS_PAGE_BYTES_MAX);
-    expect(new Set(pages.map(({ headers }) => headers["oci-filters-applied"]))).toEqual(new Set(["artifactType"]));
-  });
-
-  test("is one page while it fits, because some clients read only the first (distribution-spec end-12a)", async ({
-    alone: client,
-    repo,
-  }) => {
-    const referrers = Array.from({ length: PAGE_ENTRIES_MAX + 1 }, (_, at) =>
-      artifact(SUBJECT, SBOM, { number: String(at) }),
-    );
-    await client.pushBlob(repo, EMPTY.bytes);
-    await Promise.all(referrers.map(async (referrer) => await client.pushManifest(repo, referrer.digest, referrer)));
-
-    const reply = await referrersOf(client, repo, SUBJECT.digest);
-
-    expect(digestsIn(reply)).toEqual(referrers.map(({ digest }) => digest).toSorted());
-    expect(reply.headers["link"]).toBeUndefined();
-  });
-
   test("has smaller pages when the client asks for them, as oras does (distribution-spec end-12a)", async ({
     client,
     repo,

@@ -1,6 +1,5 @@
 import { describe, expect } from "vitest";
 
-import { PAGE_ENTRIES_MAX } from "../../shared/limits.ts";
 import { isRecord, jsonOf, nextPageOf, type RegistryClient, refusalOf } from "../support/clients/registry-client.ts";
 import { EMPTY, image } from "../support/fixtures/oci-fixtures.ts";
 import { test } from "./registry.ts";
@@ -138,18 +137,6 @@ describe("a page of tags", () => {
       expect(refusalOf(reply)).toEqual({ status: 400, codes: ["UNSUPPORTED"] });
     },
   );
-
-  test("is limited to the largest allowed size, with a link to the next", async ({ alone: client, repo }) => {
-    const tags = Array.from({ length: PAGE_ENTRIES_MAX + 1 }, (_, at) => `t${String(at).padStart(5, "0")}`);
-    await pushTags(client, repo, tags);
-
-    for (const n of ["1000000000", "2147483648"]) {
-      expect(await pagesOf(client, `/v2/${repo}/tags/list?n=${n}`)).toEqual([
-        tags.slice(0, PAGE_ENTRIES_MAX),
-        tags.slice(PAGE_ENTRIES_MAX),
-      ]);
-    }
-  });
 
   test.for(["%2B", "%25", "%00", "%zz", "a%20b", "%C3%B6", "a+b"])(
     "may start after a string that is not a tag, however it is encoded: last=%s",

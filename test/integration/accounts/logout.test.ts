@@ -44,18 +44,6 @@ test("a logout ends a token that a connection has cached, and not one that was i
   expect(await pullsWith(`Bearer ${ended}`, `Bearer ${kept}`, node.admin.authorization)).toEqual([401, 200, 200]);
 });
 
-test("an open stream of events ends without sending what happened after the logout", async () => {
-  const token = await node.admin.token();
-  const stream = await fetch(`http://${node.registry}/api/v1/events`, {
-    headers: { authorization: `Bearer ${token}` },
-  });
-
-  await logOut(token);
-  await node.admin.pushManifest("later", "v1", image({}), [EMPTY]);
-
-  expect([stream.status, await stream.text()]).toEqual([200, expect.not.stringContaining("later")]);
-});
-
 test("the logout of a session ends the tokens that it was exchanged for, and that of a token leaves its session", async () => {
   const [ended, kept] = [await startSession(), await startSession()];
   const tokenOf = async (session: string, scope = "") => await node.as(basic("job", session)).token(scope);

@@ -36,10 +36,12 @@ export const RECORDINGS = join(import.meta.dirname, "recordings");
 /** So that no request counts as a pull. */
 export const INSPECT = { "Meridian-Purpose": "inspect" };
 
-/** Returns the recordings of nodes with this kind of blob store. */
+/** Returns the recordings of nodes with this kind of blob store, the oldest release first. */
 export async function readRecordings(store: "files" | "bucket"): Promise<readonly (Recorded & { name: string })[]> {
   const names = globSync("*.json", { cwd: RECORDINGS }).map((file) => basename(file, ".json"));
-  const wanted = names.filter((name) => name.endsWith("-bucket") === (store === "bucket")).toSorted();
+  const wanted = names
+    .filter((name) => name.endsWith("-bucket") === (store === "bucket"))
+    .toSorted(new Intl.Collator("en", { numeric: true }).compare);
   return await Array.fromAsync(wanted, async (name) => {
     const recorded: Recorded = JSON.parse(await readFile(join(RECORDINGS, `${name}.json`), "utf8"));
     return { ...recorded, name };
