@@ -3,6 +3,7 @@ import { globSync, readFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
+import { hasTest } from "./support/manual/has-test.ts";
 
 type TitleByFile = Readonly<Record<string, string>>;
 
@@ -14,12 +15,6 @@ const GUIDES = globSync("docs/*.md", { cwd: ROOT }).map((file) => basename(file,
 function promisesOf(guide: string): readonly string[] {
   const sections = read(`docs/${guide}.md`).split(/^## /m);
   return sections.find((section) => section.startsWith("What you can rely on"))?.match(/(?<=^- ).*/gm) ?? [];
-}
-
-function hasTest(file: string, firstWords: string): boolean {
-  // A title follows `test(`, or the `)(` of `test.each(…)(`.
-  const title = new RegExp(`(?:\\btest|\\))\\(\\s*["\`]${RegExp.escape(firstWords)}`);
-  return title.test(read(`test/${file}.test.ts`));
 }
 
 test.for([...new Set([...GUIDES, ...Object.keys(PROMISES)])])(

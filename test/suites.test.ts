@@ -1,6 +1,7 @@
 import { relative } from "node:path";
 import { describe, expect, test } from "vitest";
 import { PROJECT, run } from "./support/deploy/programs.ts";
+import { hasTest } from "./support/manual/has-test.ts";
 import { isInSuite, matches, PATTERNS, suiteOf } from "./support/runner/suites.ts";
 import { listFiles, readSources, readText } from "./support/tidy/source-file.ts";
 
@@ -63,29 +64,44 @@ async function filesRunWith(variables: NodeJS.ProcessEnv): Promise<readonly stri
   return listed.map(({ file }) => relative(PROJECT, file));
 }
 
-/** For each area, a file with real processes and clients. */
-const MAIN_TESTS = {
-  accounts: "e2e/accounts",
-  backups: "e2e/guides/operations",
-  chart: "integration/deploy/chart",
-  console: "e2e/console-traffic",
-  disks: "torture/failing-disk",
-  edges: "e2e/edge",
-  exports: "e2e/exports",
-  failover: "e2e/failover",
-  garbageCollection: "e2e/garbage-collection",
-  image: "containers/three-regions",
-  policy: "e2e/replication-policy",
-  replication: "e2e/readme",
-  s3: "integration/storage/s3-cache",
-  scanning: "integration/security/vulnerabilities",
-  sharedBucket: "integration/storage/s3-shared",
-  signatures: "integration/security/cosign",
-  tls: "integration/lab/secure-lab",
-  tunnels: "integration/tunnel/three-regions",
-  upgrade: "e2e/upgrade-two-nodes",
-  upstreams: "e2e/upstreams",
-};
+/** Each promise of the README in its own words, a file that shows it on real sockets, and the first words of that test. */
+const PROMISES: readonly (readonly [promise: string, file: string, title: string])[] = [
+  ["Push to any node, pull from any node", "e2e/readme", "the README's commands work"],
+  ["when it recovers, all nodes converge", "e2e/readme", "the README's commands work"],
+  ["a new immutable tag needs a majority", "e2e/broken-links", "only the side with a majority"],
+  ["a web console", "e2e/console-traffic", "is empty at first, then shows pulls"],
+  // No test asserts a wall time. This one sees that the near node fetches the layers, and then serves them itself.
+  ["Even the first pull beats a distant registry", "e2e/readme", "the README's commands work"],
+  ["A rollout reaches 1,000 hosts", "e2e/many-hosts", "100 hosts pull at once"],
+  ["shows what a change costs", "integration/cli/policy", "plan shows the bytes on each link and their cost"],
+  ["which team caused the bill", "integration/node/traffic", "a viewer sees each account's pulls and their cost"],
+  ["rehearse the loss of a region", "integration/cli/drill/objectives", "a sound cluster passes"],
+  ["A pull goes around a broken link", "e2e/broken-links", "a pull goes around a broken link"],
+  ["A remote site can download only what changed", "integration/upstreams/deltas", "an edge rebuilds a layer"],
+  ["read-only [edges]", "e2e/edge", "an edge behind a proxy follows a secure hub"],
+  ["Docker,", "e2e/accounts", "docker pushes in eu and pulls in ap"],
+  ["containerd,", "e2e/clients", "containerd pushes"],
+  ["skopeo,", "e2e/accounts", "skopeo pushes in eu and pulls in ap"],
+  ["crane,", "e2e/clients", "crane pushes"],
+  ["oras and", "e2e/clients", "oras pushes"],
+  ["helm work as with any registry", "e2e/clients", "helm pushes"],
+  ["adds TLS and accounts", "e2e/accounts", "skopeo pushes in eu and pulls in ap"],
+  ["teams, robots", "integration/accounts/authorization", "$method $path admits whom the table names"],
+  ["scans with a `trivy`", "integration/security/vulnerabilities", "a new entry in the database lists"],
+  ["Layers are kept in two regions", "e2e/replication-policy", "without a policy, an image outlives"],
+  ["a push succeeds only when two regions hold it", "e2e/replication-policy", "the example policy places images"],
+  ["these layers are stored only in eu", "e2e/replication-policy", "the example policy places images"],
+  ["the newest builds stay", "e2e/retention", "a retention rule frees the disks"],
+  ["refuses those layers to a client", "integration/node/client-region", "of %s in eu with %j gets %i"],
+  ["[pull-through cache]", "e2e/public-registries", "from $vendor"],
+  ["exports to registries", "e2e/exports", "an index that exists arrives"],
+  ["deploy two regions with TLS and accounts", "integration/tls/two-regions", "init, invite and join"],
+  ["clients get the nearest that works", "e2e/haproxy", "clients of one name get their own region"],
+  ["[share a bucket]", "integration/storage/shared-bucket", "a node serves a neighbour's layer"],
+  ["one of them may be behind NAT", "integration/tunnel/two-regions", "a region with one HTTPS address"],
+  ["[Backup]", "integration/backup/backup", "taken under pushes restores every image"],
+  ["[Upgrading]", "e2e/upgrade-two-nodes", "two nodes with accounts and TLS"],
+];
 
 describe(".ci/run", () => {
   const gate = [...basic, ...tests.filter((file) => isInSuite(file, "gate"))];
@@ -113,7 +129,9 @@ describe(".ci/run", () => {
     expect(isInSuite("test/e2e/new.test.ts", "gate")).toBe(true);
   });
 
-  test("keeps the main test of each area", () => {
-    expect(Object.values(MAIN_TESTS).filter((name) => !gate.includes(`test/${name}.test.ts`))).toEqual([]);
+  test.for(PROMISES)("keeps a real test of the README's words %j", ([promise, file, title]) => {
+    expect(readText("README.md").replaceAll(/\s+/g, " ")).toContain(promise);
+    expect(gate).toContain(`test/${file}.test.ts`);
+    expect(hasTest(file, title)).toBe(true);
   });
 });

@@ -20,15 +20,15 @@ const BASIC = [
   "integration/backup/{backup,released-*}",
   "integration/cli/{images,policy,tags,undelete}",
   "integration/deploy/systemd",
-  "integration/events/webhooks",
+  "integration/events/authorities",
   "integration/exports/targets",
   "integration/lab/{front,link-proxy}",
   "integration/node/twin",
   "integration/rpc/rpc",
-  "integration/security/{gate,pending-scan}",
+  "integration/security/gate",
   "integration/storage/{released-data,s3-credentials}",
-  "integration/tls/{chains,https-listener}",
-  "integration/tunnel/strangers",
+  "integration/tls/https-listener",
+  "integration/tunnel/two-regions",
   "integration/upstreams/manifests",
   "simulation/accounts/accounts",
   "simulation/blobs/{holder-search,never}",
@@ -66,41 +66,51 @@ const NOT_BASIC = [
 ];
 
 /**
- * Files of more than 10 seconds, and simulations of 8 or more. The gate keeps the main tests of each area, the
- * simulations of blobs, and an upgrade of two nodes, which a change to any part of a node can break.
+ * What does not fit the gate's budget. The gate keeps a real test of each promise in the README, which `suites.test.ts`
+ * lists, an upgrade of two nodes, and before other tests those that guard against lost data and leaks.
  */
 const SLOW = [
-  "containers/{docker-build,in-use-hosts}",
+  "containers/{docker-build,in-use-hosts,three-regions}",
   "contract/{object-store,s3}",
-  "e2e/{console,console-tags,drill-report,drills,follow,histories,long-link,npm-install,one-name,release-recipe,shared-name,sso}",
-  "e2e/{current-containerd,deltas,proxied-rollout,rollout,thin-link,three-regions,too-old-node,traffic,upgrade,upgrade-edges}",
-  "e2e/{before-floor,buildkit,limited-clients,paced-upload,prefix-ownership,separate-clusters,small-disk,upgrade-region}",
-  "e2e/{guides/region-outage,immutable-conflict,immutable-majority,immutable-releases}",
-  "e2e/guides/{access,deployment,generated-files,other-registries,policy,production,setup,stolen-machine}",
-  "e2e/{console-access,platforms}",
-  "{e2e/real-drill,integration/cli/drill/run}",
-  "e2e/console-{alerts,commands,policy,search}",
+  "e2e/{auto-mode,before-floor,buildkit,console,console-access,console-alerts,console-commands,console-edges}",
+  "e2e/{console-empty,console-failing-pulls,console-groups,console-outage,console-policy,console-refusals}",
+  "e2e/{console-search,console-sync,console-tags,console-upstreams,console-viewer,current-containerd,deltas}",
+  "e2e/{drill-report,drills,failover,follow,garbage-collection,histories,immutable-conflict,immutable-majority}",
+  "e2e/{immutable-releases,keyless,limited-clients,long-link,npm-install,one-name,paced-upload,platforms}",
+  "e2e/{prefix-ownership,proxied-rollout,real-drill,release-recipe,rollout,separate-clusters,shared-name,small-disk}",
+  "e2e/{sso,thin-link,three-regions,too-old-node,traffic,upgrade,upgrade-edges,upgrade-region,upstreams}",
+  "e2e/guides/{access,deployment,generated-files,operations,other-registries,policy,production,region-outage,setup}",
+  "e2e/guides/stolen-machine",
   "fuzz/corpus",
-  "integration/accounts/{jobs-token,key-rotation,metric-names,sso}",
-  "integration/cli/{members,oversized-input,serve,shared-name,upstream,wait-unconfirmed}",
-  "integration/backup/bucket-recordings",
+  "integration/accounts/{access-interrupted,access-revocation,access-robots,access-warnings,admission,change-warnings}",
+  "integration/accounts/{generated-client,groups,in-use,jobs-token,jwks-file,key-rotation,logout-stream}",
+  "integration/accounts/{loopback-peers,metric-names,secret-files,sso}",
+  "integration/backup/{all-images,bucket-recordings,recordings-between}",
+  "integration/cli/{cli,confirmation,copy-progress,drill-status,edges,failing-pulls,in-use,members,mirror-lists}",
+  "integration/cli/{oversized-input,repository-names,rollback-endings,serve,shared-name,upstream,usage,verify}",
+  "integration/cli/wait-unconfirmed",
+  "integration/cli/drill/{audit,plan,run}",
+  "integration/cli/images/{archives,conflicts,copy,large-layers}",
   "integration/cli/probe/{mistakes,regions}",
-  "integration/cli/remote/vendors",
-  "integration/deploy/{chart-manual,cluster-secret,release-files,released-chart}",
-  "integration/deploy/{front,front-names,installation,packages}",
-  "integration/lab/{lab,lab-command,peer-connections,rollout-hosts}",
-  "integration/node/{delta-memory,head-first-clients,node-recovery,public-health,repeated-push,rollout}",
-  "integration/node/{neighbours,request-log,stalled-disk,undialable}",
-  "integration/rpc/{connections,hostile-subscribers}",
-  "integration/security/{coverage,promote,trivy}",
-  "integration/storage/{azure,azure-identity,s3,true-answers}",
-  "integration/tls/{added-name,missing-ca-key,saved-directory}",
-  "integration/tls/{expired-peer-certificate,mutual-tls,region-settings,restarting-owner,setup,threads}",
-  "integration/tls/{former-member,invitations,peer-modes,removal,renewal,total-loss}",
-  "integration/tunnel/accounts",
-  "integration/upstreams/{cached-blobs,follow-meridian}",
-  "registry-api/hostile/{advisories,limits,no-effect,wire-limits}",
-  "registry-api/three-nodes",
+  "integration/cli/remote/{namespace-logins,vendors}",
+  "integration/deploy/{chart,chart-jobs,chart-manual,chart-names,chart-network,chart-tunnel,cluster-secret,front}",
+  "integration/deploy/{front-names,installation,monitoring,packages,release-files,released-chart}",
+  "integration/events/webhooks",
+  "integration/exports/body-limits",
+  "integration/lab/{lab,lab-command,peer-connections,rollout-hosts,secure-lab}",
+  "integration/node/{child-processes,connection-flood,connection-limits,delta-memory,freshness,head-first-clients}",
+  "integration/node/{isolated-node,neighbours,node-recovery,public-health,pull-limits,repeated-push,request-log}",
+  "integration/node/{request-trace,rollout,sent-files,stalled-disk,undialable,watchdog}",
+  "integration/rpc/{addresses,call-limits,connections,crowded-listener,hostile-subscribers}",
+  "integration/security/{cosign,coverage,gate-build-cache,pending-scan,promote,trivy}",
+  "integration/storage/{azure,azure-identity,lazy-sdks,s3,s3-cache,s3-shared,true-answers}",
+  "integration/tls/{added-name,certificates,chains,ciphers,cli-trust,expired-peer-certificate,expiry,former-member}",
+  "integration/tls/{invitations,lifetimes,missing-ca-key,mutual-tls,peer-modes,proxies,region-settings,removal}",
+  "integration/tls/{renewal,restarting-owner,saved-directory,setup,threads,total-loss}",
+  "integration/tunnel/{accounts,opening,routed-neighbours,three-regions}",
+  "integration/upstreams/{cached-blobs,edge-reports,follow-meridian,hub-ranges}",
+  "registry-api/{long-lists,three-nodes}",
+  "registry-api/hostile/{advisories,bodies,limits,many,no-effect,slow,wire-limits}",
   "simulation/accounts/{admission,seeds}",
   "simulation/bucket/{copied-directory,duplicates,seeds,truth}",
   "simulation/feed/rows-read",
@@ -122,19 +132,20 @@ const SLOW = [
 
 /** Tests of connections, which run twice more over TLS: without and with TLS threads. See `../transport.ts`. */
 const OVER_TLS = {
-  gate: ["integration/tls/{ciphers,https-listener,proxies}", "unit/http/server/client-hello"],
+  gate: ["integration/tls/https-listener"],
   slow: [
-    "integration/tls/certificates",
+    "integration/tls/{certificates,ciphers,proxies}",
     "registry-api/hostile/{bodies,framing,heads,slow,wire-limits}",
     "unit/http/limits/floods",
-    "unit/http/server/{fast-path,wire}",
+    "unit/http/server/{client-hello,fast-path,wire}",
   ],
 };
 
-/** The tests of the registry API run again in the gate, through a load balancer. These start their own nodes. */
-const NOT_BALANCED = ["registry-api/{manifest-parts,three-nodes,uploads-over-time}"];
+/** The tests of the registry API run again through a load balancer, and on Azurite. These run only once. */
+const NOT_RERUN = "registry-api/{long-lists,manifest-parts,three-nodes,uploads-over-time}";
 
-const ON_AZURITE_IN_GATE = "registry-api/{blobs-read,uploads}";
+/** The reruns that the gate has. `--full` adds the others. */
+const RERUN_IN_GATE = { balanced: "registry-api/{clients,uploads}", azurite: "registry-api/uploads" };
 
 export const PATTERNS = [
   ...BASIC,
@@ -142,8 +153,8 @@ export const PATTERNS = [
   ...SLOW,
   ...OVER_TLS.gate,
   ...OVER_TLS.slow,
-  ...NOT_BALANCED,
-  ON_AZURITE_IN_GATE,
+  NOT_RERUN,
+  ...Object.values(RERUN_IN_GATE),
 ];
 
 export function matches(file: string, pattern: string): boolean {
@@ -169,14 +180,17 @@ export function isInSuiteOverTls(file: string, suite: Suite): boolean {
   return patterns.some((pattern) => matches(file, pattern));
 }
 
-export function isInSuiteBalanced(file: string, suite: Suite): boolean {
-  return suite !== "basic" && suite !== "slow" && !NOT_BALANCED.some((pattern) => matches(file, pattern));
+function isRerun(file: string, suite: Suite, inGate: string): boolean {
+  if (suite === "basic" || matches(file, NOT_RERUN)) return false;
+  return suite === "all" || suite === "rest" || matches(file, inGate) === (suite === "gate");
 }
 
-/** The files that run through the balancer also run on Azurite: in the gate those of blobs, and the others with `--full`. */
+export function isInSuiteBalanced(file: string, suite: Suite): boolean {
+  return isRerun(file, suite, RERUN_IN_GATE.balanced);
+}
+
 export function isInSuiteOnAzurite(file: string, suite: Suite): boolean {
-  if (suite === "basic" || NOT_BALANCED.some((pattern) => matches(file, pattern))) return false;
-  return suite === "all" || suite === "rest" || matches(file, ON_AZURITE_IN_GATE) === (suite === "gate");
+  return isRerun(file, suite, RERUN_IN_GATE.azurite);
 }
 
 /** `make test` chooses among all tests when it is given files or any REQUIRE_ variable. */
