@@ -107,6 +107,7 @@ export class Convergence {
     await this.#noteReusedRegisters();
     const expected = oracle.stateHash();
     const differences: string[] = [];
+    const excused: Node[] = [];
     for (const { name, node, isGone } of hosts) {
       if (isGone) continue;
       if (node === undefined) {
@@ -114,9 +115,17 @@ export class Convergence {
         continue;
       }
       const { stateHash } = await reportOf(node);
-      if (await this.#mayRepair(node)) differences.push(`${name} has deletes that it has not judged`);
+      if (await node.operations.addWins.hasPending()) {
+        if (this.#mayStayPending(node)) excused.push(node);
+        else differences.push(`${name} has deletes that it has not judged`);
+      }
       if (stateHash !== expected) differences.push(`${name} holds ${stateHash}, and all ops come to ${expected}`);
       differences.push(...(await this.#tagsThatDiffer(name, node)), ...(await this.#manifestsLacked(name, node)));
+    }
+    // A repair that is due must be written before the nodes count as agreed. This comes last, and for all at once: each
+    // waits for a barrier, which times out while a node is behind, and those waits would use up the time to converge.
+    if (differences.length === 0) {
+      await Promise.all(excused.map(async (node) => await node.operations.addWins.settle()));
     }
     if (oracle.stateHash() !== expected) differences.push("the nodes are still writing");
     return differences;
@@ -134,16 +143,13 @@ export class Convergence {
   }
 
   /** Deletes stay pending while a lost machine counts as a member, a manifest is lost, or the clock forbids writes. */
-  async #mayRepair(node: Node): Promise<boolean> {
+  #mayStayPending(node: Node): boolean {
     const { hosts, oracle } = this.#deps;
-    if (!(await node.operations.addWins.hasPending())) return false;
-    const isExcused =
+    return (
       isHeldByClock(node) ||
       hosts.some(({ isGone }) => isGone) ||
-      oracle.linked().some(({ repo, digest }) => this.#hasLostPart(repo, digest));
-    if (!isExcused) return true;
-    await node.operations.addWins.settle();
-    return false;
+      oracle.linked().some(({ repo, digest }) => this.#hasLostPart(repo, digest))
+    );
   }
 
   /** Large manifests, and deleted children of an index, follow their ops. */

@@ -74,6 +74,19 @@ describe("the checkers accept", () => {
 
     expect(findings).toEqual([]);
   });
+
+  test("fourteen nodes that judge the delete of a node whose clock is an hour ahead, after another has left", async () => {
+    // Two nodes get the delete through relays. While they lack it, the barrier of each other node takes 3 s to fail.
+    const { findings } = await run({
+      nodes: Array.from({ length: 15 }, (_, index) => (index > 0 && index < 6 ? "us-east" : "eu-west")),
+      aheadMs: [3_600_000],
+      forMs: 1_000,
+      faults: [leave(N4, 0, true)],
+      work: [push(0, N1, 1), ask("delete-manifest", 500, N1, { ends: "ok" })],
+    });
+
+    expect(findings).toEqual([]);
+  });
 });
 
 describe("the simulated operator", () => {
