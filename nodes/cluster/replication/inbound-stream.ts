@@ -43,6 +43,12 @@ export type InboundStreamDeps = Pick<Ports, "clock" | "timers" | "telemetry"> & 
 
 export type StreamEnd = "ended" | "broken" | "refused";
 
+/**
+ * `merged`: the whole batch is durable. `quarantined` is no failure of the stream, which goes on: it may bring the ops of
+ * other origins too.
+ */
+export type BatchOutcome = "merged" | "quarantined" | "refused";
+
 export class InboundStream {
   readonly #deps: InboundStreamDeps;
   readonly #member: ReachablePeer;
@@ -75,8 +81,7 @@ export class InboundStream {
     this.#throttledUntilMs = untilMs;
   }
 
-  /** @returns whether the whole batch is durable. */
-  async apply(batch: OpBatch): Promise<boolean> {
+  async apply(batch: OpBatch): Promise<BatchOutcome> {
     const { metadata } = this.#deps;
     this.#applying += 1;
     this.#acceptedCredit += creditOf(batch);
@@ -85,7 +90,9 @@ export class InboundStream {
     this.#applying -= 1;
     this.#applied.notify();
     this.#grantCredit(creditOf(batch), this.#nowMs() - arrivedMs);
-    return isCommitted && metadata.upto(batch.origin) >= batch.from + batch.ops.length - 1;
+    if (!isCommitted) return "refused";
+    if (metadata.upto(batch.origin) >= batch.from + batch.ops.length - 1) return "merged";
+    return metadata.quarantined().some(({ origin }) => origin === batch.origin) ? "quarantined" : "refused";
   }
 
   /** Reads until either side ends the stream. */

@@ -350,8 +350,9 @@ export class Replicate {
     const stream = this.#streams.get(peer);
     if (stream === undefined) return;
     this.#tasks.begin(async () => {
-      if (await stream.apply(batch)) this.#lag.observe(batch, this.#regionOf(batch.origin));
-      else this.#dispatch({ kind: "refused", peer, origin: batch.origin, nowMs: this.#nowMs() });
+      const outcome = await stream.apply(batch);
+      if (outcome === "merged") this.#lag.observe(batch, this.#regionOf(batch.origin));
+      if (outcome === "refused") this.#dispatch({ kind: "refused", peer, origin: batch.origin, nowMs: this.#nowMs() });
     });
   }
 

@@ -265,7 +265,6 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
     const upto = this.#accepted.upto(origin);
     if (to <= upto) return [];
     if (from > upto + 1) {
-      if (this.#quarantined.has(origin)) return [];
       // The ops in between were lost on the way. A new stream begins at what is durable here.
       return retryFollowing(peer, nowMs, FOLLOW_RETRY_MS_MIN);
     }
@@ -414,7 +413,8 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
 
   /**
    * Replaces the list of quarantined origins. Ops of theirs that were being applied are on the disk, but do not count
-   * as held. When an origin is released, the missing rest is pulled.
+   * as held. When an origin is released, the missing rest is pulled, and its stream is opened again: that may have
+   * passed ops for which the quarantine had no room, and its heartbeats would seem to cover them.
    */
   #onQuarantined({ origins, nowMs }: InputOf<"quarantined">): readonly ReplicationEffect[] {
     const released = [...this.#quarantined].filter((origin) => !origins.includes(origin));
@@ -428,7 +428,9 @@ export class Replication implements Machine<ReplicationInput, ReplicationEffect>
       peer.pullAtMs = Math.min(peer.pullAtMs, nowMs);
     }
     this.#recomputeMissing();
-    return [];
+    return [...this.#sources]
+      .filter(({ wanted }) => wanted.some((origin) => released.includes(origin)))
+      .flatMap((peer) => retryFollowing(peer, nowMs, 0));
   }
 
   #recomputeMissing(): void {

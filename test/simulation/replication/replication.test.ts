@@ -38,6 +38,10 @@ function pullsFrom(node: LivingNode, source: string): number {
   return node.telemetry.read("meridian_replication_pulls_total", { source, result: "complete" });
 }
 
+function streamsOf({ telemetry }: LivingNode): number {
+  return telemetry.read("meridian_replication_streams", { direction: "subscribing" });
+}
+
 /** Stops all nodes, of which `restored` have taken themselves for restored. Nothing that they have begun may go on. */
 async function end(cluster: SimCluster, restored = 0): Promise<void> {
   expect(cluster.living.filter((node) => contradictions(node) > 0)).toHaveLength(restored);
@@ -160,10 +164,6 @@ describe("without faults", () => {
 describe("beyond twelve nodes", () => {
   const CROWD = { nodes: 18, regions: 3 } as const;
 
-  function streamsOf({ telemetry }: LivingNode): number {
-    return telemetry.read("meridian_replication_streams", { direction: "subscribing" });
-  }
-
   test("each replicates from its own region and a few others, and still receives every op by a stream", async () => {
     const cluster = await startNumbered(CROWD);
     await cluster.world.runFor(3_000);
@@ -213,6 +213,29 @@ describe("beyond twelve nodes", () => {
   ): AsyncGenerator<PublisherFrame, void> {
     for await (const frame of frames) if (!isOn.value || frame.kind !== "ops") yield frame;
   }
+});
+
+test("the stream of a quarantined origin stays open, and its first push after the release arrives at once", async () => {
+  const cluster = await startNumbered({ nodes: 2 });
+  const reader = cluster.node(1);
+  const { origin } = cluster.node(0).self;
+  const merged = imageNamed("merged");
+  await pushAt(cluster, 0, merged);
+  await cluster.world.runFor(100);
+  const dispute = { kind: "dispute", dot: { origin, seq: 1 }, told: new Uint8Array(16) } as const;
+  await cluster.world.run(reader.metadata.applyRemote(dispute));
+  await pushAt(cluster, 0, imageNamed("held back"));
+  await cluster.world.runFor(20_000);
+  const during = { streams: streamsOf(reader), shown: (await shown(cluster))[1] };
+  const stalenessMs = reader.view.stalenessMs();
+
+  await cluster.world.run(reader.metadata.release(origin));
+  await pushAt(cluster, 0, imageNamed("next"));
+  await cluster.world.runFor(100);
+
+  expect([during, cluster.isLevel()]).toEqual([{ streams: 1, shown: merged.digest }, true]);
+  expect(stalenessMs).toBeGreaterThanOrEqual(20_000);
+  await end(cluster);
 });
 
 describe("when regions are partitioned", () => {

@@ -582,6 +582,22 @@ describe("an origin that is parked", () => {
     expect(fra.step({ kind: "quarantined", origins: [], nowMs: 30 })).toEqual([{ kind: "pull", peer: "iad" }]);
   });
 
+  test("has no watermark beyond the ops that were merged, and is streamed again from there once it is released", () => {
+    const fra = fraThatFollowsIad();
+    fra.step({ kind: "heartbeat", peer: "iad", isSame: true, closedAgoMs: 0, nowMs: 5 });
+    fra.step({ kind: "received", peer: "iad", batch: ops(IAD, 11, 14), nowMs: 10 });
+    fra.step({ kind: "quarantined", origins: [IAD], nowMs: 20 });
+    fra.step({ kind: "heartbeat", peer: "iad", isSame: undefined, closedAgoMs: 0, nowMs: 30 });
+    // The quarantine had room for only two of them.
+    fra.step({ kind: "committed", held: held([IAD, 12]), nowMs: 40 });
+
+    expect(fra.step({ kind: "quarantined", origins: [], nowMs: 40 })).toEqual([
+      { kind: "unfollow", peer: "iad" },
+      { kind: "follow", peer: "iad" },
+    ]);
+    expect(fra.closedAgoMs(IAD, 40)).toBe(35);
+  });
+
   test("is pulled at once when it is released, even if sessions were refused because of it", () => {
     const fra = fraThatFollowsIad();
     fra.step({ kind: "heads", peer: "iad", held: held([IAD, 10], [SIN, 4]), closedAgoMs: 0, nowMs: 10 });
