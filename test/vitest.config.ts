@@ -48,7 +48,11 @@ export default defineConfig({
         name: project.name,
         env: { ...ENVIRONMENT, ...project.rerun?.env },
         include: project.name === "azurite" && !HAS_AZURITE ? [] : filesOf(project, SUITE, IS_SOAK),
-        setupFiles: ["test/support/runner/property-seed.ts", "test/support/runner/cpu-time.ts"],
+        setupFiles: [
+          "test/support/runner/property-seed.ts",
+          "test/support/runner/cpu-time.ts",
+          ...(project.name === "simulation" ? ["test/support/runner/free-worlds.ts"] : []),
+        ],
         pool: "forks",
         execArgv: ["--disable-warning=ExperimentalWarning"],
         // Files share a process: loading the sources anew would take longer than most of their tests. The fuzzer must

@@ -16,6 +16,7 @@ import { HEALTH_MAX, PROBE_PERIOD_MS } from "../../nodes/protocol/membership/sus
 import type { NodeId } from "../../shared/cluster/identity.ts";
 import type { Digest } from "../../shared/oci/digest.ts";
 import { DEFAULT_POLICY, type Policy } from "../../shared/policy/policy.ts";
+import { abortListenerScope } from "../abort-listeners.ts";
 import { AccountsRun } from "../accounts/accounts-run.ts";
 import { AutoRun } from "../auto/auto-run.ts";
 import { AwayRun } from "../away/away-run.ts";
@@ -81,6 +82,7 @@ export type { RunOutcome };
 
 /** Runs a story. Never rejects because of what the nodes do: any failure in them is a finding. */
 export async function runStory(story: Story, telling: Telling = {}): Promise<RunOutcome> {
+  using _ = abortListenerScope();
   const run = runOf(story, telling);
   const onRejection = (cause: unknown): void => run.mistake("a rejection that nobody heard", cause);
   process.on("unhandledRejection", onRejection);
