@@ -18,9 +18,9 @@ export function explainPolicy(
 ): Omit<PolicyTestJson, "image"> {
   const { rule, minRegions } = placementOf(policy, repo, tag, regions);
   const cached = upstreamOf(policy.upstreams, repo);
-  const unexpirable = tag && firstMatch(policy.unexpirable, repo, tag);
+  const unexpirable = firstMatch(policy.unexpirable, repo, tag);
   const others = {
-    immutable: unexpirable ?? (tag && firstMatch(policy.immutable, repo, tag)),
+    immutable: tag === undefined ? undefined : (unexpirable ?? firstMatch(policy.immutable, repo, tag)),
     retention: cached?.rule.unusedForMs === undefined ? firstMatch(policy.retention, repo, tag) : undefined,
     quotas: firstMatch(policy.quotas, repo),
     security: securityRulesFor(policy, repo)[0],

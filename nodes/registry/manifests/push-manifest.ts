@@ -84,7 +84,7 @@ type CommittedManifest = CommittedPush & {
   readonly warnings: readonly string[];
 };
 
-export type PushedManifest = Omit<CommittedManifest, "isPendingRelease" | "acknowledge"> & {
+export type PushedManifest = Omit<CommittedManifest, "acknowledge"> & {
   /** A warning that the write concern was not met, if its rule allows degraded writes. */
   readonly degraded: string | undefined;
 };
@@ -126,7 +126,7 @@ export class PushManifest {
   }
 
   /** The second half of `run`. */
-  async finish({ acknowledge, isPendingRelease: _, ...pushed }: CommittedManifest): Promise<PushedManifest> {
+  async finish({ acknowledge, ...pushed }: CommittedManifest): Promise<PushedManifest> {
     const { token, warning } = await acknowledge();
     return { ...pushed, token, degraded: warning };
   }

@@ -45,8 +45,9 @@ export function evenShards<File extends TestFile>(
   count: number,
 ): readonly (readonly File[])[] {
   const secondsOf = secondsIn(times);
-  const timed = files.map((file) => ({ file, name: nameOf(file), seconds: Math.max(secondsOf(file) ?? 1, 0.1) }));
-  const sorted = timed.toSorted((left, right) => right.seconds - left.seconds || (left.name < right.name ? -1 : 1));
+  const byName = files.toSorted((left, right) => (nameOf(left) < nameOf(right) ? -1 : 1));
+  const timed = byName.map((file) => ({ file, seconds: Math.max(secondsOf(file) ?? 1, 0.1) }));
+  const sorted = timed.toSorted((left, right) => right.seconds - left.seconds);
   const shards = Array.from({ length: count }, () => ({ seconds: 0, files: new Array<File>() }));
   for (const { file, seconds } of sorted) {
     const shortest = shards.reduce((best, shard) => (shard.seconds < best.seconds ? shard : best));
