@@ -25,11 +25,16 @@ const CHECKS_AFTER_DOT = /(?<=\\\.)(?:\(\?!\\\.\{0,1\}\(\?:\\\/\|\$\)\)|\(\?=\.\
 export function compileGlob(pattern: string): Glob {
   // Compiled lazily, because most globs of a draft policy are never matched.
   let matcher: Glob["matches"] | undefined;
+  // A request or a scan asks about one repository many times: for each tag, region and blob.
+  let lastName: string | undefined;
+  let isLastMatch = false;
   return {
     pattern,
     matches: (name) => {
       matcher ??= matcherOf(pattern);
-      return name === pattern || matcher(name);
+      if (name !== lastName) isLastMatch = name === pattern || matcher(name);
+      lastName = name;
+      return isLastMatch;
     },
   };
 }
@@ -47,7 +52,7 @@ export function prefixesOf(globs: readonly Pick<Glob, "pattern">[]): readonly st
   return prefixes;
 }
 
-/** Returns a text with which every name begins that the glob matches. */
+/** Returns the text with which every name begins that the glob matches. */
 export function literalStartOf(pattern: string): string {
   return LITERAL_START.exec(pattern)?.[0] ?? "";
 }

@@ -58,3 +58,21 @@ test("a repository that one of some stored globs matches begins with exactly one
     { ...RUNS, examples: [[["a/**"]], [["a/**/b"]], [["a/b", "a*"]], [["a{,/**}"]], [["!a"]], [["a/./b"]], [["a.*"]]] },
   );
 });
+
+test("a glob matches names of every length as V8 does", async () => {
+  const wildcards = fc.array(fc.constantFrom(...PARTS, "{a,b/}", "{,a}"), { minLength: 2, maxLength: 6 });
+  const stored = wildcards
+    .map((parts) => parts.join(""))
+    .filter((glob) => isWellFormedGlob(glob, "repository") && !glob.includes(".*") && glob.split("*").length <= 5);
+  const runs = fc.array(fc.tuple(fc.constantFrom("a", "b", "a/", "a."), fc.nat(45)), { minLength: 4, maxLength: 4 });
+  await fc.assert(
+    fc.property(stored, runs, (glob, fillers) => {
+      const texts = fillers.map(([text, count]) => text.repeat(count));
+      const name = glob.replaceAll(/\[[^\]]*\]|\{[^}]*\}|\?/g, "a").replaceAll(/\*+/g, () => texts.pop() ?? "");
+      const names = [name, `${name}a`, `a${name}`, name.slice(1)].filter((one) => one !== "");
+
+      expect(names.filter(compileGlob(glob).matches)).toEqual(names.filter(releasedMatcher(glob)));
+    }),
+    RUNS,
+  );
+});
